@@ -402,7 +402,8 @@ export class Network {
         if (!old.broken && old.otherThan(port).port[channel].links.get(port.id) === old) return;
         port.incarnation.call(() => this.#lose(old, old.sideOf(port)));
       }
-      this.#connect(channel, one, other);
+      // A process may die of the news that its old link is lost. Its next one dials again.
+      if (this.#ports.get(a) === one && this.#ports.get(b) === other) this.#connect(channel, one, other);
     });
   }
 
