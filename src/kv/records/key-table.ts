@@ -132,7 +132,12 @@ class Shard {
   }
 
   locations(): Location[] {
-    return Array.from(this.entries).filter((word, i) => i % 2 === 1 && word !== NOWHERE);
+    const locations: Location[] = [];
+    for (let at = 1; at < this.entries.length; at += 2) {
+      const location = this.entries[at] ?? NOWHERE;
+      if (location !== NOWHERE) locations.push(location);
+    }
+    return locations;
   }
 
   #placeOf(hash: number, location: Location): number {
