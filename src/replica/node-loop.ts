@@ -1,4 +1,3 @@
-import { RaftkvError } from '../base/errors.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { CoreView } from '../raft/state/core-view.ts';
@@ -22,7 +21,7 @@ export type ReplicaInput = Exclude<Input, SnapshotReceived> | (SnapshotReceived 
  */
 export const BUSY_TICKS = 5;
 
-/** How a replica has ended, which is for good: its process ends too, or opens another replica. */
+/** How a replica has ended. It never goes on: its process ends too, or opens another replica. */
 export type End =
   | { readonly kind: 'stopping' }
   /** Its state differs from that of the others. Its process goes on, so that operators can ask why. */
@@ -30,43 +29,36 @@ export type End =
   /** It can't go on, for example after a failed write. */
   | { readonly kind: 'failed' };
 
-/** The replica's part of the loop. */
+/** What the loop calls; `EffectHandler` implements it. */
 export interface LoopHandler {
-  /**
-   * Called before each question for a read, of this node's clients or of another node's, enters the core. The read sees
-   * what this puts before it: that items have expired.
-   */
-  beforeRead(): void;
-  /** Carries out all effects of `input`. The core does not change meanwhile, unless the loop ends. */
+  /** Carries out all effects of `input`. */
   carryOut(input: ReplicaInput, effects: Effects): void;
-  /**
-   * Looks after what no event tells: what is overdue, or is done now and then. Called when the timer of the loop goes
-   * off: every 10 to 50 ms on a busy node, and seldom on an idle one.
-   */
-  tick(nowMs: number): void;
-  /** No request waits for anything, and no batch. */
-  isIdle(): boolean;
-  /**
-   * Sends what the turn of the event loop that ends now has gathered, and looks at all that waits. Called after each
-   * turn in which the loop has run something. Returns whether it wants another turn.
-   */
+  /** A read, of this node's clients or of another node's, is about to be put. It sees what this puts before it. */
+  beforeRead(): void;
+  /** Sends what this turn of the event loop has gathered. Returns whether it wants another turn. */
   endTurn(): boolean;
-  /** Records how far the log is committed, for the next start. Called before a replica ends that could go on. */
+  /** Called once the core has taken the inputs of `endTurn`. Puts none itself. */
+  afterTurn(): void;
+  /** The timer of the loop has gone off. */
+  tick(nowMs: number): void;
+  /** No request waits for anything, so the timer may sleep as long as the core allows. */
+  isIdle(): boolean;
+  /** Records how far the log is committed, for the next start. Not called if the replica has failed. */
   beforeEnd(): void;
   /** Fails all pending requests, because the loop has ended. Called again if more arrive after that. */
   failAll(end: End): void;
 }
 
 /**
- * The loop of one replica. It alone steps the core, and it decides whether anything is still done at all: after `end`,
- * the core takes no input, `run` runs nothing, and `longWorkTurn` rejects. So others seldom have to ask. They
- * hold the loop, look at `core`, and change it by inputs alone.
+ * The loop of one replica. It alone steps the core. Whatever happens (a frame, a timer, a completed write, the end of a
+ * turn of the event loop) is an *action*, and goes through the same steps in `run`:
  *
- * The core takes one input after the other, each together with all of its effects (docs/why/raft.md, "One input is
- * carried out before the next"). Effects lead to further inputs: entries are applied, and the core must hear of it; a
- * write finds the disk full. Such an input waits until the effects of the present one are complete. So no effect of a
- * later input overtakes one of an earlier input, and code that carries out effects never finds the core in a later
- * state than the one that asked for them.
+ *   ticks that are due ─▶ the action, which `put`s inputs ─▶ each input: Raft.step, then its effects ─▶ set the timer
+ *                                                                ▲                        │ may `put` more
+ *                                                                └────────────────────────┘
+ *
+ * So the core never changes while a component's code runs, and no effect of a later input overtakes one of an earlier
+ * input (docs/why/raft.md, "One input is carried out before the next"). After `end`, nothing runs any more.
  */
 export class NodeLoop {
   readonly core: CoreView;
@@ -76,14 +68,14 @@ export class NodeLoop {
   readonly #handler: () => LoopHandler;
   readonly #observers: readonly StepObserver[];
   readonly #ticker: Ticker;
-  /** First the input that is being taken, then those that wait. */
+  /** Those that wait, oldest first. */
   readonly #inputs: ReplicaInput[] = [];
   #turnScheduled = false;
   /** `run` is on the stack. */
   #isActing = false;
   #ended: End | null = null;
 
-  /** Ticks begin at once. `handler` is asked for later: its receivers need the loop. */
+  /** Ticks begin at once. `handler` is asked for later: its components need the loop. */
   constructor(raft: Raft, parts: Parts, handler: () => LoopHandler, observers: readonly StepObserver[] = []) {
     const { clock, timing } = parts;
     this.core = raft.core;
@@ -107,41 +99,17 @@ export class NodeLoop {
     return this.#raft.acceptsProposals;
   }
 
-  /**
-   * Gives the core an input. During a step, the core takes it after the present one. So callers rely on nothing that it
-   * brings about.
-   * @throws RaftkvError INVARIANT_BROKEN outside `run`: nobody would deal with the errors of the step
-   */
+  /** Has the core take an input when the present action is done. Outside an action, this is one of its own. */
   put(input: ReplicaInput): void {
-    if (!this.#isActing)
-      throw new RaftkvError('INVARIANT_BROKEN', `the input "${input.kind}" came from outside the loop`);
-    if (asksForRead(input)) this.#handler().beforeRead();
-    // While an input is being taken, it stays in front. Then this one only joins the queue.
-    if (this.#inputs.push(input) > 1) return;
-    for (let next: ReplicaInput | undefined = input; next !== undefined; next = this.#inputs[0]) {
-      this.#take(next);
-      this.#inputs.shift();
+    if (!this.#isActing) {
+      this.run(() => this.put(input));
+      return;
     }
+    if (asksForRead(input)) this.#handler().beforeRead();
+    this.#inputs.push(input);
   }
 
-  #take(input: ReplicaInput): void {
-    // An effect of the input before may have ended the loop.
-    if (this.#ended !== null) return;
-    for (const observer of this.#observers) observer.stepping?.(input);
-    const effects = this.#raft.step(input);
-    for (const observer of this.#observers) observer.stepped(input, effects);
-    this.#handler().carryOut(input, effects);
-  }
-
-  /**
-   * Everything that changes the core from outside comes in through here: frames, timers, completed disk operations,
-   * and the ends of turns, which bring the requests of clients. The core first gets the ticks that have passed, so its
-   * time is exact however long the node sleeps.
-   *
-   * An action may lead back here: a node that finds out that it must leave service ends the loop, which records the
-   * last state. Such an inner call only runs its action, because the outer one is half done, and lets errors through to
-   * it. Otherwise the rest of the outer one would still be done after the node has failed.
-   */
+  /** Runs an action, unless the loop has ended. An error ends the loop. Within an action, it is a part of that one. */
   run(action: () => void): void {
     if (this.#ended !== null || !this.#parts.mayAct()) return;
     if (this.#isActing) {
@@ -150,8 +118,11 @@ export class NodeLoop {
     }
     this.#isActing = true;
     try {
+      // So the time of the core is exact however long the node has slept.
       for (let due = this.#ticker.takeDue(); due > 0; due--) this.put({ kind: 'tick' });
+      this.#takeInputs();
       action();
+      this.#takeInputs();
       this.outcomes.settle();
       if (this.#ended !== null) return;
       const { idleTicks } = this.#raft;
@@ -164,11 +135,23 @@ export class NodeLoop {
     }
   }
 
+  #takeInputs(): void {
+    // An effect of one input may end the loop.
+    while (this.#ended === null) {
+      const input = this.#inputs.shift();
+      if (input === undefined) return;
+      for (const observer of this.#observers) observer.stepping?.(input);
+      const effects = this.#raft.step(input);
+      for (const observer of this.#observers) observer.stepped(input, effects);
+      this.#handler().carryOut(input, effects);
+    }
+  }
+
   readonly #tick = (): void => this.#handler().tick(this.#parts.clock.monotonicMs());
 
   /**
-   * Has `endTurn` called once this turn of the event loop is over. `run` sees to that itself; requests of clients come
-   * in without it.
+   * Has `endTurn` called once this turn of the event loop is over. Each action does so by itself. A request of a client
+   * is no action, because it only joins a batch, so it calls this.
    */
   scheduleTurn(): void {
     if (this.#turnScheduled) return;
@@ -185,6 +168,8 @@ export class NodeLoop {
 
   readonly #endTurn = (): void => {
     if (this.#handler().endTurn()) this.scheduleTurn();
+    this.#takeInputs();
+    this.#handler().afterTurn();
   };
 
   /**
@@ -196,7 +181,7 @@ export class NodeLoop {
     if (this.#ended !== null) throw new Error('the node has ended');
   }
 
-  /** The node can't go on. After its end, errors only follow from that. */
+  /** The node can't go on. An error after the end is ignored, because the end has caused it. */
   fail(error: unknown): void {
     if (this.#ended !== null) return;
     this.#parts.onFatal(error);
@@ -220,7 +205,7 @@ function asksForRead(input: ReplicaInput): boolean {
   return input.kind === 'read' || (input.kind === 'receive' && input.message.kind === 'readIndex');
 }
 
-/** The loop, as the other classes of a replica get it. */
+/** What is public of the loop, so that a test can give a component another one. */
 export type Loop = Pick<NodeLoop, keyof NodeLoop>;
 
 /** Runs `action` with the result of what takes long, such as a disk operation. If that fails, the node can't go on. */

@@ -1,6 +1,6 @@
 import { type Effects, NO_NODE } from '../raft/state/types.ts';
-import type { Loop } from './node-loop.ts';
-import type { Parts } from './parts.ts';
+import { BatchDelay } from './batch-delay.ts';
+import { Component } from './component.ts';
 import type { Failure, ReadCompletion } from './types.ts';
 
 /** The reads of one turn. */
@@ -20,14 +20,6 @@ interface Confirmed {
   readonly index: number;
 }
 
-/**
- * A batch that lacks expected reads waits for at most so many turns of the event loop (docs/why/raft.md, "A batch of
- * reads waits for those who read together"). A turn in which nothing comes takes some 10 µs. Others may be long, so no
- * further turn begins after this time.
- */
-const TURNS_WAITED_MAX = 3;
-const WAITED_MS_MAX = 0.5;
-
 /** The number of different upper parts of ids. Each leaves room for 2^32 batches. */
 const ID_UPPER_PARTS = 2 ** 20;
 
@@ -38,34 +30,17 @@ const ID_UPPER_PARTS = 2 ** 20;
  *
  *   read ──▶ open ──(end of turn)──▶ gathered ──(no batch asked)──▶ asked(id) ──▶ confirmed(index) ──(applied)──▶ readable
  */
-export class ReadPath {
-  readonly #parts: Parts;
-  readonly #loop: Loop;
+export class ReadPath extends Component {
   /** The reads of the present turn. */
   #open: ReadCompletion[] = [];
   /** Oldest first, as in every list of turns here. */
-  #gathered: Gathered[] = [];
+  readonly #gathered: Gathered[] = [];
   #asked: Asked | null = null;
-  /**
-   * How many reads the next batch is likely to have: as many as waited
-   * when the last one was confirmed, in it or after it.
-   */
-  #expected = 0;
-  /** For how many turns the next batch has waited for as many. */
-  #turnsWaited = 0;
+  readonly #delay = new BatchDelay();
   readonly #confirmed: Confirmed[] = [];
-  /**
-   * Its upper part is random: an answer to what an earlier process of this node asked must fit no read of this one.
-   */
-  #nextId: number;
+  /** Its upper part is random, so that an answer to an earlier process of this node fits no read of this one. */
+  #nextId = Math.floor(this.parts.random() * ID_UPPER_PARTS) * 2 ** 32 + 1;
 
-  constructor(parts: Parts, loop: Loop) {
-    this.#parts = parts;
-    this.#loop = loop;
-    this.#nextId = Math.floor(parts.random() * ID_UPPER_PARTS) * 2 ** 32 + 1;
-  }
-
-  /** Asked after each action of the loop, so it counts nothing. */
   get isIdle(): boolean {
     const isWaiting = this.#open.length > 0 || this.#gathered.length > 0 || this.#confirmed.length > 0;
     return !isWaiting && this.#asked === null;
@@ -78,7 +53,7 @@ export class ReadPath {
 
   read(completion: ReadCompletion): void {
     this.#open.push(completion);
-    this.#loop.scheduleTurn();
+    this.loop.scheduleTurn();
   }
 
   closeTurn(nowMs: number): void {
@@ -94,32 +69,16 @@ export class ReadPath {
   askNext(nowMs: number): boolean {
     this.closeTurn(nowMs);
     const [oldest] = this.#gathered;
-    if (oldest === undefined || this.#asked !== null || this.#loop.core.leader === NO_NODE) return false;
-    if (this.#waitsForMore(nowMs - oldest.cameAtMs)) {
-      this.#turnsWaited++;
-      return true;
-    }
-    const turns = this.#gathered;
-    this.#gathered = [];
-    this.#turnsWaited = 0;
-    this.#ask(turns, nowMs);
+    if (oldest === undefined || this.#asked !== null || this.core.leader === NO_NODE) return false;
+    if (this.#delay.waits(countReads(this.#gathered), nowMs - oldest.cameAtMs)) return true;
+    this.#ask(this.#gathered.splice(0), nowMs);
     return false;
-  }
-
-  /**
-   * Whether the next batch should begin a turn later, because more reads are likely to
-   * come: clients that were answered together read again at about the same time. If the
-   * first of them were asked for at once, the others would need a question of their own.
-   */
-  #waitsForMore(waitedMs: number): boolean {
-    if (countReads(this.#gathered) >= this.#expected) return false;
-    return this.#turnsWaited < TURNS_WAITED_MAX && waitedMs <= WAITED_MS_MAX;
   }
 
   #ask(turns: Gathered[], nowMs: number): void {
     const id = this.#nextId++;
     this.#asked = { turns, id, atMs: nowMs };
-    this.#loop.put({ kind: 'read', id });
+    this.loop.put({ kind: 'read', id });
   }
 
   /** The core has confirmed or rejected these reads. */
@@ -129,8 +88,8 @@ export class ReadPath {
     if (reads.length > 0) this.#serve();
   }
 
-  leaderChanged(): void {
-    if (this.#loop.core.leader !== NO_NODE) this.#askAgain();
+  override leaderChanged(): void {
+    if (this.core.leader !== NO_NODE) this.#askAgain();
   }
 
   /** The batch `id` may be served once `index` is applied. */
@@ -138,17 +97,17 @@ export class ReadPath {
     if (this.#asked?.id !== id) return;
     const { turns } = this.#asked;
     this.#confirmed.push({ turns, index });
-    this.#expected = countReads(turns) + countReads(this.#gathered) + this.#open.length;
+    this.#delay.expected = countReads(turns) + countReads(this.#gathered) + this.#open.length;
     this.#asked = null;
   }
 
-  entriesApplied(): void {
+  override entriesApplied(): void {
     this.#serve();
   }
 
   /** Serves the batches that are confirmed and whose index is applied. */
   #serve(): void {
-    const { appliedIndex } = this.#parts.stateMachine;
+    const { appliedIndex } = this.parts.stateMachine;
     let served = 0;
     while (served < this.#confirmed.length) {
       const batch = this.#confirmed[served] as Confirmed;
@@ -157,26 +116,26 @@ export class ReadPath {
       served++;
       for (const { completions } of batch.turns) for (const completion of completions) completion.readable();
     }
-    if (served > 0) this.#parts.metrics.readsServed(this.#confirmed.splice(0, served));
+    if (served > 0) this.parts.metrics.readsServed(this.#confirmed.splice(0, served));
   }
 
   /**
-   * Nobody knows of the batch on its way, if there is one: the next tick asks for it again. Not at once: a node that
-   * has stopped to lead would refuse it again and again.
+   * Has the next tick ask again for the batch that is on its way, because no leader will answer it. To ask at once would
+   * be a busy loop with a node that has stopped to lead.
    */
   #askAgain(): void {
     if (this.#asked !== null) this.#asked = { ...this.#asked, atMs: Number.NEGATIVE_INFINITY };
   }
 
-  tick(nowMs: number): void {
-    const { electionTimeoutMs, requestTimeoutMs } = this.#parts.timing;
+  override tick(nowMs: number): void {
+    const { electionTimeoutMs, requestTimeoutMs } = this.parts.timing;
     const asked = this.#asked;
     const isOverdue = asked !== null && nowMs - asked.atMs >= electionTimeoutMs;
-    if (isOverdue && this.#loop.core.leader !== NO_NODE) this.#ask(asked.turns, nowMs);
+    if (isOverdue && this.core.leader !== NO_NODE) this.#ask(asked.turns, nowMs);
     this.#failOlderThan(nowMs - requestTimeoutMs, 'timeout');
   }
 
-  failAll(failure: Failure): void {
+  override replicaEnded(failure: Failure): void {
     this.closeTurn(0);
     this.#failOlderThan(Number.POSITIVE_INFINITY, failure);
   }

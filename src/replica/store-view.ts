@@ -9,8 +9,8 @@ const ORDER_KEPT_MS = 600_000;
 /** All items of this node, as of the last applied entry, for those who list them or follow their changes. */
 export class StoreView {
   /**
-   * Called when entries were applied or a snapshot was installed. It must only record that. While it is set, this node
-   * hears at once of each commit.
+   * Set while clients follow the store. Called when entries were applied or a snapshot was installed, and must only
+   * record that.
    */
   onApplied: (() => void) | null = null;
   readonly #stateMachine: StateMachine;
@@ -20,7 +20,7 @@ export class StoreView {
     this.#stateMachine = stateMachine;
   }
 
-  /** Clients list the items or follow them. */
+  /** If so, this node asks the leader to tell it of each commit at once (`CommitNews`). */
   get isFollowed(): boolean {
     return this.onApplied !== null;
   }
@@ -33,6 +33,10 @@ export class StoreView {
   /** To be used at once: an installed snapshot brings another one. */
   get store(): Store {
     return this.#stateMachine.store;
+  }
+
+  entriesApplied(): void {
+    this.onApplied?.();
   }
 
   /** To be called now and then: what listings need is kept as long as there is one every `ORDER_KEPT_MS`. */

@@ -48,9 +48,9 @@ const operation: readonly Change[] = [
   {
     file: 'replica/writes/write-path.ts',
     within: 'propose',
-    find: 'this.proposer.add(command, completion);',
-    replace: `if (command.op === Op.incr && this.#parts.stateMachine.level >= ${NEXT_VERSION}) command.op = Op.count;
-    this.proposer.add(command, completion);`,
+    find: 'if (this.core.clusterFull)',
+    replace: `if (command.op === Op.incr && this.parts.stateMachine.level >= ${NEXT_VERSION}) command.op = Op.count;
+    if (this.core.clusterFull)`,
   },
   {
     file: 'replica/writes/write-path.ts',
@@ -92,9 +92,24 @@ const message: readonly Change[] = [
   },
   {
     file: 'replica/assembly/peer-events.ts',
-    find: 'levels.linkUp(peer, newestSpoken);',
-    replace: `levels.linkUp(peer, newestSpoken);
-      if (newestSpoken >= ${NEXT_VERSION}) this.#receivers.sender.send(peer, { kind: 'greeting' });`,
+    find: 'import { decodeBulk }',
+    replace: "import { sendMessage } from '../peers/wire.ts'; import { decodeBulk }",
+  },
+  {
+    file: 'replica/assembly/peer-events.ts',
+    find: "this.#loop.put({ kind: 'linkUp', peer });",
+    replace: `if (newestSpoken >= ${NEXT_VERSION}) sendMessage(this.#parts, peer, { kind: 'greeting' });
+      this.#loop.put({ kind: 'linkUp', peer });`,
+  },
+  {
+    file: 'replica/assembly/peer-events.ts',
+    find: 'readonly #guard:',
+    replace: 'readonly #parts: Parts; readonly #guard:',
+  },
+  {
+    file: 'replica/assembly/peer-events.ts',
+    find: 'this.#loop = loop;',
+    replace: 'this.#parts = parts; this.#loop = loop;',
   },
 ];
 

@@ -68,6 +68,7 @@ describe('the loop of a node', () => {
         events.push('end of turn');
         return turnsWanted-- > 0;
       },
+      afterTurn() {},
       beforeEnd: () => events.push('before end'),
       failAll: ({ kind }: End) => events.push(`refuse all: ${kind}`),
     };
@@ -80,7 +81,7 @@ describe('the loop of a node', () => {
     expect([events, loop.core.diskFull, loop.core.leader]).toEqual([['linkUp', 'diskFull'], true, NO_NODE]);
   });
 
-  it('takes no input before all effects of the one in front are carried out, and takes all in the order they came', () => {
+  it('takes no input before the action and the effects of the input in front are done, and all in their order', () => {
     const log: string[] = [];
     const followers = new Map([
       [1, [2, 3]],
@@ -94,9 +95,9 @@ describe('the loop of a node', () => {
     };
     loop.run(() => {
       loop.put({ kind: 'read', id: 1 });
-      log.push('all taken');
+      log.push('action done');
     });
-    expect(log).toEqual([...[1, 2, 3, 4].flatMap((id) => [`begin ${id}`, `end ${id}`]), 'all taken']);
+    expect(log).toEqual(['action done', ...[1, 2, 3, 4].flatMap((id) => [`begin ${id}`, `end ${id}`])]);
   });
 
   it('takes nothing more once an effect has ended it', () => {
@@ -238,7 +239,7 @@ describe('the loop of a node', () => {
     loop.scheduleTurn();
     loop.run(() => {
       loop.put({ kind: 'linkUp', peer: 3 });
-      events.push('not reached');
+      loop.put({ kind: 'diskFull', full: true });
     });
     loop.run(() => events.push('run after the error'));
     loop.fail(new Error('another'));
@@ -274,12 +275,12 @@ describe('the loop of a node', () => {
     expect([events, fatal]).toEqual([['refuse all: failed'], [error]]);
   });
 
-  it('takes inputs only from the actions that it runs', () => {
-    const put = () => loop.put({ kind: 'linkUp', peer: 3 });
-    expect(put).toThrow(expect.objectContaining({ code: 'INVARIANT_BROKEN' }));
-    loop.run(put);
-    expect(put).toThrow('linkUp');
-    expect([events, fatal, loop.ended]).toEqual([['linkUp'], [], null]);
+  it('takes an input from outside an action as an action of its own, with the ticks that are due', () => {
+    clock.nowMs += TICK_MS;
+    loop.put({ kind: 'linkUp', peer: 3 });
+    failure = new Error('broken');
+    loop.put({ kind: 'diskFull', full: true });
+    expect([events, fatal]).toEqual([['tick', 'linkUp', 'diskFull', 'refuse all: failed'], [failure]]);
   });
 
   it('does nothing more once another process may act in its place', () => {

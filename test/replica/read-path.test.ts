@@ -201,7 +201,7 @@ describe('batches of reads', () => {
       for (let i = 0; i < 3; i++) {
         add();
         ids.add(begin()).add(tick(ELECTION_TIMEOUT_MS));
-        reads.failAll('stopping');
+        reads.replicaEnded('stopping');
       }
     }
     expect(ids.size).toBe(18);
@@ -255,7 +255,7 @@ describe('batches of reads', () => {
       },
     };
     reads.read(again);
-    reads.failAll('stopping');
+    reads.replicaEnded('stopping');
     expect(failures).toEqual(['stopping']);
     expect(reads.pending).toBe(1);
   });

@@ -1,12 +1,8 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { type Effects, NO_NODE, type NodeId } from '../../raft/state/types.ts';
-import { readBack } from '../log/persister.ts';
 import type { End, Loop, LoopHandler, ReplicaInput } from '../node-loop.ts';
 import type { OwnerParts } from '../parts.ts';
-import type { Receivers } from './receivers.ts';
-
-/** On a busy node, `tick` is called every 10 to 50 ms. */
-const LOOK_INTERVAL_MS = 100;
+import { type Components, listOf } from './components.ts';
 
 /**
  * Carries out what the Raft core asks for: `Raft.step` itself writes, sends and applies nothing, but returns effects.
@@ -19,43 +15,37 @@ const LOOK_INTERVAL_MS = 100;
  * 2. Install before you apply. A snapshot from the leader replaces the state machine before committed entries are
  *    applied. Otherwise the entries after the snapshot would be applied to a state that lacks those before them.
  *
- * Raft asks for no other order. Reads are served last, because the entries that they wait for may just have been
- * applied.
+ * Raft asks for no other order.
  */
 export class EffectHandler implements LoopHandler {
   readonly #parts: OwnerParts;
   readonly #loop: Loop;
-  readonly #receivers: Receivers;
-  #knownLeader: NodeId = NO_NODE;
-  #knownTerm = -1;
-  #lookDueAtMs = 0;
+  readonly #components: Components;
+  readonly #all: ReturnType<typeof listOf>;
+  /** What the components were told last. */
+  #leader: NodeId = NO_NODE;
+  #term = -1;
+  #appliedIndex: number;
 
-  constructor(parts: OwnerParts, loop: Loop, receivers: Receivers) {
+  constructor(parts: OwnerParts, loop: Loop, components: Components) {
     this.#parts = parts;
     this.#loop = loop;
-    this.#receivers = receivers;
+    this.#components = components;
+    this.#all = listOf(components);
+    this.#appliedIndex = parts.stateMachine.appliedIndex;
   }
 
   carryOut(input: ReplicaInput, effects: Effects): void {
-    const { term, leader } = this.#loop.core;
-    const { persister, sender, reads, applier, membership, health, memberRequests, fetcher } = this.#receivers;
-    const { install, configuration, wantSnapshot, difference, leavesSlowDisk } = effects;
+    const { persister, sender, applier, reads } = this.#components;
     persister.persist(effects);
-    for (const message of effects.sendNow) sender.sendCoreMessage(message);
-    for (const each of effects.readBacks) readBack(each, this.#loop, this.#parts);
-    if (install !== null) this.#install(input, install.index);
-    // News, in any order.
-    if (configuration !== null) membership.configured();
-    for (const outcome of effects.memberChanges) memberRequests.answered(outcome);
-    if (wantSnapshot !== null) fetcher.want(wantSnapshot);
-    if (effects.recovered) membership.recovered();
-    if (difference !== null) health.report();
-    if (leavesSlowDisk !== NO_NODE) health.warnOfSlowDisk(leavesSlowDisk);
-    if (leader !== this.#knownLeader || term !== this.#knownTerm) this.#leaderChanged();
-    // Entries, and then the reads that this step has confirmed. Others wait for `#entriesApplied`.
+    for (const message of effects.sendNow) sender.send(message);
+    for (const request of effects.readBacks) persister.readBack(request);
+    if (effects.install !== null) this.#install(input, effects.install.index);
+    this.#tellNews(input, effects);
+    this.#noticeLeader();
     applier.applyCommitted();
     reads.answered(effects);
-    if (input.kind === 'applied') this.#entriesApplied();
+    this.#noticeApplied();
   }
 
   /** Replaces the state by that of the snapshot up to entry `index`, which `input` brings. */
@@ -64,97 +54,76 @@ export class EffectHandler implements LoopHandler {
       const what = `the input "${input.kind}" installs a snapshot up to entry ${index}, but brings no state`;
       throw new RaftkvError('INVARIANT_BROKEN', what);
     }
-    const { stateMachine, metrics, observer } = this.#parts;
-    const { applier, writes, snapshotter } = this.#receivers;
-    stateMachine.adopt(input.state);
-    observer?.installed(index);
-    metrics.writesOvertaken += applier.installed() + writes.installed();
-    snapshotter.installed();
-    // The core knows already. But this input lets all go on who wait for these entries (`#entriesApplied`).
-    this.#loop.put({ kind: 'applied', index });
+    this.#parts.stateMachine.adopt(input.state);
+    this.#parts.observer?.installed(index);
+    for (const component of this.#all) component.snapshotInstalled?.();
   }
 
-  /** The core knows what is applied. Now everything that waited for these entries goes on, in any order. */
-  #entriesApplied(): void {
-    const { levels, snapshotter, removal, reads, writes, leaderWrites, view } = this.#receivers;
-    levels.entriesApplied();
-    snapshotter.entriesApplied();
-    removal.entriesApplied();
-    reads.entriesApplied();
-    writes.entriesApplied();
-    leaderWrites.entriesApplied();
-    view.onApplied?.();
+  /** What concerns one component each. */
+  #tellNews(input: ReplicaInput, effects: Effects): void {
+    const { membership, memberRequests, fetcher, snapshotter, health } = this.#components;
+    if (effects.configuration !== null) membership.configurationChanged();
+    if (effects.recovered) membership.recovered();
+    if (input.kind === 'lifecycle') membership.lifecycleChanged();
+    for (const outcome of effects.memberChanges) memberRequests.answered(outcome);
+    if (effects.wantSnapshot !== null) fetcher.want(effects.wantSnapshot);
+    if (input.kind === 'compact') snapshotter.compactFile();
+    if (effects.difference !== null) health.report();
+    if (effects.leavesSlowDisk !== NO_NODE) health.warnOfSlowDisk(effects.leavesSlowDisk);
   }
 
-  #leaderChanged(): void {
-    const { reads, leaderWrites, monitor } = this.#receivers;
-    const { leader, term } = this.#loop.core;
-    const isNews = leader !== this.#knownLeader;
-    this.#knownLeader = leader;
-    this.#knownTerm = term;
-    this.#parts.metrics.leaderChanged(this.#loop.core);
-    leaderWrites.leaderChanged();
-    reads.leaderChanged();
-    monitor.changed();
-    if (isNews) this.#parts.onLeaderChanged(leader, term);
+  #noticeLeader(): void {
+    const { core } = this.#loop;
+    if (core.leader === this.#leader && core.term === this.#term) return;
+    const isOtherLeader = core.leader !== this.#leader;
+    this.#leader = core.leader;
+    this.#term = core.term;
+    this.#parts.metrics.leaderChanged(core);
+    for (const component of this.#all) component.leaderChanged?.();
+    if (isOtherLeader) this.#parts.onLeaderChanged(core.leader, core.term);
   }
 
-  endTurn(): boolean {
-    const { reads, writes, leaderWrites, sender, applier } = this.#receivers;
-    const nowMs = this.#parts.clock.monotonicMs();
-    writes.endTurn(nowMs);
-    leaderWrites.endTurn();
-    // After the entries were sent, because they say what is committed: then no message of its own has to.
-    sender.endTurn();
-    const hasApplied = applier.applySlice();
-    const isWaiting = reads.askNext(nowMs);
-    // What was applied may let others go on.
-    return hasApplied || isWaiting;
-  }
-
-  tick(nowMs: number): void {
-    const { snapshotter, snapshotServer, fetcher, stateCheck, levels, writes, leaderWrites, reads, view } =
-      this.#receivers;
-    this.#lookAtCluster(nowMs);
-    snapshotter.tick();
-    snapshotServer.tick();
-    fetcher.tick();
-    stateCheck.tick(nowMs);
-    levels.tick(nowMs);
-    leaderWrites.tick(nowMs);
-    writes.tick(nowMs);
-    reads.tick(nowMs);
-    view.tick(nowMs);
-  }
-
-  /** While there is a leader, nothing of this is urgent. */
-  #lookAtCluster(nowMs: number): void {
-    if (this.#loop.core.leader !== NO_NODE && nowMs < this.#lookDueAtMs) return;
-    this.#lookDueAtMs = nowMs + LOOK_INTERVAL_MS;
-    this.#receivers.membership.tick(nowMs);
-    this.#receivers.health.report();
+  #noticeApplied(): void {
+    const { appliedIndex } = this.#parts.stateMachine;
+    if (appliedIndex === this.#appliedIndex) return;
+    this.#appliedIndex = appliedIndex;
+    for (const component of this.#all) component.entriesApplied?.();
   }
 
   beforeRead(): void {
-    this.#receivers.leaderWrites.expireItems();
+    this.#components.expiry.expireDue();
+  }
+
+  /** In this order, a leader appends the writes of its own clients in the turn in which they came. */
+  endTurn(): boolean {
+    const { writes, proposals, applier, reads } = this.#components;
+    const nowMs = this.#parts.clock.monotonicMs();
+    writes.endTurn(nowMs);
+    proposals.append();
+    const hasApplied = applier.applySlice();
+    const waitsForReads = reads.askNext(nowMs);
+    return hasApplied || waitsForReads;
+  }
+
+  afterTurn(): void {
+    this.#components.sender.sendCommits();
+  }
+
+  tick(nowMs: number): void {
+    for (const component of this.#all) component.tick?.(nowMs);
   }
 
   isIdle(): boolean {
-    const { writes, leaderWrites, reads } = this.#receivers;
-    return writes.isIdle && leaderWrites.isIdle && reads.isIdle;
+    const { writes, proposals, reads } = this.#components;
+    return writes.isIdle && proposals.isIdle && reads.isIdle;
   }
 
   beforeEnd(): void {
     const { term, vote, log } = this.#loop.core;
-    this.#receivers.persister.writeHardState({ term, vote, commitIndex: log.commitIndex });
+    this.#components.persister.writeHardState({ term, vote, commitIndex: log.commitIndex });
   }
 
   failAll({ kind }: End): void {
-    const failure = kind === 'outOfService' ? 'outOfService' : 'stopping';
-    const { applier, writes, leaderWrites, reads } = this.#receivers;
-    applier.failAll(failure);
-    writes.failAll(failure);
-    leaderWrites.failAll();
-    reads.failAll(failure);
+    for (const component of this.#all) component.replicaEnded?.(kind === 'outOfService' ? 'outOfService' : 'stopping');
   }
 }

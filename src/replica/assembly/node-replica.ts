@@ -23,12 +23,12 @@ import type {
   ReplicaStatus,
   WriteCompletion,
 } from '../types.ts';
+import { type Components, createComponents, listOf } from './components.ts';
 import { EffectHandler } from './effect-handler.ts';
 import { PeerEvents } from './peer-events.ts';
-import { createReceivers, type Receivers } from './receivers.ts';
 import { describeStatus } from './status.ts';
 
-/** They only look at the steps of the core. */
+/** Record elections and single writes for the live page. They only look at the steps of the core. */
 export interface Tracers {
   readonly elections: ElectionTracer;
   readonly writes: WriteTracer;
@@ -59,7 +59,7 @@ export class NodeReplica implements Replica {
   readonly peerEvents: PeerEvents;
   readonly #parts: OwnerParts;
   readonly #loop: NodeLoop;
-  readonly #receivers: Receivers;
+  readonly #components: Components;
 
   /**
    * @param logReset the point at which the log file must be reset before anything else is written to it; null if it is
@@ -74,30 +74,30 @@ export class NodeReplica implements Replica {
     const elections = new ElectionTracer(clock, raft.core, timing.tickMs);
     this.tracers = { elections, writes: new WriteTracer(clock, raft.core) };
     const observers = [elections, this.tracers.writes, ...(observer === undefined ? [] : [observer])];
-    // The one circle: the loop has all effects carried out, by classes that hold the loop.
+    // The one circle: the loop calls the handler, the handler calls the components, and they put inputs into the loop.
     this.#loop = new NodeLoop(raft, parts, () => effectHandler, observers);
-    this.#receivers = createReceivers(parts, this.#loop, recovery.bytesAfterBase);
-    const effectHandler = new EffectHandler(parts, this.#loop, this.#receivers);
-    this.peerEvents = new PeerEvents(parts, this.#loop, this.#receivers);
-    const { view, monitor, writes, persister } = this.#receivers;
+    this.#components = createComponents(parts, this.#loop, recovery.bytesAfterBase);
+    const effectHandler = new EffectHandler(parts, this.#loop, this.#components);
+    this.peerEvents = new PeerEvents(parts, this.#loop, this.#components);
+    const { view, monitor, proposer, persister } = this.#components;
     this.view = view;
     this.monitor = monitor;
     const { wal, incarnation } = parts;
-    observer?.opened({ core: raft.core, stateMachine, wal, incarnation, proposer: writes.proposer });
+    observer?.opened({ core: raft.core, stateMachine, wal, incarnation, proposer });
     if (logReset !== null) persister.writeHardState(recovery.hardState, logReset);
   }
 
   /** To be called once the transport has started. */
   begin(): void {
-    this.#loop.run(() => this.#receivers.membership.listen());
+    this.#loop.run(() => this.#components.membership.listen());
   }
 
   propose(command: WriteCommand, completion: WriteCompletion): void {
-    this.#receivers.writes.propose(command, completion);
+    this.#components.writes.propose(command, completion);
   }
 
   read(completion: ReadCompletion): void {
-    this.#receivers.reads.read(completion);
+    this.#components.reads.read(completion);
   }
 
   get(key: string): Item | undefined {
@@ -109,51 +109,51 @@ export class NodeReplica implements Replica {
   }
 
   accepting(): boolean {
-    return this.#receivers.writes.proposer.hasRoom;
+    return this.#components.proposer.hasRoom;
   }
 
   onceAccepting(callback: () => void): void {
-    this.#receivers.writes.onceAccepting(callback);
+    this.#components.proposer.onceRoom(callback);
   }
 
   /** Whether a write is under way that this node has proposed or, if it leads, has in its log. */
   isWriting(): boolean {
     const { log, leading } = this.core;
     return (
-      this.#receivers.writes.proposer.pendingCommands > 0 ||
+      this.#components.proposer.pendingCommands > 0 ||
       (leading !== null && log.lastIndex > this.stateMachine.appliedIndex)
     );
   }
 
   status(): ReplicaStatus {
-    return describeStatus(this.#parts, this.#loop, this.#receivers);
+    return describeStatus(this.#parts, this.#loop, this.#components);
   }
 
   changeMembers(change: MemberChange): Promise<void> {
-    return this.#receivers.memberRequests.change(change);
+    return this.#components.memberRequests.change(change);
   }
 
   raiseLevel(): Promise<void> {
-    return this.#receivers.levels.raise();
+    return this.#components.levels.raise();
   }
 
   members(): MembersView {
-    return this.#receivers.memberRequests.view();
+    return this.#components.memberRequests.view();
   }
 
   check(): Promise<CheckOutcome> {
-    return this.#receivers.stateCheck.check();
+    return this.#components.stateCheck.check();
   }
 
   async backup({ isWanted, isStale = false }: BackupOptions = {}): Promise<Backup> {
     if (!isStale) await quorumForBackup(this);
-    const backup = holdForBackup(this.#parts.snapshots, await this.#receivers.snapshotter.take(isWanted));
+    const backup = holdForBackup(this.#parts.snapshots, await this.#components.snapshotter.take(isWanted));
     return isStale ? markStale(backup) : backup;
   }
 
   /** The log file has, or no longer has, room to go on. */
   diskFull(full: boolean): void {
-    this.#loop.run(() => this.#loop.put({ kind: 'diskFull', full }));
+    this.#loop.put({ kind: 'diskFull', full });
   }
 
   /** The log file has failed, and has reported that. */
@@ -165,7 +165,7 @@ export class NodeReplica implements Replica {
   async handOver(): Promise<void> {
     const { core, outcomes } = this.#loop;
     if (core.leading === null || core.configurations.current.voters.length === 1) return;
-    this.#loop.run(() => this.#loop.put({ kind: 'transferLeadership', to: NO_NODE }));
+    this.#loop.put({ kind: 'transferLeadership', to: NO_NODE });
     await outcomes.wait({
       find: () => (core.leader !== NO_NODE && core.leader !== core.id) || undefined,
       timeoutMs: this.#parts.timing.electionTimeoutMs,
@@ -178,9 +178,8 @@ export class NodeReplica implements Replica {
     this.#loop.end({ kind: 'stopping' });
   }
 
-  /** Resolves once nothing of this replica touches its files any more, but the log's and `meta`. After `stop`. */
+  /** To be called after `stop`. Resolves once no snapshot file is read or written any more. */
   async whenIdle(): Promise<void> {
-    const { snapshotter, snapshotServer, fetcher } = this.#receivers;
-    await Promise.all([snapshotter.whenIdle(), snapshotServer.whenIdle(), fetcher.whenIdle()]);
+    await Promise.all(listOf(this.#components).map((component) => component.whenIdle?.()));
   }
 }

@@ -31,11 +31,11 @@ export interface OpenReplicaOptions extends Omit<Parts, Opened | 'timing' | 'lim
   /** `tickMs` is given only if time is simulated. */
   readonly timing: Omit<ReplicaTiming, 'tickMs'> & Partial<ReplicaTiming>;
   readonly limits: GivenLimits & Partial<WalLimits>;
-  /** Called once that is known which the handshake carries. */
+  /** Called when the data directory is open, because the handshake of a link names both arguments. */
   readonly createTransport: (incarnation: number, clusterId: ClusterId) => Transport;
 }
 
-/** What is known or made only when the data directory is open. */
+/** The parts that `openReplica` makes itself. */
 type Opened = 'incarnation' | 'longWork' | 'meta' | 'wal' | 'snapshots' | 'transport' | 'stateMachine' | 'metrics';
 
 /** Fine enough for an election within tens of milliseconds, coarse enough to cost nothing. */
@@ -106,8 +106,9 @@ export async function openReplica(options: OpenReplicaOptions): Promise<OpenedRe
     limits,
   });
   try {
-    if (!meta.logCreated || meta.writer !== describeVersion()) await meta.persist({ logCreated: true });
     const logReset = recovery.finish();
+    // Only now, because a start that refuses the log promises that it has changed nothing.
+    if (!meta.logCreated || meta.writer !== describeVersion()) await meta.persist({ logCreated: true });
     warnOfNonMembers(options, recovery);
     const incarnation = newIncarnation(random);
     const transport = options.createTransport(incarnation, meta.clusterId);

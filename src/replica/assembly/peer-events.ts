@@ -5,17 +5,17 @@ import type { Parts } from '../parts.ts';
 import type { ClockedReply, PeerMessage } from '../peers/messages.ts';
 import { PeerGuard } from '../peers/peer-guard.ts';
 import { decodeBulk } from '../snapshots/bulk-wire.ts';
-import type { Receivers } from './receivers.ts';
+import { type Components, listOf } from './components.ts';
 
-/** Gives what comes from the other nodes, messages and news of the links, to the class that it is for. */
+/** Gives what comes from the other nodes, messages and news of the links, to the components. */
 export class PeerEvents implements TransportEvents {
   readonly #loop: NodeLoop;
-  readonly #receivers: Receivers;
+  readonly #components: Components;
   readonly #guard: PeerGuard;
 
-  constructor(parts: Parts, loop: NodeLoop, receivers: Receivers) {
+  constructor(parts: Parts, loop: NodeLoop, components: Components) {
     this.#loop = loop;
-    this.#receivers = receivers;
+    this.#components = components;
     this.#guard = new PeerGuard(parts, loop.core);
   }
 
@@ -26,10 +26,10 @@ export class PeerEvents implements TransportEvents {
   }
 
   #receive(peer: NodeId, message: PeerMessage): void {
-    const { leaderWrites, membership, stateCheck, monitor } = this.#receivers;
+    const { proposals, membership, stateCheck, monitor } = this.#components;
     switch (message.kind) {
       case 'proposal':
-        leaderWrites.receive(peer, message);
+        proposals.add(peer, message);
         return;
       case 'lifecycle':
       case 'membersNews':
@@ -48,57 +48,48 @@ export class PeerEvents implements TransportEvents {
     }
   }
 
-  /** What an answer says beside what the core takes from it. */
+  /** The reply also tells the time of the follower's clock, which the core does not look at. */
   #heartbeatAnswered(reply: ClockedReply): void {
-    const { sender, leaderWrites } = this.#receivers;
-    sender.follow(reply);
-    const askedAtMs = sender.heartbeatAnswered(reply);
-    if (askedAtMs !== null) leaderWrites.clusterClock.receive(reply.from, reply.wallMs, askedAtMs);
+    const { sender, clusterClock } = this.#components;
+    const sentAtMs = sender.heartbeatAnswered(reply);
+    if (sentAtMs !== null) clusterClock.receive(reply.from, reply.wallMs, sentAtMs);
   }
 
   onLinkUp(peer: NodeId, clusterId: ClusterId, newestSpoken: number): void {
-    const { levels, health, removal, membership, leaderWrites, writes, monitor } = this.#receivers;
     this.#loop.run(() => {
-      levels.linkUp(peer, newestSpoken);
-      health.linkUp(peer);
-      removal.linkUp(peer);
-      membership.linkUp(peer, clusterId);
-      leaderWrites.linkUp(peer);
-      writes.linkUp(peer);
+      for (const component of listOf(this.#components)) component.linkUp?.(peer, { clusterId, newestSpoken });
       this.#loop.put({ kind: 'linkUp', peer });
-      monitor.changed();
     });
   }
 
   onLinkLost(peer: NodeId): void {
     this.#loop.run(() => {
-      this.#receivers.membership.linkLost(peer);
+      for (const component of listOf(this.#components)) component.linkLost?.(peer);
       this.#loop.put({ kind: 'linkLost', peer });
-      this.#receivers.monitor.changed();
     });
   }
 
   onBulkFrame(peer: NodeId, frame: Buffer): void {
     const message = decodeBulk(frame, peer);
-    const { snapshotServer, fetcher } = this.#receivers;
+    const { snapshotServer, fetcher } = this.#components;
     this.#loop.run(() =>
       message.kind === 'read' ? snapshotServer.receive(peer, message) : fetcher.receive(peer, message),
     );
   }
 
   onBulkUp(peer: NodeId): void {
-    this.#loop.run(() => this.#receivers.fetcher.linkUp(peer));
+    this.#loop.run(() => this.#components.fetcher.bulkLinkUp(peer));
   }
 
   onSaysRemoved(peer: NodeId): void {
-    this.#loop.run(() => this.#receivers.removal.saysRemoved(peer));
+    this.#loop.run(() => this.#components.removal.saysRemoved(peer));
   }
 
   onUnknownPeer(peer: NodeId): void {
-    this.#loop.run(() => this.#receivers.membership.unknownPeer(peer));
+    this.#loop.run(() => this.#components.membership.unknownPeer(peer));
   }
 
   onForeignPeer(peer: NodeId, text: string): void {
-    this.#loop.run(() => this.#receivers.health.foreignPeer(peer, text));
+    this.#loop.run(() => this.#components.health.foreignPeer(peer, text));
   }
 }

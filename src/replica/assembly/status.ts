@@ -5,18 +5,18 @@ import { memberChangeOf, misplacementOf } from '../health/health.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import type { ReplicaStatus } from '../types.ts';
-import type { Receivers } from './receivers.ts';
+import type { Components } from './components.ts';
 
 /** All that a replica says of itself. */
 export function describeStatus(
   { nodeId, initial, transport, meta, wal, snapshots, stateMachine }: Parts,
   { core, ended }: Loop,
-  { writes, leaderWrites, reads, levels, fetcher, snapshotter, health, stateCheck }: Receivers,
+  { proposer, clusterClock, reads, levels, fetcher, snapshotter, health, stateCheck }: Components,
 ): ReplicaStatus {
   const { log, configurations } = core;
   const { voters, learners } = configurations.current;
   const misplacement = misplacementOf(core, initial);
-  const { wrongClocks } = leaderWrites.clusterClock;
+  const { wrongClocks } = clusterClock;
   const peers = [...voters, ...learners].filter((id) => id !== nodeId);
   return {
     nodeId,
@@ -35,7 +35,7 @@ export function describeStatus(
     level: stateMachine.level,
     nextLevel: levels.next(),
     clusterTimeMs: stateMachine.timeMs,
-    pendingWrites: writes.proposer.pendingCommands,
+    pendingWrites: proposer.pendingCommands,
     pendingReads: reads.pending,
     peersConnected: peers.filter((id) => transport.isUp(id)),
     peersMissing: peers.filter((id) => !transport.isUp(id)).map((id) => ({ id, ...transport.problemOf(id) })),
@@ -44,7 +44,7 @@ export function describeStatus(
     voters,
     learners,
     memberChange: memberChangeOf(configurations.current),
-    catchingUp: fetcher.received || (lacksVote(core) ? 'it has no vote yet' : ''),
+    catchingUp: fetcher.progress || (lacksVote(core) ? 'it has no vote yet' : ''),
     snapshotIndex: snapshots.newest?.index ?? 0,
     snapshotBytes: snapshots.newest?.byteLength ?? 0,
     snapshotting: snapshotter.isRunning,

@@ -1,10 +1,11 @@
 import { RaftkvError } from '../../base/errors.ts';
-import { createRateLimitedLog, type RateLimitedLog } from '../../base/logger.ts';
-import type { CoreView } from '../../raft/state/core-view.ts';
+import { createRateLimitedLog } from '../../base/logger.ts';
 import { NO_NODE, type NodeId } from '../../raft/state/types.ts';
+import { Component } from '../component.ts';
 import type { Bootstrap, Contradiction, Waiting } from '../membership/bootstrap.ts';
 import type { Membership } from '../membership/membership.ts';
 import type { Neighbours } from '../membership/neighbours.ts';
+import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import { healthProblemOf, listed, lostQuorum, misplacementOf, notConnected } from './health.ts';
 
@@ -29,30 +30,26 @@ const DISK_SLOW = new RaftkvError(
 );
 
 /** Says what keeps the cluster from serving, as this node sees it: in the log, and to those who ask. */
-export class HealthReporter {
-  readonly #parts: Parts;
-  readonly #core: CoreView;
+export class HealthReporter extends Component {
   readonly #bootstrap: Bootstrap;
   readonly #neighbours: Neighbours;
-  readonly #log: RateLimitedLog;
+  readonly #log = createRateLimitedLog(this.parts.clock, this.parts.logger);
   /** Which other nodes belong to another history, with the text that names both. */
   readonly #foreignPeers = new Map<NodeId, string>();
   /** By remedy: the problem that was logged last. */
   readonly #reported = new Map<string, string>();
 
-  constructor(parts: Parts, core: CoreView, { bootstrap, neighbours }: Pick<Membership, 'bootstrap' | 'neighbours'>) {
-    this.#parts = parts;
-    this.#core = core;
+  constructor(parts: Parts, loop: Loop, { bootstrap, neighbours }: Pick<Membership, 'bootstrap' | 'neighbours'>) {
+    super(parts, loop);
     this.#bootstrap = bootstrap;
     this.#neighbours = neighbours;
-    this.#log = createRateLimitedLog(parts.clock, parts.logger);
   }
 
   foreignPeer(peer: NodeId, text: string): void {
     this.#foreignPeers.set(peer, text);
   }
 
-  linkUp(peer: NodeId): void {
+  override linkUp(peer: NodeId): void {
     this.#foreignPeers.delete(peer);
   }
 
@@ -61,8 +58,8 @@ export class HealthReporter {
     const contradiction = this.#contradiction;
     const [foreign = ''] = this.#foreignPeers.values();
     const apart = contradiction === '' ? foreign || this.#waiting : `${contradiction}. ${NODES_DIFFER_REMEDY}`;
-    const problem = healthProblemOf(this.#core, this.#neighbours.lostData(), apart);
-    return problem || (this.#core.leader === NO_NODE && this.#misplacement) || this.#logDifference;
+    const problem = healthProblemOf(this.core, this.#neighbours.lostData(), apart);
+    return problem || (this.core.leader === NO_NODE && this.#misplacement) || this.#logDifference;
   }
 
   get #contradiction(): string {
@@ -78,9 +75,9 @@ export class HealthReporter {
   #describeWaiting(waiting: Waiting): string {
     switch (waiting.kind) {
       case 'toBeAdded':
-        return `this node is not a member of a cluster yet; to add it: raftkv member add ${this.#core.id}`;
+        return `this node is not a member of a cluster yet; to add it: raftkv member add ${this.core.id}`;
       case 'links': {
-        const missing = waiting.missing.map((id) => ({ id, ...this.#parts.transport.problemOf(id) }));
+        const missing = waiting.missing.map((id) => ({ id, ...this.parts.transport.problemOf(id) }));
         return `a new cluster is bootstrapped once all its initial members are connected; ${notConnected(missing)}`;
       }
       case 'leader': {
@@ -94,7 +91,7 @@ export class HealthReporter {
 
   /** Where the log differs from a leader's, as the core has found; empty if it does not. */
   get #logDifference(): string {
-    const { id, difference } = this.#core;
+    const { id, difference } = this.core;
     if (difference === null) return '';
     const { leader, index } = difference;
     return `the log of node ${id} differs before entry ${index} from that of node ${leader}; if the others serve, node ${id} is wrong`;
@@ -102,17 +99,21 @@ export class HealthReporter {
 
   /** This node has moved, and the cluster was not told: nodes with a higher id dial it where it was. */
   get #misplacement(): string {
-    return misplacementOf(this.#core, this.#parts.initial);
+    return misplacementOf(this.core, this.parts.initial);
   }
 
   /** Leadership goes to node `to`, because this node's disk hangs or is slower. */
   warnOfSlowDisk(to: NodeId): void {
-    this.#log.warn('disk', DISK_SLOW, { to, waitingBytes: this.#core.log.unpersistedBytes });
+    this.#log.warn('disk', DISK_SLOW, { to, waitingBytes: this.core.log.unpersistedBytes });
   }
 
-  /** To be called now and then, and when the core has found a difference. */
+  override tick(): void {
+    this.report();
+  }
+
+  /** Logs the problems that are new. */
   report(): void {
-    const core = this.#core;
+    const core = this.core;
     const lost = core.leader === NO_NODE ? lostQuorum(core, this.#neighbours.lostData()) : '';
     this.#report('error', { code: 'QUORUM_LOST', remedy: QUORUM_LOST_REMEDY }, lost);
     this.#report('error', { code: 'CONFIG_INVALID', remedy: NODES_DIFFER_REMEDY }, this.#contradiction);
@@ -126,7 +127,7 @@ export class HealthReporter {
   #report(level: 'error' | 'warn', fields: { readonly code?: string; readonly remedy: string }, text: string): void {
     const isNews = text !== '' && text !== this.#reported.get(fields.remedy);
     this.#reported.set(fields.remedy, text);
-    if (isNews) this.#parts.logger[level](fields, text);
+    if (isNews) this.parts.logger[level](fields, text);
   }
 }
 

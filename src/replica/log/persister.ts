@@ -1,8 +1,9 @@
 import { readEntry } from '../../raft/state/entry.ts';
 import type { Effects, Entry, HardState, Message, ReadBack } from '../../raft/state/types.ts';
 import type { LogBase } from '../../storage/wal/types.ts';
+import { Component } from '../component.ts';
 import { type Loop, onceDone } from '../node-loop.ts';
-import type { OwnerParts, Parts } from '../parts.ts';
+import type { OwnerParts } from '../parts.ts';
 import type { Sender } from '../peers/sender.ts';
 import { encodeHardState } from './hard-state.ts';
 
@@ -19,16 +20,13 @@ interface Write {
  * Between the core's effects and the log file: writes what must be durable. Once it is, sends the messages that promise
  * it, and tells the core. The log completes writes in order, so a promise never overtakes what it rests on.
  */
-export class Persister {
-  readonly #parts: OwnerParts;
-  readonly #loop: Loop;
-  readonly #sender: Pick<Sender, 'sendCoreMessage'>;
+export class Persister extends Component<OwnerParts> {
+  readonly #sender: Pick<Sender, 'send'>;
   /** Written or waiting to be, oldest first. */
   readonly #pending: Write[] = [];
 
-  constructor(parts: OwnerParts, loop: Loop, sender: Pick<Sender, 'sendCoreMessage'>) {
-    this.#parts = parts;
-    this.#loop = loop;
+  constructor(parts: OwnerParts, loop: Loop, sender: Pick<Sender, 'send'>) {
+    super(parts, loop);
     this.#sender = sender;
   }
 
@@ -56,14 +54,14 @@ export class Persister {
   ): void {
     const last = append.at(-1);
     this.#pending.push({ term: last?.term ?? 0, index: last?.index ?? 0, hardState, messages });
-    this.#parts.observer?.writing(reset, hardState, append);
-    this.#parts.wal.append({
+    this.parts.observer?.writing(reset, hardState, append);
+    this.parts.wal.append({
       reset,
       hardState: hardState === null ? null : encodeHardState(hardState),
       // If this is not after the last index of the log file, the file is truncated there first.
       firstIndex: append[0]?.index ?? 0,
       entries: append.map((entry) => entry.bytes),
-      done: () => this.#loop.run(() => this.#complete()),
+      done: () => this.loop.run(() => this.#complete()),
     });
   }
 
@@ -72,7 +70,7 @@ export class Persister {
     if (messages.length === 0) return;
     const last = this.#pending.pop();
     if (last === undefined) {
-      for (const message of messages) this.#sender.sendCoreMessage(message);
+      for (const message of messages) this.#sender.send(message);
       return;
     }
     const needed = last.messages.filter((earlier) => !messages.some((later) => isReplacedBy(earlier, later)));
@@ -83,8 +81,21 @@ export class Persister {
     const write = this.#pending.shift();
     if (write === undefined) return;
     const { term, index, hardState, messages } = write;
-    for (const message of messages) this.#sender.sendCoreMessage(message);
-    this.#loop.put({ kind: 'persisted', term, index, hardState });
+    for (const message of messages) this.#sender.send(message);
+    this.loop.put({ kind: 'persisted', term, index, hardState });
+  }
+
+  /** Reads entries for a lagging follower from the log file, because the core's cache does not hold them any more. */
+  readBack({ peer, fromIndex, bytesMax }: ReadBack): void {
+    const { log } = this.core;
+    const read = this.parts.wal.read(fromIndex, log.firstCachedIndex - 1, bytesMax).catch((error) => {
+      // If they were compacted away meanwhile, nobody needs them: the follower gets a snapshot.
+      if (fromIndex > log.snapshotIndex) throw error;
+      return [];
+    });
+    onceDone(this.loop, read, (records) =>
+      this.loop.put({ kind: 'readBack', peer, entries: records.map((record) => readEntry(record, 0)) }),
+    );
   }
 }
 
@@ -97,17 +108,4 @@ function isReplacedBy(earlier: Message, later: Message): boolean {
   if (earlier.kind === 'heartbeatReply') return later.kind === 'heartbeatReply' && earlier.round <= later.round;
   if (earlier.kind !== 'appendReply' || later.kind !== 'appendReply') return false;
   return earlier.success === later.success && earlier.index <= later.index;
-}
-
-/** Reads entries for a lagging follower from the log file, because the core's cache no longer holds them. */
-export function readBack({ peer, fromIndex, bytesMax }: ReadBack, loop: Loop, { wal }: Parts): void {
-  const { log } = loop.core;
-  const read = wal.read(fromIndex, log.firstCachedIndex - 1, bytesMax).catch((error) => {
-    // If they were compacted away meanwhile, nobody needs them: the follower gets a snapshot.
-    if (fromIndex > log.snapshotIndex) throw error;
-    return [];
-  });
-  onceDone(loop, read, (records) =>
-    loop.put({ kind: 'readBack', peer, entries: records.map((record) => readEntry(record, 0)) }),
-  );
 }

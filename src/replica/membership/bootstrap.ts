@@ -3,7 +3,7 @@ import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import type { InitialMember, Parts } from '../parts.ts';
 import type { LifecycleMessage } from '../peers/messages.ts';
-import type { Sender } from '../peers/sender.ts';
+import { sendMessage } from '../peers/wire.ts';
 import type { Neighbours } from './neighbours.ts';
 import { newClusterId } from './new-ids.ts';
 import type { PeerSelection } from './peer-selection.ts';
@@ -61,7 +61,6 @@ export class Bootstrap {
   #phase: Phase = 'listening';
   readonly #parts: Parts;
   readonly #core: CoreView;
-  readonly #sender: Pick<Sender, 'send'>;
   readonly #peers: Pick<PeerSelection, 'isLost'>;
   /** The nodes with which a new cluster begins. Null for a node that waits to be added to one. */
   readonly #initialMembers: readonly InitialMember[] | null;
@@ -71,18 +70,11 @@ export class Bootstrap {
   readonly #unknownPeers: UnknownPeers;
   #announcedAtMs = 0;
 
-  constructor(
-    parts: Parts,
-    core: CoreView,
-    sender: Pick<Sender, 'send'>,
-    peers: Pick<PeerSelection, 'isLost'>,
-    neighbours: Neighbours,
-  ) {
+  constructor(parts: Parts, core: CoreView, peers: Pick<PeerSelection, 'isLost'>, neighbours: Neighbours) {
     const { initial, timing } = parts;
     this.#unknownPeers = new UnknownPeers(timing.electionTimeoutMs);
     this.#parts = parts;
     this.#core = core;
-    this.#sender = sender;
     this.#peers = peers;
     this.#neighbours = neighbours;
     this.#initialMembers = initial.kind === 'join' ? null : initial.nodes;
@@ -158,7 +150,7 @@ export class Bootstrap {
       nodes: this.#known(),
       first: term === 0 && log.lastIndex === 0 ? this.#parts.meta.first : null,
     };
-    for (const peer of peers) this.#sender.send(peer, message);
+    for (const peer of peers) sendMessage(this.#parts, peer, message);
   }
 
   #known(): NodeId[] {

@@ -1,10 +1,11 @@
 import { comesFromLeader } from '../../raft/messages.ts';
 import { type ClusterId, type Message, NO_CLUSTER, type NodeId } from '../../raft/state/types.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
-import { type Loop, onceDone } from '../node-loop.ts';
+import type { MetaState } from '../../storage/meta.ts';
+import { Component, type PeerHello } from '../component.ts';
+import type { ReplicaInput } from '../node-loop.ts';
 import type { OwnerParts } from '../parts.ts';
 import type { LifecycleMessage, MembersNews } from '../peers/messages.ts';
-import type { Sender } from '../peers/sender.ts';
 import { Bootstrap } from './bootstrap.ts';
 import { Neighbours } from './neighbours.ts';
 import { newDirectoryId } from './new-ids.ts';
@@ -17,36 +18,27 @@ import { PeerSelection } from './peer-selection.ts';
  *   uninitialized ── first configuration, drawn or told (`Bootstrap`) ──▶ normal
  *        └── heard the leader of an existing cluster ──▶ recovering ── named by a committed configuration ──▶ normal
  */
-export class Membership {
-  readonly neighbours: Neighbours;
-  readonly bootstrap: Bootstrap;
-  readonly #parts: OwnerParts;
-  readonly #loop: Loop;
-  readonly #peers: PeerSelection;
-  /** What the file says, or is about to say; null if it has yet to be persisted. */
-  #onlyVoter: boolean | null;
-
-  constructor(parts: OwnerParts, loop: Loop, sender: Pick<Sender, 'send'>) {
-    this.#parts = parts;
-    this.#loop = loop;
-    this.neighbours = new Neighbours(loop.core);
-    this.#peers = new PeerSelection(parts, loop.core, sender);
-    this.bootstrap = new Bootstrap(parts, loop.core, sender, this.#peers, this.neighbours);
-    this.#onlyVoter = parts.meta.onlyVoter;
-  }
+export class Membership extends Component<OwnerParts> {
+  readonly neighbours = new Neighbours(this.core);
+  readonly #peers = new PeerSelection(this.parts, this.core);
+  readonly bootstrap = new Bootstrap(this.parts, this.core, this.#peers, this.neighbours);
+  /** What `meta` says, or is about to say; null if it has yet to be persisted. */
+  #onlyVoter = this.parts.meta.onlyVoter;
+  /** What the next tick does because the disk was full. */
+  readonly #retries: (() => void)[] = [];
 
   /** To be called once other nodes can link with this one. */
   listen(): void {
     this.bootstrap.listen();
-    this.#lookAtMembers();
+    this.configurationChanged();
   }
 
-  linkUp(peer: NodeId, clusterId: ClusterId): void {
+  override linkUp(peer: NodeId, { clusterId }: PeerHello): void {
     this.neighbours.linkUp(peer, clusterId);
     this.bootstrap.linkUp(peer);
   }
 
-  linkLost(peer: NodeId): void {
+  override linkLost(peer: NodeId): void {
     this.neighbours.linkLost(peer);
   }
 
@@ -65,7 +57,8 @@ export class Membership {
     this.#peers.tellMembers(peer);
   }
 
-  tick(nowMs: number): void {
+  override tick(nowMs: number): void {
+    for (const retry of this.#retries.splice(0)) retry();
     this.#peers.tick(nowMs);
     this.bootstrap.tick(nowMs);
     this.#beginIfDecided();
@@ -77,7 +70,7 @@ export class Membership {
    * cluster id belongs to no history, so it takes none; it becomes part of the history whose leader it hears.
    */
   admit(message: Message): boolean {
-    if (this.#parts.meta.clusterId !== NO_CLUSTER) return true;
+    if (this.parts.meta.clusterId !== NO_CLUSTER) return true;
     const clusterId = this.neighbours.clusterIdOf(message.from);
     if (clusterId !== NO_CLUSTER && comesFromLeader(message) && !this.bootstrap.isJoining) this.#adopt(clusterId);
     return false;
@@ -88,11 +81,9 @@ export class Membership {
     const first = this.bootstrap.decide();
     if (first === null) return;
     const { clusterId } = first;
-    const { logger, meta } = this.#parts;
-    logger.info({ clusterId, voters: first.voters }, 'beginning a new cluster');
-    this.#belongTo(clusterId, meta.persist({ lifecycle: 'normal', clusterId, first }), () =>
-      this.#loop.put({ kind: 'begin', first }),
-    );
+    this.parts.logger.info({ clusterId, voters: first.voters }, 'beginning a new cluster');
+    this.bootstrap.markJoining();
+    this.#become({ lifecycle: 'normal', clusterId, first }, { kind: 'begin', first });
   }
 
   /**
@@ -100,47 +91,50 @@ export class Membership {
    * before it belonged to the cluster, would otherwise pass for the directory that has made promises since.
    */
   #adopt(clusterId: ClusterId): void {
-    const { logger, meta, random } = this.#parts;
-    logger.info({ clusterId }, 'joining an existing cluster, without a vote yet');
-    const directoryId = newDirectoryId(random);
-    this.#belongTo(clusterId, meta.persist({ lifecycle: 'recovering', clusterId, directoryId }), () =>
-      this.#loop.put({ kind: 'lifecycle', lifecycle: 'recovering', directoryId }),
+    this.parts.logger.info({ clusterId }, 'joining an existing cluster, without a vote yet');
+    this.bootstrap.markJoining();
+    const change = { lifecycle: 'recovering', directoryId: newDirectoryId(this.parts.random) } as const;
+    this.#become({ ...change, clusterId }, { kind: 'lifecycle', ...change });
+  }
+
+  /** A committed configuration names this directory id, so the node becomes a member. */
+  recovered(): void {
+    const change = { lifecycle: 'normal', directoryId: this.core.rights.directoryId } as const;
+    this.parts.logger.info(
+      { directoryId: change.directoryId },
+      'this data directory is in the committed configuration',
+    );
+    this.#become(change, { kind: 'lifecycle', ...change });
+  }
+
+  /**
+   * Makes a step of the lifecycle durable, and only then tells the core. Otherwise a node could vote, crash, and come
+   * back as one that has never had a vote. A directory belongs to one history in its life, and then has links only
+   * with nodes of that one.
+   */
+  #become(change: Partial<MetaState>, input: ReplicaInput): void {
+    const tellCore = () => {
+      if (change.clusterId !== undefined) this.parts.transport.setClusterId(change.clusterId);
+      this.loop.put(input);
+    };
+    this.parts.meta.persist(change).then(
+      () => this.loop.run(tellCore),
+      (error) => this.#retryIfFull(error, () => this.#become(change, input)),
     );
   }
 
-  /**
-   * A directory belongs to one history in its life. Once that is
-   * durable, this node has links with nodes of that history only.
-   */
-  #belongTo(clusterId: ClusterId, persisted: Promise<void>, begin: () => void): void {
-    this.bootstrap.markJoining();
-    onceDone(this.#loop, persisted, () => {
-      this.#parts.transport.setClusterId(clusterId);
-      begin();
-      this.#lookAtMembers();
-    });
+  /** A node outlives a full disk. Any other failed write is final. */
+  #retryIfFull(error: unknown, retry: () => void): void {
+    if (isDiskFull(error)) this.#retries.push(retry);
+    else this.loop.fail(error);
   }
 
-  /**
-   * A committed configuration names this directory id, so the node becomes a member. Persisted first: otherwise a crash
-   * could leave a voter that says that it has no rights.
-   */
-  recovered(): void {
-    const { directoryId } = this.#loop.core.rights;
-    this.#parts.logger.info({ directoryId }, 'this data directory is in the committed configuration');
-    onceDone(this.#loop, this.#parts.meta.persist({ lifecycle: 'normal', directoryId }), () => {
-      this.#loop.put({ kind: 'lifecycle', lifecycle: 'normal', directoryId });
-      this.#lookAtMembers();
-      this.bootstrap.announce();
-    });
+  lifecycleChanged(): void {
+    this.configurationChanged();
+    this.bootstrap.announce();
   }
 
-  /** To be called when the configuration in force changes. */
-  configured(): void {
-    this.#lookAtMembers();
-  }
-
-  #lookAtMembers(): void {
+  configurationChanged(): void {
     this.#peers.link();
     this.#persistOnlyVoter();
   }
@@ -150,17 +144,16 @@ export class Membership {
    * node could restore what it loses.
    */
   #persistOnlyVoter(): void {
-    const { core } = this.#loop;
+    const { core } = this;
     // A node without rights may have a configuration that is long out of date.
     if (core.rights.lifecycle !== 'normal') return;
     const { voters, votersOutgoing } = core.configurations.current;
     const onlyVoter = [voters, votersOutgoing].some((group) => group.length === 1 && group[0] === core.id);
     if (onlyVoter === this.#onlyVoter) return;
     this.#onlyVoter = onlyVoter;
-    this.#parts.meta.persist({ onlyVoter }).catch((error: unknown) => {
-      // A node outlives a full disk; it tries again.
-      if (isDiskFull(error)) this.#onlyVoter = null;
-      else this.#loop.fail(error);
-    });
+    const forget = () => {
+      this.#onlyVoter = null;
+    };
+    this.parts.meta.persist({ onlyVoter }).catch((error) => this.#retryIfFull(error, forget));
   }
 }

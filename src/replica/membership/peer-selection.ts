@@ -4,7 +4,7 @@ import { type Configuration, NO_NODE, type NodeAddress, type NodeId } from '../.
 import type { PeerAddress } from '../../transport/types.ts';
 import type { Parts } from '../parts.ts';
 import type { MembersNews } from '../peers/messages.ts';
-import type { Sender } from '../peers/sender.ts';
+import { sendMessage } from '../peers/wire.ts';
 
 /**
  * A member that has heard no leader for so long also asks the nodes of its configuration file. Longer than several
@@ -29,7 +29,6 @@ export class PeerSelection {
   isLost = false;
   readonly #parts: Parts;
   readonly #core: CoreView;
-  readonly #sender: Pick<Sender, 'send'>;
   #leaderlessSinceMs: number | null = null;
   /** What the transport was told last. */
   #told = '';
@@ -39,10 +38,9 @@ export class PeerSelection {
    */
   readonly #heard = new Map<NodeId, MembersNews>();
 
-  constructor(parts: Parts, core: CoreView, sender: Pick<Sender, 'send'>) {
+  constructor(parts: Parts, core: CoreView) {
     this.#parts = parts;
     this.#core = core;
-    this.#sender = sender;
   }
 
   tick(nowMs: number): void {
@@ -56,7 +54,8 @@ export class PeerSelection {
   tellMembers(peer: NodeId): void {
     const { configurations } = this.#core;
     const { index } = configurations.committed;
-    if (index > 0) this.#sender.send(peer, { kind: 'membersNews', index, configuration: configurations.asOf(index) });
+    if (index > 0)
+      sendMessage(this.#parts, peer, { kind: 'membersNews', index, configuration: configurations.asOf(index) });
   }
 
   receive(peer: NodeId, news: MembersNews): void {

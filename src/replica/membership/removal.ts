@@ -1,7 +1,6 @@
 import { isJoint, isMember, leaveJoint } from '../../raft/state/configuration.ts';
-import type { CoreView } from '../../raft/state/core-view.ts';
 import type { Configuration, NodeId } from '../../raft/state/types.ts';
-import type { Parts } from '../parts.ts';
+import { Component } from '../component.ts';
 
 /**
  * How a member notices that it is being removed, and that it was.
@@ -9,9 +8,7 @@ import type { Parts } from '../parts.ts';
  *   a change without it is committed ─▶ `onLeaving`: its clients go elsewhere while it can still answer them
  *   a majority refuses its links     ─▶ `onRemoved`: its process ends
  */
-export class Removal {
-  readonly #parts: Parts;
-  readonly #core: CoreView;
+export class Removal extends Component {
   /** The committed configuration that was looked at last. */
   #seen: Configuration | null = null;
   #isLeaving = false;
@@ -19,13 +16,8 @@ export class Removal {
   readonly #saidBy = new Set<NodeId>();
   #isReported = false;
 
-  constructor(parts: Parts, core: CoreView) {
-    this.#parts = parts;
-    this.#core = core;
-  }
-
-  entriesApplied(): void {
-    const { configurations, id } = this.#core;
+  override entriesApplied(): void {
+    const { configurations, id } = this.core;
     const { configuration } = configurations.committed;
     if (configuration === this.#seen) return;
     this.#seen = configuration;
@@ -34,11 +26,11 @@ export class Removal {
     const isLeaving = !isMember(next, id) && (this.#isLeaving || isMember(configuration, id));
     if (isLeaving === this.#isLeaving) return;
     this.#isLeaving = isLeaving;
-    this.#parts.onLeaving(isLeaving);
+    this.parts.onLeaving(isLeaving);
   }
 
-  /** `peer` has a link with this node, so it does not say that any more. */
-  linkUp(peer: NodeId): void {
+  /** A peer that accepts a link does not take this node for removed any more. */
+  override linkUp(peer: NodeId): void {
     this.#saidBy.delete(peer);
   }
 
@@ -48,7 +40,7 @@ export class Removal {
    * have an older configuration than this node, from before this node was added again.
    */
   saysRemoved(peer: NodeId): void {
-    const { id: self, rights, configurations } = this.#core;
+    const { id: self, rights, configurations } = this.core;
     // A node without rights may be a new one under an id that was used before, and wait to be added. The addition may
     // be in its own log already while the nodes that refuse it still lack that entry.
     if (rights.lifecycle !== 'normal') return;
@@ -57,6 +49,6 @@ export class Removal {
     const agreeing = others.filter((id) => this.#saidBy.has(id));
     if (agreeing.length * 2 <= others.length || this.#isReported) return;
     this.#isReported = true;
-    this.#parts.onRemoved();
+    this.parts.onRemoved();
   }
 }

@@ -1,6 +1,7 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { highestLevel, levelFor, thisProgram } from '../../base/versions.ts';
 import type { NodeId } from '../../raft/state/types.ts';
+import { Component, type PeerHello } from '../component.ts';
 import { listed } from '../health/health.ts';
 import { LeaderEntry } from '../leader-entry.ts';
 import type { Loop } from '../node-loop.ts';
@@ -29,48 +30,43 @@ interface Prospect {
  * Raises the level of the cluster, by whose rules all replicas apply the log (docs/versions.md). Each node remembers
  * what the others speak, so that a new leader need not begin to count.
  */
-export class LevelKeeper {
-  readonly #parts: Parts;
-  readonly #loop: Loop;
+export class LevelKeeper extends Component {
   readonly #programs = new Map<NodeId, Program>();
-  readonly #startedAtMs: number;
+  readonly #startedAtMs = this.parts.clock.monotonicMs();
   /** A member has come back with another program. */
   #hasSeenUpgrade = false;
   #level = 0;
-  /** The one with which this leader has raised the level last. */
-  readonly #entry: LeaderEntry;
+  /** The entry with which this leader has last raised the level. */
+  readonly #entry = new LeaderEntry(this.parts, this.loop);
   /** Requests of operators that have neither been done nor failed. */
   #requests = 0;
 
   constructor(parts: Parts, loop: Loop) {
-    this.#parts = parts;
-    this.#loop = loop;
-    this.#entry = new LeaderEntry(parts, loop);
-    this.#startedAtMs = parts.clock.monotonicMs();
+    super(parts, loop);
     this.#tellLevel();
   }
 
-  linkUp(peer: NodeId, newestSpoken: number): void {
+  override linkUp(peer: NodeId, { newestSpoken }: PeerHello): void {
     const known = this.#programs.get(peer)?.newestSpoken;
     if (known === newestSpoken) return;
     if (known !== undefined) this.#hasSeenUpgrade = true;
-    this.#programs.set(peer, { newestSpoken, sinceMs: this.#parts.clock.monotonicMs() });
+    this.#programs.set(peer, { newestSpoken, sinceMs: this.parts.clock.monotonicMs() });
   }
 
-  entriesApplied(): void {
+  override entriesApplied(): void {
     this.#tellLevel();
   }
 
   /** New links are told which level the cluster has reached. */
   #tellLevel(): void {
-    const { level } = this.#parts.stateMachine;
+    const { level } = this.parts.stateMachine;
     if (level === this.#level) return;
     this.#level = level;
-    this.#parts.transport.setLevel(level);
+    this.parts.transport.setLevel(level);
   }
 
-  tick(nowMs: number): void {
-    if (this.#level >= highestLevel() || !this.#loop.acceptsProposals) return;
+  override tick(nowMs: number): void {
+    if (this.#level >= highestLevel() || !this.loop.acceptsProposals) return;
     const { to, obstacle, dueInMs } = this.#prospect(nowMs);
     if (to > this.#level && obstacle === null && (dueInMs === 0 || this.#requests > 0)) this.#propose(to);
   }
@@ -80,13 +76,13 @@ export class LevelKeeper {
    * @throws RaftkvError NOT_LEADER, UPGRADE_REFUSED
    */
   async raise(): Promise<void> {
-    mustLead(this.#loop);
-    const { clock, timing } = this.#parts;
+    mustLead(this.loop);
+    const { clock, timing } = this.parts;
     const { to, obstacle } = this.#prospect(clock.monotonicMs());
     if (obstacle !== null) throw refused(`the level of the cluster stays ${this.#level}: ${obstacle}`);
     if (to <= this.#level) return;
     this.#requests++;
-    await askLeader(this.#loop, {
+    await askLeader(this.loop, {
       begin: () => this.#propose(to),
       find: () => this.#level >= to || undefined,
       timeoutMs: timing.requestTimeoutMs,
@@ -98,8 +94,8 @@ export class LevelKeeper {
 
   /** See `ReplicaStatus`. */
   next(): NextLevel | null {
-    if (this.#loop.core.leading === null) return null;
-    const { clock, limits } = this.#parts;
+    if (this.core.leading === null) return null;
+    const { clock, limits } = this.parts;
     const { to, dueInMs, obstacle } = this.#prospect(clock.monotonicMs());
     if (to > this.#level) return { level: to, dueInMs: Math.ceil(dueInMs), obstacle: obstacle ?? '' };
     // The members in the way first have to run a newer program, and then for the whole time.
@@ -107,9 +103,9 @@ export class LevelKeeper {
   }
 
   #prospect(nowMs: number): Prospect {
-    const { core } = this.#loop;
+    const { core } = this;
     const others = [...core.configurations.possibleMembers()].filter((id) => id !== core.id);
-    const away = others.filter((id) => !this.#parts.transport.isUp(id));
+    const away = others.filter((id) => !this.parts.transport.isUp(id));
     const sinceMs = Math.max(this.#startedAtMs, ...others.map((id) => this.#programs.get(id)?.sinceMs ?? nowMs));
     const own = thisProgram.newestSpoken;
     const spokenBy = (id: NodeId) => (id === core.id ? own : (this.#programs.get(id)?.newestSpoken ?? 0));
@@ -122,7 +118,7 @@ export class LevelKeeper {
     const to = Math.max(this.#level, levelFor(Math.min(...spoken)));
     // Who opened the log of a new cluster need not wait: nobody can want to go back to an older program with it.
     const isNew = core.leading?.firstIndex === 1 && !this.#hasSeenUpgrade;
-    const dueInMs = isNew ? 0 : Math.max(0, sinceMs + this.#parts.limits.levelDelayMs - nowMs);
+    const dueInMs = isNew ? 0 : Math.max(0, sinceMs + this.parts.limits.levelDelayMs - nowMs);
     const isHighest = this.#level >= highestLevel() && !isOlder;
     return { to, dueInMs, obstacle: isHighest ? null : obstacleOf(away, to > this.#level ? [] : older) };
   }

@@ -1,7 +1,6 @@
 import { detailOf, members } from '../../raft/state/configuration.ts';
 import { type MemberChange, type MemberChangeOutcome, NO_NODE, type NodeId } from '../../raft/state/types.ts';
-import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
+import { Component } from '../component.ts';
 import type { MembersView, MemberView } from '../types.ts';
 import { askLeader, mustLead, type Refusal, RefusedError } from './leader-requests.ts';
 
@@ -14,26 +13,19 @@ import { askLeader, mustLead, type Refusal, RefusedError } from './leader-reques
 /** What the core has said to a request: that it is refused, or in this leader's log and not yet committed. */
 type Answer = RefusedError | { readonly index: number; readonly term: number };
 
-export class MemberRequests {
-  readonly #parts: Parts;
-  readonly #loop: Loop;
+export class MemberRequests extends Component {
   #nextId = 1;
   /** By id of each request that waits; null while the core has said nothing. */
   readonly #answers = new Map<number, Answer | null>();
-
-  constructor(parts: Parts, loop: Loop) {
-    this.#parts = parts;
-    this.#loop = loop;
-  }
 
   /** Resolves once the change is committed. @throws RaftkvError NOT_LEADER (`NotLeaderError`), MEMBER_CHANGE_REFUSED */
   async change(change: MemberChange): Promise<void> {
     const id = this.#nextId++;
     this.#answers.set(id, null);
-    await askLeader(this.#loop, {
-      begin: () => this.#loop.put({ kind: 'changeMembers', id, change }),
+    await askLeader(this.loop, {
+      begin: () => this.loop.put({ kind: 'changeMembers', id, change }),
       find: () => this.#isCommitted(id) || undefined,
-      timeoutMs: this.#parts.timing.requestTimeoutMs,
+      timeoutMs: this.parts.timing.requestTimeoutMs,
       giveUp(why, text) {
         throw refusal(why, text);
       },
@@ -44,18 +36,18 @@ export class MemberRequests {
     const answer = this.#answers.get(id) ?? null;
     if (answer === null) return false;
     if (answer instanceof RefusedError) throw answer;
-    const { log, leading, term } = this.#loop.core;
+    const { log, leading, term } = this.core;
     if (log.commitIndex >= answer.index && log.termAt(answer.index) === answer.term) return true;
     // A node that stops says so instead; see `giveUp`.
-    if (this.#loop.ended === null && (leading === null || term !== answer.term))
+    if (this.loop.ended === null && (leading === null || term !== answer.term))
       throw refusal('NOT_LEADER', 'leadership has changed; whether the change takes place is unknown');
     return false;
   }
 
   /** @throws NotLeaderError */
   view(): MembersView {
-    mustLead(this.#loop);
-    const { core } = this.#loop;
+    mustLead(this.loop);
+    const { core } = this;
     const { configurations, log } = core;
     const configuration = configurations.current;
     return {
@@ -70,13 +62,13 @@ export class MemberRequests {
 
   /** The core has appended or refused a change. */
   answered({ id, refusal: code, text }: MemberChangeOutcome): void {
-    const { configurations, term } = this.#loop.core;
+    const { configurations, term } = this.core;
     const answer = code === null ? { index: configurations.newest.index, term } : refusal(code, text);
     if (this.#answers.has(id)) this.#answers.set(id, answer);
   }
 
   #describeMember(id: NodeId): MemberView {
-    const { core } = this.#loop;
+    const { core } = this;
     const { configurations, log, leading } = core;
     const configuration = configurations.current;
     const detail = detailOf(configuration, id);
@@ -94,9 +86,9 @@ export class MemberRequests {
       joins: detail?.joins ?? false,
       replaces: detail?.replaces ?? NO_NODE,
       matchIndex: isSelf ? log.lastIndex : (progress?.matchIndex ?? 0),
-      state: isSelf ? 'leader' : this.#parts.transport.isUp(id) ? (progress?.state ?? 'probe') : 'unreachable',
+      state: isSelf ? 'leader' : this.parts.transport.isUp(id) ? (progress?.state ?? 'probe') : 'unreachable',
       hasRights: isSelf || progress?.hasRights === true,
-      problem: isSelf ? '' : this.#parts.transport.problemOf(id).problem,
+      problem: isSelf ? '' : this.parts.transport.problemOf(id).problem,
     };
   }
 }

@@ -4,11 +4,12 @@ import { members } from '../../raft/state/configuration.ts';
 import { isQuorumOf } from '../../raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import type { Configuration, NodeId } from '../../raft/state/types.ts';
+import { Component } from '../component.ts';
 import { LeaderEntry } from '../leader-entry.ts';
-import { type Loop, onceDone } from '../node-loop.ts';
+import { onceDone } from '../node-loop.ts';
 import type { OwnerParts } from '../parts.ts';
 import type { StateDigestMessage } from '../peers/messages.ts';
-import type { Sender } from '../peers/sender.ts';
+import { sendMessage } from '../peers/wire.ts';
 import type { CheckOutcome } from '../types.ts';
 import { askLeader, mustLead, RefusedError } from './leader-requests.ts';
 import { DIVERGED_REMEDY, leaveService } from './leave-service.ts';
@@ -36,10 +37,7 @@ const CHECK_MS_PER_ITEM = 0.01;
 /** In a digest message: this replica has no digest of that entry. */
 const UNKNOWN = '';
 
-export class StateCheck {
-  readonly #parts: OwnerParts;
-  readonly #loop: Loop;
-  readonly #sender: Pick<Sender, 'send'>;
+export class StateCheck extends Component<OwnerParts> {
   /** This replica's own digest while it is computed. */
   #running: StateDigest | null = null;
   /** The checkpoint that is compared: the newest that this replica has applied. */
@@ -48,25 +46,18 @@ export class StateCheck {
   readonly #told = new Map<NodeId, StateDigestMessage>();
   /** Requests of operators that wait for an outcome. */
   #requests = 0;
-  #writtenAtMs: number;
+  /** When a checkpoint was last appended or applied. */
+  #writtenAtMs = this.parts.clock.monotonicMs();
   /** The checkpoint that this leader has appended last. */
-  readonly #entry: LeaderEntry;
+  readonly #entry = new LeaderEntry(this.parts, this.loop);
   /** When an operator who waits gets another checkpoint. */
   #retryAtMs = Number.POSITIVE_INFINITY;
   /** The problem of the present checkpoint that was logged last. */
   #reported = '';
 
-  constructor(parts: OwnerParts, loop: Loop, sender: Pick<Sender, 'send'>) {
-    this.#parts = parts;
-    this.#loop = loop;
-    this.#sender = sender;
-    this.#entry = new LeaderEntry(parts, loop);
-    this.#writtenAtMs = parts.clock.monotonicMs();
-  }
-
   /** Names the replicas whose states differ, if it is not known which is right; else empty. */
   get problem(): string {
-    if (this.#loop.core.leading === null) return '';
+    if (this.core.leading === null) return '';
     const { digest, differing } = this.#comparison();
     if (digest !== UNKNOWN || differing.length === 0) return '';
     return `the states of nodes ${differing.join(', ')} differ as of entry ${this.#index}, and no majority has the same`;
@@ -77,12 +68,12 @@ export class StateCheck {
    * @throws RaftkvError NOT_LEADER (`NotLeaderError`), CHECK_REFUSED if too many checks wait
    */
   async check(): Promise<CheckOutcome> {
-    const sinceIndex = this.#loop.core.log.lastIndex + 1;
+    const sinceIndex = this.core.log.lastIndex + 1;
     this.#requests++;
-    return askLeader(this.#loop, {
+    return askLeader(this.loop, {
       begin: () => this.#write(),
       find: () => this.#outcomeSince(sinceIndex),
-      timeoutMs: CHECK_MS_MAX + this.#parts.stateMachine.items * CHECK_MS_PER_ITEM,
+      timeoutMs: CHECK_MS_MAX + this.parts.stateMachine.items * CHECK_MS_PER_ITEM,
       giveUp: (why, text) => {
         if (why === 'BUSY') throw new RefusedError('CHECK_REFUSED', why, text, 'Try again in a moment.');
         return this.#outcome();
@@ -90,9 +81,9 @@ export class StateCheck {
     }).finally(() => this.#requests--);
   }
 
-  tick(nowMs: number): void {
-    if (this.#loop.core.leading === null) return;
-    const isDue = nowMs - this.#writtenAtMs >= this.#parts.limits.checkpointIntervalMs;
+  override tick(nowMs: number): void {
+    if (this.core.leading === null) return;
+    const isDue = nowMs - this.#writtenAtMs >= this.parts.limits.checkpointIntervalMs;
     const isWanted = this.#requests > 0 && nowMs >= this.#retryAtMs;
     if ((isDue || isWanted) && !this.#entry.isOnItsWay) this.#write();
   }
@@ -100,7 +91,7 @@ export class StateCheck {
   /** The leader appends a checkpoint. While leadership is being handed over it does not; the next tick tries again. */
   #write(): void {
     const isWritten = this.#entry.append({ kind: 'propose', batches: [checkpointBatch(ENTRY_HEADER_BYTES)] });
-    if (isWritten) this.#writtenAtMs = this.#parts.clock.monotonicMs();
+    if (isWritten) this.#writtenAtMs = this.parts.clock.monotonicMs();
     this.#retryAtMs = isWritten ? Number.POSITIVE_INFINITY : 0;
   }
 
@@ -110,8 +101,8 @@ export class StateCheck {
     this.#running = null;
     this.#index = index;
     this.#reported = '';
-    this.#writtenAtMs = this.#parts.clock.monotonicMs();
-    const { stateMachine } = this.#parts;
+    this.#writtenAtMs = this.parts.clock.monotonicMs();
+    const { stateMachine } = this.parts;
     const digest = stateMachine.beginDigest();
     if (digest === null) {
       // A snapshot is being written. The leader writes another checkpoint if an operator waits.
@@ -119,7 +110,7 @@ export class StateCheck {
       return;
     }
     this.#running = digest;
-    onceDone(this.#loop, this.#compute(digest), (result) => {
+    onceDone(this.loop, this.#compute(digest), (result) => {
       if (this.#running !== digest) return;
       this.#running = null;
       this.#finished(index, result);
@@ -128,16 +119,16 @@ export class StateCheck {
 
   async #compute(digest: StateDigest): Promise<string> {
     for (;;) {
-      await this.#loop.longWorkTurn();
+      await this.loop.longWorkTurn();
       const result = digest.isClosed ? UNKNOWN : digest.next();
       if (result !== null) return result;
     }
   }
 
   #finished(index: number, digest: string): void {
-    const { core } = this.#loop;
+    const { core } = this;
     const message = { kind: 'stateDigest', index, digest } as const;
-    for (const id of members(core.configurations.current)) if (id !== core.id) this.#sender.send(id, message);
+    for (const id of members(core.configurations.current)) if (id !== core.id) sendMessage(this.parts, id, message);
     this.receive(core.id, message);
   }
 
@@ -149,13 +140,13 @@ export class StateCheck {
     const before = this.#told.get(from);
     const isContradiction = before?.index === message.index && before.digest !== message.digest;
     this.#told.set(from, isContradiction ? { ...message, digest: UNKNOWN } : message);
-    if (message.digest === UNKNOWN) this.#retryAtMs = this.#parts.clock.monotonicMs() + RETRY_MS;
+    if (message.digest === UNKNOWN) this.#retryAtMs = this.parts.clock.monotonicMs() + RETRY_MS;
     this.#compare();
   }
 
   /** What the members have told of the checkpoint that is compared. */
   #comparison(): Comparison & { readonly digests: ReadonlyMap<NodeId, string> } {
-    const { current } = this.#loop.core.configurations;
+    const { current } = this.core.configurations;
     const digests = new Map<NodeId, string>();
     for (const id of members(current)) {
       const told = this.#told.get(id);
@@ -165,13 +156,13 @@ export class StateCheck {
   }
 
   #compare(): void {
-    const { id, leading } = this.#loop.core;
+    const { id, leading } = this.core;
     const { digest, differing, digests } = this.#comparison();
     if (leading !== null && differing.length > 0) this.#report(digest, differing, digests);
     if (digest === UNKNOWN || !differing.includes(id)) return;
     leaveService(
-      this.#parts,
-      this.#loop,
+      this.parts,
+      this.loop,
       `the state of node ${id} as of entry ${this.#index} has digest ${digests.get(id)}, but a majority of the voters has ${digest}`,
     );
   }
@@ -180,7 +171,7 @@ export class StateCheck {
     const named = differing.map((id) => `node ${id}: ${digests.get(id)}`).join(', ');
     if (this.#reported === named) return;
     this.#reported = named;
-    this.#parts.logger.error(
+    this.parts.logger.error(
       {
         code: 'DIVERGED',
         index: this.#index,
@@ -193,22 +184,22 @@ export class StateCheck {
 
   /** The outcome of a checkpoint that is not older than entry `sinceIndex`; undefined while it is incomplete. */
   #outcomeSince(sinceIndex: number): CheckOutcome | undefined {
-    const { core } = this.#loop;
+    const { core } = this;
     const outcome = this.#outcome();
     // This node differs and leaves service, so no later outcome will come.
     if (outcome.digest !== UNKNOWN && outcome.nodes.some(({ id, differs }) => id === core.id && differs))
       return outcome;
-    mustLead(this.#loop);
+    mustLead(this.loop);
     if (this.#running !== null) return undefined;
     // A node that is not linked can tell nothing, so the leader does not wait for it.
-    const isAway = (id: NodeId) => id !== core.id && !this.#parts.transport.isUp(id);
+    const isAway = (id: NodeId) => id !== core.id && !this.parts.transport.isUp(id);
     const isComplete = outcome.nodes.every(({ id, digest }) => digest !== null || isAway(id));
     return this.#index >= sinceIndex && isComplete ? outcome : undefined;
   }
 
   #outcome(): CheckOutcome {
     const { digest, differing, digests } = this.#comparison();
-    const nodes = members(this.#loop.core.configurations.current).map((id) => {
+    const nodes = members(this.core.configurations.current).map((id) => {
       return { id, digest: digests.get(id) ?? null, differs: differing.includes(id) };
     });
     return { index: this.#index, digest, nodes };

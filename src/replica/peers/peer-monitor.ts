@@ -1,8 +1,7 @@
 import type { Configuration, NodeId } from '../../raft/state/types.ts';
-import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
+import { Component } from '../component.ts';
 import { SAMPLE_BYTES_MAX, type SampleReply, type SampleRequest } from './messages.ts';
-import type { Sender } from './sender.ts';
+import { sendMessage } from './wire.ts';
 
 /** The floor above, which alone knows what a sample holds. */
 export interface SampleHandler {
@@ -10,7 +9,7 @@ export interface SampleHandler {
   describe(): Buffer;
   /** `peer` has answered `ask`. Its bytes are unchecked. */
   receive(peer: NodeId, sample: Buffer): void;
-  /** The leader (0: none is known), the term or a link is another. */
+  /** The leader (0: none is known), the term or a link has changed. */
   changed(leader: NodeId, term: number): void;
 }
 
@@ -24,12 +23,9 @@ const ANSWER_INTERVAL_MS_MIN = 50;
  *   watched node ── sampleRequest ──▶ peer
  *                ◀── sampleReply ───
  */
-export class PeerMonitor {
+export class PeerMonitor extends Component {
   /** Null until the ports above are assembled: then nothing is answered. */
   handler: SampleHandler | null = null;
-  readonly #parts: Parts;
-  readonly #loop: Loop;
-  readonly #sender: Pick<Sender, 'send'>;
   /**
    * Peers that were asked and have not answered. Only they may answer,
    * so that no peer can have this node read samples at will.
@@ -37,41 +33,41 @@ export class PeerMonitor {
   readonly #asked = new Set<NodeId>();
   readonly #answeredAtMs = new Map<NodeId, number>();
 
-  constructor(parts: Parts, loop: Loop, sender: Pick<Sender, 'send'>) {
-    this.#parts = parts;
-    this.#loop = loop;
-    this.#sender = sender;
-  }
-
   /** The members as this node knows them, with their addresses. */
   get configuration(): Configuration {
-    return this.#loop.core.configurations.current;
+    return this.core.configurations.current;
   }
 
   isLinked(peer: NodeId): boolean {
-    return this.#parts.transport.isUp(peer);
+    return this.parts.transport.isUp(peer);
   }
 
   /** Why there is no link to `peer`; may be empty. */
   problemOf(peer: NodeId): string {
-    return this.#parts.transport.problemOf(peer).problem;
+    return this.parts.transport.problemOf(peer).problem;
   }
 
   /** Asks for the samples of `peers`. Returns those that were asked: to the others there is no link, or it is full. */
   ask(peers: readonly NodeId[]): readonly NodeId[] {
     const asked: NodeId[] = [];
-    this.#loop.run(() => {
+    this.loop.run(() => {
       for (const peer of peers)
-        if (this.isLinked(peer) && this.#sender.send(peer, { kind: 'sampleRequest' })) asked.push(peer);
+        if (this.isLinked(peer) && sendMessage(this.parts, peer, { kind: 'sampleRequest' })) asked.push(peer);
     });
     for (const peer of asked) this.#asked.add(peer);
     return asked;
   }
 
-  /** The leader, the term or a link may be another. */
-  changed(): void {
-    const { leader, term } = this.#loop.core;
-    this.handler?.changed(leader, term);
+  override leaderChanged(): void {
+    this.handler?.changed(this.core.leader, this.core.term);
+  }
+
+  override linkUp(): void {
+    this.leaderChanged();
+  }
+
+  override linkLost(): void {
+    this.leaderChanged();
   }
 
   receive(peer: NodeId, message: SampleRequest | SampleReply): void {
@@ -80,12 +76,12 @@ export class PeerMonitor {
   }
 
   #answer(peer: NodeId): void {
-    const nowMs = this.#parts.clock.monotonicMs();
+    const nowMs = this.parts.clock.monotonicMs();
     const lastMs = this.#answeredAtMs.get(peer) ?? Number.NEGATIVE_INFINITY;
     if (this.handler === null || nowMs - lastMs < ANSWER_INTERVAL_MS_MIN) return;
     this.#answeredAtMs.set(peer, nowMs);
     const bytes = this.handler.describe();
     // The peer would close the link if the sample were longer.
-    if (bytes.length <= SAMPLE_BYTES_MAX) this.#sender.send(peer, { kind: 'sampleReply', bytes });
+    if (bytes.length <= SAMPLE_BYTES_MAX) sendMessage(this.parts, peer, { kind: 'sampleReply', bytes });
   }
 }

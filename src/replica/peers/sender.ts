@@ -1,78 +1,78 @@
 import type { Heartbeat, Message, NodeId } from '../../raft/state/types.ts';
+import { Component } from '../component.ts';
+import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import type { StoreView } from '../store-view.ts';
 import { CommitNews } from './commit-news.ts';
-import type { ClockedReply, PeerMessage } from './messages.ts';
-import { encodeMessage } from './wire.ts';
+import type { ClockedReply } from './messages.ts';
+import { sendMessage } from './wire.ts';
 
 /**
- * Sends messages to the peers. A `commit` message goes only to a follower that waits for it, at the end of the turn,
- * unless an append carries the same news before (see `CommitNews`), and to one that gets the answer to a read.
+ * Sends the messages of the core, and adds what the core does not know. It holds `commit` messages back until the end
+ * of the turn (`CommitNews`), measures how long heartbeats take, and writes this node's time into replies to them.
  */
-export class Sender {
-  readonly #parts: Parts;
+export class Sender extends Component {
   readonly #view: Pick<StoreView, 'isFollowed'>;
   readonly #commitNews = new CommitNews();
   /** By peer: the heartbeat whose round trip is measured, one at a time. */
   readonly #timed = new Map<NodeId, { readonly term: number; readonly round: number; readonly sentAtMs: number }>();
 
-  constructor(parts: Parts, view: Pick<StoreView, 'isFollowed'>) {
-    this.#parts = parts;
+  constructor(parts: Parts, loop: Loop, view: Pick<StoreView, 'isFollowed'>) {
+    super(parts, loop);
     this.#view = view;
   }
 
-  /** A message that the core asks for. */
-  sendCoreMessage(message: Message): void {
-    if (message.kind === 'commit') {
-      this.#commitNews.hold(message);
-      return;
+  send(message: Message): void {
+    const { parts } = this;
+    switch (message.kind) {
+      case 'commit':
+        this.#commitNews.hold(message);
+        return;
+      case 'heartbeat':
+        if (sendMessage(parts, message.to, message)) this.#time(message);
+        return;
+      case 'heartbeatReply':
+        // The spread comes last, because Node.js 20 takes microseconds for properties after one.
+        sendMessage(parts, message.to, { wallMs: parts.clock.wallMs(), isFollowed: this.#view.isFollowed, ...message });
+        return;
+      case 'append':
+        this.#commitNews.appended(message);
+        break;
+      case 'readIndexReply':
+        // The reader can serve its clients only once it knows that the entry is committed.
+        this.#sendCommit(message.to);
+        break;
     }
-    if (message.kind === 'heartbeatReply') {
-      // In this order: Node.js 20 takes microseconds for properties that come after those of another object.
-      this.send(message.to, { wallMs: this.#parts.clock.wallMs(), isFollowed: this.#view.isFollowed, ...message });
-      return;
-    }
-    if (message.kind === 'append') this.#commitNews.appended(message);
-    // The reader can serve its clients only once it knows that the entry is committed.
-    if (message.kind === 'readIndexReply') this.#sendCommit(message.to);
-    if (this.send(message.to, message) && message.kind === 'heartbeat') this.#time(message);
+    sendMessage(parts, message.to, message);
   }
 
   #time({ to, term, round }: Heartbeat): void {
     if (this.#timed.get(to)?.term === term) return;
-    this.#timed.set(to, { term, round, sentAtMs: this.#parts.clock.monotonicMs() });
-  }
-
-  /** A follower says whether clients follow its store. */
-  follow({ from, isFollowed }: ClockedReply): void {
-    this.#commitNews.follow(from, isFollowed);
+    this.#timed.set(to, { term, round, sentAtMs: this.parts.clock.monotonicMs() });
   }
 
   /**
-   * Returns when the heartbeat was sent that a peer has answered; null if that is not known. Answers come in order, so
-   * one to a later heartbeat says that the one that was timed is lost.
+   * Returns when the heartbeat was sent that a peer has answered; null if it was not the timed one. Replies come in
+   * order, so a reply to a later heartbeat shows that the timed one is lost.
    */
-  heartbeatAnswered({ from: peer, round }: ClockedReply): number | null {
+  heartbeatAnswered({ from: peer, round, isFollowed }: ClockedReply): number | null {
+    this.#commitNews.follow(peer, isFollowed);
     const timed = this.#timed.get(peer);
     if (timed === undefined || round < timed.round) return null;
     this.#timed.delete(peer);
     if (round > timed.round) return null;
-    const { clock, metrics } = this.#parts;
+    const { clock, metrics } = this.parts;
     metrics.roundTrip(peer, clock.monotonicMs() - timed.sentAtMs);
     return timed.sentAtMs;
   }
 
-  /** False if the message was dropped. */
-  send(to: NodeId, message: PeerMessage): boolean {
-    return this.#parts.transport.send(to, encodeMessage(message));
-  }
-
-  endTurn(): void {
+  /** To be called after the appends of a turn were sent: they say what is committed, which may be enough. */
+  sendCommits(): void {
     for (const peer of this.#commitNews.waiting) this.#sendCommit(peer);
   }
 
   #sendCommit(peer: NodeId): void {
     const message = this.#commitNews.take(peer);
-    if (message !== undefined) this.send(message.to, message);
+    if (message !== undefined) sendMessage(this.parts, peer, message);
   }
 }

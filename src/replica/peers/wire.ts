@@ -16,6 +16,7 @@ import {
   type PreVoteReply,
   type VoteReply,
 } from '../../raft/state/types.ts';
+import type { Parts } from '../parts.ts';
 import { invalid, type PeerMessage, SAMPLE_BYTES_MAX } from './messages.ts';
 
 /**
@@ -264,6 +265,11 @@ export const CODES = Object.fromEntries(Object.entries(FORMS).map(([kind, { code
 
 const BY_CODE: (Form<PeerMessage> | undefined)[] = [];
 for (const form of Object.values(FORMS)) BY_CODE[form.code] = form as Form<PeerMessage>;
+
+/** Returns false if the message was dropped, because there is no link or it is full. */
+export function sendMessage({ transport }: Parts, to: NodeId, message: PeerMessage): boolean {
+  return transport.send(to, encodeMessage(message));
+}
 
 export function encodeMessage(message: PeerMessage): Buffer[] {
   // TypeScript does not see that the form is the one of this kind.

@@ -1,8 +1,6 @@
 import type { NodeId } from '../../raft/state/types.ts';
-import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
-import { type BulkMessage, encodeBulk, type SnapshotRead } from './bulk-wire.ts';
-import { FileWork } from './file-work.ts';
+import { Component } from '../component.ts';
+import { encodeBulk, type SnapshotRead } from './bulk-wire.ts';
 
 /**
  * The leader's side of a transfer: answers each request for a piece of a snapshot file, and keeps the file for as long
@@ -29,64 +27,53 @@ interface Reader {
  */
 const REQUESTS_WAITING_MAX = 1024;
 
-export class SnapshotServer {
-  readonly #parts: Parts;
-  readonly #loop: Loop;
-  readonly #stalledMs: number;
+export class SnapshotServer extends Component {
+  readonly #stalledMs = STALLED_TIMEOUTS * this.parts.timing.electionTimeoutMs;
   readonly #readers = new Map<NodeId, Reader>();
-  readonly #work: FileWork;
+  /** Resolves when all requests are answered. They take turns: a piece that overtakes another is asked for again. */
+  #work: Promise<void> = Promise.resolve();
   /** Requests that are not being answered yet. */
   #waiting = 0;
 
-  constructor(parts: Parts, loop: Loop) {
-    this.#parts = parts;
-    this.#loop = loop;
-    this.#work = new FileWork((error) => loop.fail(error));
-    this.#stalledMs = STALLED_TIMEOUTS * parts.timing.electionTimeoutMs;
-  }
-
   receive(from: NodeId, request: SnapshotRead): void {
-    const { snapshots, clock, limits } = this.#parts;
-    const { index, term, offset } = request;
     // The follower asks again for what it does not get.
     if (this.#waiting >= REQUESTS_WAITING_MAX) return;
     this.#waiting++;
-    const reader = this.#hold(from, index, term, clock.monotonicMs());
-    const beginsAgain = offset === 0 && reader.hasAll;
+    const reader = this.#hold(from, request.index, request.term, this.parts.clock.monotonicMs());
+    const beginsAgain = request.offset === 0 && reader.hasAll;
     if (beginsAgain) reader.hasAll = false;
-    // One read after the other: a piece that overtakes another would have to be asked for again.
-    this.#work.add(async () => {
-      this.#waiting--;
-      // An operation before this one may have failed.
-      if (this.#loop.ended !== null) return;
-      // The follower has all pieces and begins again, so they did not verify. If the file is damaged, `verify` moves it
-      // aside, and the snapshotter takes another snapshot.
-      if (beginsAgain) await snapshots.verify(index, term);
-      const piece = await snapshots.read(index, term, offset, Math.min(request.length, limits.transferPieceBytes));
-      if (piece !== null) {
-        const { bytes, byteLength } = piece;
-        if (offset + bytes.length >= byteLength) reader.hasAll = true;
-        this.#send(from, { kind: 'piece', index, term, offset, byteLength, bytes });
-        return;
-      }
-      this.#send(from, { kind: 'gone', index, term });
-      // Otherwise the leader would offer the missing snapshot again and again.
-      this.#stalled(from);
-    });
+    this.#work = this.#work
+      .then(() => this.#answer(from, request, reader, beginsAgain))
+      .catch((error) => this.loop.fail(error));
   }
 
-  #send(to: NodeId, message: BulkMessage): void {
-    this.#parts.transport.sendBulk(to, encodeBulk(message));
+  async #answer(to: NodeId, request: SnapshotRead, reader: Reader, beginsAgain: boolean): Promise<void> {
+    const { snapshots, limits, transport } = this.parts;
+    const { index, term, offset } = request;
+    this.#waiting--;
+    if (this.loop.ended !== null) return;
+    // The follower has all pieces and begins again, so they did not verify. If the file is damaged, `verify` moves it
+    // aside, and the snapshotter takes another snapshot.
+    if (beginsAgain) await snapshots.verify(index, term);
+    const piece = await snapshots.read(index, term, offset, Math.min(request.length, limits.transferPieceBytes));
+    if (piece === null) {
+      transport.sendBulk(to, encodeBulk({ kind: 'gone', index, term }));
+      // Otherwise the leader would offer the missing snapshot again and again.
+      this.#stalled(to);
+      return;
+    }
+    const { bytes, byteLength } = piece;
+    if (offset + bytes.length >= byteLength) reader.hasAll = true;
+    transport.sendBulk(to, encodeBulk({ kind: 'piece', index, term, offset, byteLength, bytes }));
   }
 
   /** A follower that has not asked for long, or for what is gone, is probed again. */
   #stalled(peer: NodeId): void {
-    this.#loop.run(() => this.#loop.put({ kind: 'snapshotStalled', peer }));
+    this.loop.put({ kind: 'snapshotStalled', peer });
   }
 
-  /** Resolves once no read of a snapshot file is under way. */
-  async whenIdle(): Promise<void> {
-    await this.#work.whenDone();
+  override whenIdle(): Promise<void> {
+    return this.#work;
   }
 
   #hold(from: NodeId, index: number, term: number, nowMs: number): Reader {
@@ -96,16 +83,15 @@ export class SnapshotServer {
       return known;
     }
     known?.release?.();
-    const release = this.#parts.snapshots.hold(index, term);
+    const release = this.parts.snapshots.hold(index, term);
     const reader = { index, term, release, askedAtMs: nowMs, hasAll: false };
     this.#readers.set(from, reader);
     return reader;
   }
 
   /** Releases snapshots that no follower reads any more, and reports followers that have fallen silent. */
-  tick(): void {
-    const { leading } = this.#loop.core;
-    const nowMs = this.#parts.clock.monotonicMs();
+  override tick(nowMs: number): void {
+    const { leading } = this.core;
     for (const [peer, progress] of leading?.progress ?? []) {
       if (progress.state !== 'snapshot') continue;
       const reader = this.#readers.get(peer);

@@ -1,7 +1,8 @@
 import { encodeConfiguration } from '../../raft/state/configuration.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { SnapshotInfo, SnapshotWriter } from '../../storage/snapshots/types.ts';
-import { type Loop, onceDone } from '../node-loop.ts';
+import { Component } from '../component.ts';
+import type { Loop } from '../node-loop.ts';
 import type { OwnerParts } from '../parts.ts';
 import type { Applier } from '../writes/applier.ts';
 
@@ -29,21 +30,18 @@ const EARLIEST_SHARE = 0.75;
 /** How often the log is compacted: to measure its tail is to look at each entry in it, some thousands. */
 const COMPACTION_INTERVAL_MS = 1000;
 
-export class Snapshotter {
-  readonly #parts: OwnerParts;
-  readonly #loop: Loop;
+export class Snapshotter extends Component<OwnerParts> {
   readonly #applier: Applier;
   /** The snapshot that is being written. */
   #running: Promise<SnapshotInfo | null> | null = null;
-  /** `bytesApplied` as of the newest snapshot; less than 0 by what a start found after it. */
+  /** `Applier.bytesApplied` as of the newest snapshot. Negative if the snapshot is older than this process. */
   #bytesAtSnapshot: number;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
   #compactedAtMs = Number.NEGATIVE_INFINITY;
 
-  /** `bytesSince`: bytes of log after the newest snapshot at the start of this incarnation. */
+  /** @param bytesSince the length of the log behind the newest snapshot */
   constructor(parts: OwnerParts, loop: Loop, applier: Applier, bytesSince: number) {
-    this.#parts = parts;
-    this.#loop = loop;
+    super(parts, loop);
     this.#applier = applier;
     this.#bytesAtSnapshot = -bytesSince;
   }
@@ -52,35 +50,35 @@ export class Snapshotter {
     return this.#running !== null;
   }
 
-  entriesApplied(): void {
+  override entriesApplied(): void {
     this.#beginIfDue();
   }
 
   #beginIfDue(): void {
-    if (this.#running !== null || !this.#parts.stateMachine.isWhole) return;
+    if (this.#running !== null || !this.parts.stateMachine.isWhole) return;
     const bytesSince = this.#applier.bytesApplied - this.#bytesAtSnapshot;
     const isDue = this.#newestIsMissing() || bytesSince >= this.#thresholdBytes();
-    if (isDue && this.#parts.clock.monotonicMs() >= this.#notBeforeMs) void this.#begin();
+    if (isDue && this.parts.clock.monotonicMs() >= this.#notBeforeMs) void this.#begin();
   }
 
-  /**
-   * To be called now and then. Compacts again, because a follower may need less of the log by now, and a log file that
-   * lagged has caught up.
-   */
-  tick(): void {
+  /** Compacts again, because a follower may need less of the log by now, and a log file that lagged has caught up. */
+  override tick(nowMs: number): void {
     this.#beginIfDue();
-    if (this.#parts.clock.monotonicMs() - this.#compactedAtMs >= COMPACTION_INTERVAL_MS) this.#compact();
+    if (nowMs - this.#compactedAtMs >= COMPACTION_INTERVAL_MS) this.#compact();
   }
 
-  /** Lets the log go up to the newest snapshot, but for a tail, and then the log file as far as the core's log. */
+  /** Asks the core to drop its log up to the newest snapshot, but for a tail. `compactFile` follows. */
   #compact(): void {
-    const { wal, limits, clock, snapshots } = this.#parts;
+    const { wal, limits, clock, snapshots } = this.parts;
     this.#compactedAtMs = clock.monotonicMs();
-    const { log } = this.#loop.core;
     const newest = snapshots.newest?.index ?? 0;
-    if (newest > log.snapshotIndex)
-      this.#loop.put({ kind: 'compact', index: Math.min(newest, wal.indexBehind(limits.logTailBytes)) });
-    onceDone(this.#loop, wal.compact(log.snapshotIndex, this.#thresholdBytes()), () => {});
+    const isDone = newest <= this.core.log.snapshotIndex;
+    this.loop.put({ kind: 'compact', index: isDone ? newest : Math.min(newest, wal.indexBehind(limits.logTailBytes)) });
+  }
+
+  /** The core has dropped as much of its log as it can do without. The log file drops the same. */
+  compactFile(): void {
+    this.parts.wal.compact(this.core.log.snapshotIndex, this.#thresholdBytes()).catch((error) => this.loop.fail(error));
   }
 
   /**
@@ -88,13 +86,12 @@ export class Snapshotter {
    * before it, so another is needed even without new entries.
    */
   #newestIsMissing(): boolean {
-    const { core } = this.#loop;
-    return (this.#parts.snapshots.newest?.index ?? 0) < (core.snapshot?.index ?? 0);
+    return (this.parts.snapshots.newest?.index ?? 0) < (this.core.snapshot?.index ?? 0);
   }
 
   #thresholdBytes(): number {
-    const { limits, snapshots } = this.#parts;
-    const { core } = this.#loop;
+    const { limits, snapshots } = this.parts;
+    const { core } = this;
     const { voters } = core.configurations.current;
     const place = Math.max(0, voters.indexOf(core.id));
     const share = EARLIEST_SHARE + ((1 - EARLIEST_SHARE) * place) / Math.max(1, voters.length - 1);
@@ -107,13 +104,13 @@ export class Snapshotter {
    * ended, or it is not wanted any more.
    */
   async take(isWanted = () => true): Promise<SnapshotInfo | null> {
-    const { snapshots, stateMachine } = this.#parts;
+    const { snapshots, stateMachine } = this.parts;
     const wanted = stateMachine.appliedIndex;
     // A received snapshot that has replaced the state meanwhile holds what is wanted, too.
     const isThere = () => (snapshots.newest?.index ?? -1) >= wanted;
     for (;;) {
       // The state of a node that is out of service may be wrong.
-      if (this.#loop.ended !== null || !isWanted()) return null;
+      if (this.loop.ended !== null || !isWanted()) return null;
       if (isThere()) return snapshots.newest;
       if (this.#running !== null) await this.#running;
       else if (!stateMachine.isWhole) await this.#endOfTurn();
@@ -122,10 +119,10 @@ export class Snapshotter {
   }
 
   #endOfTurn(): Promise<void> {
-    return new Promise((resolve) => this.#parts.clock.endOfTurn(resolve));
+    return new Promise((resolve) => this.parts.clock.endOfTurn(resolve));
   }
 
-  /** `isWanted`: only of use to others. The node needs its own snapshots, which let the log go, in any case. */
+  /** A snapshot for a backup is abandoned once `isWanted` returns false. */
   #begin(isWanted = () => true): Promise<SnapshotInfo | null> {
     this.#running = this.#write(isWanted)
       .catch((error: unknown) => this.#failed(error))
@@ -135,20 +132,18 @@ export class Snapshotter {
     return this.#running;
   }
 
-  /** A received snapshot has replaced the state. */
-  installed(): void {
+  override snapshotInstalled(): void {
     this.#bytesAtSnapshot = this.#applier.bytesApplied;
   }
 
-  /** Resolves once nothing is being written any more. To be called when the loop has ended. */
-  async whenIdle(): Promise<void> {
+  override async whenIdle(): Promise<void> {
     await this.#running;
   }
 
   async #write(isWanted: () => boolean): Promise<SnapshotInfo | null> {
-    const { snapshots, clock, logger, observer, metrics, limits } = this.#parts;
-    const { core } = this.#loop;
-    const index = this.#parts.stateMachine.appliedIndex;
+    const { snapshots, clock, logger, observer, metrics, limits } = this.parts;
+    const { core } = this;
+    const index = this.parts.stateMachine.appliedIndex;
     const term = core.log.termAt(index);
     const logDigest = core.log.digestAt(index);
     const members = core.configurations.asOf(index);
@@ -158,12 +153,12 @@ export class Snapshotter {
     const bytesAtBegin = this.#applier.bytesApplied;
     const startedMs = clock.monotonicMs();
     observer?.snapshotBegins(index);
-    const iterator = this.#parts.stateMachine.beginSnapshot();
+    const iterator = this.parts.stateMachine.beginSnapshot();
     let writer: SnapshotWriter | null = null;
     try {
       writer = await snapshots.write({ index, term, configuration, logDigest });
       for (;;) {
-        await this.#loop.longWorkTurn();
+        await this.loop.longWorkTurn();
         // A received snapshot that replaces the state closes the iterator.
         if (!iterator.isOpen || !isWanted()) {
           await writer.abandon();
@@ -181,8 +176,8 @@ export class Snapshotter {
       const tookMs = Math.round(clock.monotonicMs() - startedMs);
       metrics.snapshots.recordMs(tookMs);
       logger.info({ index, bytes: info.byteLength, tookMs }, 'took a snapshot');
-      this.#loop.run(() => {
-        this.#loop.put({ kind: 'snapshotStored', index, term });
+      this.loop.run(() => {
+        this.loop.put({ kind: 'snapshotStored', index, term });
         this.#compact();
       });
       return info;
@@ -196,9 +191,9 @@ export class Snapshotter {
 
   /** Nothing was promised of a snapshot that is not finished, so a full disk only puts it off. */
   #failed(error: unknown): null {
-    const { clock, logger } = this.#parts;
+    const { clock, logger } = this.parts;
     if (!isDiskFull(error)) {
-      this.#loop.fail(error);
+      this.loop.fail(error);
       return null;
     }
     this.#notBeforeMs = clock.monotonicMs() + RETRY_MS;

@@ -3,10 +3,10 @@ import { readBatchHeader } from '../../kv/operations/batch.ts';
 import type { Pace } from '../../kv/operations/operations.ts';
 import { ENTRY_HEADER_BYTES, readEntry } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
+import { Component } from '../component.ts';
 import { applyEntry } from '../log/apply-entry.ts';
 import { type Loop, onceDone } from '../node-loop.ts';
 import type { OwnerParts } from '../parts.ts';
-import type { Failure } from '../types.ts';
 import type { OwnBatch } from './own-batch.ts';
 import type { Proposer } from './proposer.ts';
 
@@ -22,16 +22,14 @@ import type { Proposer } from './proposer.ts';
  * effect, but `appliedIndex`, snapshots and digests are those of whole entries.
  */
 
-/** Answers wait for entries to be applied. So in one turn that may take so many times as long as all long work. */
+/** A slice may take so many times `longWorkMs`. It gets more than other long work, because clients wait for it. */
 export const APPLY_SHARE = 10;
 /** The size of one read from disk while the applier catches up from there. */
 const READ_BYTES = 4 * 1024 * 1024;
 
-interface ApplierEvents {
-  /** A registration of this node, by this incarnation or another one, has begun a session. */
-  registered(): void;
-  /** The checkpoint entry at `index` was applied, and nothing after it. */
-  checkpoint(index: number): void;
+/** Called when the checkpoint entry at `index` was applied, and nothing after it. */
+interface CheckpointListener {
+  checkpointApplied(index: number): void;
 }
 
 interface PartialEntry {
@@ -48,14 +46,12 @@ type Phase =
   /** The next entries are being read from disk. */
   | 'reading';
 
-export class Applier implements Pace {
+export class Applier extends Component<OwnerParts> implements Pace {
   /** Bytes of the entries that were applied since the start. */
   bytesApplied = 0;
-  readonly stepBytes: number;
-  readonly #parts: OwnerParts;
-  readonly #loop: Loop;
+  readonly stepBytes = this.parts.limits.applyStepBytes;
   readonly #proposer: Proposer;
-  readonly #events: ApplierEvents;
+  readonly #checkpoints: CheckpointListener;
   #sliceBeganMs = 0;
   #phase: Phase = 'ready';
   /** The entry that is partly applied. */
@@ -63,16 +59,14 @@ export class Applier implements Pace {
   /** Entries that were read from disk and are not applied yet, the next one last. */
   #fromDisk: Buffer[] = [];
 
-  constructor(parts: OwnerParts, loop: Loop, proposer: Proposer, events: ApplierEvents) {
-    this.#parts = parts;
-    this.#loop = loop;
+  constructor(parts: OwnerParts, loop: Loop, proposer: Proposer, checkpoints: CheckpointListener) {
+    super(parts, loop);
     this.#proposer = proposer;
-    this.#events = events;
-    this.stepBytes = parts.limits.applyStepBytes;
+    this.#checkpoints = checkpoints;
   }
 
   get #appliedIndex(): number {
-    return this.#parts.stateMachine.appliedIndex;
+    return this.parts.stateMachine.appliedIndex;
   }
 
   /**
@@ -88,23 +82,23 @@ export class Applier implements Pace {
    * each turn, too. Returns whether it has applied anything.
    */
   applySlice(): boolean {
-    if (this.#phase === 'reading' || this.#appliedIndex === this.#loop.core.log.commitIndex) return false;
+    if (this.#phase === 'reading' || this.#appliedIndex === this.core.log.commitIndex) return false;
     const from = this.#appliedIndex;
-    this.#sliceBeganMs = this.#parts.clock.monotonicMs();
+    this.#sliceBeganMs = this.parts.clock.monotonicMs();
     // An entry that goes on after a pause keeps its beginning, so its measured time includes the pause.
-    if (this.#partial === null) this.#parts.metrics.beginApplying();
+    if (this.#partial === null) this.parts.metrics.beginApplying();
     this.#phase = this.#applyUntilOver();
-    if (this.#appliedIndex > from) this.#loop.put({ kind: 'applied', index: this.#appliedIndex });
+    if (this.#appliedIndex > from) this.loop.put({ kind: 'applied', index: this.#appliedIndex });
     return true;
   }
 
   isOver(): boolean {
-    return this.#parts.clock.monotonicMs() - this.#sliceBeganMs >= APPLY_SHARE * this.#parts.limits.longWorkMs;
+    return this.parts.clock.monotonicMs() - this.#sliceBeganMs >= APPLY_SHARE * this.parts.limits.longWorkMs;
   }
 
-  /** Returns what follows. The end of a read from disk begins the next slice. */
+  /** Returns the next phase. */
   #applyUntilOver(): Phase {
-    const { log } = this.#loop.core;
+    const { log } = this.core;
     if (this.#partial !== null) {
       // The slice ends here even if there is time left. Otherwise slices
       // might always end within an entry, and no snapshot could begin.
@@ -125,20 +119,10 @@ export class Applier implements Pace {
     return 'ready';
   }
 
-  /** Tells the writes of the entry that is partly applied that have no result yet. Returns their number. */
-  failAll(failure: Failure): number {
-    return this.#partial?.own?.fail(failure) ?? 0;
-  }
-
-  /**
-   * The state was replaced by that of a snapshot. Returns the number of writes whose results that has cut off.
-   */
-  installed(): number {
-    const overtaken = this.failAll('overtaken');
+  override snapshotInstalled(): void {
     this.#partial = null;
     this.#fromDisk = [];
     this.#phase = 'ready';
-    return overtaken;
   }
 
   #apply(entry: Entry): void {
@@ -149,14 +133,13 @@ export class Applier implements Pace {
       );
     }
     const header = entry.kind === 'data' ? readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES) : null;
-    const own = header && this.#proposer.take(header.proposer, header.sessionId, header.sequence);
-    const outcome = applyEntry(this.#parts.stateMachine, entry, own, this);
+    const own = header && this.#proposer.find(header);
+    const outcome = applyEntry(this.parts.stateMachine, entry, own, this);
     if (outcome === 'paused') {
       this.#partial = { entry, own };
       return;
     }
-    // This node proposes nothing above the level. So another process has written such a batch under the id of this
-    // node, which only TLS prevents.
+    // `aboveLevel` is no fault of this node: without TLS, another process can write such a batch under its id.
     if (own !== null && outcome !== 'applied' && outcome !== 'aboveLevel') {
       throw new RaftkvError(
         'INVARIANT_BROKEN',
@@ -164,12 +147,12 @@ export class Applier implements Pace {
       );
     }
     this.#finish(entry, own);
-    if (outcome === 'registered' && header?.proposer === this.#parts.nodeId) this.#events.registered();
-    else if (outcome === 'checkpoint') this.#events.checkpoint(entry.index);
+    if (outcome === 'registered' && header?.proposer === this.parts.nodeId) this.#proposer.followSession();
+    if (outcome === 'checkpoint') this.#checkpoints.checkpointApplied(entry.index);
   }
 
   #resume({ entry, own }: PartialEntry): void {
-    if (this.#parts.stateMachine.resume(this) === 'paused') return;
+    if (this.parts.stateMachine.resume(this) === 'paused') return;
     this.#partial = null;
     this.#finish(entry, own);
   }
@@ -177,27 +160,26 @@ export class Applier implements Pace {
   #finish(entry: Entry, own: OwnBatch | null): void {
     this.bytesApplied += entry.bytes.length;
     if (entry.kind !== 'data') return;
-    const { metrics, observer } = this.#parts;
+    const { metrics, observer } = this.parts;
     if (own === null) metrics.entryApplied();
     else {
       metrics.clientBatchApplied(own.acceptedAtMs, own.answered, entry.bytes.length);
-      // Another process has written fewer commands under this number.
-      if (own.answered < own.completions.length) own.fail('overtaken');
+      this.#proposer.applied();
     }
     observer?.applied(entry);
   }
 
   #readBack(): void {
-    const { log } = this.#loop.core;
+    const { log } = this.core;
     const appliedIndex = this.#appliedIndex;
     const last = Math.min(log.commitIndex, log.firstCachedIndex - 1);
     // A snapshot may be installed in their place meanwhile. Then it does not matter whether the disk could read them.
     const isOvertaken = () => this.#appliedIndex !== appliedIndex;
-    const read = this.#parts.wal.read(appliedIndex + 1, last, READ_BYTES).catch((error) => {
+    const read = this.parts.wal.read(appliedIndex + 1, last, READ_BYTES).catch((error) => {
       if (!isOvertaken()) throw error;
       return [];
     });
-    onceDone(this.#loop, read, (records) => {
+    onceDone(this.loop, read, (records) => {
       if (isOvertaken()) return;
       this.#phase = 'ready';
       this.#fromDisk = records.toReversed();

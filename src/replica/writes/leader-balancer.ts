@@ -1,4 +1,5 @@
 import { NO_NODE, type NodeId } from '../../raft/state/types.ts';
+import { Component } from '../component.ts';
 
 /**
  * Proposes a transfer of leadership to the follower that proposes nearly all writes (docs/why/raft.md, "Leadership goes
@@ -21,37 +22,36 @@ const SHARE_MIN = 0.9;
  */
 const PAUSE_MS = 10_000;
 
-export class LeaderBalancer {
-  readonly #nodeId: NodeId;
+export class LeaderBalancer extends Component {
   readonly #batches = new Map<NodeId, number>();
   #windowEndsMs = 0;
   #dominant: NodeId = NO_NODE;
   #windowsWon = 0;
   #quietUntilMs = 0;
 
-  constructor(nodeId: NodeId) {
-    this.#nodeId = nodeId;
-  }
-
   /** The leader took a batch of `proposer`. */
   count(proposer: NodeId): void {
     this.#batches.set(proposer, (this.#batches.get(proposer) ?? 0) + 1);
   }
 
-  /** This node has become leader: starts counting from zero. */
-  begin(nowMs: number): void {
+  override leaderChanged(): void {
     this.#dominant = NO_NODE;
-    this.#startWindow(nowMs);
+    this.#startWindow(this.parts.clock.monotonicMs());
+  }
+
+  override tick(nowMs: number): void {
+    const to = this.loop.acceptsProposals ? this.#successor(nowMs) : NO_NODE;
+    if (to !== NO_NODE) this.loop.put({ kind: 'transferLeadership', to });
   }
 
   /** The node that should lead instead of this one, or `NO_NODE`. */
-  successor(nowMs: number): NodeId {
+  #successor(nowMs: number): NodeId {
     if (nowMs < this.#windowEndsMs) return NO_NODE;
     const winner = this.#winner();
     this.#windowsWon = winner === this.#dominant ? this.#windowsWon + 1 : 1;
     this.#dominant = winner;
     this.#startWindow(nowMs);
-    if (winner === NO_NODE || winner === this.#nodeId) return NO_NODE;
+    if (winner === NO_NODE || winner === this.parts.nodeId) return NO_NODE;
     if (this.#windowsWon < WINDOWS_AGREEING || nowMs < this.#quietUntilMs) return NO_NODE;
     this.#quietUntilMs = nowMs + PAUSE_MS;
     return winner;

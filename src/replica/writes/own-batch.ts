@@ -3,12 +3,13 @@ import type { Item, ResultCode, ResultSink } from '../../kv/operations/operation
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import type { Failure, WriteCompletion } from '../types.ts';
 
+const NOBODY: readonly WriteCompletion[] = [];
+
 /**
- * A batch of this node's clients until it is applied. Whoever is sent its bytes keeps them, in a log or in a link that
- * has not sent them yet, and a leader writes the time and the header of the entry into them. So nobody is sent bytes
- * that another one has.
+ * A batch of this node's clients. While it is applied, it gives each result to the completion of its command.
  *
- * When it is applied, it gives each result to the completion of its command.
+ * The receiver of its bytes keeps them, in a link or in the log, and a leader writes the time and the header of the
+ * entry into them. So the bytes are copied before they are sent a second time or changed.
  */
 export class OwnBatch implements ResultSink {
   /** Changes only when the batch goes to another session. */
@@ -19,10 +20,10 @@ export class OwnBatch implements ResultSink {
   completions: readonly WriteCompletion[];
   /** The number of commands that have their results. */
   answered = 0;
-  /** A leader may have it, and so it may take effect in this session. */
-  isSent = false;
+  /** A leader may have it under its present session and sequence. */
+  mayTakeEffect = false;
   #bytes: Buffer;
-  /** Somebody else has `#bytes`. */
+  /** `#bytes` were sent. */
   #isTaken = false;
 
   constructor(sequence: number, bytes: Buffer, acceptedAtMs: number, completions: WriteCompletion[]) {
@@ -37,14 +38,14 @@ export class OwnBatch implements ResultSink {
   send(take: (bytes: Buffer) => boolean): boolean {
     if (!take(this.#free())) return false;
     this.#isTaken = true;
-    this.isSent = true;
+    this.mayTakeEffect = true;
     return true;
   }
 
   moveTo(sessionId: number, sequence: number): void {
     setBatchSession(this.#free(), ENTRY_HEADER_BYTES, sessionId, sequence);
     this.sequence = sequence;
-    this.isSent = false;
+    this.mayTakeEffect = false;
   }
 
   result(position: number, code: ResultCode, item: Item | null, text: string): void {
@@ -54,13 +55,13 @@ export class OwnBatch implements ResultSink {
 
   /** Tells all commands that have no result yet. Returns their number. */
   fail(failure: Failure): number {
-    const left = this.completions.slice(this.answered);
-    this.completions = [];
-    for (const completion of left) completion.writeFailed(failure);
-    return left.length;
+    const { completions, answered } = this;
+    this.completions = NOBODY;
+    for (let i = answered; i < completions.length; i++) completions[i]?.writeFailed(failure);
+    return Math.max(0, completions.length - answered);
   }
 
-  /** The bytes, which nobody else has. */
+  /** Returns the bytes in memory that nobody else has. */
   #free(): Buffer {
     if (this.#isTaken) this.#bytes = Buffer.from(this.#bytes);
     this.#isTaken = false;

@@ -1,83 +1,58 @@
+import type { BatchHeader } from '../../kv/operations/batch.ts';
 import { BatchBuilder } from '../../kv/operations/batch-builder.ts';
 import type { WriteCommand } from '../../kv/operations/operations.ts';
-import type { SessionProgress } from '../../kv/sessions.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
-import type { Parts } from '../parts.ts';
+import { Component } from '../component.ts';
 import type { Failure, WriteCompletion } from '../types.ts';
 import { OwnBatch } from './own-batch.ts';
 import { NO_SESSION, OwnSession } from './own-session.ts';
 import { Queue } from './queue.ts';
 
 /**
- * The writes that this node has accepted from its own clients: gathered into one batch a turn, numbered, kept and sent
- * again until applied. A batch keeps its place whatever becomes of its clients, so as long as this process runs, a
- * write that was once accepted is applied exactly once.
+ * Keeps the writes that this node has accepted from its own clients, in numbered batches, until they are applied. A
+ * batch keeps its place even if its clients are told of a timeout. So as long as this process runs, a write that was
+ * accepted is applied exactly once.
  *
- *   add ──▶ open batch ──(end of turn)──▶ unapplied, oldest first ──▶ leader ──▶ log ──▶ complete: results to the completions
+ *   add ─▶ open batch ─ closeBatch ─▶ numbered ─ sendNew ─▶ sent ─ find ─▶ being applied ─ applied ─▶ forgotten
  *
- * Batches are proposed in a session (`OwnSession`). If it ends, the batches that are not applied go to the next one.
+ * The numbers count within a session (`OwnSession`). If that ends, the batches that are not applied go to the next one.
  */
-export class Proposer {
-  readonly session: OwnSession;
-  readonly #parts: Parts;
+export class Proposer extends Component {
+  readonly session = new OwnSession(this.parts);
+  /** The open batch: its commands, and one completion for each. */
   readonly #builder = new BatchBuilder(ENTRY_HEADER_BYTES);
   #completions: WriteCompletion[] = [];
-  /** Accepted and not yet applied, without gaps in their sequences. */
+  /** The closed batches that are not applied, oldest first. Their sequences have no gaps. */
   readonly #batches = new Queue<OwnBatch>();
+  #batchesBytes = 0;
   #nextSequence = 1;
-  /** The leader was sent every batch up to here, in this session. */
+  /** The leader was sent every batch up to this sequence. */
   #sentUpTo = 0;
-  /** The completions of every batch up to here have been called: with results, or with the timeout. */
-  #toldUpTo = 0;
-  #unappliedBytes = 0;
-  /** Commands accepted and not yet answered. */
+  /** The clients of every batch up to this sequence were told of a failure. In a long outage these are many. */
+  #failedUpTo = 0;
+  readonly #waitingForRoom: (() => void)[] = [];
+  /** Commands that were accepted, and are neither applied nor failed. */
   pendingCommands = 0;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
-    this.session = new OwnSession(parts);
-  }
-
   get hasRoom(): boolean {
-    return this.#unappliedBytes + this.#builder.length < this.#parts.limits.pendingWriteBytesMax;
+    return this.#batchesBytes + this.#builder.length < this.parts.limits.pendingWriteBytesMax;
   }
 
-  /** The sequence number of the oldest batch that is not applied; if all are, of the next batch. */
-  get oldestSequence(): number {
-    return this.#nextSequence - this.unapplied;
+  /** Calls back once there is room again, or the replica has ended. */
+  onceRoom(callback: () => void): void {
+    this.#waitingForRoom.push(callback);
   }
 
-  /** Batches accepted and not yet applied. */
+  /** The number of closed batches that are not applied. */
   get unapplied(): number {
     return this.#batches.length;
   }
 
-  /** The row of this node in the session table is another. */
-  sessionChanged(row: SessionProgress): void {
-    if (this.session.follow(row)) this.#moveBatches(row);
+  /** The sequence of the oldest of them; if there is none, of the next batch. */
+  get oldestSequence(): number {
+    return this.#nextSequence - this.unapplied;
   }
 
-  /** Gives all batches that are not applied to a session in which this incarnation has none yet. */
-  #moveBatches({ sessionId, lastSequence }: SessionProgress): void {
-    this.#nextSequence = lastSequence + 1;
-    this.#sentUpTo = 0;
-    this.#toldUpTo = 0;
-    for (let i = 0; i < this.#batches.length; i++) this.#batches.at(i)?.moveTo(sessionId, this.#nextSequence++);
-  }
-
-  /** Gives `take` what the leader has not been sent yet, until that returns false: it has no room. */
-  sendNew(take: (bytes: Buffer) => boolean): void {
-    let sequence = Math.max(this.#sentUpTo + 1, this.oldestSequence);
-    while (this.batch(sequence)?.send(take)) this.#sentUpTo = sequence++;
-  }
-
-  /** What the leader was sent may be lost, or there is another leader. */
-  sendAgain(): void {
-    this.#sentUpTo = 0;
-    this.session.registerAgain();
-  }
-
-  /** The batch of this sequence, if it waits to be applied. */
   batch(sequence: number): OwnBatch | undefined {
     return this.#batches.at(sequence - this.oldestSequence);
   }
@@ -87,89 +62,117 @@ export class Proposer {
    * batch, so that nothing comes between them.
    */
   add(command: WriteCommand, completion: WriteCompletion): void {
-    const isFull = this.#builder.length >= this.#parts.limits.batchBytesMax;
-    // The clock is asked once a batch: asking it costs about as much as encoding a command.
-    if (isFull && this.#completions.at(-1) !== completion) this.closeBatch(this.#parts.clock.monotonicMs());
+    const isFull = this.#builder.length >= this.parts.limits.batchBytesMax;
+    if (isFull && this.#completions.at(-1) !== completion) this.closeBatch(this.parts.clock.monotonicMs());
     this.#builder.add(command);
     this.#completions.push(completion);
     this.pendingCommands++;
   }
 
-  /** Numbers the open batch and puts it after the others; from now on it can be sent. */
+  /** Numbers the open batch and puts it after the others. From now on it can be sent. */
   closeBatch(nowMs: number): void {
     if (this.#builder.count === 0) return;
-    const { nodeId, limits } = this.#parts;
-    const { itemBytesMax, storeBytesMax } = limits;
+    const { nodeId, limits } = this.parts;
     const sequence = this.#nextSequence++;
-    const bytes = this.#builder.seal(nodeId, this.session.id, sequence, itemBytesMax, storeBytesMax);
+    const bytes = this.#builder.seal(nodeId, this.session.id, sequence, limits.itemBytesMax, limits.storeBytesMax);
     this.#batches.push(new OwnBatch(sequence, bytes, nowMs, this.#completions));
-    this.#unappliedBytes += bytes.length;
+    this.#batchesBytes += bytes.length;
     this.#completions = [];
   }
 
-  /**
-   * The batch of these numbers is about to be applied. Returns it if it is this incarnation's own; else null. It takes
-   * the results.
-   */
-  take(proposer: number, sessionId: number, sequence: number): OwnBatch | null {
-    if (proposer !== this.#parts.nodeId || sessionId !== this.session.id || sequence !== this.oldestSequence)
-      return null;
-    const batch = this.#takeOldest();
-    // Another process has written under the id of this node, which only TLS prevents, and has used this number.
+  /** Gives `send` each batch that the leader has not been sent yet, until it returns false because it has no room. */
+  sendNew(send: (bytes: Buffer) => boolean): void {
+    let sequence = Math.max(this.#sentUpTo + 1, this.oldestSequence);
+    while (this.batch(sequence)?.send(send)) this.#sentUpTo = sequence++;
+  }
+
+  /** What the leader was sent may be lost, or there is another leader. */
+  sendAgain(): void {
+    this.#sentUpTo = 0;
+    this.session.registerAgain();
+  }
+
+  /** The entry with this header is about to be applied. Returns its batch if this process has proposed it. */
+  find({ proposer, sessionId, sequence }: Pick<BatchHeader, 'proposer' | 'sessionId' | 'sequence'>): OwnBatch | null {
+    const isNext = proposer === this.parts.nodeId && sessionId === this.session.id && sequence === this.oldestSequence;
+    if (!isNext) return null;
+    const batch = this.#batches.at(0) ?? null;
+    // Without TLS, another process can write under the id of this node, and use up a number of its session.
     if (batch === null) this.#nextSequence++;
-    return batch;
-  }
-
-  #takeOldest(): OwnBatch | null {
-    const batch = this.#batches.shift();
-    if (batch === undefined) return null;
-    this.#unappliedBytes -= batch.byteLength;
-    this.pendingCommands -= batch.completions.length;
+    else batch.mayTakeEffect = true;
     return batch;
   }
 
   /**
-   * A snapshot was installed, with this row for this node. If it still has our session, our batches up to its last
-   * sequence took effect, but their results are lost. If not, the session ended in entries that this node has not seen,
-   * so it cannot know which of the batches that it had sent took effect before. Returns how many writes were overtaken.
+   * The oldest batch is applied. Commands that have no result by now will never get one: a snapshot has overtaken them,
+   * or another process has written fewer commands under this number. Returns how many they are.
    */
-  installed(row: SessionProgress | undefined): number {
-    if (row === undefined) return 0;
-    let overtaken = 0;
-    const isSame = row.sessionId === this.session.id;
-    if (this.session.id !== NO_SESSION) {
-      while (this.#isNext((batch) => (isSame ? batch.sequence <= row.lastSequence : batch.isSent)))
-        overtaken += this.#takeOldest()?.fail('overtaken') ?? 0;
-    }
-    if (isSame) this.#nextSequence = Math.max(this.#nextSequence, row.lastSequence + 1);
-    // Last, because a new session gives the batches that are left new numbers, and takes them for unsent.
-    this.sessionChanged(row);
-    return overtaken;
+  applied(): number {
+    const batch = this.#batches.shift();
+    if (batch === undefined) return 0;
+    this.#batchesBytes -= batch.byteLength;
+    return this.#fail(batch, 'overtaken');
   }
 
-  #isNext(test: (batch: OwnBatch) => boolean): boolean {
-    const next = this.#batches.at(0);
-    return next !== undefined && test(next);
+  /** An entry or a snapshot may have changed the row of this node in the session table. */
+  followSession(): void {
+    const row = this.parts.stateMachine.session(this.parts.nodeId);
+    if (row === undefined || !this.session.follow(row)) return;
+    this.#nextSequence = row.lastSequence + 1;
+    this.#sentUpTo = 0;
+    this.#failedUpTo = 0;
+    for (let i = 0; i < this.#batches.length; i++) this.#batches.at(i)?.moveTo(row.sessionId, this.#nextSequence++);
   }
 
-  /** Fails the completions of all that was accepted before `acceptedBeforeMs`: the outcome is unknown. */
-  failOlderThan(acceptedBeforeMs: number, failure: Failure): void {
-    // In a long outage, hundreds of thousands may wait that were told before.
-    const first = Math.max(this.oldestSequence, this.#toldUpTo + 1);
-    for (let sequence = first; sequence < this.#nextSequence; sequence++) {
+  /**
+   * If the snapshot still has the session of this process, the batches up to its last sequence took effect, but their
+   * results are lost. Otherwise the session ended in entries that this node has not seen, and any batch that was sent
+   * may have taken effect before. In both cases these batches must not be proposed again.
+   */
+  override snapshotInstalled(): void {
+    const { stateMachine, nodeId, metrics } = this.parts;
+    const row = stateMachine.session(nodeId);
+    if (row === undefined) return;
+    const isSameSession = row.sessionId === this.session.id;
+    const isOvertaken = (batch: OwnBatch | undefined) =>
+      batch !== undefined && (isSameSession ? batch.sequence <= row.lastSequence : batch.mayTakeEffect);
+    while (this.session.id !== NO_SESSION && isOvertaken(this.#batches.at(0)))
+      metrics.writesOvertaken += this.applied();
+    if (isSameSession) this.#nextSequence = Math.max(this.#nextSequence, row.lastSequence + 1);
+    this.followSession();
+  }
+
+  override entriesApplied(): void {
+    if (this.#waitingForRoom.length > 0 && this.hasRoom) this.#tellWaiting();
+  }
+
+  override tick(nowMs: number): void {
+    this.#failOlderThan(nowMs - this.parts.timing.requestTimeoutMs, 'timeout');
+  }
+
+  override replicaEnded(failure: Failure): void {
+    this.closeBatch(0);
+    this.#failOlderThan(Number.POSITIVE_INFINITY, failure);
+    this.#batches.clear();
+    this.#batchesBytes = 0;
+    this.#tellWaiting();
+  }
+
+  #failOlderThan(acceptedBeforeMs: number, failure: Failure): void {
+    for (let sequence = Math.max(this.oldestSequence, this.#failedUpTo + 1); ; sequence++) {
       const batch = this.batch(sequence);
       if (batch === undefined || batch.acceptedAtMs > acceptedBeforeMs) return;
-      this.#toldUpTo = sequence;
-      this.pendingCommands -= batch.completions.length;
-      batch.fail(failure);
+      this.#failedUpTo = sequence;
+      this.#fail(batch, failure);
     }
   }
 
-  /** The node has stopped, so nothing is applied any more: fails and forgets all that was accepted. */
-  failAll(failure: Failure): void {
-    this.closeBatch(0);
-    this.failOlderThan(Number.POSITIVE_INFINITY, failure);
-    this.#batches.clear();
-    this.#unappliedBytes = 0;
+  #fail(batch: OwnBatch, failure: Failure): number {
+    this.pendingCommands -= batch.completions.length;
+    return batch.fail(failure);
+  }
+
+  #tellWaiting(): void {
+    for (const goOn of this.#waitingForRoom.splice(0)) goOn();
   }
 }

@@ -1,109 +1,92 @@
 import type { WriteCommand } from '../../kv/operations/operations.ts';
-import type { SessionProgress } from '../../kv/sessions.ts';
-import type { NodeId } from '../../raft/state/types.ts';
+import { NO_NODE, type NodeId } from '../../raft/state/types.ts';
+import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
-import type { Sender } from '../peers/sender.ts';
-import type { Failure, WriteCompletion } from '../types.ts';
-import type { LeaderWrites } from './leader-writes.ts';
+import { sendMessage } from '../peers/wire.ts';
+import type { WriteCompletion } from '../types.ts';
 import { NO_SESSION } from './own-session.ts';
-import { ProposalSender } from './proposal-sender.ts';
-import { Proposer } from './proposer.ts';
+import type { ProposalQueue } from './proposal-queue.ts';
+import type { Proposer } from './proposer.ts';
 
 /**
- * The path of a write, from the client to its result. This class has the writes of this node's own clients:
+ * Takes the writes of this node's clients to the leader.
  *
- *   client ─▶ proposer.ts ─▶ proposal-sender.ts ──▶ leader: leader-writes.ts ─▶ log ─ ─ committed ─ ─┐
- *   client ◀─ completion ◀── proposer.ts ◀── state machine ◀── each node: applier.ts ◀── ── ── ── ── ┘
+ *   client ─▶ write-path.ts ─▶ leader: proposal-queue.ts ─▶ log ─ ─ committed ─ ─▶ each node: applier.ts ─▶ state machine
+ *                  │ keeps each batch until it is applied                                    │ results
+ *                  └────────────────────────▶ proposer.ts ◀──────────────────────────────────┘
+ *
+ * Batches are sent in order, each once. All that are not applied are sent again to the leader of a new term, over a new
+ * link to the leader, and in a new session. Nothing else can lose one: a link delivers everything in order or breaks,
+ * and a leader that drops what it has received never leads in the same term again.
  */
-export class WritePath {
-  readonly proposer: Proposer;
-  readonly #parts: Parts;
-  readonly #loop: Loop;
-  readonly #proposalSender: ProposalSender;
-  /** Writes refused in this turn: completions are not called from within `propose`. */
+export class WritePath extends Component {
+  readonly #proposer: Proposer;
+  /** Gets the batches while this node leads. */
+  readonly #proposals: Pick<ProposalQueue, 'add'>;
+  /** To whom batches were sent last, and in which term. */
+  #leader: NodeId = NO_NODE;
+  #term = 0;
+  /** Writes that were refused in this turn. They are told at its end, because `propose` must not call back. */
   readonly #refused: WriteCompletion[] = [];
-  readonly #waitingForRoom: (() => void)[] = [];
 
-  constructor(parts: Parts, loop: Loop, sender: Pick<Sender, 'send'>, leaderWrites: Pick<LeaderWrites, 'receive'>) {
-    this.#parts = parts;
-    this.#loop = loop;
-    this.proposer = new Proposer(parts);
-    this.#proposalSender = new ProposalSender(loop, this.proposer, sender, leaderWrites);
+  constructor(parts: Parts, loop: Loop, proposer: Proposer, proposals: Pick<ProposalQueue, 'add'>) {
+    super(parts, loop);
+    this.#proposer = proposer;
+    this.#proposals = proposals;
   }
 
   /** Nothing waits to be proposed or applied, neither writes nor the registration of this node's session. */
   get isIdle(): boolean {
-    const { proposer } = this;
-    const isRegistered = proposer.session.id !== NO_SESSION || !this.#hasRights;
-    return isRegistered && proposer.unapplied === 0;
+    const needsSession = this.#hasRights && this.#proposer.session.id === NO_SESSION;
+    return !needsSession && this.#proposer.unapplied === 0;
   }
 
   /** Only a member with rights registers a session, and proposes in it. */
   get #hasRights(): boolean {
-    return this.#loop.core.rights.lifecycle === 'normal';
-  }
-
-  /** An entry has begun a session of this node, for this incarnation or another one. */
-  registered(): void {
-    const row = this.#ownRow();
-    if (row !== undefined) this.proposer.sessionChanged(row);
-  }
-
-  #ownRow(): SessionProgress | undefined {
-    return this.#parts.stateMachine.session(this.#parts.nodeId);
+    return this.core.rights.lifecycle === 'normal';
   }
 
   propose(command: WriteCommand, completion: WriteCompletion): void {
-    this.#loop.scheduleTurn();
-    if (this.#loop.core.clusterFull) {
-      this.#refused.push(completion);
-      return;
-    }
-    this.proposer.add(command, completion);
+    this.loop.scheduleTurn();
+    if (this.core.clusterFull) this.#refused.push(completion);
+    else this.#proposer.add(command, completion);
   }
 
-  onceAccepting(callback: () => void): void {
-    this.#waitingForRoom.push(callback);
-  }
-
-  linkUp(peer: NodeId): void {
-    this.#proposalSender.linkUp(peer);
-  }
-
-  /** Sends the writes of this turn to the leader. */
+  /** Makes a batch of the writes of this turn, and sends the leader what it lacks, as far as the link takes it. */
   endTurn(nowMs: number): void {
-    this.#refuse();
-    this.proposer.closeBatch(nowMs);
-    if (this.#hasRights) this.#proposalSender.sendNew(nowMs);
+    const { leader, term } = this.core;
+    const proposer = this.#proposer;
+    this.#tellRefused();
+    proposer.closeBatch(nowMs);
+    if (leader === NO_NODE || !this.#hasRights) return;
+    // The same leader may be lost and found again within a term. It still has what it was sent.
+    if (leader !== this.#leader || term !== this.#term) proposer.sendAgain();
+    this.#leader = leader;
+    this.#term = term;
+    if (proposer.session.id === NO_SESSION) proposer.session.register(nowMs, this.#send);
+    else proposer.sendNew(this.#send);
   }
 
-  #refuse(): void {
+  /** Returns false if the link takes no more now. */
+  readonly #send = (bytes: Buffer): boolean => {
+    const { id, leader, term } = this.core;
+    const proposal = { kind: 'proposal', term, bytes } as const;
+    if (leader !== id) return sendMessage(this.parts, leader, proposal);
+    this.#proposals.add(id, proposal);
+    return true;
+  };
+
+  #tellRefused(): void {
+    if (this.#refused.length === 0) return;
     for (const completion of this.#refused.splice(0)) completion.writeFailed('diskFull');
   }
 
-  /** Entries were applied: connections that waited for room go on. */
-  entriesApplied(): void {
-    if (this.proposer.hasRoom) this.#tellWaiting();
+  override linkUp(peer: NodeId): void {
+    if (peer === this.#leader) this.#leader = NO_NODE;
   }
 
-  #tellWaiting(): void {
-    for (const goOn of this.#waitingForRoom.splice(0)) goOn();
-  }
-
-  /** A snapshot has replaced the state. Returns how many writes have lost their results by that. */
-  installed(): number {
-    return this.proposer.installed(this.#ownRow());
-  }
-
-  tick(nowMs: number): void {
-    this.proposer.failOlderThan(nowMs - this.#parts.timing.requestTimeoutMs, 'timeout');
-  }
-
-  /** The node stops. */
-  failAll(failure: Failure): void {
-    this.#refuse();
-    this.proposer.failAll(failure);
-    this.#tellWaiting();
+  override replicaEnded(): void {
+    this.#tellRefused();
   }
 }

@@ -81,7 +81,7 @@ export class ClusterFeed implements SampleHandler {
     this.#monitor = monitor;
     this.#tracers = tracers;
     monitor.handler = this;
-    monitor.changed();
+    monitor.leaderChanged();
     this.#remember();
   }
 

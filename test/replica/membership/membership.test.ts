@@ -8,12 +8,12 @@ import { HealthReporter } from '../../../src/replica/health/health-reporter.ts';
 import { Membership } from '../../../src/replica/membership/membership.ts';
 import { newDirectoryId } from '../../../src/replica/membership/new-ids.ts';
 import { Removal } from '../../../src/replica/membership/removal.ts';
-import type { LifecycleMessage, PeerMessage } from '../../../src/replica/peers/messages.ts';
+import type { LifecycleMessage } from '../../../src/replica/peers/messages.ts';
 import type { MetaState } from '../../../src/storage/meta.ts';
 import { NO_PROBLEM, type PeerAddress } from '../../../src/transport/types.ts';
 import { addressOf } from '../cluster.ts';
 import { coreOf } from '../cores.ts';
-import { loopOf, ManualClock, microtasks, partsOf } from '../support.ts';
+import { loopOf, ManualClock, microtasks, partsOf, sendTo } from '../support.ts';
 
 const SELF = 2;
 const ELECTION_MS = 300;
@@ -127,6 +127,14 @@ describe('the membership of a node', () => {
       initial: { kind: initialMembers === null ? 'join' : 'bootstrap', nodes },
       timing: { electionTimeoutMs: ELECTION_MS },
       transport: {
+        send: sendTo((to, message) => {
+          if (message.kind !== 'lifecycle') return true;
+          const { lifecycle: said, nodes, first: told } = message;
+          sent.push(`${to} ${said}`);
+          nodesSent.push(nodes);
+          firstsSent.push(told);
+          return true;
+        }),
         isUp: () => true,
         problemOf: () => NO_PROBLEM,
         setPeers(peers: readonly PeerAddress[]) {
@@ -162,22 +170,14 @@ describe('the membership of a node', () => {
         stepped.push(input);
         if (input.kind === 'lifecycle') core.rights.lifecycle = input.lifecycle;
         if (input.kind === 'begin') core.rights.lifecycle = 'normal';
+        if (input.kind === 'lifecycle') membership.lifecycleChanged();
+        if (input.kind === 'begin') membership.configurationChanged();
       },
       fail: (error: unknown) => fatal.push(error),
     });
-    const sender = {
-      send(to: number, message: PeerMessage) {
-        if (message.kind !== 'lifecycle') return true;
-        const { lifecycle: said, nodes, first: told } = message;
-        sent.push(`${to} ${said}`);
-        nodesSent.push(nodes);
-        firstsSent.push(told);
-        return true;
-      },
-    };
-    membership = new Membership(parts, loop, sender);
-    removal = new Removal(parts, core);
-    health = new HealthReporter(parts, core, membership);
+    membership = new Membership(parts, loop);
+    removal = new Removal(parts, loop);
+    health = new HealthReporter(parts, loop, membership);
     membership.listen();
   }
 
@@ -190,7 +190,7 @@ describe('the membership of a node', () => {
   function linkUp(peer: number, clusterId: string): void {
     health.linkUp(peer);
     removal.linkUp(peer);
-    membership.linkUp(peer, clusterId);
+    membership.linkUp(peer, { clusterId, newestSpoken: 5 });
   }
 
   /** Lets so many election timeouts pass. */
@@ -560,7 +560,7 @@ describe('the membership of a node', () => {
     begin('normal', { term: 3 });
     const become = (voters: number[], votersOutgoing: number[] = []) => {
       core.configurations.append(core.configurations.newest.index + 1, { ...configurationOf(voters), votersOutgoing });
-      membership.configured();
+      membership.configurationChanged();
     };
     become([1, 2], [1, 2, 3]);
     expect(onlyVoterNotes.splice(0)).toEqual([false]);
@@ -613,9 +613,27 @@ describe('the membership of a node', () => {
     expect(onlyVoterNotes).toEqual([false]);
   });
 
+  it.each([
+    ['begins a cluster', 'uninitialized', () => listen(3), 'begin'],
+    ['gets its vote', 'recovering', () => membership.recovered(), 'lifecycle'],
+  ] as const)(
+    'outlives a disk that is full when it %s, and goes on once there is room',
+    async (_, from, act, input) => {
+      begin(from, { initialMembers: [SELF] });
+      act();
+      for (const { reject } of disk.splice(0)) reject(Object.assign(new Error('no room'), { code: 'ENOSPC' }));
+      await microtasks();
+      expect([stepped, fatal]).toEqual([[], []]);
+      tick(4 * ELECTION_MS);
+      await written();
+      expect(persisted).toEqual([persisted[0], persisted[0]]);
+      expect([stepped.map(({ kind }) => kind), fatal]).toEqual([[input], []]);
+    },
+  );
+
   it('remembers nothing of the kind while it recovers: what it takes for the members may be out of date', () => {
     begin('recovering', { initialMembers: [SELF] });
-    membership.configured();
+    membership.configurationChanged();
     expect(onlyVoterNotes).toEqual([]);
   });
 

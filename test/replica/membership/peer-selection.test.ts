@@ -8,7 +8,7 @@ import type { PeerMessage } from '../../../src/replica/peers/messages.ts';
 import type { PeerAddress } from '../../../src/transport/types.ts';
 import { addressOf } from '../cluster.ts';
 import { coreOf } from '../cores.ts';
-import { partsOf, TIMING } from '../support.ts';
+import { partsOf, sendTo, TIMING } from '../support.ts';
 
 const detail = (id: number) => ({ id, address: addressOf(id), directoryId: 0, joins: false, replaces: 0 });
 const of = (ids: number[], changes: Partial<Configuration> = {}): Configuration => ({
@@ -31,14 +31,9 @@ describe('whom a node keeps links with', () => {
   function peersOf(core: Core, nodes: InitialMember[]): PeerSelection {
     const transport = {
       setPeers: (peers: readonly PeerAddress[], removed: readonly number[]) => told.push({ peers, removed }),
+      send: sendTo((to, news) => said.push({ to, news }) > 0),
     };
-    const sender = {
-      send(to: number, news: PeerMessage) {
-        said.push({ to, news });
-        return true;
-      },
-    };
-    const peers = new PeerSelection(partsOf({ transport, initial: { nodes } }), core, sender);
+    const peers = new PeerSelection(partsOf({ transport, initial: { nodes } }), core);
     peers.link();
     return peers;
   }

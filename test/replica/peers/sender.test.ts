@@ -2,7 +2,8 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import type { ReplicaMetrics } from '../../../src/replica/metrics.ts';
 import { Sender } from '../../../src/replica/peers/sender.ts';
 import { decodeMessage } from '../../../src/replica/peers/wire.ts';
-import { newMetrics, partsOf } from '../support.ts';
+import { coreOf } from '../cores.ts';
+import { loopOf, newMetrics, partsOf } from '../support.ts';
 
 let nowMs: number;
 let linkTakes: boolean;
@@ -17,14 +18,14 @@ beforeEach(() => {
   sent = [];
   const send = (_: number, parts: readonly Buffer[]) => linkTakes && sent.push(Buffer.concat(parts)) > 0;
   const clock = { monotonicMs: () => nowMs, wallMs: () => 5000 + nowMs };
-  sender = new Sender(partsOf({ transport: { send }, clock, metrics }), { isFollowed: true });
+  sender = new Sender(partsOf({ transport: { send }, clock, metrics }), loopOf(coreOf(1)), { isFollowed: true });
 });
 
 describe('an answer to a heartbeat', () => {
   function beat(round: number, atMs: number, { to = 2, term = 1 } = {}): void {
     nowMs = atMs;
     const numbers = { commitIndex: 0, directoryId: 0, round };
-    sender.sendCoreMessage({ kind: 'heartbeat', from: 1, to, term, ...numbers, clusterFull: false });
+    sender.send({ kind: 'heartbeat', from: 1, to, term, ...numbers, clusterFull: false });
   }
 
   function answered(from: number, round: number): number | null {
@@ -38,7 +39,7 @@ describe('an answer to a heartbeat', () => {
   it('leaves with the time of the clock, and says whether clients follow the store', () => {
     const rights = { directoryId: 0, withoutRights: false, diskFull: false };
     const reply = { kind: 'heartbeatReply', from: 1, to: 2, term: 3, round: 4, ...rights } as const;
-    sender.sendCoreMessage(reply);
+    sender.send(reply);
     expect(sent.map((frame) => decodeMessage(frame, 1, 2))).toEqual([{ ...reply, wallMs: 5100, isFollowed: true }]);
   });
 

@@ -127,7 +127,7 @@ describe('fetching a snapshot', () => {
   async function passMs(ms: number): Promise<void> {
     for (let at = 0; at < ms; at += 10) {
       clock.moveTo(clock.nowMs + 10);
-      fetcher.tick();
+      fetcher.tick(clock.nowMs);
       await microtasks();
     }
   }
@@ -146,7 +146,7 @@ describe('fetching a snapshot', () => {
     await microtasks();
     await serve();
     expect(loaded).toEqual([`9@3 ${hash}`]);
-    expect([fetcher.received, fatal]).toEqual(['', []]);
+    expect([fetcher.progress, fatal]).toEqual(['', []]);
     await passMs(2 * RETRY_MS);
     expect(asked).toEqual([]);
   });
@@ -158,7 +158,7 @@ describe('fetching a snapshot', () => {
     await microtasks();
     expect(heldWrites).toHaveLength(1);
     offsets();
-    fetcher.linkUp(LEADER);
+    fetcher.bulkLinkUp(LEADER);
     answer(PIECE_BYTES);
     const [release] = heldWrites;
     heldWrites = null;
@@ -223,9 +223,9 @@ describe('fetching a snapshot', () => {
     answer(0);
     await microtasks();
     offsets();
-    fetcher.linkUp(3);
+    fetcher.bulkLinkUp(3);
     expect(asked).toEqual([]);
-    fetcher.linkUp(LEADER);
+    fetcher.bulkLinkUp(LEADER);
     expect(offsets()).toEqual([1, 2, 3].map((piece) => piece * PIECE_BYTES));
   });
 
@@ -249,11 +249,11 @@ describe('fetching a snapshot', () => {
     for (const offset of [0, PIECE_BYTES]) answer(offset);
     await microtasks();
     core.leader = 0;
-    fetcher.tick();
-    expect(fetcher.received).not.toBe('');
+    fetcher.tick(clock.nowMs);
+    expect(fetcher.progress).not.toBe('');
     core.leader = 3;
-    fetcher.tick();
-    expect(fetcher.received).toBe('');
+    fetcher.tick(clock.nowMs);
+    expect(fetcher.progress).toBe('');
     offsets();
     answer(2 * PIECE_BYTES);
     await want();
@@ -278,9 +278,9 @@ describe('fetching a snapshot', () => {
     await want();
     gone(3);
     gone(LEADER, 8);
-    expect(fetcher.received).not.toBe('');
+    expect(fetcher.progress).not.toBe('');
     gone(LEADER);
-    expect(fetcher.received).toBe('');
+    expect(fetcher.progress).toBe('');
   });
 
   it.each([
@@ -293,7 +293,7 @@ describe('fetching a snapshot', () => {
     if (what !== 'damage') disk.failOnce(what, ({ kind, position }) => kind === 'write' && position > 500);
     await want();
     await serve(what === 'damage' ? damaged : file);
-    expect([loaded, fetcher.received, fatal]).toEqual([[], '', []]);
+    expect([loaded, fetcher.progress, fatal]).toEqual([[], '', []]);
     expect(disk.paths()).toEqual([]);
     await passMs(900);
     await want();
@@ -313,7 +313,7 @@ describe('fetching a snapshot', () => {
   ])('keeps nothing of a file that %s, and runs on', async (_, forgery) => {
     await want();
     await serve((await sourceFile('', forgery)).file);
-    expect([loaded, fetcher.received, fatal, disk.paths()]).toEqual([[], '', [], []]);
+    expect([loaded, fetcher.progress, fatal, disk.paths()]).toEqual([[], '', [], []]);
     await passMs(1000);
     await want();
     await serve();
@@ -324,10 +324,10 @@ describe('fetching a snapshot', () => {
     await want();
     core.leading = {} as Leadership;
     await serve();
-    expect([loaded, fetcher.received, fatal, disk.paths()]).toEqual([[], '', [], []]);
+    expect([loaded, fetcher.progress, fatal, disk.paths()]).toEqual([[], '', [], []]);
   });
 
-  it('keeps only some pieces for a slow disk, however many come', async () => {
+  it('keeps only as many pieces for a slow disk as it asks for ahead, however many come', async () => {
     const bytes = Buffer.alloc(PIECE_BYTES);
     const { index, term } = WANTED;
     await want();
@@ -339,7 +339,7 @@ describe('fetching a snapshot', () => {
     for (const release of heldWrites.splice(0)) release();
     heldWrites = null;
     await passMs(10);
-    expect(asked[0]?.offset).toBe(64 * PIECE_BYTES);
+    expect(asked[0]?.offset).toBe(IN_FLIGHT * PIECE_BYTES);
   });
 
   it.each(['write', 'sync', 'rename', 'syncDirectory'])(
@@ -356,8 +356,10 @@ describe('fetching a snapshot', () => {
   it('asks for nothing, now and then, while it verifies and loads, lest the leader take it for gone', async () => {
     await want();
     const pieces = Math.ceil(file.length / PIECE_BYTES);
-    for (let piece = 0; piece < pieces - 1; piece++) answer(piece * PIECE_BYTES);
-    await microtasks();
+    for (let piece = 0; piece < pieces - 1; piece++) {
+      answer(piece * PIECE_BYTES);
+      await microtasks();
+    }
     offsets();
     heldWrites = [];
     answer((pieces - 1) * PIECE_BYTES);
@@ -379,7 +381,8 @@ describe('fetching a snapshot', () => {
     answer(PIECE_BYTES);
     await microtasks();
     let stopped = false;
-    Object.assign(loop, { run() {}, turn: () => Promise.reject(new Error('ended')), fail() {} });
+    Object.assign(loop, { run() {}, fail() {} });
+    fetcher.replicaEnded();
     const stopping = fetcher.whenIdle().then(() => {
       stopped = true;
     });

@@ -8,7 +8,7 @@ import { RaftLog } from '../../../src/raft/state/log.ts';
 import type { ReplicaMetrics } from '../../../src/replica/metrics.ts';
 import type { ReplicaInput } from '../../../src/replica/node-loop.ts';
 import { APPLY_SHARE, Applier } from '../../../src/replica/writes/applier.ts';
-import type { Proposer } from '../../../src/replica/writes/proposer.ts';
+import { Proposer } from '../../../src/replica/writes/proposer.ts';
 import { commandOf } from '../../support/write-command.ts';
 import {
   batchOf,
@@ -20,8 +20,8 @@ import {
   loopOf,
   newMetrics,
   partsOf,
-  proposerIn,
   Request,
+  TIMING,
 } from '../support.ts';
 
 const SELF = 1;
@@ -35,7 +35,6 @@ describe('the applier', () => {
   let stateMachine: StateMachine;
   let proposer: Proposer;
   let fatal: unknown[];
-  let sessionsBegun: number;
   let checkpoints: number[];
   /** One later each time that the applier looks. */
   let nowMs: number;
@@ -52,11 +51,9 @@ describe('the applier', () => {
     log = new RaftLog({ snapshotIndex: 0, snapshotTerm: 0, cacheBytesMax });
     wal = new FakeWal();
     stateMachine = new StateMachine();
-    proposer = proposerIn(SELF, SESSION);
     beginSession(stateMachine, SELF, SESSION);
     beginSession(stateMachine, 9, 1);
     fatal = [];
-    sessionsBegun = 0;
     checkpoints = [];
     nowMs = 0;
     metrics = newMetrics({ monotonicMs: () => nowMs++ });
@@ -77,10 +74,10 @@ describe('the applier', () => {
       },
       fail: (error: unknown) => fatal.push(error),
     });
-    applier = new Applier(partsOf({ clock, wal, stateMachine, metrics }), loop, proposer, {
-      registered: () => sessionsBegun++,
-      checkpoint: (index) => checkpoints.push(index),
-    });
+    const parts = partsOf({ clock, wal, stateMachine, metrics });
+    proposer = new Proposer(parts, loop);
+    proposer.followSession();
+    applier = new Applier(parts, loop, proposer, { checkpointApplied: (index) => checkpoints.push(index) });
   }
 
   /** How many times the applier has told the core of applied entries in this call. */
@@ -179,7 +176,7 @@ describe('the applier', () => {
   it('calls no completion whose request has timed out, and applies their batch all the same', () => {
     const own = propose('a', 5);
     append(Buffer.from(bytesOf(proposer, 1)));
-    proposer.failOlderThan(5, 'timeout');
+    proposer.tick(5 + TIMING.requestTimeoutMs);
     commit();
     applier.applyCommitted();
     expect(own.outcomes).toEqual(['failed: timeout']);
@@ -195,16 +192,16 @@ describe('the applier', () => {
     expect(stateMachine.get('old')).toBeUndefined();
   });
 
-  it('says when a registration of this node begins a session, and of no other one', () => {
+  it('has the proposer follow a registration of this node that begins a session, and no other one', () => {
     append(registrationBatch(ENTRY_HEADER_BYTES, SELF, INCARNATION));
     append(registrationBatch(ENTRY_HEADER_BYTES, 9, INCARNATION + 1));
     commit();
     applier.applyCommitted();
-    expect(sessionsBegun).toBe(0);
+    expect(proposer.session.id).toBe(SESSION);
     append(registrationBatch(ENTRY_HEADER_BYTES, SELF, INCARNATION + 1));
     commit();
     applier.applyCommitted();
-    expect(sessionsBegun).toBe(1);
+    expect(proposer.session.id).toBe(0);
     expect(stateMachine.session(SELF)).toEqual({ sessionId: 3, incarnation: INCARNATION + 1, lastSequence: 0 });
   });
 
@@ -312,10 +309,12 @@ describe('the applier', () => {
       const done = completed();
       const other = new StateMachine();
       beginSession(other, SELF, SESSION);
+      other.apply(batchOf('k', 'v', { proposer: SELF, sessionId: SESSION }), ENTRY_HEADER_BYTES, 1, null);
       other.appliedIndex = 1;
       stateMachine.adopt(other);
-      const cutOff = applier.installed();
-      expect(cutOff + proposer.installed(stateMachine.session(SELF))).toBe(requests.length - done);
+      applier.snapshotInstalled();
+      proposer.snapshotInstalled();
+      expect(metrics.writesOvertaken).toBe(requests.length - done);
       expect(outcomes()).toEqual(requests.map((_, i) => (i < done ? 'stored' : 'failed: overtaken')));
       applier.applySlice();
       expect([stateMachine.appliedIndex, fatal]).toEqual([2, []]);
@@ -323,7 +322,7 @@ describe('the applier', () => {
 
     it('fails the rest when the node stops', () => {
       const done = completed();
-      applier.failAll('stopping');
+      proposer.replicaEnded('stopping');
       expect(outcomes()).toEqual(requests.map((_, i) => (i < done ? 'stored' : 'failed: stopping')));
     });
   });

@@ -5,16 +5,16 @@ import { StateMachine } from '../../../src/kv/state-machine.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import { RaftLog } from '../../../src/raft/state/log.ts';
-import type { PeerMessage, Proposal } from '../../../src/replica/peers/messages.ts';
+import type { Proposal } from '../../../src/replica/peers/messages.ts';
 import { Applier } from '../../../src/replica/writes/applier.ts';
 import { NO_SESSION } from '../../../src/replica/writes/own-session.ts';
-import { ProposalSender } from '../../../src/replica/writes/proposal-sender.ts';
 import { Proposer } from '../../../src/replica/writes/proposer.ts';
+import { WritePath } from '../../../src/replica/writes/write-path.ts';
 import { seededRandom } from '../../support/random.ts';
 import { sampleOf } from '../../support/sweep.ts';
 import { commandOf } from '../../support/write-command.ts';
 import { coreOf } from '../cores.ts';
-import { loopOf, partsOf, Request } from '../support.ts';
+import { loopOf, partsOf, Request, sendTo } from '../support.ts';
 
 const NODE = 1;
 const LEADER = 9;
@@ -61,7 +61,7 @@ class Process {
   readonly #core: Core = coreOf(NODE);
   #log = logFrom(0);
   readonly #machine = new StateMachine();
-  readonly #sender: ProposalSender;
+  readonly #writes: WritePath;
   readonly #applier: Applier;
   readonly #history: History;
   #nowMs = 0;
@@ -69,28 +69,25 @@ class Process {
   constructor(history: History, incarnation: number, send: (proposal: Proposal) => void) {
     this.#history = history;
     const clock = { wallMs: () => 0, monotonicMs: () => this.#nowMs };
-    const parts = partsOf({ nodeId: NODE, incarnation, stateMachine: this.#machine, clock });
-    this.proposer = new Proposer(parts);
-    Object.assign(this.#core, { role: 'follower', leader: LEADER, log: this.#log });
-    const loop = loopOf(this.#core);
-    const link = {
-      send(_: number, message: PeerMessage) {
+    const transport = {
+      send: sendTo((_, message) => {
         if (message.kind === 'proposal') send(message);
         return true;
-      },
+      }),
     };
-    this.#sender = new ProposalSender(loop, this.proposer, link, { receive() {} });
-    this.#applier = new Applier(parts, loop, this.proposer, {
-      registered: () => this.#followSession(),
-      checkpoint() {},
-    });
+    const parts = partsOf({ nodeId: NODE, incarnation, stateMachine: this.#machine, clock, transport });
+    Object.assign(this.#core, { role: 'follower', leader: LEADER, log: this.#log });
+    const loop = loopOf(this.#core);
+    this.proposer = new Proposer(parts, loop);
+    this.#writes = new WritePath(parts, loop, this.proposer, { add() {} });
+    this.#applier = new Applier(parts, loop, this.proposer, { checkpointApplied() {} });
     this.follow();
   }
 
   /** Follows the present leader, over a new link. */
   follow(): void {
     this.#core.term = this.#history.term;
-    this.#sender.linkUp(LEADER);
+    this.#writes.linkUp(LEADER);
   }
 
   write(key: string): void {
@@ -101,7 +98,7 @@ class Process {
   }
 
   endTurn(): void {
-    this.#sender.sendNew(this.#nowMs);
+    this.#writes.endTurn(this.#nowMs);
   }
 
   tick(): void {
@@ -127,13 +124,8 @@ class Process {
     this.#log = logFrom(commitIndex);
     Object.assign(this.#core, { log: this.#log });
     this.#log.commitIndex = commitIndex;
-    this.#applier.installed();
-    this.proposer.installed(this.#machine.session(NODE));
-  }
-
-  #followSession(): void {
-    const row = this.#machine.session(NODE);
-    if (row !== undefined) this.proposer.sessionChanged(row);
+    this.#applier.snapshotInstalled();
+    this.proposer.snapshotInstalled();
   }
 }
 

@@ -1,26 +1,39 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { NO_NODE } from '../../../src/raft/state/types.ts';
+import type { ReplicaInput } from '../../../src/replica/node-loop.ts';
 import { LeaderBalancer } from '../../../src/replica/writes/leader-balancer.ts';
+import { coreOf } from '../cores.ts';
+import { loopOf, partsOf } from '../support.ts';
 
 /** Node 1 leads; time is in the test's hands. */
 describe('leadership follows the writes', () => {
   let balancer: LeaderBalancer;
   let nowMs: number;
+  let successor: number;
 
   beforeEach(() => {
     nowMs = 1000;
-    balancer = new LeaderBalancer(1);
-    balancer.begin(nowMs);
+    const put = (input: ReplicaInput) => {
+      if (input.kind === 'transferLeadership') successor = input.to;
+    };
+    balancer = new LeaderBalancer(partsOf({ clock: { monotonicMs: () => nowMs } }), loopOf(coreOf(1), { put }));
+    balancer.leaderChanged();
   });
+
+  function successorAt(atMs: number): number {
+    successor = NO_NODE;
+    balancer.tick(atMs);
+    return successor;
+  }
 
   /** Half a second in which the proposers have so many batches taken; who should lead after it. */
   function window(batches: Record<number, number>): number {
     for (const [proposer, count] of Object.entries(batches)) {
       for (let i = 0; i < count; i++) balancer.count(Number(proposer));
     }
-    expect(balancer.successor(nowMs + 499)).toBe(NO_NODE);
+    expect(successorAt(nowMs + 499)).toBe(NO_NODE);
     nowMs += 500;
-    return balancer.successor(nowMs);
+    return successorAt(nowMs);
   }
 
   it('to the follower where nearly all come in, when that has been so for a second', () => {
@@ -57,7 +70,7 @@ describe('leadership follows the writes', () => {
   it('by nothing that was counted before this node came to lead', () => {
     window({ 2: 1000 });
     balancer.count(2);
-    balancer.begin(nowMs);
+    balancer.leaderChanged();
     expect(window({})).toBe(NO_NODE);
     expect(window({ 2: 1000 })).toBe(NO_NODE);
     expect(window({ 2: 1000 })).toBe(2);

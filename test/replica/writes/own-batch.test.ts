@@ -21,9 +21,9 @@ function take(taken: Buffer): boolean {
 }
 
 it('a batch is sent as it is, without a copy', () => {
-  expect(batch.isSent).toBe(false);
+  expect(batch.mayTakeEffect).toBe(false);
   expect(batch.send(take)).toBe(true);
-  expect(batch.isSent).toBe(true);
+  expect(batch.mayTakeEffect).toBe(true);
   expect(sent[0]?.now).toBe(bytes);
 });
 
@@ -43,7 +43,7 @@ it('a batch that nobody had room for is not copied again and again', () => {
     offered.push(copy);
     return false;
   };
-  expect([batch.send(refuse), batch.send(refuse), batch.isSent]).toEqual([false, false, true]);
+  expect([batch.send(refuse), batch.send(refuse), batch.mayTakeEffect]).toEqual([false, false, true]);
   expect(offered[0]).not.toBe(bytes);
   expect(offered[1]).toBe(offered[0]);
 });
@@ -51,7 +51,7 @@ it('a batch that nobody had room for is not copied again and again', () => {
 it('a batch that goes to another session changes no bytes that were sent', () => {
   batch.send(take);
   batch.moveTo(9, 1);
-  expect([batch.sequence, batch.isSent]).toEqual([1, false]);
+  expect([batch.sequence, batch.mayTakeEffect]).toEqual([1, false]);
   expect(sent[0]?.now).toEqual(sent[0]?.before);
   batch.send(take);
   expect(readBatchHeader(sent[1]?.now ?? bytes, ENTRY_HEADER_BYTES)).toMatchObject({ sessionId: 9, sequence: 1 });

@@ -19,6 +19,8 @@ describe('proposals to a leader', () => {
   let rows: Map<number, SessionProgress>;
   let timeMs: number | null;
   let appended: Buffer[];
+  /** The proposers of the batches that the balancer was told of. */
+  let counted: number[];
   let queue: ProposalQueue;
   let stateMachine: Pick<StateMachine, 'session'> & { appliedIndex: number };
 
@@ -27,13 +29,19 @@ describe('proposals to a leader', () => {
     rows = new Map();
     timeMs = 1234;
     appended = [];
+    counted = [];
     const loop = loopOf(core, {
       put(input) {
         if (input.kind === 'propose') appended.push(...input.batches);
       },
     });
     stateMachine = { session: (id: number) => rows.get(id), appliedIndex: 0 };
-    queue = new ProposalQueue(partsOf({ stateMachine }), loop, { now: () => timeMs });
+    queue = new ProposalQueue(
+      partsOf({ stateMachine }),
+      loop,
+      { now: () => timeMs },
+      { count: (from) => counted.push(from) },
+    );
   });
 
   function follow(leader: number, term = core.term): void {
@@ -75,14 +83,14 @@ describe('proposals to a leader', () => {
       { proposer: PEER, sequence: 4, timeMs: 1234 },
       { proposer: PEER, sequence: 5, timeMs: 1234 },
     ]);
-    expect(queue.isEmpty).toBe(true);
+    expect(queue.isIdle).toBe(true);
   });
 
   it('wait until it knows the time', () => {
     lead();
     add([1]);
     timeMs = null;
-    expect([append(), queue.isEmpty]).toEqual([[], false]);
+    expect([append(), queue.isIdle]).toEqual([[], false]);
     timeMs = 5;
     expect(append()).toEqual([1]);
   });
@@ -96,10 +104,10 @@ describe('proposals to a leader', () => {
     expect(append()).toEqual([1]);
     setRoom(entryCost(second));
     expect(append()).toEqual([2]);
-    expect(queue.isEmpty).toBe(false);
+    expect(queue.isIdle).toBe(false);
     setRoom(entryCost(second) + 1);
     expect(append()).toEqual([3]);
-    expect(queue.isEmpty).toBe(true);
+    expect(queue.isIdle).toBe(true);
   });
 
   it('of a peer that comes back over a new link wait once, however often that happens', () => {
@@ -123,11 +131,11 @@ describe('proposals to a leader', () => {
         add([1, 2, 3]);
         core.log.lastIndex = 6;
         stateMachine.appliedIndex = 4;
-        expect([append(), queue.isEmpty]).toEqual([[], false]);
+        expect([append(), queue.isIdle]).toEqual([[], false]);
         stateMachine.appliedIndex = 5;
         rows.set(PEER, { sessionId: SESSION, incarnation: 1, lastSequence: 2 });
         expect(append()).toEqual([3]);
-        expect(queue.isEmpty).toBe(true);
+        expect(queue.isIdle).toBe(true);
       },
     );
 
@@ -162,7 +170,7 @@ describe('proposals to a leader', () => {
     lead();
     add([1]);
     follow(1, 5);
-    expect(queue.isEmpty).toBe(true);
+    expect(queue.isIdle).toBe(true);
     lead(6);
     expect(append()).toEqual([]);
   });
@@ -170,11 +178,12 @@ describe('proposals to a leader', () => {
   it('of another term are refused, and so are all at a node that does not lead', () => {
     const bytes = batchOf('k', 'v', { proposer: PEER });
     follow(1);
-    expect(queue.add(PEER, { kind: 'proposal', term: core.term, bytes })).toBe(false);
+    queue.add(PEER, { kind: 'proposal', term: core.term, bytes });
     lead();
-    expect(queue.add(PEER, { kind: 'proposal', term: core.term - 1, bytes })).toBe(false);
-    expect(queue.isEmpty).toBe(true);
-    expect(queue.add(PEER, { kind: 'proposal', term: core.term, bytes })).toBe(true);
-    expect(queue.isEmpty).toBe(false);
+    queue.add(PEER, { kind: 'proposal', term: core.term - 1, bytes });
+    expect(queue.isIdle).toBe(true);
+    queue.add(PEER, { kind: 'proposal', term: core.term, bytes });
+    expect(counted).toEqual([PEER]);
+    expect(queue.isIdle).toBe(false);
   });
 });

@@ -3,9 +3,19 @@ import { FIRST_LEVEL } from '../../../src/base/versions.ts';
 import { readBatchHeader } from '../../../src/kv/operations/batch.ts';
 import { Op } from '../../../src/kv/operations/operations.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
-import { Proposer } from '../../../src/replica/writes/proposer.ts';
+import type { Proposer } from '../../../src/replica/writes/proposer.ts';
 import { commandOf } from '../../support/write-command.ts';
-import { bytesOf, INCARNATION, LIMITS, partsOf, proposerIn, Request } from '../support.ts';
+import {
+  bytesOf,
+  changeSession,
+  INCARNATION,
+  installRow,
+  LIMITS,
+  newProposer,
+  proposerIn,
+  Request,
+  TIMING,
+} from '../support.ts';
 
 const SELF = 3;
 const SESSION = 8;
@@ -34,8 +44,18 @@ function send(proposer: Proposer, sequence: number): void {
 
 /** Completes the oldest batch, all of whose commands are `stored`. */
 function completeOldest(proposer: Proposer, commands = 1): void {
-  const batch = proposer.take(SELF, proposer.session.id, proposer.oldestSequence);
+  const batch = find(proposer, proposer.session.id, proposer.oldestSequence);
   for (let position = 0; position < commands; position++) batch?.result(position, 'stored', null, '');
+  proposer.applied();
+}
+
+function find(proposer: Proposer, sessionId: number, sequence: number, nodeId = SELF) {
+  return proposer.find({ proposer: nodeId, sessionId, sequence });
+}
+
+/** The time of what was accepted up to `acceptedAtMs` is up. */
+function timeOut(proposer: Proposer, acceptedAtMs: number): void {
+  proposer.tick(acceptedAtMs + TIMING.requestTimeoutMs);
 }
 
 /** The bytes of all batches that are not applied. */
@@ -83,9 +103,10 @@ describe('the proposer', () => {
     const requests = [add(proposer), add(proposer)];
     proposer.closeBatch(0);
     const later = addBatch(proposer);
-    const batch = proposer.take(SELF, SESSION, 1);
+    const batch = find(proposer, SESSION, 1);
     batch?.result(0, 'stored', null, '');
     batch?.result(1, 'number', null, '42');
+    proposer.applied();
     expect(requests.map(({ outcomes }) => outcomes)).toEqual([['stored'], ['42']]);
     expect(later.outcomes).toEqual([]);
     completeOldest(proposer);
@@ -97,23 +118,25 @@ describe('the proposer', () => {
     const proposer = proposerOf();
     addBatch(proposer);
     addBatch(proposer);
-    expect(proposer.take(SELF, SESSION, 2)).toBeNull();
-    expect(proposer.take(SELF, SESSION - 1, 1)).toBeNull();
-    expect(proposer.take(SELF + 1, SESSION, 1)).toBeNull();
-    expect(proposer.take(SELF, SESSION, 1)?.sequence).toBe(1);
-    expect(proposer.take(SELF, SESSION, 1)).toBeNull();
-    expect(proposer.take(SELF, SESSION, 2)?.sequence).toBe(2);
-    expect(proposer.take(SELF, SESSION, 3)).toBeNull();
+    expect(find(proposer, SESSION, 2)).toBeNull();
+    expect(find(proposer, SESSION - 1, 1)).toBeNull();
+    expect(find(proposer, SESSION, 1, SELF + 1)).toBeNull();
+    expect(find(proposer, SESSION, 1)?.sequence).toBe(1);
+    proposer.applied();
+    expect(find(proposer, SESSION, 1)).toBeNull();
+    expect(find(proposer, SESSION, 2)?.sequence).toBe(2);
+    proposer.applied();
+    expect(find(proposer, SESSION, 3)).toBeNull();
   });
 
   it('keeps nothing of what comes after the end of its node', () => {
     const proposer = proposerOf({ pendingWriteBytesMax: 1000 });
     addBatch(proposer);
-    proposer.failAll('stopping');
+    proposer.replicaEnded('stopping');
     for (let i = 0; i < 10; i++) {
       const late = add(proposer, 500);
       expect(proposer.hasRoom).toBe(true);
-      proposer.failAll('outOfService');
+      proposer.replicaEnded('outOfService');
       expect([late.outcomes, proposer.unapplied, proposer.pendingCommands]).toEqual([['failed: outOfService'], 0, 0]);
     }
   });
@@ -130,11 +153,11 @@ describe('the proposer', () => {
       });
 
     it('has none until its own registration is applied', () => {
-      const proposer = new Proposer(partsOf({ nodeId: SELF }));
+      const proposer = newProposer({ nodeId: SELF });
       const request = addBatch(proposer);
-      proposer.sessionChanged(row(5, INCARNATION + 1));
-      expect([proposer.session.id, proposer.take(SELF, 5, 1)]).toEqual([0, null]);
-      proposer.sessionChanged(row(6));
+      changeSession(proposer, row(5, INCARNATION + 1));
+      expect([proposer.session.id, find(proposer, 5, 1)]).toEqual([0, null]);
+      changeSession(proposer, row(6));
       expect([proposer.session.id, placesOf(proposer)]).toEqual([6, ['6:1']]);
       addBatch(proposer);
       expect(placesOf(proposer)).toEqual(['6:1', '6:2']);
@@ -146,12 +169,12 @@ describe('the proposer', () => {
       const proposer = proposerOf();
       const requests = [addBatch(proposer, 1), addBatch(proposer, 2), addBatch(proposer, 3)];
       completeOldest(proposer);
-      proposer.sessionChanged(row(20, INCARNATION + 1));
-      expect([proposer.session.id, proposer.take(SELF, SESSION, 2)]).toEqual([0, null]);
+      changeSession(proposer, row(20, INCARNATION + 1));
+      expect([proposer.session.id, find(proposer, SESSION, 2)]).toEqual([0, null]);
       requests.push(addBatch(proposer, 4));
-      proposer.sessionChanged(row(30));
+      changeSession(proposer, row(30));
       expect([proposer.oldestSequence, placesOf(proposer)]).toEqual([1, ['30:1', '30:2', '30:3']]);
-      expect([1, 2, 3].map((sequence) => proposer.batch(sequence)?.isSent)).toEqual([false, false, false]);
+      expect([1, 2, 3].map((sequence) => proposer.batch(sequence)?.mayTakeEffect)).toEqual([false, false, false]);
       for (let i = 0; i < 3; i++) completeOldest(proposer);
       expect(requests.map(({ outcomes }) => outcomes)).toEqual([['stored'], ['stored'], ['stored'], ['stored']]);
     });
@@ -159,18 +182,18 @@ describe('the proposer', () => {
     it('still fails what is too old, and only that, once', () => {
       const proposer = proposerOf();
       const [early, late] = [addBatch(proposer, 100), addBatch(proposer, 200)];
-      proposer.failOlderThan(100, 'timeout');
-      proposer.sessionChanged(row(30));
-      proposer.failOlderThan(150, 'timeout');
+      timeOut(proposer, 100);
+      changeSession(proposer, row(30));
+      timeOut(proposer, 150);
       expect([early?.outcomes, late?.outcomes, proposer.pendingCommands]).toEqual([['failed: timeout'], [], 1]);
-      proposer.failOlderThan(200, 'timeout');
+      timeOut(proposer, 200);
       expect([early?.outcomes, late?.outcomes]).toEqual([['failed: timeout'], ['failed: timeout']]);
     });
 
     it('by a snapshot that has applied its batches answers those', () => {
       const proposer = proposerOf();
       const requests = [addBatch(proposer), addBatch(proposer), addBatch(proposer)];
-      proposer.installed(row(SESSION, INCARNATION, 2));
+      installRow(proposer, row(SESSION, INCARNATION, 2));
       expect(requests.map(({ outcomes }) => outcomes)).toEqual([['failed: overtaken'], ['failed: overtaken'], []]);
       expect(placesOf(proposer)).toEqual([`${SESSION}:3`]);
     });
@@ -185,20 +208,20 @@ describe('the proposer', () => {
         const sent = addBatch(proposer);
         const unsent = add(proposer);
         proposer.closeBatch(0);
-        proposer.installed(row(40, incarnation));
+        installRow(proposer, row(40, incarnation));
         expect([sent.outcomes, unsent.outcomes]).toEqual([['failed: overtaken'], []]);
         expect([proposer.session.id, proposer.unapplied]).toEqual([sessionId, 1]);
-        proposer.sessionChanged(row(50));
+        changeSession(proposer, row(50));
         expect(placesOf(proposer)).toEqual(['50:1']);
       },
     );
 
     it('by a snapshot goes on behind what another process has written in its session', () => {
       const proposer = proposerOf();
-      proposer.installed(row(SESSION, INCARNATION, 4));
+      installRow(proposer, row(SESSION, INCARNATION, 4));
       addBatch(proposer);
       expect(placesOf(proposer)).toEqual([`${SESSION}:5`]);
-      proposer.installed(row(40, INCARNATION, 2));
+      installRow(proposer, row(40, INCARNATION, 2));
       addBatch(proposer);
       expect(placesOf(proposer)).toEqual(['40:3']);
     });
@@ -206,8 +229,8 @@ describe('the proposer', () => {
     it('keeps everything over a snapshot that comes while it has no session', () => {
       const proposer = proposerOf();
       const request = addBatch(proposer);
-      proposer.sessionChanged(row(20, INCARNATION + 1));
-      proposer.installed(row(40));
+      changeSession(proposer, row(20, INCARNATION + 1));
+      installRow(proposer, row(40));
       expect([request.outcomes, placesOf(proposer)]).toEqual([[], ['40:1']]);
     });
   });
@@ -216,14 +239,14 @@ describe('the proposer', () => {
     const proposer = proposerOf();
     const early = addBatch(proposer, 100);
     const late = addBatch(proposer, 200);
-    proposer.failOlderThan(99, 'timeout');
+    timeOut(proposer, 99);
     expect(early.outcomes).toEqual([]);
-    proposer.failOlderThan(100, 'timeout');
-    proposer.failOlderThan(150, 'timeout');
+    timeOut(proposer, 100);
+    timeOut(proposer, 150);
     expect(early.outcomes).toEqual(['failed: timeout']);
     expect(unappliedOf(proposer).map((bytes) => readBatchHeader(bytes, ENTRY_HEADER_BYTES).sequence)).toEqual([1, 2]);
     completeOldest(proposer);
-    proposer.failOlderThan(200, 'timeout');
+    timeOut(proposer, 200);
     completeOldest(proposer);
     expect([early.outcomes, late.outcomes]).toEqual([['failed: timeout'], ['failed: timeout']]);
   });
@@ -246,7 +269,7 @@ describe('the proposer', () => {
     const proposer = proposerOf({ pendingWriteBytesMax: 1000 });
     add(proposer, 1000);
     proposer.closeBatch(0);
-    proposer.failOlderThan(0, 'timeout');
+    timeOut(proposer, 0);
     expect(proposer.hasRoom).toBe(false);
   });
 
@@ -256,7 +279,7 @@ describe('the proposer', () => {
     addBatch(proposer, 2);
     add(proposer);
     expect(proposer.pendingCommands).toBe(3);
-    proposer.failOlderThan(1, 'timeout');
+    timeOut(proposer, 1);
     expect(proposer.pendingCommands).toBe(2);
     completeOldest(proposer);
     expect(proposer.pendingCommands).toBe(2);
@@ -297,7 +320,7 @@ describe('the proposer', () => {
     // So many that the test would run into its time limit if the cost of a batch grew with their number.
     const batches = 300_000;
     for (let i = 0; i < batches; i++) addBatch(proposer, i);
-    for (let tick = 0; tick < 1000; tick++) proposer.failOlderThan(batches, 'timeout');
+    for (let tick = 0; tick < 1000; tick++) timeOut(proposer, batches);
     for (let i = 0; i < batches; i++) completeOldest(proposer);
     expect(proposer.unapplied).toBe(0);
   });

@@ -158,8 +158,7 @@ describe('the feed of the cluster', () => {
     const { clock } = all.cluster;
     const { core } = all.cluster.replica(1);
     const parts = partsOf({ clock: clock.forProcess(() => true) });
-    const sender = { send: () => true };
-    const monitor = new PeerMonitor(parts, loopOf(core), sender);
+    const monitor = new PeerMonitor(parts, loopOf(core));
     monitor.handler = {
       describe() {
         described++;

@@ -17,7 +17,7 @@ export const levelMutants: readonly Mutant[] = [
     mixed: 'newer',
     file: 'replica/writes/write-path.ts',
     within: 'propose',
-    find: `&& this.#parts.stateMachine.level >= ${NEXT_VERSION}`,
+    find: `&& this.parts.stateMachine.level >= ${NEXT_VERSION}`,
     replace: '',
   },
   {
@@ -44,8 +44,8 @@ export const levelMutants: readonly Mutant[] = [
     mixed: 'newer',
     file: 'replica/assembly/peer-events.ts',
     within: 'onLinkUp',
-    find: `if (newestSpoken >= ${NEXT_VERSION}) this.#receivers.sender`,
-    replace: 'this.#receivers.sender',
+    find: `if (newestSpoken >= ${NEXT_VERSION}) sendMessage`,
+    replace: 'sendMessage',
   },
   {
     name: 'snapshot-without-level',
@@ -89,7 +89,7 @@ export const levelMutants: readonly Mutant[] = [
     mixed: 'both',
     file: 'replica/operators/level-keeper.ts',
     within: '#prospect',
-    find: 'others.filter((id) => !this.#parts.transport.isUp(id))',
+    find: 'others.filter((id) => !this.parts.transport.isUp(id))',
     replace: 'others.slice(0, 0)',
   },
   {
@@ -116,7 +116,7 @@ export const levelMutants: readonly Mutant[] = [
     mixed: 'both',
     file: 'replica/operators/level-keeper.ts',
     within: '#tellLevel',
-    find: 'this.#parts.transport.setLevel(level);',
+    find: 'this.parts.transport.setLevel(level);',
     replace: '',
   },
   {

@@ -114,10 +114,10 @@ await file.moveTo(info.path);`,
     file: 'replica/snapshots/snapshotter.ts',
     within: '#write',
     find: 'const info = await writer.finish();',
-    replace: `this.#loop.run(() => {
-  this.#loop.put({ kind: 'snapshotStored', index, term });
-  this.#loop.put({ kind: 'compact', index });
-  void this.#parts.wal.compact(index);
+    replace: `this.loop.run(() => {
+  this.loop.put({ kind: 'snapshotStored', index, term });
+  this.loop.put({ kind: 'compact', index });
+  void this.parts.wal.compact(index);
 });
 const info = await writer.finish();`,
   },
@@ -263,16 +263,15 @@ acknowledge(core, from, snapshotIndex);`,
     fault: 'applies the entries behind a snapshot to the state before it',
     file: 'replica/assembly/effect-handler.ts',
     within: 'carryOut',
-    find: 'if (install !== null) this.#install(input, install.index);',
-    replace: 'applier.applyCommitted(); if (install !== null) this.#install(input, install.index);',
+    find: 'if (effects.install !== null)',
+    replace: 'applier.applyCommitted(); if (effects.install !== null)',
   },
   {
     name: 'overtaken-never-completed',
     fault: 'waits for ever for writes that a snapshot contains',
-    file: 'replica/assembly/effect-handler.ts',
-    within: '#install',
-    find: '+ writes.installed()',
-    replace: '',
+    file: 'replica/writes/proposer.ts',
+    within: 'snapshotInstalled',
+    body: '',
   },
   {
     name: 'overtaken-says-stored',
@@ -295,7 +294,7 @@ acknowledge(core, from, snapshotIndex);`,
     name: 'gone-for-ever',
     fault: 'goes on offering a snapshot that it no longer has',
     file: 'replica/snapshots/server.ts',
-    find: 'this.#stalled(from);',
+    find: 'this.#stalled(to);',
     replace: '',
   },
   {

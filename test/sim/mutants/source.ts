@@ -46,7 +46,7 @@ function withoutTrailingCommas(tokens: readonly Token[]): readonly Token[] {
  * line, or begins with a closing bracket. Throws unless there is exactly one such declaration.
  */
 export function declarationOf(name: string, text: string): Range {
-  const modifiers = '(?:export |async |static |private |protected |readonly |get |set )*';
+  const modifiers = '(?:export |override |async |static |private |protected |readonly |get |set )*';
   const kinds = `(?:function ${name}\\b|const ${name}\\b|${name} = \\(|(?<method>${name}[(<]))`;
   const found = [...text.matchAll(new RegExp(`^( *)${modifiers}${kinds}`, 'gm'))].flatMap((match) => {
     const indentation = match[1]?.length ?? 0;

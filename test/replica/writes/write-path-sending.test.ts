@@ -6,11 +6,11 @@ import type { Core, Leadership } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
 import type { PeerMessage, Proposal } from '../../../src/replica/peers/messages.ts';
 import { checkProposal } from '../../../src/replica/peers/peer-guard.ts';
-import { ProposalSender } from '../../../src/replica/writes/proposal-sender.ts';
-import { Proposer } from '../../../src/replica/writes/proposer.ts';
+import type { Proposer } from '../../../src/replica/writes/proposer.ts';
+import { WritePath } from '../../../src/replica/writes/write-path.ts';
 import { commandOf } from '../../support/write-command.ts';
 import { coreOf } from '../cores.ts';
-import { INCARNATION, loopOf, partsOf, proposerIn, Request } from '../support.ts';
+import { changeSession, INCARNATION, loopOf, newProposer, partsOf, proposerIn, Request, sendTo } from '../support.ts';
 
 const SELF = 2;
 const SESSION = 7;
@@ -23,7 +23,7 @@ describe('batches of a proposer', () => {
   let sent: { to: number; message: Proposal }[];
   let linkTakes: number;
   let nowMs: number;
-  let sender: ProposalSender;
+  let sender: WritePath;
 
   beforeEach(() => {
     core = coreOf(SELF);
@@ -33,13 +33,13 @@ describe('batches of a proposer', () => {
     sender = senderOf(proposer);
   });
 
-  function senderOf(source: Proposer): ProposalSender {
+  function senderOf(source: Proposer): WritePath {
     const send = (to: number, message: PeerMessage) => {
       if (sent.length >= linkTakes || message.kind !== 'proposal') return false;
       sent.push({ to, message });
       return true;
     };
-    return new ProposalSender(loopOf(core), source, { send }, { receive: send });
+    return new WritePath(partsOf({ transport: { send: sendTo(send) } }), loopOf(core), source, { add: send });
   }
 
   function follow(leader: number, term = core.term): void {
@@ -58,7 +58,7 @@ describe('batches of a proposer', () => {
   }
 
   function complete(count = 1): void {
-    for (let i = 0; i < count; i++) proposer.take(SELF, proposer.session.id, proposer.oldestSequence);
+    for (let i = 0; i < count; i++) proposer.applied();
   }
 
   function sequencesSent(): number[] {
@@ -68,13 +68,13 @@ describe('batches of a proposer', () => {
   it('go to the leader in order, each once', () => {
     follow(1);
     accept(2);
-    sender.sendNew(0);
+    sender.endTurn(0);
     expect(sent.map(({ to }) => to)).toEqual([1, 1]);
     expect(sent[1]?.message).toMatchObject({ kind: 'proposal', term: 4 });
     expect(sequencesSent()).toEqual([1, 2]);
     accept();
-    sender.sendNew(0);
-    sender.sendNew(0);
+    sender.endTurn(0);
+    sender.endTurn(0);
     expect(sequencesSent()).toEqual([3]);
   });
 
@@ -83,20 +83,20 @@ describe('batches of a proposer', () => {
     const OWN = { sessionId: 12, incarnation: INCARNATION, lastSequence: 0 };
     function change(row: SessionProgress, atMs: number): void {
       nowMs = atMs;
-      proposer.sessionChanged(row);
+      changeSession(proposer, row);
     }
 
     beforeEach(() => {
       const clock = { wallMs: () => 0, monotonicMs: () => nowMs };
-      proposer = new Proposer(partsOf({ nodeId: SELF, clock, timing: { electionTimeoutMs: PAUSE_MS } }));
+      proposer = newProposer({ nodeId: SELF, clock, timing: { electionTimeoutMs: PAUSE_MS } });
       sender = senderOf(proposer);
     });
 
     it('wait for it: only the registration goes to the leader, once', () => {
       follow(1);
       accept(2);
-      sender.sendNew(0);
-      sender.sendNew(1e6);
+      sender.endTurn(0);
+      sender.endTurn(1e6);
       const [{ to, message }] = sent as [(typeof sent)[0]];
       expect([sent.length, to, message.term]).toEqual([1, 1, core.term]);
       const numbers = { proposer: SELF, sessionId: INCARNATION, sequence: 0 };
@@ -107,27 +107,27 @@ describe('batches of a proposer', () => {
     it('wait if the link takes no registration, which is tried again', () => {
       follow(1);
       linkTakes = 0;
-      sender.sendNew(0);
+      sender.endTurn(0);
       linkTakes = 1;
-      sender.sendNew(0);
+      sender.endTurn(0);
       expect(sequencesSent()).toEqual([0]);
     });
 
     it('have the registration sent to each new leader', () => {
       follow(1);
-      sender.sendNew(0);
+      sender.endTurn(0);
       follow(3, core.term + 1);
-      sender.sendNew(0);
+      sender.endTurn(0);
       expect(sent.splice(0).map(({ to }) => to)).toEqual([1, 3]);
     });
 
     it('go to the leader once there is a session, from the first', () => {
       follow(1);
       accept(2);
-      sender.sendNew(0);
+      sender.endTurn(0);
       change(OWN, 0);
       sent = [];
-      sender.sendNew(0);
+      sender.endTurn(0);
       const [{ message }] = sent as [(typeof sent)[0]];
       expect(readBatchHeader(message.bytes, ENTRY_HEADER_BYTES).sessionId).toBe(12);
       expect(sequencesSent()).toEqual([1, 2]);
@@ -137,49 +137,49 @@ describe('batches of a proposer', () => {
       follow(1);
       change(OWN, 900);
       change(OTHERS, 1000);
-      sender.sendNew(1299);
+      sender.endTurn(1299);
       expect(sent).toEqual([]);
-      sender.sendNew(1300);
-      sender.sendNew(1e6);
+      sender.endTurn(1300);
+      sender.endTurn(1e6);
       expect(sequencesSent()).toEqual([0]);
     });
 
     it('register again if a snapshot shows another one, which may have ended a session that began in it', () => {
       follow(1);
-      sender.sendNew(0);
+      sender.endTurn(0);
       sent = [];
       change(OTHERS, 1000);
-      sender.sendNew(1299);
+      sender.endTurn(1299);
       expect(sent).toEqual([]);
-      sender.sendNew(1300);
+      sender.endTurn(1300);
       expect(sequencesSent()).toEqual([0]);
     });
 
     it('register at once though the log still has to say which one was there before', () => {
       change(OTHERS, 1000);
       follow(1);
-      sender.sendNew(1000);
+      sender.endTurn(1000);
       expect(sequencesSent()).toEqual([0]);
     });
   });
 
   it('wait if no leader', () => {
     accept();
-    sender.sendNew(0);
+    sender.endTurn(0);
     expect(sent).toEqual([]);
     follow(3);
-    sender.sendNew(0);
+    sender.endTurn(0);
     expect(sent.map(({ to }) => to)).toEqual([3]);
   });
 
   it('go to a new leader from the oldest that is not applied', () => {
     follow(1);
     accept(3);
-    sender.sendNew(0);
+    sender.endTurn(0);
     complete();
     sent = [];
     follow(3, 5);
-    sender.sendNew(0);
+    sender.endTurn(0);
     expect(sent[0]?.message).toMatchObject({ term: 5 });
     expect(sequencesSent()).toEqual([2, 3]);
   });
@@ -187,17 +187,17 @@ describe('batches of a proposer', () => {
   it('go again to the leader of a term over a new link, but not if it was only silent for a while', () => {
     follow(1);
     accept(2);
-    sender.sendNew(0);
+    sender.endTurn(0);
     sent = [];
     follow(0);
     follow(1);
-    sender.sendNew(0);
+    sender.endTurn(0);
     expect(sequencesSent()).toEqual([]);
     follow(0);
     sender.linkUp(3);
     sender.linkUp(1);
     follow(1);
-    sender.sendNew(0);
+    sender.endTurn(0);
     expect(sequencesSent()).toEqual([1, 2]);
   });
 
@@ -205,18 +205,18 @@ describe('batches of a proposer', () => {
     follow(1);
     accept(3);
     linkTakes = 1;
-    sender.sendNew(0);
+    sender.endTurn(0);
     expect(sequencesSent()).toEqual([1]);
     linkTakes = Number.POSITIVE_INFINITY;
     accept();
-    sender.sendNew(0);
+    sender.endTurn(0);
     expect(sequencesSent()).toEqual([2, 3, 4]);
   });
 
   it('go to this node itself if it leads', () => {
     lead();
     accept(2);
-    sender.sendNew(0);
+    sender.endTurn(0);
     expect(sent.map(({ to }) => to)).toEqual([SELF, SELF]);
     expect(sequencesSent()).toEqual([1, 2]);
   });

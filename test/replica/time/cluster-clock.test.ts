@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import type { Logger } from '../../../src/base/logger.ts';
 import { configurationOf } from '../../../src/raft/state/configuration.ts';
 import type { Core, Leadership } from '../../../src/raft/state/core.ts';
-import { ClusterClock } from '../../../src/replica/writes/cluster-clock.ts';
+import { ClusterClock } from '../../../src/replica/time/cluster-clock.ts';
 import { loopOf, partsOf } from '../support.ts';
 
 const SELF = 1;

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import type { Core } from '../../../src/raft/state/core.ts';
-import { Expiry } from '../../../src/replica/writes/expiry.ts';
+import { Expiry } from '../../../src/replica/time/expiry.ts';
 import { Cluster } from '../cluster.ts';
 import { loopOf, partsOf } from '../support.ts';
 
@@ -87,10 +87,10 @@ it('an item that is due soon after another is gone in time, although timers go o
     },
   });
   const expiry = new Expiry(partsOf({ clock, stateMachine }), loop, { now: () => Math.floor(nowMs) });
-  expiry.expireDue(nowMs);
+  expiry.expireDue();
   eventMs = 1;
   nowMs = 1.7;
-  expiry.expireDue(nowMs);
+  expiry.expireDue();
   expect(log.lastIndex).toBe(1);
   for (let i = 0; i < 3 && timer !== null; i++) {
     const { atMs, callback }: { atMs: number; callback: () => void } = timer;

@@ -1,5 +1,6 @@
 import { clockBatch, stampBatchTime } from '../../kv/operations/batch.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
+import { Component } from '../component.ts';
 import { LeaderEntry } from '../leader-entry.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
@@ -23,36 +24,50 @@ interface Timer {
 
 /**
  * Items expire by the time in the log. If one is due and nobody writes, the leader appends an entry that only advances
- * time. Reads that come after that moment wait until it is committed, so no node shows an item whose time has passed.
+ * time. Later reads wait until it is committed. So no node shows an item for more than `INTERVAL_MS`, or one commit,
+ * after its time.
  */
-export class Expiry {
-  readonly #parts: Parts;
-  readonly #loop: Loop;
+export class Expiry extends Component {
   readonly #clusterClock: Pick<ClusterClock, 'now'>;
-  /** The newest one that only advances time. */
-  readonly #entry: LeaderEntry;
+  /** The newest entry that only advances time. */
+  readonly #entry = new LeaderEntry(this.parts, this.loop);
   /** When it was appended, by the monotonic clock. */
   #entryAtMs = Number.NEGATIVE_INFINITY;
   #timer: Timer | null = null;
 
   constructor(parts: Parts, loop: Loop, clusterClock: Pick<ClusterClock, 'now'>) {
-    this.#parts = parts;
-    this.#loop = loop;
+    super(parts, loop);
     this.#clusterClock = clusterClock;
-    this.#entry = new LeaderEntry(parts, loop);
   }
 
-  /** To be called when the state has changed, before each read enters the core, and with each tick. */
-  expireDue(nowMs: number): void {
-    const eventMs = this.#parts.stateMachine.nextEventMs();
+  override tick(): void {
+    this.expireDue();
+  }
+
+  override entriesApplied(): void {
+    this.expireDue();
+  }
+
+  override leaderChanged(): void {
+    this.#cancelTimer();
+  }
+
+  override replicaEnded(): void {
+    this.#cancelTimer();
+  }
+
+  /** On a leader: appends an entry if an item is due, or sets a timer if one soon is. */
+  expireDue(): void {
+    const eventMs = this.parts.stateMachine.nextEventMs();
+    if (eventMs === Number.POSITIVE_INFINITY || !this.loop.acceptsProposals || this.#entry.isOnItsWay) return;
+    const nowMs = this.parts.clock.monotonicMs();
     if (eventMs === this.#timer?.eventMs && nowMs < this.#timer.dueAtMs) return;
-    if (eventMs === Number.POSITIVE_INFINITY || !this.#loop.acceptsProposals || this.#entry.isOnItsWay) return;
     // While disks are full, time stands still: entries for it would use up the last room.
-    if (this.#loop.core.clusterFull) return;
+    if (this.core.clusterFull) return;
     const timeMs = this.#clusterClock.now();
     if (timeMs === null) return;
     const delayMs = Math.max(eventMs - timeMs, this.#entryAtMs + INTERVAL_MS - nowMs);
-    this.forgetTimer();
+    this.#cancelTimer();
     if (delayMs <= 0) this.#append(timeMs, nowMs);
     else if (delayMs <= AHEAD_MS_MAX) this.#setTimer(eventMs, nowMs, delayMs);
   }
@@ -65,16 +80,15 @@ export class Expiry {
   }
 
   #setTimer(eventMs: number, nowMs: number, delayMs: number): void {
-    const cancel = this.#parts.clock.after(delayMs, () => {
+    const cancel = this.parts.clock.after(delayMs, () => {
       // Timers of Node.js go off up to a millisecond early. `expireDue` then sets another one.
       this.#timer = null;
-      this.#loop.run(() => this.expireDue(this.#parts.clock.monotonicMs()));
+      this.loop.run(() => this.expireDue());
     });
     this.#timer = { eventMs, dueAtMs: nowMs + delayMs, cancel };
   }
 
-  /** Also to be called when another node leads or this one stops: a timer keeps the process alive. */
-  forgetTimer(): void {
+  #cancelTimer(): void {
     this.#timer?.cancel();
     this.#timer = null;
   }

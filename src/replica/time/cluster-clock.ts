@@ -1,8 +1,7 @@
 import { RaftkvError } from '../../base/errors.ts';
-import { createRateLimitedLog, type RateLimitedLog } from '../../base/logger.ts';
+import { createRateLimitedLog } from '../../base/logger.ts';
 import type { NodeId } from '../../raft/state/types.ts';
-import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
+import { Component } from '../component.ts';
 
 /**
  * The time that a leader writes into its entries: that of its own clock, unless a majority of the voters' clocks shows
@@ -45,12 +44,12 @@ interface Clocks {
   readonly majorityOffsetMs: number | null;
 }
 
-export class ClusterClock {
-  readonly #parts: Parts;
-  readonly #loop: Loop;
-  readonly #log: RateLimitedLog;
-  readonly #replyAgeMsMax: number;
-  readonly #roundTripMsMax: number;
+export class ClusterClock extends Component {
+  readonly #log = createRateLimitedLog(this.parts.clock, this.parts.logger);
+  /** With a long election timeout, heartbeats are rare, and so are replies. */
+  readonly #replyAgeMsMax = Math.max(REPLY_AGE_MS_MAX, 2 * this.parts.timing.electionTimeoutMs);
+  /** A reply that takes longer does not count. Below the round trip of a slow link, a leader would never have a time. */
+  readonly #roundTripMsMax = Math.max(SKEW_MS_MAX, this.parts.timing.electionTimeoutMs);
   readonly #replies = new Map<NodeId, Reply>();
   /** When this leader looked for wrong clocks last, by the monotonic clock. */
   #lookedAtMs = Number.NEGATIVE_INFINITY;
@@ -65,26 +64,14 @@ export class ClusterClock {
   /** The last time that was given, and when. The time is 0 until the log has one. */
   #last = { timeMs: 0, atMs: 0 };
 
-  constructor(parts: Parts, loop: Loop) {
-    const { clock, logger, timing } = parts;
-    this.#parts = parts;
-    this.#loop = loop;
-    this.#log = createRateLimitedLog(clock, logger);
-    // With a long election timeout, heartbeats are rare, and an idle leader wakes only for them.
-    this.#replyAgeMsMax = Math.max(REPLY_AGE_MS_MAX, 2 * timing.electionTimeoutMs);
-    // It must not be below the round trip of a slow link: the leader would never know the time, and its writes would
-    // wait. An error below what is tolerated of clocks does no harm.
-    this.#roundTripMsMax = Math.max(SKEW_MS_MAX, timing.electionTimeoutMs);
-  }
-
   /** Says of each clock that is wrong by how much. Empty if this node does not lead. */
   get wrongClocks(): readonly string[] {
-    return this.#loop.core.leading === null ? [] : this.#wrongClocks;
+    return this.core.leading === null ? [] : this.#wrongClocks;
   }
 
   /** The clock of `peer` showed `wallMs` when it answered a heartbeat that had left at `askedAtMs`. */
   receive(peer: NodeId, wallMs: number, askedAtMs: number): void {
-    const nowMs = this.#parts.clock.monotonicMs();
+    const nowMs = this.parts.clock.monotonicMs();
     this.#noticeJump(nowMs);
     const roundTripMs = nowMs - askedAtMs;
     // A late reply shows an old time. It may have waited in the socket while this process was paused.
@@ -96,21 +83,21 @@ export class ClusterClock {
     if (known === undefined || nowMs > known.askedAtMs + this.#replyAgeMsMax) this.#computeTime(nowMs);
   }
 
-  tick(nowMs: number): void {
+  override tick(nowMs: number): void {
     // Also while it follows: a jump that is noticed only after an election would void the first replies.
     this.#noticeJump(nowMs);
-    if (this.#loop.core.leading === null || !this.#refresh(nowMs)) return;
+    if (this.core.leading === null || !this.#refresh(nowMs)) return;
     if (nowMs < this.#lookedAtMs + LOOK_INTERVAL_MS) return;
     this.#lookedAtMs = nowMs;
     this.#wrongClocks = this.#reportSkew(this.#computeTime(nowMs));
   }
 
-  /** The term or the leader is another: the time goes on from that of the state. */
-  leaderChanged(): void {
-    const nowMs = this.#parts.clock.monotonicMs();
+  /** The time goes on from that of the state. */
+  override leaderChanged(): void {
+    const nowMs = this.parts.clock.monotonicMs();
     this.#wrongClocks = [];
-    this.#last = { timeMs: this.#parts.stateMachine.timeMs, atMs: nowMs };
-    if (this.#loop.core.leading === null) return;
+    this.#last = { timeMs: this.parts.stateMachine.timeMs, atMs: nowMs };
+    if (this.core.leading === null) return;
     this.#noticeJump(nowMs);
     this.#computeTime(nowMs);
   }
@@ -120,7 +107,7 @@ export class ClusterClock {
    * clocks of a majority. Never goes back.
    */
   now(): number | null {
-    const atMs = this.#parts.clock.monotonicMs();
+    const atMs = this.parts.clock.monotonicMs();
     if (!this.#refresh(atMs)) return null;
     const clockMs = atMs + this.#clusterOffsetMs;
     const nextMs = Math.max(clockMs, this.#last.timeMs + (atMs - this.#last.atMs) * CATCH_UP_SPEED);
@@ -140,7 +127,7 @@ export class ClusterClock {
    * look new, both those that were taken and those that are still in the sockets.
    */
   #noticeJump(nowMs: number): void {
-    const ownOffsetMs = this.#parts.clock.wallMs() - nowMs;
+    const ownOffsetMs = this.parts.clock.wallMs() - nowMs;
     if (Math.abs(ownOffsetMs - this.#ownOffsetMs) <= SKEW_MS_MAX) return;
     this.#ownOffsetMs = ownOffsetMs;
     this.#jumpedAtMs = nowMs;
@@ -150,8 +137,8 @@ export class ClusterClock {
 
   /** Computes the time anew, and the offset of the own clock from which a jump is noticed. */
   #computeTime(nowMs: number): Clocks {
-    const { nodeId, clock } = this.#parts;
-    const { voters } = this.#loop.core.configurations.current;
+    const { nodeId, clock } = this.parts;
+    const { voters } = this.core.configurations.current;
     const ownOffsetMs = clock.wallMs() - nowMs;
     const offsets = new Map<NodeId, number>();
     const knownUntilMs: number[] = [];

@@ -1,0 +1,74 @@
+import type { Component } from '../component.ts';
+import { HealthReporter } from '../health/health-reporter.ts';
+import { Persister } from '../log/persister.ts';
+import { Membership } from '../membership/membership.ts';
+import { Removal } from '../membership/removal.ts';
+import type { Loop } from '../node-loop.ts';
+import { LevelKeeper } from '../operators/level-keeper.ts';
+import { MemberRequests } from '../operators/member-requests.ts';
+import { StateCheck } from '../operators/state-check.ts';
+import type { OwnerParts } from '../parts.ts';
+import { PeerMonitor } from '../peers/peer-monitor.ts';
+import { Sender } from '../peers/sender.ts';
+import { ReadPath } from '../read-path.ts';
+import { SnapshotFetcher } from '../snapshots/fetcher.ts';
+import { SnapshotServer } from '../snapshots/server.ts';
+import { Snapshotter } from '../snapshots/snapshotter.ts';
+import { StoreView } from '../store-view.ts';
+import { ClusterClock } from '../time/cluster-clock.ts';
+import { Expiry } from '../time/expiry.ts';
+import { Applier } from '../writes/applier.ts';
+import { LeaderBalancer } from '../writes/leader-balancer.ts';
+import { ProposalQueue } from '../writes/proposal-queue.ts';
+import { Proposer } from '../writes/proposer.ts';
+import { WritePath } from '../writes/write-path.ts';
+
+/**
+ * All components of a replica. The arguments after `parts` and `loop` show which one calls which.
+ *
+ * @param bytesSinceSnapshot the length of the log behind the newest snapshot
+ */
+export function createComponents(parts: OwnerParts, loop: Loop, bytesSinceSnapshot: number) {
+  const view = new StoreView(parts.stateMachine);
+  const sender = new Sender(parts, loop, view);
+  const clusterClock = new ClusterClock(parts, loop);
+  const balancer = new LeaderBalancer(parts, loop);
+  const proposals = new ProposalQueue(parts, loop, clusterClock, balancer);
+  const proposer = new Proposer(parts, loop);
+  const stateCheck = new StateCheck(parts, loop);
+  const applier = new Applier(parts, loop, proposer, stateCheck);
+  const membership = new Membership(parts, loop);
+  return {
+    // What the Raft paper has: disk, network, writes, reads and snapshots.
+    persister: new Persister(parts, loop, sender),
+    sender,
+    writes: new WritePath(parts, loop, proposer, proposals),
+    proposer,
+    proposals,
+    applier,
+    reads: new ReadPath(parts, loop),
+    snapshotter: new Snapshotter(parts, loop, applier, bytesSinceSnapshot),
+    snapshotServer: new SnapshotServer(parts, loop),
+    fetcher: new SnapshotFetcher(parts, loop),
+    // What the store needs beyond that: a time for items that expire, and listings.
+    clusterClock,
+    expiry: new Expiry(parts, loop, clusterClock),
+    view,
+    // What it takes to operate a cluster.
+    membership,
+    removal: new Removal(parts, loop),
+    memberRequests: new MemberRequests(parts, loop),
+    levels: new LevelKeeper(parts, loop),
+    stateCheck,
+    balancer,
+    health: new HealthReporter(parts, loop, membership),
+    monitor: new PeerMonitor(parts, loop),
+  };
+}
+
+export type Components = Readonly<ReturnType<typeof createComponents>>;
+
+/** The components, each as one that gets events. */
+export function listOf(components: Components): readonly Pick<Component, keyof Component>[] {
+  return Object.values(components);
+}
