@@ -94,9 +94,9 @@ export class NodeLoop {
     return this.#ended;
   }
 
-  /** This node leads and is not handing leadership over. */
+  /** This node leads, and is neither handing leadership over nor about to. */
   get acceptsProposals(): boolean {
-    return this.#raft.acceptsProposals;
+    return this.#raft.acceptsProposals && !this.#inputs.some(({ kind }) => kind === 'transferLeadership');
   }
 
   /** Has the core take an input when the present action is done. Outside an action, this is one of its own. */
@@ -121,7 +121,7 @@ export class NodeLoop {
       // So the time of the core is exact however long the node has slept.
       for (let due = this.#ticker.takeDue(); due > 0; due--) this.put({ kind: 'tick' });
       this.#takeInputs();
-      action();
+      if (this.#ended === null) action();
       this.#takeInputs();
       this.outcomes.settle();
       if (this.#ended !== null) return;

@@ -109,6 +109,25 @@ describe('the loop of a node', () => {
     expect(events).toEqual(['diskFull', 'before end', 'refuse all: stopping']);
   });
 
+  it('runs no action once a tick before it has ended the loop', () => {
+    effectOf = () => loop.end({ kind: 'failed' });
+    clock.nowMs += TICK_MS;
+    loop.run(() => events.push('not reached'));
+    expect(events).toEqual(['tick', 'refuse all: failed']);
+  });
+
+  it('accepts no proposals behind a handover that the core has yet to take', () => {
+    Object.assign(loop.core, { leading: { transfer: null, reads: [] } });
+    const accepted: boolean[] = [];
+    loop.run(() => {
+      accepted.push(loop.acceptsProposals);
+      loop.put({ kind: 'transferLeadership', to: 3 });
+      accepted.push(loop.acceptsProposals);
+      loop.end({ kind: 'failed' });
+    });
+    expect(accepted).toEqual([true, false]);
+  });
+
   it('says so before each question for a read enters the core, whoever asks', () => {
     const asked = { kind: 'readIndex', from: 3, to: 2, term: 0, id: 1, directoryId: 0, withoutRights: false } as const;
     loop.run(() => loop.put({ kind: 'read', id: 1 }));

@@ -1,3 +1,4 @@
+import { createRateLimitedLog } from '../../base/logger.ts';
 import { comesFromLeader } from '../../raft/messages.ts';
 import { type ClusterId, type Message, NO_CLUSTER, type NodeId } from '../../raft/state/types.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
@@ -10,6 +11,8 @@ import { Bootstrap } from './bootstrap.ts';
 import { Neighbours } from './neighbours.ts';
 import { newDirectoryId } from './new-ids.ts';
 import { PeerSelection } from './peer-selection.ts';
+
+const META_WAITS = new Error('disk full: this node cannot record its place in the cluster until space is freed');
 
 /**
  * How this data directory comes to belong to a cluster, and to have a vote in it (docs/why/members.md, "Rights belong
@@ -24,8 +27,10 @@ export class Membership extends Component<OwnerParts> {
   readonly bootstrap = new Bootstrap(this.parts, this.core, this.#peers, this.neighbours);
   /** What `meta` says, or is about to say; null if it has yet to be persisted. */
   #onlyVoter = this.parts.meta.onlyVoter;
-  /** What the next tick does because the disk was full. */
+  /** What has found the disk full, and when it is tried again. */
   readonly #retries: (() => void)[] = [];
+  #retryAtMs = 0;
+  readonly #log = createRateLimitedLog(this.parts.clock, this.parts.logger);
 
   /** To be called once other nodes can link with this one. */
   listen(): void {
@@ -58,7 +63,7 @@ export class Membership extends Component<OwnerParts> {
   }
 
   override tick(nowMs: number): void {
-    for (const retry of this.#retries.splice(0)) retry();
+    if (nowMs >= this.#retryAtMs) for (const retry of this.#retries.splice(0)) retry();
     this.#peers.tick(nowMs);
     this.bootstrap.tick(nowMs);
     this.#beginIfDecided();
@@ -125,8 +130,13 @@ export class Membership extends Component<OwnerParts> {
 
   /** A node outlives a full disk. Any other failed write is final. */
   #retryIfFull(error: unknown, retry: () => void): void {
-    if (isDiskFull(error)) this.#retries.push(retry);
-    else this.loop.fail(error);
+    if (!isDiskFull(error)) {
+      this.loop.fail(error);
+      return;
+    }
+    this.#log.warn('meta', META_WAITS, {});
+    this.#retries.push(retry);
+    this.#retryAtMs = this.parts.clock.monotonicMs() + this.parts.timing.electionTimeoutMs;
   }
 
   lifecycleChanged(): void {

@@ -605,11 +605,11 @@ describe('the membership of a node', () => {
     noRoom = true;
     begin('normal', { term: 3 });
     await microtasks();
-    tick(ELECTION_MS);
+    tick(clock.nowMs + ELECTION_MS);
     await microtasks();
     expect([onlyVoterNotes.splice(0), fatal]).toEqual([[false, false], []]);
     noRoom = false;
-    for (let ms = ELECTION_MS; ms <= 5 * ELECTION_MS; ms += 10) tick(ms);
+    for (let ms = 0; ms <= 4 * ELECTION_MS; ms += 10) tick(clock.nowMs + 10);
     expect(onlyVoterNotes).toEqual([false]);
   });
 
@@ -623,8 +623,9 @@ describe('the membership of a node', () => {
       act();
       for (const { reject } of disk.splice(0)) reject(Object.assign(new Error('no room'), { code: 'ENOSPC' }));
       await microtasks();
-      expect([stepped, fatal]).toEqual([[], []]);
-      tick(4 * ELECTION_MS);
+      tick(clock.nowMs + 10);
+      expect([persisted.length, stepped, fatal]).toEqual([1, [], []]);
+      tick(clock.nowMs + ELECTION_MS);
       await written();
       expect(persisted).toEqual([persisted[0], persisted[0]]);
       expect([stepped.map(({ kind }) => kind), fatal]).toEqual([[input], []]);
