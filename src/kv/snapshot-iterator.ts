@@ -1,4 +1,5 @@
 import { crc32 } from 'node:zlib';
+import { copyBytes } from '../base/bytes.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { writeUint64 } from '../base/uint64.ts';
 import { checkLevel, FIRST_LEVEL } from '../base/versions.ts';
@@ -10,9 +11,9 @@ import { Word } from './records/segment.ts';
 import { encodeClients, type UnfinishedCommand } from './sessions.ts';
 
 /**
- * The format of a snapshot of the state machine: a sequence of chunks. Little-endian. Every chunk begins with a
- * checksum that is seeded with the checksum of the chunk before. So a chunk that is missing, duplicated, reordered or
- * changed does not verify.
+ * The format of a snapshot of the state machine: a sequence of chunks. Little-endian. The file around them has a
+ * checksum for each chunk, seeded with that of the chunk before (storage/snapshots/format.ts). In version 2, each chunk
+ * begins with another such checksum, which only the first release verifies. From version 5 on, that field is 0.
  *
  * ```
  * the first chunk:
@@ -34,7 +35,7 @@ import { encodeClients, type UnfinishedCommand } from './sessions.ts';
  *     24  u64 lastSequence
  *
  * from version 5 on, the second chunk:
- *  0  u32 crc           CRC-32 of the rest of the chunk, seeded with the crc of the chunk before
+ *  0  u32 zero
  *  4  sessions of clients, each:
  *      0  u64 id
  *      8  u64 way
@@ -87,11 +88,6 @@ export const ITEM_HEADER_BYTES = 36;
 /** The room that a chunk must have to begin another item: its header and the longest key. */
 const ITEM_ROOM_BYTES = ITEM_HEADER_BYTES + KEY_BYTES_MAX;
 
-/** @param previous the checksum of the chunk before; 0 for the first chunk */
-export function checksumOf(chunk: Buffer, previous: number): number {
-  return crc32(chunk.subarray(CHECKSUM_BYTES), previous);
-}
-
 /**
  * The number of items that one call of `next` looks at. Without this limit a call could take long for a nearly empty
  * chunk, because items that were returned as kept items before are skipped. About 0.4 ms, at 100 ns for an item that is
@@ -113,7 +109,8 @@ export class SnapshotIterator {
   #clients: Buffer | null;
   /** The part of the last value that did not fit into the last chunk. The next chunk begins with it. */
   #rest: Buffer = NO_BYTES;
-  #crc = 0;
+  /** The checksum of the last chunk; null if this version has none. */
+  #crc: number | null;
   /**
    * One buffer for all chunks. With a buffer for each chunk, a snapshot of a million items would allocate 150 MB and
    * cause several full garbage collections, which stall a process with so many items for 200 ms each.
@@ -127,6 +124,7 @@ export class SnapshotIterator {
     this.items = this.#iterator.itemsLeft;
     this.#unfinished = state.sessions.unfinished();
     this.#header = headerOf(state, this.#iterator);
+    this.#crc = state.level === FIRST_LEVEL ? 0 : null;
     this.#clients = state.level === FIRST_LEVEL ? null : encodeClients(state.clients, CHECKSUM_BYTES);
   }
 
@@ -199,7 +197,9 @@ export class SnapshotIterator {
   #writeKeyAndValue(chunk: Buffer, item: StoredItem, at: number): number {
     const { segment, keyAt, valueAt, valueLength, longValue } = item;
     const isWhole = longValue === null && at + valueAt - keyAt + valueLength <= chunk.length;
-    const keyEnd = at + segment.bytes.copy(chunk, at, keyAt, isWhole ? valueAt + valueLength : valueAt);
+    const end = isWhole ? valueAt + valueLength : valueAt;
+    copyBytes(segment.bytes, keyAt, end, chunk, at);
+    const keyEnd = at + end - keyAt;
     // The rest may be written after the item has changed.
     return isWhole ? keyEnd : this.#writeValue(chunk, longValue?.share() ?? Buffer.from(item.bytes), keyEnd);
   }
@@ -212,8 +212,8 @@ export class SnapshotIterator {
   }
 
   #seal(chunk: Buffer): Buffer {
-    this.#crc = checksumOf(chunk, this.#crc);
-    chunk.writeUInt32LE(this.#crc, 0);
+    if (this.#crc !== null) this.#crc = crc32(chunk.subarray(CHECKSUM_BYTES), this.#crc);
+    chunk.writeUInt32LE(this.#crc ?? 0, 0);
     return chunk;
   }
 }

@@ -10,7 +10,6 @@ import { LongValue } from './records/long-value.ts';
 import { ClientSessions, decodeClients, Sessions } from './sessions.ts';
 import {
   CHECKSUM_BYTES,
-  checksumOf,
   HEADER_BYTES,
   ITEM_HEADER_BYTES,
   levelOf,
@@ -20,7 +19,7 @@ import {
 import { StateMachine } from './state-machine.ts';
 
 /**
- * Saves and loads the whole state. Loading restores exactly the state that was saved, or fails.
+ * Saves and loads the whole state. Loading refuses whatever no state can hold.
  *
  * ```
  *  stateMachine.beginSnapshot() ─▶ SnapshotIterator.next ─▶ chunks ─▶ SnapshotLoader.push … finish ─▶ a StateMachine
@@ -45,7 +44,6 @@ export class SnapshotLoader {
   /** Null until their chunk has come. */
   #clients: ClientSessions | null = null;
   #header: Header | null = null;
-  #crc = 0;
   readonly #value = new NewValue();
   /**
    * If the last chunk ended within a value: the item up to the value,
@@ -61,13 +59,11 @@ export class SnapshotLoader {
   }
 
   /**
-   * Loads the next chunk. The caller may reuse the buffer afterwards.
+   * Loads the next chunk, which the checksum of its file has verified. The caller may reuse the buffer afterwards.
    * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED: the loader must not be used any more
    */
   push(chunk: Buffer): void {
     if (chunk.length < CHECKSUM_BYTES) throw damaged('has a chunk that is too short');
-    const crc = checksumOf(chunk, this.#crc);
-    if (crc !== chunk.readUInt32LE(0)) throw damaged('has a chunk that does not verify');
     if (this.#header === null) {
       this.#header = this.#readHeader(chunk);
       if (this.#header.level === FIRST_LEVEL) this.#clients = new ClientSessions();
@@ -77,7 +73,6 @@ export class SnapshotLoader {
     } else {
       this.#readItems(chunk);
     }
-    this.#crc = crc;
   }
 
   /**

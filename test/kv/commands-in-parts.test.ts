@@ -2,7 +2,6 @@ import fc from 'fast-check';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { CommandList } from '../../src/kv/operations/command-list.ts';
 import { Op } from '../../src/kv/operations/operations.ts';
-import { checksumOf } from '../../src/kv/snapshot-iterator.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import {
   addTo,
@@ -253,20 +252,12 @@ describe('an unfinished command', () => {
       damaged[2]?.writeUInt32LE(value, at + field);
       return damaged;
     };
-    const seal = (damaged: Buffer[]) => {
-      let crc = 0;
-      for (const chunk of damaged) {
-        crc = checksumOf(chunk, crc);
-        chunk.writeUInt32LE(crc, 0);
-      }
-      return damaged;
-    };
-    expect(load(seal(change(0, 0))).hash()).toBe(driver.machine.hash());
+    expect(load(change(0, 0)).hash()).toBe(driver.machine.hash());
     const twice = change(0, 0);
     twice.push(Buffer.from(twice[2] ?? []));
     const firstLevel = change(0, 0).filter((_, i) => i !== 1);
     firstLevel[0]?.writeUInt32LE(2, 4);
     for (const damaged of [change(4, 9), change(12, 1), change(12, 2 ** 31), twice, firstLevel])
-      expect(() => load(seal(damaged))).toThrow(expect.objectContaining({ code: 'SNAPSHOT_DAMAGED' }));
+      expect(() => load(damaged)).toThrow(expect.objectContaining({ code: 'SNAPSHOT_DAMAGED' }));
   });
 });

@@ -1,4 +1,3 @@
-import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
@@ -10,6 +9,8 @@ import { Driver, START_MS } from './harness.ts';
 import { applyAll, CHUNK_BYTES_MIN, drain, FILLING, LogWriter, load, portrait, turn } from './snapshot-harness.ts';
 
 const DAMAGED = expect.objectContaining({ code: 'SNAPSHOT_DAMAGED' });
+/** Any other bytes in the place of the header may also pass for another version. */
+const REFUSED = expect.objectContaining({ code: expect.stringMatching(/^(SNAPSHOT_DAMAGED|FORMAT_UNSUPPORTED)$/) });
 
 function chunksOf(turns: Parameters<LogWriter['batch']>[0][], bytesMax: number): Buffer[] {
   const log = new LogWriter();
@@ -21,57 +22,24 @@ function chunksOf(turns: Parameters<LogWriter['batch']>[0][], bytesMax: number):
   return drain(machine.beginSnapshot(), bytesMax);
 }
 
-/** What somebody would have to write whose chunks verify and are wrong all the same. */
-function resealed(chunks: readonly Buffer[]): Buffer[] {
-  let crc = 0;
-  return chunks.map((chunk) => {
-    const copy = Buffer.from(chunk);
-    crc = crc32(copy.subarray(4), crc);
-    copy.writeUInt32LE(crc, 0);
-    return copy;
-  });
-}
-
 const SAMPLE = chunksOf([], 500);
 const [HEADER = Buffer.alloc(0)] = SAMPLE;
 
+/** Accidents are found by the checksums of the file (test/storage/snapshots). These chunks have passed them. */
 describe('a damaged snapshot', () => {
-  it('is refused wherever a byte has changed', () => {
-    const everywhere = SAMPLE.flatMap((chunk, at) => Array.from(chunk, (_, offset) => ({ at, offset })));
-    const mask = fc.integer({ min: 1, max: 255 });
-    fc.assert(
-      fc.property(fc.constantFrom(...everywhere), mask, ({ at, offset }, bits) => {
-        const chunks = SAMPLE.map((chunk) => Buffer.from(chunk));
-        const byte = chunks[at]?.[offset];
-        if (byte === undefined) throw new Error('no such byte');
-        chunks[at]?.writeUInt8(byte ^ bits, offset);
-        expect(() => load(chunks)).toThrow(DAMAGED);
-      }),
-      { numRuns: sampleOf(1000) },
-    );
-  });
-
-  it('is refused where a chunk is missing, there twice, out of place, truncated or of another snapshot', () => {
-    const other = chunksOf([{ ...FILLING, commands: [{ op: Op.delete, key: 'key 1' }] }], 500);
-    const spliced = (at: number, remove: number, ...more: Buffer[]) => {
-      const chunks = [...SAMPLE];
-      chunks.splice(at, remove, ...more);
-      return chunks;
-    };
+  it('is refused where a chunk is missing, there twice or truncated', () => {
     expect(SAMPLE.length).toBeGreaterThan(5);
     for (const [at, chunk] of SAMPLE.entries()) {
-      expect(() => load(spliced(at, 1))).toThrow(DAMAGED);
-      expect(() => load(spliced(at, 0, chunk))).toThrow(DAMAGED);
-      expect(() => load(spliced(at, 1, chunk.subarray(0, -1)))).toThrow(DAMAGED);
-      expect(() => load(spliced(at, 1, chunk.subarray(0, 3)))).toThrow(DAMAGED);
+      expect(() => load(SAMPLE.toSpliced(at, 1))).toThrow(REFUSED);
+      expect(() => load(SAMPLE.toSpliced(at, 0, chunk))).toThrow(DAMAGED);
+      expect(() => load(SAMPLE.with(at, chunk.subarray(0, -1)))).toThrow(DAMAGED);
+      expect(() => load(SAMPLE.with(at, chunk.subarray(0, 3)))).toThrow(DAMAGED);
       expect(() => load(SAMPLE.slice(0, at))).toThrow(DAMAGED);
-      if (at > 0) expect(() => load(spliced(at - 1, 2, chunk, SAMPLE[at - 1] ?? chunk))).toThrow(DAMAGED);
-      if (at < other.length) expect(() => load(spliced(at, 1, other[at] ?? chunk))).toThrow(DAMAGED);
     }
     expect(load(SAMPLE).items).toBe(40);
   });
 
-  it('with checksums that fit is refused, or is a state like any other', () => {
+  it('is refused, or is a state like any other', () => {
     let refused = 0;
     let taken = 0;
     const change = fc.record({ at: fc.nat(), offset: fc.nat(80), byte: fc.nat(255), drop: fc.nat(12) });
@@ -84,7 +52,7 @@ describe('a damaged snapshot', () => {
         if (drop === 0) chunks[index] = chunk.subarray(0, chunk.length - 1);
         if (drop === 1) chunks.splice(index, 1);
       }
-      return chunks.length === 0 ? SAMPLE : resealed(chunks);
+      return chunks.length === 0 ? SAMPLE : chunks;
     };
     fc.assert(
       fc.property(
@@ -110,11 +78,11 @@ describe('a damaged snapshot', () => {
     expect(taken).toBeGreaterThan(sampleOf(10));
   });
 
-  it('with checksums that fit is refused for whatever no state can hold', () => {
+  it('is refused for whatever no state can hold', () => {
     const [, first = HEADER] = SAMPLE;
-    const header = (write: (bytes: Buffer) => void) => resealedWith(HEADER, write, ...SAMPLE.slice(1));
-    const item = (write: (bytes: Buffer) => void) => [HEADER, ...resealedWith(first, write, ...SAMPLE.slice(2))];
-    const resealedWith = (chunk: Buffer, write: (bytes: Buffer) => void, ...rest: Buffer[]) => {
+    const header = (write: (bytes: Buffer) => void) => changed(HEADER, write, ...SAMPLE.slice(1));
+    const item = (write: (bytes: Buffer) => void) => [HEADER, ...changed(first, write, ...SAMPLE.slice(2))];
+    const changed = (chunk: Buffer, write: (bytes: Buffer) => void, ...rest: Buffer[]) => {
       const copy = Buffer.from(chunk);
       write(copy);
       return [copy, ...rest];
@@ -143,21 +111,21 @@ describe('a damaged snapshot', () => {
       item((bytes) => bytes.writeDoubleLE(Number.NaN, 24)),
       item((bytes) => bytes.writeDoubleLE(Number.POSITIVE_INFINITY, 32)),
     ];
-    for (const chunks of wrong) expect(() => load(resealed(chunks))).toThrow(DAMAGED);
+    for (const chunks of wrong) expect(() => load(chunks)).toThrow(DAMAGED);
 
     const withoutItems = header((bytes) => bytes.fill(0, 40, 56)).slice(0, 1);
     const brokenOff = item((bytes) => bytes.writeUInt32LE(1000, 12)).slice(1, 2);
-    expect(load(resealed(withoutItems)).items).toBe(0);
-    expect(() => load(resealed([...withoutItems, ...brokenOff]))).toThrow(DAMAGED);
+    expect(load(withoutItems).items).toBe(0);
+    expect(() => load([...withoutItems, ...brokenOff])).toThrow(DAMAGED);
 
     const twice = Buffer.concat([HEADER, HEADER.subarray(64)]);
     twice.writeUInt32LE(2, 56);
-    expect(() => load(resealed([twice, ...SAMPLE.slice(1)]))).toThrow(DAMAGED);
+    expect(() => load([twice, ...SAMPLE.slice(1)])).toThrow(DAMAGED);
     twice.writeUInt32LE(8, 64);
-    expect(load(resealed([twice, ...SAMPLE.slice(1)])).items).toBe(40);
+    expect(load([twice, ...SAMPLE.slice(1)]).items).toBe(40);
 
     const ofAnotherVersion = header((bytes) => bytes.writeUInt32LE(99, 4));
-    expect(() => load(resealed(ofAnotherVersion))).toThrow(expect.objectContaining({ code: 'FORMAT_UNSUPPORTED' }));
+    expect(() => load(ofAnotherVersion)).toThrow(expect.objectContaining({ code: 'FORMAT_UNSUPPORTED' }));
   });
 
   it('with two items of one key is refused', () => {
@@ -166,7 +134,7 @@ describe('a damaged snapshot', () => {
     const [header = HEADER, items = HEADER] = drain(driver.machine.beginSnapshot());
     const keyAt = items.indexOf('b', 4, 'latin1');
     items.write('a', keyAt);
-    expect(() => load(resealed([header, items]))).toThrow(DAMAGED);
+    expect(() => load([header, items])).toThrow(DAMAGED);
   });
 
   it('that is empty or has not begun is refused', () => {
@@ -174,7 +142,7 @@ describe('a damaged snapshot', () => {
     expect(() => load(SAMPLE.slice(0, 1))).toThrow(DAMAGED);
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
-        expect(() => load([Buffer.from(bytes)])).toThrow(DAMAGED);
+        expect(() => load([Buffer.from(bytes)])).toThrow(REFUSED);
       }),
     );
   });
@@ -187,13 +155,13 @@ describe('a damaged snapshot', () => {
     claims.writeUInt32LE(255 * 1024 * 1024, 12);
     const loader = new SnapshotLoader();
     const bytesBefore = process.memoryUsage.rss();
-    for (const chunk of resealed([HEADER, claims])) loader.push(chunk);
+    for (const chunk of [HEADER, claims]) loader.push(chunk);
     expect(loader.items).toBe(0);
     expect(() => loader.finish()).toThrow(DAMAGED);
     claims.writeUInt32LE(0xffff_ffff, 12);
     const another = new SnapshotLoader();
     another.push(HEADER);
-    expect(() => another.push(resealed([HEADER, claims])[1] ?? HEADER)).toThrow(DAMAGED);
+    expect(() => another.push(claims)).toThrow(DAMAGED);
     expect(process.memoryUsage.rss() - bytesBefore).toBeLessThan(50e6);
     expect(portrait(driver.machine)).toEqual(before);
   });

@@ -1,3 +1,4 @@
+import { copyBytes } from '../../base/bytes.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { type BatchHeader, KEY_BYTES_MAX } from '../operations/batch.ts';
 import type { Cas } from '../operations/operations.ts';
@@ -162,7 +163,7 @@ export class Store {
     segment.setWord(at, Word.snapshotNumber, this.#snapshotNumber);
     segment.setWord(at, Word.queueIndex, UNQUEUED);
     segment.setWord(at, Word.longIndex, NO_LONG_VALUE);
-    for (let from = start, to = at + RECORD_HEADER_BYTES; from < end; from++, to++) segment.bytes[to] = keys[from] ?? 0;
+    copyBytes(keys, start, end, segment.bytes, at + RECORD_HEADER_BYTES);
     this.#memory.taken(segment, size);
     const item = new ItemInPlace(segment, at);
     this.#table.add(hash, item.location);
@@ -363,7 +364,7 @@ export class Store {
     segment.setWord(at, Word.valueLength, value.length);
     // Without tokens.
     segment.setWord(at, Word.lengths, isLong ? keyLength | LONG : keyLength);
-    if (!isLong) bytes.copy(segment.bytes, item.valueAt, start, end);
+    if (!isLong) copyBytes(bytes, start, end, segment.bytes, item.valueAt);
     item.flags = flags;
     item.cas = cas;
     item.accessedAtSeconds = -Math.trunc(nowMs / 1000);

@@ -1,10 +1,8 @@
+import { copyBytes } from '../../base/bytes.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { writeUint64 } from '../../base/uint64.ts';
 import { COMMAND_HEADER_BYTES, KEY_BYTES_MAX, SESSION_BLOCK_BYTES } from './batch.ts';
 import { Op, type SessionPlace, type WriteCommand } from './operations.ts';
-
-/** Up to this length a loop is faster than `Buffer.copy`, whose call takes about 55 ns on Node 20. */
-const LOOP_COPY_BYTES_MAX = 32;
 
 /** So many commands a transaction has at most: all are applied without a pause. */
 const TRANSACTION_COMMANDS_MAX = 1000;
@@ -92,14 +90,6 @@ export class CommandList {
     this.bytes = bytes;
     this.#view = viewOf(bytes);
   }
-}
-
-function copyBytes(source: Buffer, start: number, end: number, target: Buffer, targetStart: number): void {
-  if (end - start > LOOP_COPY_BYTES_MAX) {
-    source.copy(target, targetStart, start, end);
-    return;
-  }
-  for (let from = start, to = targetStart; from < end; from++, to++) target[to] = source[from] ?? 0;
 }
 
 function viewOf(buffer: Buffer): DataView {
