@@ -9,6 +9,9 @@ import { crc32 } from 'node:zlib';
 /** Up to this length another pass takes hardly longer than to combine two checksums, which takes up to 2 µs. */
 const REMEMBERED_BYTES_MIN = 16 * 1024;
 
+/** Up to this length a loop takes less time than a call into zlib. Headers and most messages are so short. */
+const SHORT_BYTES_MAX = 64;
+
 const remembered = new WeakMap<Buffer, number>();
 
 /**
@@ -16,6 +19,7 @@ const remembered = new WeakMap<Buffer, number>();
  * @param bytes must not change before the last call for them, or for their end
  */
 export function checksumOfFinal(bytes: Buffer, before = 0): number {
+  if (bytes.length <= SHORT_BYTES_MAX) return checksumOfShort(bytes, 0, bytes.length, before);
   if (bytes.length < REMEMBERED_BYTES_MIN) return crc32(bytes, before);
   let checksum = remembered.get(bytes);
   if (checksum === undefined) {
@@ -53,6 +57,17 @@ function multiply(a: number, b: number): number {
     shifted = (shifted & 1) === 0 ? shifted >>> 1 : (shifted >>> 1) ^ POLYNOMIAL;
   }
   return product;
+}
+
+/** The remainder of each byte. */
+const BYTE_REMAINDERS = Int32Array.from({ length: 256 }, (_, byte) => multiply(ONE >>> 8, byte));
+
+/** Returns the CRC-32 of some bytes whose CRC-32 is `before`, followed by the few from `start` to `end` of `bytes`. */
+export function checksumOfShort(bytes: Buffer, start: number, end: number, before = 0): number {
+  let crc = ~before;
+  for (let at = start; at < end; at++)
+    crc = (BYTE_REMAINDERS[(crc ^ (bytes[at] as number)) & 0xff] as number) ^ (crc >>> 8);
+  return ~crc >>> 0;
 }
 
 /** x^(8·2^k), by k. */

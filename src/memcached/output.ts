@@ -1,3 +1,5 @@
+import { copyBytes } from '../base/bytes.ts';
+
 const KIB = 1024;
 
 /** The buffer is written to the socket when it contains this many bytes, about 250 small values. */
@@ -67,9 +69,9 @@ export class Output {
     return Math.max(0, REGION_BYTES - this.length);
   }
 
-  /** The memory that it uses. */
-  get capacity(): number {
-    return this.#buffer.length;
+  /** The collected bytes are at its beginning. */
+  get memory(): Buffer {
+    return this.#buffer;
   }
 
   /**
@@ -104,8 +106,7 @@ export class Output {
 
   bytes(source: Buffer): void {
     this.#reserve(source.length);
-    if (source.length > LOOP_BYTES_MAX) source.copy(this.#buffer, this.length);
-    else for (let i = 0; i < source.length; i++) this.#buffer[this.length + i] = source[i] ?? 0;
+    copyBytes(source, 0, source.length, this.#buffer, this.length);
     this.length += source.length;
   }
 
@@ -143,7 +144,7 @@ export class Output {
   /** Writes the bytes from `start` to `end`. Returns how many they are. */
   part(source: Buffer, start: number, end: number): number {
     this.#reserve(end - start);
-    source.copy(this.#buffer, this.length, start, end);
+    copyBytes(source, start, end, this.#buffer, this.length);
     this.length += end - start;
     return end - start;
   }

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../base/clock.ts';
 import { type ErrorCode, RaftkvError } from '../base/errors.ts';
-import { receiveDirectly } from '../base/receive.ts';
+import { receiveDirectly } from '../base/sockets/receive.ts';
 import { FRAME_BYTES_MAX, FrameDecoder, type FrameType } from './frame.ts';
 import {
   type Channel,

@@ -1,7 +1,6 @@
-import { crc32 } from 'node:zlib';
-import { checksumOfFinal } from '../base/checksum.ts';
+import { checksumOfFinal, checksumOfShort } from '../base/checksum.ts';
 import { RaftkvError } from '../base/errors.ts';
-import { type Assembly, isInPlace, ROOM_BYTES_MIN } from '../base/receive.ts';
+import { type Assembly, isInPlace, ROOM_BYTES_MIN } from '../base/sockets/receive.ts';
 
 /**
  * A frame: the unit that peers send to each other (little-endian):
@@ -45,7 +44,7 @@ export function writeFrameHeader(
 ): void {
   target.writeUInt32LE(FRAME_VERSION | (TYPE_CODES[type] << 8), offset);
   target.writeUInt32LE(payloadBytes, offset + 4);
-  let checksum = crc32(target.subarray(offset, offset + CHECKED_HEADER_BYTES));
+  let checksum = checksumOfShort(target, offset, offset + CHECKED_HEADER_BYTES);
   for (const part of parts) checksum = checksumOfFinal(part, checksum);
   target.writeUInt32LE(checksum, offset + 8);
 }
@@ -146,7 +145,7 @@ export class FrameDecoder implements Assembly {
     this.#type = known;
     this.#length = length;
     this.#checksum = source.readUInt32LE(at + 8);
-    this.#headerChecksum = crc32(source.subarray(at, at + CHECKED_HEADER_BYTES));
+    this.#headerChecksum = checksumOfShort(source, at, at + CHECKED_HEADER_BYTES);
   }
 
   /** Appends to the payload that spans chunks. Returns where the next frame starts. */

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import { RaftkvError } from '../base/errors.ts';
+import { sendAll } from '../base/sockets/send.ts';
 import { FRAME_BYTES_MAX, FRAME_HEADER_BYTES, type FrameType, writeFrameHeader } from './frame.ts';
 
 /**
@@ -77,7 +78,7 @@ export class Outbox {
     if (ready.length === 0) return;
     this.#pieces = [];
     this.#queuedBytes = 0;
-    this.#write(ready);
+    if (this.#socket.writable) sendAll(this.#socket, ready);
   };
 
   /** Adds the copied bytes that wait in the slab to the queue. */
@@ -103,13 +104,6 @@ export class Outbox {
     this.#reserve(part.length);
     this.#slab.set(part, this.#slabEnd);
     this.#slabEnd += part.length;
-  }
-
-  #write(ready: readonly Buffer[]): void {
-    if (!this.#socket.writable) return;
-    if (ready.length > 1) this.#socket.cork();
-    for (const piece of ready) this.#socket.write(piece);
-    if (ready.length > 1) this.#socket.uncork();
   }
 }
 

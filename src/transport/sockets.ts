@@ -2,7 +2,7 @@ import { createServer, type Server, type Socket } from 'node:net';
 import { RaftkvError } from '../base/errors.ts';
 import { lookupHost } from '../base/names.ts';
 import { isNodeCertificate } from '../base/node-names.ts';
-import { connectDirectly } from '../base/receive.ts';
+import { connectDirectly } from '../base/sockets/receive.ts';
 import {
   contextOptions,
   type HandshakeGuard,

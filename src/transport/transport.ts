@@ -3,7 +3,7 @@ import { listen } from '../base/addresses.ts';
 import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { createRateLimitedLog, type Logger, type RateLimitedLog } from '../base/logger.ts';
-import { acceptDirectly } from '../base/receive.ts';
+import { acceptDirectly } from '../base/sockets/receive.ts';
 import type { TlsIdentity } from '../base/tls.ts';
 import { FIRST_LEVEL } from '../base/versions.ts';
 import { Connection, type ConnectionContext, type ConnectionOwner } from './connection.ts';

@@ -3,7 +3,7 @@ import { type AddressInfo, connect, createServer, type LookupFunction, type Serv
 import { text } from 'node:stream/consumers';
 import { describe, expect, it } from 'vitest';
 import { hostAndPort, isWildcard, listen } from '../../src/base/addresses.ts';
-import { acceptDirectly, receiveDirectly } from '../../src/base/receive.ts';
+import { acceptDirectly, receiveDirectly } from '../../src/base/sockets/receive.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 
 describe('an address', () => {

@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { checksumOfFinal, combineChecksums, expectChecksumOf } from '../../src/base/checksum.ts';
+import { checksumOfFinal, checksumOfShort, combineChecksums, expectChecksumOf } from '../../src/base/checksum.ts';
 
 describe('checksums', () => {
   it('of two parts make that of both, whatever their lengths', () => {
@@ -18,10 +18,21 @@ describe('checksums', () => {
   });
 
   it('are the same for short and long bytes, the first time and later', () => {
-    for (const bytes of [0, 1, 16_383, 16_384, 100_000]) {
+    for (const bytes of [0, 1, 64, 65, 16_383, 16_384, 100_000]) {
       const body = Buffer.alloc(bytes, 'body');
       for (const before of [0, 1, 0xffff_ffff, 0]) expect(checksumOfFinal(body, before)).toBe(crc32(body, before));
     }
+  });
+
+  it('of a few bytes within others are those of zlib', () => {
+    fc.assert(
+      fc.property(fc.uint8Array({ maxLength: 80 }), fc.nat(80), fc.nat(2 ** 32 - 1), (array, skipped, before) => {
+        const bytes = Buffer.from([...array, 1, 2]);
+        const start = Math.min(skipped, array.length);
+        const expected = crc32(Buffer.concat([bytes.subarray(start, array.length), Buffer.of(9)]), before);
+        expect(crc32(Buffer.of(9), checksumOfShort(bytes, start, array.length, before))).toBe(expected);
+      }),
+    );
   });
 
   it('of the end of a frame follows from that of all of it, without another look at long bytes', () => {

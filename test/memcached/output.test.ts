@@ -61,11 +61,11 @@ describe('Output', () => {
 
   it('copies no large value, and hands it over with what is behind it', () => {
     const output = new Output();
-    const { capacity } = output;
+    const capacity = output.memory.length;
     const value = Buffer.alloc(1_000_000, 'x');
     writeValue(output, 'k', itemWith(value, { cas: 1 }), true);
     output.bytes(END);
-    expect([output.isFull, output.capacity]).toEqual([true, capacity]);
+    expect([output.isFull, output.memory.length]).toEqual([true, capacity]);
     expect(output.takeLarge()).toEqual({
       key: 'k',
       value,

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { receiveDirectly } from '../../base/receive.ts';
+import { receiveDirectly } from '../../base/sockets/receive.ts';
 import type { Item } from '../../kv/operations/operations.ts';
 import { beginsBinary } from '../../memcached/binary-parser.ts';
 import type { Stat } from '../../memcached/items.ts';

@@ -1,4 +1,4 @@
-import { type Assembly, isInPlace, ROOM_BYTES_MIN } from '../../base/receive.ts';
+import { type Assembly, isInPlace, ROOM_BYTES_MIN } from '../../base/sockets/receive.ts';
 import type { PortMemory } from '../sharing/memory.ts';
 
 /** With so much of a request there, its length may be trusted; before, it is only a claim. */

@@ -2,7 +2,7 @@ import { createServer, type Socket } from 'node:net';
 import { type ListenOptions, listen } from '../../base/addresses.ts';
 import type { Clock } from '../../base/clock.ts';
 import { createRateLimitedLog, type Logger } from '../../base/logger.ts';
-import { acceptDirectly } from '../../base/receive.ts';
+import { acceptDirectly } from '../../base/sockets/receive.ts';
 import {
   CLIENT_TLS_VERSION_MIN,
   type HandshakeGuard,

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import type { Job } from '../../base/long-work.ts';
+import { sendAtOnce } from '../../base/sockets/send.ts';
 import type { LargeValue } from '../../memcached/output.ts';
-import { NOTHING } from '../../memcached/replies.ts';
 import type { ConnectionHost } from './connection-host.ts';
 
 type OutgoingHost = Pick<
@@ -21,8 +21,6 @@ export class Outgoing {
   #slackBytes = 0;
   /** What the account of the port has of it. */
   #countedBytes = 0;
-  /** The last write could not be completed at once. */
-  #isSlow = false;
   #cancelLinger: (() => void) | null = null;
   /** The large value that is being sent. */
   #large: LargeValue | null = null;
@@ -112,17 +110,14 @@ export class Outgoing {
       this.count();
       return;
     }
-    // Node.js runs a tick for a callback, 0.3 µs, and the kernel nearly always takes everything at once.
-    const hasCallback = this.#isSlow;
-    socket.write(output.gathered(), hasCallback ? this.#written : undefined);
-    this.#isSlow = socket.writableLength > 0;
-    if (!this.#isSlow) {
-      // Nothing is left to write: the kernel has a copy, and the memory may be used again.
+    const sent = sendAtOnce(socket, output.memory, output.length);
+    if (sent < output.length) socket.write(output.gathered().subarray(sent), this.#written);
+    if (socket.writableLength === 0) {
+      // The system has a copy of all, so the memory may be used again.
       output.clear();
       return;
     }
-    if (!hasCallback) socket.write(NOTHING, this.#written);
-    this.#slackBytes = output.capacity - output.length;
+    this.#slackBytes = output.memory.length - socket.writableLength;
     output.giveAway();
     this.count();
   }

@@ -8,7 +8,7 @@ import {
   isInPlace,
   receive,
   receiveDirectly,
-} from '../../src/base/receive.ts';
+} from '../../../src/base/sockets/receive.ts';
 
 const servers: Server[] = [];
 let sender: Socket;

@@ -1,4 +1,5 @@
 import { type Server, Socket, type SocketConstructorOpts, type TcpSocketConnectOpts } from 'node:net';
+import { copyBytes } from '../bytes.ts';
 
 /**
  * Calls `take` with each chunk that the socket receives, in order, as a listener of its event 'data' would be. Pausing
@@ -23,8 +24,6 @@ export function receive(socket: Socket, take: (chunk: Buffer) => void): void {
 const LANDING_BYTES = 128 * 1024;
 /** Chunks up to half of this length share memory. */
 const SLAB_BYTES = 8 * 1024;
-/** Up to this length, a loop copies faster than a call. */
-const LOOP_BYTES_MAX = 64;
 /** From this length on, the rest of a message is worth being read to its place. A read may have to be for it alone. */
 export const ROOM_BYTES_MIN = 64 * 1024;
 /** At most so much is read there at once: some 50 µs of work. */
@@ -79,7 +78,10 @@ class Reader {
  */
 class DirectSocket extends Socket {
   readonly reader: Reader;
-  declare readonly _handle: unknown;
+  /** Null once the socket is closed. */
+  declare readonly _handle: { readonly fd?: number } | null;
+  /** That of the handle, once it was asked for: each look at it is a call into native code. */
+  descriptor: number | null = null;
   /** Counts its connections, and is told by this one when it is closed. */
   declare _server: Server | null;
 
@@ -113,6 +115,17 @@ class DirectSocket extends Socket {
     end(error);
     return this;
   }
+}
+
+/**
+ * The file descriptor to which the next bytes of the socket may be written. Null if it has none (with TLS, or on
+ * Windows), is not open, or has earlier bytes in its stream.
+ */
+export function descriptorOf(socket: Socket): number | null {
+  if (!(socket instanceof DirectSocket) || socket._handle === null) return null;
+  if (socket.connecting || !socket.writable || socket.writableLength > 0) return null;
+  socket.descriptor ??= socket._handle.fd ?? -1;
+  return socket.descriptor < 0 ? null : socket.descriptor;
 }
 
 /** What Node.js does not document of a server. */
@@ -175,8 +188,7 @@ export function receiveDirectly(
 
 function copyOfLanding(length: number, isKept: boolean): Buffer {
   const copy = isKept || length > SLAB_BYTES / 2 ? Buffer.allocUnsafeSlow(length) : takeSlab(length);
-  if (length > LOOP_BYTES_MAX) landing.copy(copy, 0, 0, length);
-  else for (let i = 0; i < length; i++) copy[i] = landing[i] as number;
+  copyBytes(landing, 0, length, copy, 0);
   return copy;
 }
 
