@@ -20,7 +20,7 @@ import { DIVERGED_REMEDY, leaveService } from './leave-service.ts';
  * itself out of service. It believes only what each voter says of itself, so no single sender can talk it into that.
  * The leader also reports the outcome.
  *
- *   checkpoint entry ─▶ every replica: digest, slice by slice ─▶ every replica: compare ─▶ who differs leaves service
+ *   checkpoint entry ─▶ every replica: digest, slice by slice ─▶ compare ─▶ who differs leaves service
  */
 
 /**
@@ -65,7 +65,8 @@ export class StateCheck extends Component<OwnerParts> {
 
   /**
    * Writes a checkpoint and resolves once all members that are linked have told their digests, or after a time limit.
-   * @throws RaftkvError NOT_LEADER (`NotLeaderError`), CHECK_REFUSED if too many checks wait
+   * @throws RaftkvError NOT_LEADER (`NotLeaderError`), CHECK_REFUSED if too many checks wait, or the checkpoint is
+   * not applied in that time
    */
   async check(): Promise<CheckOutcome> {
     const sinceIndex = this.core.log.lastIndex + 1;
@@ -75,8 +76,10 @@ export class StateCheck extends Component<OwnerParts> {
       find: () => this.#outcomeSince(sinceIndex),
       timeoutMs: CHECK_MS_MAX + this.parts.stateMachine.items * CHECK_MS_PER_ITEM,
       giveUp: (why, text) => {
-        if (why === 'BUSY') throw new RefusedError('CHECK_REFUSED', why, text, 'Try again in a moment.');
-        return this.#outcome();
+        // The digests of an earlier checkpoint would pass for those of the present state.
+        if (this.#index >= sinceIndex) return this.#outcome();
+        const what = why === 'BUSY' ? text : 'the checkpoint was not committed in time, so no states were compared';
+        throw new RefusedError('CHECK_REFUSED', why, what, 'Try again; `raftkv status` shows what is missing.');
       },
     }).finally(() => this.#requests--);
   }

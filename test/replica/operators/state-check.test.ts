@@ -6,7 +6,7 @@ import { compareDigests } from '../../../src/replica/operators/state-check.ts';
 import { decodeMessage, encodeMessage } from '../../../src/replica/peers/wire.ts';
 import type { CheckOutcome } from '../../../src/replica/types.ts';
 import { flipBitOfValue } from '../../support/corrupted-item.ts';
-import { Cluster, type ClusterOptions, ELECTION_MS } from '../cluster.ts';
+import { Cluster, type ClusterOptions, ELECTION_MS, FRAME_KIND } from '../cluster.ts';
 
 /** Checks of the states of whole replicas. */
 
@@ -299,4 +299,16 @@ describe('a log that differs from the others', () => {
     // The disk of the node has the entry as it should be.
     expect(problemOf(cluster, victim)).toBe('');
   });
+});
+
+it('a check whose checkpoint is never committed fails, and does not answer with the digests of the last one', async () => {
+  const cluster = await start({ limits: { checkpointIntervalMs: 600_000 } });
+  expect((await checked(cluster)).digest).not.toBe('');
+  cluster.network.admits = (_from, _to, bytes) => bytes[0] !== FRAME_KIND.append;
+  const outcome = cluster
+    .replica(cluster.leader())
+    .check()
+    .catch((error: unknown) => error);
+  await cluster.run(61_000);
+  expect(await outcome).toMatchObject({ code: 'CHECK_REFUSED', refusal: 'TIMEOUT' });
 });
