@@ -29,13 +29,16 @@ const DISK_SLOW = new RaftkvError(
   'If this repeats, look for what else uses the disk, and check its health.',
 );
 
-/** Says what keeps the cluster from serving, as this node sees it: in the log, and to those who ask. */
+/** A node of another history that still runs asks for a link every second. One that has not for so long is gone. */
+const FOREIGN_REMEMBERED_MS = 10_000;
+
+/** Reports what keeps the cluster from serving, and warnings about this node: in the log, and to those who ask. */
 export class HealthReporter extends Component {
   readonly #bootstrap: Bootstrap;
   readonly #neighbours: Neighbours;
-  readonly #log = createRateLimitedLog(this.parts.clock, this.parts.logger);
-  /** Which other nodes belong to another history, with the text that names both. */
-  readonly #foreignPeers = new Map<NodeId, string>();
+  readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
+  /** Which other nodes belong to another history, with the text that names both, and when they showed it last. */
+  readonly #foreignPeers = new Map<NodeId, { readonly text: string; readonly atMs: number }>();
   /** By remedy: the problem that was logged last. */
   readonly #reported = new Map<string, string>();
 
@@ -46,7 +49,7 @@ export class HealthReporter extends Component {
   }
 
   foreignPeer(peer: NodeId, text: string): void {
-    this.#foreignPeers.set(peer, text);
+    this.#foreignPeers.set(peer, { text, atMs: this.parts.clock.monotonicMs() });
   }
 
   override linkUp(peer: NodeId): void {
@@ -56,8 +59,8 @@ export class HealthReporter extends Component {
   /** Why the cluster can't serve, or take writes; empty if it can. */
   get problem(): string {
     const contradiction = this.#contradiction;
-    const [foreign = ''] = this.#foreignPeers.values();
-    const apart = contradiction === '' ? foreign || this.#waiting : `${contradiction}. ${NODES_DIFFER_REMEDY}`;
+    const [foreign] = this.#foreignPeers.values();
+    const apart = contradiction === '' ? foreign?.text || this.#waiting : `${contradiction}. ${NODES_DIFFER_REMEDY}`;
     const problem = healthProblemOf(this.core, this.#neighbours.lostData(), apart);
     return problem || (this.core.leader === NO_NODE && this.#misplacement) || this.#logDifference;
   }
@@ -104,10 +107,12 @@ export class HealthReporter extends Component {
 
   /** Leadership goes to node `to`, because this node's disk hangs or is slower. */
   warnOfSlowDisk(to: NodeId): void {
-    this.#log.warn('disk', DISK_SLOW, { to, waitingBytes: this.core.log.unpersistedBytes });
+    this.#rateLimitedLog.warn('disk', DISK_SLOW, { to, waitingBytes: this.core.log.unpersistedBytes });
   }
 
-  override tick(): void {
+  override tick(nowMs: number): void {
+    for (const [peer, { atMs }] of this.#foreignPeers)
+      if (nowMs - atMs > FOREIGN_REMEMBERED_MS) this.#foreignPeers.delete(peer);
     this.report();
   }
 

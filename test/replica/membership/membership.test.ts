@@ -457,6 +457,16 @@ describe('the membership of a node', () => {
     });
   });
 
+  it('forgets a node of another history that has stopped asking for a link', () => {
+    begin('normal', { term: 3 });
+    core.leader = 3;
+    health.foreignPeer(NOT_A_MEMBER, 'cluster id a here, b there');
+    health.tick(clock.nowMs + 5000);
+    expect(health.problem).toBe('cluster id a here, b there');
+    health.tick(clock.nowMs + 11_000);
+    expect(health.problem).toBe('');
+  });
+
   it('names the histories if its directory belongs to another one than a peer, until that is mended', () => {
     begin('normal', { term: 3 });
     health.foreignPeer(1, 'cluster id a here, b there');
