@@ -13,7 +13,8 @@ interface Asked {
   readonly turns: Gathered[];
   /** Only an answer to this id counts. */
   readonly id: number;
-  readonly atMs: number;
+  /** When it is asked for again if there is no answer. */
+  againAtMs: number;
 }
 interface Confirmed {
   readonly turns: Gathered[];
@@ -28,7 +29,7 @@ const ID_UPPER_PARTS = 2 ** 20;
  * leader, and is served once the entry of that index is applied here. All reads of this node's clients that gather
  * while one batch is being confirmed form the next one, so the cost of confirming does not grow with their number.
  *
- *   read ──▶ open ──(end of turn)──▶ gathered ──(no batch asked)──▶ asked(id) ──▶ confirmed(index) ──(applied)──▶ readable
+ *   read ─▶ open ─(end of turn)─▶ gathered ─(no batch asked)─▶ asked(id) ─▶ confirmed(index) ─(applied)─▶ readable
  */
 export class ReadPath extends Component {
   /** The reads of the present turn. */
@@ -77,7 +78,7 @@ export class ReadPath extends Component {
 
   #ask(turns: Gathered[], nowMs: number): void {
     const id = this.#nextId++;
-    this.#asked = { turns, id, atMs: nowMs };
+    this.#asked = { turns, id, againAtMs: nowMs + this.parts.timing.electionTimeoutMs };
     this.loop.put({ kind: 'read', id });
   }
 
@@ -120,19 +121,18 @@ export class ReadPath extends Component {
   }
 
   /**
-   * Has the next tick ask again for the batch that is on its way, because no leader will answer it. To ask at once would
-   * be a busy loop with a node that has stopped to lead.
+   * Has the next tick ask again for the batch that is on its way, because no leader will answer it. To ask at once
+   * would be a busy loop with a node that has stopped to lead.
    */
   #askAgain(): void {
-    if (this.#asked !== null) this.#asked = { ...this.#asked, atMs: Number.NEGATIVE_INFINITY };
+    if (this.#asked !== null) this.#asked.againAtMs = 0;
   }
 
   override tick(nowMs: number): void {
-    const { electionTimeoutMs, requestTimeoutMs } = this.parts.timing;
     const asked = this.#asked;
-    const isOverdue = asked !== null && nowMs - asked.atMs >= electionTimeoutMs;
+    const isOverdue = asked !== null && nowMs >= asked.againAtMs;
     if (isOverdue && this.core.leader !== NO_NODE) this.#ask(asked.turns, nowMs);
-    this.#failOlderThan(nowMs - requestTimeoutMs, 'timeout');
+    this.#failOlderThan(nowMs - this.parts.timing.requestTimeoutMs, 'timeout');
   }
 
   override replicaEnded(failure: Failure): void {

@@ -6,7 +6,10 @@ import type { StateMachine } from '../kv/state-machine.ts';
 /** To put a million keys in order takes about a second, and to keep them so costs each new item some microseconds. */
 const ORDER_KEPT_MS = 600_000;
 
-/** All items of this node, as of the last applied entry, for those who list them or follow their changes. */
+/**
+ * All items of this node, as of the last applied entry, for those who list them or follow their changes. It needs
+ * no loop, so it is no `Component`, but gets `tick` and `entriesApplied` like one.
+ */
 export class StoreView {
   /**
    * Set while clients follow the store. Called when entries were applied or a snapshot was installed, and must only

@@ -54,7 +54,7 @@ export class RaftLog {
   lastIndex: number;
   /** The paper's commitIndex: known to be committed. Never goes back (§3.6.2); may be above `persistedIndex`. */
   commitIndex: number;
-  /** The paper's lastApplied. The caller applies entries and reports it. */
+  /** The paper's lastApplied. The caller applies entries, and reports how far with the input `applied`. */
   appliedIndex: number;
   /** On this node's own disk. Raised by `persistedTo`; goes back only with a truncation. */
   persistedIndex: number;

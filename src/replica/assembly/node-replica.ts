@@ -39,10 +39,9 @@ export interface Tracers {
  * meet. This folder promises that a write is answered only once it is durable on a majority and applied, and that it is
  * applied exactly once; and that a read sees every write that had been answered when it came.
  *
- *   clients ─ write ─▶ write-path.ts ──┐                                   ┌─▶ persister.ts ─▶ log file ─▶ input "persisted"
- *   clients ─ read ──▶ read-path.ts ───┼─▶ node-loop.ts ─ Raft.step ─▶ effects ─▶ sender.ts ─▶ peers
- *   peers ─── frames ─▶ wire.ts ───────┘                                   └─▶ commit ─▶ applier.ts ─▶ state machine
- *                                                                                        ─▶ results, in the order asked
+ *   clients ─ write ─▶ write-path.ts ─┐                              ┌─▶ persister.ts ─▶ log file ─▶ "persisted"
+ *   clients ─ read ──▶ read-path.ts ──┼─▶ node-loop.ts ─ Raft.step ─▶┼─▶ sender.ts ────▶ peers
+ *   peers ─── frames ▶ peer-events.ts ┘                              └─▶ applier.ts ───▶ state machine ─▶ results
  *
  * In which order to read the folder: docs/architecture.md, "How to read `replica/`".
  */

@@ -14,8 +14,8 @@ import { UnknownPeers } from './unknown-peers.ts';
  * (docs/why/members.md, "One node begins the cluster").
  *
  *   link up ─▶ lifecycle status, directory id and list of nodes to each other
- *     lowest id, once all of its list are linked, uninitialized and name the same list ─▶ draws the first configuration (durable)
- *     named by a first configuration that another node tells, with this directory's id ─▶ the same, as a member of it (durable)
+ *     lowest id, once all of its list are linked, uninitialized and agree on it ─▶ draws the first configuration
+ *     named by a first configuration that another node tells, with this directory's id ─▶ takes that one
  *     anything else ─▶ waits for a leader (see `Membership`)
  *
  * The first configuration names directories, not only nodes. So a node that was wiped since cannot come in by it, and

@@ -30,7 +30,7 @@ export class Membership extends Component<OwnerParts> {
   /** What has found the disk full, and when it is tried again. */
   readonly #retries: (() => void)[] = [];
   #retryAtMs = 0;
-  readonly #log = createRateLimitedLog(this.parts.clock, this.parts.logger);
+  readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
 
   /** To be called once other nodes can link with this one. */
   listen(): void {
@@ -134,7 +134,7 @@ export class Membership extends Component<OwnerParts> {
       this.loop.fail(error);
       return;
     }
-    this.#log.warn('meta', META_WAITS, {});
+    this.#rateLimitedLog.warn('meta', META_WAITS, {});
     this.#retries.push(retry);
     this.#retryAtMs = this.parts.clock.monotonicMs() + this.parts.timing.electionTimeoutMs;
   }

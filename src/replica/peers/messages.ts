@@ -58,12 +58,12 @@ export interface ClockedReply extends HeartbeatReply {
  */
 export const SAMPLE_BYTES_MAX = 64 * 1024;
 
-/** Asks what the receiver says of itself; see `PeerMonitor`. */
+/** Asks for the receiver's *sample*: its status and counters, for the live page. See `PeerMonitor`. */
 export interface SampleRequest {
   readonly kind: 'sampleRequest';
 }
 
-/** The answer. */
+/** The answer to a `SampleRequest`. */
 export interface SampleReply {
   readonly kind: 'sampleReply';
   /** At most `SAMPLE_BYTES_MAX`. */

@@ -29,7 +29,7 @@ export class Sender extends Component {
         this.#commitNews.hold(message);
         return;
       case 'heartbeat':
-        if (sendMessage(parts, message.to, message)) this.#time(message);
+        if (sendMessage(parts, message.to, message)) this.#startTiming(message);
         return;
       case 'heartbeatReply':
         // The spread comes last, because Node.js 20 takes microseconds for properties after one.
@@ -46,7 +46,7 @@ export class Sender extends Component {
     sendMessage(parts, message.to, message);
   }
 
-  #time({ to, term, round }: Heartbeat): void {
+  #startTiming({ to, term, round }: Heartbeat): void {
     if (this.#timed.get(to)?.term === term) return;
     this.#timed.set(to, { term, round, sentAtMs: this.parts.clock.monotonicMs() });
   }

@@ -14,9 +14,9 @@ import type { Applier } from '../writes/applier.ts';
  *
  * Here, snapshots of this node's state are taken while it works, and the log before them goes.
  *
- *   enough log since the last ─▶ iterator at the applied index ─▶ chunk, a turn of the event loop, chunk, … ─▶ file, durable
- *                                (what changes meanwhile is kept aside)                                       │
- *              log: oldest segments go ◀── all but a tail, and what a transfer needs ◀── core.compact ◀───────┘
+ *   enough log since the last ─▶ iterator at the applied index ─▶ one chunk in each turn ─▶ file, durable
+ *                                (what changes meanwhile is kept aside)                       │
+ *   oldest segments of the log go ◀── all but a tail, and what a transfer needs ◀── compact ◀─┘
  */
 
 /** After a snapshot that found the disk full: long enough not to fill it again at once. */

@@ -8,15 +8,15 @@ import { Component } from '../component.ts';
  * another. So one clock that is wrong changes nothing (docs/why/time.md, "The time is that of a majority of the
  * clocks").
  *
- *   leader ── heartbeat ──▶ voters ── reply, with the time of their clock ──▶ leader: the latest time that a majority has reached
+ *   leader ─ heartbeat ─▶ voters ─ reply, with their time ─▶ leader: the latest time that a majority has reached
  *
  * A leader that does not know the clocks of a majority has no time, and its writes wait. That is so at the start of its
  * term, and when it wakes from a long pause: its own clock may be wrong by then, and what waits in its sockets may be
  * as old as the pause (docs/why/time.md, "A leader waits until it knows a majority of the clocks").
  */
 
-/** Each answer to a heartbeat tells the time. The leader looks this often which clocks are wrong. */
-const LOOK_INTERVAL_MS = 1_000;
+/** How often the leader checks for wrong clocks. It gets a sample of each clock with the replies to its heartbeats. */
+const SKEW_CHECK_INTERVAL_MS = 1_000;
 /** An older reply no longer counts: clocks run at different speeds. */
 const REPLY_AGE_MS_MAX = 10_000;
 /**
@@ -30,33 +30,33 @@ const SKEW_MS_MAX = 1_000;
 const CATCH_UP_SPEED = 0.5;
 
 interface Reply {
-  /** What the clock of the peer showed, less what the monotonic clock of this node showed. */
+  /** The peer's wall time minus this node's monotonic time when the reply arrived. */
   readonly offsetMs: number;
   /** When the heartbeat left, by the monotonic clock. */
   readonly askedAtMs: number;
 }
 
-/** What the clocks of the voters show, less what the monotonic clock of this node shows. */
+/** The clocks of the voters. An *offset* is a wall time minus this node's monotonic time. */
 interface Clocks {
   /** Those that are known. */
   readonly offsets: ReadonlyMap<NodeId, number>;
-  /** The latest that a majority has reached; null if too few are known. */
+  /** The largest offset that a majority of the voters meets or exceeds; null if too few are known. */
   readonly majorityOffsetMs: number | null;
 }
 
 export class ClusterClock extends Component {
-  readonly #log = createRateLimitedLog(this.parts.clock, this.parts.logger);
+  readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
   /** With a long election timeout, heartbeats are rare, and so are replies. */
   readonly #replyAgeMsMax = Math.max(REPLY_AGE_MS_MAX, 2 * this.parts.timing.electionTimeoutMs);
-  /** A reply that takes longer does not count. Below the round trip of a slow link, a leader would never have a time. */
+  /** A reply that takes longer does not count. It must be longer than the round trip of a slow link. */
   readonly #roundTripMsMax = Math.max(SKEW_MS_MAX, this.parts.timing.electionTimeoutMs);
   readonly #replies = new Map<NodeId, Reply>();
-  /** When this leader looked for wrong clocks last, by the monotonic clock. */
-  #lookedAtMs = Number.NEGATIVE_INFINITY;
+  /** When this leader last checked for wrong clocks, by the monotonic clock. */
+  #checkedAtMs = Number.NEGATIVE_INFINITY;
   #wrongClocks: readonly string[] = [];
-  /** What the own clock showed when the clocks were compared last, less what the monotonic clock showed. */
+  /** The offset of this node's wall clock when the clocks were last compared. */
   #ownOffsetMs = 0;
-  /** The same for the time of the cluster, which is known for a limited time. */
+  /** The offset of the cluster's time. It holds until `#knownUntilMs`, when too many replies are too old. */
   #clusterOffsetMs = 0;
   #knownUntilMs = Number.NEGATIVE_INFINITY;
   /** When a jump of the own clock was noticed last. What was asked before that does not count. */
@@ -79,7 +79,7 @@ export class ClusterClock extends Component {
     if (askedAtMs < this.#jumpedAtMs) return;
     const known = this.#replies.get(peer);
     this.#replies.set(peer, { offsetMs: wallMs - nowMs, askedAtMs });
-    // One more clock may show that the own one is behind. What is stored until the time is right expires too early.
+    // The first sample of a clock may reveal that this node's is slow. Items stored meanwhile would expire too early.
     if (known === undefined || nowMs > known.askedAtMs + this.#replyAgeMsMax) this.#computeTime(nowMs);
   }
 
@@ -87,8 +87,8 @@ export class ClusterClock extends Component {
     // Also while it follows: a jump that is noticed only after an election would void the first replies.
     this.#noticeJump(nowMs);
     if (this.core.leading === null || !this.#refresh(nowMs)) return;
-    if (nowMs < this.#lookedAtMs + LOOK_INTERVAL_MS) return;
-    this.#lookedAtMs = nowMs;
+    if (nowMs < this.#checkedAtMs + SKEW_CHECK_INTERVAL_MS) return;
+    this.#checkedAtMs = nowMs;
     this.#wrongClocks = this.#reportSkew(this.#computeTime(nowMs));
   }
 
@@ -167,7 +167,7 @@ export class ClusterClock extends Component {
       const aheadMs = Math.round(offsetMs - majorityOffsetMs);
       if (Math.abs(aheadMs) <= SKEW_MS_MAX) continue;
       const error = skewed(id, aheadMs);
-      this.#log.warn(`clock ${id}`, error, { peer: id, aheadMs });
+      this.#rateLimitedLog.warn(`clock ${id}`, error, { peer: id, aheadMs });
       reported.push(error.message);
     }
     return reported;

@@ -22,12 +22,12 @@ type State =
  */
 export class OwnSession {
   readonly #parts: Parts;
-  readonly #log: RateLimitedLog;
+  readonly #rateLimitedLog: RateLimitedLog;
   #state: State = { kind: 'none', registerAtMs: 0 };
 
   constructor(parts: Parts) {
     this.#parts = parts;
-    this.#log = createRateLimitedLog(parts.clock, parts.logger);
+    this.#rateLimitedLog = createRateLimitedLog(parts.clock, parts.logger);
   }
 
   /** As the state machine of this node has it, or `NO_SESSION`. */
@@ -65,7 +65,8 @@ export class OwnSession {
     const isOwn = row.incarnation === this.#parts.incarnation;
     if (isOwn && row.sessionId === before) return false;
     this.#state = isOwn ? { kind: 'open', id: row.sessionId } : this.#registerLater();
-    if (before !== NO_SESSION) this.#log.warn('session', superseded(this.#parts.nodeId), { sessionId: before });
+    if (before !== NO_SESSION)
+      this.#rateLimitedLog.warn('session', superseded(this.#parts.nodeId), { sessionId: before });
     return isOwn;
   }
 

@@ -12,7 +12,7 @@ import type { Proposer } from './proposer.ts';
 /**
  * Takes the writes of this node's clients to the leader.
  *
- *   client ─▶ write-path.ts ─▶ leader: proposal-queue.ts ─▶ log ─ ─ committed ─ ─▶ each node: applier.ts ─▶ state machine
+ *   client ─▶ write-path.ts ─▶ leader: proposal-queue.ts ─▶ log ─ ─ committed ─ ─▶ each node: applier.ts
  *                  │ keeps each batch until it is applied                                    │ results
  *                  └────────────────────────▶ proposer.ts ◀──────────────────────────────────┘
  *
