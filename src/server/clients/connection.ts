@@ -84,7 +84,10 @@ export class Connection implements AnswerContext, Holder {
     this.counters = host.counters;
     this.nowMs = host.clock.wallMs();
     this.#reader = new RequestReader(dialect, host.limits.refusalsMax, host.memory);
-    this.#outgoing = new Outgoing(socket, host, this);
+    this.#outgoing = new Outgoing(socket, host, this, () => {
+      this.#stirred = true;
+      host.serveSoon(this);
+    });
     this.#requests = new RequestRow(this, host);
     this.session = this.#requests.session;
     this.transaction = this.#requests.transaction;
@@ -94,10 +97,6 @@ export class Connection implements AnswerContext, Holder {
       this.#isBroken = error !== null;
       if (this.#ended && !this.#isBroken) this.#outgoing.end(true);
       else this.#endInput();
-    });
-    socket.on('drain', () => {
-      this.#stirred = true;
-      host.serveSoon(this);
     });
     // A client that resets its connection is everyday; 'close' follows and says all there is to do.
     socket.on('error', () => {});

@@ -21,17 +21,25 @@ export class Outgoing {
   #slackBytes = 0;
   /** What the account of the port has of it. */
   #countedBytes = 0;
+  /** Bytes had to wait in the stream of the socket, and `onDrained` is still to be called. */
+  #isWaiting = false;
   #cancelLinger: (() => void) | null = null;
   /** The large value that is being sent. */
   #large: LargeValue | null = null;
   /** How much of it was sent. */
   #sentBytes = 0;
   readonly #connection: Job;
+  readonly #onDrained: () => void;
 
-  constructor(socket: Socket, host: OutgoingHost, connection: Job) {
+  /**
+   * @param onDrained called when the system has taken all bytes that had to wait. The event 'drain' would come only if
+   * these were many.
+   */
+  constructor(socket: Socket, host: OutgoingHost, connection: Job, onDrained: () => void) {
     this.#socket = socket;
     this.#host = host;
     this.#connection = connection;
+    this.#onDrained = onDrained;
   }
 
   /** A large value was sent in part: no other reply may be gathered. */
@@ -41,7 +49,7 @@ export class Outgoing {
 
   /**
    * Whether more replies may be gathered. Sends what there is if it is much. False while the client has too many
-   * replies to read ('drain' goes on), or after too much work in this turn.
+   * replies to read (`onDrained` goes on), or after too much work in this turn.
    */
   hasRoom(): boolean {
     const { output, longWork, limits } = this.#host;
@@ -69,7 +77,6 @@ export class Outgoing {
     }
   }
 
-  /** Fills the output, so that 'drain' will follow if the client does not take all of it at once. */
   #sendPiece({ value, rest }: LargeValue): void {
     const { output } = this.#host;
     const end = this.#sentBytes + output.room;
@@ -117,14 +124,17 @@ export class Outgoing {
       output.clear();
       return;
     }
+    this.#isWaiting = true;
     this.#slackBytes = output.memory.length - socket.writableLength;
     output.giveAway();
     this.count();
   }
 
-  /** The socket has got rid of one write. Not every one is followed by 'drain'. */
+  /** The socket has got rid of one write. */
   readonly #written = (): void => {
-    if (this.#countedBytes > 0) this.count();
+    if (!this.#isWaiting || this.count() > 0) return;
+    this.#isWaiting = false;
+    this.#onDrained();
   };
 
   /** Tells the account of the port what the client has not read, and returns it. */
@@ -158,6 +168,7 @@ export class Outgoing {
   /** The socket is gone, with all that it held. */
   release(): void {
     this.#cancelLinger?.();
+    this.#isWaiting = false;
     this.#hold(0);
     this.#setLarge(null);
   }

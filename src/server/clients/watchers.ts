@@ -39,7 +39,7 @@ export class Watch {
     this.#onLine();
   }
 
-  /** Gives away lines as far as there is room: 'drain' goes on. */
+  /** Gives away lines as far as there is room. The connection calls again when the client has read. */
   sendTo(outgoing: { hasRoom(): boolean }, output: Output): void {
     let sent = 0;
     for (const line of this.#lines) {

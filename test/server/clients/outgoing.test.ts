@@ -1,7 +1,9 @@
-import type { Socket } from 'node:net';
+import { once } from 'node:events';
+import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { expect, it } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import type { LongWork } from '../../../src/base/long-work.ts';
+import { connectDirectly } from '../../../src/base/sockets/receive.ts';
 import { Output } from '../../../src/memcached/output.ts';
 import { Outgoing } from '../../../src/server/clients/outgoing.ts';
 import { newCounters } from '../../../src/server/requests/slots.ts';
@@ -45,7 +47,12 @@ function serveInTurns(seed: number) {
   const host = { ...shared, replica: new FakeReplica(), longWork };
   const clients = ['a', 'b', 'c'].map((letter) => {
     const reader = new SlowReader(random);
-    return { letter, reader, outgoing: new Outgoing(reader as unknown as Socket, host, { serve() {} }), sent: '' };
+    return {
+      letter,
+      reader,
+      outgoing: new Outgoing(reader as unknown as Socket, host, { serve() {} }, () => {}),
+      sent: '',
+    };
   });
   for (let turn = 0; turn < 60; turn++) {
     const client = clients[turn % clients.length] as (typeof clients)[number];
@@ -73,4 +80,29 @@ it('gives each client its own replies, whatever their lengths and however slowly
   for (let seed = 1; seed <= 5; seed++) {
     for (const { sent, received } of serveInTurns(seed)) expect(received === sent, `seed ${seed}`).toBe(true);
   }
+});
+
+it('goes on with a large value when the client has read, however little of a piece had to wait', async () => {
+  const server = createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const socket = connectDirectly({ host: '127.0.0.1', port: (server.address() as AddressInfo).port }, () => {});
+  const [[client]] = await Promise.all([once(server, 'connection'), once(socket, 'connect')]);
+  const output = new Output();
+  const memory = new PortMemory(1e9, systemClock, [], () => {});
+  const shared = { clock: systemClock, limits: DEFAULT_CLIENT_LIMITS, output, counters: newCounters(), memory };
+  const host = { ...shared, replica: new FakeReplica(), longWork: { mayGoOn: () => true } as unknown as LongWork };
+  // Nothing listens for 'drain', which does not come for a few bytes.
+  const outgoing = new Outgoing(socket, host, { serve() {} }, () => outgoing.send());
+  const value = Buffer.alloc(32 * 1024 * 1024, 'value');
+  output.lasting('', value);
+  outgoing.send();
+  expect(outgoing.isUnfinished).toBe(true);
+  let received = 0;
+  for await (const chunk of client) {
+    received += chunk.length;
+    if (received >= value.length) break;
+  }
+  socket.destroy();
+  await once(server.close(), 'close');
+  expect([received, outgoing.isUnfinished, memory.bytes]).toEqual([value.length, false, 0]);
 });
