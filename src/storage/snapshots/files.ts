@@ -197,8 +197,10 @@ class SnapshotFiles implements Snapshots {
     try {
       const bytes = Buffer.allocUnsafeSlow(wanted);
       const count = await withFile(this.#disk, path, (file) => file.read(bytes, 0, wanted, offset));
-      if (count < wanted) throw snapshotDamaged(path, offset + count, 'the file was truncated');
-      return { bytes, byteLength };
+      if (count === wanted) return { bytes, byteLength };
+      // The file was truncated, which is damage like any other.
+      await this.verify(index, term);
+      return null;
     } catch (error) {
       // The file was found to be damaged in the meantime and moved aside.
       if (!this.#files.includes(stored)) return null;

@@ -54,7 +54,8 @@ export interface Snapshots {
   verify(index: number, term: number): Promise<void>;
   /**
    * Reads unverified bytes of a snapshot file, for a transfer. Returns null if the snapshot is neither the newest one
-   * nor held. Returns at most SNAPSHOT_PIECE_BYTES_MAX bytes, and fewer than `length` at the end of the file.
+   * nor held, or turns out to be truncated. Returns at most SNAPSHOT_PIECE_BYTES_MAX bytes, and fewer than `length` at
+   * the end of the file.
    */
   read(index: number, term: number, offset: number, length: number): Promise<SnapshotPiece | null>;
   /**

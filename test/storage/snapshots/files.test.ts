@@ -309,6 +309,14 @@ describe('damage', () => {
     }
   });
 
+  it('that a transfer finds truncated is gone like any other', async () => {
+    const disk = new MemoryDisk();
+    const snapshots = await openFolder(disk, { onDamage: async () => ASIDE });
+    await writeSnapshot(snapshots, 20);
+    disk.plant(pathOf(20), disk.contentOf(pathOf(20)).subarray(0, 600));
+    expect([await snapshots.read(20, 3, 590, 20), snapshots.newest]).toEqual([null, null]);
+  });
+
   it.each([20, 30])(
     'that is found while the node runs makes way for the next snapshot, here at %i, also where nothing may be moved',
     async (index) => {
