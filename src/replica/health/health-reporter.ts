@@ -1,5 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { createRateLimitedLog } from '../../base/logger.ts';
+import { isMember } from '../../raft/state/configuration.ts';
 import { NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { Bootstrap, Contradiction, Waiting } from '../membership/bootstrap.ts';
@@ -111,8 +112,11 @@ export class HealthReporter extends Component {
   }
 
   override tick(nowMs: number): void {
-    for (const [peer, { atMs }] of this.#foreignPeers)
-      if (nowMs - atMs > FOREIGN_REMEMBERED_MS) this.#foreignPeers.delete(peer);
+    // A member stays a problem until it has a link.
+    for (const [peer, { atMs }] of this.#foreignPeers) {
+      const isGone = nowMs - atMs > FOREIGN_REMEMBERED_MS && !isMember(this.core.configurations.current, peer);
+      if (isGone) this.#foreignPeers.delete(peer);
+    }
     this.report();
   }
 

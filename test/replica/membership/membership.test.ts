@@ -457,7 +457,7 @@ describe('the membership of a node', () => {
     });
   });
 
-  it('forgets a node of another history that has stopped asking for a link', () => {
+  it('forgets a node of another history that has stopped asking for a link, unless it is a member', () => {
     begin('normal', { term: 3 });
     core.leader = 3;
     health.foreignPeer(NOT_A_MEMBER, 'cluster id a here, b there');
@@ -465,6 +465,9 @@ describe('the membership of a node', () => {
     expect(health.problem).toBe('cluster id a here, b there');
     health.tick(clock.nowMs + 11_000);
     expect(health.problem).toBe('');
+    health.foreignPeer(1, 'a member');
+    health.tick(clock.nowMs + 11_000);
+    expect(health.problem).toBe('a member');
   });
 
   it('names the histories if its directory belongs to another one than a peer, until that is mended', () => {
