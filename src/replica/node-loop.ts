@@ -1,3 +1,4 @@
+import { RaftkvError } from '../base/errors.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { CoreView } from '../raft/state/core-view.ts';
@@ -57,7 +58,7 @@ export interface LoopHandler {
  *                                                                ▲                        │ may `put` more
  *                                                                └────────────────────────┘
  *
- * So the core never changes while a component's code runs, and no effect of a later input overtakes one of an earlier
+ * So the core never changes within an action's own code, and no effect of a later input overtakes one of an earlier
  * input (docs/why/raft.md, "One input is carried out before the next"). After `end`, nothing runs any more.
  */
 export class NodeLoop {
@@ -99,12 +100,12 @@ export class NodeLoop {
     return this.#raft.acceptsProposals && !this.#inputs.some(({ kind }) => kind === 'transferLeadership');
   }
 
-  /** Has the core take an input when the present action is done. Outside an action, this is one of its own. */
+  /**
+   * Has the core take an input when the present action is done.
+   * @throws RaftkvError INVARIANT_BROKEN outside an action: callbacks and promises come back through `run`
+   */
   put(input: ReplicaInput): void {
-    if (!this.#isActing) {
-      this.run(() => this.put(input));
-      return;
-    }
+    if (!this.#isActing) throw new RaftkvError('INVARIANT_BROKEN', `the input "${input.kind}" came outside an action`);
     if (asksForRead(input)) this.#handler().beforeRead();
     this.#inputs.push(input);
   }

@@ -294,12 +294,12 @@ describe('the loop of a node', () => {
     expect([events, fatal]).toEqual([['refuse all: failed'], [error]]);
   });
 
-  it('takes an input from outside an action as an action of its own, with the ticks that are due', () => {
-    clock.nowMs += TICK_MS;
-    loop.put({ kind: 'linkUp', peer: 3 });
-    failure = new Error('broken');
-    loop.put({ kind: 'diskFull', full: true });
-    expect([events, fatal]).toEqual([['tick', 'linkUp', 'diskFull', 'refuse all: failed'], [failure]]);
+  it('takes inputs only from the actions that it runs', () => {
+    const put = () => loop.put({ kind: 'linkUp', peer: 3 });
+    expect(put).toThrow(expect.objectContaining({ code: 'INVARIANT_BROKEN' }));
+    loop.run(put);
+    expect(put).toThrow('linkUp');
+    expect([events, fatal, loop.ended]).toEqual([['linkUp'], [], null]);
   });
 
   it('does nothing more once another process may act in its place', () => {

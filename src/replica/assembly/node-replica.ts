@@ -152,7 +152,7 @@ export class NodeReplica implements Replica {
 
   /** The log file has, or no longer has, room to go on. */
   diskFull(full: boolean): void {
-    this.#loop.put({ kind: 'diskFull', full });
+    this.#loop.run(() => this.#loop.put({ kind: 'diskFull', full }));
   }
 
   /** The log file has failed, and has reported that. */
@@ -164,7 +164,7 @@ export class NodeReplica implements Replica {
   async handOver(): Promise<void> {
     const { core, outcomes } = this.#loop;
     if (core.leading === null || core.configurations.current.voters.length === 1) return;
-    this.#loop.put({ kind: 'transferLeadership', to: NO_NODE });
+    this.#loop.run(() => this.#loop.put({ kind: 'transferLeadership', to: NO_NODE }));
     await outcomes.wait({
       find: () => (core.leader !== NO_NODE && core.leader !== core.id) || undefined,
       timeoutMs: this.#parts.timing.electionTimeoutMs,

@@ -34,6 +34,7 @@ const RETRY_MS = 1_000;
  */
 const CHECK_MS_MAX = 60_000;
 const CHECK_MS_PER_ITEM = 0.01;
+const UNCOMPARED = { TIMEOUT: 'the checkpoint was not committed in time', STOPPING: 'this node is stopping' };
 /** In a digest message: this replica has no digest of that entry. */
 const UNKNOWN = '';
 
@@ -78,7 +79,7 @@ export class StateCheck extends Component<OwnerParts> {
       giveUp: (why, text) => {
         // The digests of an earlier checkpoint would pass for those of the present state.
         if (this.#index >= sinceIndex) return this.#outcome();
-        const what = why === 'BUSY' ? text : 'the checkpoint was not committed in time, so no states were compared';
+        const what = why === 'BUSY' ? text : `no states were compared, because ${UNCOMPARED[why]}`;
         throw new RefusedError('CHECK_REFUSED', why, what, 'Try again; `raftkv status` shows what is missing.');
       },
     }).finally(() => this.#requests--);

@@ -102,7 +102,7 @@ export class SnapshotFetcher extends Component {
     const tookMs = Math.round(clock.monotonicMs() - startedMs);
     logger.info({ index, bytes: byteLength, tookMs }, 'verified and loaded a snapshot');
     const { configuration, stateMachine: state } = loader.loaded;
-    this.loop.put({ kind: 'snapshotReceived', index, term, configuration, logDigest, state });
+    this.loop.run(() => this.loop.put({ kind: 'snapshotReceived', index, term, configuration, logDigest, state }));
   }
 
   receive(from: NodeId, message: SnapshotPieceMessage | SnapshotGone): void {

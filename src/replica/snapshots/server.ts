@@ -69,7 +69,7 @@ export class SnapshotServer extends Component {
 
   /** A follower that has not asked for long, or for what is gone, is probed again. */
   #stalled(peer: NodeId): void {
-    this.loop.put({ kind: 'snapshotStalled', peer });
+    this.loop.run(() => this.loop.put({ kind: 'snapshotStalled', peer }));
   }
 
   override whenIdle(): Promise<void> {

@@ -133,7 +133,7 @@ export class Applier extends Component<OwnerParts> implements Pace {
       );
     }
     const header = entry.kind === 'data' ? readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES) : null;
-    const own = header && this.#proposer.find(header);
+    const own = header && this.#proposer.beginApplying(header);
     const outcome = applyEntry(this.parts.stateMachine, entry, own, this);
     if (outcome === 'paused') {
       this.#partial = { entry, own };
@@ -164,7 +164,7 @@ export class Applier extends Component<OwnerParts> implements Pace {
     if (own === null) metrics.entryApplied();
     else {
       metrics.clientBatchApplied(own.acceptedAtMs, own.answered, entry.bytes.length);
-      this.#proposer.applied();
+      this.#proposer.removeOldest();
     }
     observer?.applied(entry);
   }

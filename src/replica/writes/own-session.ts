@@ -30,7 +30,7 @@ export class OwnSession {
     this.#rateLimitedLog = createRateLimitedLog(parts.clock, parts.logger);
   }
 
-  /** As the state machine of this node has it, or `NO_SESSION`. */
+  /** The id of the session, or `NO_SESSION`. */
   get id(): number {
     return this.#state.kind === 'open' ? this.#state.id : NO_SESSION;
   }
@@ -48,8 +48,8 @@ export class OwnSession {
   }
 
   /**
-   * The row of this node in the session table is another. It names the incarnation that has registered last, so this
-   * one has a session or none:
+   * Follows this node's row in the session table, which names the incarnation that has registered last. What this
+   * incarnation does depends on the session that it had before, and on the one that it has now:
    *
    *   before     now
    *   none       its own      proposes all batches in it

@@ -13,9 +13,11 @@ import { Queue } from './queue.ts';
  * batch keeps its place even if its clients are told of a timeout. So as long as this process runs, a write that was
  * accepted is applied exactly once.
  *
- *   add ─▶ open batch ─ closeBatch ─▶ numbered ─ sendNew ─▶ sent ─ find ─▶ being applied ─ applied ─▶ forgotten
+ *   add ─▶ open batch ─ closeBatch ─▶ numbered ─ sendNew ─▶ sent ─ beginApplying ─▶ gets its results ─ removeOldest
  *
- * The numbers count within a session (`OwnSession`). If that ends, the batches that are not applied go to the next one.
+ * The numbers count within a session (`OwnSession`), and the state machine applies a batch only if it has the next
+ * number of a session that has not ended. So a batch may be sent any number of times. It gets another number only when
+ * its session has ended before it took effect.
  */
 export class Proposer extends Component {
   readonly session = new OwnSession(this.parts);
@@ -93,7 +95,11 @@ export class Proposer extends Component {
   }
 
   /** The entry with this header is about to be applied. Returns its batch if this process has proposed it. */
-  find({ proposer, sessionId, sequence }: Pick<BatchHeader, 'proposer' | 'sessionId' | 'sequence'>): OwnBatch | null {
+  beginApplying({
+    proposer,
+    sessionId,
+    sequence,
+  }: Pick<BatchHeader, 'proposer' | 'sessionId' | 'sequence'>): OwnBatch | null {
     const isNext = proposer === this.parts.nodeId && sessionId === this.session.id && sequence === this.oldestSequence;
     if (!isNext) return null;
     const batch = this.#batches.at(0) ?? null;
@@ -104,10 +110,10 @@ export class Proposer extends Component {
   }
 
   /**
-   * The oldest batch is applied. Commands that have no result by now will never get one: a snapshot has overtaken them,
+   * Forgets the oldest batch, which is applied. Commands that have no result by now will never get one: a snapshot has overtaken them,
    * or another process has written fewer commands under this number. Returns how many they are.
    */
-  applied(): number {
+  removeOldest(): number {
     const batch = this.#batches.shift();
     if (batch === undefined) return 0;
     this.#batchesBytes -= batch.byteLength;
@@ -137,7 +143,7 @@ export class Proposer extends Component {
     const isOvertaken = (batch: OwnBatch | undefined) =>
       batch !== undefined && (isSameSession ? batch.sequence <= row.lastSequence : batch.mayTakeEffect);
     while (this.session.id !== NO_SESSION && isOvertaken(this.#batches.at(0)))
-      metrics.writesOvertaken += this.applied();
+      metrics.writesOvertaken += this.removeOldest();
     if (isSameSession) this.#nextSequence = Math.max(this.#nextSequence, row.lastSequence + 1);
     this.followSession();
   }

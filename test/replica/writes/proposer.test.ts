@@ -46,11 +46,11 @@ function send(proposer: Proposer, sequence: number): void {
 function completeOldest(proposer: Proposer, commands = 1): void {
   const batch = find(proposer, proposer.session.id, proposer.oldestSequence);
   for (let position = 0; position < commands; position++) batch?.result(position, 'stored', null, '');
-  proposer.applied();
+  proposer.removeOldest();
 }
 
 function find(proposer: Proposer, sessionId: number, sequence: number, nodeId = SELF) {
-  return proposer.find({ proposer: nodeId, sessionId, sequence });
+  return proposer.beginApplying({ proposer: nodeId, sessionId, sequence });
 }
 
 /** The time of what was accepted up to `acceptedAtMs` is up. */
@@ -106,7 +106,7 @@ describe('the proposer', () => {
     const batch = find(proposer, SESSION, 1);
     batch?.result(0, 'stored', null, '');
     batch?.result(1, 'number', null, '42');
-    proposer.applied();
+    proposer.removeOldest();
     expect(requests.map(({ outcomes }) => outcomes)).toEqual([['stored'], ['42']]);
     expect(later.outcomes).toEqual([]);
     completeOldest(proposer);
@@ -122,10 +122,10 @@ describe('the proposer', () => {
     expect(find(proposer, SESSION - 1, 1)).toBeNull();
     expect(find(proposer, SESSION, 1, SELF + 1)).toBeNull();
     expect(find(proposer, SESSION, 1)?.sequence).toBe(1);
-    proposer.applied();
+    proposer.removeOldest();
     expect(find(proposer, SESSION, 1)).toBeNull();
     expect(find(proposer, SESSION, 2)?.sequence).toBe(2);
-    proposer.applied();
+    proposer.removeOldest();
     expect(find(proposer, SESSION, 3)).toBeNull();
   });
 

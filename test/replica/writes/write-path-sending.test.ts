@@ -58,7 +58,7 @@ describe('batches of a proposer', () => {
   }
 
   function complete(count = 1): void {
-    for (let i = 0; i < count; i++) proposer.applied();
+    for (let i = 0; i < count; i++) proposer.removeOldest();
   }
 
   function sequencesSent(): number[] {
