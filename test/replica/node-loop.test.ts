@@ -116,6 +116,14 @@ describe('the loop of a node', () => {
     expect(events).toEqual(['tick', 'refuse all: failed']);
   });
 
+  it('runs no further action within the one that has ended it', () => {
+    loop.run(() => {
+      loop.end({ kind: 'failed' });
+      loop.run(() => events.push('not reached'));
+    });
+    expect(events).toEqual(['refuse all: failed']);
+  });
+
   it('accepts no proposals behind a handover that the core has yet to take', () => {
     Object.assign(loop.core, { leading: { transfer: null, reads: [] } });
     const accepted: boolean[] = [];

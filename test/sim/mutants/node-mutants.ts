@@ -228,7 +228,7 @@ item.snapshotNumber = this.#snapshotNumber;`,
   },
   {
     name: 'acts-after-end',
-    fault: 'goes on with what comes from outside though it has ended, for example because its state differs',
+    fault: 'runs another action within the one that has ended it, for example because its state differs',
     test: 'test/replica/node-loop.test.ts',
     file: 'replica/node-loop.ts',
     within: 'run',
