@@ -110,8 +110,8 @@ export class Proposer extends Component {
   }
 
   /**
-   * Forgets the oldest batch, which is applied. Commands that have no result by now will never get one: a snapshot has overtaken them,
-   * or another process has written fewer commands under this number. Returns how many they are.
+   * Forgets the oldest batch, which is applied. Commands that have no result by now will never get one: a snapshot has
+   * overtaken them, or another process has written fewer commands under this number. Returns how many they are.
    */
   removeOldest(): number {
     const batch = this.#batches.shift();
