@@ -23,6 +23,9 @@ export abstract class Component<ItsParts extends Parts = Parts> {
   /** Time has passed: 10 to 50 ms on a busy node, up to an election timeout or two on an idle one. */
   tick?(nowMs: number): void;
 
+  /** Whether it waits for something that has a time limit. While no component does, the node is idle. */
+  isWaiting?(): boolean;
+
   /** The term or the leader has changed. */
   leaderChanged?(): void;
 

@@ -46,6 +46,7 @@ export class ReplicaMetrics {
   #hasServedReads = false;
   /** When the application of the next entry began, which is when that of the last one ended. */
   #applyBeganMs = 0;
+  #lastApplyMs = 0;
 
   constructor(clock: Pick<Clock, 'monotonicMs'>, logWrites: DurationHistogram) {
     this.#clock = clock;
@@ -76,15 +77,16 @@ export class ReplicaMetrics {
   /** An entry with data was applied. */
   entryApplied(): void {
     const nowMs = this.#clock.monotonicMs();
-    this.applies.recordMs(nowMs - this.#applyBeganMs);
+    this.#lastApplyMs = nowMs - this.#applyBeganMs;
+    this.applies.recordMs(this.#lastApplyMs);
     this.#applyBeganMs = nowMs;
   }
 
-  /** An entry with a batch of this node's clients was applied, and its `writes` commands have their results. */
+  /** That entry was a batch of this node's clients, and its `writes` commands have their results. */
   clientBatchApplied(acceptedAtMs: number, writes: number, bytes: number): void {
-    this.commits.recordMs(this.#applyBeganMs - acceptedAtMs);
-    this.entryApplied();
-    this.writes.recordMs(this.#applyBeganMs - acceptedAtMs, writes);
+    const tookMs = this.#applyBeganMs - acceptedAtMs;
+    this.commits.recordMs(tookMs - this.#lastApplyMs);
+    this.writes.recordMs(tookMs, writes);
     this.batchWrites.record(writes);
     this.batchBytes.record(bytes);
   }

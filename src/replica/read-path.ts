@@ -42,9 +42,8 @@ export class ReadPath extends Component {
   /** Its upper part is random, so that an answer to an earlier process of this node fits no read of this one. */
   #nextId = Math.floor(this.parts.random() * ID_UPPER_PARTS) * 2 ** 32 + 1;
 
-  get isIdle(): boolean {
-    const isWaiting = this.#open.length > 0 || this.#gathered.length > 0 || this.#confirmed.length > 0;
-    return !isWaiting && this.#asked === null;
+  override isWaiting(): boolean {
+    return this.#open.length > 0 || this.#gathered.length > 0 || this.#asked !== null || this.#confirmed.length > 0;
   }
 
   get pending(): number {
@@ -67,7 +66,7 @@ export class ReadPath extends Component {
    * Asks for the next batch if reads wait, none is on its way, and a leader is known. Returns whether the batch waits a
    * turn for more.
    */
-  askNext(nowMs: number): boolean {
+  endTurn(nowMs: number): boolean {
     this.closeTurn(nowMs);
     const [oldest] = this.#gathered;
     if (oldest === undefined || this.#asked !== null || this.core.leader === NO_NODE) return false;

@@ -254,12 +254,7 @@ export interface ReplicaView {
   readonly stateMachine: StateMachine;
   readonly wal: Pick<Wal, 'firstIndex'>;
   readonly incarnation: number;
-  readonly proposer: {
-    readonly session: { readonly id: number };
-    /** The number of batches that were accepted from clients and wait to be applied. */
-    readonly unapplied: number;
-    readonly oldestSequence: number;
-    /** The batch of this sequence, if it waits to be applied. Its sequence changes with the session. */
-    batch(sequence: number): { readonly sequence: number } | undefined;
-  };
+  /** The batches that were accepted from clients and wait to be applied, oldest first. */
+  readonly writes: { readonly unapplied: number; batch(position: number): object | undefined };
+  readonly proposer: { readonly sessionId: number };
 }

@@ -39,7 +39,7 @@ describe('batches of reads', () => {
   /** The id that is asked for at the end of a turn; 0 for none. */
   function begin(nowMs = 0): number {
     asked = [];
-    reads.askNext(nowMs);
+    reads.endTurn(nowMs);
     return asked[0] ?? 0;
   }
 
@@ -75,7 +75,7 @@ describe('batches of reads', () => {
   });
 
   it('are idle while no read waits for anything', () => {
-    const isIdle = () => [reads.isIdle, reads.pending === 0];
+    const isIdle = () => [!reads.isWaiting(), reads.pending === 0];
     const seen = [isIdle()];
     reads.read(new Request());
     seen.push(isIdle());

@@ -5,7 +5,6 @@ import { DurationHistogram } from '../../src/base/metrics.ts';
 import { registrationBatch } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder } from '../../src/kv/operations/batch-builder.ts';
 import { type Item, Op, type ResultCode } from '../../src/kv/operations/operations.ts';
-import type { SessionProgress } from '../../src/kv/sessions.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import type { CoreView } from '../../src/raft/state/core-view.ts';
 import { ENTRY_HEADER_BYTES } from '../../src/raft/state/entry.ts';
@@ -17,11 +16,9 @@ import type { OwnerParts } from '../../src/replica/parts.ts';
 import type { PeerMessage } from '../../src/replica/peers/messages.ts';
 import { decodeMessage } from '../../src/replica/peers/wire.ts';
 import type { Failure, ReadCompletion, WriteCompletion } from '../../src/replica/types.ts';
-import { Proposer } from '../../src/replica/writes/proposer.ts';
 import type { Wal, WalWrite } from '../../src/storage/wal/types.ts';
 import { NO_PROBLEM, type Transport } from '../../src/transport/types.ts';
 import { commandOf } from '../support/write-command.ts';
-import { coreOf } from './cores.ts';
 
 /** What the tests of the replica's parts share; whole replicas are in cluster.ts. */
 
@@ -189,51 +186,12 @@ export function beginSession(
   machine.appliedIndex = appliedIndex;
 }
 
-/** The incarnation of `proposerIn`. */
+/** The incarnation of `partsOf`. */
 export const INCARNATION = 77;
-
-/** What the session table says of the node of each proposer that `newProposer` has made. */
-const rows = new WeakMap<Proposer, SessionProgress>();
-
-/** A proposer without a session. */
-export function newProposer(fakes: Fakes): Proposer {
-  const stateMachine = { session: () => rows.get(proposer) };
-  const proposer: Proposer = new Proposer(partsOf({ ...fakes, stateMachine }), loopOf(coreOf(1)));
-  return proposer;
-}
-
-/** A proposer that has a session. */
-export function proposerIn(nodeId: number, sessionId: number, limits: Partial<ReplicaLimits> = {}): Proposer {
-  const proposer = newProposer({ nodeId, limits });
-  changeSession(proposer, { sessionId, incarnation: INCARNATION, lastSequence: 0 });
-  return proposer;
-}
-
-/** An entry has changed the row of the proposer's node in the session table. */
-export function changeSession(proposer: Proposer, row: SessionProgress): void {
-  rows.set(proposer, row);
-  proposer.followSession();
-}
-
-/** A snapshot with this row for the proposer's node was installed. */
-export function installRow(proposer: Proposer, row: SessionProgress): void {
-  rows.set(proposer, row);
-  proposer.snapshotInstalled();
-}
 
 /** A transport's `send` that gives `take` each message. */
 export function sendTo(take: (to: number, message: PeerMessage) => boolean): Transport['send'] {
   return (to, parts) => take(to, decodeMessage(Buffer.concat(parts), 1, to));
-}
-
-/** The bytes of a batch that is not applied, as a leader would get them now. */
-export function bytesOf(proposer: Proposer, sequence: number): Buffer {
-  let bytes: Buffer = Buffer.alloc(0);
-  proposer.batch(sequence)?.send((its) => {
-    bytes = its;
-    return false;
-  });
-  return bytes;
 }
 
 /** Metrics that measure by `clock`. */

@@ -95,11 +95,11 @@ export class SimNode {
 
   /** Tells whether something waits to be applied that this node, in this incarnation, has accepted before this call. */
   watchAccepted(): () => boolean {
-    const proposer = this.running?.view.proposer;
-    const newest = proposer?.batch(proposer.oldestSequence + proposer.unapplied - 1);
+    const writes = this.running?.view.writes;
+    const newest = writes?.batch(writes.unapplied - 1);
     return () => {
-      const isSame = this.running?.view.proposer === proposer;
-      return isSame && newest !== undefined && proposer?.batch(newest.sequence) === newest;
+      if (writes === undefined || this.running?.view.writes !== writes) return false;
+      return Array.from({ length: writes.unapplied }).some((_, position) => writes.batch(position) === newest);
     };
   }
 

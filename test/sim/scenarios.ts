@@ -6,7 +6,7 @@ import { configurationOf } from '../../src/raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES } from '../../src/raft/state/entry.ts';
 import { newClusterId } from '../../src/replica/membership/new-ids.ts';
 import { encodeMessage } from '../../src/replica/peers/wire.ts';
-import { NO_SESSION } from '../../src/replica/writes/own-session.ts';
+import { NO_SESSION } from '../../src/replica/writes/proposer.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
 import { addressOf, type SimNode } from './processes.ts';
 import { request } from './requests.ts';
@@ -152,7 +152,7 @@ function oldDiskWrites(scene: Scene): boolean {
   victim.swapBack();
   if (!comesUp(scene, victim)) return false;
   ask(scene, victim, counting);
-  const isAccepted = wait(scene, 1, () => (victim.running?.view.proposer.unapplied ?? 0) > 0);
+  const isAccepted = wait(scene, 1, () => (victim.running?.view.writes.unapplied ?? 0) > 0);
   scene.network.healAll();
   wait(scene, 20);
   return isAccepted && world.violation === null;
@@ -163,7 +163,7 @@ function lateRegistration(scene: Scene): boolean {
   const leader = faults.leader();
   if (nodes.length < 3 || leader === null) return false;
   const victim = otherThan(scene, leader);
-  const sessionOf = () => victim.running?.view.proposer.session.id ?? NO_SESSION;
+  const sessionOf = () => victim.running?.view.proposer.sessionId ?? NO_SESSION;
   const counting = [request({ kind: 'incr', key: KEY, delta: 1 })];
   if (!isAnswered(scene, ask(scene, leader, [request({ kind: 'set', key: KEY, value: '0' })]))) return false;
   const ended = victim.running?.view.incarnation;

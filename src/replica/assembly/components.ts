@@ -34,7 +34,8 @@ export function createComponents(parts: OwnerParts, loop: Loop, bytesSinceSnapsh
   const clusterClock = new ClusterClock(parts, loop);
   const balancer = new LeaderBalancer(parts, loop);
   const proposals = new ProposalQueue(parts, loop, clusterClock, balancer);
-  const proposer = new Proposer(parts, loop);
+  const writes = new WritePath(parts, loop);
+  const proposer = new Proposer(parts, loop, writes, proposals);
   const stateCheck = new StateCheck(parts, loop);
   const applier = new Applier(parts, loop, proposer, stateCheck);
   const membership = new Membership(parts, loop);
@@ -42,7 +43,7 @@ export function createComponents(parts: OwnerParts, loop: Loop, bytesSinceSnapsh
     // What the Raft paper has: disk, network, writes, reads and snapshots.
     persister: new Persister(parts, loop, sender),
     sender,
-    writes: new WritePath(parts, loop, proposer, proposals),
+    writes,
     proposer,
     proposals,
     applier,

@@ -22,6 +22,7 @@ export class EffectHandler implements LoopHandler {
   readonly #loop: Loop;
   readonly #components: Components;
   readonly #all: ReturnType<typeof listOf>;
+  readonly #mayWait: ReturnType<typeof listOf>;
   /** What the components were told last. */
   #leader: NodeId = NO_NODE;
   #term = -1;
@@ -32,6 +33,7 @@ export class EffectHandler implements LoopHandler {
     this.#loop = loop;
     this.#components = components;
     this.#all = listOf(components);
+    this.#mayWait = this.#all.filter((component) => 'isWaiting' in component);
     this.#appliedIndex = parts.stateMachine.appliedIndex;
   }
 
@@ -54,8 +56,7 @@ export class EffectHandler implements LoopHandler {
       const what = `the input "${input.kind}" installs a snapshot up to entry ${index}, but brings no state`;
       throw new RaftkvError('INVARIANT_BROKEN', what);
     }
-    this.#parts.stateMachine.adopt(input.state);
-    this.#parts.observer?.installed(index);
+    this.#components.applier.install(input.state);
     for (const component of this.#all) component.snapshotInstalled?.();
   }
 
@@ -96,12 +97,13 @@ export class EffectHandler implements LoopHandler {
 
   /** In this order, a leader appends the writes of its own clients in the turn in which they came. */
   endTurn(): boolean {
-    const { writes, proposals, applier, reads } = this.#components;
+    const { writes, proposer, proposals, applier, reads } = this.#components;
     const nowMs = this.#parts.clock.monotonicMs();
     writes.endTurn(nowMs);
-    proposals.append();
+    proposer.endTurn(nowMs);
+    proposals.endTurn();
     const hasApplied = applier.applySlice();
-    const waitsForReads = reads.askNext(nowMs);
+    const waitsForReads = reads.endTurn(nowMs);
     return hasApplied || waitsForReads;
   }
 
@@ -114,8 +116,8 @@ export class EffectHandler implements LoopHandler {
   }
 
   isIdle(): boolean {
-    const { writes, proposals, reads } = this.#components;
-    return writes.isIdle && proposals.isIdle && reads.isIdle;
+    for (const component of this.#mayWait) if (component.isWaiting?.()) return false;
+    return true;
   }
 
   beforeEnd(): void {

@@ -78,11 +78,11 @@ export class NodeReplica implements Replica {
     this.#components = createComponents(parts, this.#loop, recovery.bytesAfterBase);
     const effectHandler = new EffectHandler(parts, this.#loop, this.#components);
     this.peerEvents = new PeerEvents(parts, this.#loop, this.#components);
-    const { view, monitor, proposer, persister } = this.#components;
+    const { view, monitor, writes, proposer, persister } = this.#components;
     this.view = view;
     this.monitor = monitor;
     const { wal, incarnation } = parts;
-    observer?.opened({ core: raft.core, stateMachine, wal, incarnation, proposer });
+    observer?.opened({ core: raft.core, stateMachine, wal, incarnation, writes, proposer });
     if (logReset !== null) persister.writeHardState(recovery.hardState, logReset);
   }
 
@@ -108,18 +108,18 @@ export class NodeReplica implements Replica {
   }
 
   accepting(): boolean {
-    return this.#components.proposer.hasRoom;
+    return this.#components.writes.hasRoom;
   }
 
   onceAccepting(callback: () => void): void {
-    this.#components.proposer.onceRoom(callback);
+    this.#components.writes.onceRoom(callback);
   }
 
   /** Whether a write is under way that this node has proposed or, if it leads, has in its log. */
   isWriting(): boolean {
     const { log, leading } = this.core;
     return (
-      this.#components.proposer.pendingCommands > 0 ||
+      this.#components.writes.pendingCommands > 0 ||
       (leading !== null && log.lastIndex > this.stateMachine.appliedIndex)
     );
   }

@@ -11,7 +11,7 @@ import type { Components } from './components.ts';
 export function describeStatus(
   { nodeId, initial, transport, meta, wal, snapshots, stateMachine }: Parts,
   { core, ended }: Loop,
-  { proposer, clusterClock, reads, levels, fetcher, snapshotter, health, stateCheck }: Components,
+  { writes, clusterClock, reads, levels, fetcher, snapshotter, health, stateCheck }: Components,
 ): ReplicaStatus {
   const { log, configurations } = core;
   const { voters, learners } = configurations.current;
@@ -35,7 +35,7 @@ export function describeStatus(
     level: stateMachine.level,
     nextLevel: levels.next(),
     clusterTimeMs: stateMachine.timeMs,
-    pendingWrites: proposer.pendingCommands,
+    pendingWrites: writes.pendingCommands,
     pendingReads: reads.pending,
     peersConnected: peers.filter((id) => transport.isUp(id)),
     peersMissing: peers.filter((id) => !transport.isUp(id)).map((id) => ({ id, ...transport.problemOf(id) })),

@@ -1,7 +1,7 @@
 import { RaftkvError } from '../../base/errors.ts';
-import { readBatchHeader } from '../../kv/operations/batch.ts';
-import type { Pace } from '../../kv/operations/operations.ts';
-import { ENTRY_HEADER_BYTES, readEntry } from '../../raft/state/entry.ts';
+import type { ApplyOutcome, Pace } from '../../kv/operations/operations.ts';
+import type { StateMachine } from '../../kv/state-machine.ts';
+import { readEntry } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import { applyEntry } from '../log/apply-entry.ts';
@@ -102,7 +102,8 @@ export class Applier extends Component<OwnerParts> implements Pace {
     if (this.#partial !== null) {
       // The slice ends here even if there is time left. Otherwise slices
       // might always end within an entry, and no snapshot could begin.
-      this.#resume(this.#partial);
+      const { entry, own } = this.#partial;
+      this.#pauseOrFinish(entry, own, this.parts.stateMachine.resume(this));
       return this.#partial === null && this.#appliedIndex === log.commitIndex ? 'ready' : 'sliced';
     }
     while (this.#appliedIndex < log.commitIndex) {
@@ -119,7 +120,10 @@ export class Applier extends Component<OwnerParts> implements Pace {
     return 'ready';
   }
 
-  override snapshotInstalled(): void {
+  /** Replaces the state by that of a snapshot from the leader. */
+  install(state: StateMachine): void {
+    this.parts.stateMachine.adopt(state);
+    this.parts.observer?.installed(state.appliedIndex);
     this.#partial = null;
     this.#fromDisk = [];
     this.#phase = 'ready';
@@ -132,41 +136,19 @@ export class Applier extends Component<OwnerParts> implements Pace {
         `entry ${entry.index} does not follow the last applied entry ${this.#appliedIndex}`,
       );
     }
-    const header = entry.kind === 'data' ? readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES) : null;
-    const own = header && this.#proposer.beginApplying(header);
-    const outcome = applyEntry(this.parts.stateMachine, entry, own, this);
-    if (outcome === 'paused') {
-      this.#partial = { entry, own };
-      return;
-    }
-    // `aboveLevel` is no fault of this node: without TLS, another process can write such a batch under its id.
-    if (own !== null && outcome !== 'applied' && outcome !== 'aboveLevel') {
-      throw new RaftkvError(
-        'INVARIANT_BROKEN',
-        `batch ${own.sequence} of this node, session ${header?.sessionId}, was not applied: ${outcome}`,
-      );
-    }
-    this.#finish(entry, own);
-    if (outcome === 'registered' && header?.proposer === this.parts.nodeId) this.#proposer.followSession();
-    if (outcome === 'checkpoint') this.#checkpoints.checkpointApplied(entry.index);
+    const own = this.#proposer.beginApplying(entry);
+    this.#pauseOrFinish(entry, own, applyEntry(this.parts.stateMachine, entry, own, this));
   }
 
-  #resume({ entry, own }: PartialEntry): void {
-    if (this.parts.stateMachine.resume(this) === 'paused') return;
-    this.#partial = null;
-    this.#finish(entry, own);
-  }
-
-  #finish(entry: Entry, own: OwnBatch | null): void {
+  #pauseOrFinish(entry: Entry, own: OwnBatch | null, outcome: ApplyOutcome): void {
+    this.#partial = outcome === 'paused' ? { entry, own } : null;
+    if (outcome === 'paused') return;
     this.bytesApplied += entry.bytes.length;
     if (entry.kind !== 'data') return;
-    const { metrics, observer } = this.parts;
-    if (own === null) metrics.entryApplied();
-    else {
-      metrics.clientBatchApplied(own.acceptedAtMs, own.answered, entry.bytes.length);
-      this.#proposer.removeOldest();
-    }
-    observer?.applied(entry);
+    this.parts.metrics.entryApplied();
+    this.#proposer.endApplying(entry, own, outcome);
+    this.parts.observer?.applied(entry);
+    if (outcome === 'checkpoint') this.#checkpoints.checkpointApplied(entry.index);
   }
 
   #readBack(): void {

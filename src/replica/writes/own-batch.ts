@@ -5,47 +5,31 @@ import type { Failure, WriteCompletion } from '../types.ts';
 
 const NOBODY: readonly WriteCompletion[] = [];
 
-/**
- * A batch of this node's clients. While it is applied, it gives each result to the completion of its command.
- *
- * The receiver of its bytes keeps them, in a link or in the log, and a leader writes the time and the header of the
- * entry into them. So the bytes are copied before they are sent a second time or changed.
- */
+/** A batch of this node's clients. While it is applied, it gives each result to the completion of its command. */
 export class OwnBatch implements ResultSink {
-  /** Changes only when the batch goes to another session. */
-  sequence: number;
   readonly byteLength: number;
   readonly acceptedAtMs: number;
   /** One for each command; none once they were told of a failure. */
   completions: readonly WriteCompletion[];
   /** The number of commands that have their results. */
   answered = 0;
-  /** A leader may have it under its present session and sequence. */
-  mayTakeEffect = false;
+  /** A link or the log has taken the bytes. It keeps them, and a leader writes into them, so they must not change. */
+  isShared = false;
   #bytes: Buffer;
-  /** `#bytes` were sent. */
-  #isTaken = false;
 
-  constructor(sequence: number, bytes: Buffer, acceptedAtMs: number, completions: WriteCompletion[]) {
-    this.sequence = sequence;
+  constructor(bytes: Buffer, acceptedAtMs: number, completions: WriteCompletion[]) {
     this.byteLength = bytes.length;
     this.acceptedAtMs = acceptedAtMs;
     this.completions = completions;
     this.#bytes = bytes;
   }
 
-  /** Gives the bytes to `take`, which returns false if it has no room for them. Returns the same. */
-  send(take: (bytes: Buffer) => boolean): boolean {
-    if (!take(this.#free())) return false;
-    this.#isTaken = true;
-    this.mayTakeEffect = true;
-    return true;
-  }
-
-  moveTo(sessionId: number, sequence: number): void {
-    setBatchSession(this.#free(), ENTRY_HEADER_BYTES, sessionId, sequence);
-    this.sequence = sequence;
-    this.mayTakeEffect = false;
+  /** Returns the batch under these numbers, in memory that nobody else has. */
+  bytesAs(sessionId: number, sequence: number): Buffer {
+    if (this.isShared) this.#bytes = Buffer.from(this.#bytes);
+    this.isShared = false;
+    setBatchSession(this.#bytes, ENTRY_HEADER_BYTES, sessionId, sequence);
+    return this.#bytes;
   }
 
   result(position: number, code: ResultCode, item: Item | null, text: string): void {
@@ -59,12 +43,5 @@ export class OwnBatch implements ResultSink {
     this.completions = NOBODY;
     for (let i = answered; i < completions.length; i++) completions[i]?.writeFailed(failure);
     return Math.max(0, completions.length - answered);
-  }
-
-  /** Returns the bytes in memory that nobody else has. */
-  #free(): Buffer {
-    if (this.#isTaken) this.#bytes = Buffer.from(this.#bytes);
-    this.#isTaken = false;
-    return this.#bytes;
   }
 }

@@ -14,7 +14,7 @@ import type { LeaderBalancer } from './leader-balancer.ts';
  * The batches that a leader has received, from its own proposer and those of the others, until it appends them to its
  * log at the end of the turn.
  *
- * Proposers send batches again to a new leader and over a new link (`WritePath`), so a batch may be in the log
+ * Proposers send batches again to a new leader and over a new link (`Proposer`), so a batch may be in the log
  * already. The session table of the state machine skips each copy, but copies must not fill the log. Suppose that the
  * disks of both followers hang, so that nothing is committed, and the link of node 2 breaks again and again. With each
  * new link the leader would append all that waits at node 2 once more.
@@ -43,8 +43,8 @@ export class ProposalQueue extends Component {
     this.#balancer = balancer;
   }
 
-  get isIdle(): boolean {
-    return this.#batches.length === 0;
+  override isWaiting(): boolean {
+    return this.#batches.length > 0;
   }
 
   override leaderChanged(): void {
@@ -82,9 +82,9 @@ export class ProposalQueue extends Component {
    * Appends batches to the log, as many as it has room for. Those that are left take up room at their
    * proposers, which push back on their clients.
    */
-  append(): void {
+  endTurn(): void {
     // While leadership is being handed over, all batches wait.
-    if (this.isIdle || !this.loop.acceptsProposals) return;
+    if (!this.isWaiting() || !this.loop.acceptsProposals) return;
     const { core } = this;
     if (this.parts.stateMachine.appliedIndex < this.#copiesUpTo) return;
     const roomBytes = proposalRoomBytes(core);

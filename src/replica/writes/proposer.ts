@@ -1,133 +1,140 @@
-import type { BatchHeader } from '../../kv/operations/batch.ts';
-import { BatchBuilder } from '../../kv/operations/batch-builder.ts';
-import type { WriteCommand } from '../../kv/operations/operations.ts';
+import { RaftkvError } from '../../base/errors.ts';
+import { createRateLimitedLog } from '../../base/logger.ts';
+import { readBatchHeader, registrationBatch } from '../../kv/operations/batch.ts';
+import type { ApplyOutcome } from '../../kv/operations/operations.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
+import { type Entry, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
-import type { Failure, WriteCompletion } from '../types.ts';
-import { OwnBatch } from './own-batch.ts';
-import { NO_SESSION, OwnSession } from './own-session.ts';
-import { Queue } from './queue.ts';
+import type { Loop } from '../node-loop.ts';
+import type { Parts } from '../parts.ts';
+import { sendMessage } from '../peers/wire.ts';
+import type { OwnBatch } from './own-batch.ts';
+import type { ProposalQueue } from './proposal-queue.ts';
+import type { WritePath } from './write-path.ts';
+
+/** The session id while there is no session. */
+export const NO_SESSION = 0;
+const NEVER = Number.POSITIVE_INFINITY;
 
 /**
- * Keeps the writes that this node has accepted from its own clients, in numbered batches, until they are applied. A
- * batch keeps its place even if its clients are told of a timeout. So as long as this process runs, a write that was
- * accepted is applied exactly once.
+ * Has each batch of `WritePath` applied exactly once, as long as this process runs (§6.3; docs/why/raft.md, "Why a
+ * write takes effect once"). All that a node remembers for this is here.
  *
- *   add ─▶ open batch ─ closeBatch ─▶ numbered ─ sendNew ─▶ sent ─ beginApplying ─▶ gets its results ─ removeOldest
- *
- * The numbers count within a session (`OwnSession`), and the state machine applies a batch only if it has the next
- * number of a session that has not ended. So a batch may be sent any number of times. It gets another number only when
- * its session has ended before it took effect.
+ * - *At most once:* this process registers a session and numbers its batches within it. The state machine applies a
+ *   batch only if it has the next number of a session that has not ended (`kv/sessions.ts`), so copies have no effect.
+ * - *At least once:* all batches that are not applied are sent again, in order, to the leader of a new term, over a new
+ *   link to the leader, and in a new session. Nothing else can lose one: a link delivers everything in order or breaks,
+ *   and a leader that drops what it has received never leads in the same term again.
  */
 export class Proposer extends Component {
-  readonly session = new OwnSession(this.parts);
-  /** The open batch: its commands, and one completion for each. */
-  readonly #builder = new BatchBuilder(ENTRY_HEADER_BYTES);
-  #completions: WriteCompletion[] = [];
-  /** The closed batches that are not applied, oldest first. Their sequences have no gaps. */
-  readonly #batches = new Queue<OwnBatch>();
-  #batchesBytes = 0;
-  #nextSequence = 1;
-  /** The leader was sent every batch up to this sequence. */
+  readonly #writes: WritePath;
+  /** Gets the batches while this node leads. */
+  readonly #proposals: Pick<ProposalQueue, 'add'>;
+  readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
+  #sessionId = NO_SESSION;
+  /** When the registration of a session is due; `NEVER` once it is sent. */
+  #registerAtMs = 0;
+  /** The sequence of the oldest batch that is not applied. The others follow without gaps. */
+  #oldestSequence = 1;
+  /** The leader `#leader` of `#term` was sent every batch up to this sequence. */
   #sentUpTo = 0;
-  /** The clients of every batch up to this sequence were told of a failure. In a long outage these are many. */
-  #failedUpTo = 0;
-  readonly #waitingForRoom: (() => void)[] = [];
-  /** Commands that were accepted, and are neither applied nor failed. */
-  pendingCommands = 0;
+  #leader: NodeId = NO_NODE;
+  #term = 0;
+  /** No batch of this session after this one has reached a log. */
+  #everSentUpTo = 0;
 
-  get hasRoom(): boolean {
-    return this.#batchesBytes + this.#builder.length < this.parts.limits.pendingWriteBytesMax;
+  constructor(parts: Parts, loop: Loop, writes: WritePath, proposals: Pick<ProposalQueue, 'add'>) {
+    super(parts, loop);
+    this.#writes = writes;
+    this.#proposals = proposals;
   }
 
-  /** Calls back once there is room again, or the replica has ended. */
-  onceRoom(callback: () => void): void {
-    this.#waitingForRoom.push(callback);
+  get sessionId(): number {
+    return this.#sessionId;
   }
 
-  /** The number of closed batches that are not applied. */
-  get unapplied(): number {
-    return this.#batches.length;
+  /** Only a member with rights registers a session, and proposes in it. */
+  get #hasRights(): boolean {
+    return this.core.rights.lifecycle === 'normal';
   }
 
-  /** The sequence of the oldest of them; if there is none, of the next batch. */
-  get oldestSequence(): number {
-    return this.#nextSequence - this.unapplied;
+  override isWaiting(): boolean {
+    return this.#hasRights && this.#sessionId === NO_SESSION;
   }
 
-  batch(sequence: number): OwnBatch | undefined {
-    return this.#batches.at(sequence - this.oldestSequence);
+  /** Sends the leader what it lacks, as far as the link takes it. */
+  endTurn(nowMs: number): void {
+    const { leader, term } = this.core;
+    if (leader === NO_NODE || !this.#hasRights) return;
+    // The same leader may be lost and found again within a term. It still has what it was sent.
+    if (leader !== this.#leader || term !== this.#term) this.#sendAllAgain();
+    this.#leader = leader;
+    this.#term = term;
+    if (this.#sessionId !== NO_SESSION) this.#sendBatches();
+    else if (nowMs >= this.#registerAtMs) this.#register();
   }
 
-  /**
-   * Adds a command to the open batch, or if that is full to a new one. But the commands of one request stay in one
-   * batch, so that nothing comes between them.
-   */
-  add(command: WriteCommand, completion: WriteCompletion): void {
-    const isFull = this.#builder.length >= this.parts.limits.batchBytesMax;
-    if (isFull && this.#completions.at(-1) !== completion) this.closeBatch(this.parts.clock.monotonicMs());
-    this.#builder.add(command);
-    this.#completions.push(completion);
-    this.pendingCommands++;
+  override linkUp(peer: NodeId): void {
+    if (peer === this.#leader) this.#sendAllAgain();
   }
 
-  /** Numbers the open batch and puts it after the others. From now on it can be sent. */
-  closeBatch(nowMs: number): void {
-    if (this.#builder.count === 0) return;
-    const { nodeId, limits } = this.parts;
-    const sequence = this.#nextSequence++;
-    const bytes = this.#builder.seal(nodeId, this.session.id, sequence, limits.itemBytesMax, limits.storeBytesMax);
-    this.#batches.push(new OwnBatch(sequence, bytes, nowMs, this.#completions));
-    this.#batchesBytes += bytes.length;
-    this.#completions = [];
-  }
-
-  /** Gives `send` each batch that the leader has not been sent yet, until it returns false because it has no room. */
-  sendNew(send: (bytes: Buffer) => boolean): void {
-    let sequence = Math.max(this.#sentUpTo + 1, this.oldestSequence);
-    while (this.batch(sequence)?.send(send)) this.#sentUpTo = sequence++;
-  }
-
-  /** What the leader was sent may be lost, or there is another leader. */
-  sendAgain(): void {
+  #sendAllAgain(): void {
     this.#sentUpTo = 0;
-    this.session.registerAgain();
+    if (this.#sessionId === NO_SESSION && this.#registerAtMs === NEVER) this.#registerAtMs = 0;
   }
 
-  /** The entry with this header is about to be applied. Returns its batch if this process has proposed it. */
-  beginApplying({
-    proposer,
-    sessionId,
-    sequence,
-  }: Pick<BatchHeader, 'proposer' | 'sessionId' | 'sequence'>): OwnBatch | null {
-    const isNext = proposer === this.parts.nodeId && sessionId === this.session.id && sequence === this.oldestSequence;
-    if (!isNext) return null;
-    const batch = this.#batches.at(0) ?? null;
+  #register(): void {
+    const { nodeId, incarnation } = this.parts;
+    if (this.#send(registrationBatch(ENTRY_HEADER_BYTES, nodeId, incarnation))) this.#registerAtMs = NEVER;
+  }
+
+  #sendBatches(): void {
+    for (let sequence = Math.max(this.#sentUpTo + 1, this.#oldestSequence); ; sequence++) {
+      const batch = this.#writes.batch(sequence - this.#oldestSequence);
+      if (batch === undefined || !this.#send(batch.bytesAs(this.#sessionId, sequence))) return;
+      batch.isShared = true;
+      this.#sentUpTo = sequence;
+      this.#everSentUpTo = Math.max(this.#everSentUpTo, sequence);
+    }
+  }
+
+  /** Returns false if the link takes no more now. */
+  #send(bytes: Buffer): boolean {
+    const proposal = { kind: 'proposal', term: this.#term, bytes } as const;
+    if (this.#leader !== this.parts.nodeId) return sendMessage(this.parts, this.#leader, proposal);
+    this.#proposals.add(this.#leader, proposal);
+    return true;
+  }
+
+  /** `entry` is about to be applied. Returns the batch that gets its results, if this process has proposed it. */
+  beginApplying(entry: Entry): OwnBatch | null {
+    if (entry.kind !== 'data') return null;
+    const { proposer, sessionId, sequence } = readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES);
+    if (proposer !== this.parts.nodeId || sessionId !== this.#sessionId || sequence !== this.#oldestSequence)
+      return null;
     // Without TLS, another process can write under the id of this node, and use up a number of its session.
-    if (batch === null) this.#nextSequence++;
-    else batch.mayTakeEffect = true;
+    this.#everSentUpTo = Math.max(this.#everSentUpTo, sequence);
+    const batch = this.#writes.batch(0) ?? null;
+    if (batch === null) this.#oldestSequence++;
     return batch;
   }
 
-  /**
-   * Forgets the oldest batch, which is applied. Commands that have no result by now will never get one: a snapshot has
-   * overtaken them, or another process has written fewer commands under this number. Returns how many they are.
-   */
-  removeOldest(): number {
-    const batch = this.#batches.shift();
-    if (batch === undefined) return 0;
-    this.#batchesBytes -= batch.byteLength;
-    return this.#fail(batch, 'overtaken');
-  }
-
-  /** An entry or a snapshot may have changed the row of this node in the session table. */
-  followSession(): void {
-    const row = this.parts.stateMachine.session(this.parts.nodeId);
-    if (row === undefined || !this.session.follow(row)) return;
-    this.#nextSequence = row.lastSequence + 1;
-    this.#sentUpTo = 0;
-    this.#failedUpTo = 0;
-    for (let i = 0; i < this.#batches.length; i++) this.#batches.at(i)?.moveTo(row.sessionId, this.#nextSequence++);
+  /** `entry` is applied. `own` is what `beginApplying` has returned for it. */
+  endApplying(entry: Entry, own: OwnBatch | null, outcome: ApplyOutcome): void {
+    if (own === null) {
+      const isRegistration = outcome === 'registered';
+      if (isRegistration && readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES).proposer === this.parts.nodeId)
+        this.#followSession();
+      return;
+    }
+    // `aboveLevel` is no fault of this node: without TLS, another process can write such a batch under its id.
+    if (outcome !== 'applied' && outcome !== 'aboveLevel') {
+      const batch = `batch ${this.#oldestSequence} of this node, session ${this.#sessionId},`;
+      throw new RaftkvError('INVARIANT_BROKEN', `${batch} was not applied: ${outcome}`);
+    }
+    this.parts.metrics.clientBatchApplied(own.acceptedAtMs, own.answered, entry.bytes.length);
+    this.#oldestSequence++;
+    this.#writes.removeOldest();
   }
 
   /**
@@ -139,46 +146,38 @@ export class Proposer extends Component {
     const { stateMachine, nodeId, metrics } = this.parts;
     const row = stateMachine.session(nodeId);
     if (row === undefined) return;
-    const isSameSession = row.sessionId === this.session.id;
-    const isOvertaken = (batch: OwnBatch | undefined) =>
-      batch !== undefined && (isSameSession ? batch.sequence <= row.lastSequence : batch.mayTakeEffect);
-    while (this.session.id !== NO_SESSION && isOvertaken(this.#batches.at(0)))
-      metrics.writesOvertaken += this.removeOldest();
-    if (isSameSession) this.#nextSequence = Math.max(this.#nextSequence, row.lastSequence + 1);
-    this.followSession();
+    const overtakenUpTo = row.sessionId === this.#sessionId ? row.lastSequence : this.#everSentUpTo;
+    const overtaken = Math.min(overtakenUpTo + 1 - this.#oldestSequence, this.#writes.unapplied);
+    for (let i = 0; i < overtaken; i++) metrics.writesOvertaken += this.#writes.removeOldest();
+    this.#oldestSequence = Math.max(this.#oldestSequence, overtakenUpTo + 1);
+    this.#followSession();
   }
 
-  override entriesApplied(): void {
-    if (this.#waitingForRoom.length > 0 && this.hasRoom) this.#tellWaiting();
+  /**
+   * Follows this node's row in the session table, which names the incarnation that has registered last
+   * (docs/why/raft.md, "A session begins with an entry of the log"). If that is another one, two processes may run as
+   * this node. Then this one registers again after a pause, so that each has the session for a while, and the log does
+   * not fill with registrations.
+   */
+  #followSession(): void {
+    const { stateMachine, nodeId, incarnation, clock, timing } = this.parts;
+    const row = stateMachine.session(nodeId);
+    const isOwn = row?.incarnation === incarnation;
+    if (row === undefined || (isOwn && row.sessionId === this.#sessionId)) return;
+    if (this.#sessionId !== NO_SESSION)
+      this.#rateLimitedLog.warn('session', superseded(nodeId), { sessionId: this.#sessionId });
+    this.#sessionId = isOwn ? row.sessionId : NO_SESSION;
+    this.#registerAtMs = isOwn ? NEVER : Math.min(this.#registerAtMs, clock.monotonicMs() + timing.electionTimeoutMs);
+    this.#oldestSequence = row.lastSequence + 1;
+    this.#sentUpTo = 0;
+    this.#everSentUpTo = 0;
   }
+}
 
-  override tick(nowMs: number): void {
-    this.#failOlderThan(nowMs - this.parts.timing.requestTimeoutMs, 'timeout');
-  }
-
-  override replicaEnded(failure: Failure): void {
-    this.closeBatch(0);
-    this.#failOlderThan(Number.POSITIVE_INFINITY, failure);
-    this.#batches.clear();
-    this.#batchesBytes = 0;
-    this.#tellWaiting();
-  }
-
-  #failOlderThan(acceptedBeforeMs: number, failure: Failure): void {
-    for (let sequence = Math.max(this.oldestSequence, this.#failedUpTo + 1); ; sequence++) {
-      const batch = this.batch(sequence);
-      if (batch === undefined || batch.acceptedAtMs > acceptedBeforeMs) return;
-      this.#failedUpTo = sequence;
-      this.#fail(batch, failure);
-    }
-  }
-
-  #fail(batch: OwnBatch, failure: Failure): number {
-    this.pendingCommands -= batch.completions.length;
-    return batch.fail(failure);
-  }
-
-  #tellWaiting(): void {
-    for (const goOn of this.#waitingForRoom.splice(0)) goOn();
-  }
+function superseded(nodeId: number): RaftkvError {
+  return new RaftkvError(
+    'PEER_CLONED',
+    `another process registered a session as node ${nodeId}; this one registers again`,
+    'A process that has just ended may have left this behind. If it repeats, two processes run under this node id: stop one of them.',
+  );
 }

@@ -33,9 +33,4 @@ export class Queue<T> {
     }
     return oldest;
   }
-
-  clear(): void {
-    this.#items = [];
-    this.#first = 0;
-  }
 }

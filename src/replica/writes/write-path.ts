@@ -1,92 +1,128 @@
+import { BatchBuilder } from '../../kv/operations/batch-builder.ts';
 import type { WriteCommand } from '../../kv/operations/operations.ts';
-import { NO_NODE, type NodeId } from '../../raft/state/types.ts';
+import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { Component } from '../component.ts';
-import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
-import { sendMessage } from '../peers/wire.ts';
-import type { WriteCompletion } from '../types.ts';
-import { NO_SESSION } from './own-session.ts';
-import type { ProposalQueue } from './proposal-queue.ts';
-import type { Proposer } from './proposer.ts';
+import type { Failure, WriteCompletion } from '../types.ts';
+import { OwnBatch } from './own-batch.ts';
+import { Queue } from './queue.ts';
 
 /**
- * Takes the writes of this node's clients to the leader.
+ * Keeps the writes of this node's clients, in batches, until they are applied. It knows nothing of leaders and
+ * sessions; `Proposer` does, and knows nothing of clients.
  *
- *   client ─▶ write-path.ts ─▶ leader: proposal-queue.ts ─▶ log ─ ─ committed ─ ─▶ each node: applier.ts
- *                  │ keeps each batch until it is applied                                    │ results
- *                  └────────────────────────▶ proposer.ts ◀──────────────────────────────────┘
+ *   client ─▶ write-path.ts ─▶ proposer.ts ─▶ leader: proposal-queue.ts ─▶ log ─ committed ─▶ each node: applier.ts
+ *     ▲                                                                                                     │
+ *     └───────────────────────────────────── results, through own-batch.ts ◀────────────────────────────────┘
  *
- * Batches are sent in order, each once. All that are not applied are sent again to the leader of a new term, over a new
- * link to the leader, and in a new session. Nothing else can lose one: a link delivers everything in order or breaks,
- * and a leader that drops what it has received never leads in the same term again.
+ * A batch keeps its place even if its clients are told of a timeout, because a leader may have it.
  */
 export class WritePath extends Component {
-  readonly #proposer: Proposer;
-  /** Gets the batches while this node leads. */
-  readonly #proposals: Pick<ProposalQueue, 'add'>;
-  /** To whom batches were sent last, and in which term. */
-  #leader: NodeId = NO_NODE;
-  #term = 0;
+  /** Commands that were accepted, and are neither applied nor failed. */
+  pendingCommands = 0;
+  /** The open batch: its commands, and one completion for each. */
+  readonly #builder = new BatchBuilder(ENTRY_HEADER_BYTES);
+  #completions: WriteCompletion[] = [];
+  /** The closed batches that are not applied, oldest first. */
+  readonly #batches = new Queue<OwnBatch>();
+  #batchesBytes = 0;
+  /** The clients of so many of the oldest batches were told of a failure. In a long outage these are many. */
+  #failedBatches = 0;
   /** Writes that were refused in this turn. They are told at its end, because `propose` must not call back. */
   readonly #refused: WriteCompletion[] = [];
+  readonly #waitingForRoom: (() => void)[] = [];
 
-  constructor(parts: Parts, loop: Loop, proposer: Proposer, proposals: Pick<ProposalQueue, 'add'>) {
-    super(parts, loop);
-    this.#proposer = proposer;
-    this.#proposals = proposals;
-  }
-
-  /** Nothing waits to be proposed or applied, neither writes nor the registration of this node's session. */
-  get isIdle(): boolean {
-    const needsSession = this.#hasRights && this.#proposer.session.id === NO_SESSION;
-    return !needsSession && this.#proposer.unapplied === 0;
-  }
-
-  /** Only a member with rights registers a session, and proposes in it. */
-  get #hasRights(): boolean {
-    return this.core.rights.lifecycle === 'normal';
-  }
-
+  /** Adds a command to the open batch, or if that is full to a new one. */
   propose(command: WriteCommand, completion: WriteCompletion): void {
     this.loop.scheduleTurn();
-    if (this.core.clusterFull) this.#refused.push(completion);
-    else this.#proposer.add(command, completion);
+    if (this.core.clusterFull) {
+      this.#refused.push(completion);
+      return;
+    }
+    const isFull = this.#builder.length >= this.parts.limits.batchBytesMax;
+    // The commands of one request stay in one batch, so that nothing comes between them.
+    if (isFull && this.#completions.at(-1) !== completion) this.#closeBatch(this.parts.clock.monotonicMs());
+    this.#builder.add(command);
+    this.#completions.push(completion);
+    this.pendingCommands++;
   }
 
-  /** Makes a batch of the writes of this turn, and sends the leader what it lacks, as far as the link takes it. */
+  /** Makes a batch of the writes of this turn. */
   endTurn(nowMs: number): void {
-    const { leader, term } = this.core;
-    const proposer = this.#proposer;
-    this.#tellRefused();
-    proposer.closeBatch(nowMs);
-    if (leader === NO_NODE || !this.#hasRights) return;
-    // The same leader may be lost and found again within a term. It still has what it was sent.
-    if (leader !== this.#leader || term !== this.#term) proposer.sendAgain();
-    this.#leader = leader;
-    this.#term = term;
-    if (proposer.session.id === NO_SESSION) proposer.session.register(nowMs, this.#send);
-    else proposer.sendNew(this.#send);
+    if (this.#refused.length > 0) for (const completion of this.#refused.splice(0)) completion.writeFailed('diskFull');
+    this.#closeBatch(nowMs);
   }
 
-  /** Returns false if the link takes no more now. */
-  readonly #send = (bytes: Buffer): boolean => {
-    const { id, leader, term } = this.core;
-    const proposal = { kind: 'proposal', term, bytes } as const;
-    if (leader !== id) return sendMessage(this.parts, leader, proposal);
-    this.#proposals.add(id, proposal);
-    return true;
-  };
-
-  #tellRefused(): void {
-    if (this.#refused.length === 0) return;
-    for (const completion of this.#refused.splice(0)) completion.writeFailed('diskFull');
+  #closeBatch(nowMs: number): void {
+    if (this.#builder.count === 0) return;
+    const { nodeId, limits } = this.parts;
+    // It gets its session and its sequence when it is sent.
+    const bytes = this.#builder.seal(nodeId, 0, 0, limits.itemBytesMax, limits.storeBytesMax);
+    this.#batches.push(new OwnBatch(bytes, nowMs, this.#completions));
+    this.#batchesBytes += bytes.length;
+    this.#completions = [];
   }
 
-  override linkUp(peer: NodeId): void {
-    if (peer === this.#leader) this.#leader = NO_NODE;
+  /** The number of closed batches that are not applied. */
+  get unapplied(): number {
+    return this.#batches.length;
   }
 
-  override replicaEnded(): void {
-    this.#tellRefused();
+  /** One of them; 0 is the oldest. */
+  batch(position: number): OwnBatch | undefined {
+    return this.#batches.at(position);
+  }
+
+  /**
+   * Forgets the oldest batch. Commands that have no result by now will never get one: a snapshot has overtaken them, or
+   * another process has written fewer commands in their place. Returns how many they are.
+   */
+  removeOldest(): number {
+    const batch = this.#batches.shift();
+    if (batch === undefined) return 0;
+    this.#batchesBytes -= batch.byteLength;
+    this.#failedBatches = Math.max(0, this.#failedBatches - 1);
+    return this.#fail(batch, 'overtaken');
+  }
+
+  get hasRoom(): boolean {
+    return this.#batchesBytes + this.#builder.length < this.parts.limits.pendingWriteBytesMax;
+  }
+
+  /** Calls back once there is room again, or the replica has ended. */
+  onceRoom(callback: () => void): void {
+    this.#waitingForRoom.push(callback);
+  }
+
+  override entriesApplied(): void {
+    if (this.#waitingForRoom.length > 0 && this.hasRoom) for (const goOn of this.#waitingForRoom.splice(0)) goOn();
+  }
+
+  override isWaiting(): boolean {
+    return this.unapplied > 0;
+  }
+
+  override tick(nowMs: number): void {
+    this.#failOlderThan(nowMs - this.parts.timing.requestTimeoutMs, 'timeout');
+  }
+
+  override replicaEnded(failure: Failure): void {
+    this.endTurn(0);
+    this.#failOlderThan(Number.POSITIVE_INFINITY, failure);
+    while (this.unapplied > 0) this.removeOldest();
+    for (const goOn of this.#waitingForRoom.splice(0)) goOn();
+  }
+
+  #failOlderThan(acceptedBeforeMs: number, failure: Failure): void {
+    for (;;) {
+      const batch = this.#batches.at(this.#failedBatches);
+      if (batch === undefined || batch.acceptedAtMs > acceptedBeforeMs) return;
+      this.#failedBatches++;
+      this.#fail(batch, failure);
+    }
+  }
+
+  #fail(batch: OwnBatch, failure: Failure): number {
+    this.pendingCommands -= batch.completions.length;
+    return batch.fail(failure);
   }
 }

@@ -18,17 +18,15 @@ describe('the effects of a step', () => {
   beforeEach(() => {
     events = [];
     const says = (event: string) => () => void events.push(event);
-    const stateMachine = {
-      appliedIndex: 0,
-      adopt() {
-        events.push('install');
-        stateMachine.appliedIndex = INSTALL.index;
-      },
+    const stateMachine = { appliedIndex: 0 };
+    const install = () => {
+      events.push('install');
+      stateMachine.appliedIndex = INSTALL.index;
     };
     const components = {
       persister: { persist: says('persist') },
       reads: { answered: says('answer reads') },
-      applier: { applyCommitted: says('apply') },
+      applier: { applyCommitted: says('apply'), install },
       other: { snapshotInstalled: says('installed'), entriesApplied: says('applied'), leaderChanged: says('leader') },
     } as unknown as Components;
     handler = new EffectHandler(partsOf({ onLeaderChanged() {}, stateMachine }), loopOf(raftOf(2).core), components);

@@ -9,11 +9,11 @@ import type { ReplicaMetrics } from '../../../src/replica/metrics.ts';
 import type { ReplicaInput } from '../../../src/replica/node-loop.ts';
 import { APPLY_SHARE, Applier } from '../../../src/replica/writes/applier.ts';
 import { Proposer } from '../../../src/replica/writes/proposer.ts';
+import { WritePath } from '../../../src/replica/writes/write-path.ts';
 import { commandOf } from '../../support/write-command.ts';
 import {
   batchOf,
   beginSession,
-  bytesOf,
   FakeWal,
   INCARNATION,
   LIMITS,
@@ -33,7 +33,10 @@ describe('the applier', () => {
   let log: RaftLog;
   let wal: FakeWal;
   let stateMachine: StateMachine;
+  let writes: WritePath;
   let proposer: Proposer;
+  /** The bytes of this node's batches, as the leader has got them. */
+  let proposed: Buffer[];
   let fatal: unknown[];
   let checkpoints: number[];
   /** One later each time that the applier looks. */
@@ -61,7 +64,7 @@ describe('the applier', () => {
     let sliceMs = 0;
     const clock = { monotonicMs: () => (sliceMs += lookMs) };
     applied = [];
-    const loop = loopOf({ log } as Core, {
+    const loop = loopOf({ log, leader: SELF, rights: { lifecycle: 'normal' } } as Core, {
       put(input: ReplicaInput) {
         if (input.kind === 'applied') applied.push(input.index);
       },
@@ -75,8 +78,10 @@ describe('the applier', () => {
       fail: (error: unknown) => fatal.push(error),
     });
     const parts = partsOf({ clock, wal, stateMachine, metrics });
-    proposer = new Proposer(parts, loop);
-    proposer.followSession();
+    proposed = [];
+    writes = new WritePath(parts, loop);
+    proposer = new Proposer(parts, loop, writes, { add: (_, { bytes }) => proposed.push(bytes) });
+    proposer.snapshotInstalled();
     applier = new Applier(parts, loop, proposer, { checkpointApplied: (index) => checkpoints.push(index) });
   }
 
@@ -109,11 +114,18 @@ describe('the applier', () => {
 
   function propose(key: string, nowMs = 0): Request {
     const request = new Request();
-    proposer.add(commandOf(Op.set, key), request);
-    proposer.closeBatch(nowMs);
-    proposer.batch(proposer.oldestSequence + proposer.unapplied - 1)?.send(() => true);
+    writes.propose(commandOf(Op.set, key), request);
+    endTurn(nowMs);
     return request;
   }
+
+  function endTurn(nowMs = 0): void {
+    writes.endTurn(nowMs);
+    proposer.endTurn(nowMs);
+  }
+
+  /** A copy of one of this node's batches; 1 is the first that it has proposed. */
+  const bytesOf = (number: number) => Buffer.from(proposed[number - 1] ?? []);
 
   it('applies what is committed and nothing more, once', () => {
     appendSets(3);
@@ -138,7 +150,7 @@ describe('the applier', () => {
   it("gives the results of this node's own batches to their completions, and of no other node's", () => {
     const own = propose('a');
     append(batchOf('b', 'v', { proposer: 9 }));
-    append(Buffer.from(bytesOf(proposer, 1)));
+    append(bytesOf(1));
     commit();
     applier.applyCommitted();
     expect(own.outcomes).toEqual(['stored']);
@@ -149,7 +161,7 @@ describe('the applier', () => {
     nowMs = 10;
     propose('a', 4);
     append(batchOf('other', 'v', { proposer: 9 }));
-    append(Buffer.from(bytesOf(proposer, 1)));
+    append(bytesOf(1));
     commit();
     applier.applyCommitted();
     // Began at 10; the first entry was applied at 11 and the second at 12.
@@ -161,11 +173,11 @@ describe('the applier', () => {
 
   it('applies a batch that is in the log twice once', () => {
     const own = propose('a');
-    const bytes = Buffer.from(bytesOf(proposer, 1));
+    const bytes = bytesOf(1);
     const later = propose('b');
     append(Buffer.from(bytes));
     append(Buffer.from(bytes));
-    append(Buffer.from(bytesOf(proposer, 2)));
+    append(bytesOf(2));
     commit();
     applier.applyCommitted();
     expect([own.outcomes, later.outcomes]).toEqual([['stored'], ['stored']]);
@@ -175,8 +187,8 @@ describe('the applier', () => {
 
   it('calls no completion whose request has timed out, and applies their batch all the same', () => {
     const own = propose('a', 5);
-    append(Buffer.from(bytesOf(proposer, 1)));
-    proposer.tick(5 + TIMING.requestTimeoutMs);
+    append(bytesOf(1));
+    writes.tick(5 + TIMING.requestTimeoutMs);
     commit();
     applier.applyCommitted();
     expect(own.outcomes).toEqual(['failed: timeout']);
@@ -188,7 +200,7 @@ describe('the applier', () => {
     append(batchOf('old', 'v', { proposer: SELF, sessionId: SESSION - 1 }));
     commit();
     applier.applyCommitted();
-    expect([own.outcomes, proposer.unapplied]).toEqual([[], 1]);
+    expect([own.outcomes, writes.unapplied]).toEqual([[], 1]);
     expect(stateMachine.get('old')).toBeUndefined();
   });
 
@@ -197,11 +209,11 @@ describe('the applier', () => {
     append(registrationBatch(ENTRY_HEADER_BYTES, 9, INCARNATION + 1));
     commit();
     applier.applyCommitted();
-    expect(proposer.session.id).toBe(SESSION);
+    expect(proposer.sessionId).toBe(SESSION);
     append(registrationBatch(ENTRY_HEADER_BYTES, SELF, INCARNATION + 1));
     commit();
     applier.applyCommitted();
-    expect(proposer.session.id).toBe(0);
+    expect(proposer.sessionId).toBe(0);
     expect(stateMachine.session(SELF)).toEqual({ sessionId: 3, incarnation: INCARNATION + 1, lastSequence: 0 });
   });
 
@@ -218,7 +230,7 @@ describe('the applier', () => {
     commit();
     applier.applyCommitted();
     const requests = [propose('a'), propose('b')];
-    for (const sequence of [2, 3]) append(Buffer.from(bytesOf(proposer, sequence)));
+    for (const number of [1, 2]) append(bytesOf(number));
     commit();
     applier.applyCommitted();
     expect(requests.map(({ outcomes }) => outcomes)).toEqual([['stored'], ['stored']]);
@@ -226,8 +238,8 @@ describe('the applier', () => {
 
   it('answers each command once if another process has written a shorter batch in the place of its own', () => {
     const requests = [new Request(), new Request()];
-    for (const request of requests) proposer.add(commandOf(Op.set, 'a'), request);
-    proposer.closeBatch(0);
+    for (const request of requests) writes.propose(commandOf(Op.set, 'a'), request);
+    endTurn();
     append(batchOf('forged', 'v', { proposer: SELF, sessionId: SESSION, sequence: 1 }));
     commit();
     applier.applyCommitted();
@@ -238,7 +250,7 @@ describe('the applier', () => {
     propose('a');
     // The state machine has begun another session, of which the proposer was not told.
     beginSession(stateMachine, SELF, SESSION + 1, INCARNATION + 1);
-    append(Buffer.from(bytesOf(proposer, 1)));
+    append(bytesOf(1));
     commit();
     expect(() => applier.applyCommitted()).toThrow(expect.objectContaining({ code: 'INVARIANT_BROKEN' }));
   });
@@ -274,9 +286,9 @@ describe('the applier', () => {
 
     beforeEach(() => {
       requests = Array.from({ length: COMMANDS }, () => new Request());
-      for (const [i, request] of requests.entries()) proposer.add(commandOf(Op.set, `key ${i}`, `${i}`), request);
-      proposer.closeBatch(0);
-      append(Buffer.from(bytesOf(proposer, 1)));
+      for (const [i, request] of requests.entries()) writes.propose(commandOf(Op.set, `key ${i}`, `${i}`), request);
+      endTurn();
+      append(bytesOf(1));
       appendSets(1);
       commit();
       lookMs = SLICE_MS;
@@ -311,8 +323,7 @@ describe('the applier', () => {
       beginSession(other, SELF, SESSION);
       other.apply(batchOf('k', 'v', { proposer: SELF, sessionId: SESSION }), ENTRY_HEADER_BYTES, 1, null);
       other.appliedIndex = 1;
-      stateMachine.adopt(other);
-      applier.snapshotInstalled();
+      applier.install(other);
       proposer.snapshotInstalled();
       expect(metrics.writesOvertaken).toBe(requests.length - done);
       expect(outcomes()).toEqual(requests.map((_, i) => (i < done ? 'stored' : 'failed: overtaken')));
@@ -322,7 +333,7 @@ describe('the applier', () => {
 
     it('fails the rest when the node stops', () => {
       const done = completed();
-      proposer.replicaEnded('stopping');
+      writes.replicaEnded('stopping');
       expect(outcomes()).toEqual(requests.map((_, i) => (i < done ? 'stored' : 'failed: stopping')));
     });
   });

@@ -7,8 +7,7 @@ import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts'
 import { RaftLog } from '../../../src/raft/state/log.ts';
 import type { Proposal } from '../../../src/replica/peers/messages.ts';
 import { Applier } from '../../../src/replica/writes/applier.ts';
-import { NO_SESSION } from '../../../src/replica/writes/own-session.ts';
-import { Proposer } from '../../../src/replica/writes/proposer.ts';
+import { NO_SESSION, Proposer } from '../../../src/replica/writes/proposer.ts';
 import { WritePath } from '../../../src/replica/writes/write-path.ts';
 import { seededRandom } from '../../support/random.ts';
 import { sampleOf } from '../../support/sweep.ts';
@@ -57,11 +56,11 @@ class History {
 /** One process of the node: its proposer and its replica of the state. */
 class Process {
   readonly requests = new Map<string, Request>();
+  readonly writes: WritePath;
   readonly proposer: Proposer;
   readonly #core: Core = coreOf(NODE);
   #log = logFrom(0);
   readonly #machine = new StateMachine();
-  readonly #writes: WritePath;
   readonly #applier: Applier;
   readonly #history: History;
   #nowMs = 0;
@@ -78,8 +77,8 @@ class Process {
     const parts = partsOf({ nodeId: NODE, incarnation, stateMachine: this.#machine, clock, transport });
     Object.assign(this.#core, { role: 'follower', leader: LEADER, log: this.#log });
     const loop = loopOf(this.#core);
-    this.proposer = new Proposer(parts, loop);
-    this.#writes = new WritePath(parts, loop, this.proposer, { add() {} });
+    this.writes = new WritePath(parts, loop);
+    this.proposer = new Proposer(parts, loop, this.writes, { add() {} });
     this.#applier = new Applier(parts, loop, this.proposer, { checkpointApplied() {} });
     this.follow();
   }
@@ -87,18 +86,18 @@ class Process {
   /** Follows the present leader, over a new link. */
   follow(): void {
     this.#core.term = this.#history.term;
-    this.#writes.linkUp(LEADER);
+    this.proposer.linkUp(LEADER);
   }
 
   write(key: string): void {
     const request = new Request();
     this.requests.set(key, request);
-    this.proposer.add(commandOf(Op.set, key), request);
-    this.proposer.closeBatch(this.#nowMs);
+    this.writes.propose(commandOf(Op.set, key), request);
+    this.writes.endTurn(this.#nowMs);
   }
 
   endTurn(): void {
-    this.#writes.endTurn(this.#nowMs);
+    this.proposer.endTurn(this.#nowMs);
   }
 
   tick(): void {
@@ -120,11 +119,10 @@ class Process {
     const loader = new SnapshotLoader();
     const iterator = state.beginSnapshot();
     for (let chunk = iterator.next(1 << 16); chunk !== null; chunk = iterator.next(1 << 16)) loader.push(chunk);
-    this.#machine.adopt(loader.finish(commitIndex));
+    this.#applier.install(loader.finish(commitIndex));
     this.#log = logFrom(commitIndex);
     Object.assign(this.#core, { log: this.#log });
     this.#log.commitIndex = commitIndex;
-    this.#applier.snapshotInstalled();
     this.proposer.snapshotInstalled();
   }
 }
@@ -159,7 +157,7 @@ function run(seed: number, counts: Counts): void {
   const [first, second] = [linked(history, 1), linked(history, 2)];
   let written = 0;
   const step = ({ process, link }: Linked) => {
-    const before = process.proposer.session.id;
+    const before = process.proposer.sessionId;
     const dice = random();
     if (dice < 0.2) process.write(`w${written++}`);
     else if (dice < 0.4) process.endTurn();
@@ -171,7 +169,7 @@ function run(seed: number, counts: Counts): void {
     else if (dice < 0.98) process.install();
     else if (dice < 0.99) history.elect(random());
     else process.follow();
-    if (before !== NO_SESSION && process.proposer.session.id !== before) counts.superseded++;
+    if (before !== NO_SESSION && process.proposer.sessionId !== before) counts.superseded++;
   };
   const deliver = (link: Proposal[]) => {
     const proposal = link.shift();
@@ -189,7 +187,7 @@ function run(seed: number, counts: Counts): void {
   // One process goes on alone, and everything arrives.
   const { process, link } = first;
   process.follow();
-  for (let round = 0; round < 20 && process.proposer.unapplied > 0; round++) {
+  for (let round = 0; round < 20 && process.writes.unapplied > 0; round++) {
     process.tick();
     for (let turn = 0; turn < 50; turn++) {
       process.endTurn();
@@ -198,7 +196,7 @@ function run(seed: number, counts: Counts): void {
       for (let i = 0; i < 100; i++) process.applyOne();
     }
   }
-  expect(process.proposer.unapplied, `seed ${seed}`).toBe(0);
+  expect(process.writes.unapplied, `seed ${seed}`).toBe(0);
   for (const { process: each } of [first, second]) {
     for (const [key, { outcomes }] of each.requests) {
       const times = history.writes.get(key) ?? 0;

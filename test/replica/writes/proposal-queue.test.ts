@@ -69,7 +69,7 @@ describe('proposals to a leader', () => {
 
   /** The sequences of the batches that go into the log now. */
   function append(): number[] {
-    queue.append();
+    queue.endTurn();
     return appended.splice(0).map((bytes) => readBatchHeader(bytes, ENTRY_HEADER_BYTES).sequence);
   }
 
@@ -77,20 +77,20 @@ describe('proposals to a leader', () => {
     lead();
     add([1], { from: SELF });
     add([4, 5]);
-    queue.append();
+    queue.endTurn();
     expect(appended.map((bytes) => readBatchHeader(bytes, ENTRY_HEADER_BYTES))).toMatchObject([
       { proposer: SELF, sequence: 1, timeMs: 1234 },
       { proposer: PEER, sequence: 4, timeMs: 1234 },
       { proposer: PEER, sequence: 5, timeMs: 1234 },
     ]);
-    expect(queue.isIdle).toBe(true);
+    expect(queue.isWaiting()).toBe(false);
   });
 
   it('wait until it knows the time', () => {
     lead();
     add([1]);
     timeMs = null;
-    expect([append(), queue.isIdle]).toEqual([[], false]);
+    expect([append(), queue.isWaiting()]).toEqual([[], true]);
     timeMs = 5;
     expect(append()).toEqual([1]);
   });
@@ -104,10 +104,10 @@ describe('proposals to a leader', () => {
     expect(append()).toEqual([1]);
     setRoom(entryCost(second));
     expect(append()).toEqual([2]);
-    expect(queue.isIdle).toBe(false);
+    expect(queue.isWaiting()).toBe(true);
     setRoom(entryCost(second) + 1);
     expect(append()).toEqual([3]);
-    expect(queue.isIdle).toBe(true);
+    expect(queue.isWaiting()).toBe(false);
   });
 
   it('of a peer that comes back over a new link wait once, however often that happens', () => {
@@ -131,11 +131,11 @@ describe('proposals to a leader', () => {
         add([1, 2, 3]);
         core.log.lastIndex = 6;
         stateMachine.appliedIndex = 4;
-        expect([append(), queue.isIdle]).toEqual([[], false]);
+        expect([append(), queue.isWaiting()]).toEqual([[], true]);
         stateMachine.appliedIndex = 5;
         rows.set(PEER, { sessionId: SESSION, incarnation: 1, lastSequence: 2 });
         expect(append()).toEqual([3]);
-        expect(queue.isIdle).toBe(true);
+        expect(queue.isWaiting()).toBe(false);
       },
     );
 
@@ -170,7 +170,7 @@ describe('proposals to a leader', () => {
     lead();
     add([1]);
     follow(1, 5);
-    expect(queue.isIdle).toBe(true);
+    expect(queue.isWaiting()).toBe(false);
     lead(6);
     expect(append()).toEqual([]);
   });
@@ -181,9 +181,9 @@ describe('proposals to a leader', () => {
     queue.add(PEER, { kind: 'proposal', term: core.term, bytes });
     lead();
     queue.add(PEER, { kind: 'proposal', term: core.term - 1, bytes });
-    expect(queue.isIdle).toBe(true);
+    expect(queue.isWaiting()).toBe(false);
     queue.add(PEER, { kind: 'proposal', term: core.term, bytes });
     expect(counted).toEqual([PEER]);
-    expect(queue.isIdle).toBe(false);
+    expect(queue.isWaiting()).toBe(true);
   });
 });

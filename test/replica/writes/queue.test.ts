@@ -18,7 +18,4 @@ it('a queue gives items back in the order in which they came, and shows each tha
     if (oldest < next) expect([queue.at(0), queue.at(next - oldest - 1)]).toEqual([oldest, next - 1]);
   }
   expect([queue.shift(), queue.length]).toEqual([undefined, 0]);
-  queue.push(7);
-  queue.clear();
-  expect([queue.shift(), queue.length]).toEqual([undefined, 0]);
 });

@@ -1,8 +1,182 @@
-import { expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
+import { FIRST_LEVEL } from '../../../src/base/versions.ts';
+import { readBatchHeader } from '../../../src/kv/operations/batch.ts';
 import { Op } from '../../../src/kv/operations/operations.ts';
+import type { Core } from '../../../src/raft/state/core.ts';
+import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
+import type { ReplicaLimits } from '../../../src/replica/limits.ts';
+import { WritePath } from '../../../src/replica/writes/write-path.ts';
+import { sampleOf } from '../../support/sweep.ts';
 import { commandOf } from '../../support/write-command.ts';
 import { Cluster, ELECTION_MS, FRAME_KIND } from '../cluster.ts';
-import { LIMITS, Request } from '../support.ts';
+import { coreOf } from '../cores.ts';
+import { LIMITS, loopOf, partsOf, Request, TIMING } from '../support.ts';
+
+const SELF = 3;
+
+describe('the writes of a node', () => {
+  let core: Core;
+  let writes: WritePath;
+
+  function start(limits: Partial<ReplicaLimits> = {}): void {
+    core = coreOf(SELF);
+    writes = new WritePath(partsOf({ nodeId: SELF, limits }), loopOf(core));
+  }
+
+  beforeEach(() => start());
+
+  /** Adds a `set` of `valueBytes` bytes. */
+  function add(valueBytes = 1): Request {
+    const request = new Request();
+    writes.propose(commandOf(Op.set, 'k', 'k'.repeat(valueBytes)), request);
+    return request;
+  }
+
+  function addBatch(nowMs = 0): Request {
+    const request = add();
+    writes.endTurn(nowMs);
+    return request;
+  }
+
+  /** Completes the oldest batch, whose command is `stored`. */
+  function completeOldest(): void {
+    writes.batch(0)?.result(0, 'stored', null, '');
+    writes.removeOldest();
+  }
+
+  /** The time of what was accepted up to `acceptedAtMs` is up. */
+  const timeOut = (acceptedAtMs: number) => writes.tick(acceptedAtMs + TIMING.requestTimeoutMs);
+
+  it('become one batch in each turn, under the limits of the node', () => {
+    add();
+    add();
+    writes.endTurn(5);
+    addBatch(6);
+    const bytes = [0, 1].map((position) => writes.batch(position)?.bytesAs(8, 1) ?? Buffer.alloc(0));
+    const { itemBytesMax, storeBytesMax } = LIMITS;
+    const common = { timeMs: 0, proposer: SELF, sessionId: 8, sequence: 1, itemBytesMax, storeBytesMax };
+    expect(bytes.map((each) => readBatchHeader(each, ENTRY_HEADER_BYTES))).toEqual([
+      { ...common, level: FIRST_LEVEL, count: 2 },
+      { ...common, level: FIRST_LEVEL, count: 1 },
+    ]);
+    expect([writes.unapplied, writes.isWaiting()]).toEqual([2, true]);
+  });
+
+  it('make no batch of a turn without any', () => {
+    writes.endTurn(0);
+    expect([writes.unapplied, writes.isWaiting()]).toEqual([0, false]);
+  });
+
+  it('begin another batch within a turn when one is full, but for the same request', () => {
+    start({ batchBytesMax: 1000 });
+    const request = new Request();
+    for (let i = 0; i < 5; i++) writes.propose(commandOf(Op.set, `k${i}`, 'v'.repeat(500)), request);
+    expect(writes.unapplied).toBe(0);
+    add(500);
+    add(500);
+    expect(writes.unapplied).toBe(1);
+    add();
+    expect(writes.unapplied).toBe(2);
+  });
+
+  it('are refused at the end of the turn while the disks are full', () => {
+    core.clusterFull = true;
+    const request = add();
+    expect(request.outcomes).toEqual([]);
+    writes.endTurn(0);
+    expect([request.outcomes, writes.unapplied, writes.pendingCommands]).toEqual([['failed: diskFull'], 0, 0]);
+  });
+
+  it('get each its own result, once', () => {
+    const requests = [add(), add()];
+    writes.endTurn(0);
+    const later = addBatch();
+    writes.batch(0)?.result(0, 'stored', null, '');
+    writes.batch(0)?.result(1, 'number', null, '42');
+    writes.removeOldest();
+    expect(requests.map(({ outcomes }) => outcomes)).toEqual([['stored'], ['42']]);
+    expect(later.outcomes).toEqual([]);
+    completeOldest();
+    expect([later.outcomes, writes.unapplied]).toEqual([['stored'], 0]);
+  });
+
+  it('are not kept if they come after the end of their node', () => {
+    start({ pendingWriteBytesMax: 1000 });
+    addBatch();
+    writes.replicaEnded('stopping');
+    for (let i = 0; i < 10; i++) {
+      const late = add(500);
+      expect(writes.hasRoom).toBe(true);
+      writes.replicaEnded('outOfService');
+      expect([late.outcomes, writes.unapplied, writes.pendingCommands]).toEqual([['failed: outOfService'], 0, 0]);
+    }
+  });
+
+  it('fail once when their time is up, keep their place, and hear nothing when they are applied', () => {
+    const [early, late] = [addBatch(100), addBatch(200)];
+    timeOut(99);
+    expect(early.outcomes).toEqual([]);
+    timeOut(100);
+    timeOut(150);
+    expect([early.outcomes, late.outcomes, writes.unapplied]).toEqual([['failed: timeout'], [], 2]);
+    completeOldest();
+    timeOut(200);
+    completeOldest();
+    expect([early.outcomes, late.outcomes]).toEqual([['failed: timeout'], ['failed: timeout']]);
+  });
+
+  it('have room until what is not applied reaches its limit, and again when enough is', () => {
+    start({ pendingWriteBytesMax: 4000 });
+    add(1000);
+    writes.endTurn(0);
+    add(2000);
+    expect(writes.hasRoom).toBe(true);
+    add(1000);
+    expect(writes.hasRoom).toBe(false);
+    writes.endTurn(0);
+    expect(writes.hasRoom).toBe(false);
+    completeOldest();
+    expect(writes.hasRoom).toBe(true);
+  });
+
+  it('count against that limit after a timeout, too: the memory is still in use', () => {
+    start({ pendingWriteBytesMax: 1000 });
+    add(1000);
+    writes.endTurn(0);
+    timeOut(0);
+    expect(writes.hasRoom).toBe(false);
+  });
+
+  it('are pending until they are answered', () => {
+    addBatch(1);
+    addBatch(2);
+    add();
+    expect(writes.pendingCommands).toBe(3);
+    timeOut(1);
+    expect(writes.pendingCommands).toBe(2);
+    completeOldest();
+    expect(writes.pendingCommands).toBe(2);
+    completeOldest();
+    expect(writes.pendingCommands).toBe(1);
+  });
+
+  it('are taken while others get their results', () => {
+    const again: Request[] = [];
+    writes.propose(commandOf(Op.delete, 'k'), { written: () => again.push(addBatch()), writeFailed() {} });
+    writes.endTurn(0);
+    completeOldest();
+    expect([again.map(({ outcomes }) => outcomes), writes.unapplied]).toEqual([[[]], 1]);
+  });
+
+  it('of a long outage go without stopping the node', () => {
+    // So many that the whole sweep would run into its time limit if the cost of a batch grew with their number.
+    const batches = sampleOf(300_000);
+    for (let i = 0; i < batches; i++) addBatch(i);
+    for (let tick = 0; tick < 1000; tick++) timeOut(batches);
+    for (let i = 0; i < batches; i++) completeOldest();
+    expect(writes.unapplied).toBe(0);
+  });
+});
 
 it('the first write of a cluster waits until a majority of the clocks is known', async () => {
   const cluster = Cluster.empty();

@@ -41,8 +41,8 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'read-in-two-batches',
     fault: 'proposes the keys of a read in two batches, between which a transaction may come',
-    file: 'replica/writes/proposer.ts',
-    within: 'add',
+    file: 'replica/writes/write-path.ts',
+    within: 'propose',
     find: '&& this.#completions.at(-1) !== completion',
     replace: '',
     test: 'test/replica/writes/write-path.test.ts',
