@@ -36,7 +36,7 @@ const PHASES: readonly (readonly [path: string, phase: string])[] = [
   ['replica/writes/applier.ts', 'apply entries'],
   ['replica/log/apply-entry.ts', 'apply entries'],
   ['replica/writes/', 'gather and propose writes'],
-  ['replica/read-path.ts', 'confirm reads'],
+  ['replica/reads/read-path.ts', 'confirm reads'],
   ['kv/operations/', 'encode and check write batches'],
   ['kv/', 'apply entries'],
   ['raft/', 'Raft core'],

@@ -4,6 +4,13 @@
  */
 export const NODE_ID_MAX = 65_535;
 
+/** For a sentence: "node 1", or "nodes 1, 2 and 3". */
+export function listed(ids: readonly number[]): string {
+  const last = ids.at(-1);
+  if (ids.length === 1) return `node ${last}`;
+  return `nodes ${ids.slice(0, -1).join(', ')} and ${last}`;
+}
+
 /** Equal for two spellings of one host, as far as that can be told without a name server. */
 export function canonicalHost(host: string): string {
   const lower = host.toLowerCase();

@@ -17,6 +17,7 @@ import { type ReadinessWatch, recovering, STOPPING, unlessLeaving, watchReadines
 import { type ClientPort, openClientPort } from '../server/clients/client-port.ts';
 import { ClusterFeed } from '../server/feed/feed.ts';
 import { createReader, type MeasuredParts } from '../server/feed/reading.ts';
+import { trace } from '../server/feed/tracers.ts';
 import type { ClientLimits } from '../server/sharing/limits.ts';
 import { diskSpace, fileDisk, patientDisk } from '../storage/disk/disk.ts';
 import { guardedDisk, lockDataDir } from '../storage/lock/lock.ts';
@@ -87,7 +88,7 @@ async function assemble(assembly: Assembly): Promise<RunningNode> {
   const { replica } = opened;
   parts.replica = opened;
   assembly.readiness = watchReadiness(replica, systemClock, () => context.onEvent({ kind: 'serving' }));
-  feed.connect(replica.monitor, replica.tracers);
+  feed.connect(replica.monitor, trace(replica, systemClock));
   const clients = await openClients(assembly, replica);
   const followed = secrets.follow((identity) => {
     parts.identity = identity;

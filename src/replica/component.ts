@@ -1,20 +1,20 @@
 import type { CoreView } from '../raft/state/core-view.ts';
 import type { ClusterId, NodeId } from '../raft/state/types.ts';
 import type { Loop } from './node-loop.ts';
-import type { Parts } from './parts.ts';
-import type { Failure } from './types.ts';
+import type { ChangeablePart, Parts } from './parts.ts';
+import type { Failure } from './replica.ts';
 
 /**
  * One job of a replica, such as applying entries or taking snapshots. A component looks at `core`, and changes it only
  * by `loop.put`. It overrides the events that it needs. Every component of `assembly/components.ts` gets every event,
- * from within the loop and in no particular order.
+ * from within the loop and in no particular order. `Changed` names the parts that it may change; see `Parts`.
  */
-export abstract class Component<ItsParts extends Parts = Parts> {
-  protected readonly parts: ItsParts;
+export abstract class Component<Changed extends ChangeablePart = never> {
+  protected readonly parts: Parts<Changed>;
   protected readonly loop: Loop;
   protected readonly core: CoreView;
 
-  constructor(parts: ItsParts, loop: Loop) {
+  constructor(parts: Parts<Changed>, loop: Loop) {
     this.parts = parts;
     this.loop = loop;
     this.core = loop.core;

@@ -3,10 +3,10 @@ import type { StateMachine } from '../kv/state-machine.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { CoreView } from '../raft/state/core-view.ts';
 import type { Effects, Input } from '../raft/state/types.ts';
+import type { StepObserver } from './observer.ts';
 import { Outcomes } from './outcomes.ts';
 import type { Parts } from './parts.ts';
 import { Ticker } from './ticker.ts';
-import type { StepObserver } from './types.ts';
 
 type SnapshotReceived = Extract<Input, { readonly kind: 'snapshotReceived' }>;
 
@@ -34,12 +34,8 @@ export type End =
 export interface LoopHandler {
   /** Carries out all effects of `input`. */
   carryOut(input: ReplicaInput, effects: Effects): void;
-  /** A read, of this node's clients or of another node's, is about to be put. It sees what this puts before it. */
-  beforeRead(): void;
   /** Sends what this turn of the event loop has gathered. Returns whether it wants another turn. */
   endTurn(): boolean;
-  /** Called once the core has taken the inputs of `endTurn`. Puts none itself. */
-  afterTurn(): void;
   /** The timer of the loop has gone off. */
   tick(nowMs: number): void;
   /** No request waits for anything, so the timer may sleep as long as the core allows. */
@@ -51,8 +47,11 @@ export interface LoopHandler {
 }
 
 /**
- * The loop of one replica. It alone steps the core. Whatever happens (a frame, a timer, a completed write, the end of a
- * turn of the event loop) is an *action*, and goes through the same steps in `run`:
+ * The loop of one replica. It alone steps the core. Three words say when code runs:
+ *
+ * - An *action* is whatever happens: a frame, a timer, a completed write. It enters through `run`, and may `put` inputs.
+ * - A *turn* is one round of the event loop. Its end is an action, which sends what the turn has gathered.
+ * - A *tick* is the core's unit of time. Before each action, the core gets those that are due.
  *
  *   ticks that are due ─▶ the action, which `put`s inputs ─▶ each input: Raft.step, then its effects ─▶ set the timer
  *                                                                ▲                        │ may `put` more
@@ -64,27 +63,26 @@ export interface LoopHandler {
 export class NodeLoop {
   readonly core: CoreView;
   readonly outcomes: Outcomes;
+  readonly observers: StepObserver[] = [];
   readonly #raft: Raft;
   readonly #parts: Parts;
   readonly #handler: () => LoopHandler;
-  readonly #observers: readonly StepObserver[];
   readonly #ticker: Ticker;
-  /** Those that wait, oldest first. */
-  readonly #inputs: ReplicaInput[] = [];
+  /** The inputs that wait, and the callbacks of `onceTaken`, oldest first. */
+  readonly #queue: (ReplicaInput | (() => void))[] = [];
   #turnScheduled = false;
   /** `run` is on the stack. */
   #isActing = false;
   #ended: End | null = null;
 
   /** Ticks begin at once. `handler` is asked for later: its components need the loop. */
-  constructor(raft: Raft, parts: Parts, handler: () => LoopHandler, observers: readonly StepObserver[] = []) {
+  constructor(raft: Raft, parts: Parts, handler: () => LoopHandler) {
     const { clock, timing } = parts;
     this.core = raft.core;
     this.#raft = raft;
     this.#parts = parts;
     this.#handler = handler;
     this.outcomes = new Outcomes(clock);
-    this.#observers = observers;
     // After a pause of the process, the leader's heartbeats may be waiting to be read. So a pause proves no silence.
     const pauseTicksMax = this.core.options.electionTimeoutTicks >> 1;
     this.#ticker = new Ticker(clock, timing.tickMs, pauseTicksMax, () => this.run(this.#tick));
@@ -97,7 +95,7 @@ export class NodeLoop {
 
   /** This node leads, and is neither handing leadership over nor about to. */
   get acceptsProposals(): boolean {
-    return this.#raft.acceptsProposals && !this.#inputs.some(({ kind }) => kind === 'transferLeadership');
+    return this.#raft.acceptsProposals && !this.#queue.some(isHandOver);
   }
 
   /**
@@ -106,8 +104,12 @@ export class NodeLoop {
    */
   put(input: ReplicaInput): void {
     if (!this.#isActing) throw new RaftkvError('INVARIANT_BROKEN', `the input "${input.kind}" came outside an action`);
-    if (asksForRead(input)) this.#handler().beforeRead();
-    this.#inputs.push(input);
+    this.#queue.push(input);
+  }
+
+  /** Within an action: calls back once the core has taken the inputs that were put so far. */
+  onceTaken(callback: () => void): void {
+    this.#queue.push(callback);
   }
 
   /** Runs an action, unless the loop has ended. An error ends the loop. Within an action, it is a part of that one. */
@@ -139,13 +141,18 @@ export class NodeLoop {
   #takeInputs(): void {
     // An effect of one input may end the loop.
     while (this.#ended === null) {
-      const input = this.#inputs.shift();
-      if (input === undefined) return;
-      for (const observer of this.#observers) observer.stepping?.(input);
-      const effects = this.#raft.step(input);
-      for (const observer of this.#observers) observer.stepped(input, effects);
-      this.#handler().carryOut(input, effects);
+      const next = this.#queue.shift();
+      if (next === undefined) return;
+      if (typeof next === 'function') next();
+      else this.#step(next);
     }
+  }
+
+  #step(input: ReplicaInput): void {
+    for (const observer of this.observers) observer.stepping?.(input);
+    const effects = this.#raft.step(input);
+    for (const observer of this.observers) observer.stepped(input, effects);
+    this.#handler().carryOut(input, effects);
   }
 
   readonly #tick = (): void => this.#handler().tick(this.#parts.clock.monotonicMs());
@@ -169,8 +176,6 @@ export class NodeLoop {
 
   readonly #endTurn = (): void => {
     if (this.#handler().endTurn()) this.scheduleTurn();
-    this.#takeInputs();
-    this.#handler().afterTurn();
   };
 
   /**
@@ -202,8 +207,8 @@ export class NodeLoop {
   }
 }
 
-function asksForRead(input: ReplicaInput): boolean {
-  return input.kind === 'read' || (input.kind === 'receive' && input.message.kind === 'readIndex');
+function isHandOver(next: ReplicaInput | (() => void)): boolean {
+  return typeof next !== 'function' && next.kind === 'transferLeadership';
 }
 
 /** What is public of the loop, so that a test can give a component another one. */

@@ -9,13 +9,28 @@ import type { Wal } from '../storage/wal/types.ts';
 import type { Transport } from '../transport/types.ts';
 import type { ReplicaLimits } from './limits.ts';
 import type { ReplicaMetrics } from './metrics.ts';
-import type { ReplicaObserver } from './types.ts';
+import type { ReplicaObserver } from './observer.ts';
 
 /**
- * What the classes of this folder work with: the files, links, clock and settings of this node. Most take it whole.
- * `assembly/open-replica.ts` puts it together.
+ * What the classes of this folder work with: the files, links, clock and settings of this node.
+ * `assembly/open-replica.ts` puts them together. Each class may look at all of them, but change only those that it
+ * names: `Parts<'wal'>` can write the log.
  */
-export interface Parts {
+export type Parts<Changed extends ChangeablePart = never> = SharedParts & Pick<Changeable, Changed>;
+
+/** For those who put a replica together. */
+export type AllParts = Parts<ChangeablePart>;
+
+export type ChangeablePart = keyof Changeable;
+
+interface Changeable {
+  readonly meta: Meta;
+  readonly stateMachine: StateMachine;
+  readonly wal: Wal;
+  readonly transport: Transport;
+}
+
+interface SharedParts {
   readonly nodeId: NodeId;
   /** Random, drawn when this process started; see `INCARNATIONS`. */
   readonly incarnation: number;
@@ -33,7 +48,6 @@ export interface Parts {
   readonly random: () => number;
   readonly logger: Logger;
   readonly snapshots: Snapshots;
-  /** The next four are to look at: only who gets `OwnerParts` can change or close them. */
   readonly meta: Omit<Meta, 'persist'>;
   readonly stateMachine: StateView;
   readonly wal: Pick<Wal, 'firstIndex' | 'byteLength' | 'read' | 'indexBehind'>;
@@ -54,21 +68,8 @@ export interface Parts {
   readonly onRemoved: () => void;
 }
 
-/** The state, for those who only look at it. */
-type StateView = Readonly<
-  Pick<
-    StateMachine,
-    'appliedIndex' | 'isWhole' | 'items' | 'level' | 'nextEventMs' | 'session' | 'storeBytes' | 'timeMs' | 'totalItems'
-  >
->;
-
-/** For those that change the state or go through all of it, write the log or `meta`, or close all links. */
-export interface OwnerParts extends Parts {
-  readonly meta: Meta;
-  readonly stateMachine: StateMachine;
-  readonly wal: Wal;
-  readonly transport: Transport;
-}
+/** The state, without what applies entries to it. */
+type StateView = Readonly<Omit<StateMachine, 'apply' | 'resume' | 'raiseLevel' | 'adopt' | 'beginHistory'>>;
 
 export interface ReplicaTiming {
   readonly heartbeatIntervalMs: number;

@@ -7,7 +7,8 @@ import { openReplica } from '../../src/replica/assembly/open-replica.ts';
 import type { ReplicaLimits } from '../../src/replica/limits.ts';
 import type { ReplicaMetrics } from '../../src/replica/metrics.ts';
 import { CODES } from '../../src/replica/peers/wire.ts';
-import type { Replica } from '../../src/replica/types.ts';
+import type { Replica } from '../../src/replica/replica.ts';
+import { type Tracers, trace } from '../../src/server/feed/tracers.ts';
 import type { WalLimits } from '../../src/storage/wal/wal.ts';
 import { NO_PROBLEM, type PeerAddress, type Transport, type TransportEvents } from '../../src/transport/types.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
@@ -355,6 +356,7 @@ interface Machine {
 export interface ClusterNode extends Machine {
   readonly replica: NodeReplica;
   readonly metrics: ReplicaMetrics;
+  readonly tracers: Tracers;
   readonly close: () => Promise<void>;
 }
 
@@ -406,6 +408,10 @@ export class Cluster {
 
   replica(id: number): NodeReplica {
     return this.node(id).replica;
+  }
+
+  tracers(id: number): Tracers {
+    return this.node(id).tracers;
   }
 
   metrics(id: number): ReplicaMetrics {
@@ -557,7 +563,7 @@ export class Cluster {
         machine.removed = true;
       },
     });
-    this.nodes.set(id, Object.assign(machine, { replica, metrics, close }));
+    this.nodes.set(id, Object.assign(machine, { replica, metrics, close, tracers: trace(replica, clock) }));
   }
 
   private listedBy(node: number): { id: number; address: NodeAddress }[] {

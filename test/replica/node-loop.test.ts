@@ -53,7 +53,6 @@ describe('the loop of a node', () => {
       onFatal: (error: unknown) => fatal.push(error),
     });
     const handler = {
-      beforeRead: () => events.push('before read'),
       carryOut(input: ReplicaInput) {
         events.push(input.kind);
         if (failure !== null) throw failure;
@@ -68,7 +67,6 @@ describe('the loop of a node', () => {
         events.push('end of turn');
         return turnsWanted-- > 0;
       },
-      afterTurn() {},
       beforeEnd: () => events.push('before end'),
       failAll: ({ kind }: End) => events.push(`refuse all: ${kind}`),
     };
@@ -136,12 +134,13 @@ describe('the loop of a node', () => {
     expect(accepted).toEqual([true, false]);
   });
 
-  it('says so before each question for a read enters the core, whoever asks', () => {
-    const asked = { kind: 'readIndex', from: 3, to: 2, term: 0, id: 1, directoryId: 0, withoutRights: false } as const;
-    loop.run(() => loop.put({ kind: 'read', id: 1 }));
-    loop.run(() => loop.put({ kind: 'receive', message: asked }));
-    loop.run(() => loop.put({ kind: 'diskFull', full: true }));
-    expect(events).toEqual(['before read', 'read', 'before read', 'receive', 'diskFull']);
+  it('calls back between the inputs that were put before and those after', () => {
+    loop.run(() => {
+      loop.put({ kind: 'diskFull', full: true });
+      loop.onceTaken(() => events.push(`full: ${loop.core.diskFull}`));
+      loop.put({ kind: 'linkUp', peer: 3 });
+    });
+    expect(events).toEqual(['diskFull', 'full: true', 'linkUp']);
   });
 
   it('leaves no timer behind when it fails, also of those who wait for an outcome', async () => {

@@ -12,10 +12,10 @@ import { DEFAULT_LIMITS, type ReplicaLimits } from '../../src/replica/limits.ts'
 import { ReplicaMetrics } from '../../src/replica/metrics.ts';
 import type { Loop } from '../../src/replica/node-loop.ts';
 import { Outcomes } from '../../src/replica/outcomes.ts';
-import type { OwnerParts } from '../../src/replica/parts.ts';
+import type { AllParts } from '../../src/replica/parts.ts';
 import type { PeerMessage } from '../../src/replica/peers/messages.ts';
 import { decodeMessage } from '../../src/replica/peers/wire.ts';
-import type { Failure, ReadCompletion, WriteCompletion } from '../../src/replica/types.ts';
+import type { Failure, ReadCompletion, WriteCompletion } from '../../src/replica/replica.ts';
 import type { Wal, WalWrite } from '../../src/storage/wal/types.ts';
 import { NO_PROBLEM, type Transport } from '../../src/transport/types.ts';
 import { commandOf } from '../support/write-command.ts';
@@ -35,13 +35,13 @@ export const LIMITS: ReplicaLimits = {
 };
 
 type Fakes = {
-  readonly [Name in keyof OwnerParts]?: OwnerParts[Name] extends (...args: never[]) => unknown
-    ? OwnerParts[Name]
-    : Partial<OwnerParts[Name]>;
+  readonly [Name in keyof AllParts]?: AllParts[Name] extends (...args: never[]) => unknown
+    ? AllParts[Name]
+    : Partial<AllParts[Name]>;
 };
 
 /** The parts of a replica. Those that a test does not give stand still and say nothing. */
-export function partsOf({ limits, timing, ...fakes }: Fakes = {}): OwnerParts {
+export function partsOf({ limits, timing, ...fakes }: Fakes = {}): AllParts {
   const clock = { wallMs: () => 0, monotonicMs: () => 0, after: () => () => {}, endOfTurn() {} };
   const parts: Fakes = {
     nodeId: 1,
@@ -64,7 +64,7 @@ export function partsOf({ limits, timing, ...fakes }: Fakes = {}): OwnerParts {
     metrics: newMetrics(),
     ...fakes,
   };
-  return parts as OwnerParts;
+  return parts as AllParts;
 }
 
 /** A loop that only runs what it is given. */
@@ -72,9 +72,11 @@ export function loopOf(core: CoreView, fakes: Partial<Loop> = {}): Loop {
   return {
     core,
     outcomes: new Outcomes({ after: () => () => {} }),
+    observers: [],
     ended: null,
     acceptsProposals: true,
     put() {},
+    onceTaken: (callback) => callback(),
     run: (action) => action(),
     longWorkTurn: () => Promise.resolve(),
     scheduleTurn() {},

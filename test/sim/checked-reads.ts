@@ -1,7 +1,6 @@
 import type { LongWork } from '../../src/base/long-work.ts';
 import type { Item, Op, WriteCommand } from '../../src/kv/operations/operations.ts';
 import type { MemberChange } from '../../src/raft/state/types.ts';
-import type { StoreView } from '../../src/replica/store-view.ts';
 import type {
   Backup,
   CheckOutcome,
@@ -10,7 +9,8 @@ import type {
   Replica,
   ReplicaStatus,
   WriteCompletion,
-} from '../../src/replica/types.ts';
+} from '../../src/replica/replica.ts';
+import type { StoreView } from '../../src/replica/store-view.ts';
 import type { Incarnation } from './incarnation.ts';
 import type { World } from './world.ts';
 

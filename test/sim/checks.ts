@@ -14,7 +14,7 @@ import {
   NO_NODE,
   type NodeId,
 } from '../../src/raft/state/types.ts';
-import type { ReplicaView } from '../../src/replica/types.ts';
+import type { ReplicaView } from '../../src/replica/observer.ts';
 import { truncatedFrom } from '../../src/scenario/truncation.ts';
 import { BatchChecks } from './batch-checks.ts';
 import { CopyChecks } from './copy-checks.ts';

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
-import type { Replica } from '../../src/replica/types.ts';
+import type { Replica } from '../../src/replica/replica.ts';
 import { createHost } from '../../src/server/clients/client-port.ts';
 import { Clients } from '../../src/server/clients/clients.ts';
 import { Connection } from '../../src/server/clients/connection.ts';

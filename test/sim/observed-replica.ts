@@ -1,5 +1,5 @@
 import type { Effects, Entry, HardState, Input } from '../../src/raft/state/types.ts';
-import type { ReplicaObserver, ReplicaView } from '../../src/replica/types.ts';
+import type { ReplicaObserver, ReplicaView } from '../../src/replica/observer.ts';
 import type { LogBase } from '../../src/storage/wal/types.ts';
 import type { ClusterChecks, StateBefore } from './checks.ts';
 import type { SimDisk } from './disk.ts';

@@ -3,8 +3,8 @@ import { silentLogger } from '../../src/base/logger.ts';
 import type { Core } from '../../src/raft/state/core.ts';
 import type { NodeAddress, NodeId } from '../../src/raft/state/types.ts';
 import type { NodeReplica } from '../../src/replica/assembly/node-replica.ts';
+import type { ReplicaView } from '../../src/replica/observer.ts';
 import type { InitialCluster } from '../../src/replica/parts.ts';
-import type { ReplicaView } from '../../src/replica/types.ts';
 import { flipBitOfValue } from '../support/corrupted-item.ts';
 import type { MemoryDisk } from '../support/memory-disk.ts';
 import type { Random } from '../support/random.ts';
@@ -329,7 +329,7 @@ export class SimNode {
     });
     observer.isJudged = !this.#isCorrupted;
     this.#observer = observer;
-    const { openReplica, openClientDoor } = incarnation.program;
+    const { openReplica, openClientDoor, trace } = incarnation.program;
     const { replica, close } = await openReplica({
       nodeId: this.id,
       clusterName: `sim-${seed}`,
@@ -349,6 +349,7 @@ export class SimNode {
       onRemoved: () => this.#removed(incarnation),
       onLeaderChanged: (leader, term) => this.#world.say(() => `${this.id}: sees leader ${leader} of term ${term}`),
     });
+    trace(replica, incarnation.clock);
     const { itemBytesMax } = limits;
     const drainMsMax = timing.electionTimeoutMs * 4;
     const clientLimits = { itemBytesMax, shortWriteBytesMax, ...inParts, drainMsMax };

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterEach } from 'vitest';
 import { highestLevel } from '../../src/base/versions.ts';
 import { reservePorts } from '../../src/library/ports.ts';
-import type { ReplicaStatus } from '../../src/replica/types.ts';
+import type { ReplicaStatus } from '../../src/replica/replica.ts';
 import type { StatusBody } from '../../src/server/admin/admin-port.ts';
 import { ClusterLog } from './cluster-log.ts';
 import { runCommandInProcess } from './command-in-process.ts';

@@ -6,7 +6,6 @@ import { registrationBatch, stampBatchTime } from '../../src/kv/operations/batch
 import { BatchBuilder } from '../../src/kv/operations/batch-builder.ts';
 import { type Item, Op, opTraits, type ResultCode, type WriteCommand } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { StoreView } from '../../src/replica/store-view.ts';
 import type {
   Backup,
   CheckOutcome,
@@ -16,7 +15,8 @@ import type {
   Replica,
   ReplicaStatus,
   WriteCompletion,
-} from '../../src/replica/types.ts';
+} from '../../src/replica/replica.ts';
+import { StoreView } from '../../src/replica/store-view.ts';
 
 const PROPOSER = 1;
 const SESSION = 1;

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { makeCertificates } from '../../src/cli/commands/certs.ts';
 import { askStatus } from '../../src/cli/commands/status.ts';
 import type { NodeConfig } from '../../src/config/schema.ts';
-import type { ReplicaStatus } from '../../src/replica/types.ts';
+import type { ReplicaStatus } from '../../src/replica/replica.ts';
 import { connect, type MemcachedClient } from './memcached-client.ts';
 
 export const USER = 'ada';

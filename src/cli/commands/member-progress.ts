@@ -1,6 +1,6 @@
 import { hostAndPort } from '../../base/addresses.ts';
 import type { MemberChange } from '../../raft/state/types.ts';
-import type { MembersView, MemberView } from '../../replica/types.ts';
+import type { MembersView, MemberView } from '../../replica/replica.ts';
 
 /** Describes the progress of a change of members, from the leader's view of the members. */
 

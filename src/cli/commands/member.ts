@@ -5,7 +5,7 @@ import { findNode, memberOf } from '../../config/load.ts';
 import { type Config, nodeSchema } from '../../config/schema.ts';
 import { capitalized } from '../../page/model/text.ts';
 import type { MemberChange, NodeAddress } from '../../raft/state/types.ts';
-import type { MemberView } from '../../replica/types.ts';
+import type { MemberView } from '../../replica/replica.ts';
 import type { CheckBody, MembersBody } from '../../server/admin/members.ts';
 import { createMembersClient, type MembersClient, operatorAccess, tookPlace } from '../admin/admin-client.ts';
 import { usedConfig } from '../admin/used-config.ts';

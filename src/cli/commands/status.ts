@@ -3,7 +3,7 @@ import { hostAndPort } from '../../base/addresses.ts';
 import { findNode } from '../../config/load.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import { bytesText } from '../../page/model/text.ts';
-import type { ReplicaStatus } from '../../replica/types.ts';
+import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import { missingLinks, problemsOfNode, problemsOfStore } from '../../server/feed/problems.ts';
 import { upgradeOf } from '../../server/feed/upgrade.ts';

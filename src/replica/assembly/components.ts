@@ -7,10 +7,10 @@ import type { Loop } from '../node-loop.ts';
 import { LevelKeeper } from '../operators/level-keeper.ts';
 import { MemberRequests } from '../operators/member-requests.ts';
 import { StateCheck } from '../operators/state-check.ts';
-import type { OwnerParts } from '../parts.ts';
+import type { AllParts } from '../parts.ts';
 import { PeerMonitor } from '../peers/peer-monitor.ts';
 import { Sender } from '../peers/sender.ts';
-import { ReadPath } from '../read-path.ts';
+import { ReadPath } from '../reads/read-path.ts';
 import { SnapshotFetcher } from '../snapshots/fetcher.ts';
 import { SnapshotServer } from '../snapshots/server.ts';
 import { Snapshotter } from '../snapshots/snapshotter.ts';
@@ -28,10 +28,11 @@ import { WritePath } from '../writes/write-path.ts';
  *
  * @param bytesSinceSnapshot the length of the log behind the newest snapshot
  */
-export function createComponents(parts: OwnerParts, loop: Loop, bytesSinceSnapshot: number) {
+export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot: number) {
   const view = new StoreView(parts.stateMachine);
-  const sender = new Sender(parts, loop, view);
   const clusterClock = new ClusterClock(parts, loop);
+  const sender = new Sender(parts, loop, view, clusterClock);
+  const expiry = new Expiry(parts, loop, clusterClock);
   const balancer = new LeaderBalancer(parts, loop);
   const proposals = new ProposalQueue(parts, loop, clusterClock, balancer);
   const writes = new WritePath(parts, loop);
@@ -47,13 +48,13 @@ export function createComponents(parts: OwnerParts, loop: Loop, bytesSinceSnapsh
     proposer,
     proposals,
     applier,
-    reads: new ReadPath(parts, loop),
+    reads: new ReadPath(parts, loop, expiry),
     snapshotter: new Snapshotter(parts, loop, applier, bytesSinceSnapshot),
     snapshotServer: new SnapshotServer(parts, loop),
     fetcher: new SnapshotFetcher(parts, loop),
     // What the store needs beyond that: a time for items that expire, and listings.
     clusterClock,
-    expiry: new Expiry(parts, loop, clusterClock),
+    expiry,
     view,
     // What it takes to operate a cluster.
     membership,

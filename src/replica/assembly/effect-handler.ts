@@ -1,7 +1,7 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { type Effects, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import type { End, Loop, LoopHandler, ReplicaInput } from '../node-loop.ts';
-import type { OwnerParts } from '../parts.ts';
+import type { Parts } from '../parts.ts';
 import { type Components, listOf } from './components.ts';
 
 /**
@@ -18,7 +18,7 @@ import { type Components, listOf } from './components.ts';
  * Raft asks for no other order.
  */
 export class EffectHandler implements LoopHandler {
-  readonly #parts: OwnerParts;
+  readonly #parts: Parts;
   readonly #loop: Loop;
   readonly #components: Components;
   readonly #all: ReturnType<typeof listOf>;
@@ -28,7 +28,7 @@ export class EffectHandler implements LoopHandler {
   #term = -1;
   #appliedIndex: number;
 
-  constructor(parts: OwnerParts, loop: Loop, components: Components) {
+  constructor(parts: Parts, loop: Loop, components: Components) {
     this.#parts = parts;
     this.#loop = loop;
     this.#components = components;
@@ -43,7 +43,7 @@ export class EffectHandler implements LoopHandler {
     for (const message of effects.sendNow) sender.send(message);
     for (const request of effects.readBacks) persister.readBack(request);
     if (effects.install !== null) this.#install(input, effects.install.index);
-    this.#tellNews(input, effects);
+    this.#tellNews(effects);
     this.#noticeLeader();
     applier.applyCommitted();
     reads.answered(effects);
@@ -61,14 +61,12 @@ export class EffectHandler implements LoopHandler {
   }
 
   /** What concerns one component each. */
-  #tellNews(input: ReplicaInput, effects: Effects): void {
-    const { membership, memberRequests, fetcher, snapshotter, health } = this.#components;
+  #tellNews(effects: Effects): void {
+    const { membership, memberRequests, fetcher, health } = this.#components;
     if (effects.configuration !== null) membership.configurationChanged();
     if (effects.recovered) membership.recovered();
-    if (input.kind === 'lifecycle') membership.lifecycleChanged();
     for (const outcome of effects.memberChanges) memberRequests.answered(outcome);
     if (effects.wantSnapshot !== null) fetcher.want(effects.wantSnapshot);
-    if (input.kind === 'compact') snapshotter.compactFile();
     if (effects.difference !== null) health.report();
     if (effects.leavesSlowDisk !== NO_NODE) health.warnOfSlowDisk(effects.leavesSlowDisk);
   }
@@ -91,24 +89,17 @@ export class EffectHandler implements LoopHandler {
     for (const component of this.#all) component.entriesApplied?.();
   }
 
-  beforeRead(): void {
-    this.#components.expiry.expireDue();
-  }
-
   /** In this order, a leader appends the writes of its own clients in the turn in which they came. */
   endTurn(): boolean {
-    const { writes, proposer, proposals, applier, reads } = this.#components;
+    const { writes, proposer, proposals, applier, reads, sender } = this.#components;
     const nowMs = this.#parts.clock.monotonicMs();
     writes.endTurn(nowMs);
     proposer.endTurn(nowMs);
     proposals.endTurn();
     const hasApplied = applier.applySlice();
     const waitsForReads = reads.endTurn(nowMs);
+    sender.endTurn();
     return hasApplied || waitsForReads;
-  }
-
-  afterTurn(): void {
-    this.#components.sender.sendCommits();
   }
 
   tick(nowMs: number): void {

@@ -4,15 +4,11 @@ import type { StateMachine } from '../../kv/state-machine.ts';
 import type { Raft } from '../../raft/raft.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type MemberChange, NO_NODE } from '../../raft/state/types.ts';
-import type { LogBase } from '../../storage/wal/types.ts';
-import type { LogRecovery } from '../log/recovery.ts';
+import type { Recovered } from '../log/recovery.ts';
 import { NodeLoop } from '../node-loop.ts';
-import type { OwnerParts } from '../parts.ts';
+import type { StepObserver } from '../observer.ts';
+import type { AllParts } from '../parts.ts';
 import type { PeerMonitor } from '../peers/peer-monitor.ts';
-import { holdForBackup, markStale, quorumForBackup } from '../snapshots/backup.ts';
-import type { StoreView } from '../store-view.ts';
-import { ElectionTracer } from '../tracing/election-tracer.ts';
-import { WriteTracer } from '../tracing/write-tracer.ts';
 import type {
   Backup,
   BackupOptions,
@@ -22,17 +18,13 @@ import type {
   Replica,
   ReplicaStatus,
   WriteCompletion,
-} from '../types.ts';
+} from '../replica.ts';
+import { holdForBackup, markStale, quorumForBackup } from '../snapshots/backup.ts';
+import type { StoreView } from '../store-view.ts';
 import { type Components, createComponents, listOf } from './components.ts';
 import { EffectHandler } from './effect-handler.ts';
 import { PeerEvents } from './peer-events.ts';
 import { describeStatus } from './status.ts';
-
-/** Record elections and single writes for the live page. They only look at the steps of the core. */
-export interface Tracers {
-  readonly elections: ElectionTracer;
-  readonly writes: WriteTracer;
-}
 
 /**
  * One node of the cluster: the loop in which the Raft core, the log file, the links to the peers and the state machine
@@ -53,42 +45,46 @@ export class NodeReplica implements Replica {
   readonly longWork: LongWork;
   /** For those who watch the whole cluster. */
   readonly monitor: PeerMonitor;
-  readonly tracers: Tracers;
+  /** The core's unit of time. */
+  readonly tickMs: number;
   /** What the transport calls. */
   readonly peerEvents: PeerEvents;
-  readonly #parts: OwnerParts;
+  readonly #parts: AllParts;
   readonly #loop: NodeLoop;
   readonly #components: Components;
 
-  /**
-   * @param logReset the point at which the log file must be reset before anything else is written to it; null if it is
-   * as it should be
-   */
-  constructor(parts: OwnerParts, raft: Raft, recovery: LogRecovery, logReset: LogBase | null) {
-    const { stateMachine, observer, clock, timing } = parts;
+  /** @param bytesSinceSnapshot the length of the log behind the newest snapshot */
+  constructor(parts: AllParts, raft: Raft, bytesSinceSnapshot: number) {
+    const { stateMachine, observer, wal, incarnation } = parts;
     this.#parts = parts;
     this.stateMachine = stateMachine;
     this.longWork = parts.longWork;
+    this.tickMs = parts.timing.tickMs;
     this.core = raft.core;
-    const elections = new ElectionTracer(clock, raft.core, timing.tickMs);
-    this.tracers = { elections, writes: new WriteTracer(clock, raft.core) };
-    const observers = [elections, this.tracers.writes, ...(observer === undefined ? [] : [observer])];
     // The one circle: the loop calls the handler, the handler calls the components, and they put inputs into the loop.
-    this.#loop = new NodeLoop(raft, parts, () => effectHandler, observers);
-    this.#components = createComponents(parts, this.#loop, recovery.bytesAfterBase);
+    this.#loop = new NodeLoop(raft, parts, () => effectHandler);
+    this.#components = createComponents(parts, this.#loop, bytesSinceSnapshot);
     const effectHandler = new EffectHandler(parts, this.#loop, this.#components);
     this.peerEvents = new PeerEvents(parts, this.#loop, this.#components);
-    const { view, monitor, writes, proposer, persister } = this.#components;
+    const { view, monitor, writes, proposer } = this.#components;
     this.view = view;
     this.monitor = monitor;
-    const { wal, incarnation } = parts;
-    observer?.opened({ core: raft.core, stateMachine, wal, incarnation, writes, proposer });
-    if (logReset !== null) persister.writeHardState(recovery.hardState, logReset);
+    if (observer === undefined) return;
+    this.observeSteps(observer);
+    observer.opened({ core: raft.core, stateMachine, wal, incarnation, writes, proposer });
   }
 
-  /** To be called once the transport has started. */
-  begin(): void {
-    this.#loop.run(() => this.#components.membership.listen());
+  /** Opens the links. @throws as `Transport.start` does */
+  async start({ logReset, hardState }: Recovered): Promise<void> {
+    const { persister, membership } = this.#components;
+    if (logReset !== null) persister.writeHardState(hardState, logReset);
+    if (this.#parts.wal.full) this.diskFull(true);
+    await this.#parts.transport.start(this.peerEvents);
+    this.#loop.run(() => membership.listen());
+  }
+
+  observeSteps(observer: StepObserver): void {
+    this.#loop.observers.push(observer);
   }
 
   propose(command: WriteCommand, completion: WriteCompletion): void {
@@ -172,13 +168,18 @@ export class NodeReplica implements Replica {
     });
   }
 
-  /** Ends the loop. Pending requests learn that their outcome is unknown. The caller closes the log file. */
+  /** Ends the loop. Pending requests learn that their outcome is unknown. */
   stop(): void {
     this.#loop.end({ kind: 'stopping' });
   }
 
-  /** To be called after `stop`. Resolves once no snapshot file is read or written any more. */
-  async whenIdle(): Promise<void> {
+  /** Stops, and closes the links and then the files. */
+  async close(): Promise<void> {
+    const { transport, wal, snapshots } = this.#parts;
+    this.stop();
+    await transport.stop();
     await Promise.all(listOf(this.#components).map((component) => component.whenIdle?.()));
+    await wal.close();
+    await snapshots.close();
   }
 }

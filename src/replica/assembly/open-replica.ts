@@ -15,11 +15,11 @@ import type { Snapshots } from '../../storage/snapshots/types.ts';
 import { openWal, type WalLimits } from '../../storage/wal/wal.ts';
 import type { Transport } from '../../transport/types.ts';
 import { DEFAULT_LIMITS, type GivenLimits } from '../limits.ts';
-import { LogRecovery, type RecoveryBase } from '../log/recovery.ts';
+import { LogRecovery, type Recovered, type RecoveryBase } from '../log/recovery.ts';
 import { newDirectoryId, newIncarnation } from '../membership/new-ids.ts';
 import { ReplicaMetrics } from '../metrics.ts';
 import { DIVERGED_REMEDY } from '../operators/leave-service.ts';
-import type { OwnerParts, Parts, ReplicaTiming } from '../parts.ts';
+import type { AllParts, Parts, ReplicaTiming } from '../parts.ts';
 import { StateLoader } from '../snapshots/state-loader.ts';
 import { NodeReplica } from './node-replica.ts';
 
@@ -44,7 +44,7 @@ const TICK_MS = 10;
 export interface OpenedReplica {
   readonly replica: NodeReplica;
   readonly metrics: ReplicaMetrics;
-  /** Ends the loop, closes the links and then the files. */
+  /** See `NodeReplica.close`. */
   close(): Promise<void>;
 }
 
@@ -106,36 +106,24 @@ export async function openReplica(options: OpenReplicaOptions): Promise<OpenedRe
     limits,
   });
   try {
-    const logReset = recovery.finish();
+    const recovered = recovery.finish();
     // Only now, because a start that refuses the log promises that it has changed nothing.
     if (!meta.logCreated || meta.writer !== describeVersion()) await meta.persist({ logCreated: true });
-    warnOfNonMembers(options, recovery);
+    warnOfNonMembers(options, recovered);
     const incarnation = newIncarnation(random);
     const transport = options.createTransport(incarnation, meta.clusterId);
     const metrics = new ReplicaMetrics(clock, wal.writeTimes);
-    const { stateMachine } = recovery;
+    const { stateMachine } = recovered;
     const timing = { tickMs: TICK_MS, ...options.timing };
     const longWork = new LongWork(clock, limits.longWorkMs, () => replica?.isWriting() === true);
     const opening = { incarnation, longWork, meta, wal, snapshots, transport, stateMachine, metrics };
-    const parts: OwnerParts = { ...options, timing, limits, ...opening };
-    const opened = new NodeReplica(parts, createCore(parts, recovery), recovery, logReset);
+    const parts: AllParts = { ...options, timing, limits, ...opening };
+    const opened = new NodeReplica(parts, createCore(parts, recovered), recovered.bytesAfterBase);
     replica = opened;
-    if (wal.full) opened.diskFull(true);
-    const close = async () => {
-      opened.stop();
-      await transport.stop();
-      await opened.whenIdle();
-      await wal.close();
-      await snapshots.close();
-    };
-    await transport.start(opened.peerEvents).catch(async (error) => {
-      await close();
-      throw error;
-    });
-    opened.begin();
-    return { replica: opened, metrics, close };
+    await opened.start(recovered);
+    return { replica: opened, metrics, close: () => opened.close() };
   } catch (error) {
-    await wal.close();
+    await (replica ?? wal).close();
     throw error;
   }
 }
@@ -143,7 +131,7 @@ export async function openReplica(options: OpenReplicaOptions): Promise<OpenedRe
 /** The core as the data directory has it. */
 function createCore(
   { nodeId, meta, snapshots, timing, limits, random }: Parts,
-  { configurations, log, hardState }: LogRecovery,
+  { configurations, log, hardState }: Recovered,
 ): Raft {
   const ticksIn = (ms: number) => Math.max(1, Math.round(ms / timing.tickMs));
   return new Raft({
@@ -192,7 +180,7 @@ async function isLoaded(snapshots: Snapshots, loader: StateLoader): Promise<bool
   }
 }
 
-function warnOfNonMembers({ initial, nodeId, logger }: OpenReplicaOptions, { configurations }: LogRecovery): void {
+function warnOfNonMembers({ initial, nodeId, logger }: OpenReplicaOptions, { configurations }: Recovered): void {
   const configuration = configurations.at(-1)?.configuration;
   if (configuration === undefined || !isMember(configuration, nodeId)) return;
   const nonMembers = initial.nodes.map(({ id }) => id).filter((id) => !isMember(configuration, id));

@@ -2,7 +2,7 @@ import type { ClusterId, NodeId } from '../../raft/state/types.ts';
 import type { TransportEvents } from '../../transport/types.ts';
 import type { NodeLoop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
-import type { ClockedReply, PeerMessage } from '../peers/messages.ts';
+import type { PeerMessage } from '../peers/messages.ts';
 import { PeerGuard } from '../peers/peer-guard.ts';
 import { decodeBulk } from '../snapshots/bulk-wire.ts';
 import { type Components, listOf } from './components.ts';
@@ -26,7 +26,7 @@ export class PeerEvents implements TransportEvents {
   }
 
   #receive(peer: NodeId, message: PeerMessage): void {
-    const { proposals, membership, stateCheck, monitor } = this.#components;
+    const { proposals, membership, stateCheck, monitor, sender, clusterClock, expiry } = this.#components;
     switch (message.kind) {
       case 'proposal':
         proposals.add(peer, message);
@@ -42,17 +42,16 @@ export class PeerEvents implements TransportEvents {
       case 'sampleReply':
         monitor.receive(peer, message);
         return;
-      default:
-        if (message.kind === 'heartbeatReply') this.#heartbeatAnswered(message);
-        if (membership.admit(message)) this.#loop.put({ kind: 'receive', message });
+      case 'heartbeatReply':
+        sender.heartbeatAnswered(message);
+        clusterClock.heartbeatAnswered(message);
+        break;
+      case 'readIndex':
+        expiry.expireDue();
+        break;
     }
-  }
-
-  /** The reply also tells the time of the follower's clock, which the core does not look at. */
-  #heartbeatAnswered(reply: ClockedReply): void {
-    const { sender, clusterClock } = this.#components;
-    const sentAtMs = sender.heartbeatAnswered(reply);
-    if (sentAtMs !== null) clusterClock.receive(reply.from, reply.wallMs, sentAtMs);
+    // All others are for the core.
+    if (membership.admit(message)) this.#loop.put({ kind: 'receive', message });
   }
 
   onLinkUp(peer: NodeId, clusterId: ClusterId, newestSpoken: number): void {

@@ -4,7 +4,7 @@ import { NO_NODE } from '../../raft/state/types.ts';
 import { memberChangeOf, misplacementOf } from '../health/health.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
-import type { ReplicaStatus } from '../types.ts';
+import type { ReplicaStatus } from '../replica.ts';
 import type { Components } from './components.ts';
 
 /** All that a replica says of itself. */

@@ -3,12 +3,12 @@ import { createRateLimitedLog } from '../../base/logger.ts';
 import { isMember } from '../../raft/state/configuration.ts';
 import { NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
-import type { Bootstrap, Contradiction, Waiting } from '../membership/bootstrap.ts';
+import type { Bootstrap } from '../membership/bootstrap.ts';
 import type { Membership } from '../membership/membership.ts';
 import type { Neighbours } from '../membership/neighbours.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
-import { healthProblemOf, listed, lostQuorum, misplacementOf, notConnected } from './health.ts';
+import { healthProblemOf, lostQuorum, misplacementOf } from './health.ts';
 
 const QUORUM_LOST_REMEDY =
   'Bring back the disks of these nodes, as they were when they last stopped; an older copy of one must not come back. ' +
@@ -59,38 +59,11 @@ export class HealthReporter extends Component {
 
   /** Why the cluster can't serve, or take writes; empty if it can. */
   get problem(): string {
-    const contradiction = this.#contradiction;
+    const { contradiction, waitingFor } = this.#bootstrap;
     const [foreign] = this.#foreignPeers.values();
-    const apart = contradiction === '' ? foreign?.text || this.#waiting : `${contradiction}. ${NODES_DIFFER_REMEDY}`;
+    const apart = contradiction === '' ? foreign?.text || waitingFor : `${contradiction}. ${NODES_DIFFER_REMEDY}`;
     const problem = healthProblemOf(this.core, this.#neighbours.lostData(), apart);
     return problem || (this.core.leader === NO_NODE && this.#misplacement) || this.#logDifference;
-  }
-
-  get #contradiction(): string {
-    const { contradiction } = this.#bootstrap;
-    return contradiction === null ? '' : describeContradiction(contradiction);
-  }
-
-  get #waiting(): string {
-    const { waitsFor } = this.#bootstrap;
-    return waitsFor === null ? '' : this.#describeWaiting(waitsFor);
-  }
-
-  #describeWaiting(waiting: Waiting): string {
-    switch (waiting.kind) {
-      case 'toBeAdded':
-        return `this node is not a member of a cluster yet; to add it: raftkv member add ${this.core.id}`;
-      case 'links': {
-        const missing = waiting.missing.map((id) => ({ id, ...this.parts.transport.problemOf(id) }));
-        return `a new cluster is bootstrapped once all its initial members are connected; ${notConnected(missing)}`;
-      }
-      case 'leader': {
-        const belong = waiting.members.length > 1 ? 'belong' : 'belongs';
-        return `${listed(waiting.members)} ${belong} to a cluster: this node waits for its leader`;
-      }
-      case 'others':
-        return 'the initial members of this new cluster are about to bootstrap it';
-    }
   }
 
   /** Where the log differs from a leader's, as the core has found; empty if it does not. */
@@ -125,7 +98,7 @@ export class HealthReporter extends Component {
     const core = this.core;
     const lost = core.leader === NO_NODE ? lostQuorum(core, this.#neighbours.lostData()) : '';
     this.#report('error', { code: 'QUORUM_LOST', remedy: QUORUM_LOST_REMEDY }, lost);
-    this.#report('error', { code: 'CONFIG_INVALID', remedy: NODES_DIFFER_REMEDY }, this.#contradiction);
+    this.#report('error', { code: 'CONFIG_INVALID', remedy: NODES_DIFFER_REMEDY }, this.#bootstrap.contradiction);
     // Each new link shows the difference again, so it is not forgotten in between.
     const difference = this.#logDifference;
     if (difference !== '') this.#report('error', { code: 'DIVERGED', remedy: OTHER_LOG_REMEDY }, difference);
@@ -137,20 +110,5 @@ export class HealthReporter extends Component {
     const isNews = text !== '' && text !== this.#reported.get(fields.remedy);
     this.#reported.set(fields.remedy, text);
     if (isNews) this.parts.logger[level](fields, text);
-  }
-}
-
-function describeContradiction(contradiction: Contradiction): string {
-  switch (contradiction.kind) {
-    case 'unknownPeers': {
-      const { ids } = contradiction;
-      return `${listed(ids)} of this cluster ${ids.length > 1 ? 'are' : 'is'} not in the configuration file`;
-    }
-    case 'joiner':
-      return `node ${contradiction.peer} was started with --join: it waits for a cluster that exists`;
-    case 'otherNodes': {
-      const { peer, theirs, own } = contradiction;
-      return `the configuration files differ: node ${peer} knows of ${listed(theirs)}, this node of ${listed(own)}`;
-    }
   }
 }

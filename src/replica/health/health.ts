@@ -1,9 +1,8 @@
+import { listed } from '../../base/node-names.ts';
 import { detailOf } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
-import type { LinkProblem } from '../../transport/types.ts';
 import type { InitialCluster } from '../parts.ts';
-import type { MissingPeer } from '../types.ts';
 
 /**
  * Why the cluster, as this node sees it, can't serve or can't take writes; empty if it can. `lost` are the nodes
@@ -53,12 +52,6 @@ function placeOf({ host, clientPort, peerPort, adminPort }: NodeAddress): string
   return `${host} (ports ${clientPort}, ${peerPort}, ${adminPort})`;
 }
 
-export function listed(ids: readonly NodeId[]): string {
-  const last = ids.at(-1);
-  if (ids.length === 1) return `node ${last}`;
-  return `nodes ${ids.slice(0, -1).join(', ')} and ${last}`;
-}
-
 /** The change of members that is under way, in words; empty if there is none. */
 export function memberChangeOf({ voters, votersOutgoing, learners, details }: Configuration): string {
   if (votersOutgoing.length > 0) return `the voters change from ${listed(votersOutgoing)} to ${listed(voters)}`;
@@ -69,19 +62,4 @@ export function memberChangeOf({ voters, votersOutgoing, learners, details }: Co
         `node ${id} receives all data, then it ${replaces === 0 ? 'votes' : `replaces node ${replaces}`}`,
     )
     .join('; ');
-}
-
-/** Says that there is no link to these nodes, of which there is at least one. */
-export function notConnected(peers: readonly MissingPeer[]): string {
-  return `${listed(peers.map(({ id }) => id))} ${peers.length > 1 ? 'are' : 'is'} not connected${reasonOf(peers)}`;
-}
-
-/**
- * The end of a sentence about links that are missing; may be empty. One reason is enough: that of a refusal if there is
- * one, because waiting does not help against it.
- */
-export function reasonOf(problems: readonly LinkProblem[]): string {
-  const known = problems.filter(({ problem }) => problem !== '');
-  const [first] = [...known.filter(({ refused }) => refused), ...known];
-  return first === undefined ? '' : `: ${first.problem}`;
 }

@@ -3,7 +3,7 @@ import type { Effects, Entry, HardState, Message, ReadBack } from '../../raft/st
 import type { LogBase } from '../../storage/wal/types.ts';
 import { Component } from '../component.ts';
 import { type Loop, onceDone } from '../node-loop.ts';
-import type { OwnerParts } from '../parts.ts';
+import type { Parts } from '../parts.ts';
 import type { Sender } from '../peers/sender.ts';
 import { encodeHardState } from './hard-state.ts';
 
@@ -20,12 +20,12 @@ interface Write {
  * Between the core's effects and the log file: writes what must be durable. Once it is, sends the messages that promise
  * it, and tells the core. The log completes writes in order, so a promise never overtakes what it rests on.
  */
-export class Persister extends Component<OwnerParts> {
+export class Persister extends Component<'wal'> {
   readonly #sender: Pick<Sender, 'send'>;
   /** Written or waiting to be, oldest first. */
   readonly #pending: Write[] = [];
 
-  constructor(parts: OwnerParts, loop: Loop, sender: Pick<Sender, 'send'>) {
+  constructor(parts: Parts<'wal'>, loop: Loop, sender: Pick<Sender, 'send'>) {
     super(parts, loop);
     this.#sender = sender;
   }

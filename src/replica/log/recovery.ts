@@ -25,6 +25,19 @@ export interface RecoveryBase {
   readonly stateMachine: StateMachine;
 }
 
+/** What a node has when it has read its log. */
+export interface Recovered {
+  readonly log: RaftLog;
+  readonly hardState: HardState;
+  /** Ascending; the first is the base's. */
+  readonly configurations: readonly IndexedConfiguration[];
+  readonly stateMachine: StateMachine;
+  /** Bytes of all entries that were read after the base, also of those that later ones replaced. */
+  readonly bytesAfterBase: number;
+  /** Where the log file must be reset to begin, before anything else is written to it; null if it is as it should be. */
+  readonly logReset: LogBase | null;
+}
+
 /**
  * Rebuilds a node from its newest snapshot and its log file, record by record, in one pass: the log itself, the newest
  * term and vote, the configurations, and the state machine as far as the file tells what was committed. The leader
@@ -34,14 +47,11 @@ export interface RecoveryBase {
  * all before it, since the term of the one before is no longer known.
  */
 export class LogRecovery implements RecoverySink {
-  log: RaftLog;
-  readonly stateMachine: StateMachine;
+  #log: RaftLog;
   /** The newest read so far. */
-  hardState: HardState = { term: 0, vote: NO_NODE, commitIndex: 0 };
-  /** Ascending; the first is the base's. */
-  readonly configurations: IndexedConfiguration[];
-  /** Bytes of all entries that were read after the base, also of those that later ones replaced. */
-  bytesAfterBase = 0;
+  #hardState: HardState = { term: 0, vote: NO_NODE, commitIndex: 0 };
+  readonly #configurations: IndexedConfiguration[];
+  #bytesAfterBase = 0;
   readonly #base: RecoveryBase;
   readonly #lostSome: () => boolean;
   readonly #cacheBytesMax: number;
@@ -56,9 +66,8 @@ export class LogRecovery implements RecoverySink {
     this.#lostSome = lostSome;
     this.#cacheBytesMax = cacheBytesMax;
     this.#memory = new EntryMemory(Math.ceil(cacheBytesMax / MEMORY_PIECES));
-    this.stateMachine = base.stateMachine;
-    this.configurations = [{ index: base.index, configuration: base.configuration }];
-    this.log = this.#logFrom(base.index, base.term, base.logDigest);
+    this.#configurations = [{ index: base.index, configuration: base.configuration }];
+    this.#log = this.#logFrom(base.index, base.term, base.logDigest);
   }
 
   get begin(): LogBase {
@@ -72,16 +81,16 @@ export class LogRecovery implements RecoverySink {
   onLogReset(index: number, term: number): void {
     this.#begun = true;
     // The snapshot that the log was reset to is the newest, or entries after the reset lead to the newest.
-    this.log = this.#logFrom(index, term, index === this.#base.index ? this.#base.logDigest : NO_DIGEST);
+    this.#log = this.#logFrom(index, term, index === this.#base.index ? this.#base.logDigest : NO_DIGEST);
     this.#forgetConfigurationsFrom(index + 1);
     this.#applyCommitted();
   }
 
   onEntry(index: number, bytes: Buffer): void {
-    const entry = readEntry(this.#memory.copy(bytes, index, this.log.firstCachedIndex), 0);
-    if (index > this.#base.index) this.bytesAfterBase += bytes.length;
+    const entry = readEntry(this.#memory.copy(bytes, index, this.#log.firstCachedIndex), 0);
+    if (index > this.#base.index) this.#bytesAfterBase += bytes.length;
     if (this.#beginsAt(index)) this.#beginWith(entry);
-    else if (index <= this.log.lastIndex) this.#replace(entry);
+    else if (index <= this.#log.lastIndex) this.#replace(entry);
     else this.#append(entry);
     if (index === this.#base.index) this.#applyCommitted();
   }
@@ -93,7 +102,7 @@ export class LogRecovery implements RecoverySink {
    */
   #beginsAt(index: number): boolean {
     if (index > this.#base.index) return false;
-    return !this.#begun || index <= this.log.snapshotIndex;
+    return !this.#begun || index <= this.#log.snapshotIndex;
   }
 
   /** The log begins with this entry, which stands for all before it. Before the first entry of all there is none. */
@@ -101,47 +110,47 @@ export class LogRecovery implements RecoverySink {
     const { index, term } = entry;
     this.#forgetConfigurationsFrom(index);
     if (index === 1) {
-      this.log = this.#logFrom(0, 0, NO_DIGEST);
+      this.#log = this.#logFrom(0, 0, NO_DIGEST);
       this.#append(entry);
       return;
     }
-    this.log = this.#logFrom(index, term, digestOf(entry));
+    this.#log = this.#logFrom(index, term, digestOf(entry));
     this.#begun = true;
     this.#applyCommitted();
   }
 
   /** A later leader has put this entry in the place of another one, and of all after that. */
   #replace(entry: Entry): void {
-    this.log.truncateFrom(entry.index);
+    this.#log.truncateFrom(entry.index);
     this.#forgetConfigurationsFrom(entry.index);
     this.#append(entry);
   }
 
   #append(entry: Entry): void {
     const { index, kind, bytes } = entry;
-    this.log.append(entry);
-    this.log.persistedTo(index);
+    this.#log.append(entry);
+    this.#log.persistedTo(index);
     this.#begun = true;
     if (kind !== 'configuration' || index <= this.#base.index) return;
-    this.configurations.push({ index, configuration: decodeConfiguration(bytes, ENTRY_HEADER_BYTES) });
+    this.#configurations.push({ index, configuration: decodeConfiguration(bytes, ENTRY_HEADER_BYTES) });
   }
 
   #forgetConfigurationsFrom(index: number): void {
-    while (this.configurations.length > 1 && (this.configurations.at(-1)?.index ?? 0) >= index) {
-      this.configurations.pop();
+    while (this.#configurations.length > 1 && (this.#configurations.at(-1)?.index ?? 0) >= index) {
+      this.#configurations.pop();
     }
   }
 
   /** Its commit index may be ahead of the entries read so far, if the log was reset or repaired once. */
   onHardState(bytes: Buffer): void {
-    this.hardState = decodeHardState(bytes);
-    this.#commitHint = Math.max(this.#commitHint, this.hardState.commitIndex);
+    this.#hardState = decodeHardState(bytes);
+    this.#commitHint = Math.max(this.#commitHint, this.#hardState.commitIndex);
     this.#applyCommitted();
   }
 
   /** Takes for committed, and applies, what the file and the snapshot say is. */
   #applyCommitted(): void {
-    const { log } = this;
+    const log = this.#log;
     const base = this.#base;
     if (this.#reachesBase()) log.commitIndex = Math.max(log.commitIndex, base.index);
     log.commitIndex = Math.max(log.commitIndex, Math.min(this.#commitHint, log.lastIndex));
@@ -151,7 +160,7 @@ export class LogRecovery implements RecoverySink {
       const entry = log.cached(log.appliedIndex + 1);
       // Entries that have left memory again are read back once the node runs.
       if (entry === undefined) break;
-      applyEntry(this.stateMachine, entry);
+      applyEntry(base.stateMachine, entry);
       log.appliedIndex = entry.index;
     }
     // No follower is linked yet. One that lags gets these entries from the log file.
@@ -159,7 +168,7 @@ export class LogRecovery implements RecoverySink {
   }
 
   #reachesBase(): boolean {
-    return this.log.termAt(this.#base.index) === this.#base.term;
+    return this.#log.termAt(this.#base.index) === this.#base.term;
   }
 
   /**
@@ -167,9 +176,9 @@ export class LogRecovery implements RecoverySink {
    * died between storing a snapshot it had received and beginning its log after it: then it has to begin there now.
    * @throws RaftkvError WAL_DAMAGED if entries are missing that it says were committed.
    */
-  finish(): LogBase | null {
+  finish(): Recovered {
     this.#memory.release();
-    const lastIndex = Math.max(this.log.lastIndex, this.#base.index);
+    const lastIndex = Math.max(this.#log.lastIndex, this.#base.index);
     if (this.#commitHint > lastIndex && !this.#lostSome()) {
       throw new RaftkvError(
         'WAL_DAMAGED',
@@ -178,11 +187,18 @@ export class LogRecovery implements RecoverySink {
           'Otherwise `raftkv recover` makes a cluster from what is there.',
       );
     }
-    const start = this.#finishLog();
+    const logReset = this.#finishLog();
     // If a damaged log has lost the term, the snapshot still knows a term that was reached.
-    const { lastTerm } = this.log;
-    if (this.hardState.term < lastTerm) this.hardState = { ...this.hardState, term: lastTerm, vote: NO_NODE };
-    return start;
+    const { lastTerm } = this.#log;
+    if (this.#hardState.term < lastTerm) this.#hardState = { ...this.#hardState, term: lastTerm, vote: NO_NODE };
+    return {
+      log: this.#log,
+      hardState: this.#hardState,
+      configurations: this.#configurations,
+      stateMachine: this.#base.stateMachine,
+      bytesAfterBase: this.#bytesAfterBase,
+      logReset,
+    };
   }
 
   #finishLog(): LogBase | null {
@@ -191,10 +207,10 @@ export class LogRecovery implements RecoverySink {
       return null;
     }
     const { index, term, logDigest } = this.#base;
-    this.log = this.#logFrom(index, term, logDigest);
+    this.#log = this.#logFrom(index, term, logDigest);
     this.#forgetConfigurationsFrom(index + 1);
     this.#commitHint = Math.min(this.#commitHint, index);
-    this.hardState = { ...this.hardState, commitIndex: Math.min(this.hardState.commitIndex, index) };
+    this.#hardState = { ...this.#hardState, commitIndex: Math.min(this.#hardState.commitIndex, index) };
     return { index, term };
   }
 }

@@ -1,9 +1,9 @@
+import { listed } from '../../base/node-names.ts';
 import { configurationOf, detailOf } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeId } from '../../raft/state/types.ts';
+import { notConnected } from '../../transport/link-problems.ts';
 import type { InitialMember, Parts } from '../parts.ts';
-import type { LifecycleMessage } from '../peers/messages.ts';
-import { sendMessage } from '../peers/wire.ts';
 import type { Neighbours } from './neighbours.ts';
 import { newClusterId } from './new-ids.ts';
 import type { PeerSelection } from './peer-selection.ts';
@@ -37,22 +37,6 @@ const LISTEN_ELECTION_TIMEOUTS = 1;
  * its file lacks.
  */
 const ALONE_ELECTION_TIMEOUTS = 3;
-/** Why what this node's file lists can't be the whole cluster. No cluster begins then. */
-export type Contradiction =
-  /** These nodes of the cluster's name are not in the file. */
-  | { readonly kind: 'unknownPeers'; readonly ids: readonly NodeId[] }
-  /** `peer` was started to join a cluster that exists. */
-  | { readonly kind: 'joiner'; readonly peer: NodeId }
-  /** `peer` knows of other nodes than this one. */
-  | { readonly kind: 'otherNodes'; readonly peer: NodeId; readonly theirs: NodeId[]; readonly own: NodeId[] };
-
-/** For what an uninitialized node waits. */
-export type Waiting =
-  | { readonly kind: 'toBeAdded' }
-  | { readonly kind: 'links'; readonly missing: readonly NodeId[] }
-  /** These nodes belong to a cluster. */
-  | { readonly kind: 'leader'; readonly members: readonly NodeId[] }
-  | { readonly kind: 'others' };
 
 /** An uninitialized node first only listens. Then it may begin a cluster, until it is about to belong to one. */
 type Phase = 'listening' | 'ready' | 'joining';
@@ -68,7 +52,6 @@ export class Bootstrap {
   #listensUntilMs = Number.POSITIVE_INFINITY;
   readonly #neighbours: Neighbours;
   readonly #unknownPeers: UnknownPeers;
-  #announcedAtMs = 0;
 
   constructor(parts: Parts, core: CoreView, peers: Pick<PeerSelection, 'isLost'>, neighbours: Neighbours) {
     const { initial, timing } = parts;
@@ -100,62 +83,34 @@ export class Bootstrap {
     this.#phase = 'joining';
   }
 
-  tick(nowMs: number): void {
-    if (this.#unknownPeers.forget(nowMs, this.#isInCluster())) this.announce();
-    if (this.#phase === 'listening' && nowMs >= this.#listensUntilMs) {
-      this.#phase = 'ready';
-      this.announce();
-    }
-    // While no leader is known, the other nodes may know members that this node does not, and answer with them.
-    const { rights, term, leader } = this.#core;
-    const seeksOthers = rights.lifecycle === 'uninitialized' || term === 0 || leader === NO_NODE;
-    if (!seeksOthers || nowMs - this.#announcedAtMs < this.#parts.timing.electionTimeoutMs) return;
-    this.#announcedAtMs = nowMs;
-    this.announce();
+  /**
+   * An uninitialized node tells nothing while it listens. Otherwise another could bootstrap before this one has heard
+   * of all members.
+   */
+  get isSilent(): boolean {
+    return this.#core.rights.lifecycle === 'uninitialized' && this.#phase !== 'ready';
   }
 
-  linkUp(peer: NodeId): void {
-    this.#tell([peer]);
+  /** The nodes that this one would begin a cluster with, or that have asked it for a link; ascending. */
+  get knownNodes(): NodeId[] {
+    const initial = this.#initialMembers?.map(({ id }) => id) ?? [];
+    return [...new Set([...initial, ...this.#unknownPeers.ids])].sort((a, b) => a - b);
+  }
+
+  /** Returns whether this node has news for the others. */
+  tick(nowMs: number): boolean {
+    const hasForgotten = this.#unknownPeers.forget(nowMs, this.#isInCluster());
+    if (this.#phase !== 'listening' || nowMs < this.#listensUntilMs) return hasForgotten;
+    this.#phase = 'ready';
+    return true;
   }
 
   /**
    * A node of this cluster's name that is no peer asked for a link: a member that this node's file lacks, or a node
-   * whose file lists this one, but not the other way round.
+   * whose file lists this one, but not the other way round. Returns whether that is news.
    */
-  unknownPeer(id: NodeId): void {
-    if (!this.#isInCluster() && this.#unknownPeers.add(id, this.#parts.clock.monotonicMs())) this.announce();
-  }
-
-  /** The lifecycle status, or what this node knows of others, has changed. */
-  announce(): void {
-    this.#tell(this.#neighbours.links.keys());
-  }
-
-  /**
-   * A node that still listens tells nothing; otherwise another could
-   * bootstrap before this one has heard of all members.
-   *
-   * How the cluster began is told only by members in term 0. Once there is a term, a majority has come in by it, so the
-   * others can wait for a leader. And an old copy of a directory, from before it came in, must not come in a second
-   * time: it would have forgotten its promises.
-   */
-  #tell(peers: Iterable<NodeId>): void {
-    const { term, log, rights } = this.#core;
-    const { lifecycle, directoryId } = rights;
-    if (lifecycle === 'uninitialized' && this.#phase !== 'ready') return;
-    const message: LifecycleMessage = {
-      kind: 'lifecycle',
-      lifecycle,
-      directoryId,
-      nodes: this.#known(),
-      first: term === 0 && log.lastIndex === 0 ? this.#parts.meta.first : null,
-    };
-    for (const peer of peers) sendMessage(this.#parts, peer, message);
-  }
-
-  #known(): NodeId[] {
-    const initial = this.#initialMembers?.map(({ id }) => id) ?? [];
-    return [...new Set([...initial, ...this.#unknownPeers.ids])].sort((a, b) => a - b);
+  unknownPeer(id: NodeId): boolean {
+    return !this.#isInCluster() && this.#unknownPeers.add(id, this.#parts.clock.monotonicMs());
   }
 
   /** The first configuration of a cluster that this node is to begin or to come in by; null if there is none now. */
@@ -173,7 +128,7 @@ export class Bootstrap {
 
   #mayBootstrap(initialMembers: readonly InitialMember[]): boolean {
     const core = this.#core;
-    if (this.#phase !== 'ready' || this.#findContradiction() !== null) return false;
+    if (this.#phase !== 'ready' || this.#findContradiction() !== '') return false;
     return initialMembers.every(
       ({ id }) => id === core.id || (id > core.id && this.#neighbours.heard.get(id)?.lifecycle === 'uninitialized'),
     );
@@ -189,36 +144,41 @@ export class Bootstrap {
     return configurationOf(ids, details, newClusterId(this.#parts.random));
   }
 
-  #findContradiction(): Contradiction | null {
+  /** Why what this node's file lists can't be the whole cluster; empty if it can. No cluster begins then. */
+  #findContradiction(): string {
     const unknown = this.#unknownPeers.ids;
-    if (unknown.length > 0) return { kind: 'unknownPeers', ids: unknown };
-    if (this.#core.rights.lifecycle !== 'uninitialized' || this.#initialMembers === null) return null;
-    const own = this.#known();
+    if (unknown.length > 0)
+      return `${listed(unknown)} of this cluster ${unknown.length > 1 ? 'are' : 'is'} not in the configuration file`;
+    if (this.#core.rights.lifecycle !== 'uninitialized' || this.#initialMembers === null) return '';
+    const own = this.knownNodes;
     for (const [peer, { lifecycle, nodes }] of this.#neighbours.heard) {
       if (lifecycle !== 'uninitialized' || isSame(nodes, own)) continue;
-      return nodes.length === 0 ? { kind: 'joiner', peer } : { kind: 'otherNodes', peer, theirs: [...nodes], own };
+      if (nodes.length === 0) return `node ${peer} was started with --join: it waits for a cluster that exists`;
+      return `the configuration files differ: node ${peer} knows of ${listed(nodes)}, this node of ${listed(own)}`;
     }
-    return null;
+    return '';
   }
 
   /** The contradiction to show to an operator: none once there is a leader. */
-  get contradiction(): Contradiction | null {
-    return this.#isInCluster() || this.#core.leader !== NO_NODE ? null : this.#findContradiction();
+  get contradiction(): string {
+    return this.#isInCluster() || this.#core.leader !== NO_NODE ? '' : this.#findContradiction();
   }
 
-  /** Null if this node is not uninitialized. */
-  get waitsFor(): Waiting | null {
+  /** For what this node waits, in words; empty if it is not uninitialized. */
+  get waitingFor(): string {
     const { id: self, rights } = this.#core;
-    if (rights.lifecycle !== 'uninitialized') return null;
-    if (this.#initialMembers === null) return { kind: 'toBeAdded' };
+    const { links, heard } = this.#neighbours;
+    if (rights.lifecycle !== 'uninitialized') return '';
+    if (this.#initialMembers === null)
+      return `this node is not a member of a cluster yet; to add it: raftkv member add ${self}`;
     const missing = this.#initialMembers
-      .map(({ id }) => id)
-      .filter((id) => id !== self && !this.#neighbours.links.has(id));
-    if (missing.length > 0) return { kind: 'links', missing };
-    const members = [...this.#neighbours.heard]
-      .filter(([, { lifecycle }]) => lifecycle !== 'uninitialized')
-      .map(([id]) => id);
-    return members.length > 0 ? { kind: 'leader', members } : { kind: 'others' };
+      .filter(({ id }) => id !== self && !links.has(id))
+      .map(({ id }) => ({ id, ...this.#parts.transport.problemOf(id) }));
+    if (missing.length > 0)
+      return `a new cluster is bootstrapped once all its initial members are connected; ${notConnected(missing)}`;
+    const members = [...heard].filter(([, { lifecycle }]) => lifecycle !== 'uninitialized').map(([id]) => id);
+    if (members.length === 0) return 'the initial members of this new cluster are about to bootstrap it';
+    return `${listed(members)} ${members.length > 1 ? 'belong' : 'belongs'} to a cluster: this node waits for its leader`;
   }
 
   #isInCluster(): boolean {

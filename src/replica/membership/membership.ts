@@ -1,12 +1,12 @@
 import { createRateLimitedLog } from '../../base/logger.ts';
 import { comesFromLeader } from '../../raft/messages.ts';
-import { type ClusterId, type Message, NO_CLUSTER, type NodeId } from '../../raft/state/types.ts';
+import { type ClusterId, type Message, NO_CLUSTER, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { MetaState } from '../../storage/meta.ts';
 import { Component, type PeerHello } from '../component.ts';
 import type { ReplicaInput } from '../node-loop.ts';
-import type { OwnerParts } from '../parts.ts';
 import type { LifecycleMessage, MembersNews } from '../peers/messages.ts';
+import { sendMessage } from '../peers/wire.ts';
 import { Bootstrap } from './bootstrap.ts';
 import { Neighbours } from './neighbours.ts';
 import { newDirectoryId } from './new-ids.ts';
@@ -21,7 +21,7 @@ const META_WAITS = new Error('disk full: this node cannot record its place in th
  *   uninitialized ── first configuration, drawn or told (`Bootstrap`) ──▶ normal
  *        └── heard the leader of an existing cluster ──▶ recovering ── named by a committed configuration ──▶ normal
  */
-export class Membership extends Component<OwnerParts> {
+export class Membership extends Component<'meta'> {
   readonly neighbours = new Neighbours(this.core);
   readonly #peers = new PeerSelection(this.parts, this.core);
   readonly bootstrap = new Bootstrap(this.parts, this.core, this.#peers, this.neighbours);
@@ -30,6 +30,7 @@ export class Membership extends Component<OwnerParts> {
   /** What has found the disk full, and when it is tried again. */
   readonly #retries: (() => void)[] = [];
   #retryAtMs = 0;
+  #announcedAtMs = 0;
   readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
 
   /** To be called once other nodes can link with this one. */
@@ -40,7 +41,7 @@ export class Membership extends Component<OwnerParts> {
 
   override linkUp(peer: NodeId, { clusterId }: PeerHello): void {
     this.neighbours.linkUp(peer, clusterId);
-    this.bootstrap.linkUp(peer);
+    this.#tell([peer]);
   }
 
   override linkLost(peer: NodeId): void {
@@ -49,7 +50,7 @@ export class Membership extends Component<OwnerParts> {
 
   /** A node of this cluster's name that is no peer asked for a link. */
   unknownPeer(peer: NodeId): void {
-    this.bootstrap.unknownPeer(peer);
+    if (this.bootstrap.unknownPeer(peer)) this.#announce();
   }
 
   receive(peer: NodeId, message: LifecycleMessage | MembersNews): void {
@@ -65,9 +66,32 @@ export class Membership extends Component<OwnerParts> {
   override tick(nowMs: number): void {
     if (nowMs >= this.#retryAtMs) for (const retry of this.#retries.splice(0)) retry();
     this.#peers.tick(nowMs);
-    this.bootstrap.tick(nowMs);
+    // While no leader is known, the other nodes may know members that this node does not, and answer with them.
+    const isDue = this.core.leader === NO_NODE && nowMs - this.#announcedAtMs >= this.parts.timing.electionTimeoutMs;
+    if (this.bootstrap.tick(nowMs) || isDue) this.#announce();
     this.#beginIfDecided();
     this.#persistOnlyVoter();
+  }
+
+  #announce(): void {
+    this.#announcedAtMs = this.parts.clock.monotonicMs();
+    this.#tell(this.neighbours.links.keys());
+  }
+
+  /**
+   * Tells `peers` what this data directory is.
+   *
+   * How the cluster began is told only by members in term 0. Once there is a term, a majority has come in by it, so the
+   * others can wait for a leader. And an old copy of a directory, from before it came in, must not come in a second
+   * time: it would have forgotten its promises.
+   */
+  #tell(peers: Iterable<NodeId>): void {
+    if (this.bootstrap.isSilent) return;
+    const { term, log, rights } = this.core;
+    const { lifecycle, directoryId } = rights;
+    const first = term === 0 && log.lastIndex === 0 ? this.parts.meta.first : null;
+    const message = { kind: 'lifecycle', lifecycle, directoryId, nodes: this.bootstrap.knownNodes, first } as const;
+    for (const peer of peers) sendMessage(this.parts, peer, message);
   }
 
   /**
@@ -121,6 +145,10 @@ export class Membership extends Component<OwnerParts> {
     const tellCore = () => {
       if (change.clusterId !== undefined) this.parts.transport.setClusterId(change.clusterId);
       this.loop.put(input);
+      this.loop.onceTaken(() => {
+        this.configurationChanged();
+        this.#announce();
+      });
     };
     this.parts.meta.persist(change).then(
       () => this.loop.run(tellCore),
@@ -137,11 +165,6 @@ export class Membership extends Component<OwnerParts> {
     this.#rateLimitedLog.warn('meta', META_WAITS, {});
     this.#retries.push(retry);
     this.#retryAtMs = this.parts.clock.monotonicMs() + this.parts.timing.electionTimeoutMs;
-  }
-
-  lifecycleChanged(): void {
-    this.configurationChanged();
-    this.bootstrap.announce();
   }
 
   configurationChanged(): void {

@@ -1,12 +1,12 @@
 import { RaftkvError } from '../../base/errors.ts';
+import { listed } from '../../base/node-names.ts';
 import { highestLevel, levelFor, thisProgram } from '../../base/versions.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import { Component, type PeerHello } from '../component.ts';
-import { listed } from '../health/health.ts';
 import { LeaderEntry } from '../leader-entry.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
-import type { NextLevel } from '../types.ts';
+import type { NextLevel } from '../replica.ts';
 import { askLeader, mustLead } from './leader-requests.ts';
 
 /** What the last hello of a member has said. */

@@ -1,7 +1,7 @@
 import { detailOf, members } from '../../raft/state/configuration.ts';
 import { type MemberChange, type MemberChangeOutcome, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
-import type { MembersView, MemberView } from '../types.ts';
+import type { MembersView, MemberView } from '../replica.ts';
 import { askLeader, mustLead, type Refusal, RefusedError } from './leader-requests.ts';
 
 /**

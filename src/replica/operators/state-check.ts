@@ -7,10 +7,9 @@ import type { Configuration, NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import { LeaderEntry } from '../leader-entry.ts';
 import { onceDone } from '../node-loop.ts';
-import type { OwnerParts } from '../parts.ts';
 import type { StateDigestMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
-import type { CheckOutcome } from '../types.ts';
+import type { CheckOutcome } from '../replica.ts';
 import { askLeader, mustLead, RefusedError } from './leader-requests.ts';
 import { DIVERGED_REMEDY, leaveService } from './leave-service.ts';
 
@@ -34,11 +33,10 @@ const RETRY_MS = 1_000;
  */
 const CHECK_MS_MAX = 60_000;
 const CHECK_MS_PER_ITEM = 0.01;
-const UNCOMPARED = { TIMEOUT: 'the checkpoint was not committed in time', STOPPING: 'this node is stopping' };
 /** In a digest message: this replica has no digest of that entry. */
 const UNKNOWN = '';
 
-export class StateCheck extends Component<OwnerParts> {
+export class StateCheck extends Component<'meta' | 'transport'> {
   /** This replica's own digest while it is computed. */
   #running: StateDigest | null = null;
   /** The checkpoint that is compared: the newest that this replica has applied. */
@@ -79,7 +77,8 @@ export class StateCheck extends Component<OwnerParts> {
       giveUp: (why, text) => {
         // The digests of an earlier checkpoint would pass for those of the present state.
         if (this.#index >= sinceIndex) return this.#outcome();
-        const what = why === 'BUSY' ? text : `no states were compared, because ${UNCOMPARED[why]}`;
+        const what =
+          why === 'BUSY' ? text : 'no states were compared, because the checkpoint was not committed in time';
         throw new RefusedError('CHECK_REFUSED', why, what, 'Try again; `raftkv status` shows what is missing.');
       },
     }).finally(() => this.#requests--);
@@ -193,6 +192,7 @@ export class StateCheck extends Component<OwnerParts> {
     // This node differs and leaves service, so no later outcome will come.
     if (outcome.digest !== UNKNOWN && outcome.nodes.some(({ id, differs }) => id === core.id && differs))
       return outcome;
+    // Also if this node stops: a check changes nothing, so the operator can ask the next leader.
     mustLead(this.loop);
     if (this.#running !== null) return undefined;
     // A node that is not linked can tell nothing, so the leader does not wait for it.

@@ -7,19 +7,24 @@ import { CommitNews } from './commit-news.ts';
 import type { ClockedReply } from './messages.ts';
 import { sendMessage } from './wire.ts';
 
+/** Told of each heartbeat that has left. */
+interface HeartbeatListener {
+  heartbeatSent(heartbeat: Heartbeat): void;
+}
+
 /**
- * Sends the messages of the core, and adds what the core does not know. It holds `commit` messages back until the end
- * of the turn (`CommitNews`), measures how long heartbeats take, and writes this node's time into replies to them.
+ * Sends the messages of the core. It holds `commit` messages back until the end of the turn (`CommitNews`), and adds to
+ * replies to heartbeats what the core does not know.
  */
 export class Sender extends Component {
   readonly #view: Pick<StoreView, 'isFollowed'>;
+  readonly #clusterClock: HeartbeatListener;
   readonly #commitNews = new CommitNews();
-  /** By peer: the heartbeat whose round trip is measured, one at a time. */
-  readonly #timed = new Map<NodeId, { readonly term: number; readonly round: number; readonly sentAtMs: number }>();
 
-  constructor(parts: Parts, loop: Loop, view: Pick<StoreView, 'isFollowed'>) {
+  constructor(parts: Parts, loop: Loop, view: Pick<StoreView, 'isFollowed'>, clusterClock: HeartbeatListener) {
     super(parts, loop);
     this.#view = view;
+    this.#clusterClock = clusterClock;
   }
 
   send(message: Message): void {
@@ -29,7 +34,7 @@ export class Sender extends Component {
         this.#commitNews.hold(message);
         return;
       case 'heartbeat':
-        if (sendMessage(parts, message.to, message)) this.#startTiming(message);
+        if (sendMessage(parts, message.to, message)) this.#clusterClock.heartbeatSent(message);
         return;
       case 'heartbeatReply':
         // The spread comes last, because Node.js 20 takes microseconds for properties after one.
@@ -46,30 +51,18 @@ export class Sender extends Component {
     sendMessage(parts, message.to, message);
   }
 
-  #startTiming({ to, term, round }: Heartbeat): void {
-    if (this.#timed.get(to)?.term === term) return;
-    this.#timed.set(to, { term, round, sentAtMs: this.parts.clock.monotonicMs() });
+  heartbeatAnswered({ from, isFollowed }: ClockedReply): void {
+    this.#commitNews.follow(from, isFollowed);
   }
 
-  /**
-   * Returns when the heartbeat was sent that a peer has answered; null if it was not the timed one. Replies come in
-   * order, so a reply to a later heartbeat shows that the timed one is lost.
-   */
-  heartbeatAnswered({ from: peer, round, isFollowed }: ClockedReply): number | null {
-    this.#commitNews.follow(peer, isFollowed);
-    const timed = this.#timed.get(peer);
-    if (timed === undefined || round < timed.round) return null;
-    this.#timed.delete(peer);
-    if (round > timed.round) return null;
-    const { clock, metrics } = this.parts;
-    metrics.roundTrip(peer, clock.monotonicMs() - timed.sentAtMs);
-    return timed.sentAtMs;
+  /** The appends of this turn go first: they say what is committed, which may be enough. */
+  endTurn(): void {
+    this.loop.onceTaken(this.#sendCommits);
   }
 
-  /** To be called after the appends of a turn were sent: they say what is committed, which may be enough. */
-  sendCommits(): void {
+  readonly #sendCommits = (): void => {
     for (const peer of this.#commitNews.waiting) this.#sendCommit(peer);
-  }
+  };
 
   #sendCommit(peer: NodeId): void {
     const message = this.#commitNews.take(peer);

@@ -2,7 +2,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import { encodeSnapshotTrailer, readSnapshotTrailer, SNAPSHOT_TRAILER_BYTES } from '../../storage/snapshots/format.ts';
 import { snapshotDamaged } from '../../storage/snapshots/reader.ts';
 import type { SnapshotInfo, Snapshots } from '../../storage/snapshots/types.ts';
-import type { Backup, Replica } from '../types.ts';
+import type { Backup, Replica } from '../replica.ts';
 
 /** Backups: snapshot files of this node, read by others. */
 

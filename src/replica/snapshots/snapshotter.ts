@@ -3,11 +3,11 @@ import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { SnapshotInfo, SnapshotWriter } from '../../storage/snapshots/types.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
-import type { OwnerParts } from '../parts.ts';
+import type { Parts } from '../parts.ts';
 import type { Applier } from '../writes/applier.ts';
 
 /**
- * This folder takes, sends and receives snapshots. The state of a received one is installed in `EffectHandler`.
+ * This folder takes, sends and receives snapshots. The state of a received one is installed by `Applier`.
  *
  *   own state ─▶ snapshotter.ts ─▶ file ─▶ server.ts ═ bulk link ═▶ fetcher.ts ─▶ file ─▶ state-loader.ts ─▶ state
  *                                   └───▶ backup.ts
@@ -30,8 +30,8 @@ const EARLIEST_SHARE = 0.75;
 /** How often the log is compacted: to measure its tail is to look at each entry in it, some thousands. */
 const COMPACTION_INTERVAL_MS = 1000;
 
-export class Snapshotter extends Component<OwnerParts> {
-  readonly #applier: Applier;
+export class Snapshotter extends Component<'wal'> {
+  readonly #applier: Pick<Applier, 'bytesApplied'>;
   /** The snapshot that is being written. */
   #running: Promise<SnapshotInfo | null> | null = null;
   /** `Applier.bytesApplied` as of the newest snapshot. Negative if the snapshot is older than this process. */
@@ -40,7 +40,7 @@ export class Snapshotter extends Component<OwnerParts> {
   #compactedAtMs = Number.NEGATIVE_INFINITY;
 
   /** @param bytesSince the length of the log behind the newest snapshot */
-  constructor(parts: OwnerParts, loop: Loop, applier: Applier, bytesSince: number) {
+  constructor(parts: Parts<'wal'>, loop: Loop, applier: Pick<Applier, 'bytesApplied'>, bytesSince: number) {
     super(parts, loop);
     this.#applier = applier;
     this.#bytesAtSnapshot = -bytesSince;
@@ -67,18 +67,16 @@ export class Snapshotter extends Component<OwnerParts> {
     if (nowMs - this.#compactedAtMs >= COMPACTION_INTERVAL_MS) this.#compact();
   }
 
-  /** Asks the core to drop its log up to the newest snapshot, but for a tail. `compactFile` follows. */
+  /** Asks the core to drop its log up to the newest snapshot, but for a tail. The log file drops what the core has. */
   #compact(): void {
     const { wal, limits, clock, snapshots } = this.parts;
     this.#compactedAtMs = clock.monotonicMs();
     const newest = snapshots.newest?.index ?? 0;
     const isDone = newest <= this.core.log.snapshotIndex;
     this.loop.put({ kind: 'compact', index: isDone ? newest : Math.min(newest, wal.indexBehind(limits.logTailBytes)) });
-  }
-
-  /** The core has dropped as much of its log as it can do without. The log file drops the same. */
-  compactFile(): void {
-    this.parts.wal.compact(this.core.log.snapshotIndex, this.#thresholdBytes()).catch((error) => this.loop.fail(error));
+    this.loop.onceTaken(() => {
+      wal.compact(this.core.log.snapshotIndex, this.#thresholdBytes()).catch((error) => this.loop.fail(error));
+    });
   }
 
   /**

@@ -1,7 +1,8 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { createRateLimitedLog } from '../../base/logger.ts';
-import type { NodeId } from '../../raft/state/types.ts';
+import type { Heartbeat, NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
+import type { ClockedReply } from '../peers/messages.ts';
 
 /**
  * The time that a leader writes into its entries: that of its own clock, unless a majority of the voters' clocks shows
@@ -15,7 +16,7 @@ import { Component } from '../component.ts';
  * as old as the pause (docs/why/time.md, "A leader waits until it knows a majority of the clocks").
  */
 
-/** How often the leader checks for wrong clocks. It gets a sample of each clock with the replies to its heartbeats. */
+/** How often the leader checks for wrong clocks. Samples come more often: see `heartbeatSent`. */
 const SKEW_CHECK_INTERVAL_MS = 1_000;
 /** An older reply no longer counts: clocks run at different speeds. */
 const REPLY_AGE_MS_MAX = 10_000;
@@ -50,6 +51,8 @@ export class ClusterClock extends Component {
   readonly #replyAgeMsMax = Math.max(REPLY_AGE_MS_MAX, 2 * this.parts.timing.electionTimeoutMs);
   /** A reply that takes longer does not count. It must be longer than the round trip of a slow link. */
   readonly #roundTripMsMax = Math.max(SKEW_MS_MAX, this.parts.timing.electionTimeoutMs);
+  /** By peer: the heartbeat whose reply is the next sample of its clock, one at a time. */
+  readonly #timed = new Map<NodeId, { readonly term: number; readonly round: number; readonly sentAtMs: number }>();
   readonly #replies = new Map<NodeId, Reply>();
   /** When this leader last checked for wrong clocks, by the monotonic clock. */
   #checkedAtMs = Number.NEGATIVE_INFINITY;
@@ -69,11 +72,25 @@ export class ClusterClock extends Component {
     return this.core.leading === null ? [] : this.#wrongClocks;
   }
 
+  heartbeatSent({ to, term, round }: Pick<Heartbeat, 'to' | 'term' | 'round'>): void {
+    if (this.#timed.get(to)?.term === term) return;
+    this.#timed.set(to, { term, round, sentAtMs: this.parts.clock.monotonicMs() });
+  }
+
+  heartbeatAnswered({ from, round, wallMs }: Pick<ClockedReply, 'from' | 'round' | 'wallMs'>): void {
+    const timed = this.#timed.get(from);
+    if (timed === undefined || round < timed.round) return;
+    this.#timed.delete(from);
+    // Replies come in order, so a reply to a later heartbeat shows that the timed one is lost.
+    if (round === timed.round) this.#addSample(from, wallMs, timed.sentAtMs);
+  }
+
   /** The clock of `peer` showed `wallMs` when it answered a heartbeat that had left at `askedAtMs`. */
-  receive(peer: NodeId, wallMs: number, askedAtMs: number): void {
+  #addSample(peer: NodeId, wallMs: number, askedAtMs: number): void {
     const nowMs = this.parts.clock.monotonicMs();
     this.#noticeJump(nowMs);
     const roundTripMs = nowMs - askedAtMs;
+    this.parts.metrics.roundTrip(peer, roundTripMs);
     // A late reply shows an old time. It may have waited in the socket while this process was paused.
     if (roundTripMs > this.#roundTripMsMax) return;
     if (askedAtMs < this.#jumpedAtMs) return;

@@ -56,7 +56,10 @@ export class Expiry extends Component {
     this.#cancelTimer();
   }
 
-  /** On a leader: appends an entry if an item is due, or sets a timer if one soon is. */
+  /**
+   * On a leader: appends an entry if an item is due, or sets a timer if one soon is. To be called before the core is
+   * asked for a read, too. Otherwise the read could show an item whose timer is late.
+   */
   expireDue(): void {
     const eventMs = this.parts.stateMachine.nextEventMs();
     if (eventMs === Number.POSITIVE_INFINITY || !this.loop.acceptsProposals || this.#entry.isOnItsWay) return;

@@ -6,7 +6,7 @@ import type { Entry } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import { applyEntry } from '../log/apply-entry.ts';
 import { type Loop, onceDone } from '../node-loop.ts';
-import type { OwnerParts } from '../parts.ts';
+import type { Parts } from '../parts.ts';
 import type { OwnBatch } from './own-batch.ts';
 import type { Proposer } from './proposer.ts';
 
@@ -46,7 +46,7 @@ type Phase =
   /** The next entries are being read from disk. */
   | 'reading';
 
-export class Applier extends Component<OwnerParts> implements Pace {
+export class Applier extends Component<'stateMachine'> implements Pace {
   /** Bytes of the entries that were applied since the start. */
   bytesApplied = 0;
   readonly stepBytes = this.parts.limits.applyStepBytes;
@@ -59,7 +59,7 @@ export class Applier extends Component<OwnerParts> implements Pace {
   /** Entries that were read from disk and are not applied yet, the next one last. */
   #fromDisk: Buffer[] = [];
 
-  constructor(parts: OwnerParts, loop: Loop, proposer: Proposer, checkpoints: CheckpointListener) {
+  constructor(parts: Parts<'stateMachine'>, loop: Loop, proposer: Proposer, checkpoints: CheckpointListener) {
     super(parts, loop);
     this.#proposer = proposer;
     this.#checkpoints = checkpoints;

@@ -1,7 +1,7 @@
 import { setBatchSession } from '../../kv/operations/batch.ts';
 import type { Item, ResultCode, ResultSink } from '../../kv/operations/operations.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
-import type { Failure, WriteCompletion } from '../types.ts';
+import type { Failure, WriteCompletion } from '../replica.ts';
 
 const NOBODY: readonly WriteCompletion[] = [];
 

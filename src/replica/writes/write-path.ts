@@ -2,7 +2,7 @@ import { BatchBuilder } from '../../kv/operations/batch-builder.ts';
 import type { WriteCommand } from '../../kv/operations/operations.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { Component } from '../component.ts';
-import type { Failure, WriteCompletion } from '../types.ts';
+import type { Failure, WriteCompletion } from '../replica.ts';
 import { OwnBatch } from './own-batch.ts';
 import { Queue } from './queue.ts';
 

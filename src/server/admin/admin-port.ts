@@ -11,7 +11,7 @@ import {
   type PortTls,
   secure,
 } from '../../base/tls.ts';
-import type { Replica, ReplicaStatus } from '../../replica/types.ts';
+import type { Replica, ReplicaStatus } from '../../replica/replica.ts';
 import type { Credentials } from '../access/credentials.ts';
 import type { ClusterFeed } from '../feed/feed.ts';
 import type { Reading } from '../feed/reading.ts';

@@ -5,7 +5,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import { NODE_ID_MAX } from '../../base/node-names.ts';
 import type { MemberChange } from '../../raft/state/types.ts';
 import { NotLeaderError, type Refusal, RefusedError } from '../../replica/operators/leader-requests.ts';
-import type { CheckOutcome, MembersView, Replica } from '../../replica/types.ts';
+import type { CheckOutcome, MembersView, Replica } from '../../replica/replica.ts';
 import { type Answer, type FailureBody, failure, failureOf, readBody } from './answers.ts';
 
 /**

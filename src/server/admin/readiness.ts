@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts';
-import { notConnected } from '../../replica/health/health.ts';
-import type { ReadCompletion, Replica, ReplicaStatus } from '../../replica/types.ts';
+import type { ReadCompletion, Replica, ReplicaStatus } from '../../replica/replica.ts';
+import { notConnected } from '../../transport/link-problems.ts';
 
 /** Whether this node can serve now, and if not, why. `reason` is empty if it can. */
 export interface Readiness {

@@ -2,7 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Clock } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
-import type { Backup, Replica } from '../../replica/types.ts';
+import type { Backup, Replica } from '../../replica/replica.ts';
 import { failure, failureOf, send } from './answers.ts';
 
 /**

@@ -7,7 +7,7 @@ import { SaslParser, TextLoginParser } from '../../memcached/login.ts';
 import { Output } from '../../memcached/output.ts';
 import { RequestParser } from '../../memcached/parser.ts';
 import { TOO_MANY_CONNECTIONS } from '../../memcached/replies.ts';
-import type { Replica } from '../../replica/types.ts';
+import type { Replica } from '../../replica/replica.ts';
 import type { Credentials } from '../access/credentials.ts';
 import { createDoorkeeper, type HttpAccess } from '../access/http-access.ts';
 import { Followers } from '../followers/followers.ts';

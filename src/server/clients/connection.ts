@@ -6,7 +6,7 @@ import type { Stat } from '../../memcached/items.ts';
 import type { Output } from '../../memcached/output.ts';
 import { HAS_STOPPED, NOTHING, NOTICE_PROMISED, OK, TOO_MANY_WATCHERS } from '../../memcached/replies.ts';
 import { Command, type Request } from '../../memcached/request.ts';
-import type { Replica } from '../../replica/types.ts';
+import type { Replica } from '../../replica/replica.ts';
 import { kindOf } from '../requests/requests.ts';
 import { noticePromised } from '../requests/session-answers.ts';
 import type { AnswerContext } from '../requests/slots.ts';

@@ -1,5 +1,5 @@
 import { Op } from '../../kv/operations/operations.ts';
-import type { Failure, Replica } from '../../replica/types.ts';
+import type { Failure, Replica } from '../../replica/replica.ts';
 import { kindOf, proposeRead } from '../requests/requests.ts';
 import type { Slot, SlotQueue } from '../requests/slots.ts';
 

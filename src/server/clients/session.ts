@@ -1,7 +1,7 @@
 import { Op, type SessionPlace, WriteCommand } from '../../kv/operations/operations.ts';
 import { BAD_LINE, NO_SESSION, SESSION_ENDED, SESSIONS_NOT_READY } from '../../memcached/replies.ts';
 import { Command, type Request } from '../../memcached/request.ts';
-import type { Replica, WriteCompletion } from '../../replica/types.ts';
+import type { Replica, WriteCompletion } from '../../replica/replica.ts';
 import { type Proposer, propose } from '../requests/requests.ts';
 import { historyOf } from '../requests/session-answers.ts';
 import type { Slot } from '../requests/slots.ts';

@@ -1,7 +1,7 @@
 import { hostAndPort } from '../../base/addresses.ts';
 import type { Stat } from '../../memcached/items.ts';
 import { BAD_STATS_DETAIL, ERROR, OK, PROTOCOL_VERSION, RESET } from '../../memcached/replies.ts';
-import type { Replica } from '../../replica/types.ts';
+import type { Replica } from '../../replica/replica.ts';
 import { newCounters } from '../requests/slots.ts';
 import { PREFIX_DELIMITER, type PrefixCounts } from '../sharing/prefix-counts.ts';
 import type { Connection } from './connection.ts';

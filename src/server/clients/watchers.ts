@@ -2,7 +2,7 @@ import type { Change, ChangeObserver } from '../../kv/changes.ts';
 import type { ResultCode } from '../../kv/operations/operations.ts';
 import { encodeKey, secondsLeft } from '../../memcached/items.ts';
 import type { Output } from '../../memcached/output.ts';
-import type { Replica } from '../../replica/types.ts';
+import type { Replica } from '../../replica/replica.ts';
 import type { Counters, FoundItem } from '../requests/slots.ts';
 import type { ClientLimits } from '../sharing/limits.ts';
 

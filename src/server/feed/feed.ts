@@ -1,11 +1,11 @@
 import type { Clock } from '../../base/clock.ts';
 import { members } from '../../raft/state/configuration.ts';
 import type { NodeId } from '../../raft/state/types.ts';
-import type { Tracers } from '../../replica/assembly/node-replica.ts';
 import type { PeerMonitor, SampleHandler } from '../../replica/peers/peer-monitor.ts';
 import { Past } from './past.ts';
 import type { Reading } from './reading.ts';
 import { sampleOf } from './sample.ts';
+import type { Tracers } from './tracers.ts';
 import {
   type ClusterView,
   ELECTIONS_TOLD_MAX,

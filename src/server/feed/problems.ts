@@ -1,5 +1,4 @@
-import { reasonOf } from '../../replica/health/health.ts';
-import type { MissingPeer } from '../../replica/types.ts';
+import { type MissingPeer, reasonOf } from '../../transport/link-problems.ts';
 
 /**
  * What is wrong in a cluster, from what its nodes say of themselves. `raftkv status` and the live view name the same

@@ -1,7 +1,7 @@
 import type { Clock } from '../../base/clock.ts';
 import { expiryMsOf, type TlsIdentity } from '../../base/tls.ts';
 import type { ReplicaMetrics } from '../../replica/metrics.ts';
-import type { MembersView, Replica, ReplicaStatus } from '../../replica/types.ts';
+import type { MembersView, Replica, ReplicaStatus } from '../../replica/replica.ts';
 import type { TcpTransport } from '../../transport/transport.ts';
 import type { ClientPort } from '../clients/client-port.ts';
 

@@ -1,5 +1,5 @@
 import type { ReplicaMetrics } from '../../replica/metrics.ts';
-import type { MembersView, ReplicaStatus } from '../../replica/types.ts';
+import type { MembersView, ReplicaStatus } from '../../replica/replica.ts';
 import { type Counters, newCounters } from '../requests/slots.ts';
 import type { Reading } from './reading.ts';
 import type { NodeSample } from './types.ts';

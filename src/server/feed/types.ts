@@ -1,6 +1,6 @@
 import * as z from 'zod/mini';
 import { MEMBERS_MAX } from '../../raft/state/configuration.ts';
-import { ELECTION_EVENTS, ELECTION_STEPS_MAX, ELECTIONS_TRACED_MAX } from '../../replica/tracing/election-tracer.ts';
+import { ELECTION_EVENTS, ELECTION_STEPS_MAX, ELECTIONS_TRACED_MAX } from './election-tracer.ts';
 
 /**
  * What `GET /events` sends: the cluster as one node sees it. Each node describes itself in a `NodeSample`. The node
@@ -158,7 +158,7 @@ export const nodeSampleSchema = z.object({
   ),
   /**
    * What the node did in the last elections in which it took part, oldest first. The steps and what their fields mean
-   * are those of `src/replica/tracing/election-tracer.ts`.
+   * are those of `src/server/feed/election-tracer.ts`.
    */
   electionSteps: z.optional(
     objects(ELECTIONS_TRACED_MAX, {

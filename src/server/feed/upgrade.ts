@@ -1,5 +1,5 @@
-import { listed } from '../../replica/health/health.ts';
-import type { NextLevel } from '../../replica/types.ts';
+import { listed } from '../../base/node-names.ts';
+import type { NextLevel } from '../../replica/replica.ts';
 
 /** What `raftkv status` and the live view say of an upgrade that is under way. */
 

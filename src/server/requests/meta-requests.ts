@@ -3,7 +3,7 @@ import { Op, WriteCommand } from '../../kv/operations/operations.ts';
 import { MetaFlags } from '../../memcached/meta-flags.ts';
 import { Command, type Request } from '../../memcached/request.ts';
 import { Tokens } from '../../memcached/tokens.ts';
-import type { Replica } from '../../replica/types.ts';
+import type { Replica } from '../../replica/replica.ts';
 import type { Slot } from './slots.ts';
 
 /** Proposals that need a block are put together here: the block, the value, the key. */

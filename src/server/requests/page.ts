@@ -1,7 +1,7 @@
 import type { CopyWriter } from '../../kv/items/copy.ts';
 import type { StoredItem } from '../../kv/items/stored-item.ts';
 import { Output } from '../../memcached/output.ts';
-import type { Replica } from '../../replica/types.ts';
+import type { Replica } from '../../replica/replica.ts';
 
 /** A page is gathered at one moment, and waits in memory for its reader: 1 MiB takes about a millisecond. */
 export const PAGE_BYTES_MAX = 1024 * 1024;

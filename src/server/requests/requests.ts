@@ -1,7 +1,7 @@
 import { KEY_BYTES_MAX } from '../../kv/operations/batch.ts';
 import { Op, opTraits, WriteCommand } from '../../kv/operations/operations.ts';
 import { Command, type Request } from '../../memcached/request.ts';
-import type { Replica } from '../../replica/types.ts';
+import type { Replica } from '../../replica/replica.ts';
 import { keepMeta, proposeMeta, proposeMetaRead } from './meta-requests.ts';
 import type { Slot } from './slots.ts';
 

@@ -9,7 +9,7 @@ import {
   SESSIONS_NOT_READY,
   TOO_MANY_SESSIONS,
 } from '../../memcached/replies.ts';
-import type { Replica } from '../../replica/types.ts';
+import type { Replica } from '../../replica/replica.ts';
 import type { AnswerContext, Slot } from './slots.ts';
 
 /** Why a write was not applied in the session of its client, or why there is no session. */

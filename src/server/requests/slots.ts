@@ -7,7 +7,7 @@ import type { Output } from '../../memcached/output.ts';
 import { NOTHING } from '../../memcached/replies.ts';
 import { Command, type HttpForm, type ListingRequest, type Request } from '../../memcached/request.ts';
 import type { KeyList } from '../../memcached/tokens.ts';
-import type { Failure, ReadCompletion, Replica, WriteCompletion } from '../../replica/types.ts';
+import type { Failure, ReadCompletion, Replica, WriteCompletion } from '../../replica/replica.ts';
 import type { LongWrites } from '../sharing/long-writes.ts';
 import type { PortMemory } from '../sharing/memory.ts';
 import { keptBytes, type Part } from './page.ts';

@@ -1,6 +1,6 @@
 import { createServer, type IncomingMessage, type Server } from 'node:http';
 import { text } from 'node:stream/consumers';
-import type { MemberView } from '../../../src/replica/types.ts';
+import type { MemberView } from '../../../src/replica/replica.ts';
 import type { MembersBody } from '../../../src/server/admin/members.ts';
 
 /** Admin ports that answer what a test tells them to. */

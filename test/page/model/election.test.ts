@@ -139,7 +139,7 @@ it('what real nodes tell becomes an election', async () => {
   cluster.kill(1);
   await cluster.run(ELECTION_MS);
   const nodes = cluster.ids.map((id) => ({
-    sample: id === 1 ? null : sampleWith({ electionSteps: cluster.replica(id).tracers.elections.elections }),
+    sample: id === 1 ? null : sampleWith({ electionSteps: cluster.tracers(id).elections.elections }),
   }));
   const election = electionOf(viewWith({}, nodes));
   expect(election).toMatchObject({ leader: cluster.leader(), term: 2 });

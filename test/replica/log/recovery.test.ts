@@ -51,8 +51,9 @@ function configurationEntry(index: number, term: number, voters: number[]): Entr
 describe('recovery', () => {
   it('applies what the file knows to be committed, and keeps the rest for the leader to decide', () => {
     const recovery = feed(recoveryFrom(BLANK), dataEntry(1, 1), dataEntry(2, 1), hardState(3, 1), dataEntry(3, 3));
-    const { log, stateMachine } = recovery;
-    expect(recovery.hardState).toEqual({ term: 3, vote: 2, commitIndex: 1 });
+    const recovered = recovery.finish();
+    const { log, stateMachine } = recovered;
+    expect(recovered.hardState).toEqual({ term: 3, vote: 2, commitIndex: 1 });
     expect([log.lastIndex, log.persistedIndex, log.commitIndex, log.appliedIndex]).toEqual([3, 3, 1, 1]);
     expect([log.termAt(1), log.termAt(2), log.termAt(3)]).toEqual([1, 1, 3]);
     expect(stateMachine.get('k1')?.value).toBe('1@1');
@@ -62,15 +63,17 @@ describe('recovery', () => {
   it('goes by the last hard state, and never takes a commit back', () => {
     const records = [dataEntry(1, 1), dataEntry(2, 1), hardState(1, 2), hardState(5, 0)];
     const recovery = feed(recoveryFrom(BLANK), ...records);
-    expect(recovery.hardState.term).toBe(5);
-    expect(recovery.log.commitIndex).toBe(2);
-    expect(recovery.stateMachine.get('k2')?.value).toBe('2@1');
+    const recovered = recovery.finish();
+    expect(recovered.hardState.term).toBe(5);
+    expect(recovered.log.commitIndex).toBe(2);
+    expect(recovered.stateMachine.get('k2')?.value).toBe('2@1');
   });
 
   it('lets a later entry of an index replace the earlier one and all behind it', () => {
     const old = [dataEntry(1, 1), dataEntry(2, 1), dataEntry(3, 1), dataEntry(4, 1), hardState(1, 1)];
     const recovery = feed(recoveryFrom(BLANK), ...old, dataEntry(2, 2), dataEntry(3, 2), hardState(2, 3));
-    const { log, stateMachine } = recovery;
+    const recovered = recovery.finish();
+    const { log, stateMachine } = recovered;
     expect([log.lastIndex, log.termAt(2), log.termAt(3), log.termAt(4)]).toEqual([3, 2, 2, -1]);
     expect([1, 2, 3, 4].map((i) => stateMachine.get(`k${i}`)?.value)).toEqual(['1@1', '2@2', '3@2', undefined]);
   });
@@ -80,7 +83,8 @@ describe('recovery', () => {
     const recovery = feed(recoveryFrom(BLANK), entry);
     entry.bytes.fill(0);
     feed(recovery, hardState(1, 1));
-    expect(recovery.stateMachine.get('k1')?.value).toBe('1@1');
+    const recovered = recovery.finish();
+    expect(recovered.stateMachine.get('k1')?.value).toBe('1@1');
   });
 
   it('holds no more of the log in memory than the cache may, and leaves what has gone to be read back', () => {
@@ -88,7 +92,8 @@ describe('recovery', () => {
     const recovery = recoveryFrom(BLANK, cacheBytesMax);
     for (let index = 1; index <= 1000; index++) feed(recovery, dataEntry(index, 1, 'x'.repeat(200)));
     feed(recovery, hardState(1, 900));
-    const { log } = recovery;
+    const recovered = recovery.finish();
+    const { log } = recovered;
     expect(log.slice(log.firstCachedIndex, Number.POSITIVE_INFINITY).length).toBeLessThan((8 * 1024) / 200);
     expect([log.lastIndex, log.commitIndex, log.appliedIndex]).toEqual([1000, 900, 0]);
   });
@@ -99,8 +104,9 @@ describe('recovery', () => {
       feed(recovery, dataEntry(index, 1, 'x'.repeat(200)));
       if (index % 10 === 0) feed(recovery, hardState(1, index));
     }
-    expect(recovery.log.appliedIndex).toBe(1000);
-    expect(recovery.stateMachine.items).toBe(1000);
+    const recovered = recovery.finish();
+    expect(recovered.log.appliedIndex).toBe(1000);
+    expect(recovered.stateMachine.items).toBe(1000);
   });
 
   it('keeps no memory for entries that have left the log when it has been read', async () => {
@@ -111,9 +117,9 @@ describe('recovery', () => {
       feed(recovery, sealEntry(Buffer.alloc(MiB / 10), 'noop', 1, index));
     }
     feed(recovery, hardState(1, 100));
-    recovery.finish();
+    const recovered = recovery.finish();
     expect(await bufferBytesAtMost(bytesMax)).toBeLessThanOrEqual(bytesMax);
-    expect(recovery.log.appliedIndex).toBe(100);
+    expect(recovered.log.appliedIndex).toBe(100);
   });
 
   it('calls it damage if committed entries are missing', () => {
@@ -123,8 +129,9 @@ describe('recovery', () => {
 
   it('waits for committed entries that come behind what speaks of them, if the log once was repaired', () => {
     const recovery = feed(recoveryFrom(BLANK), hardState(5, 2), dataEntry(1, 1), dataEntry(2, 1), dataEntry(3, 5));
-    expect(recovery.finish()).toBeNull();
-    expect([recovery.log.commitIndex, recovery.log.appliedIndex]).toEqual([2, 2]);
+    const recovered = recovery.finish();
+    expect(recovered.logReset).toBeNull();
+    expect([recovered.log.commitIndex, recovered.log.appliedIndex]).toEqual([2, 2]);
   });
 
   it('rebuilds all from a real log, whatever was replaced, compacted or reset in between', async () => {
@@ -134,8 +141,8 @@ describe('recovery', () => {
         await past.live(60, 128 * 1024);
         const recovery = await past.live(0, seed % 2 === 0 ? 16 * 1024 : MiB);
         const { entries, commitIndex, term, base } = past;
-        const { log, configurations, stateMachine } = recovery;
-        expect([recovery.finish(), recovery.hardState]).toEqual([null, { term, vote: 0, commitIndex }]);
+        const { log, configurations, stateMachine, logReset, hardState: read } = recovery.finish();
+        expect([logReset, read]).toEqual([null, { term, vote: 0, commitIndex }]);
         expect([log.lastIndex, log.commitIndex]).toEqual([entries.length, commitIndex]);
         const held = entries.slice(log.snapshotIndex);
         expect(held.map(({ index }) => log.termAt(index))).toEqual(held.map((entry) => entry.term));
@@ -185,7 +192,7 @@ describe('a damaged log that is repaired', () => {
     const repaired = await openLog();
     expect(read).toHaveLength(2);
     expect(repaired.sink).toBe(read[1]);
-    const { log, stateMachine } = repaired.sink;
+    const { log, stateMachine } = repaired.sink.finish();
     expect([log.lastIndex, log.appliedIndex]).toEqual([4, 3]);
     expect([3, 4].map((index) => stateMachine.get(`k${index}`)?.value)).toEqual(['3@1', undefined]);
     await repaired.wal.close();
@@ -199,21 +206,23 @@ describe('recovery behind a snapshot', () => {
 
   it('begins where the snapshot ends when the log holds nothing', () => {
     const recovery = recoveryFrom(S);
-    expect(recovery.finish()).toBeNull();
-    const { log } = recovery;
+    const recovered = recovery.finish();
+    expect(recovered.logReset).toBeNull();
+    const { log } = recovered;
     expect([log.snapshotIndex, log.lastIndex, log.commitIndex, log.appliedIndex]).toEqual([5, 5, 5, 5]);
   });
 
   it('has reached the term of the snapshot, if a damaged log has lost its own', () => {
     const recovery = recoveryFrom({ index: 5, term: 3 });
-    recovery.finish();
-    expect(recovery.hardState).toMatchObject({ term: 3, vote: 0 });
+    const recovered = recovery.finish();
+    expect(recovered.hardState).toMatchObject({ term: 3, vote: 0 });
   });
 
   it('keeps a log that begins before the snapshot, and applies only what comes after', () => {
     const recovery = feed(recoveryFrom(S), ...entries(3, 8), hardState(1, 7));
-    expect(recovery.finish()).toBeNull();
-    const { log, stateMachine } = recovery;
+    const recovered = recovery.finish();
+    expect(recovered.logReset).toBeNull();
+    const { log, stateMachine } = recovered;
     // The first entry stands for all before it: its own predecessor's term is not known.
     expect([log.snapshotIndex, log.snapshotTerm, log.lastIndex, log.commitIndex, log.appliedIndex]).toEqual([
       3, 1, 8, 7, 7,
@@ -225,24 +234,26 @@ describe('recovery behind a snapshot', () => {
       '7@1',
       undefined,
     ]);
-    expect(recovery.bytesAfterBase).toBe(entries(6, 8).reduce((sum, { bytes }) => sum + bytes.length, 0));
+    expect(recovered.bytesAfterBase).toBe(entries(6, 8).reduce((sum, { bytes }) => sum + bytes.length, 0));
   });
 
   it('keeps a whole log from its first entry on', () => {
     const recovery = feed(recoveryFrom(S), ...entries(1, 8));
-    expect(recovery.finish()).toBeNull();
-    const { log } = recovery;
+    const recovered = recovery.finish();
+    expect(recovered.logReset).toBeNull();
+    const { log } = recovered;
     expect([log.snapshotIndex, log.lastIndex, log.commitIndex, log.appliedIndex]).toEqual([0, 8, 5, 5]);
   });
 
   it('resets the log if it does not hold what the snapshot ends with', () => {
     for (const held of [entries(1, 4), entries(1, 8, 3), [...entries(1, 8, 3), ...entries(4, 4, 4)]]) {
       const recovery = feed(recoveryFrom(S), ...held, hardState(4, 3));
-      expect(recovery.finish()).toEqual(S);
-      const { log } = recovery;
+      const recovered = recovery.finish();
+      expect(recovered.logReset).toEqual(S);
+      const { log } = recovered;
       expect([log.snapshotIndex, log.lastIndex, log.commitIndex, log.appliedIndex]).toEqual([5, 5, 5, 5]);
-      expect(recovery.hardState).toMatchObject({ term: 4, vote: 2 });
-      expect(recovery.stateMachine.get('k4')?.value).toBe('of the snapshot');
+      expect(recovered.hardState).toMatchObject({ term: 4, vote: 2 });
+      expect(recovered.stateMachine.get('k4')?.value).toBe('of the snapshot');
     }
   });
 
@@ -251,25 +262,27 @@ describe('recovery behind a snapshot', () => {
       const recovery = feed(recoveryFrom(S), ...entries(1, 9, 2));
       recovery.onLogReset(index, 1);
       feed(recovery, ...entries(index + 1, 7), hardState(1, 6));
-      expect(recovery.finish()).toBeNull();
-      const { log } = recovery;
+      const recovered = recovery.finish();
+      expect(recovered.logReset).toBeNull();
+      const { log } = recovered;
       expect([log.snapshotIndex, log.lastIndex, log.commitIndex, log.appliedIndex]).toEqual([index, 7, 6, 6]);
-      expect(recovery.stateMachine.get('k6')?.value).toBe('6@1');
+      expect(recovered.stateMachine.get('k6')?.value).toBe('6@1');
     }
   });
 
   it('begins again if entries before its first are written again', () => {
     const recovery = feed(recoveryFrom(S), ...entries(4, 6), ...entries(3, 3, 1), ...entries(4, 7));
-    expect(recovery.finish()).toBeNull();
-    const { log } = recovery;
+    const recovered = recovery.finish();
+    expect(recovered.logReset).toBeNull();
+    const { log } = recovered;
     expect([log.snapshotIndex, log.lastIndex, log.commitIndex]).toEqual([3, 7, 5]);
   });
 
   it('has the configuration of the snapshot, and those that the log has behind it', () => {
     const log = [...entries(4, 4), configurationEntry(5, 1, [9]), configurationEntry(6, 1, [1, 2]), dataEntry(7, 1)];
     const recovery = feed(recoveryFrom(S), ...log, configurationEntry(8, 1, [1]), dataEntry(8, 2));
-    recovery.finish();
-    const voters = recovery.configurations.map(({ index, configuration }) => [index, configuration.voters]);
+    const recovered = recovery.finish();
+    const voters = recovered.configurations.map(({ index, configuration }) => [index, configuration.voters]);
     expect(voters).toEqual([
       [5, [1, 2, 3]],
       [6, [1, 2]],
@@ -280,15 +293,17 @@ describe('recovery behind a snapshot', () => {
     for (const first of [1, 3]) {
       const replaced = [...entries(4, 5, 2), configurationEntry(6, 2, [9])];
       const recovery = feed(recoveryFrom(S), ...replaced, ...entries(first, 8), hardState(3, 7));
-      expect(recovery.finish()).toBeNull();
-      expect(recovery.configurations.map(({ index }) => index)).toEqual([5]);
+      const recovered = recovery.finish();
+      expect(recovered.logReset).toBeNull();
+      expect(recovered.configurations.map(({ index }) => index)).toEqual([5]);
     }
   });
 
   it('forgets the configurations of a log that has to be reset', () => {
     const recovery = feed(recoveryFrom(S), ...entries(1, 5, 2), configurationEntry(6, 2, [1]));
-    expect(recovery.finish()).toEqual(S);
-    expect(recovery.configurations.map(({ index }) => index)).toEqual([5]);
+    const recovered = recovery.finish();
+    expect(recovered.logReset).toEqual(S);
+    expect(recovered.configurations.map(({ index }) => index)).toEqual([5]);
   });
 });
 

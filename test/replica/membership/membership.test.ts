@@ -170,8 +170,6 @@ describe('the membership of a node', () => {
         stepped.push(input);
         if (input.kind === 'lifecycle') core.rights.lifecycle = input.lifecycle;
         if (input.kind === 'begin') core.rights.lifecycle = 'normal';
-        if (input.kind === 'lifecycle') membership.lifecycleChanged();
-        if (input.kind === 'begin') membership.configurationChanged();
       },
       fail: (error: unknown) => fatal.push(error),
     });

@@ -4,7 +4,7 @@ import { configurationOf } from '../../../src/raft/state/configuration.ts';
 import { NotLeaderError } from '../../../src/replica/operators/leader-requests.ts';
 import { compareDigests } from '../../../src/replica/operators/state-check.ts';
 import { decodeMessage, encodeMessage } from '../../../src/replica/peers/wire.ts';
-import type { CheckOutcome } from '../../../src/replica/types.ts';
+import type { CheckOutcome } from '../../../src/replica/replica.ts';
 import { flipBitOfValue } from '../../support/corrupted-item.ts';
 import { Cluster, type ClusterOptions, ELECTION_MS, FRAME_KIND } from '../cluster.ts';
 

@@ -3,7 +3,7 @@ import { SnapshotLoader } from '../../../src/kv/snapshot.ts';
 import type { StateMachine } from '../../../src/kv/state-machine.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
 import type { ReplicaLimits } from '../../../src/replica/limits.ts';
-import type { Backup } from '../../../src/replica/types.ts';
+import type { Backup } from '../../../src/replica/replica.ts';
 import { SNAPSHOT_TRAILER_BYTES } from '../../../src/storage/snapshots/format.ts';
 import { readSnapshotFile, readSnapshotHead } from '../../../src/storage/snapshots/reader.ts';
 import { type DiskOperation, MemoryDisk } from '../../support/memory-disk.ts';

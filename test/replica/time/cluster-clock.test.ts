@@ -2,8 +2,9 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import type { Logger } from '../../../src/base/logger.ts';
 import { configurationOf } from '../../../src/raft/state/configuration.ts';
 import type { Core, Leadership } from '../../../src/raft/state/core.ts';
+import type { ReplicaMetrics } from '../../../src/replica/metrics.ts';
 import { ClusterClock } from '../../../src/replica/time/cluster-clock.ts';
-import { loopOf, partsOf } from '../support.ts';
+import { loopOf, newMetrics, partsOf } from '../support.ts';
 
 const SELF = 1;
 const START_MS = 1_000_000_000;
@@ -14,6 +15,7 @@ let monotonicMs: number;
 let ahead: Map<number, number>;
 let warnings: (readonly [fields: object, message: string])[];
 let core: Core;
+let metrics: ReplicaMetrics;
 let clusterClock: ClusterClock;
 
 const trueMs = () => START_MS + monotonicMs;
@@ -23,6 +25,7 @@ function create(voters: readonly number[], timeMs = 0, leads = true): void {
   monotonicMs = 0;
   ahead = new Map();
   warnings = [];
+  metrics = newMetrics();
   const warn: Logger['warn'] = (...line) => void warnings.push(line);
   const clock = { monotonicMs: () => monotonicMs, wallMs: () => wallOf(SELF), after: () => () => {}, endOfTurn() {} };
   const configurations = { current: configurationOf([...voters]) };
@@ -30,6 +33,7 @@ function create(voters: readonly number[], timeMs = 0, leads = true): void {
   const parts = partsOf({
     nodeId: SELF,
     clock,
+    metrics,
     logger: { debug() {}, info() {}, error() {}, warn },
     stateMachine: { timeMs },
   });
@@ -37,12 +41,18 @@ function create(voters: readonly number[], timeMs = 0, leads = true): void {
   clusterClock.leaderChanged();
 }
 
+function beat(peers: readonly number[], round = 1, term = 1): void {
+  for (const to of peers) clusterClock.heartbeatSent({ to, term, round });
+}
+
+const reply = (from: number, wallMs: number, round = 1) => clusterClock.heartbeatAnswered({ from, round, wallMs });
+
 /** A heartbeat goes to the peers, who answer. The replies arrive after `lateMs`. */
 function answer(peers: readonly number[] = [2, 3], lateMs = 0): void {
   const replies = peers.map((peer) => [peer, wallOf(peer)] as const);
-  const askedAtMs = monotonicMs;
+  beat(peers);
   monotonicMs += lateMs;
-  for (const [peer, wallMs] of replies) clusterClock.receive(peer, wallMs, askedAtMs);
+  for (const [peer, wallMs] of replies) reply(peer, wallMs);
 }
 
 /** What the leader writes, less the true time. */
@@ -74,6 +84,41 @@ function pass(seconds: number, peers?: readonly number[]): number {
   }
   return off;
 }
+
+describe('the round trip of a heartbeat', () => {
+  beforeEach(() => create([1, 2, 3]));
+
+  /** Node 2 answers at this time. Returns the last round trip that was measured. */
+  function answered(round: number, atMs: number): number | undefined {
+    monotonicMs = atMs;
+    reply(2, trueMs(), round);
+    return metrics.lastRoundTripMs.get(2);
+  }
+
+  it('is measured for one heartbeat at a time', () => {
+    beat([2], 1);
+    monotonicMs = 50;
+    beat([2], 2);
+    expect([answered(1, 70), answered(2, 80)]).toEqual([70, 70]);
+    beat([2], 3);
+    expect([answered(2, 81), answered(3, 85)]).toEqual([70, 5]);
+  });
+
+  it('is not measured if that was lost, and the next one is again', () => {
+    beat([2], 1);
+    beat([2], 2);
+    expect(answered(2, 10)).toBeUndefined();
+    beat([2], 3);
+    expect(answered(3, 15)).toBe(5);
+  });
+
+  it('is awaited anew in each term', () => {
+    beat([2], 1);
+    monotonicMs = 100;
+    beat([2], 2, 2);
+    expect(answered(2, 103)).toBe(3);
+  });
+});
 
 describe('the time of a leader', () => {
   beforeEach(() => create([1, 2, 3]));
@@ -152,10 +197,10 @@ describe('the time of a leader', () => {
       clusterClock.tick(monotonicMs);
     }
     core.leading = {} as Leadership;
-    const askedAtMs = monotonicMs;
+    beat([2]);
     monotonicMs += 1;
     clusterClock.leaderChanged();
-    clusterClock.receive(2, trueMs(), askedAtMs);
+    reply(2, trueMs());
     expect(offMs()).toBe(0);
   });
 
@@ -210,12 +255,13 @@ describe('a leader that wakes from a long pause', () => {
   });
 
   it('does not believe what was on its way while the monotonic clock stood still', () => {
-    const [askedAtMs, beforeMs] = [monotonicMs, trueMs()];
+    const beforeMs = trueMs();
+    beat([2, 3]);
     suspendAll();
     // One reply is read before anything else happens, the other one when the jump was noticed.
-    clusterClock.receive(2, beforeMs, askedAtMs);
+    reply(2, beforeMs);
     expect(clusterClock.now()).toBeNull();
-    clusterClock.receive(3, beforeMs, askedAtMs);
+    reply(3, beforeMs);
     expect(clusterClock.now()).toBeNull();
     answer();
     expect(offMs()).toBe(HOUR_MS);

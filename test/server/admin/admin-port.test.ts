@@ -9,7 +9,7 @@ import { configurationOf } from '../../../src/raft/state/configuration.ts';
 import { ConfigurationTracker } from '../../../src/raft/state/configuration-tracker.ts';
 import type { MemberChange, NodeAddress } from '../../../src/raft/state/types.ts';
 import { NotLeaderError, RefusedError } from '../../../src/replica/operators/leader-requests.ts';
-import type { BackupOptions, MembersView, ReplicaStatus } from '../../../src/replica/types.ts';
+import type { BackupOptions, MembersView, ReplicaStatus } from '../../../src/replica/replica.ts';
 import {
   type AdminDoor,
   type AdminPort,

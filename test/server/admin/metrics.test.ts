@@ -4,7 +4,7 @@ import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
 import { DurationHistogram } from '../../../src/base/metrics.ts';
 import { configurationOf } from '../../../src/raft/state/configuration.ts';
-import type { MembersView, ReplicaStatus } from '../../../src/replica/types.ts';
+import type { MembersView, ReplicaStatus } from '../../../src/replica/replica.ts';
 import { formatMetrics } from '../../../src/server/admin/metric-table.ts';
 import { createReader, type MeasuredParts, type ReadingSources } from '../../../src/server/feed/reading.ts';
 import { newCounters } from '../../../src/server/requests/slots.ts';

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { ReadCompletion, ReplicaStatus } from '../../../src/replica/types.ts';
+import type { ReadCompletion, ReplicaStatus } from '../../../src/replica/replica.ts';
 import { recovering, unlessLeaving, watchReadiness } from '../../../src/server/admin/readiness.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';

@@ -43,7 +43,7 @@ class WatchedCluster {
     const parts = { replica: { replica, metrics }, transport: null, clients: null, identity: null };
     const read = createReader(parts, described);
     const feed = new ClusterFeed({ clock, cluster: 'test', nodeId: id, listedNodes, read });
-    feed.connect(replica.monitor, replica.tracers);
+    feed.connect(replica.monitor, this.cluster.tracers(id));
     this.feeds.set(id, feed);
   }
 

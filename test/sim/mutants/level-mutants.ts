@@ -62,8 +62,8 @@ export const levelMutants: readonly Mutant[] = [
     mixed: 'both',
     file: 'replica/log/recovery.ts',
     within: '#applyCommitted',
-    find: 'applyEntry(this.stateMachine, entry);',
-    replace: "if (entry.kind !== 'level') applyEntry(this.stateMachine, entry);",
+    find: 'applyEntry(base.stateMachine, entry);',
+    replace: "if (entry.kind !== 'level') applyEntry(base.stateMachine, entry);",
   },
   {
     name: 'level-falls',

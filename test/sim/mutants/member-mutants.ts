@@ -267,10 +267,10 @@ message.term === core.term &&`,
   {
     name: 'first-configuration-kept',
     fault: 'tells no other node how the cluster began, so that all wait for a leader that needs their votes',
-    file: 'replica/membership/bootstrap.ts',
+    file: 'replica/membership/membership.ts',
     within: '#tell',
-    find: 'first: term === 0 && log.lastIndex === 0 ? this.#parts.meta.first : null',
-    replace: 'first: term < 0 && log.lastIndex === 0 ? this.#parts.meta.first : null',
+    find: 'term === 0 &&',
+    replace: 'term < 0 &&',
   },
   {
     name: 'recovery-unheard',

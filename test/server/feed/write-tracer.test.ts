@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { Cluster, ELECTION_MS } from '../cluster.ts';
+import { Cluster, ELECTION_MS } from '../../replica/cluster.ts';
 
-const tracerOf = (cluster: Cluster, id: number) => cluster.replica(id).tracers.writes;
+const tracerOf = (cluster: Cluster, id: number) => cluster.tracers(id).writes;
 
 describe('the trace of a write', () => {
   it('tells each step that the leader sees, in its order', async () => {

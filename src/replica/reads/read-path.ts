@@ -1,7 +1,10 @@
-import { type Effects, NO_NODE } from '../raft/state/types.ts';
+import { type Effects, NO_NODE } from '../../raft/state/types.ts';
+import { Component } from '../component.ts';
+import type { Loop } from '../node-loop.ts';
+import type { Parts } from '../parts.ts';
+import type { Failure, ReadCompletion } from '../replica.ts';
+import type { Expiry } from '../time/expiry.ts';
 import { BatchDelay } from './batch-delay.ts';
-import { Component } from './component.ts';
-import type { Failure, ReadCompletion } from './types.ts';
 
 /** The reads of one turn. */
 interface Gathered {
@@ -32,6 +35,7 @@ const ID_UPPER_PARTS = 2 ** 20;
  *   read ─▶ open ─(end of turn)─▶ gathered ─(no batch asked)─▶ asked(id) ─▶ confirmed(index) ─(applied)─▶ readable
  */
 export class ReadPath extends Component {
+  readonly #expiry: Pick<Expiry, 'expireDue'>;
   /** The reads of the present turn. */
   #open: ReadCompletion[] = [];
   /** Oldest first, as in every list of turns here. */
@@ -41,6 +45,11 @@ export class ReadPath extends Component {
   readonly #confirmed: Confirmed[] = [];
   /** Its upper part is random, so that an answer to an earlier process of this node fits no read of this one. */
   #nextId = Math.floor(this.parts.random() * ID_UPPER_PARTS) * 2 ** 32 + 1;
+
+  constructor(parts: Parts, loop: Loop, expiry: Pick<Expiry, 'expireDue'>) {
+    super(parts, loop);
+    this.#expiry = expiry;
+  }
 
   override isWaiting(): boolean {
     return this.#open.length > 0 || this.#gathered.length > 0 || this.#asked !== null || this.#confirmed.length > 0;
@@ -78,6 +87,7 @@ export class ReadPath extends Component {
   #ask(turns: Gathered[], nowMs: number): void {
     const id = this.#nextId++;
     this.#asked = { turns, id, againAtMs: nowMs + this.parts.timing.electionTimeoutMs };
+    this.#expiry.expireDue();
     this.loop.put({ kind: 'read', id });
   }
 
@@ -109,12 +119,11 @@ export class ReadPath extends Component {
   #serve(): void {
     const { appliedIndex } = this.parts.stateMachine;
     let served = 0;
-    while (served < this.#confirmed.length) {
-      const batch = this.#confirmed[served] as Confirmed;
+    for (const { index, turns } of this.#confirmed) {
       // Indexes never fall from one batch to the next, so what comes first is served first.
-      if (batch.index > appliedIndex) break;
+      if (index > appliedIndex) break;
       served++;
-      for (const { completions } of batch.turns) for (const completion of completions) completion.readable();
+      for (const { completions } of turns) for (const completion of completions) completion.readable();
     }
     if (served > 0) this.parts.metrics.readsServed(this.#confirmed.splice(0, served));
   }

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { ELECTION_STEPS_MAX, ELECTIONS_TRACED_MAX } from '../../../src/replica/tracing/election-tracer.ts';
-import { Cluster, ELECTION_MS } from '../cluster.ts';
+import { ELECTION_STEPS_MAX, ELECTIONS_TRACED_MAX } from '../../../src/server/feed/election-tracer.ts';
+import { Cluster, ELECTION_MS } from '../../replica/cluster.ts';
 
-const electionsOf = (cluster: Cluster, id: number) => cluster.replica(id).tracers.elections.elections;
+const electionsOf = (cluster: Cluster, id: number) => cluster.tracers(id).elections.elections;
 
 /** The newest one, as `what node/term`. */
 function lastOf(cluster: Cluster, id: number): string[] {

@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { emptyEffects } from '../../src/raft/state/core.ts';
-import { ReadPath } from '../../src/replica/read-path.ts';
-import { coreOf } from './cores.ts';
-import { loopOf, partsOf, Request } from './support.ts';
+import { emptyEffects } from '../../../src/raft/state/core.ts';
+import { ReadPath } from '../../../src/replica/reads/read-path.ts';
+import { coreOf } from '../cores.ts';
+import { loopOf, partsOf, Request } from '../support.ts';
 
 const ELECTION_TIMEOUT_MS = 100;
 
@@ -20,7 +20,7 @@ describe('batches of reads', () => {
       put: (input) => void (input.kind === 'read' && asked.push(input.id)),
     });
     const timing = { electionTimeoutMs: ELECTION_TIMEOUT_MS, requestTimeoutMs: 1000 };
-    reads = new ReadPath(partsOf({ random: () => random, timing, stateMachine }), loop);
+    reads = new ReadPath(partsOf({ random: () => random, timing, stateMachine }), loop, { expireDue() {} });
   }
 
   beforeEach(() => {

@@ -1,0 +1,18 @@
+import type { Clock } from '../../base/clock.ts';
+import type { NodeReplica } from '../../replica/assembly/node-replica.ts';
+import { ElectionTracer } from './election-tracer.ts';
+import { WriteTracer } from './write-tracer.ts';
+
+/** Record elections and single writes for those who watch. They only look at the steps of the core. */
+export interface Tracers {
+  readonly elections: ElectionTracer;
+  readonly writes: WriteTracer;
+}
+
+export function trace(replica: Pick<NodeReplica, 'core' | 'tickMs' | 'observeSteps'>, clock: Clock): Tracers {
+  const elections = new ElectionTracer(clock, replica.core, replica.tickMs);
+  const writes = new WriteTracer(clock, replica.core);
+  replica.observeSteps(elections);
+  replica.observeSteps(writes);
+  return { elections, writes };
+}
