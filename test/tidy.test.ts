@@ -54,6 +54,9 @@ const NODE_PACKAGES = ['commander', 'pino', 'zod/mini'];
 /** `import` of these takes much longer than `process.getBuiltinModule`, see server/admin/admin-port.ts. */
 const SLOW_IMPORTS = ['node:http'];
 
+/** As the formatter keeps for code. It leaves comments alone. */
+const COMMENT_COLUMNS_MAX = 120;
+
 const LINES_PER_FILE_MAX = 400;
 /** Longer than that. */
 const LONG_FILES: string[] = [];
@@ -180,6 +183,11 @@ describe('tidy', () => {
       }
     });
   }
+
+  it('has no comment that is wider than the code', () => {
+    const isWide = (line: string) => /^\s*(\/\/|\/?\*)/.test(line) && line.length > COMMENT_COLUMNS_MAX;
+    expect(files.filter(({ text }) => text.split('\n').some(isWide)).map(({ name }) => name)).toEqual([]);
+  });
 
   it('has no file that is used by a file that it uses', () => {
     expect(

@@ -8,7 +8,7 @@ import { type Clock, systemClock } from './clock.ts';
  * answer, which takes many seconds if one of them is dead. Reads and writes of files wait for the same threads, and so
  * does the end of the process.
  *
- *   the hosts file ─▶ DNS, with the search domains of resolv.conf ─▶ the system's function, if DNS does not know the name
+ *   the hosts file ─▶ DNS, with the search domains of resolv.conf ─▶ the system's function, if DNS lacks the name
  *                      └▶ if no name server answers in time: a slow lookup, for the sockets that ask later
  */
 

@@ -1,6 +1,6 @@
 /**
- * The content of cluster.json, for programs. In a value, relative paths begin at the working directory. Generated from `schema.ts`: after a
- * change there, run test/config/json-schema.test.ts with --update.
+ * The content of cluster.json, for programs. In a value, relative paths begin at the working directory. Generated
+ * from `schema.ts`: after a change there, run test/config/json-schema.test.ts with --update.
  */
 export interface ClusterConfig {
   /** Keeps the nodes of two clusters from talking to each other, or opening each other's data. */
@@ -9,21 +9,32 @@ export interface ClusterConfig {
   readonly dataDir?: string;
   /** Lines of `user:password`. Where given, a client has to log in before anything else. Read again when it changes. */
   readonly authFile?: string;
-  /** The origins whose web pages may use the HTTP ports, such as `https://shop.example`. Without it, no page of another server may. */
+  /**
+   * The origins whose web pages may use the HTTP ports, such as `https://shop.example`. Without it, no page of another
+   * server may.
+   */
   readonly httpOrigins?: readonly string[];
   /** If present, all ports use TLS. The files are read again when they change. */
   readonly tls?: {
     /** The authority, or several in one file, that the other end's certificate must come from. */
     readonly ca: string;
-    /** The certificate of the node. `{id}` stands for the id of the node, so that all nodes can share one configuration. */
+    /**
+     * The certificate of the node. `{id}` stands for the id of the node, so that all nodes can share one configuration.
+     */
     readonly cert: string;
     /** The key of `cert`, with `{id}` as there. */
     readonly key: string;
-    /** The certificate of an operator, which `raftkv` commands show to admin ports. Without it, they use the one of a node whose files they can read. */
+    /**
+     * The certificate of an operator, which `raftkv` commands show to admin ports. Without it, they use the one of a
+     * node whose files they can read.
+     */
     readonly clientCert?: string;
     /** The key of `clientCert`. */
     readonly clientKey?: string;
-    /** At the client port. `mutual`: both ends show a certificate. `encrypted`: only the node. `plain`: no TLS. By default mutual. */
+    /**
+     * At the client port. `mutual`: both ends show a certificate. `encrypted`: only the node. `plain`: no TLS. By
+     * default mutual.
+     */
     readonly clients?: 'mutual' | 'encrypted' | 'plain';
     /** At the admin port, as `clients`. By default mutual. */
     readonly admin?: 'mutual' | 'encrypted' | 'plain';
@@ -54,14 +65,22 @@ export interface ClusterConfig {
     readonly peerPort: number;
     /** Serves operators and the `raftkv` commands, over HTTP. */
     readonly adminPort: number;
-    /** Serves `/livez`, `/readyz` and `/metrics` to everybody, without TLS; for monitoring that must not have an operator's rights. */
+    /**
+     * Serves `/livez`, `/readyz` and `/metrics` to everybody, without TLS; for monitoring that must not have an
+     * operator's rights.
+     */
     readonly probePort?: number;
-    /** Serves clients over HTTP, with the rights and limits of `clientPort`. Without it, there is no HTTP for clients. */
+    /**
+     * Serves clients over HTTP, with the rights and limits of `clientPort`. Without it, there is no HTTP for clients.
+     */
     readonly httpPort?: number;
   }[];
   /** The interval of the leader's heartbeats. By default 100. */
   readonly heartbeatIntervalMs?: number;
-  /** A follower that hears from no leader for so long asks for an election. Each wait is random, between this and twice this. By default 300. */
+  /**
+   * A follower that hears from no leader for so long asks for an election. Each wait is random, between this and twice
+   * this. By default 300.
+   */
   readonly electionTimeoutMs?: number;
   /** Without a quorum, a request is held for so long before it is answered with an error. By default 10000. */
   readonly requestTimeoutMs?: number;
@@ -77,17 +96,29 @@ export interface ClusterConfig {
   readonly limits?: {
     /** The largest item: key, value and 59 bytes of overhead, as memcached's -I. By default 1048576. */
     readonly itemBytesMax?: number;
-    /** Keys, values and overhead of all items. At the limit writes are refused: nothing is evicted. By default 1073741824. */
+    /**
+     * Keys, values and overhead of all items. At the limit writes are refused: nothing is evicted. By default
+     * 1073741824.
+     */
     readonly storeBytesMax?: number;
     /** Open client connections. Each costs a file descriptor and some 10 KiB. By default 16384. */
     readonly connectionsMax?: number;
-    /** Writes accepted from clients and not yet applied. At the limit the node stops reading its sockets. By default 67108864. */
+    /**
+     * Writes accepted from clients and not yet applied. At the limit the node stops reading its sockets. By default
+     * 67108864.
+     */
     readonly pendingWriteBytesMax?: number;
-    /** A client connection that sends nothing for so long is closed (memcached's idle_timeout); 0 for never. By default 0. */
+    /**
+     * A client connection that sends nothing for so long is closed (memcached's idle_timeout); 0 for never. By default
+     * 0.
+     */
     readonly connectionIdleMsMax?: number;
     /** Reply bytes that one client has not taken. At the limit nothing more is executed for it. By default 262144. */
     readonly unsentBytesMax?: number;
-    /** The longest line of a `get` of many keys. Every other line ends within 2048 bytes, as memcached's. By default 1048576. */
+    /**
+     * The longest line of a `get` of many keys. Every other line ends within 2048 bytes, as memcached's. By default
+     * 1048576.
+     */
     readonly multiGetLineBytesMax?: number;
     /** Connections of one node that `watch`, as memcached's limit. By default 20. */
     readonly watchersMax?: number;

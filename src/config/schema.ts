@@ -5,8 +5,8 @@ import { NODE_ID_MAX } from '../base/node-names.ts';
 
 /**
  * What `cluster.json` may say: every field with its unit, its bounds, the reason for them, and its default. The
- * environment's names and the messages about mistakes derive from this schema, and so does cluster.schema.json, in which editors find the
- * comments of the fields.
+ * environment's names and the messages about mistakes derive from this schema, and so does cluster.schema.json, in
+ * which editors find the comments of the fields.
  */
 
 const KIB = 1024;
@@ -73,9 +73,14 @@ export const nodeSchema = z.strictObject(
     peerPort: port(),
     /** Serves operators and the `raftkv` commands, over HTTP. */
     adminPort: port(),
-    /** Serves `/livez`, `/readyz` and `/metrics` to everybody, without TLS; for monitoring that must not have an operator's rights. */
+    /**
+     * Serves `/livez`, `/readyz` and `/metrics` to everybody, without TLS; for monitoring that must not have an
+     * operator's rights.
+     */
     probePort: z.optional(port()),
-    /** Serves clients over HTTP, with the rights and limits of `clientPort`. Without it, there is no HTTP for clients. */
+    /**
+     * Serves clients over HTTP, with the rights and limits of `clientPort`. Without it, there is no HTTP for clients.
+     */
     httpPort: z.optional(port()),
   },
   { error: 'must be an object with id, host, clientPort, peerPort and adminPort' },
@@ -155,11 +160,16 @@ const tlsSchema = z.strictObject(
   {
     /** The authority, or several in one file, that the other end's certificate must come from. */
     ca: path('file'),
-    /** The certificate of the node. `{id}` stands for the id of the node, so that all nodes can share one configuration. */
+    /**
+     * The certificate of the node. `{id}` stands for the id of the node, so that all nodes can share one configuration.
+     */
     cert: path('file'),
     /** The key of `cert`, with `{id}` as there. */
     key: path('file'),
-    /** The certificate of an operator, which `raftkv` commands show to admin ports. Without it, they use the one of a node whose files they can read. */
+    /**
+     * The certificate of an operator, which `raftkv` commands show to admin ports. Without it, they use the one of a
+     * node whose files they can read.
+     */
     clientCert: z.optional(path('file')),
     /** The key of `clientCert`. */
     clientKey: z.optional(path('file')),
@@ -181,9 +191,14 @@ export const configSchema = z.strictObject(
     ),
     /** Contains the data directory of each node, such as `node-1`. Relative to this file. */
     dataDir: z._default(path('folder'), './data'),
-    /** Lines of `user:password`. Where given, a client has to log in before anything else. Read again when it changes. */
+    /**
+     * Lines of `user:password`. Where given, a client has to log in before anything else. Read again when it changes.
+     */
     authFile: z.optional(path('file')),
-    /** The origins whose web pages may use the HTTP ports, such as `https://shop.example`. Without it, no page of another server may. */
+    /**
+     * The origins whose web pages may use the HTTP ports, such as `https://shop.example`. Without it, no page of
+     * another server may.
+     */
     httpOrigins: z.optional(z.array(origin(), { error: 'must be a list of origins' })),
     /** If present, all ports use TLS. The files are read again when they change. */
     tls: z.optional(tlsSchema),
@@ -200,7 +215,10 @@ export const configSchema = z.strictObject(
       max: 10_000,
       because: 'timers of a busy process are not more precise',
     }),
-    /** A follower that hears from no leader for so long asks for an election. Each wait is random, between this and twice this. */
+    /**
+     * A follower that hears from no leader for so long asks for an election. Each wait is random, between this and
+     * twice this.
+     */
     electionTimeoutMs: wholeOr(300, 'a whole number of milliseconds', {
       min: 30,
       max: 60_000,

@@ -13,7 +13,7 @@ import { isCondition, readTimeToLive, readUint64, wantsEvents } from './values.t
 /**
  * HTTP/1.1 as one more protocol of the port for clients:
  *
- *   socket bytes ──▶ HttpParser.parse ─ head.ts, chunks.ts ─▶ routes.ts ─▶ the fields of a memcached request ──▶ the server
+ *   socket bytes ──▶ HttpParser.parse ─ head.ts, chunks.ts ─▶ routes.ts ─▶ the fields of a memcached request ─▶ server
  *
  * What this folder promises: a request is the same however its bytes are split; one whose end could be found in two
  * ways is refused, and nothing behind it is read; each costs no more time than its own length.

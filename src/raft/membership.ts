@@ -35,7 +35,7 @@ import { startTransfer } from './transfer.ts';
  *
  *   add ──▶ learner ── caught up ──▶ joint: old and new voters ── committed, left automatically ──▶ voter
  *   a recovering directory ──▶ (joint, if it was a voter) ──▶ learner ── caught up ──▶ as above
- *   remove ──▶ (joint, if it was a voter; its clients leave) ──▶ committed without it; members refuse its links, and it ends
+ *   remove ──▶ (joint, if it was a voter; its clients leave) ──▶ committed without it; its links are refused, it ends
  *   update ──▶ the same members, one of them with another address
  *
  * One change at a time, and none before an entry of the leader's own term is committed. Otherwise two leaders could

@@ -9,7 +9,7 @@ import { type Input, NO_NODE, type NodeId, type SnapshotMark, type SnapshotOffer
  * Snapshots (§5): the log is compacted behind them, and a follower that needs what is gone gets one instead. The core
  * only keeps track of them; its caller writes, transfers and installs the state itself.
  *
- *   own state: "stored up to S" ──▶ "compact to I" ──▶ the log begins after min(I, S, applied, on disk, needs of transfers)
+ *   own state: "stored up to S" ──▶ "compact to I" ──▶ the log begins after min(I, S, applied, on disk, transfers)
  *
  *   leader ── offers S, again and again ──▶ follower ─ wantSnapshot ─▶ fetched, durable ─ snapshotReceived ─▶ log and
  *     ▲                                                                                                     state at S

@@ -49,7 +49,7 @@ export interface LoopHandler {
 /**
  * The loop of one replica. It alone steps the core. Three words say when code runs:
  *
- * - An *action* is whatever happens: a frame, a timer, a completed write. It enters through `run`, and may `put` inputs.
+ * - An *action* is whatever happens: a frame, a timer, a completed write. It enters by `run`, and may `put` inputs.
  * - A *turn* is one round of the event loop. Its end is an action, which sends what the turn has gathered.
  * - A *tick* is the core's unit of time. Before each action, the core gets those that are due.
  *

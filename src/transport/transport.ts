@@ -37,9 +37,9 @@ import {
  *   link.
  *
  * ```
- *   send ─▶ outbox ── one write per callback ─▶ socket ═══▶ peer            connection.ts: one socket, first byte to last
- *                                                                          peer-link.ts:  one channel to one peer
- *   onFrame ◀─ decoder ◀──────────────────────  socket ◀═══ peer            peers.ts: all peers, with both links of each
+ *   send ─▶ outbox ── one write per callback ─▶ socket ═══▶ peer      connection.ts: one socket, first byte to last
+ *                                                                     peer-link.ts:  one channel to one peer
+ *   onFrame ◀─ decoder ◀──────────────────────  socket ◀═══ peer      peers.ts: all peers, with both their links
  *   onLinkUp, onLinkLost ◀─ peer link ◀─ handshake ◀─ dialed (from the higher id) or accepted (by the lower)
  * ```
  *

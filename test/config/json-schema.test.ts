@@ -9,7 +9,8 @@ const root = resolve(import.meta.dirname, '../..');
 /** The comment above each field in the source of the schema. */
 function fieldComments(): Map<string, string> {
   const source = readFileSync(join(root, 'src/config/schema.ts'), 'utf8');
-  const comments = source.matchAll(/^ {4}\/\*\* (.+) \*\/\n {4}(\w+): /gm);
+  const unwrapped = source.replaceAll('\n     * ', ' ').replaceAll('\n     */', ' */');
+  const comments = unwrapped.matchAll(/^ {4}\/\*\* (.+) \*\/\n {4}(\w+): /gm);
   return new Map([...comments].map(([, comment = '', field = '']) => [field, comment]));
 }
 
@@ -42,6 +43,14 @@ interface Part {
   readonly required?: readonly string[];
 }
 
+const COLUMNS = 120;
+
+function commentLines(text: string, indent: number): string[] {
+  if (indent + `/** ${text} */`.length <= COLUMNS) return [`/** ${text} */`];
+  const lines = text.match(new RegExp(`\\S.{0,${COLUMNS - indent - 4}}(?= |$)`, 'g')) ?? [];
+  return ['/**', ...lines.map((line) => ` * ${line}`), ' */'];
+}
+
 /** The type of a part, as TypeScript writes it. */
 function typeOf(part: Part, indent: string): string {
   if (part.enum !== undefined) return part.enum.map((value) => `'${value}'`).join(' | ');
@@ -51,7 +60,7 @@ function typeOf(part: Part, indent: string): string {
     const isValue = ['string', 'number'].includes(typeof field.default);
     const comment = `${field.description}${isValue ? ` By default ${field.default}.` : ''}`;
     const mark = part.required?.includes(name) ? '' : '?';
-    return [`/** ${comment} */`, `readonly ${name}${mark}: ${typeOf(field, `${indent}  `)};`];
+    return [...commentLines(comment, indent.length + 2), `readonly ${name}${mark}: ${typeOf(field, `${indent}  `)};`];
   });
   return `{\n${fields.map((line) => `${indent}  ${line}\n`).join('')}${indent}}`;
 }
@@ -60,8 +69,8 @@ function typeOf(part: Part, indent: string): string {
 function typeScript(): string {
   const { $schema, ...properties } = (jsonSchema() as Part).properties ?? {};
   const head = `/**
- * The content of cluster.json, for programs. In a value, relative paths begin at the working directory. Generated from \`schema.ts\`: after a
- * change there, run test/config/json-schema.test.ts with --update.
+ * The content of cluster.json, for programs. In a value, relative paths begin at the working directory. Generated
+ * from \`schema.ts\`: after a change there, run test/config/json-schema.test.ts with --update.
  */
 export interface ClusterConfig `;
   return `${head}${typeOf({ ...jsonSchema(), properties }, '')}\n`;

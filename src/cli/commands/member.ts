@@ -18,7 +18,7 @@ import { phaseOf } from './member-progress.ts';
 /**
  * `raftkv member …`: who belongs to the cluster, and changing it while it serves.
  *
- *   change ─▶ the leader, which any node names ─▶ in the log, committed ─▶ the steps that the leader takes by itself are watched to the end
+ *   change ─▶ the leader, which any node names ─▶ in the log, committed ─▶ watch the leader's own steps to the end
  */
 
 export interface MemberOptions {

@@ -2,7 +2,7 @@
  * How well one follower keeps up with the log, measured in phases (§4.2.1). A phase lasts until the follower holds
  * everything that the log held when the phase began; the next phase begins at once.
  *
- *   offer of a snapshot ── fetched ─▶ phase ── reached its target ─▶ phase ── … ── in less than an election timeout ─▶ caught up
+ *   snapshot offer ── fetched ─▶ phase ── reached its target ─▶ phase … ── within an election timeout ─▶ caught up
  *
  * A learner that never catches up stays one until an operator removes it. §4.2.1 would have the leader give the change
  * up after some time; here it holds up nothing, because the next change can begin at once.

@@ -34,7 +34,7 @@ export interface Recovered {
   readonly stateMachine: StateMachine;
   /** Bytes of all entries that were read after the base, also of those that later ones replaced. */
   readonly bytesAfterBase: number;
-  /** Where the log file must be reset to begin, before anything else is written to it; null if it is as it should be. */
+  /** Where the log file must be reset to begin, before anything else is written to it; null if it need not. */
   readonly logReset: LogBase | null;
 }
 

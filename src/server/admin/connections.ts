@@ -6,7 +6,8 @@ import { addressOf } from '../../base/tls.ts';
  * Keeps the admin port reachable for probes, however many connections others hold open. An orchestrator would otherwise
  * kill a healthy node.
  *
- *   new connection ─▶ all taken? the longest idle one makes room ─▶ request ─▶ a probe is always answered, others within a limit
+ *   new connection ─▶ all taken? the longest idle one makes room ─▶ request ─▶ answered: a probe always, others
+ *                                                                              within a limit
  */
 
 /** Probes, scrapers and a curious operator; not a service port. */
