@@ -1,7 +1,6 @@
 import { accessSync, constants, readFileSync, statfsSync } from 'node:fs';
 import { availableParallelism, freemem } from 'node:os';
 import { defineConfig } from 'vitest/config';
-import type { TestModule, Vite } from 'vitest/node';
 
 // Each process of Node.js reads this file when it starts, which takes
 // 45 ms. No test needs it: those with TLS make an authority of their own.
@@ -26,16 +25,27 @@ const MEASURED = [
   'test/server/clients/binary.long.test.ts',
 ];
 
-/** Tests that start nodes or other programs as processes. */
+/** Tests that start the program as a process, and show that it starts, survives a crash and keeps what was released. */
 const PROCESSES = [
+  'test/cli/main.test.ts',
+  'test/cli/commands/node.test.ts',
+  'test/cluster/crashes.test.ts',
+  'test/cluster/spawn.test.ts',
+  'test/library/cluster.test.ts',
+  'test/released/cluster.test.ts',
+];
+
+/**
+ * The other tests from the outside: each feature once more, the examples of the pages, released data, and what other
+ * programs make of raftkv. Together they take nearly as long as the unit tests, so they are long tests.
+ */
+const END_TO_END = [
   'test/cluster/**/*.test.ts',
   'test/clients/**/*.test.ts',
   'test/docs/**/*.test.ts',
-  'test/released/cluster.test.ts',
-  'test/library/cluster.test.ts',
-  'test/cli/main.test.ts',
-  'test/cli/commands/node.test.ts',
   'test/cli/spawner/spawner.test.ts',
+  'test/deploy.test.ts',
+  'test/fixtures/data.test.ts',
   'test/fuzz/differential.test.ts',
 ];
 
@@ -54,6 +64,9 @@ const common = {
   testTimeout: 120_000,
   hookTimeout: 120_000,
 } as const;
+
+/** One core stays free, which is vitest's default; but of two cores both work, which saves a third of the time. */
+const WORKERS = Math.max(2, availableParallelism() - 1);
 
 const MEMORY_FOLDER = '/dev/shm';
 /** Many times what the clusters that run at the same time write. */
@@ -77,7 +90,22 @@ function placeOfFiles(): { readonly TMPDIR?: string } {
   }
 }
 
-const short = { ...common, env: placeOfFiles() };
+const short = {
+  ...common,
+  env: placeOfFiles(),
+  // Some tests wait: for sockets, timers and programs. With a worker less, an eighth of the processor time is left over.
+  maxWorkers: WORKERS + 1,
+  // Short tests run most code only briefly. Without these, V8 takes two fifths of their CPU time to optimize it and to
+  // collect garbage. Programs that the tests start run without them.
+  execArgv: ['--no-turbo-inlining', '--min-semi-space-size=16', '--initial-old-space-size=256'],
+};
+
+const withProcesses = {
+  ...short,
+  // Above the sum of what a test waits for, so that a test that fails says what it has waited for.
+  testTimeout: 300_000,
+  hookTimeout: 180_000,
+};
 
 const long = {
   isolate: true,
@@ -86,37 +114,7 @@ const long = {
   sequence: { groupOrder: 2 },
 } as const;
 
-/** One core stays free, which is vitest's default; but of two cores both work, which saves a third of the time. */
-const WORKERS = Math.max(2, availableParallelism() - 1);
-
-/**
- * Skips the process tests if a unit test failed. This is one run of vitest and not two, so that reporters and filters
- * given to `npm test` apply to all tests and one report covers them. `bail` can't do it: it counts over all projects
- * and would also hide which other unit tests fail.
- */
-function unitTestsFirst(): Vite.Plugin {
-  return {
-    name: 'unit-tests-first',
-    // It transforms nothing, so both projects can share what is cached.
-    api: { vitest: { experimental: { ignoreFsModuleCache: true } } },
-    configureVitest({ vitest }) {
-      let unitFailed = false;
-      vitest.config.reporters.push({
-        onTestModuleEnd(module: TestModule) {
-          if (module.project.name === 'unit' && !module.ok()) unitFailed = true;
-        },
-        onTestModuleQueued(module: TestModule) {
-          if (module.project.name !== 'processes' || !unitFailed) return;
-          unitFailed = false;
-          vitest.logger.error('A unit test failed: the process tests are skipped.');
-          void vitest.cancelCurrentRun('test-failure');
-        },
-      });
-    },
-  };
-}
-
-/** Projects run one after the other, in the order of `groupOrder`. */
+/** Projects of different `groupOrder` run one after the other. */
 export default defineConfig({
   test: {
     maxWorkers: WORKERS,
@@ -126,27 +124,14 @@ export default defineConfig({
           ...short,
           name: 'unit',
           include: ['test/**/*.test.ts'],
-          exclude: [...PROCESSES, ...LONG],
-          // Some tests wait for sockets, timers and small programs. With
-          // one worker less, an eighth of the processor time was left over.
-          maxWorkers: WORKERS + 1,
+          exclude: [...PROCESSES, ...END_TO_END, ...LONG],
         },
       },
       {
-        plugins: [unitTestsFirst()],
-        test: {
-          ...short,
-          name: 'processes',
-          include: PROCESSES,
-          exclude: LONG,
-          // Process tests wait a lot: for elections, for items to expire, for processes to end. With one worker more
-          // than cores, a fifth of the processor time was left over.
-          maxWorkers: WORKERS + 2,
-          // Above the sum of what a test waits for, so that a test that fails says what it has waited for.
-          testTimeout: 300_000,
-          hookTimeout: 180_000,
-          sequence: { groupOrder: 1 },
-        },
+        test: { ...withProcesses, name: 'processes', include: PROCESSES },
+      },
+      {
+        test: { ...withProcesses, name: 'long-end-to-end', include: END_TO_END, exclude: [...PROCESSES, ...LONG] },
       },
       {
         test: {
@@ -157,7 +142,7 @@ export default defineConfig({
           fileParallelism: false,
         },
       },
-      // `npm run test:long` runs the same files as two projects.
+      // `npm run test:long` runs the same files as the next two projects.
       {
         test: {
           ...common,

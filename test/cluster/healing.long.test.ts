@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { showLogOfFailure, until } from '../support/cluster.ts';
 import { seededRandom } from '../support/random.ts';
 import { differencesAt, logged } from '../support/stored-data.ts';
+import { sampleOf } from '../support/sweep.ts';
 import {
   expectFlipsToHeal,
   expectNothingLost,
@@ -24,7 +25,7 @@ import {
  *   load ──▶ node 1, node 2, node 3        kill 3 ─▶ remove its files ─▶ start 3 ─▶ voter again
  */
 
-const FLIPS = 200;
+const FLIPS = sampleOf(200);
 const FLIPS_PER_HISTORY = 10;
 /** For one flip. Each wait within it has a shorter limit, so only a slow machine takes longer for all of them. */
 const FLIP_MS_MAX = 60_000;
