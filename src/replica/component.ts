@@ -1,27 +1,29 @@
 import type { CoreView } from '../raft/state/core-view.ts';
 import type { ClusterId, NodeId } from '../raft/state/types.ts';
+import type { Failure } from './failure.ts';
 import type { Loop } from './node-loop.ts';
-import type { ChangeablePart, Parts } from './parts.ts';
-import type { Failure } from './replica.ts';
+import type { Parts } from './parts.ts';
 
 /**
  * One job of a replica, such as applying entries or taking snapshots. A component looks at `core`, and changes it only
  * by `loop.put`. It overrides the events that it needs. Every component of `assembly/components.ts` gets every event,
- * from within the loop and in no particular order. `Changed` names the parts that it may change; see `Parts`.
+ * in no particular order. All but the last two come within an action, so they may `put`.
+ *
+ * At each event, an entry may be applied in part. Who needs the state of one entry asks `stateMachine.isWhole` first.
  */
-export abstract class Component<Changed extends ChangeablePart = never> {
-  protected readonly parts: Parts<Changed>;
+export abstract class Component {
+  protected readonly parts: Parts;
   protected readonly loop: Loop;
   protected readonly core: CoreView;
 
-  constructor(parts: Parts<Changed>, loop: Loop) {
+  constructor(parts: Parts, loop: Loop) {
     this.parts = parts;
     this.loop = loop;
     this.core = loop.core;
   }
 
   /** Time has passed: 10 to 50 ms on a busy node, up to an election timeout or two on an idle one. */
-  tick?(nowMs: number): void;
+  timePassed?(nowMs: number): void;
 
   /** Whether it waits for something that has a time limit. While no component does, the node is idle. */
   isWaiting?(): boolean;
@@ -44,8 +46,10 @@ export abstract class Component<Changed extends ChangeablePart = never> {
   replicaEnded?(failure: Failure): void;
 
   /** Called after `replicaEnded`. Resolves once this component touches no file any more. */
-  whenIdle?(): Promise<void>;
+  whenFilesDone?(): Promise<void>;
 }
+
+export type Events = Pick<Component, keyof Component>;
 
 /** What a peer has said of itself when its link began. */
 export interface PeerHello {

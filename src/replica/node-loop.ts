@@ -36,8 +36,10 @@ export interface LoopHandler {
   carryOut(input: ReplicaInput, effects: Effects): void;
   /** Sends what this turn of the event loop has gathered. Returns whether it wants another turn. */
   endTurn(): boolean;
+  /** Called once the core has taken the inputs of `endTurn`. Puts none itself. */
+  afterTurn(): void;
   /** The timer of the loop has gone off. */
-  tick(nowMs: number): void;
+  timePassed(nowMs: number): void;
   /** No request waits for anything, so the timer may sleep as long as the core allows. */
   isIdle(): boolean;
   /** Records how far the log is committed, for the next start. Not called if the replica has failed. */
@@ -68,8 +70,8 @@ export class NodeLoop {
   readonly #parts: Parts;
   readonly #handler: () => LoopHandler;
   readonly #ticker: Ticker;
-  /** The inputs that wait, and the callbacks of `onceTaken`, oldest first. */
-  readonly #queue: (ReplicaInput | (() => void))[] = [];
+  /** Those that wait, oldest first. */
+  readonly #inputs: { readonly input: ReplicaInput; readonly afterwards: (() => void) | undefined }[] = [];
   #turnScheduled = false;
   /** `run` is on the stack. */
   #isActing = false;
@@ -85,7 +87,7 @@ export class NodeLoop {
     this.outcomes = new Outcomes(clock);
     // After a pause of the process, the leader's heartbeats may be waiting to be read. So a pause proves no silence.
     const pauseTicksMax = this.core.options.electionTimeoutTicks >> 1;
-    this.#ticker = new Ticker(clock, timing.tickMs, pauseTicksMax, () => this.run(this.#tick));
+    this.#ticker = new Ticker(clock, timing.tickMs, pauseTicksMax, () => this.run(this.#onTimer));
   }
 
   /** Null while the loop runs. */
@@ -95,21 +97,16 @@ export class NodeLoop {
 
   /** This node leads, and is neither handing leadership over nor about to. */
   get acceptsProposals(): boolean {
-    return this.#raft.acceptsProposals && !this.#queue.some(isHandOver);
+    return this.#raft.acceptsProposals && !this.#inputs.some(({ input }) => input.kind === 'transferLeadership');
   }
 
   /**
-   * Has the core take an input when the present action is done.
+   * Has the core take an input when the present action is done. `afterwards` is called after its effects.
    * @throws RaftkvError INVARIANT_BROKEN outside an action: callbacks and promises come back through `run`
    */
-  put(input: ReplicaInput): void {
+  put(input: ReplicaInput, afterwards?: () => void): void {
     if (!this.#isActing) throw new RaftkvError('INVARIANT_BROKEN', `the input "${input.kind}" came outside an action`);
-    this.#queue.push(input);
-  }
-
-  /** Within an action: calls back once the core has taken the inputs that were put so far. */
-  onceTaken(callback: () => void): void {
-    this.#queue.push(callback);
+    this.#inputs.push({ input, afterwards });
   }
 
   /** Runs an action, unless the loop has ended. An error ends the loop. Within an action, it is a part of that one. */
@@ -141,21 +138,18 @@ export class NodeLoop {
   #takeInputs(): void {
     // An effect of one input may end the loop.
     while (this.#ended === null) {
-      const next = this.#queue.shift();
+      const next = this.#inputs.shift();
       if (next === undefined) return;
-      if (typeof next === 'function') next();
-      else this.#step(next);
+      const { input, afterwards } = next;
+      for (const observer of this.observers) observer.stepping?.(input);
+      const effects = this.#raft.step(input);
+      for (const observer of this.observers) observer.stepped(input, effects);
+      this.#handler().carryOut(input, effects);
+      if (this.#ended === null) afterwards?.();
     }
   }
 
-  #step(input: ReplicaInput): void {
-    for (const observer of this.observers) observer.stepping?.(input);
-    const effects = this.#raft.step(input);
-    for (const observer of this.observers) observer.stepped(input, effects);
-    this.#handler().carryOut(input, effects);
-  }
-
-  readonly #tick = (): void => this.#handler().tick(this.#parts.clock.monotonicMs());
+  readonly #onTimer = (): void => this.#handler().timePassed(this.#parts.clock.monotonicMs());
 
   /**
    * Has `endTurn` called once this turn of the event loop is over. Each action does so by itself. A request of a client
@@ -176,6 +170,8 @@ export class NodeLoop {
 
   readonly #endTurn = (): void => {
     if (this.#handler().endTurn()) this.scheduleTurn();
+    this.#takeInputs();
+    this.#handler().afterTurn();
   };
 
   /**
@@ -205,10 +201,6 @@ export class NodeLoop {
     this.#handler().failAll(how);
     this.outcomes.end();
   }
-}
-
-function isHandOver(next: ReplicaInput | (() => void)): boolean {
-  return typeof next !== 'function' && next.kind === 'transferLeadership';
 }
 
 /** What is public of the loop, so that a test can give a component another one. */

@@ -41,5 +41,5 @@ export interface ReplicaView {
   readonly incarnation: number;
   /** The batches that were accepted from clients and wait to be applied, oldest first. */
   readonly writes: { readonly unapplied: number; batch(position: number): object | undefined };
-  readonly proposer: { readonly sessionId: number };
+  readonly proposer: { readonly sessionId: number | null };
 }

@@ -13,24 +13,9 @@ import type { ReplicaObserver } from './observer.ts';
 
 /**
  * What the classes of this folder work with: the files, links, clock and settings of this node.
- * `assembly/open-replica.ts` puts them together. Each class may look at all of them, but change only those that it
- * names: `Parts<'wal'>` can write the log.
+ * `assembly/open-replica.ts` puts them together.
  */
-export type Parts<Changed extends ChangeablePart = never> = SharedParts & Pick<Changeable, Changed>;
-
-/** For those who put a replica together. */
-export type AllParts = Parts<ChangeablePart>;
-
-export type ChangeablePart = keyof Changeable;
-
-interface Changeable {
-  readonly meta: Meta;
-  readonly stateMachine: StateMachine;
-  readonly wal: Wal;
-  readonly transport: Transport;
-}
-
-interface SharedParts {
+export interface Parts {
   readonly nodeId: NodeId;
   /** Random, drawn when this process started; see `INCARNATIONS`. */
   readonly incarnation: number;
@@ -48,6 +33,7 @@ interface SharedParts {
   readonly random: () => number;
   readonly logger: Logger;
   readonly snapshots: Snapshots;
+  /** These three are to look at. Who changes one gets it as an argument in `assembly/components.ts`. */
   readonly meta: Omit<Meta, 'persist'>;
   readonly stateMachine: StateView;
   readonly wal: Pick<Wal, 'firstIndex' | 'byteLength' | 'read' | 'indexBehind'>;
@@ -66,6 +52,14 @@ interface SharedParts {
   readonly onLeaving: (isLeaving: boolean) => void;
   /** The node is no longer a member: its process should say so and end. Called once. */
   readonly onRemoved: () => void;
+}
+
+/** For those who put a replica together, and close it. */
+export interface AllParts extends Parts {
+  readonly meta: Meta;
+  readonly stateMachine: StateMachine;
+  readonly wal: Wal;
+  readonly transport: Transport;
 }
 
 /** The state, without what applies entries to it. */

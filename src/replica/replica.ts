@@ -11,26 +11,8 @@ import type {
 } from '../raft/state/types.ts';
 import type { SnapshotInfo } from '../storage/snapshots/types.ts';
 import type { MissingPeer } from '../transport/link-problems.ts';
+import type { Failure } from './failure.ts';
 import type { StoreView } from './store-view.ts';
-
-/** Why a request got no result. */
-export type Failure =
-  /** The request timeout passed without a quorum. A write may still take effect; a read has not happened. */
-  | 'timeout'
-  /** The node is stopping. The same caution holds for writes. */
-  | 'stopping'
-  /**
-   * This node installed a snapshot in place of the entries that tell what became of the write. It took effect, unless
-   * another process ended the session of this node before.
-   */
-  | 'overtaken'
-  /**
-   * This node has taken itself out of service, because its state
-   * differs from that of the others. A write may take effect.
-   */
-  | 'outOfService'
-  /** Refused, and certainly without effect: no quorum of nodes has room on its disk. */
-  | 'diskFull';
 
 /**
  * Receives the outcome of each command that was proposed with it: exactly one of the two calls, once, in the order of

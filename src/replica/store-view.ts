@@ -2,15 +2,15 @@ import type { ChangeObserver } from '../kv/changes.ts';
 import type { Store } from '../kv/items/store.ts';
 import type { Item } from '../kv/operations/operations.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
+import type { Events } from './component.ts';
 
 /** To put a million keys in order takes about a second, and to keep them so costs each new item some microseconds. */
 const ORDER_KEPT_MS = 600_000;
 
 /**
- * All items of this node, as of the last applied entry, for those who list them or follow their changes. It needs
- * no loop, so it is no `Component`, but gets `tick` and `entriesApplied` like one.
+ * All items of this node, as of the last applied entry, for those who list them or follow their changes.
  */
-export class StoreView {
+export class StoreView implements Pick<Events, 'timePassed' | 'entriesApplied'> {
   /**
    * Set while clients follow the store. Called when entries were applied or a snapshot was installed, and must only
    * record that.
@@ -43,7 +43,7 @@ export class StoreView {
   }
 
   /** To be called now and then: what listings need is kept as long as there is one every `ORDER_KEPT_MS`. */
-  tick(nowMs: number): void {
+  timePassed(nowMs: number): void {
     if (nowMs - this.#orderLookedAtMs < ORDER_KEPT_MS) return;
     this.#orderLookedAtMs = nowMs;
     this.store.dropUnusedOrder();

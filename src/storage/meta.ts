@@ -79,6 +79,8 @@ export interface Meta extends MetaState {
   readonly writer: string;
   /** Resolves when the changes are durable. After a failure all later calls fail, except on a full disk. */
   persist(changes: Partial<MetaState>): Promise<void>;
+  /** Resolves when the changes so far are durable, or have failed. */
+  whenWritten(): Promise<void>;
 }
 
 /** The content of the file. */
@@ -114,7 +116,7 @@ export async function openMeta(options: MetaOptions): Promise<Meta> {
     writing.catch(() => {});
     return changing;
   };
-  const meta: Meta = { ...content, writer: content.writer ?? '', persist };
+  const meta: Meta = { ...content, writer: content.writer ?? '', persist, whenWritten: () => writing.catch(() => {}) };
   return meta;
 }
 

@@ -58,7 +58,7 @@ describe('the loop of a node', () => {
         if (failure !== null) throw failure;
         effectOf(input);
       },
-      tick() {
+      timePassed() {
         events.push('looked after');
         clock.nowMs += tickTakesMs;
       },
@@ -67,6 +67,7 @@ describe('the loop of a node', () => {
         events.push('end of turn');
         return turnsWanted-- > 0;
       },
+      afterTurn() {},
       beforeEnd: () => events.push('before end'),
       failAll: ({ kind }: End) => events.push(`refuse all: ${kind}`),
     };
@@ -134,10 +135,9 @@ describe('the loop of a node', () => {
     expect(accepted).toEqual([true, false]);
   });
 
-  it('calls back between the inputs that were put before and those after', () => {
+  it('calls back after the effects of an input, and before the next one', () => {
     loop.run(() => {
-      loop.put({ kind: 'diskFull', full: true });
-      loop.onceTaken(() => events.push(`full: ${loop.core.diskFull}`));
+      loop.put({ kind: 'diskFull', full: true }, () => events.push(`full: ${loop.core.diskFull}`));
       loop.put({ kind: 'linkUp', peer: 3 });
     });
     expect(events).toEqual(['diskFull', 'full: true', 'linkUp']);

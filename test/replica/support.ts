@@ -8,6 +8,7 @@ import { type Item, Op, type ResultCode } from '../../src/kv/operations/operatio
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import type { CoreView } from '../../src/raft/state/core-view.ts';
 import { ENTRY_HEADER_BYTES } from '../../src/raft/state/entry.ts';
+import type { Failure } from '../../src/replica/failure.ts';
 import { DEFAULT_LIMITS, type ReplicaLimits } from '../../src/replica/limits.ts';
 import { ReplicaMetrics } from '../../src/replica/metrics.ts';
 import type { Loop } from '../../src/replica/node-loop.ts';
@@ -15,7 +16,7 @@ import { Outcomes } from '../../src/replica/outcomes.ts';
 import type { AllParts } from '../../src/replica/parts.ts';
 import type { PeerMessage } from '../../src/replica/peers/messages.ts';
 import { decodeMessage } from '../../src/replica/peers/wire.ts';
-import type { Failure, ReadCompletion, WriteCompletion } from '../../src/replica/replica.ts';
+import type { ReadCompletion, WriteCompletion } from '../../src/replica/replica.ts';
 import type { Wal, WalWrite } from '../../src/storage/wal/types.ts';
 import { NO_PROBLEM, type Transport } from '../../src/transport/types.ts';
 import { commandOf } from '../support/write-command.ts';
@@ -76,7 +77,6 @@ export function loopOf(core: CoreView, fakes: Partial<Loop> = {}): Loop {
     ended: null,
     acceptsProposals: true,
     put() {},
-    onceTaken: (callback) => callback(),
     run: (action) => action(),
     longWorkTurn: () => Promise.resolve(),
     scheduleTurn() {},

@@ -6,7 +6,6 @@ import { configurationOf } from '../../src/raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES } from '../../src/raft/state/entry.ts';
 import { newClusterId } from '../../src/replica/membership/new-ids.ts';
 import { encodeMessage } from '../../src/replica/peers/wire.ts';
-import { NO_SESSION } from '../../src/replica/writes/proposer.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
 import { addressOf, type SimNode } from './processes.ts';
 import { request } from './requests.ts';
@@ -163,18 +162,18 @@ function lateRegistration(scene: Scene): boolean {
   const leader = faults.leader();
   if (nodes.length < 3 || leader === null) return false;
   const victim = otherThan(scene, leader);
-  const sessionOf = () => victim.running?.view.proposer.sessionId ?? NO_SESSION;
+  const sessionOf = () => victim.running?.view.proposer.sessionId ?? 0;
   const counting = [request({ kind: 'incr', key: KEY, delta: 1 })];
   if (!isAnswered(scene, ask(scene, leader, [request({ kind: 'set', key: KEY, value: '0' })]))) return false;
   const ended = victim.running?.view.incarnation;
   victim.kill();
   if (ended === undefined || !comesUp(scene, victim)) return false;
-  if (!wait(scene, 10, () => sessionOf() !== NO_SESSION)) return false;
+  if (!wait(scene, 10, () => sessionOf() > 0)) return false;
   const sessionId = sessionOf();
   if (faults.leader() !== leader) return false;
   register(leader, victim.id, ended);
   const question = ask(scene, victim, counting);
-  const isSuperseded = wait(scene, 10, () => sessionOf() === NO_SESSION);
+  const isSuperseded = wait(scene, 10, () => sessionOf() === 0);
   return isSuperseded && isAnswered(scene, question) && sessionOf() > sessionId;
 }
 

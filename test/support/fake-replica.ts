@@ -6,10 +6,10 @@ import { registrationBatch, stampBatchTime } from '../../src/kv/operations/batch
 import { BatchBuilder } from '../../src/kv/operations/batch-builder.ts';
 import { type Item, Op, opTraits, type ResultCode, type WriteCommand } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
+import type { Failure } from '../../src/replica/failure.ts';
 import type {
   Backup,
   CheckOutcome,
-  Failure,
   MembersView,
   ReadCompletion,
   Replica,

@@ -1,9 +1,10 @@
-import type { Component } from '../component.ts';
+import type { Events } from '../component.ts';
 import { HealthReporter } from '../health/health-reporter.ts';
 import { Persister } from '../log/persister.ts';
 import { Membership } from '../membership/membership.ts';
 import { Removal } from '../membership/removal.ts';
 import type { Loop } from '../node-loop.ts';
+import { leaveService } from '../operators/leave-service.ts';
 import { LevelKeeper } from '../operators/level-keeper.ts';
 import { MemberRequests } from '../operators/member-requests.ts';
 import { StateCheck } from '../operators/state-check.ts';
@@ -24,12 +25,14 @@ import { Proposer } from '../writes/proposer.ts';
 import { WritePath } from '../writes/write-path.ts';
 
 /**
- * All components of a replica. The arguments after `parts` and `loop` show which one calls which.
+ * All components of a replica. The arguments after `parts` and `loop` show which one calls which, and which one
+ * changes the log, the state or `meta`.
  *
  * @param bytesSinceSnapshot the length of the log behind the newest snapshot
  */
 export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot: number) {
-  const view = new StoreView(parts.stateMachine);
+  const { wal, stateMachine, meta } = parts;
+  const view = new StoreView(stateMachine);
   const clusterClock = new ClusterClock(parts, loop);
   const sender = new Sender(parts, loop, view, clusterClock);
   const expiry = new Expiry(parts, loop, clusterClock);
@@ -37,19 +40,19 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
   const proposals = new ProposalQueue(parts, loop, clusterClock, balancer);
   const writes = new WritePath(parts, loop);
   const proposer = new Proposer(parts, loop, writes, proposals);
-  const stateCheck = new StateCheck(parts, loop);
-  const applier = new Applier(parts, loop, proposer, stateCheck);
-  const membership = new Membership(parts, loop);
+  const stateCheck = new StateCheck(parts, loop, (reason) => leaveService(parts, loop, reason));
+  const applier = new Applier(parts, loop, stateMachine, proposer, stateCheck);
+  const membership = new Membership(parts, loop, meta);
   return {
     // What the Raft paper has: disk, network, writes, reads and snapshots.
-    persister: new Persister(parts, loop, sender),
+    persister: new Persister(parts, loop, wal, sender),
     sender,
     writes,
     proposer,
     proposals,
     applier,
     reads: new ReadPath(parts, loop, expiry),
-    snapshotter: new Snapshotter(parts, loop, applier, bytesSinceSnapshot),
+    snapshotter: new Snapshotter(parts, loop, wal, applier, bytesSinceSnapshot),
     snapshotServer: new SnapshotServer(parts, loop),
     fetcher: new SnapshotFetcher(parts, loop),
     // What the store needs beyond that: a time for items that expire, and listings.
@@ -71,6 +74,6 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
 export type Components = Readonly<ReturnType<typeof createComponents>>;
 
 /** The components, each as one that gets events. */
-export function listOf(components: Components): readonly Pick<Component, keyof Component>[] {
+export function listOf(components: Components): readonly Events[] {
   return Object.values(components);
 }

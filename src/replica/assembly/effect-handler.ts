@@ -1,5 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { type Effects, NO_NODE, type NodeId } from '../../raft/state/types.ts';
+import type { Events } from '../component.ts';
 import type { End, Loop, LoopHandler, ReplicaInput } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import { type Components, listOf } from './components.ts';
@@ -21,12 +22,11 @@ export class EffectHandler implements LoopHandler {
   readonly #parts: Parts;
   readonly #loop: Loop;
   readonly #components: Components;
-  readonly #all: ReturnType<typeof listOf>;
-  readonly #mayWait: ReturnType<typeof listOf>;
+  readonly #all: readonly Events[];
+  readonly #mayWait: readonly Events[];
   /** What the components were told last. */
   #leader: NodeId = NO_NODE;
   #term = -1;
-  #appliedIndex: number;
 
   constructor(parts: Parts, loop: Loop, components: Components) {
     this.#parts = parts;
@@ -34,7 +34,6 @@ export class EffectHandler implements LoopHandler {
     this.#components = components;
     this.#all = listOf(components);
     this.#mayWait = this.#all.filter((component) => 'isWaiting' in component);
-    this.#appliedIndex = parts.stateMachine.appliedIndex;
   }
 
   carryOut(input: ReplicaInput, effects: Effects): void {
@@ -47,7 +46,7 @@ export class EffectHandler implements LoopHandler {
     this.#noticeLeader();
     applier.applyCommitted();
     reads.answered(effects);
-    this.#noticeApplied();
+    if (input.kind === 'applied') for (const component of this.#all) component.entriesApplied?.();
   }
 
   /** Replaces the state by that of the snapshot up to entry `index`, which `input` brings. */
@@ -82,28 +81,24 @@ export class EffectHandler implements LoopHandler {
     if (isOtherLeader) this.#parts.onLeaderChanged(core.leader, core.term);
   }
 
-  #noticeApplied(): void {
-    const { appliedIndex } = this.#parts.stateMachine;
-    if (appliedIndex === this.#appliedIndex) return;
-    this.#appliedIndex = appliedIndex;
-    for (const component of this.#all) component.entriesApplied?.();
-  }
-
   /** In this order, a leader appends the writes of its own clients in the turn in which they came. */
   endTurn(): boolean {
-    const { writes, proposer, proposals, applier, reads, sender } = this.#components;
+    const { writes, proposer, proposals, applier, reads } = this.#components;
     const nowMs = this.#parts.clock.monotonicMs();
     writes.endTurn(nowMs);
     proposer.endTurn(nowMs);
     proposals.endTurn();
     const hasApplied = applier.applySlice();
     const waitsForReads = reads.endTurn(nowMs);
-    sender.endTurn();
     return hasApplied || waitsForReads;
   }
 
-  tick(nowMs: number): void {
-    for (const component of this.#all) component.tick?.(nowMs);
+  afterTurn(): void {
+    this.#components.sender.sendCommits();
+  }
+
+  timePassed(nowMs: number): void {
+    for (const component of this.#all) component.timePassed?.(nowMs);
   }
 
   isIdle(): boolean {

@@ -175,10 +175,11 @@ export class NodeReplica implements Replica {
 
   /** Stops, and closes the links and then the files. */
   async close(): Promise<void> {
-    const { transport, wal, snapshots } = this.#parts;
+    const { transport, meta, wal, snapshots } = this.#parts;
     this.stop();
     await transport.stop();
-    await Promise.all(listOf(this.#components).map((component) => component.whenIdle?.()));
+    await Promise.all(listOf(this.#components).map((component) => component.whenFilesDone?.()));
+    await meta.whenWritten();
     await wal.close();
     await snapshots.close();
   }

@@ -84,7 +84,7 @@ export class HealthReporter extends Component {
     this.#rateLimitedLog.warn('disk', DISK_SLOW, { to, waitingBytes: this.core.log.unpersistedBytes });
   }
 
-  override tick(nowMs: number): void {
+  override timePassed(nowMs: number): void {
     // A member stays a problem until it has a link.
     for (const [peer, { atMs }] of this.#foreignPeers) {
       const isGone = nowMs - atMs > FOREIGN_REMEMBERED_MS && !isMember(this.core.configurations.current, peer);

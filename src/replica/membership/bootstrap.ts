@@ -98,7 +98,7 @@ export class Bootstrap {
   }
 
   /** Returns whether this node has news for the others. */
-  tick(nowMs: number): boolean {
+  timePassed(nowMs: number): boolean {
     const hasForgotten = this.#unknownPeers.forget(nowMs, this.#isInCluster());
     if (this.#phase !== 'listening' || nowMs < this.#listensUntilMs) return hasForgotten;
     this.#phase = 'ready';

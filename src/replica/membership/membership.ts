@@ -1,18 +1,16 @@
-import { createRateLimitedLog } from '../../base/logger.ts';
 import { comesFromLeader } from '../../raft/messages.ts';
 import { type ClusterId, type Message, NO_CLUSTER, NO_NODE, type NodeId } from '../../raft/state/types.ts';
-import { isDiskFull } from '../../storage/disk/disk.ts';
-import type { MetaState } from '../../storage/meta.ts';
+import type { Meta, MetaState } from '../../storage/meta.ts';
 import { Component, type PeerHello } from '../component.ts';
-import type { ReplicaInput } from '../node-loop.ts';
+import type { Loop, ReplicaInput } from '../node-loop.ts';
+import type { Parts } from '../parts.ts';
 import type { LifecycleMessage, MembersNews } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import { Bootstrap } from './bootstrap.ts';
+import { MetaWriter } from './meta-writer.ts';
 import { Neighbours } from './neighbours.ts';
 import { newDirectoryId } from './new-ids.ts';
 import { PeerSelection } from './peer-selection.ts';
-
-const META_WAITS = new Error('disk full: this node cannot record its place in the cluster until space is freed');
 
 /**
  * How this data directory comes to belong to a cluster, and to have a vote in it (docs/why/members.md, "Rights belong
@@ -21,17 +19,19 @@ const META_WAITS = new Error('disk full: this node cannot record its place in th
  *   uninitialized ── first configuration, drawn or told (`Bootstrap`) ──▶ normal
  *        └── heard the leader of an existing cluster ──▶ recovering ── named by a committed configuration ──▶ normal
  */
-export class Membership extends Component<'meta'> {
+export class Membership extends Component {
   readonly neighbours = new Neighbours(this.core);
   readonly #peers = new PeerSelection(this.parts, this.core);
   readonly bootstrap = new Bootstrap(this.parts, this.core, this.#peers, this.neighbours);
-  /** What `meta` says, or is about to say; null if it has yet to be persisted. */
+  readonly #meta: MetaWriter;
+  /** What `meta` says, or is about to say; null if it has never said. */
   #onlyVoter = this.parts.meta.onlyVoter;
-  /** What has found the disk full, and when it is tried again. */
-  readonly #retries: (() => void)[] = [];
-  #retryAtMs = 0;
   #announcedAtMs = 0;
-  readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
+
+  constructor(parts: Parts, loop: Loop, meta: Meta) {
+    super(parts, loop);
+    this.#meta = new MetaWriter(parts, loop, meta);
+  }
 
   /** To be called once other nodes can link with this one. */
   listen(): void {
@@ -63,14 +63,13 @@ export class Membership extends Component<'meta'> {
     this.#peers.tellMembers(peer);
   }
 
-  override tick(nowMs: number): void {
-    if (nowMs >= this.#retryAtMs) for (const retry of this.#retries.splice(0)) retry();
-    this.#peers.tick(nowMs);
+  override timePassed(nowMs: number): void {
+    this.#meta.timePassed(nowMs);
+    this.#peers.timePassed(nowMs);
     // While no leader is known, the other nodes may know members that this node does not, and answer with them.
     const isDue = this.core.leader === NO_NODE && nowMs - this.#announcedAtMs >= this.parts.timing.electionTimeoutMs;
-    if (this.bootstrap.tick(nowMs) || isDue) this.#announce();
+    if (this.bootstrap.timePassed(nowMs) || isDue) this.#announce();
     this.#beginIfDecided();
-    this.#persistOnlyVoter();
   }
 
   #announce(): void {
@@ -142,29 +141,13 @@ export class Membership extends Component<'meta'> {
    * with nodes of that one.
    */
   #become(change: Partial<MetaState>, input: ReplicaInput): void {
-    const tellCore = () => {
+    this.#meta.write(change, () => {
       if (change.clusterId !== undefined) this.parts.transport.setClusterId(change.clusterId);
-      this.loop.put(input);
-      this.loop.onceTaken(() => {
+      this.loop.put(input, () => {
         this.configurationChanged();
         this.#announce();
       });
-    };
-    this.parts.meta.persist(change).then(
-      () => this.loop.run(tellCore),
-      (error) => this.#retryIfFull(error, () => this.#become(change, input)),
-    );
-  }
-
-  /** A node outlives a full disk. Any other failed write is final. */
-  #retryIfFull(error: unknown, retry: () => void): void {
-    if (!isDiskFull(error)) {
-      this.loop.fail(error);
-      return;
-    }
-    this.#rateLimitedLog.warn('meta', META_WAITS, {});
-    this.#retries.push(retry);
-    this.#retryAtMs = this.parts.clock.monotonicMs() + this.parts.timing.electionTimeoutMs;
+    });
   }
 
   configurationChanged(): void {
@@ -184,9 +167,6 @@ export class Membership extends Component<'meta'> {
     const onlyVoter = [voters, votersOutgoing].some((group) => group.length === 1 && group[0] === core.id);
     if (onlyVoter === this.#onlyVoter) return;
     this.#onlyVoter = onlyVoter;
-    const forget = () => {
-      this.#onlyVoter = null;
-    };
-    this.parts.meta.persist({ onlyVoter }).catch((error) => this.#retryIfFull(error, forget));
+    this.#meta.write({ onlyVoter });
   }
 }

@@ -43,7 +43,7 @@ export class PeerSelection {
     this.#core = core;
   }
 
-  tick(nowMs: number): void {
+  timePassed(nowMs: number): void {
     this.#leaderlessSinceMs = this.#core.leader === NO_NODE ? (this.#leaderlessSinceMs ?? nowMs) : null;
     const leaderlessMs = nowMs - (this.#leaderlessSinceMs ?? nowMs);
     this.isLost = leaderlessMs >= LOST_ELECTION_TIMEOUTS * this.#parts.timing.electionTimeoutMs;

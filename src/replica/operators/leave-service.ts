@@ -1,6 +1,6 @@
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
+import type { AllParts } from '../parts.ts';
 
 export const DIVERGED_REMEDY =
   'A bug, other versions or faulty memory made this replica differ. Check its memory and disk, move its data directory away, for ' +
@@ -10,11 +10,7 @@ export const DIVERGED_REMEDY =
  * Takes this node out of service for good: its state is not that of the others. It takes no input any more, so it
  * neither votes, acknowledges nor serves, and closes its links, so that the others replace it at once if it leads.
  */
-export function leaveService(
-  { logger, transport, meta, onFatal }: Parts<'meta' | 'transport'>,
-  loop: Loop,
-  reason: string,
-): void {
+export function leaveService({ logger, transport, meta, onFatal }: AllParts, loop: Loop, reason: string): void {
   logger.error({ code: 'DIVERGED', remedy: DIVERGED_REMEDY }, reason);
   loop.end({ kind: 'outOfService', reason });
   const remembered = meta.persist({ divergence: reason }).catch((error: unknown) => {

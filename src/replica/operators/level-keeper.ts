@@ -65,7 +65,7 @@ export class LevelKeeper extends Component {
     this.parts.transport.setLevel(level);
   }
 
-  override tick(nowMs: number): void {
+  override timePassed(nowMs: number): void {
     if (this.#level >= highestLevel() || !this.loop.acceptsProposals) return;
     const { to, obstacle, dueInMs } = this.#prospect(nowMs);
     if (to > this.#level && obstacle === null && (dueInMs === 0 || this.#requests > 0)) this.#propose(to);

@@ -6,12 +6,13 @@ import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import type { Configuration, NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import { LeaderEntry } from '../leader-entry.ts';
-import { onceDone } from '../node-loop.ts';
+import { type Loop, onceDone } from '../node-loop.ts';
+import type { Parts } from '../parts.ts';
 import type { StateDigestMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { CheckOutcome } from '../replica.ts';
 import { askLeader, mustLead, RefusedError } from './leader-requests.ts';
-import { DIVERGED_REMEDY, leaveService } from './leave-service.ts';
+import { DIVERGED_REMEDY } from './leave-service.ts';
 
 /**
  * Compares the states of the replicas (docs/why/storage.md, "Replicas compare their states"): each computes the digest
@@ -36,7 +37,8 @@ const CHECK_MS_PER_ITEM = 0.01;
 /** In a digest message: this replica has no digest of that entry. */
 const UNKNOWN = '';
 
-export class StateCheck extends Component<'meta' | 'transport'> {
+export class StateCheck extends Component {
+  readonly #leaveService: (reason: string) => void;
   /** This replica's own digest while it is computed. */
   #running: StateDigest | null = null;
   /** The checkpoint that is compared: the newest that this replica has applied. */
@@ -53,6 +55,11 @@ export class StateCheck extends Component<'meta' | 'transport'> {
   #retryAtMs = Number.POSITIVE_INFINITY;
   /** The problem of the present checkpoint that was logged last. */
   #reported = '';
+
+  constructor(parts: Parts, loop: Loop, leaveService: (reason: string) => void) {
+    super(parts, loop);
+    this.#leaveService = leaveService;
+  }
 
   /** Names the replicas whose states differ, if it is not known which is right; else empty. */
   get problem(): string {
@@ -84,7 +91,7 @@ export class StateCheck extends Component<'meta' | 'transport'> {
     }).finally(() => this.#requests--);
   }
 
-  override tick(nowMs: number): void {
+  override timePassed(nowMs: number): void {
     if (this.core.leading === null) return;
     const isDue = nowMs - this.#writtenAtMs >= this.parts.limits.checkpointIntervalMs;
     const isWanted = this.#requests > 0 && nowMs >= this.#retryAtMs;
@@ -163,9 +170,7 @@ export class StateCheck extends Component<'meta' | 'transport'> {
     const { digest, differing, digests } = this.#comparison();
     if (leading !== null && differing.length > 0) this.#report(digest, differing, digests);
     if (digest === UNKNOWN || !differing.includes(id)) return;
-    leaveService(
-      this.parts,
-      this.loop,
+    this.#leaveService(
       `the state of node ${id} as of entry ${this.#index} has digest ${digests.get(id)}, but a majority of the voters has ${digest}`,
     );
   }

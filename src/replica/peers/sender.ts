@@ -55,14 +55,10 @@ export class Sender extends Component {
     this.#commitNews.follow(from, isFollowed);
   }
 
-  /** The appends of this turn go first: they say what is committed, which may be enough. */
-  endTurn(): void {
-    this.loop.onceTaken(this.#sendCommits);
-  }
-
-  readonly #sendCommits = (): void => {
+  /** To be called after the appends of a turn were sent: they say what is committed, which may be enough. */
+  sendCommits(): void {
     for (const peer of this.#commitNews.waiting) this.#sendCommit(peer);
-  };
+  }
 
   #sendCommit(peer: NodeId): void {
     const message = this.#commitNews.take(peer);

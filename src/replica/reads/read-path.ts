@@ -1,8 +1,9 @@
 import { type Effects, NO_NODE } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
+import type { Failure } from '../failure.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
-import type { Failure, ReadCompletion } from '../replica.ts';
+import type { ReadCompletion } from '../replica.ts';
 import type { Expiry } from '../time/expiry.ts';
 import { BatchDelay } from './batch-delay.ts';
 
@@ -125,7 +126,9 @@ export class ReadPath extends Component {
       served++;
       for (const { completions } of turns) for (const completion of completions) completion.readable();
     }
-    if (served > 0) this.parts.metrics.readsServed(this.#confirmed.splice(0, served));
+    if (served === 0) return;
+    const batches = this.#confirmed.splice(0, served);
+    this.parts.metrics.readsServed(batches);
   }
 
   /**
@@ -136,7 +139,7 @@ export class ReadPath extends Component {
     if (this.#asked !== null) this.#asked.againAtMs = 0;
   }
 
-  override tick(nowMs: number): void {
+  override timePassed(nowMs: number): void {
     const asked = this.#asked;
     const isOverdue = asked !== null && nowMs >= asked.againAtMs;
     if (isOverdue && this.core.leader !== NO_NODE) this.#ask(asked.turns, nowMs);

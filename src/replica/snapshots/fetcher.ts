@@ -119,17 +119,17 @@ export class SnapshotFetcher extends Component {
   }
 
   /** Without a leader a transfer goes on, because heartbeats come late on a line that is full with it. */
-  override tick(nowMs: number): void {
+  override timePassed(nowMs: number): void {
     const { leader } = this.core;
     if (leader !== NO_NODE && leader !== this.#fetching?.wanted.from) this.#fetching?.end();
-    this.#transfer?.tick(nowMs);
+    this.#transfer?.timePassed(nowMs);
   }
 
   override replicaEnded(): void {
     this.#transfer?.end();
   }
 
-  override whenIdle(): Promise<void> {
+  override whenFilesDone(): Promise<void> {
     return this.#work;
   }
 }

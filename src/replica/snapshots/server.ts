@@ -72,7 +72,7 @@ export class SnapshotServer extends Component {
     this.loop.run(() => this.loop.put({ kind: 'snapshotStalled', peer }));
   }
 
-  override whenIdle(): Promise<void> {
+  override whenFilesDone(): Promise<void> {
     return this.#work;
   }
 
@@ -90,7 +90,7 @@ export class SnapshotServer extends Component {
   }
 
   /** Releases snapshots that no follower reads any more, and reports followers that have fallen silent. */
-  override tick(nowMs: number): void {
+  override timePassed(nowMs: number): void {
     const { leading } = this.core;
     for (const [peer, progress] of leading?.progress ?? []) {
       if (progress.state !== 'snapshot') continue;

@@ -1,6 +1,7 @@
 import { encodeConfiguration } from '../../raft/state/configuration.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { SnapshotInfo, SnapshotWriter } from '../../storage/snapshots/types.ts';
+import type { Wal } from '../../storage/wal/types.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
@@ -30,7 +31,8 @@ const EARLIEST_SHARE = 0.75;
 /** How often the log is compacted: to measure its tail is to look at each entry in it, some thousands. */
 const COMPACTION_INTERVAL_MS = 1000;
 
-export class Snapshotter extends Component<'wal'> {
+export class Snapshotter extends Component {
+  readonly #wal: Pick<Wal, 'compact'>;
   readonly #applier: Pick<Applier, 'bytesApplied'>;
   /** The snapshot that is being written. */
   #running: Promise<SnapshotInfo | null> | null = null;
@@ -40,8 +42,15 @@ export class Snapshotter extends Component<'wal'> {
   #compactedAtMs = Number.NEGATIVE_INFINITY;
 
   /** @param bytesSince the length of the log behind the newest snapshot */
-  constructor(parts: Parts<'wal'>, loop: Loop, applier: Pick<Applier, 'bytesApplied'>, bytesSince: number) {
+  constructor(
+    parts: Parts,
+    loop: Loop,
+    wal: Pick<Wal, 'compact'>,
+    applier: Pick<Applier, 'bytesApplied'>,
+    bytesSince: number,
+  ) {
     super(parts, loop);
+    this.#wal = wal;
     this.#applier = applier;
     this.#bytesAtSnapshot = -bytesSince;
   }
@@ -62,7 +71,7 @@ export class Snapshotter extends Component<'wal'> {
   }
 
   /** Compacts again, because a follower may need less of the log by now, and a log file that lagged has caught up. */
-  override tick(nowMs: number): void {
+  override timePassed(nowMs: number): void {
     this.#beginIfDue();
     if (nowMs - this.#compactedAtMs >= COMPACTION_INTERVAL_MS) this.#compact();
   }
@@ -73,9 +82,9 @@ export class Snapshotter extends Component<'wal'> {
     this.#compactedAtMs = clock.monotonicMs();
     const newest = snapshots.newest?.index ?? 0;
     const isDone = newest <= this.core.log.snapshotIndex;
-    this.loop.put({ kind: 'compact', index: isDone ? newest : Math.min(newest, wal.indexBehind(limits.logTailBytes)) });
-    this.loop.onceTaken(() => {
-      wal.compact(this.core.log.snapshotIndex, this.#thresholdBytes()).catch((error) => this.loop.fail(error));
+    const index = isDone ? newest : Math.min(newest, wal.indexBehind(limits.logTailBytes));
+    this.loop.put({ kind: 'compact', index }, () => {
+      this.#wal.compact(this.core.log.snapshotIndex, this.#thresholdBytes()).catch((error) => this.loop.fail(error));
     });
   }
 
@@ -134,7 +143,7 @@ export class Snapshotter extends Component<'wal'> {
     this.#bytesAtSnapshot = this.#applier.bytesApplied;
   }
 
-  override async whenIdle(): Promise<void> {
+  override async whenFilesDone(): Promise<void> {
     await this.#running;
   }
 

@@ -113,7 +113,7 @@ export class Transfer {
    * Asks for zero bytes if nothing has moved. That also shows the leader that this follower is still there: a slow
    * line, a slow disk and the verification of a large file can all take longer than a leader waits for a silent one.
    */
-  tick(nowMs: number): void {
+  timePassed(nowMs: number): void {
     if (this.phase === 'opening' || this.phase === 'over') return;
     if (nowMs - this.#movedAtMs < this.#parts.timing.electionTimeoutMs) return;
     this.#movedAtMs = nowMs;

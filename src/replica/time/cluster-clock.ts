@@ -100,7 +100,7 @@ export class ClusterClock extends Component {
     if (known === undefined || nowMs > known.askedAtMs + this.#replyAgeMsMax) this.#computeTime(nowMs);
   }
 
-  override tick(nowMs: number): void {
+  override timePassed(nowMs: number): void {
     // Also while it follows: a jump that is noticed only after an election would void the first replies.
     this.#noticeJump(nowMs);
     if (this.core.leading === null || !this.#refresh(nowMs)) return;

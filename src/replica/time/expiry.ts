@@ -40,7 +40,7 @@ export class Expiry extends Component {
     this.#clusterClock = clusterClock;
   }
 
-  override tick(): void {
+  override timePassed(): void {
     this.expireDue();
   }
 

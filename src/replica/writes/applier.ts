@@ -46,10 +46,11 @@ type Phase =
   /** The next entries are being read from disk. */
   | 'reading';
 
-export class Applier extends Component<'stateMachine'> implements Pace {
+export class Applier extends Component implements Pace {
   /** Bytes of the entries that were applied since the start. */
   bytesApplied = 0;
   readonly stepBytes = this.parts.limits.applyStepBytes;
+  readonly #stateMachine: StateMachine;
   readonly #proposer: Proposer;
   readonly #checkpoints: CheckpointListener;
   #sliceBeganMs = 0;
@@ -59,14 +60,21 @@ export class Applier extends Component<'stateMachine'> implements Pace {
   /** Entries that were read from disk and are not applied yet, the next one last. */
   #fromDisk: Buffer[] = [];
 
-  constructor(parts: Parts<'stateMachine'>, loop: Loop, proposer: Proposer, checkpoints: CheckpointListener) {
+  constructor(
+    parts: Parts,
+    loop: Loop,
+    stateMachine: StateMachine,
+    proposer: Proposer,
+    checkpoints: CheckpointListener,
+  ) {
     super(parts, loop);
+    this.#stateMachine = stateMachine;
     this.#proposer = proposer;
     this.#checkpoints = checkpoints;
   }
 
   get #appliedIndex(): number {
-    return this.parts.stateMachine.appliedIndex;
+    return this.#stateMachine.appliedIndex;
   }
 
   /**
@@ -78,8 +86,8 @@ export class Applier extends Component<'stateMachine'> implements Pace {
   }
 
   /**
-   * Applies committed entries until none is left or the slice is over, and tells the core. To be called at the end of
-   * each turn, too. Returns whether it has applied anything.
+   * Applies committed entries until none is left or the slice is over, and tells the core; `entriesApplied` follows
+   * that. To be called at the end of each turn, too. Returns whether it has applied anything.
    */
   applySlice(): boolean {
     if (this.#phase === 'reading' || this.#appliedIndex === this.core.log.commitIndex) return false;
@@ -103,7 +111,7 @@ export class Applier extends Component<'stateMachine'> implements Pace {
       // The slice ends here even if there is time left. Otherwise slices
       // might always end within an entry, and no snapshot could begin.
       const { entry, own } = this.#partial;
-      this.#pauseOrFinish(entry, own, this.parts.stateMachine.resume(this));
+      this.#pauseOrFinish(entry, own, this.#stateMachine.resume(this));
       return this.#partial === null && this.#appliedIndex === log.commitIndex ? 'ready' : 'sliced';
     }
     while (this.#appliedIndex < log.commitIndex) {
@@ -122,11 +130,12 @@ export class Applier extends Component<'stateMachine'> implements Pace {
 
   /** Replaces the state by that of a snapshot from the leader. */
   install(state: StateMachine): void {
-    this.parts.stateMachine.adopt(state);
+    this.#stateMachine.adopt(state);
     this.parts.observer?.installed(state.appliedIndex);
     this.#partial = null;
     this.#fromDisk = [];
     this.#phase = 'ready';
+    this.loop.put({ kind: 'applied', index: this.#appliedIndex });
   }
 
   #apply(entry: Entry): void {
@@ -137,7 +146,7 @@ export class Applier extends Component<'stateMachine'> implements Pace {
       );
     }
     const own = this.#proposer.beginApplying(entry);
-    this.#pauseOrFinish(entry, own, applyEntry(this.parts.stateMachine, entry, own, this));
+    this.#pauseOrFinish(entry, own, applyEntry(this.#stateMachine, entry, own, this));
   }
 
   #pauseOrFinish(entry: Entry, own: OwnBatch | null, outcome: ApplyOutcome): void {

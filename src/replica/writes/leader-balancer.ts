@@ -39,7 +39,7 @@ export class LeaderBalancer extends Component {
     this.#startWindow(this.parts.clock.monotonicMs());
   }
 
-  override tick(nowMs: number): void {
+  override timePassed(nowMs: number): void {
     const to = this.loop.acceptsProposals ? this.#successor(nowMs) : NO_NODE;
     if (to !== NO_NODE) this.loop.put({ kind: 'transferLeadership', to });
   }

@@ -1,7 +1,8 @@
 import { setBatchSession } from '../../kv/operations/batch.ts';
 import type { Item, ResultCode, ResultSink } from '../../kv/operations/operations.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
-import type { Failure, WriteCompletion } from '../replica.ts';
+import type { Failure } from '../failure.ts';
+import type { WriteCompletion } from '../replica.ts';
 
 const NOBODY: readonly WriteCompletion[] = [];
 
@@ -13,9 +14,9 @@ export class OwnBatch implements ResultSink {
   completions: readonly WriteCompletion[];
   /** The number of commands that have their results. */
   answered = 0;
-  /** A link or the log has taken the bytes. It keeps them, and a leader writes into them, so they must not change. */
-  isShared = false;
   #bytes: Buffer;
+  /** A link or the log has taken `#bytes`. It keeps them, and a leader writes into them, so they must not change. */
+  #isShared = false;
 
   constructor(bytes: Buffer, acceptedAtMs: number, completions: WriteCompletion[]) {
     this.byteLength = bytes.length;
@@ -24,12 +25,12 @@ export class OwnBatch implements ResultSink {
     this.#bytes = bytes;
   }
 
-  /** Returns the batch under these numbers, in memory that nobody else has. */
-  bytesAs(sessionId: number, sequence: number): Buffer {
-    if (this.isShared) this.#bytes = Buffer.from(this.#bytes);
-    this.isShared = false;
+  /** Gives the batch under these numbers to `take`, which returns false if it has no room for it. Returns the same. */
+  send(sessionId: number, sequence: number, take: (bytes: Buffer) => boolean): boolean {
+    if (this.#isShared) this.#bytes = Buffer.from(this.#bytes);
     setBatchSession(this.#bytes, ENTRY_HEADER_BYTES, sessionId, sequence);
-    return this.#bytes;
+    this.#isShared = take(this.#bytes);
+    return this.#isShared;
   }
 
   result(position: number, code: ResultCode, item: Item | null, text: string): void {
@@ -37,8 +38,8 @@ export class OwnBatch implements ResultSink {
     this.completions[position]?.written(code, item, text);
   }
 
-  /** Tells all commands that have no result yet. Returns their number. */
-  fail(failure: Failure): number {
+  /** Returns their number. Nobody is told anything afterwards. */
+  failUnanswered(failure: Failure): number {
     const { completions, answered } = this;
     this.completions = NOBODY;
     for (let i = answered; i < completions.length; i++) completions[i]?.writeFailed(failure);

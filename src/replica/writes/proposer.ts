@@ -12,9 +12,22 @@ import type { OwnBatch } from './own-batch.ts';
 import type { ProposalQueue } from './proposal-queue.ts';
 import type { WritePath } from './write-path.ts';
 
-/** The session id while there is no session. */
-export const NO_SESSION = 0;
-const NEVER = Number.POSITIVE_INFINITY;
+type Session =
+  | { readonly kind: 'none'; readonly registerAtMs: number }
+  /** The leader was sent the registration. */
+  | { readonly kind: 'registering' }
+  | OpenSession;
+
+interface OpenSession {
+  readonly kind: 'open';
+  readonly id: number;
+  /** The sequence of the oldest batch that is not applied. The others follow without gaps. */
+  oldestSequence: number;
+  /** The present leader was sent every batch up to this sequence. */
+  sentUpTo: number;
+  /** No batch after this one has reached a log. */
+  everSentUpTo: number;
+}
 
 /**
  * Has each batch of `WritePath` applied exactly once, as long as this process runs (§6.3; docs/why/raft.md, "Why a
@@ -31,17 +44,10 @@ export class Proposer extends Component {
   /** Gets the batches while this node leads. */
   readonly #proposals: Pick<ProposalQueue, 'add'>;
   readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
-  #sessionId = NO_SESSION;
-  /** When the registration of a session is due; `NEVER` once it is sent. */
-  #registerAtMs = 0;
-  /** The sequence of the oldest batch that is not applied. The others follow without gaps. */
-  #oldestSequence = 1;
-  /** The leader `#leader` of `#term` was sent every batch up to this sequence. */
-  #sentUpTo = 0;
+  #session: Session = { kind: 'none', registerAtMs: 0 };
+  /** To whom batches were sent last, and in which term. */
   #leader: NodeId = NO_NODE;
   #term = 0;
-  /** No batch of this session after this one has reached a log. */
-  #everSentUpTo = 0;
 
   constructor(parts: Parts, loop: Loop, writes: WritePath, proposals: Pick<ProposalQueue, 'add'>) {
     super(parts, loop);
@@ -49,8 +55,9 @@ export class Proposer extends Component {
     this.#proposals = proposals;
   }
 
-  get sessionId(): number {
-    return this.#sessionId;
+  /** Null while there is no session. */
+  get sessionId(): number | null {
+    return this.#session.kind === 'open' ? this.#session.id : null;
   }
 
   /** Only a member with rights registers a session, and proposes in it. */
@@ -59,7 +66,7 @@ export class Proposer extends Component {
   }
 
   override isWaiting(): boolean {
-    return this.#hasRights && this.#sessionId === NO_SESSION;
+    return this.#hasRights && this.#session.kind !== 'open';
   }
 
   /** Sends the leader what it lacks, as far as the link takes it. */
@@ -70,8 +77,8 @@ export class Proposer extends Component {
     if (leader !== this.#leader || term !== this.#term) this.#sendAllAgain();
     this.#leader = leader;
     this.#term = term;
-    if (this.#sessionId !== NO_SESSION) this.#sendBatches();
-    else if (nowMs >= this.#registerAtMs) this.#register();
+    if (this.#session.kind === 'open') this.#sendBatches(this.#session);
+    else if (this.#session.kind === 'none' && nowMs >= this.#session.registerAtMs) this.#register();
   }
 
   override linkUp(peer: NodeId): void {
@@ -79,61 +86,57 @@ export class Proposer extends Component {
   }
 
   #sendAllAgain(): void {
-    this.#sentUpTo = 0;
-    if (this.#sessionId === NO_SESSION && this.#registerAtMs === NEVER) this.#registerAtMs = 0;
+    if (this.#session.kind === 'open') this.#session.sentUpTo = 0;
+    else if (this.#session.kind === 'registering') this.#session = { kind: 'none', registerAtMs: 0 };
   }
 
   #register(): void {
     const { nodeId, incarnation } = this.parts;
-    if (this.#send(registrationBatch(ENTRY_HEADER_BYTES, nodeId, incarnation))) this.#registerAtMs = NEVER;
+    if (this.#send(registrationBatch(ENTRY_HEADER_BYTES, nodeId, incarnation))) this.#session = { kind: 'registering' };
   }
 
-  #sendBatches(): void {
-    for (let sequence = Math.max(this.#sentUpTo + 1, this.#oldestSequence); ; sequence++) {
-      const batch = this.#writes.batch(sequence - this.#oldestSequence);
-      if (batch === undefined || !this.#send(batch.bytesAs(this.#sessionId, sequence))) return;
-      batch.isShared = true;
-      this.#sentUpTo = sequence;
-      this.#everSentUpTo = Math.max(this.#everSentUpTo, sequence);
-    }
+  #sendBatches(session: OpenSession): void {
+    let sequence = Math.max(session.sentUpTo + 1, session.oldestSequence);
+    while (this.#writes.batch(sequence - session.oldestSequence)?.send(session.id, sequence, this.#send))
+      session.sentUpTo = sequence++;
+    session.everSentUpTo = Math.max(session.everSentUpTo, session.sentUpTo);
   }
 
   /** Returns false if the link takes no more now. */
-  #send(bytes: Buffer): boolean {
+  readonly #send = (bytes: Buffer): boolean => {
     const proposal = { kind: 'proposal', term: this.#term, bytes } as const;
     if (this.#leader !== this.parts.nodeId) return sendMessage(this.parts, this.#leader, proposal);
     this.#proposals.add(this.#leader, proposal);
     return true;
-  }
+  };
 
   /** `entry` is about to be applied. Returns the batch that gets its results, if this process has proposed it. */
   beginApplying(entry: Entry): OwnBatch | null {
-    if (entry.kind !== 'data') return null;
+    const session = this.#session;
+    if (entry.kind !== 'data' || session.kind !== 'open') return null;
     const { proposer, sessionId, sequence } = readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES);
-    if (proposer !== this.parts.nodeId || sessionId !== this.#sessionId || sequence !== this.#oldestSequence)
-      return null;
+    if (proposer !== this.parts.nodeId || sessionId !== session.id || sequence !== session.oldestSequence) return null;
     // Without TLS, another process can write under the id of this node, and use up a number of its session.
-    this.#everSentUpTo = Math.max(this.#everSentUpTo, sequence);
+    session.everSentUpTo = Math.max(session.everSentUpTo, sequence);
     const batch = this.#writes.batch(0) ?? null;
-    if (batch === null) this.#oldestSequence++;
+    if (batch === null) session.oldestSequence++;
     return batch;
   }
 
   /** `entry` is applied. `own` is what `beginApplying` has returned for it. */
   endApplying(entry: Entry, own: OwnBatch | null, outcome: ApplyOutcome): void {
-    if (own === null) {
-      const isRegistration = outcome === 'registered';
-      if (isRegistration && readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES).proposer === this.parts.nodeId)
-        this.#followSession();
-      return;
-    }
+    const { nodeId, metrics } = this.parts;
+    if (outcome === 'registered' && readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES).proposer === nodeId)
+      this.#followSession();
+    const session = this.#session;
+    if (own === null || session.kind !== 'open') return;
     // `aboveLevel` is no fault of this node: without TLS, another process can write such a batch under its id.
     if (outcome !== 'applied' && outcome !== 'aboveLevel') {
-      const batch = `batch ${this.#oldestSequence} of this node, session ${this.#sessionId},`;
+      const batch = `batch ${session.oldestSequence} of this node, session ${session.id},`;
       throw new RaftkvError('INVARIANT_BROKEN', `${batch} was not applied: ${outcome}`);
     }
-    this.parts.metrics.clientBatchApplied(own.acceptedAtMs, own.answered, entry.bytes.length);
-    this.#oldestSequence++;
+    metrics.clientBatchApplied(own.acceptedAtMs, own.answered, entry.bytes.length);
+    session.oldestSequence++;
     this.#writes.removeOldest();
   }
 
@@ -145,11 +148,13 @@ export class Proposer extends Component {
   override snapshotInstalled(): void {
     const { stateMachine, nodeId, metrics } = this.parts;
     const row = stateMachine.session(nodeId);
-    if (row === undefined) return;
-    const overtakenUpTo = row.sessionId === this.#sessionId ? row.lastSequence : this.#everSentUpTo;
-    const overtaken = Math.min(overtakenUpTo + 1 - this.#oldestSequence, this.#writes.unapplied);
-    for (let i = 0; i < overtaken; i++) metrics.writesOvertaken += this.#writes.removeOldest();
-    this.#oldestSequence = Math.max(this.#oldestSequence, overtakenUpTo + 1);
+    const session = this.#session;
+    if (row !== undefined && session.kind === 'open') {
+      const overtakenUpTo = row.sessionId === session.id ? row.lastSequence : session.everSentUpTo;
+      const overtaken = Math.min(overtakenUpTo + 1 - session.oldestSequence, this.#writes.unapplied);
+      for (let i = 0; i < overtaken; i++) metrics.writesOvertaken += this.#writes.removeOldest();
+      session.oldestSequence = Math.max(session.oldestSequence, overtakenUpTo + 1);
+    }
     this.#followSession();
   }
 
@@ -162,15 +167,15 @@ export class Proposer extends Component {
   #followSession(): void {
     const { stateMachine, nodeId, incarnation, clock, timing } = this.parts;
     const row = stateMachine.session(nodeId);
-    const isOwn = row?.incarnation === incarnation;
-    if (row === undefined || (isOwn && row.sessionId === this.#sessionId)) return;
-    if (this.#sessionId !== NO_SESSION)
-      this.#rateLimitedLog.warn('session', superseded(nodeId), { sessionId: this.#sessionId });
-    this.#sessionId = isOwn ? row.sessionId : NO_SESSION;
-    this.#registerAtMs = isOwn ? NEVER : Math.min(this.#registerAtMs, clock.monotonicMs() + timing.electionTimeoutMs);
-    this.#oldestSequence = row.lastSequence + 1;
-    this.#sentUpTo = 0;
-    this.#everSentUpTo = 0;
+    const before = this.#session;
+    if (row === undefined || row.sessionId === this.sessionId) return;
+    if (before.kind === 'open') this.#rateLimitedLog.warn('session', superseded(nodeId), { sessionId: before.id });
+    if (row.incarnation === incarnation) {
+      const oldestSequence = row.lastSequence + 1;
+      this.#session = { kind: 'open', id: row.sessionId, oldestSequence, sentUpTo: 0, everSentUpTo: 0 };
+    } else if (before.kind !== 'none') {
+      this.#session = { kind: 'none', registerAtMs: clock.monotonicMs() + timing.electionTimeoutMs };
+    }
   }
 }
 

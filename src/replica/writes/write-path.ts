@@ -2,7 +2,8 @@ import { BatchBuilder } from '../../kv/operations/batch-builder.ts';
 import type { WriteCommand } from '../../kv/operations/operations.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { Component } from '../component.ts';
-import type { Failure, WriteCompletion } from '../replica.ts';
+import type { Failure } from '../failure.ts';
+import type { WriteCompletion } from '../replica.ts';
 import { OwnBatch } from './own-batch.ts';
 import { Queue } from './queue.ts';
 
@@ -73,15 +74,16 @@ export class WritePath extends Component {
   }
 
   /**
-   * Forgets the oldest batch. Commands that have no result by now will never get one: a snapshot has overtaken them, or
-   * another process has written fewer commands in their place. Returns how many they are.
+   * Forgets the oldest batch, whose commands nearly always have their results. The others will never get one: a
+   * snapshot has overtaken them, or another process has written fewer in their place. Returns how many they are.
    */
   removeOldest(): number {
     const batch = this.#batches.shift();
     if (batch === undefined) return 0;
     this.#batchesBytes -= batch.byteLength;
     this.#failedBatches = Math.max(0, this.#failedBatches - 1);
-    return this.#fail(batch, 'overtaken');
+    this.pendingCommands -= batch.completions.length;
+    return batch.failUnanswered('overtaken');
   }
 
   get hasRoom(): boolean {
@@ -101,7 +103,7 @@ export class WritePath extends Component {
     return this.unapplied > 0;
   }
 
-  override tick(nowMs: number): void {
+  override timePassed(nowMs: number): void {
     this.#failOlderThan(nowMs - this.parts.timing.requestTimeoutMs, 'timeout');
   }
 
@@ -117,12 +119,8 @@ export class WritePath extends Component {
       const batch = this.#batches.at(this.#failedBatches);
       if (batch === undefined || batch.acceptedAtMs > acceptedBeforeMs) return;
       this.#failedBatches++;
-      this.#fail(batch, failure);
+      this.pendingCommands -= batch.completions.length;
+      batch.failUnanswered(failure);
     }
-  }
-
-  #fail(batch: OwnBatch, failure: Failure): number {
-    this.pendingCommands -= batch.completions.length;
-    return batch.fail(failure);
   }
 }

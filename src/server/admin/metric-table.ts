@@ -1,7 +1,8 @@
 import { collectDefaultMetrics, Registry } from 'prom-client';
 import type { Histogram } from '../../base/metrics.ts';
 import { readCommit } from '../../base/package.ts';
-import type { Failure, ReplicaStatus } from '../../replica/replica.ts';
+import type { Failure } from '../../replica/failure.ts';
+import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { PeerStats } from '../../transport/peers.ts';
 import type { Reading } from '../feed/reading.ts';
 

@@ -12,7 +12,7 @@ import {
   WRITE_TIMED_OUT,
 } from '../../memcached/replies.ts';
 import { Command } from '../../memcached/request.ts';
-import type { Failure } from '../../replica/replica.ts';
+import type { Failure } from '../../replica/failure.ts';
 import { kindOf } from './requests.ts';
 import type { Counters, Slot } from './slots.ts';
 

@@ -1,6 +1,7 @@
 import { CommandList } from '../../kv/operations/command-list.ts';
 import { type Item, Op, type ResultCode, WriteCommand } from '../../kv/operations/operations.ts';
-import type { Failure, Replica, WriteCompletion } from '../../replica/replica.ts';
+import type { Failure } from '../../replica/failure.ts';
+import type { Replica, WriteCompletion } from '../../replica/replica.ts';
 import type { ClientLimits } from './limits.ts';
 
 /** One part is on its way while the one before it is applied. */

@@ -1,6 +1,7 @@
 import { endOfCallback } from '../../base/clock.ts';
 import { type Job, Line } from '../../base/long-work.ts';
-import type { Failure, Replica } from '../../replica/replica.ts';
+import type { Failure } from '../../replica/failure.ts';
+import type { Replica } from '../../replica/replica.ts';
 
 /**
  * The share of each connection in the log. Writes take effect one after the other, so each waits for all that were

@@ -18,18 +18,13 @@ describe('the effects of a step', () => {
   beforeEach(() => {
     events = [];
     const says = (event: string) => () => void events.push(event);
-    const stateMachine = { appliedIndex: 0 };
-    const install = () => {
-      events.push('install');
-      stateMachine.appliedIndex = INSTALL.index;
-    };
     const components = {
       persister: { persist: says('persist') },
       reads: { answered: says('answer reads') },
-      applier: { applyCommitted: says('apply'), install },
+      applier: { applyCommitted: says('apply'), install: says('install') },
       other: { snapshotInstalled: says('installed'), entriesApplied: says('applied'), leaderChanged: says('leader') },
     } as unknown as Components;
-    handler = new EffectHandler(partsOf({ onLeaderChanged() {}, stateMachine }), loopOf(raftOf(2).core), components);
+    handler = new EffectHandler(partsOf({ onLeaderChanged() {} }), loopOf(raftOf(2).core), components);
     handler.carryOut({ kind: 'tick' }, emptyEffects());
     events = [];
   });
@@ -44,7 +39,12 @@ describe('the effects of a step', () => {
     const state = new StateMachine();
     const input: ReplicaInput = { kind: 'snapshotReceived', index: 9, term: 2, configuration, logDigest: 0, state };
     handler.carryOut(input, { ...emptyEffects(), install: INSTALL, reads: [{ id: 1, index: 9 }] });
-    expect(events).toEqual(['persist', 'install', 'installed', 'apply', 'answer reads', 'applied']);
+    expect(events).toEqual(['persist', 'install', 'installed', 'apply', 'answer reads']);
+  });
+
+  it('tell the components of applied entries when the core knows of them', () => {
+    handler.carryOut({ kind: 'applied', index: 9 }, emptyEffects());
+    expect(events.at(-1)).toBe('applied');
   });
 
   it('can install no snapshot without its state', () => {

@@ -52,7 +52,7 @@ export class Past {
       ...{ newSink: async () => recovery, onDamage: null, onFull() {}, onFatal: fail, logger: silentLogger },
     });
     const loop = loopOf(coreOf(1), { put: () => void this.#durable++ });
-    const persister = new Persister(partsOf({ wal }), loop, { send() {} });
+    const persister = new Persister(partsOf({ wal }), loop, wal, { send() {} });
     for (let step = 0; step < steps; step++) await this.#step(persister, wal);
     this.#written++;
     persister.writeHardState(this.#hardState());

@@ -166,14 +166,15 @@ describe('the membership of a node', () => {
       onRemoved: () => removals++,
     });
     const loop = loopOf(core, {
-      put(input: Input) {
+      put(input: Input, afterwards) {
         stepped.push(input);
         if (input.kind === 'lifecycle') core.rights.lifecycle = input.lifecycle;
         if (input.kind === 'begin') core.rights.lifecycle = 'normal';
+        afterwards?.();
       },
       fail: (error: unknown) => fatal.push(error),
     });
-    membership = new Membership(parts, loop);
+    membership = new Membership(parts, loop, parts.meta);
     removal = new Removal(parts, loop);
     health = new HealthReporter(parts, loop, membership);
     membership.listen();
@@ -181,7 +182,7 @@ describe('the membership of a node', () => {
 
   function tick(nowMs: number): void {
     clock.moveTo(nowMs);
-    membership.tick(nowMs);
+    membership.timePassed(nowMs);
     health.report();
   }
 
@@ -459,12 +460,12 @@ describe('the membership of a node', () => {
     begin('normal', { term: 3 });
     core.leader = 3;
     health.foreignPeer(NOT_A_MEMBER, 'cluster id a here, b there');
-    health.tick(clock.nowMs + 5000);
+    health.timePassed(clock.nowMs + 5000);
     expect(health.problem).toBe('cluster id a here, b there');
-    health.tick(clock.nowMs + 11_000);
+    health.timePassed(clock.nowMs + 11_000);
     expect(health.problem).toBe('');
     health.foreignPeer(1, 'a member');
-    health.tick(clock.nowMs + 11_000);
+    health.timePassed(clock.nowMs + 11_000);
     expect(health.problem).toBe('a member');
   });
 
@@ -567,7 +568,7 @@ describe('the membership of a node', () => {
     expect(health.problem).toBe('');
   });
 
-  it('remembers whether it is the only voter, on either side of a joint configuration, once that changes', () => {
+  it('remembers whether it is the only voter, on either side of a joint configuration, once that changes', async () => {
     begin('normal', { term: 3 });
     const become = (voters: number[], votersOutgoing: number[] = []) => {
       core.configurations.append(core.configurations.newest.index + 1, { ...configurationOf(voters), votersOutgoing });
@@ -578,9 +579,11 @@ describe('the membership of a node', () => {
     become([2], [1, 2]);
     become([2]);
     become([1, 2], [2]);
+    await microtasks();
     expect(onlyVoterNotes.splice(0)).toEqual([true]);
     become([1, 2]);
     become([1]);
+    await microtasks();
     expect(onlyVoterNotes.splice(0)).toEqual([false]);
   });
 

@@ -103,7 +103,7 @@ describe('whom a node keeps links with', () => {
   it('are those of the file, too, while no leader is heard of for long: the others may have been replaced', () => {
     const core = coreOf(1, { configuration: of([1, 2], { removed: [3] }) });
     const peers = peersOf(core, addressesOf(1, 2, 3, 4));
-    const timeoutsPass = (count: number) => peers.tick(count * TIMING.electionTimeoutMs);
+    const timeoutsPass = (count: number) => peers.timePassed(count * TIMING.electionTimeoutMs);
     timeoutsPass(0);
     timeoutsPass(9);
     expect(ids()).toEqual([2]);

@@ -102,6 +102,27 @@ describe('a check of the states', () => {
     await expectServing(cluster, one);
   });
 
+  it('keeps a node that leaves service from closing before its disk knows that', async () => {
+    const cluster = await start();
+    const victim = follower(cluster);
+    const { disk } = cluster.node(victim);
+    flip(cluster, victim);
+    const held: (() => void)[] = [];
+    const rename = disk.rename.bind(disk);
+    vi.spyOn(disk, 'rename').mockImplementation(async (from, to) => {
+      if (to.endsWith('/meta')) await new Promise<void>((goOn) => held.push(goOn));
+      return rename(from, to);
+    });
+    await checked(cluster);
+    const closed = vi.fn();
+    const closing = cluster.stop(victim).then(closed);
+    await cluster.run(100);
+    expect([held.length, closed.mock.calls.length]).toEqual([1, 0]);
+    for (const goOn of held) goOn();
+    await closing;
+    await expect(cluster.restart(victim)).rejects.toMatchObject({ code: 'DIVERGED' });
+  });
+
   it('comes by itself when its time has come, also to a cluster without writes', async () => {
     const cluster = await start();
     const victim = follower(cluster);

@@ -46,7 +46,7 @@ describe('batches of reads', () => {
   /** The same for a tick. */
   function tick(nowMs: number): number {
     asked = [];
-    reads.tick(nowMs);
+    reads.timePassed(nowMs);
     return asked[0] ?? 0;
   }
 
@@ -216,7 +216,7 @@ describe('batches of reads', () => {
     requests.push(add(50), add(60));
     expect(reads.pending).toBe(6);
     const failedAfter = (nowMs: number) => {
-      reads.tick(1000 + nowMs);
+      reads.timePassed(1000 + nowMs);
       return requests.filter(({ outcomes }) => outcomes.length > 0).length;
     };
     expect([9, 10, 20, 30, 49, 50, 60].map(failedAfter)).toEqual([0, 1, 2, 3, 4, 5, 6]);
@@ -237,7 +237,7 @@ describe('batches of reads', () => {
   it('ignore the answer to a batch that is no longer waited for', () => {
     add(10);
     const id = begin(10);
-    reads.tick(1010);
+    reads.timePassed(1010);
     const next = add(1020);
     confirm(id);
     serve(1);

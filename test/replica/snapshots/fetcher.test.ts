@@ -127,7 +127,7 @@ describe('fetching a snapshot', () => {
   async function passMs(ms: number): Promise<void> {
     for (let at = 0; at < ms; at += 10) {
       clock.moveTo(clock.nowMs + 10);
-      fetcher.tick(clock.nowMs);
+      fetcher.timePassed(clock.nowMs);
       await microtasks();
     }
   }
@@ -249,10 +249,10 @@ describe('fetching a snapshot', () => {
     for (const offset of [0, PIECE_BYTES]) answer(offset);
     await microtasks();
     core.leader = 0;
-    fetcher.tick(clock.nowMs);
+    fetcher.timePassed(clock.nowMs);
     expect(fetcher.progress).not.toBe('');
     core.leader = 3;
-    fetcher.tick(clock.nowMs);
+    fetcher.timePassed(clock.nowMs);
     expect(fetcher.progress).toBe('');
     offsets();
     answer(2 * PIECE_BYTES);
@@ -383,7 +383,7 @@ describe('fetching a snapshot', () => {
     let stopped = false;
     Object.assign(loop, { run() {}, fail() {} });
     fetcher.replicaEnded();
-    const stopping = fetcher.whenIdle().then(() => {
+    const stopping = fetcher.whenFilesDone().then(() => {
       stopped = true;
     });
     await microtasks();

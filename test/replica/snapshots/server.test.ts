@@ -126,13 +126,13 @@ describe('serving a snapshot', () => {
     await answerReads();
     clock.moveTo(clock.nowMs + STALLED_MS - 1);
     ask(3, 100, 20);
-    server.tick(clock.nowMs);
+    server.timePassed(clock.nowMs);
     clock.moveTo(clock.nowMs + 1);
-    server.tick(clock.nowMs);
+    server.timePassed(clock.nowMs);
     expect([...snapshots.holds.values()]).toEqual([0, 1]);
     clock.moveTo(clock.nowMs + STALLED_MS);
-    server.tick(clock.nowMs);
-    server.tick(clock.nowMs);
+    server.timePassed(clock.nowMs);
+    server.timePassed(clock.nowMs);
     expect([...snapshots.holds.values()]).toEqual([0, 0]);
     expect(stalled).toEqual([]);
   });
@@ -141,7 +141,7 @@ describe('serving a snapshot', () => {
     progress.set(2, { state: 'snapshot' });
     progress.set(3, { state: 'replicate' });
     for (let ms = 0; ms < 2.5 * STALLED_MS; ms += 100) {
-      server.tick(clock.nowMs);
+      server.timePassed(clock.nowMs);
       clock.moveTo(clock.nowMs + 100);
     }
     expect(stalled).toEqual([2, 2]);
@@ -152,11 +152,11 @@ describe('serving a snapshot', () => {
     ask(2, 0);
     await answerReads();
     clock.moveTo(clock.nowMs + 2 * STALLED_MS);
-    server.tick(clock.nowMs);
+    server.timePassed(clock.nowMs);
     expect([snapshots.holds.get(9), stalled]).toEqual([1, [2]]);
     progress.set(2, { state: 'replicate' });
     clock.moveTo(clock.nowMs + STALLED_MS);
-    server.tick(clock.nowMs);
+    server.timePassed(clock.nowMs);
     expect(snapshots.holds.get(9)).toBe(0);
   });
 
@@ -182,14 +182,14 @@ describe('serving a snapshot', () => {
     ask(2, 0);
     await answerReads();
     expect(sent).toEqual([]);
-    await server.whenIdle();
+    await server.whenFilesDone();
   });
 
   it('is stopped only once nothing is being read any more', async () => {
     ask(2, 0);
     await microtasks();
     let stopped = false;
-    const stopping = server.whenIdle().then(() => {
+    const stopping = server.whenFilesDone().then(() => {
       stopped = true;
     });
     await microtasks();

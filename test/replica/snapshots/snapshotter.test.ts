@@ -35,7 +35,7 @@ it('compacts further once the log file has caught up, though no other snapshot i
   });
   parts.stateMachine.appliedIndex = LAST_INDEX;
   const applier = { bytesApplied: Number.POSITIVE_INFINITY } as Applier;
-  const snapshotter = new Snapshotter(parts, loopOf(core, { put }), applier, 0);
+  const snapshotter = new Snapshotter(parts, loopOf(core, { put }), parts.wal, applier, 0);
   snapshotter.entriesApplied();
   while (snapshotter.isRunning) {
     await microtasks();
@@ -46,10 +46,10 @@ it('compacts further once the log file has caught up, though no other snapshot i
   expect(metrics.snapshots.count).toBe(1);
   tailBegin = 8;
   clock.moveTo(clock.nowMs + 1000);
-  snapshotter.tick(clock.nowMs);
+  snapshotter.timePassed(clock.nowMs);
   expect(compactions.at(-1)).toBe(8);
   tailBegin = LAST_INDEX + 5;
   clock.moveTo(clock.nowMs + 1000);
-  snapshotter.tick(clock.nowMs);
+  snapshotter.timePassed(clock.nowMs);
   expect(compactions.at(-1)).toBe(LAST_INDEX);
 });

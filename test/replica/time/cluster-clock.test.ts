@@ -65,7 +65,7 @@ function offMs(): number {
 /** A second passes, and then a heartbeat. The replies arrive after `lateMs`. */
 function passSecond(peers?: readonly number[], lateMs?: number): void {
   monotonicMs += 1000;
-  clusterClock.tick(monotonicMs);
+  clusterClock.timePassed(monotonicMs);
   answer(peers, lateMs);
 }
 
@@ -183,7 +183,7 @@ describe('the time of a leader', () => {
     for (const timeMs of [0, START_MS - 5000]) {
       create([1, 2, 3], timeMs);
       ahead.set(SELF, HOUR_MS);
-      for (; monotonicMs < 3000; monotonicMs += 10) clusterClock.tick(monotonicMs);
+      for (; monotonicMs < 3000; monotonicMs += 10) clusterClock.timePassed(monotonicMs);
       expect(clusterClock.now()).toBeNull();
       answer([2]);
       expect(offMs()).toBe(0);
@@ -194,7 +194,7 @@ describe('the time of a leader', () => {
     create([1, 2, 3], 0, false);
     for (; monotonicMs < 3000; monotonicMs += 10) {
       ahead.set(SELF, monotonicMs * 2);
-      clusterClock.tick(monotonicMs);
+      clusterClock.timePassed(monotonicMs);
     }
     core.leading = {} as Leadership;
     beat([2]);
@@ -242,7 +242,7 @@ describe('a leader that wakes from a long pause', () => {
 
   it('does not take for the present time what had waited for some seconds', () => {
     passSecond([2, 3], 5000);
-    clusterClock.tick(monotonicMs);
+    clusterClock.timePassed(monotonicMs);
     monotonicMs += 1000;
     expect(offMs()).toBe(0);
   });

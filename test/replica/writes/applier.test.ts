@@ -82,7 +82,9 @@ describe('the applier', () => {
     writes = new WritePath(parts, loop);
     proposer = new Proposer(parts, loop, writes, { add: (_, { bytes }) => proposed.push(bytes) });
     proposer.snapshotInstalled();
-    applier = new Applier(parts, loop, proposer, { checkpointApplied: (index) => checkpoints.push(index) });
+    applier = new Applier(parts, loop, parts.stateMachine, proposer, {
+      checkpointApplied: (index) => checkpoints.push(index),
+    });
   }
 
   /** How many times the applier has told the core of applied entries in this call. */
@@ -188,7 +190,7 @@ describe('the applier', () => {
   it('calls no completion whose request has timed out, and applies their batch all the same', () => {
     const own = propose('a', 5);
     append(bytesOf(1));
-    writes.tick(5 + TIMING.requestTimeoutMs);
+    writes.timePassed(5 + TIMING.requestTimeoutMs);
     commit();
     applier.applyCommitted();
     expect(own.outcomes).toEqual(['failed: timeout']);
@@ -213,7 +215,7 @@ describe('the applier', () => {
     append(registrationBatch(ENTRY_HEADER_BYTES, SELF, INCARNATION + 1));
     commit();
     applier.applyCommitted();
-    expect(proposer.sessionId).toBe(0);
+    expect(proposer.sessionId).toBeNull();
     expect(stateMachine.session(SELF)).toEqual({ sessionId: 3, incarnation: INCARNATION + 1, lastSequence: 0 });
   });
 
@@ -325,6 +327,7 @@ describe('the applier', () => {
       other.appliedIndex = 1;
       applier.install(other);
       proposer.snapshotInstalled();
+      expect(applied).toEqual([1]);
       expect(metrics.writesOvertaken).toBe(requests.length - done);
       expect(outcomes()).toEqual(requests.map((_, i) => (i < done ? 'stored' : 'failed: overtaken')));
       applier.applySlice();

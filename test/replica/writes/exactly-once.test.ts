@@ -7,7 +7,7 @@ import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts'
 import { RaftLog } from '../../../src/raft/state/log.ts';
 import type { Proposal } from '../../../src/replica/peers/messages.ts';
 import { Applier } from '../../../src/replica/writes/applier.ts';
-import { NO_SESSION, Proposer } from '../../../src/replica/writes/proposer.ts';
+import { Proposer } from '../../../src/replica/writes/proposer.ts';
 import { WritePath } from '../../../src/replica/writes/write-path.ts';
 import { seededRandom } from '../../support/random.ts';
 import { sampleOf } from '../../support/sweep.ts';
@@ -79,7 +79,7 @@ class Process {
     const loop = loopOf(this.#core);
     this.writes = new WritePath(parts, loop);
     this.proposer = new Proposer(parts, loop, this.writes, { add() {} });
-    this.#applier = new Applier(parts, loop, this.proposer, { checkpointApplied() {} });
+    this.#applier = new Applier(parts, loop, parts.stateMachine, this.proposer, { checkpointApplied() {} });
     this.follow();
   }
 
@@ -169,7 +169,7 @@ function run(seed: number, counts: Counts): void {
     else if (dice < 0.98) process.install();
     else if (dice < 0.99) history.elect(random());
     else process.follow();
-    if (before !== NO_SESSION && process.proposer.sessionId !== before) counts.superseded++;
+    if (before !== null && process.proposer.sessionId !== before) counts.superseded++;
   };
   const deliver = (link: Proposal[]) => {
     const proposal = link.shift();

@@ -22,7 +22,7 @@ describe('leadership follows the writes', () => {
 
   function successorAt(atMs: number): number {
     successor = NO_NODE;
-    balancer.tick(atMs);
+    balancer.timePassed(atMs);
     return successor;
   }
 

@@ -12,10 +12,15 @@ beforeEach(() => {
   batch = new OwnBatch(bytes, 0, []);
 });
 
-function send(sessionId = 7, sequence = 3): Buffer {
-  const sent = batch.bytesAs(sessionId, sequence);
-  batch.isShared = true;
-  return sent;
+/** Returns the bytes that a link was offered. */
+function send(sessionId = 7, sequence = 3, hasRoom = true): Buffer {
+  let offered: Buffer = Buffer.alloc(0);
+  const isTaken = batch.send(sessionId, sequence, (its) => {
+    offered = its;
+    return hasRoom;
+  });
+  expect(isTaken).toBe(hasRoom);
+  return offered;
 }
 
 it('a batch is sent without a copy', () => {
@@ -30,9 +35,9 @@ it('a leader that is sent a batch writes into no bytes that were sent before', (
 
 it('a batch that nobody had room for is not copied again and again', () => {
   send();
-  const offered = batch.bytesAs(7, 3);
+  const offered = send(7, 3, false);
   expect(offered).not.toBe(bytes);
-  expect(batch.bytesAs(7, 3)).toBe(offered);
+  expect(send(7, 3, false)).toBe(offered);
 });
 
 it('a batch that goes to another session changes no bytes that were sent', () => {

@@ -6,7 +6,7 @@ import type { Core } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import type { PeerMessage, Proposal } from '../../../src/replica/peers/messages.ts';
 import { checkProposal } from '../../../src/replica/peers/peer-guard.ts';
-import { NO_SESSION, Proposer } from '../../../src/replica/writes/proposer.ts';
+import { Proposer } from '../../../src/replica/writes/proposer.ts';
 import { WritePath } from '../../../src/replica/writes/write-path.ts';
 import { commandOf } from '../../support/write-command.ts';
 import { coreOf } from '../cores.ts';
@@ -126,7 +126,7 @@ describe('a proposer without a session', () => {
   it('has none until its own registration is applied, and then sends its batches from the first', () => {
     const requests = accept();
     register(5, OTHER);
-    expect([proposer.sessionId, apply(5, 1)]).toEqual([NO_SESSION, false]);
+    expect([proposer.sessionId, apply(5, 1)]).toEqual([null, false]);
     register(6);
     accept();
     expect([proposer.sessionId, proposer.isWaiting(), endTurn()]).toEqual([6, false, ['6:1', '6:2']]);
@@ -225,7 +225,7 @@ describe('a proposer in its session', () => {
     endTurn();
     apply(SESSION, 1);
     register(20, OTHER);
-    expect([proposer.sessionId, apply(SESSION, 2)]).toEqual([NO_SESSION, false]);
+    expect([proposer.sessionId, apply(SESSION, 2)]).toEqual([null, false]);
     requests.push(...accept());
     register(30);
     expect(endTurn()).toEqual(['30:1', '30:2', '30:3']);
@@ -240,7 +240,7 @@ describe('a proposer in its session', () => {
   });
 
   it.each([
-    ['another incarnation', OTHER, NO_SESSION],
+    ['another incarnation', OTHER, null],
     ['its own incarnation', INCARNATION, 40],
   ])('cannot know of what it has sent if a snapshot has a later session of %s', (_, incarnation, sessionId) => {
     const requests = accept();

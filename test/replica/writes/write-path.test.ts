@@ -45,14 +45,15 @@ describe('the writes of a node', () => {
   }
 
   /** The time of what was accepted up to `acceptedAtMs` is up. */
-  const timeOut = (acceptedAtMs: number) => writes.tick(acceptedAtMs + TIMING.requestTimeoutMs);
+  const timeOut = (acceptedAtMs: number) => writes.timePassed(acceptedAtMs + TIMING.requestTimeoutMs);
 
   it('become one batch in each turn, under the limits of the node', () => {
     add();
     add();
     writes.endTurn(5);
     addBatch(6);
-    const bytes = [0, 1].map((position) => writes.batch(position)?.bytesAs(8, 1) ?? Buffer.alloc(0));
+    const bytes: Buffer[] = [];
+    for (const position of [0, 1]) writes.batch(position)?.send(8, 1, (sent) => bytes.push(sent) > 0);
     const { itemBytesMax, storeBytesMax } = LIMITS;
     const common = { timeMs: 0, proposer: SELF, sessionId: 8, sequence: 1, itemBytesMax, storeBytesMax };
     expect(bytes.map((each) => readBatchHeader(each, ENTRY_HEADER_BYTES))).toEqual([

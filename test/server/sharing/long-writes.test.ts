@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { Failure } from '../../../src/replica/replica.ts';
+import type { Failure } from '../../../src/replica/failure.ts';
 import { LongWrites } from '../../../src/server/sharing/long-writes.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { turn } from '../../support/text-client.ts';

@@ -106,7 +106,7 @@ export const levelMutants: readonly Mutant[] = [
     fault: 'leaves the level as it is',
     mixed: 'both',
     file: 'replica/operators/level-keeper.ts',
-    within: 'tick',
+    within: 'timePassed',
     find: 'this.#propose(to)',
     replace: 'void to',
   },

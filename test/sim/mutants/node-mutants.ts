@@ -33,15 +33,15 @@ if (log.lastIndex > Math.max(log.commitIndex, log.snapshotIndex)) log.truncateFr
     test: 'test/replica/log/persister.test.ts',
     file: 'replica/log/persister.ts',
     within: '#write',
-    find: 'this.parts.wal.append({',
+    find: 'this.#wal.append({',
     replace: `if (hardState !== null && append.length > 0) {
   const entries = append.map((entry) => entry.bytes);
-  this.parts.wal.append({ reset, hardState: null, firstIndex: append[0]?.index ?? 0, entries, done: () => {} });
+  this.#wal.append({ reset, hardState: null, firstIndex: append[0]?.index ?? 0, entries, done: () => {} });
   const alone = { reset: null, firstIndex: 0, entries: [], done: () => this.#complete() };
-  this.parts.wal.append({ hardState: encodeHardState(hardState), ...alone });
+  this.#wal.append({ hardState: encodeHardState(hardState), ...alone });
   return;
 }
-this.parts.wal.append({`,
+this.#wal.append({`,
   },
   {
     name: 'unbounded-disk-queue',
@@ -72,16 +72,16 @@ this.parts.wal.append({`,
     fault: 'goes on in its session when another incarnation has ended it',
     file: 'replica/writes/proposer.ts',
     within: '#followSession',
-    find: 'if (this.#sessionId !== NO_SESSION)',
-    replace: 'if (!isOwn && this.#sessionId !== NO_SESSION) return; if (this.#sessionId !== NO_SESSION)',
+    find: "before.kind !== 'none'",
+    replace: "before.kind === 'registering'",
   },
   {
     name: 'verdict-not-heeded',
     fault: 'goes on serving though a majority has another state',
     file: 'replica/operators/state-check.ts',
     within: '#compare',
-    find: 'leaveService(',
-    replace: 'if (this.#index < 0) leaveService(',
+    find: 'this.#leaveService(',
+    replace: 'if (this.#index < 0) this.#leaveService(',
   },
   {
     name: 'digest-without-values',
@@ -114,8 +114,8 @@ item.snapshotNumber = this.#snapshotNumber;`,
     fault: 'writes the header of an entry into bytes that another entry or link still uses',
     test: 'test/replica/writes/own-batch.test.ts',
     file: 'replica/writes/own-batch.ts',
-    within: 'bytesAs',
-    find: 'if (this.isShared) this.#bytes = Buffer.from(this.#bytes);',
+    within: 'send',
+    find: 'if (this.#isShared) this.#bytes = Buffer.from(this.#bytes);',
     replace: '',
   },
   {
@@ -123,8 +123,8 @@ item.snapshotNumber = this.#snapshotNumber;`,
     fault: 'sends a batch once only, whatever becomes of the leader',
     file: 'replica/writes/proposer.ts',
     within: '#sendAllAgain',
-    find: 'this.#sentUpTo = 0;',
-    replace: '',
+    find: 'this.#session.sentUpTo = 0;',
+    replace: 'this.#session.sentUpTo += 0;',
   },
   {
     name: 'goes-on-over-new-link',

@@ -117,7 +117,7 @@ await file.moveTo(info.path);`,
     replace: `this.loop.run(() => {
   this.loop.put({ kind: 'snapshotStored', index, term });
   this.loop.put({ kind: 'compact', index });
-  void this.parts.wal.compact(index);
+  void this.#wal.compact(index);
 });
 const info = await writer.finish();`,
   },

@@ -1,0 +1,18 @@
+/** Why a request got no result. */
+export type Failure =
+  /** The request timeout passed without a quorum. A write may still take effect; a read has not happened. */
+  | 'timeout'
+  /** The node is stopping. The same caution holds for writes. */
+  | 'stopping'
+  /**
+   * This node installed a snapshot in place of the entries that tell what became of the write. It took effect, unless
+   * another process ended the session of this node before.
+   */
+  | 'overtaken'
+  /**
+   * This node has taken itself out of service, because its state
+   * differs from that of the others. A write may take effect.
+   */
+  | 'outOfService'
+  /** Refused, and certainly without effect: no quorum of nodes has room on its disk. */
+  | 'diskFull';
