@@ -9,7 +9,9 @@ import type { Parts } from './parts.ts';
  * by `loop.put`. It overrides the events that it needs. Every component of `assembly/components.ts` gets every event,
  * in no particular order. All but the last two come within an action, so they may `put`.
  *
- * At each event, an entry may be applied in part. Who needs the state of one entry asks `stateMachine.isWhole` first.
+ * - At each event, an entry may be applied in part. Who needs the state of one entry asks `stateMachine.isWhole` first.
+ * - Work that waits for a file is an `async` function, and runs between actions. After each `await`, the core and
+ *   the state may be others. Its result comes back as an action, by `onceDone` or `loop.run`.
  */
 export abstract class Component {
   protected readonly parts: Parts;
@@ -22,7 +24,10 @@ export abstract class Component {
     this.core = loop.core;
   }
 
-  /** Time has passed: 10 to 50 ms on a busy node, up to an election timeout or two on an idle one. */
+  /**
+   * For what may be late: 10 to 50 ms have passed on a busy node, up to an election timeout or two on an idle one. For
+   * an exact time there is `loop.after`.
+   */
   timePassed?(nowMs: number): void;
 
   /** Whether it waits for something that has a time limit. While no component does, the node is idle. */
@@ -42,7 +47,7 @@ export abstract class Component {
 
   linkLost?(peer: NodeId): void;
 
-  /** The replica has ended: fail all requests and cancel all timers. Called again if more requests come. */
+  /** The replica has ended: fail all requests. Called again if more requests come. */
   replicaEnded?(failure: Failure): void;
 
   /** Called after `replicaEnded`. Resolves once this component touches no file any more. */

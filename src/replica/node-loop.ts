@@ -36,8 +36,8 @@ export interface LoopHandler {
   carryOut(input: ReplicaInput, effects: Effects): void;
   /** Sends what this turn of the event loop has gathered. Returns whether it wants another turn. */
   endTurn(): boolean;
-  /** Called once the core has taken the inputs of `endTurn`. Puts none itself. */
-  afterTurn(): void;
+  /** Sends what has waited for the appends of this turn. Called once the core has taken the inputs of `endTurn`. */
+  sendHeldBack(): void;
   /** The timer of the loop has gone off. */
   timePassed(nowMs: number): void;
   /** No request waits for anything, so the timer may sleep as long as the core allows. */
@@ -72,6 +72,8 @@ export class NodeLoop {
   readonly #ticker: Ticker;
   /** Those that wait, oldest first. */
   readonly #inputs: { readonly input: ReplicaInput; readonly afterwards: (() => void) | undefined }[] = [];
+  /** Each cancels a timer of `after`. */
+  readonly #timers = new Set<() => void>();
   #turnScheduled = false;
   /** `run` is on the stack. */
   #isActing = false;
@@ -151,6 +153,20 @@ export class NodeLoop {
 
   readonly #onTimer = (): void => this.#handler().timePassed(this.#parts.clock.monotonicMs());
 
+  /** Runs an action after a delay, unless the loop ends before, or the returned function is called. */
+  after(delayMs: number, action: () => void): () => void {
+    const cancel = () => {
+      this.#timers.delete(cancel);
+      cancelTimer();
+    };
+    const cancelTimer = this.#parts.clock.after(delayMs, () => {
+      this.#timers.delete(cancel);
+      this.run(action);
+    });
+    this.#timers.add(cancel);
+    return cancel;
+  }
+
   /**
    * Has `endTurn` called once this turn of the event loop is over. Each action does so by itself. A request of a client
    * is no action, because it only joins a batch, so it calls this.
@@ -171,7 +187,7 @@ export class NodeLoop {
   readonly #endTurn = (): void => {
     if (this.#handler().endTurn()) this.scheduleTurn();
     this.#takeInputs();
-    this.#handler().afterTurn();
+    this.#handler().sendHeldBack();
   };
 
   /**
@@ -198,6 +214,7 @@ export class NodeLoop {
     this.#ended = how;
     this.#raft.end();
     this.#ticker.stop();
+    for (const cancel of this.#timers) cancel();
     this.#handler().failAll(how);
     this.outcomes.end();
   }

@@ -67,7 +67,7 @@ describe('the loop of a node', () => {
         events.push('end of turn');
         return turnsWanted-- > 0;
       },
-      afterTurn() {},
+      sendHeldBack() {},
       beforeEnd: () => events.push('before end'),
       failAll: ({ kind }: End) => events.push(`refuse all: ${kind}`),
     };
@@ -147,6 +147,17 @@ describe('the loop of a node', () => {
     const outcome = loop.outcomes.wait({ find: () => undefined, timeoutMs: 60_000, giveUp: () => 'unknown' });
     loop.fail(new Error('a fault'));
     expect([await outcome, clock.nextTimerMs()]).toEqual(['unknown', Number.POSITIVE_INFINITY]);
+  });
+
+  it('runs an action after its delay, unless that is cancelled or the loop ends', () => {
+    const put = (peer: number) => () => loop.put({ kind: 'linkUp', peer });
+    loop.after(2, put(1));
+    loop.after(1, put(3))();
+    loop.after(60_000, put(3));
+    clock.moveTo(clock.nowMs + 2);
+    expect(events).toEqual(['linkUp']);
+    loop.end({ kind: 'failed' });
+    expect(clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);
   });
 
   it('gives ticks as time passes', () => {

@@ -78,6 +78,7 @@ export function loopOf(core: CoreView, fakes: Partial<Loop> = {}): Loop {
     acceptsProposals: true,
     put() {},
     run: (action) => action(),
+    after: () => () => {},
     longWorkTurn: () => Promise.resolve(),
     scheduleTurn() {},
     end() {},

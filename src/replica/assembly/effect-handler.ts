@@ -38,12 +38,15 @@ export class EffectHandler implements LoopHandler {
 
   carryOut(input: ReplicaInput, effects: Effects): void {
     const { persister, sender, applier, reads } = this.#components;
+    // The disk and the network. The disk begins first, because it takes longest.
     persister.persist(effects);
     for (const message of effects.sendNow) sender.send(message);
     for (const request of effects.readBacks) persister.readBack(request);
     if (effects.install !== null) this.#install(input, effects.install.index);
-    this.#tellNews(effects);
+    // News for the components, in any order.
+    this.#tellOneComponent(effects);
     this.#noticeLeader();
+    // If the applier gets on, it puts the input `applied`, whose step comes to the last line.
     applier.applyCommitted();
     reads.answered(effects);
     if (input.kind === 'applied') for (const component of this.#all) component.entriesApplied?.();
@@ -59,8 +62,7 @@ export class EffectHandler implements LoopHandler {
     for (const component of this.#all) component.snapshotInstalled?.();
   }
 
-  /** What concerns one component each. */
-  #tellNews(effects: Effects): void {
+  #tellOneComponent(effects: Effects): void {
     const { membership, memberRequests, fetcher, health } = this.#components;
     if (effects.configuration !== null) membership.configurationChanged();
     if (effects.recovered) membership.recovered();
@@ -93,7 +95,7 @@ export class EffectHandler implements LoopHandler {
     return hasApplied || waitsForReads;
   }
 
-  afterTurn(): void {
+  sendHeldBack(): void {
     this.#components.sender.sendCommits();
   }
 

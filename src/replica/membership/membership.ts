@@ -64,7 +64,6 @@ export class Membership extends Component {
   }
 
   override timePassed(nowMs: number): void {
-    this.#meta.timePassed(nowMs);
     this.#peers.timePassed(nowMs);
     // While no leader is known, the other nodes may know members that this node does not, and answer with them.
     const isDue = this.core.leader === NO_NODE && nowMs - this.#announcedAtMs >= this.parts.timing.electionTimeoutMs;
@@ -110,7 +109,6 @@ export class Membership extends Component {
     if (first === null) return;
     const { clusterId } = first;
     this.parts.logger.info({ clusterId, voters: first.voters }, 'beginning a new cluster');
-    this.bootstrap.markJoining();
     this.#become({ lifecycle: 'normal', clusterId, first }, { kind: 'begin', first });
   }
 
@@ -120,7 +118,6 @@ export class Membership extends Component {
    */
   #adopt(clusterId: ClusterId): void {
     this.parts.logger.info({ clusterId }, 'joining an existing cluster, without a vote yet');
-    this.bootstrap.markJoining();
     const change = { lifecycle: 'recovering', directoryId: newDirectoryId(this.parts.random) } as const;
     this.#become({ ...change, clusterId }, { kind: 'lifecycle', ...change });
   }
@@ -141,6 +138,7 @@ export class Membership extends Component {
    * with nodes of that one.
    */
   #become(change: Partial<MetaState>, input: ReplicaInput): void {
+    if (change.clusterId !== undefined) this.bootstrap.markJoining();
     this.#meta.write(change, () => {
       if (change.clusterId !== undefined) this.parts.transport.setClusterId(change.clusterId);
       this.loop.put(input, () => {

@@ -12,9 +12,8 @@ export class MetaWriter {
   readonly #loop: Loop;
   readonly #meta: Meta;
   readonly #rateLimitedLog: RateLimitedLog;
-  /** Oldest first. That one is being written, or waits for `#retryAtMs`. */
+  /** Oldest first. That one is being written, or waits for another try. */
   readonly #changes: { readonly change: Partial<MetaState>; readonly onDurable: () => void }[] = [];
-  #retryAtMs: number | null = null;
 
   constructor(parts: Parts, loop: Loop, meta: Meta) {
     this.#parts = parts;
@@ -29,13 +28,8 @@ export class MetaWriter {
     if (this.#changes.length === 1) this.#writeOldest();
   }
 
-  timePassed(nowMs: number): void {
-    if (this.#retryAtMs !== null && nowMs >= this.#retryAtMs) this.#writeOldest();
-  }
-
   #writeOldest(): void {
     const [oldest] = this.#changes;
-    this.#retryAtMs = null;
     if (oldest === undefined) return;
     const goOn = () => {
       this.#changes.shift();
@@ -44,12 +38,12 @@ export class MetaWriter {
     };
     this.#meta.persist(oldest.change).then(
       () => this.#loop.run(goOn),
-      (error) => (isDiskFull(error) ? this.#retryLater() : this.#loop.fail(error)),
+      (error) => (isDiskFull(error) ? this.#loop.run(() => this.#retryLater()) : this.#loop.fail(error)),
     );
   }
 
   #retryLater(): void {
     this.#rateLimitedLog.warn('meta', WAITS, {});
-    this.#retryAtMs = this.#parts.clock.monotonicMs() + this.#parts.timing.electionTimeoutMs;
+    this.#loop.after(this.#parts.timing.electionTimeoutMs, () => this.#writeOldest());
   }
 }

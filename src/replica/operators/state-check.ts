@@ -98,7 +98,7 @@ export class StateCheck extends Component {
     if ((isDue || isWanted) && !this.#entry.isOnItsWay) this.#write();
   }
 
-  /** The leader appends a checkpoint. While leadership is being handed over it does not; the next tick tries again. */
+  /** The leader appends a checkpoint. While leadership is being handed over it does not; `timePassed` tries again. */
   #write(): void {
     const isWritten = this.#entry.append({ kind: 'propose', batches: [checkpointBatch(ENTRY_HEADER_BYTES)] });
     if (isWritten) this.#writtenAtMs = this.parts.clock.monotonicMs();

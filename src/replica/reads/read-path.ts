@@ -132,7 +132,7 @@ export class ReadPath extends Component {
   }
 
   /**
-   * Has the next tick ask again for the batch that is on its way, because no leader will answer it. To ask at once
+   * Has `timePassed` ask again for the batch that is on its way, because no leader will answer it. To ask at once
    * would be a busy loop with a node that has stopped to lead.
    */
   #askAgain(): void {

@@ -1,4 +1,5 @@
 import type { NodeId } from '../../raft/state/types.ts';
+import type { SnapshotPiece } from '../../storage/snapshots/types.ts';
 import { Component } from '../component.ts';
 import { encodeBulk, type SnapshotRead } from './bulk-wire.ts';
 
@@ -48,7 +49,7 @@ export class SnapshotServer extends Component {
   }
 
   async #answer(to: NodeId, request: SnapshotRead, reader: Reader, beginsAgain: boolean): Promise<void> {
-    const { snapshots, limits, transport } = this.parts;
+    const { snapshots, limits } = this.parts;
     const { index, term, offset } = request;
     this.#waiting--;
     if (this.loop.ended !== null) return;
@@ -56,6 +57,11 @@ export class SnapshotServer extends Component {
     // aside, and the snapshotter takes another snapshot.
     if (beginsAgain) await snapshots.verify(index, term);
     const piece = await snapshots.read(index, term, offset, Math.min(request.length, limits.transferPieceBytes));
+    this.loop.run(() => this.#send(to, request, reader, piece));
+  }
+
+  #send(to: NodeId, { index, term, offset }: SnapshotRead, reader: Reader, piece: SnapshotPiece | null): void {
+    const { transport } = this.parts;
     if (piece === null) {
       transport.sendBulk(to, encodeBulk({ kind: 'gone', index, term }));
       // Otherwise the leader would offer the missing snapshot again and again.
@@ -69,7 +75,7 @@ export class SnapshotServer extends Component {
 
   /** A follower that has not asked for long, or for what is gone, is probed again. */
   #stalled(peer: NodeId): void {
-    this.loop.run(() => this.loop.put({ kind: 'snapshotStalled', peer }));
+    this.loop.put({ kind: 'snapshotStalled', peer });
   }
 
   override whenFilesDone(): Promise<void> {

@@ -148,7 +148,7 @@ export class Snapshotter extends Component {
   }
 
   async #write(isWanted: () => boolean): Promise<SnapshotInfo | null> {
-    const { snapshots, clock, logger, observer, metrics, limits } = this.parts;
+    const { snapshots, clock, observer, limits } = this.parts;
     const { core } = this;
     const index = this.parts.stateMachine.appliedIndex;
     const term = core.log.termAt(index);
@@ -176,17 +176,8 @@ export class Snapshotter extends Component {
         await writer.write(chunk);
       }
       const info = await writer.finish();
-      // A snapshot that was fetched meanwhile may reach further. The
-      // core hears of that one once its state is installed.
-      if (info.index > index) return info;
-      this.#bytesAtSnapshot = bytesAtBegin;
-      const tookMs = Math.round(clock.monotonicMs() - startedMs);
-      metrics.snapshots.recordMs(tookMs);
-      logger.info({ index, bytes: info.byteLength, tookMs }, 'took a snapshot');
-      this.loop.run(() => {
-        this.loop.put({ kind: 'snapshotStored', index, term });
-        this.#compact();
-      });
+      // A snapshot that was fetched meanwhile may reach further. The core hears of that once its state is installed.
+      if (info.index === index) this.loop.run(() => this.#taken(info, bytesAtBegin, startedMs));
       return info;
     } catch (error) {
       await writer?.abandon().catch(() => {});
@@ -194,6 +185,16 @@ export class Snapshotter extends Component {
     } finally {
       iterator.close();
     }
+  }
+
+  #taken({ index, term, byteLength }: SnapshotInfo, bytesAtBegin: number, startedMs: number): void {
+    const { clock, metrics, logger } = this.parts;
+    const tookMs = Math.round(clock.monotonicMs() - startedMs);
+    metrics.snapshots.recordMs(tookMs);
+    logger.info({ index, bytes: byteLength, tookMs }, 'took a snapshot');
+    this.#bytesAtSnapshot = bytesAtBegin;
+    this.loop.put({ kind: 'snapshotStored', index, term });
+    this.#compact();
   }
 
   /** Nothing was promised of a snapshot that is not finished, so a full disk only puts it off. */

@@ -11,7 +11,7 @@ import type { ClusterClock } from './cluster-clock.ts';
  * a store whose items expire all the time would write all the time.
  */
 const INTERVAL_MS = 10;
-/** A timer is set only for what is due so soon. For the rest, each tick looks again. */
+/** A timer is set only for what is due so soon. For the rest, `timePassed` looks again. */
 const AHEAD_MS_MAX = 1_000;
 
 interface Timer {
@@ -52,10 +52,6 @@ export class Expiry extends Component {
     this.#cancelTimer();
   }
 
-  override replicaEnded(): void {
-    this.#cancelTimer();
-  }
-
   /**
    * On a leader: appends an entry if an item is due, or sets a timer if one soon is. To be called before the core is
    * asked for a read, too. Otherwise the read could show an item whose timer is late.
@@ -83,10 +79,10 @@ export class Expiry extends Component {
   }
 
   #setTimer(eventMs: number, nowMs: number, delayMs: number): void {
-    const cancel = this.parts.clock.after(delayMs, () => {
+    const cancel = this.loop.after(delayMs, () => {
       // Timers of Node.js go off up to a millisecond early. `expireDue` then sets another one.
       this.#timer = null;
-      this.loop.run(() => this.expireDue());
+      this.expireDue();
     });
     this.#timer = { eventMs, dueAtMs: nowMs + delayMs, cancel };
   }

@@ -172,6 +172,7 @@ describe('the membership of a node', () => {
         if (input.kind === 'begin') core.rights.lifecycle = 'normal';
         afterwards?.();
       },
+      after: parts.clock.after,
       fail: (error: unknown) => fatal.push(error),
     });
     membership = new Membership(parts, loop, parts.meta);

@@ -81,6 +81,7 @@ it('an item that is due soon after another is gone in time, although timers go o
   const stateMachine = { nextEventMs: () => eventMs, appliedIndex: 0 };
   const log = { lastIndex: 0 };
   const loop = loopOf({ log } as unknown as Core, {
+    after: clock.after,
     put() {
       log.lastIndex++;
       stateMachine.appliedIndex = log.lastIndex;
