@@ -60,7 +60,8 @@ export interface LoopHandler {
  *                                                                └────────────────────────┘
  *
  * So the core never changes within an action's own code, and no effect of a later input overtakes one of an earlier
- * input (docs/why/raft.md, "One input is carried out before the next"). After `end`, nothing runs any more.
+ * input (docs/why/raft.md, "One input is carried out before the next"). Only `end` acts at once. After it no
+ * action runs any more, and requests that still come are failed at the end of their turn.
  */
 export class NodeLoop {
   readonly core: CoreView;

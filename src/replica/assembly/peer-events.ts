@@ -2,7 +2,7 @@ import type { ClusterId, NodeId } from '../../raft/state/types.ts';
 import type { TransportEvents } from '../../transport/types.ts';
 import type { NodeLoop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
-import type { PeerMessage } from '../peers/messages.ts';
+import type { CoreMessage, PeerMessage } from '../peers/messages.ts';
 import { PeerGuard } from '../peers/peer-guard.ts';
 import { decodeBulk } from '../snapshots/bulk-wire.ts';
 import { type Components, listOf } from './components.ts';
@@ -26,7 +26,7 @@ export class PeerEvents implements TransportEvents {
   }
 
   #receive(peer: NodeId, message: PeerMessage): void {
-    const { proposals, membership, stateCheck, monitor, sender, clusterClock, expiry } = this.#components;
+    const { proposals, membership, stateCheck, monitor } = this.#components;
     switch (message.kind) {
       case 'proposal':
         proposals.add(peer, message);
@@ -42,15 +42,19 @@ export class PeerEvents implements TransportEvents {
       case 'sampleReply':
         monitor.receive(peer, message);
         return;
-      case 'heartbeatReply':
-        sender.heartbeatAnswered(message);
-        clusterClock.heartbeatAnswered(message);
-        break;
-      case 'readIndex':
-        expiry.expireDue();
-        break;
+      default:
+        this.#receiveForCore(message);
     }
-    // All others are for the core.
+  }
+
+  #receiveForCore(message: CoreMessage): void {
+    const { membership, sender, clusterClock, expiry } = this.#components;
+    if (message.kind === 'heartbeatReply') {
+      sender.heartbeatAnswered(message);
+      clusterClock.heartbeatAnswered(message);
+    }
+    // A read must not show an item that is due.
+    if (message.kind === 'readIndex') expiry.expireDue();
     if (membership.admit(message)) this.#loop.put({ kind: 'receive', message });
   }
 

@@ -70,9 +70,11 @@ export interface SampleReply {
   readonly bytes: Buffer;
 }
 
+/** The messages of Raft. */
+export type CoreMessage = Exclude<Message, HeartbeatReply> | ClockedReply;
+
 export type PeerMessage =
-  | Exclude<Message, HeartbeatReply>
-  | ClockedReply
+  | CoreMessage
   | Proposal
   | LifecycleMessage
   | MembersNews

@@ -88,6 +88,7 @@ export class ReadPath extends Component {
   #ask(turns: Gathered[], nowMs: number): void {
     const id = this.#nextId++;
     this.#asked = { turns, id, againAtMs: nowMs + this.parts.timing.electionTimeoutMs };
+    // A read must not show an item that is due.
     this.#expiry.expireDue();
     this.loop.put({ kind: 'read', id });
   }

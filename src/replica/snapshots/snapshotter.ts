@@ -160,6 +160,7 @@ export class Snapshotter extends Component {
     const bytesAtBegin = this.#applier.bytesApplied;
     const startedMs = clock.monotonicMs();
     observer?.snapshotBegins(index);
+    // This ends a digest that `StateCheck` is computing: the state has one iterator at a time.
     const iterator = this.parts.stateMachine.beginSnapshot();
     let writer: SnapshotWriter | null = null;
     try {

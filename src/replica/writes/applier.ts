@@ -1,11 +1,11 @@
 import { RaftkvError } from '../../base/errors.ts';
 import type { ApplyOutcome, Pace } from '../../kv/operations/operations.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
-import { readEntry } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import { applyEntry } from '../log/apply-entry.ts';
-import { type Loop, onceDone } from '../node-loop.ts';
+import { CommittedEntries } from '../log/committed-entries.ts';
+import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import type { OwnBatch } from './own-batch.ts';
 import type { Proposer } from './proposer.ts';
@@ -13,9 +13,7 @@ import type { Proposer } from './proposer.ts';
 /**
  * Applies committed entries to the state machine, in order, each once.
  *
- *   log (memory) ──┐
- *                  ├──▶ state machine ──▶ results to this node's own clients
- *   log (disk) ────┘
+ *   log/committed-entries.ts ──▶ state machine ──▶ results to this node's own clients
  *
  * The work is done in slices, and the event loop gets its turn after each. A slice
  * may end within an entry. Then reads see that some of its commands have taken
@@ -24,8 +22,6 @@ import type { Proposer } from './proposer.ts';
 
 /** A slice may take so many times `longWorkMs`. It gets more than other long work, because clients wait for it. */
 export const APPLY_SHARE = 10;
-/** The size of one read from disk while the applier catches up from there. */
-const READ_BYTES = 4 * 1024 * 1024;
 
 /** Called when the checkpoint entry at `index` was applied, and nothing after it. */
 interface CheckpointListener {
@@ -38,14 +34,6 @@ interface PartialEntry {
   readonly own: OwnBatch | null;
 }
 
-type Phase =
-  /** Applies what is committed as soon as the core has taken a step. */
-  | 'ready'
-  /** A slice ended before its work. The rest waits for the end of the turn. */
-  | 'sliced'
-  /** The next entries are being read from disk. */
-  | 'reading';
-
 export class Applier extends Component implements Pace {
   /** Bytes of the entries that were applied since the start. */
   bytesApplied = 0;
@@ -53,12 +41,12 @@ export class Applier extends Component implements Pace {
   readonly #stateMachine: StateMachine;
   readonly #proposer: Proposer;
   readonly #checkpoints: CheckpointListener;
+  readonly #entries = new CommittedEntries(this.parts, this.loop, () => this.applySlice());
   #sliceBeganMs = 0;
-  #phase: Phase = 'ready';
+  /** The last slice ended before its work. The rest waits for the end of the turn. */
+  #isSliced = false;
   /** The entry that is partly applied. */
   #partial: PartialEntry | null = null;
-  /** Entries that were read from disk and are not applied yet, the next one last. */
-  #fromDisk: Buffer[] = [];
 
   constructor(
     parts: Parts,
@@ -82,7 +70,7 @@ export class Applier extends Component implements Pace {
    * has ended before its work: the rest waits for the end of the turn. Otherwise a long catch-up would be one turn.
    */
   applyCommitted(): void {
-    if (this.#phase !== 'sliced') this.applySlice();
+    if (!this.#isSliced) this.applySlice();
   }
 
   /**
@@ -90,12 +78,12 @@ export class Applier extends Component implements Pace {
    * that. To be called at the end of each turn, too. Returns whether it has applied anything.
    */
   applySlice(): boolean {
-    if (this.#phase === 'reading' || this.#appliedIndex === this.core.log.commitIndex) return false;
+    if (this.#entries.isReading || this.#appliedIndex === this.core.log.commitIndex) return false;
     const from = this.#appliedIndex;
     this.#sliceBeganMs = this.parts.clock.monotonicMs();
     // An entry that goes on after a pause keeps its beginning, so its measured time includes the pause.
     if (this.#partial === null) this.parts.metrics.beginApplying();
-    this.#phase = this.#applyUntilOver();
+    this.#isSliced = this.#applyUntilOver();
     if (this.#appliedIndex > from) this.loop.put({ kind: 'applied', index: this.#appliedIndex });
     return true;
   }
@@ -104,28 +92,23 @@ export class Applier extends Component implements Pace {
     return this.parts.clock.monotonicMs() - this.#sliceBeganMs >= APPLY_SHARE * this.parts.limits.longWorkMs;
   }
 
-  /** Returns the next phase. */
-  #applyUntilOver(): Phase {
+  /** Returns whether the slice has ended before its work. */
+  #applyUntilOver(): boolean {
     const { log } = this.core;
     if (this.#partial !== null) {
       // The slice ends here even if there is time left. Otherwise slices
       // might always end within an entry, and no snapshot could begin.
       const { entry, own } = this.#partial;
       this.#pauseOrFinish(entry, own, this.#stateMachine.resume(this));
-      return this.#partial === null && this.#appliedIndex === log.commitIndex ? 'ready' : 'sliced';
+      return this.#appliedIndex < log.commitIndex;
     }
     while (this.#appliedIndex < log.commitIndex) {
-      const record = this.#fromDisk.pop();
-      const entry = record === undefined ? log.cached(this.#appliedIndex + 1) : readEntry(record, 0);
-      if (entry === undefined) {
-        this.#readBack();
-        return 'reading';
-      }
+      const entry = this.#entries.next();
+      if (entry === undefined) return false;
       this.#apply(entry);
-      if (this.#partial !== null) return 'sliced';
-      if (this.#appliedIndex < log.commitIndex && this.isOver()) return 'sliced';
+      if (this.#partial !== null || (this.#appliedIndex < log.commitIndex && this.isOver())) return true;
     }
-    return 'ready';
+    return false;
   }
 
   /** Replaces the state by that of a snapshot from the leader. */
@@ -133,8 +116,8 @@ export class Applier extends Component implements Pace {
     this.#stateMachine.adopt(state);
     this.parts.observer?.installed(state.appliedIndex);
     this.#partial = null;
-    this.#fromDisk = [];
-    this.#phase = 'ready';
+    this.#entries.forget();
+    this.#isSliced = false;
     this.loop.put({ kind: 'applied', index: this.#appliedIndex });
   }
 
@@ -158,23 +141,5 @@ export class Applier extends Component implements Pace {
     this.#proposer.endApplying(entry, own, outcome);
     this.parts.observer?.applied(entry);
     if (outcome === 'checkpoint') this.#checkpoints.checkpointApplied(entry.index);
-  }
-
-  #readBack(): void {
-    const { log } = this.core;
-    const appliedIndex = this.#appliedIndex;
-    const last = Math.min(log.commitIndex, log.firstCachedIndex - 1);
-    // A snapshot may be installed in their place meanwhile. Then it does not matter whether the disk could read them.
-    const isOvertaken = () => this.#appliedIndex !== appliedIndex;
-    const read = this.parts.wal.read(appliedIndex + 1, last, READ_BYTES).catch((error) => {
-      if (!isOvertaken()) throw error;
-      return [];
-    });
-    onceDone(this.loop, read, (records) => {
-      if (isOvertaken()) return;
-      this.#phase = 'ready';
-      this.#fromDisk = records.toReversed();
-      this.applySlice();
-    });
   }
 }
