@@ -93,7 +93,7 @@ function placeOfFiles(): { readonly TMPDIR?: string } {
 const short = {
   ...common,
   env: placeOfFiles(),
-  // Some tests wait: for sockets, timers and programs. With a worker less, an eighth of the processor time is left over.
+  // Some tests wait: for sockets, timers and programs. With a worker less, an eighth of the CPU time is left over.
   maxWorkers: WORKERS + 1,
   // Short tests run most code only briefly. Without these, V8 takes two fifths of their CPU time to optimize it and to
   // collect garbage. Programs that the tests start run without them.

@@ -88,12 +88,13 @@ export class EffectHandler implements LoopHandler {
    * before them, so the core still accepts proposals when it takes them: their proposers would not send them again.
    */
   endTurn(): boolean {
-    const { writes, proposer, proposals, applier, reads } = this.#components;
+    const { writes, proposer, proposals, applier, expiry, reads } = this.#components;
     const nowMs = this.#parts.clock.monotonicMs();
     writes.endTurn(nowMs);
     proposer.endTurn(nowMs);
     proposals.endTurn();
     const hasApplied = applier.applySlice();
+    expiry.endTurn();
     const waitsForReads = reads.endTurn(nowMs);
     return hasApplied || waitsForReads;
   }

@@ -53,9 +53,9 @@ export class PeerEvents implements TransportEvents {
       sender.heartbeatAnswered(message);
       clusterClock.heartbeatAnswered(message);
     }
-    // A read must not show an item that is due.
-    if (message.kind === 'readIndex') expiry.expireDue();
-    if (membership.admit(message)) this.#loop.put({ kind: 'receive', message });
+    if (!membership.admit(message)) return;
+    if (message.kind === 'readIndex') expiry.putRead(message.from, { kind: 'receive', message });
+    else this.#loop.put({ kind: 'receive', message });
   }
 
   onLinkUp(peer: NodeId, clusterId: ClusterId, newestSpoken: number): void {

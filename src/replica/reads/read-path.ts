@@ -36,7 +36,7 @@ const ID_UPPER_PARTS = 2 ** 20;
  *   read ─▶ open ─(end of turn)─▶ gathered ─(no batch asked)─▶ asked(id) ─▶ confirmed(index) ─(applied)─▶ readable
  */
 export class ReadPath extends Component {
-  readonly #expiry: Pick<Expiry, 'expireDue'>;
+  readonly #expiry: Pick<Expiry, 'putRead'>;
   /** The reads of the present turn. */
   #open: ReadCompletion[] = [];
   /** Oldest first, as in every list of turns here. */
@@ -47,7 +47,7 @@ export class ReadPath extends Component {
   /** Its upper part is random, so that an answer to an earlier process of this node fits no read of this one. */
   #nextId = Math.floor(this.parts.random() * ID_UPPER_PARTS) * 2 ** 32 + 1;
 
-  constructor(parts: Parts, loop: Loop, expiry: Pick<Expiry, 'expireDue'>) {
+  constructor(parts: Parts, loop: Loop, expiry: Pick<Expiry, 'putRead'>) {
     super(parts, loop);
     this.#expiry = expiry;
   }
@@ -88,9 +88,7 @@ export class ReadPath extends Component {
   #ask(turns: Gathered[], nowMs: number): void {
     const id = this.#nextId++;
     this.#asked = { turns, id, againAtMs: nowMs + this.parts.timing.electionTimeoutMs };
-    // A read must not show an item that is due.
-    this.#expiry.expireDue();
-    this.loop.put({ kind: 'read', id });
+    this.#expiry.putRead(this.parts.nodeId, { kind: 'read', id });
   }
 
   /** The core has confirmed or rejected these reads. */

@@ -20,7 +20,9 @@ describe('batches of reads', () => {
       put: (input) => void (input.kind === 'read' && asked.push(input.id)),
     });
     const timing = { electionTimeoutMs: ELECTION_TIMEOUT_MS, requestTimeoutMs: 1000 };
-    reads = new ReadPath(partsOf({ random: () => random, timing, stateMachine }), loop, { expireDue() {} });
+    reads = new ReadPath(partsOf({ random: () => random, timing, stateMachine }), loop, {
+      putRead: (_, input) => loop.put(input),
+    });
   }
 
   beforeEach(() => {

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import type { Core } from '../../../src/raft/state/core.ts';
 import { Expiry } from '../../../src/replica/time/expiry.ts';
-import { Cluster } from '../cluster.ts';
+import { Cluster, ELECTION_MS, FRAME_KIND } from '../cluster.ts';
 import { loopOf, partsOf } from '../support.ts';
 
 it('no node shows an item whose time has passed, although nobody writes', async () => {
@@ -32,6 +32,38 @@ it('a busy node shows no such item either, though the timer for it is late', asy
       expect([id, read.outcomes]).toEqual([id, ['none']]);
     }
   }
+});
+
+it.each([
+  ['the time', FRAME_KIND.heartbeatReply],
+  ['what is committed', FRAME_KIND.appendReply],
+])('a new leader that does not know %s yet shows no item that has expired without a leader', async (_, late) => {
+  const cluster = await Cluster.start();
+  cluster.set(1, 'a', 'x', 5);
+  await cluster.run(10);
+  for (const id of cluster.ids) cluster.kill(id);
+  await cluster.run(60_000);
+  cluster.network.admits = (_from, _to, bytes) => bytes[0] !== late;
+  for (const id of cluster.ids) await cluster.restart(id);
+  const reads = cluster.ids.map((id) => cluster.read(id, 'a'));
+  while (cluster.leader() === 0) await cluster.run(10);
+  await cluster.run(100);
+  cluster.network.admits = () => true;
+  await cluster.run(ELECTION_MS);
+  expect(reads.map(({ outcomes }) => outcomes)).toEqual(reads.map(() => ['none']));
+});
+
+it('a leader that hands over shows no item that expires meanwhile', async () => {
+  const cluster = await Cluster.start();
+  cluster.set(1, 'a', 'x', 1);
+  await cluster.run(950);
+  cluster.network.admits = (_from, _to, bytes) => bytes[0] !== FRAME_KIND.timeoutNow;
+  const handingOver = cluster.replica(1).handOver();
+  await cluster.run(100);
+  const reads = cluster.ids.map((id) => cluster.read(id, 'a'));
+  await cluster.run(ELECTION_MS);
+  await handingOver;
+  expect(reads.map(({ outcomes }) => outcomes)).toEqual(reads.map(() => ['none']));
 });
 
 it('a node that stops leaves no timer behind for an item that is due soon', async () => {
@@ -88,10 +120,10 @@ it('an item that is due soon after another is gone in time, although timers go o
     },
   });
   const expiry = new Expiry(partsOf({ clock, stateMachine }), loop, { now: () => Math.floor(nowMs) });
-  expiry.expireDue();
+  expiry.timePassed();
   eventMs = 1;
   nowMs = 1.7;
-  expiry.expireDue();
+  expiry.timePassed();
   expect(log.lastIndex).toBe(1);
   for (let i = 0; i < 3 && timer !== null; i++) {
     const { atMs, callback }: { atMs: number; callback: () => void } = timer;

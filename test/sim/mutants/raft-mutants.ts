@@ -207,6 +207,8 @@ commitTo(core, Math.min(message.commitIndex, message.index));`,
   {
     name: 'no-noop-for-reads',
     fault: 'serves reads before the first commit of its term (etcd 7331)',
+    // In a whole replica, `Expiry` holds these reads back, too.
+    test: 'test/raft/reads.test.ts',
     file: 'raft/reads.ts',
     within: 'readAsLeader',
     find: `if (core.log.commitIndex < core.leading.readableFrom) {
