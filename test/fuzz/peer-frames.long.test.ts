@@ -11,13 +11,14 @@ import { partsOf } from '../replica/support.ts';
 import { type Cluster, startCluster, until } from '../support/cluster.ts';
 import { runCommand } from '../support/node-process.ts';
 import { Random } from '../support/random.ts';
+import { sampleOf } from '../support/sweep.ts';
 import { PeerFrames, type Target } from './peer-frames.ts';
 
 /**
  * The same frames as in peer-frames.test.ts, from a process that passes for node 3, to the processes of the other
  * nodes. Then node 3 starts, which has seen none of them. All three must hold the same state.
  */
-const FRAMES = Number(process.env['RAFTKV_FRAMES'] ?? 500_000);
+const FRAMES = Number(process.env['RAFTKV_FRAMES'] ?? sampleOf(500_000));
 const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
 const FRAMES_PER_VISIT = 1000;
 const IMPOSTOR = 3;
