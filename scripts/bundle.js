@@ -54,11 +54,12 @@ const commonJs = {
   ...options,
   splitting: false,
   format: 'cjs',
-  banner: {},
+  // Modules are strict. `Buffer` is an accessor of the global object, which V8 would call at each use.
+  banner: { js: "'use strict'; const { Buffer } = globalThis;" },
   define: { ...options.define, 'import.meta.url': '__filename', 'import.meta.dirname': '__dirname' },
 };
 // All that runs a node is one file of its own, for which there is a code cache (docs/why/speed.md, "A node starts with
-// compiled code").
+// compiled code"). What it reaches by `import()` runs slower ("The hot path is imported at the start").
 await build({
   ...commonJs,
   stdin: {

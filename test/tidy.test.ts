@@ -45,7 +45,7 @@ const NOT_SIMULATED = ['offline/directory.ts'];
 const MAY_USE_FILES = ['storage/disk/disk.ts', 'storage/lock/system.ts'];
 
 /** What the process of a node loads. */
-const NODE_ENTRIES = ['cli/node-program.ts', 'cli/commands/node.ts', 'node/run-node.ts'];
+const NODE_ENTRIES = ['cli/node-program.ts'];
 /**
  * Each further one would delay every start of a node. Import it where
  * it is needed, or say here why a node always needs it: commander reads the options of every command.

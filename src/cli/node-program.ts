@@ -1,40 +1,10 @@
-import { hostname } from 'node:os';
-import { Option } from 'commander';
+import { runNode } from '../node/run-node.ts';
+import { nodeCommand } from './commands/node.ts';
+import { withNodeCommand } from './node-usage.ts';
 import { newProgram, runCommandLine } from './run.ts';
-import type { Command } from './terminal/command.ts';
-import { idInHostName, type NodeOptions, parseId, withCommonOptions } from './terminal/options.ts';
 
 /** Runs `raftkv node`, without the other commands, whose code would make each start longer. */
 export function runNodeProgram(args: readonly string[]): Promise<number | null> {
-  return runCommandLine(withNodeCommand(newProgram()), args);
-}
-
-export function withNodeCommand(program: Command): Command {
-  withCommonOptions(program.command('node'))
-    .summary('run one node in the foreground')
-    .description('Runs one node of the cluster in this process: for one node per machine, under your service manager.')
-    .addOption(
-      new Option('--id <number>', 'which node of the configuration this is')
-        .env('RAFTKV_ID')
-        .argParser(parseId)
-        .makeOptionMandatory(),
-    )
-    .addOption(
-      new Option('--id-from-hostname', 'take the id from the end of the host name: 3 on db-3').implies({ id: 0 }),
-    )
-    .option('--join', 'join an existing cluster: wait to be added to it, and never bootstrap a new one', false)
-    .examples(`
-  $ raftkv node --id 1
-  $ raftkv node --id 2 --config /etc/raftkv/cluster.json --data-dir /var/lib/raftkv
-  $ raftkv node --id-from-hostname                 on the machines or pods raftkv-1, raftkv-2 and raftkv-3
-  $ raftkv node --id 4 --join                      then, anywhere: raftkv member add 4
-
-SIGTERM and Ctrl-C hand over leadership, finish what is in flight, and end with exit code 0.`)
-    .action(async ({ idFromHostname, ...options }: NodeOptions & { readonly idFromHostname?: true }) => {
-      const id = idFromHostname ? idInHostName(hostname()) : options.id;
-      const { nodeCommand } = await import('./commands/node.ts');
-      const { runNode } = await import('../node/run-node.ts');
-      await nodeCommand({ ...options, id }, runNode);
-    });
-  return program;
+  const program = withNodeCommand(newProgram(), (options) => nodeCommand(options, runNode));
+  return runCommandLine(program, args);
 }

@@ -9,7 +9,7 @@ import {
   withMemberOptions,
 } from './command-groups.ts';
 import { completionScript, SHELLS, type Shell } from './help/completion.ts';
-import { withNodeCommand } from './node-program.ts';
+import { withNodeCommand } from './node-usage.ts';
 import { newProgram, runs } from './run.ts';
 import type { Command } from './terminal/command.ts';
 import {
@@ -41,7 +41,10 @@ export function createProgram(): Command {
 
 Exit codes: 0 done, 1 failure, 2 wrong usage`);
   addSpawnCommand(program);
-  withNodeCommand(program);
+  withNodeCommand(program, async (options) => {
+    const { nodeCommand } = await import('./commands/node.ts');
+    await nodeCommand(options, (await import('../node/run-node.ts')).runNode);
+  });
   addClusterCommands(program);
   addSetupCommands(program);
   addMemberCommands(program);

@@ -53,6 +53,19 @@ it('starts a node with the code that V8 has compiled for the build', () => {
   expect(stdout).toMatch(/Deserializing from \d{7} bytes/);
 });
 
+it('runs a node in strict code, whose constants and classes V8 can take for fixed', () => {
+  const program = readFileSync(resolve(import.meta.dirname, '../../dist/node.cjs'), 'latin1');
+  expect(program).toMatch(/^'use strict';/);
+  // esbuild puts all that an `import()` reaches into functions, which assign to variables.
+  const modules = program.split(/^\/\/ build\//m).slice(1);
+  const deferred = modules.filter((code) => /^var init_\w+ = __esm\(\{\n {2}"build\//m.test(code));
+  const names = deferred.map((code) => code.slice(0, code.indexOf('\n')));
+  expect(names).toContain('config/tls-files.js');
+  expect(names.filter((name) => /^(kv|raft|replica|storage|transport|memcached|server\/clients)\//.test(name))).toEqual(
+    [],
+  );
+});
+
 describe('the help', () => {
   it.each([
     [[], ['spawn', 'node', 'status', 'Exit codes: 0 done, 1 failure, 2 wrong usage']],

@@ -1,11 +1,11 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { withNodeCommand } from '../../../src/cli/node-program.ts';
+import { withNodeCommand } from '../../../src/cli/node-usage.ts';
 import { newProgram } from '../../../src/cli/run.ts';
 import { idInHostName, nodeArguments } from '../../../src/cli/terminal/options.ts';
 
 /** What `raftkv node …` reads from its command line. */
 async function optionsOf(argv: readonly string[]): Promise<unknown> {
-  const program = withNodeCommand(newProgram());
+  const program = withNodeCommand(newProgram(), async () => {});
   let options: unknown;
   program.commands[0]?.action((read: unknown) => {
     options = read;
