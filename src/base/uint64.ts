@@ -19,15 +19,33 @@ export const COUNT_MAX = 2 ** 52;
  */
 export function readUint32(buffer: Buffer, offset: number): number {
   const last = buffer[offset + 3];
-  if (last === undefined) throw new RangeError(`a buffer of ${buffer.length} bytes has no number at ${offset}`);
+  if (last === undefined) throw noNumberAt(buffer, offset);
   const rest =
     (buffer[offset] as number) | ((buffer[offset + 1] as number) << 8) | ((buffer[offset + 2] as number) << 16);
   return (rest | (last << 24)) >>> 0;
 }
 
+/**
+ * Likewise for `Buffer.writeUInt32LE`. Writes the lowest 32 bits of `value`.
+ * @throws RangeError if the buffer is too short
+ */
+export function writeUint32(buffer: Buffer, value: number, offset: number): void {
+  if (buffer[offset + 3] === undefined) throw noNumberAt(buffer, offset);
+  buffer[offset] = value;
+  buffer[offset + 1] = value >>> 8;
+  buffer[offset + 2] = value >>> 16;
+  buffer[offset + 3] = value >>> 24;
+}
+
+function noNumberAt(buffer: Buffer, offset: number): RangeError {
+  return new RangeError(`a buffer of ${buffer.length} bytes has no number at ${offset}`);
+}
+
+/** @throws RangeError if the buffer is too short, or `value` is negative or too large */
 export function writeUint64(buffer: Buffer, value: number, offset: number): void {
-  buffer.writeUInt32LE(value >>> 0, offset);
-  buffer.writeUInt32LE(Math.floor(value / HIGH), offset + 4);
+  if (value < 0 || value >= HIGH * HIGH) throw new RangeError(`${value} is no unsigned integer of 64 bits`);
+  writeUint32(buffer, value, offset);
+  writeUint32(buffer, value / HIGH, offset + 4);
 }
 
 export function readUint64(buffer: Buffer, offset: number): number {

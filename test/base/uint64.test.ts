@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { readUint32 } from '../../src/base/uint64.ts';
+import { readUint32, writeUint32, writeUint64 } from '../../src/base/uint64.ts';
 
 describe('an integer of 32 bits', () => {
   it('is read from any place, least significant byte first', () => {
@@ -11,5 +11,32 @@ describe('an integer of 32 bits', () => {
 
   it('is not read beyond the end', () => {
     for (const offset of [5, 6, 9]) expect(() => readUint32(Buffer.alloc(8), offset)).toThrow(RangeError);
+  });
+
+  it('is written to any place, and nothing beside it', () => {
+    const bytes = Buffer.alloc(7, 9);
+    writeUint32(bytes, 0x8403_0201, 1);
+    expect([...bytes]).toEqual([9, 0x01, 0x02, 0x03, 0x84, 9, 9]);
+  });
+
+  it('is not written beyond the end, not even in part', () => {
+    const bytes = Buffer.alloc(8);
+    for (const offset of [5, 8]) expect(() => writeUint32(bytes, 0xffff_ffff, offset)).toThrow(RangeError);
+    expect(bytes).toEqual(Buffer.alloc(8));
+  });
+});
+
+describe('an integer of 64 bits', () => {
+  it.each([0, 1, 2 ** 32 - 1, 2 ** 32, 2 ** 52 + 3, Number.MAX_SAFE_INTEGER, 2 ** 63])(
+    'is written exactly: %d',
+    (value) => {
+      const bytes = Buffer.alloc(8, 0xff);
+      writeUint64(bytes, value, 0);
+      expect(bytes.readBigUInt64LE()).toBe(BigInt(value));
+    },
+  );
+
+  it.each([-1, 2 ** 64, Number.POSITIVE_INFINITY])('is never %d', (value) => {
+    expect(() => writeUint64(Buffer.alloc(8), value, 0)).toThrow(RangeError);
   });
 });

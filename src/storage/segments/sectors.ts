@@ -1,3 +1,4 @@
+import { readUint32, writeUint32 } from '../../base/uint64.ts';
 import { isZero, SECTOR_BYTES } from './format.ts';
 
 /**
@@ -48,8 +49,8 @@ export class Sectors {
   isUnwritten(bytes: Buffer, at: number): boolean {
     if (this.#stamp === 0) return bytes[at] === 0 && isZero(bytes, at, at + SECTOR_BYTES);
     const stampAt = at + this.#contentBytes;
-    const stamp = bytes.readUInt32LE(stampAt);
-    const complement = bytes.readUInt32LE(stampAt + 4);
+    const stamp = readUint32(bytes, stampAt);
+    const complement = readUint32(bytes, stampAt + 4);
     if (stamp === 0) return complement === 0;
     return stamp < this.#stamp && complement === ~stamp >>> 0;
   }
@@ -72,8 +73,8 @@ export class Sectors {
       const from = this.roomIn(at);
       const stampAt = at + this.#contentBytes;
       bytes.copyWithin(at, from, from + this.#contentBytes);
-      bytes.writeUInt32LE(this.#stamp, stampAt);
-      bytes.writeUInt32LE(~this.#stamp >>> 0, stampAt + 4);
+      writeUint32(bytes, this.#stamp, stampAt);
+      writeUint32(bytes, ~this.#stamp, stampAt + 4);
     }
     return length;
   }
@@ -89,7 +90,7 @@ export class Sectors {
     let end = 0;
     for (let at = from; at < to; at += SECTOR_BYTES) {
       const stampAt = at + this.#contentBytes;
-      if (bytes.readUInt32LE(stampAt) !== this.#stamp || bytes.readUInt32LE(stampAt + 4) !== ~this.#stamp >>> 0)
+      if (readUint32(bytes, stampAt) !== this.#stamp || readUint32(bytes, stampAt + 4) !== ~this.#stamp >>> 0)
         return null;
       end += bytes.copy(this.#content, end, at, stampAt);
     }
