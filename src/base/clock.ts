@@ -41,13 +41,14 @@ export function repeat(clock: Clock, intervalMs: number, work: () => Promise<voi
 /** Returns a function that has `run` called at the end of the present callback, once however often it is called. */
 export function endOfCallback(run: () => void): () => void {
   let isScheduled = false;
+  const runNow = () => {
+    isScheduled = false;
+    run();
+  };
   return () => {
     if (isScheduled) return;
     isScheduled = true;
-    queueMicrotask(() => {
-      isScheduled = false;
-      run();
-    });
+    queueMicrotask(runNow);
   };
 }
 

@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import { endOfCallback } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { sendAll } from '../base/sockets/send.ts';
 import { FRAME_BYTES_MAX, FRAME_HEADER_BYTES, type FrameType, writeFrameHeader } from './frame.ts';
@@ -33,7 +34,7 @@ export class Outbox {
   #slabEnd = 0;
   #pieces: Buffer[] = [];
   #queuedBytes = 0;
-  #scheduled = false;
+  readonly #flushSoon = endOfCallback(() => this.flush());
 
   constructor(socket: Socket, bufferedBytesMax: number) {
     this.#socket = socket;
@@ -63,23 +64,19 @@ export class Outbox {
     this.#queuedBytes += frameBytes;
     this.framesOut += 1;
     this.bytesOut += frameBytes;
-    if (!this.#scheduled) {
-      this.#scheduled = true;
-      process.nextTick(this.flush);
-    }
+    this.#flushSoon();
     return true;
   }
 
   /** Passes everything that is queued to the socket now. */
-  readonly flush = (): void => {
-    this.#scheduled = false;
+  flush(): void {
     this.#takeSlab();
     const ready = this.#pieces;
     if (ready.length === 0) return;
     this.#pieces = [];
     this.#queuedBytes = 0;
     if (this.#socket.writable) sendAll(this.#socket, ready);
-  };
+  }
 
   /** Adds the copied bytes that wait in the slab to the queue. */
   #takeSlab(): void {

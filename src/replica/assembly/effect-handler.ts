@@ -23,7 +23,9 @@ export class EffectHandler implements LoopHandler {
   readonly #loop: Loop;
   readonly #components: Components;
   readonly #all: readonly Events[];
+  /** Those that have one of the two most frequent events. */
   readonly #mayWait: readonly Events[];
+  readonly #followEntries: readonly Events[];
   /** What the components were told last. */
   #leader: NodeId = NO_NODE;
   #term = -1;
@@ -34,13 +36,14 @@ export class EffectHandler implements LoopHandler {
     this.#components = components;
     this.#all = listOf(components);
     this.#mayWait = this.#all.filter((component) => 'isWaiting' in component);
+    this.#followEntries = this.#all.filter((component) => 'entriesApplied' in component);
   }
 
   carryOut(input: ReplicaInput, effects: Effects): void {
     const { persister, sender, applier, reads } = this.#components;
-    // The disk and the network. The disk begins first, because it takes longest.
-    persister.persist(effects);
+    // The network and the disk. Messages leave first, because they have the disks of the others still before them.
     for (const message of effects.sendNow) sender.send(message);
+    persister.persist(effects);
     for (const request of effects.readBacks) persister.readBack(request);
     if (effects.install !== null) this.#install(input, effects.install.index);
     // News for the components, in any order.
@@ -49,7 +52,7 @@ export class EffectHandler implements LoopHandler {
     // If the applier gets on, it puts the input `applied`, whose step comes to the last line.
     applier.applyCommitted();
     reads.answered(effects);
-    if (input.kind === 'applied') for (const component of this.#all) component.entriesApplied?.();
+    if (input.kind === 'applied') for (const component of this.#followEntries) component.entriesApplied?.();
   }
 
   /** Replaces the state by that of the snapshot up to entry `index`, which `input` brings. */

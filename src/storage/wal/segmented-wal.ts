@@ -1,3 +1,4 @@
+import { endOfCallback } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { DurationHistogram } from '../../base/metrics.ts';
 import { closeSegment, type Segment } from '../segments/files.ts';
@@ -69,7 +70,6 @@ export class SegmentedWal implements Wal {
 
   readonly #staging: BlockStaging;
   #onDrained: (() => void) | null = null;
-  #pumpIsDue = false;
   #closed: Promise<void> | null = null;
   readonly #reads = new Set<Promise<unknown>>();
   #compacting: Promise<void> | null = null;
@@ -128,9 +128,7 @@ export class SegmentedWal implements Wal {
     }
     if (write.entries.length > 0) this.#lastIndex = write.firstIndex + write.entries.length - 1;
     this.#waiting.push(write);
-    if (this.#busy || this.#pumpIsDue) return;
-    this.#pumpIsDue = true;
-    queueMicrotask(this.#pumpWhenIdle);
+    if (!this.#busy) this.#pumpSoon();
   }
 
   async read(fromIndex: number, toIndex: number, bytesMax: number): Promise<Buffer[]> {
@@ -210,12 +208,11 @@ export class SegmentedWal implements Wal {
 
   /**
    * A block is written after the callback that appended to it has returned. So all writes of one callback are in one
-   * block, and its messages to the peers are sent first, whose disk writes take as long as this one.
+   * block, and what it has sent to the peers before leaves first: their disk writes take as long as this one.
    */
-  readonly #pumpWhenIdle = (): void => {
-    this.#pumpIsDue = false;
+  readonly #pumpSoon = endOfCallback(() => {
     if (!this.#busy) this.#pump();
-  };
+  });
 
   /** Writes the next block if writes are waiting, no other block is being written, and there are zeros for it. */
   #pump(): void {
