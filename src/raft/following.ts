@@ -1,5 +1,5 @@
 import { appendToLog, commitTo, truncateLog } from './own-log.ts';
-import { askToRecover, speakerOf, withoutRights } from './rights.ts';
+import { askToRecover, speakerOf } from './rights.ts';
 import { becomeFollower, type Core, send, sendAfterPersist } from './state/core.ts';
 import { digestBefore, digestOf, NO_DIGEST } from './state/entry.ts';
 import {
@@ -35,7 +35,7 @@ export function followLeader(core: Core, leader: NodeId): void {
   core.timerStartedAt = core.now;
   core.quickCampaignsLeft = 0;
   core.difference = null;
-  if (withoutRights(core) && core.now >= core.rights.askAgainAt) askToRecover(core);
+  if (speakerOf(core).withoutRights && core.now >= core.rights.askAgainAt) askToRecover(core);
 }
 
 /**
@@ -129,7 +129,20 @@ type Verdict = Pick<AppendReply, 'success' | 'index' | 'hintIndex' | 'hintTerm'>
 
 function appendReply(core: Core, to: NodeId, { success, index, hintIndex, hintTerm }: Verdict): AppendReply {
   const { id: from, term, diskFull } = core;
-  return { kind: 'appendReply', from, to, term, success, index, hintIndex, hintTerm, diskFull, ...speakerOf(core) };
+  const { directoryId, withoutRights } = speakerOf(core);
+  return {
+    kind: 'appendReply',
+    from,
+    to,
+    term,
+    success,
+    index,
+    hintIndex,
+    hintTerm,
+    diskFull,
+    directoryId,
+    withoutRights,
+  };
 }
 
 /**
@@ -144,11 +157,12 @@ export function handleCommit(core: Core, message: Commit): void {
 
 /** A sign of life, answered at once. */
 export function handleHeartbeat(core: Core, message: Heartbeat): void {
+  const { directoryId, withoutRights } = speakerOf(core);
   // The commit index was capped at what the leader knows of one directory; it says nothing about another one's log.
-  const isMeant = message.directoryId === core.rights.directoryId && !withoutRights(core);
+  const isMeant = message.directoryId === directoryId && !withoutRights;
   if (isMeant) commitTo(core, Math.min(message.commitIndex, core.log.lastIndex));
   core.clusterFull = message.clusterFull;
   const { id: from, term, diskFull } = core;
   const { from: to, round } = message;
-  send(core, { kind: 'heartbeatReply', from, to, term, round, diskFull, ...speakerOf(core) });
+  send(core, { kind: 'heartbeatReply', from, to, term, round, diskFull, directoryId, withoutRights });
 }

@@ -32,7 +32,8 @@ export function readLocally(core: Core, id: number): void {
     return;
   }
   const { id: from, leader: to, term } = core;
-  send(core, { kind: 'readIndex', from, to, term, id, ...speakerOf(core) });
+  const { directoryId, withoutRights } = speakerOf(core);
+  send(core, { kind: 'readIndex', from, to, term, id, directoryId, withoutRights });
 }
 
 /** A follower of this term reads. */

@@ -134,8 +134,18 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
     decode: (frame) => {
       const { from, to, term, yes: isFollowed, withoutRights, full: diskFull } = frame;
       const [round, directoryId, wallMs] = [frame.number(0), frame.number(1), frame.number(2)];
-      const rights = { directoryId, withoutRights, diskFull };
-      return { kind: 'heartbeatReply', from, to, term, round, ...rights, wallMs, isFollowed };
+      return {
+        kind: 'heartbeatReply',
+        from,
+        to,
+        term,
+        round,
+        directoryId,
+        withoutRights,
+        diskFull,
+        wallMs,
+        isFollowed,
+      };
     },
   },
   commit: {

@@ -321,7 +321,7 @@ message.term === core.term &&`,
     fault: 'commits what another directory was known to hold',
     file: 'raft/following.ts',
     within: 'handleHeartbeat',
-    find: 'const isMeant = message.directoryId === core.rights.directoryId && !withoutRights(core);',
+    find: 'const isMeant = message.directoryId === directoryId && !withoutRights;',
     replace: 'const isMeant = core.rights.directoryId >= 0 && !withoutRights(core);',
   },
   {
