@@ -67,7 +67,7 @@ const EDGES: readonly bigint[] = [31n, 32n, 48n, 52n, 53n, 63n, 64n].flatMap((bi
 ]);
 const ENTRY_KINDS: readonly EntryKind[] = ['noop', 'data', 'configuration'];
 /** Beyond this no elections can have taken the cluster; see `PeerGuard`. */
-const TERM_LEAP_MAX = 2 ** 32;
+const TERMS_AHEAD_MAX = 2 ** 32;
 
 export class PeerFrames {
   readonly #random: Random;
@@ -112,10 +112,10 @@ export class PeerFrames {
   #term({ isLeaders }: Shape, target: Target): bigint {
     const { term, isFromLeader } = target;
     const drawn = this.#random.chance(0.9) ? BigInt(Math.max(0, term - this.#random.below(3))) : this.#number(target);
-    const isPossible = drawn >= term && drawn <= term + 2 * TERM_LEAP_MAX;
+    const isPossible = drawn >= term && drawn <= term + 2 * TERMS_AHEAD_MAX;
     if (!isPossible) return drawn;
     if (isLeaders === true) return BigInt(isFromLeader ? Math.max(0, term - 1) : term);
-    // Elections follow. A large leap would keep honest nodes apart for a minute; it has a test of its own.
+    // Elections follow. A large leap has a test of its own.
     return BigInt(term + this.#random.below(2));
   }
 

@@ -24,31 +24,19 @@ import { decodeMessage } from './wire.ts';
  *
  *   frame ─▶ wire.ts: shape and absolute ranges ─▶ payloads of entries ─▶ what this node knows ─▶ core, or another part
  *
- * Without TLS, a program that can reach the peer port can pass for a peer. The checks keep such a sender from stopping
- * a node for good. They can't keep it from being believed: it can write, and vote.
+ * These checks are against faults and accidents. Without TLS, a program that can reach the peer port can pass for a
+ * peer, and is believed: it can write, and vote (docs/security.md).
  */
 
 /** The longest entry: the longest that the log file takes (`WalLimits.walEntryBytesMax`). */
 export const ENTRY_BYTES_MAX = 16 * 1024 * 1024;
 
 /**
- * Terms that a peer may be ahead without further conditions. A linked
- * node misses few elections, because a new leader is heard at once.
+ * How far a peer may be ahead: more than a year of elections, at one each tick, or of entries, at half a million a
+ * second. So no single frame takes a cluster to `COUNT_MAX`, where nothing could follow.
  */
-const TERM_STEP_MAX = 100;
-/**
- * The most terms that a peer may ever be ahead. No cluster holds more than one election a tick (10 ms), so a node is
- * taken back after 497 days of elections without a pause. In a cluster that works, that is longer than any node lasts.
- */
-const TERM_LEAP_MAX = 2 ** 32;
-/**
- * A node moves more than `TERM_STEP_MAX` terms ahead once in this time. A node that
- * was away needs it once: it then has the newest term. So a sender needs years
- * until its terms reach `COUNT_MAX`, where no election would be possible any more.
- */
-const LEAP_INTERVAL_MS = 60_000;
-/** The most entries that a snapshot may be ahead: more than a year's writes, at half a million a second. */
-const INDEX_LEAP_MAX = 2 ** 44;
+const TERMS_AHEAD_MAX = 2 ** 32;
+const ENTRIES_AHEAD_MAX = 2 ** 44;
 /**
  * Reads of one follower that wait at the leader. A follower asks for
  * its next read once the last one is answered or overdue.
@@ -58,8 +46,6 @@ const READS_WAITING_MAX = 1024;
 export class PeerGuard {
   readonly #parts: Parts;
   readonly #core: CoreView;
-  /** The last message that was more than `TERM_STEP_MAX` ahead: the term of this node then, and when. */
-  #leap = { fromTerm: 0, atMs: Number.NEGATIVE_INFINITY };
 
   constructor(parts: Parts, core: CoreView) {
     this.#parts = parts;
@@ -90,7 +76,8 @@ export class PeerGuard {
   #checkMessage(message: Message): void {
     const core = this.#core;
     if (message.kind === 'append') this.#checkPayloads(message);
-    if (message.term > core.term + TERM_STEP_MAX) this.#checkLeap(message);
+    if (message.term > core.term + TERMS_AHEAD_MAX)
+      throw invalid(message.from, `is of term ${message.term}, ${message.term - core.term} ahead of this node`);
     // The core refuses a message of an older term by itself, whatever it says.
     if (message.term < core.term) return;
     if (comesFromLeader(message)) this.#checkLeader(message);
@@ -100,7 +87,7 @@ export class PeerGuard {
         break;
       case 'snapshotOffer':
         if (message.snapshotTerm > message.term) throw invalid(message.from, 'offers a snapshot of a later term');
-        if (message.snapshotIndex > core.log.lastIndex + INDEX_LEAP_MAX)
+        if (message.snapshotIndex > core.log.lastIndex + ENTRIES_AHEAD_MAX)
           throw invalid(message.from, `offers a snapshot of ${message.snapshotIndex} entries`);
         break;
       case 'appendReply':
@@ -157,16 +144,6 @@ export class PeerGuard {
     const next = entries[log.commitIndex - prevIndex];
     if (next !== undefined && next.term < log.termAt(log.commitIndex))
       throw invalid(from, `has entry ${next.index} of term ${next.term} after one of a later term`);
-  }
-
-  #checkLeap({ from, term }: Message): void {
-    const ahead = term - this.#core.term;
-    const nowMs = this.#parts.clock.monotonicMs();
-    // Not every message makes this node adopt its term.
-    const hasLeapt = this.#core.term > this.#leap.fromTerm + TERM_STEP_MAX;
-    if (ahead > TERM_LEAP_MAX || (hasLeapt && nowMs - this.#leap.atMs < LEAP_INTERVAL_MS))
-      throw invalid(from, `is of term ${term}, ${ahead} ahead of this node`);
-    this.#leap = { fromTerm: this.#core.term, atMs: nowMs };
   }
 }
 

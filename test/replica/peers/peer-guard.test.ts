@@ -135,19 +135,12 @@ describe('a message of a peer', () => {
     expect(replica.status().leader).toBe(1);
   });
 
-  it('may be many terms ahead once a minute, so that a node that was away for years gets in', async () => {
+  it('may be as many terms ahead as a node misses in years, and no more', () => {
     const core = coreOf(1, { term: 7 });
-    let nowMs = 0;
-    const guard = new PeerGuard(partsOf({ clock: { monotonicMs: () => nowMs }, meta: { clusterId: '' } }), core);
+    const guard = new PeerGuard(partsOf({ meta: { clusterId: '' } }), core);
     const hear = (term: number) => guard.decode(2, Buffer.concat(encodeMessage({ ...heartbeat, term })));
-    hear(7 + 2 ** 32);
-    // Not adopted, as a vote that is ignored because a leader is heard: the next one is looked at again.
-    hear(7 + 2 ** 32);
-    core.term = 7 + 2 ** 32;
-    hear(core.term + 100);
-    expect(() => hear(core.term + 101)).toThrow(INVALID);
-    nowMs = 60_000;
-    hear(core.term + 101);
+    expect(hear(7 + 2 ** 32)).toMatchObject({ term: 7 + 2 ** 32 });
+    expect(() => hear(8 + 2 ** 32)).toThrow(INVALID);
   });
 
   it('lets a follower wait for some reads at a time', () => {
