@@ -1,7 +1,10 @@
 import type { Events } from '../component.ts';
 import { HealthReporter } from '../health/health-reporter.ts';
 import { Persister } from '../log/persister.ts';
+import { Bootstrap } from '../membership/bootstrap.ts';
 import { Membership } from '../membership/membership.ts';
+import { Neighbours } from '../membership/neighbours.ts';
+import { PeerSelection } from '../membership/peer-selection.ts';
 import { Removal } from '../membership/removal.ts';
 import type { Loop } from '../node-loop.ts';
 import { leaveService } from '../operators/leave-service.ts';
@@ -42,7 +45,9 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
   const proposer = new Proposer(parts, loop, writes, proposals);
   const stateCheck = new StateCheck(parts, loop, (reason) => leaveService(parts, loop, reason));
   const applier = new Applier(parts, loop, stateMachine, proposer, stateCheck);
-  const membership = new Membership(parts, loop, meta);
+  const neighbours = new Neighbours(parts, loop);
+  const peers = new PeerSelection(parts, loop);
+  const bootstrap = new Bootstrap(parts, loop.core, peers, neighbours);
   return {
     // What the Raft paper has: disk, network, writes, reads and snapshots.
     persister: new Persister(parts, loop, wal, sender),
@@ -60,13 +65,15 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
     expiry,
     view,
     // What it takes to operate a cluster.
-    membership,
+    neighbours,
+    peers,
+    membership: new Membership(parts, loop, meta, neighbours, peers, bootstrap),
     removal: new Removal(parts, loop),
     memberRequests: new MemberRequests(parts, loop),
     levels: new LevelKeeper(parts, loop),
     stateCheck,
     balancer,
-    health: new HealthReporter(parts, loop, membership),
+    health: new HealthReporter(parts, loop, bootstrap, neighbours),
     monitor: new PeerMonitor(parts, loop),
   };
 }

@@ -26,14 +26,16 @@ export class PeerEvents implements TransportEvents {
   }
 
   #receive(peer: NodeId, message: PeerMessage): void {
-    const { proposals, membership, stateCheck, monitor } = this.#components;
+    const { proposals, membership, peers, stateCheck, monitor } = this.#components;
     switch (message.kind) {
       case 'proposal':
         proposals.add(peer, message);
         return;
       case 'lifecycle':
-      case 'membersNews':
         membership.receive(peer, message);
+        return;
+      case 'membersNews':
+        peers.receive(peer, message);
         return;
       case 'stateDigest':
         stateCheck.receive(peer, message);

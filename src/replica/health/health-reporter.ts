@@ -4,7 +4,6 @@ import { isMember } from '../../raft/state/configuration.ts';
 import { NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { Bootstrap } from '../membership/bootstrap.ts';
-import type { Membership } from '../membership/membership.ts';
 import type { Neighbours } from '../membership/neighbours.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
@@ -43,7 +42,7 @@ export class HealthReporter extends Component {
   /** By remedy: the problem that was logged last. */
   readonly #reported = new Map<string, string>();
 
-  constructor(parts: Parts, loop: Loop, { bootstrap, neighbours }: Pick<Membership, 'bootstrap' | 'neighbours'>) {
+  constructor(parts: Parts, loop: Loop, bootstrap: Bootstrap, neighbours: Neighbours) {
     super(parts, loop);
     this.#bootstrap = bootstrap;
     this.#neighbours = neighbours;

@@ -38,11 +38,10 @@ const LISTEN_ELECTION_TIMEOUTS = 1;
  */
 const ALONE_ELECTION_TIMEOUTS = 3;
 
-/** An uninitialized node first only listens. Then it may begin a cluster, until it is about to belong to one. */
-type Phase = 'listening' | 'ready' | 'joining';
-
+/** Only decides. `Membership` tells the others, and makes the decision durable. */
 export class Bootstrap {
-  #phase: Phase = 'listening';
+  /** At first a node only listens. Otherwise another could bootstrap before this one has heard of all members. */
+  isListening = true;
   readonly #parts: Parts;
   readonly #core: CoreView;
   readonly #peers: Pick<PeerSelection, 'isLost'>;
@@ -72,25 +71,6 @@ export class Bootstrap {
     this.#listensUntilMs = this.#parts.clock.monotonicMs() + this.#listenMs;
   }
 
-  /**
-   * That this node belongs to a cluster is being made durable, or is: it must not pass for uninitialized any more.
-   */
-  get isJoining(): boolean {
-    return this.#phase === 'joining';
-  }
-
-  markJoining(): void {
-    this.#phase = 'joining';
-  }
-
-  /**
-   * An uninitialized node tells nothing while it listens. Otherwise another could bootstrap before this one has heard
-   * of all members.
-   */
-  get isSilent(): boolean {
-    return this.#core.rights.lifecycle === 'uninitialized' && this.#phase !== 'ready';
-  }
-
   /** The nodes that this one would begin a cluster with, or that have asked it for a link; ascending. */
   get knownNodes(): NodeId[] {
     const initial = this.#initialMembers?.map(({ id }) => id) ?? [];
@@ -100,8 +80,8 @@ export class Bootstrap {
   /** Returns whether this node has news for the others. */
   timePassed(nowMs: number): boolean {
     const hasForgotten = this.#unknownPeers.forget(nowMs, this.#isInCluster());
-    if (this.#phase !== 'listening' || nowMs < this.#listensUntilMs) return hasForgotten;
-    this.#phase = 'ready';
+    if (!this.isListening || nowMs < this.#listensUntilMs) return hasForgotten;
+    this.isListening = false;
     return true;
   }
 
@@ -113,10 +93,9 @@ export class Bootstrap {
     return !this.#isInCluster() && this.#unknownPeers.add(id, this.#parts.clock.monotonicMs());
   }
 
-  /** The first configuration of a cluster that this node is to begin or to come in by; null if there is none now. */
+  /** The first configuration by which an uninitialized node is to begin a cluster, or to come in; null if none yet. */
   decide(): Configuration | null {
     const initialMembers = this.#initialMembers;
-    if (this.#core.rights.lifecycle !== 'uninitialized' || this.isJoining) return null;
     for (const { first } of this.#neighbours.heard.values()) if (first !== null && this.#isNamedBy(first)) return first;
     return initialMembers !== null && this.#mayBootstrap(initialMembers) ? this.#draw(initialMembers) : null;
   }
@@ -128,7 +107,7 @@ export class Bootstrap {
 
   #mayBootstrap(initialMembers: readonly InitialMember[]): boolean {
     const core = this.#core;
-    if (this.#phase !== 'ready' || this.#findContradiction() !== '') return false;
+    if (this.isListening || this.#findContradiction() !== '') return false;
     return initialMembers.every(
       ({ id }) => id === core.id || (id > core.id && this.#neighbours.heard.get(id)?.lifecycle === 'uninitialized'),
     );

@@ -1,16 +1,16 @@
 import { comesFromLeader } from '../../raft/messages.ts';
 import { type ClusterId, type Message, NO_CLUSTER, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import type { Meta, MetaState } from '../../storage/meta.ts';
-import { Component, type PeerHello } from '../component.ts';
+import { Component } from '../component.ts';
 import type { Loop, ReplicaInput } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
-import type { LifecycleMessage, MembersNews } from '../peers/messages.ts';
+import type { LifecycleMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
-import { Bootstrap } from './bootstrap.ts';
+import type { Bootstrap } from './bootstrap.ts';
 import { MetaWriter } from './meta-writer.ts';
-import { Neighbours } from './neighbours.ts';
+import type { Neighbours } from './neighbours.ts';
 import { newDirectoryId } from './new-ids.ts';
-import { PeerSelection } from './peer-selection.ts';
+import type { PeerSelection } from './peer-selection.ts';
 
 /**
  * How this data directory comes to belong to a cluster, and to have a vote in it (docs/why/members.md, "Rights belong
@@ -20,60 +20,62 @@ import { PeerSelection } from './peer-selection.ts';
  *        └── heard the leader of an existing cluster ──▶ recovering ── named by a committed configuration ──▶ normal
  */
 export class Membership extends Component {
-  readonly neighbours = new Neighbours(this.core);
-  readonly #peers = new PeerSelection(this.parts, this.core);
-  readonly bootstrap = new Bootstrap(this.parts, this.core, this.#peers, this.neighbours);
+  readonly #neighbours: Neighbours;
+  readonly #peers: PeerSelection;
+  readonly #bootstrap: Bootstrap;
   readonly #meta: MetaWriter;
+  /** One of the two arrows from `uninitialized` is, or is being made, durable. No other may be taken any more. */
+  #isEntering = false;
   /** What `meta` says, or is about to say; null if it has never said. */
   #onlyVoter = this.parts.meta.onlyVoter;
   #announcedAtMs = 0;
 
-  constructor(parts: Parts, loop: Loop, meta: Meta) {
+  constructor(
+    parts: Parts,
+    loop: Loop,
+    meta: Meta,
+    neighbours: Neighbours,
+    peers: PeerSelection,
+    bootstrap: Bootstrap,
+  ) {
     super(parts, loop);
+    this.#neighbours = neighbours;
+    this.#peers = peers;
+    this.#bootstrap = bootstrap;
     this.#meta = new MetaWriter(parts, loop, meta);
   }
 
   /** To be called once other nodes can link with this one. */
   listen(): void {
-    this.bootstrap.listen();
+    this.#bootstrap.listen();
     this.configurationChanged();
   }
 
-  override linkUp(peer: NodeId, { clusterId }: PeerHello): void {
-    this.neighbours.linkUp(peer, clusterId);
+  override linkUp(peer: NodeId): void {
     this.#tell([peer]);
-  }
-
-  override linkLost(peer: NodeId): void {
-    this.neighbours.linkLost(peer);
   }
 
   /** A node of this cluster's name that is no peer asked for a link. */
   unknownPeer(peer: NodeId): void {
-    if (this.bootstrap.unknownPeer(peer)) this.#announce();
+    if (this.#bootstrap.unknownPeer(peer)) this.#announce();
   }
 
-  receive(peer: NodeId, message: LifecycleMessage | MembersNews): void {
-    if (message.kind === 'membersNews') {
-      this.#peers.receive(peer, message);
-      return;
-    }
-    this.neighbours.receive(peer, message);
+  receive(peer: NodeId, message: LifecycleMessage): void {
+    this.#neighbours.receive(peer, message);
     this.#beginIfDecided();
     this.#peers.tellMembers(peer);
   }
 
   override timePassed(nowMs: number): void {
-    this.#peers.timePassed(nowMs);
     // While no leader is known, the other nodes may know members that this node does not, and answer with them.
     const isDue = this.core.leader === NO_NODE && nowMs - this.#announcedAtMs >= this.parts.timing.electionTimeoutMs;
-    if (this.bootstrap.timePassed(nowMs) || isDue) this.#announce();
+    if (this.#bootstrap.timePassed(nowMs) || isDue) this.#announce();
     this.#beginIfDecided();
   }
 
   #announce(): void {
     this.#announcedAtMs = this.parts.clock.monotonicMs();
-    this.#tell(this.neighbours.links.keys());
+    this.#tell(this.#neighbours.links.keys());
   }
 
   /**
@@ -84,11 +86,11 @@ export class Membership extends Component {
    * time: it would have forgotten its promises.
    */
   #tell(peers: Iterable<NodeId>): void {
-    if (this.bootstrap.isSilent) return;
     const { term, log, rights } = this.core;
     const { lifecycle, directoryId } = rights;
+    if (lifecycle === 'uninitialized' && (this.#bootstrap.isListening || this.#isEntering)) return;
     const first = term === 0 && log.lastIndex === 0 ? this.parts.meta.first : null;
-    const message = { kind: 'lifecycle', lifecycle, directoryId, nodes: this.bootstrap.knownNodes, first } as const;
+    const message = { kind: 'lifecycle', lifecycle, directoryId, nodes: this.#bootstrap.knownNodes, first } as const;
     for (const peer of peers) sendMessage(this.parts, peer, message);
   }
 
@@ -98,17 +100,19 @@ export class Membership extends Component {
    */
   admit(message: Message): boolean {
     if (this.parts.meta.clusterId !== NO_CLUSTER) return true;
-    const clusterId = this.neighbours.clusterIdOf(message.from);
-    if (clusterId !== NO_CLUSTER && comesFromLeader(message) && !this.bootstrap.isJoining) this.#adopt(clusterId);
+    const clusterId = this.#neighbours.clusterIdOf(message.from);
+    if (clusterId !== NO_CLUSTER && comesFromLeader(message) && !this.#isEntering) this.#adopt(clusterId);
     return false;
   }
 
   /** A new cluster begins, with this directory among its first members. */
   #beginIfDecided(): void {
-    const first = this.bootstrap.decide();
+    if (this.core.rights.lifecycle !== 'uninitialized' || this.#isEntering) return;
+    const first = this.#bootstrap.decide();
     if (first === null) return;
     const { clusterId } = first;
     this.parts.logger.info({ clusterId, voters: first.voters }, 'beginning a new cluster');
+    this.#isEntering = true;
     this.#become({ lifecycle: 'normal', clusterId, first }, { kind: 'begin', first });
   }
 
@@ -119,6 +123,7 @@ export class Membership extends Component {
   #adopt(clusterId: ClusterId): void {
     this.parts.logger.info({ clusterId }, 'joining an existing cluster, without a vote yet');
     const change = { lifecycle: 'recovering', directoryId: newDirectoryId(this.parts.random) } as const;
+    this.#isEntering = true;
     this.#become({ ...change, clusterId }, { kind: 'lifecycle', ...change });
   }
 
@@ -138,7 +143,6 @@ export class Membership extends Component {
    * with nodes of that one.
    */
   #become(change: Partial<MetaState>, input: ReplicaInput): void {
-    if (change.clusterId !== undefined) this.bootstrap.markJoining();
     this.#meta.write(change, () => {
       if (change.clusterId !== undefined) this.parts.transport.setClusterId(change.clusterId);
       this.loop.put(input, () => {

@@ -1,25 +1,20 @@
 import { configuredDirectoryOf } from '../../raft/rights.ts';
-import type { CoreView } from '../../raft/state/core-view.ts';
 import { type ClusterId, NO_CLUSTER, type NodeId } from '../../raft/state/types.ts';
+import { Component, type PeerHello } from '../component.ts';
 import type { LifecycleMessage } from '../peers/messages.ts';
 
 /** The linked nodes, and what each has said of its data directory. */
-export class Neighbours {
+export class Neighbours extends Component {
   /** By linked node: the cluster id of the directory at the other end. */
   readonly links = new Map<NodeId, ClusterId>();
   /** The last lifecycle message of each linked node. */
   readonly heard = new Map<NodeId, LifecycleMessage>();
-  readonly #core: CoreView;
 
-  constructor(core: CoreView) {
-    this.#core = core;
-  }
-
-  linkUp(peer: NodeId, clusterId: ClusterId): void {
+  override linkUp(peer: NodeId, { clusterId }: PeerHello): void {
     this.links.set(peer, clusterId);
   }
 
-  linkLost(peer: NodeId): void {
+  override linkLost(peer: NodeId): void {
     this.links.delete(peer);
     this.heard.delete(peer);
   }
@@ -38,7 +33,7 @@ export class Neighbours {
     // An empty directory that the configuration does not name has lost what the node had.
     const isLost = ([id, { lifecycle, directoryId }]: [NodeId, LifecycleMessage]) =>
       lifecycle === 'recovering' ||
-      (lifecycle === 'uninitialized' && configuredDirectoryOf(this.#core, id) !== directoryId);
+      (lifecycle === 'uninitialized' && configuredDirectoryOf(this.core, id) !== directoryId);
     return new Set([...this.heard].filter(isLost).map(([id]) => id));
   }
 }

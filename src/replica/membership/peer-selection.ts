@@ -1,8 +1,7 @@
 import { detailOf, members } from '../../raft/state/configuration.ts';
-import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
 import type { PeerAddress } from '../../transport/types.ts';
-import type { Parts } from '../parts.ts';
+import { Component } from '../component.ts';
 import type { MembersNews } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 
@@ -24,11 +23,9 @@ const LOST_ELECTION_TIMEOUTS = 10;
  * The file may be older than `raftkv member update`, or the log older than a file in which all addresses changed. A
  * node that answers under another id is refused by the handshake, so a wrong address costs nothing but time.
  */
-export class PeerSelection {
+export class PeerSelection extends Component {
   /** No leader has been heard of for long: the members may be others than this node knows. */
   isLost = false;
-  readonly #parts: Parts;
-  readonly #core: CoreView;
   #leaderlessSinceMs: number | null = null;
   /** What the transport was told last. */
   #told = '';
@@ -38,28 +35,23 @@ export class PeerSelection {
    */
   readonly #heard = new Map<NodeId, MembersNews>();
 
-  constructor(parts: Parts, core: CoreView) {
-    this.#parts = parts;
-    this.#core = core;
-  }
-
-  timePassed(nowMs: number): void {
-    this.#leaderlessSinceMs = this.#core.leader === NO_NODE ? (this.#leaderlessSinceMs ?? nowMs) : null;
+  override timePassed(nowMs: number): void {
+    this.#leaderlessSinceMs = this.core.leader === NO_NODE ? (this.#leaderlessSinceMs ?? nowMs) : null;
     const leaderlessMs = nowMs - (this.#leaderlessSinceMs ?? nowMs);
-    this.isLost = leaderlessMs >= LOST_ELECTION_TIMEOUTS * this.#parts.timing.electionTimeoutMs;
+    this.isLost = leaderlessMs >= LOST_ELECTION_TIMEOUTS * this.parts.timing.electionTimeoutMs;
     this.link();
   }
 
   /** Tells `peer`, which may have been away, who the members are. */
   tellMembers(peer: NodeId): void {
-    const { configurations } = this.#core;
+    const { configurations } = this.core;
     const { index } = configurations.committed;
     if (index > 0)
-      sendMessage(this.#parts, peer, { kind: 'membersNews', index, configuration: configurations.asOf(index) });
+      sendMessage(this.parts, peer, { kind: 'membersNews', index, configuration: configurations.asOf(index) });
   }
 
   receive(peer: NodeId, news: MembersNews): void {
-    const known = Math.max(this.#core.configurations.committed.index, this.#heard.get(peer)?.index ?? 0);
+    const known = Math.max(this.core.configurations.committed.index, this.#heard.get(peer)?.index ?? 0);
     if (news.index <= known) return;
     this.#heard.set(peer, news);
     this.link();
@@ -67,7 +59,7 @@ export class PeerSelection {
 
   /** To be called when the members in the core have changed. */
   link(): void {
-    const { configurations, rights } = this.#core;
+    const { configurations, rights } = this.core;
     const wanted = this.#wanted();
     // A node that is told of its removal ends its process, so only a committed removal
     // may be told. And only by a node with rights: one that recovers reads the log
@@ -77,33 +69,33 @@ export class PeerSelection {
     const told = JSON.stringify([wanted, gone]);
     if (told === this.#told) return;
     this.#told = told;
-    this.#parts.transport.setPeers(wanted, gone);
+    this.parts.transport.setPeers(wanted, gone);
   }
 
   /** The members as others know them, while this node's own log does not reach so far; the newest first. */
   get #ahead(): Configuration[] {
-    const { index } = this.#core.configurations.committed;
+    const { index } = this.core.configurations.committed;
     const news = [...this.#heard.values()].filter((each) => each.index > index);
     return news.sort((a, b) => b.index - a.index).map(({ configuration }) => configuration);
   }
 
   #wanted(): PeerAddress[] {
-    const { configurations, id: self } = this.#core;
+    const { configurations, id: self } = this.core;
     const ids = configurations.possibleMembers();
     // A new node knows only the nodes that its file lists. The file may still list nodes that were removed.
     const { removed } = configurations.committed.configuration;
     const isOutside = !ids.has(self) || this.isLost;
-    if (isOutside) for (const { id } of this.#parts.initial.nodes) if (!removed.includes(id)) ids.add(id);
+    if (isOutside) for (const { id } of this.parts.initial.nodes) if (!removed.includes(id)) ids.add(id);
     // Anyone can be named here. A node that follows a leader needs no
     // other to learn the members, so it dials no one else.
-    const { leader } = this.#core;
+    const { leader } = this.core;
     for (const id of this.#ahead.flatMap(members)) if (leader === NO_NODE || leader === id) ids.add(id);
     ids.delete(self);
     return [...ids].flatMap((id) => this.#addressOf(id) ?? []);
   }
 
   #addressOf(id: NodeId): PeerAddress | null {
-    const { initial } = this.#parts;
+    const { initial } = this.parts;
     const listed = initial.nodes.find((node) => node.id === id)?.address;
     const logged = this.#loggedAddressOf(id);
     if (listed === undefined) return logged && { id, ...placeOf(logged) };
@@ -113,8 +105,8 @@ export class PeerSelection {
   }
 
   #loggedAddressOf(id: NodeId): NodeAddress | null {
-    const known = this.#core.configurations.entries.map(({ configuration }) => configuration).reverse();
-    for (const configuration of this.#core.leader === NO_NODE
+    const known = this.core.configurations.entries.map(({ configuration }) => configuration).reverse();
+    for (const configuration of this.core.leader === NO_NODE
       ? [...this.#ahead, ...known]
       : [...known, ...this.#ahead]) {
       const address = detailOf(configuration, id)?.address;
