@@ -37,6 +37,14 @@ export function appendOwnEntry(
 }
 
 /**
+ * Only a leader accepts proposals, and not while it hands leadership over: the target must hold the whole log before it
+ * may campaign, and would never do so while the log grows.
+ */
+export function acceptsProposals({ leading }: Pick<CoreView, 'leading'>): boolean {
+  return leading !== null && leading.transfer === null;
+}
+
+/**
  * How many more bytes of proposals a leader may append now; if not above 0, they wait for its disk. The followers can
  * commit entries without the leader's disk (§10.2.1). If that is slower for long, entries that are committed, applied
  * and answered wait for it without end, and no limit on unanswered writes counts them. So as much may wait for it as

@@ -2,7 +2,7 @@ import { leaderLinkLost, ownVotePersisted, tickElection } from './election.ts';
 import { diskFullChanged, tickFitness, updateClusterFull } from './fitness.ts';
 import { changeMembers, continueChange, promoteCaughtUp } from './membership.ts';
 import { receive } from './messages.ts';
-import { appendOwnEntry } from './own-log.ts';
+import { acceptsProposals, appendOwnEntry } from './own-log.ts';
 import { confirmReads, readLocally, releaseHeldReads, tickReads } from './reads.ts';
 import {
   advanceCommit,
@@ -130,14 +130,6 @@ export class Raft {
     resetElectionTimer(this.core);
   }
 
-  /**
-   * Whether a `propose` would be taken now. Not while leadership is being handed over: the target must hold the whole
-   * log before it may campaign, and would never do so while the log grows.
-   */
-  get acceptsProposals(): boolean {
-    return this.core.leading !== null && this.core.leading.transfer === null;
-  }
-
   /** After how many ticks there is something to do, if no other input comes; at least 1. */
   get idleTicks(): number {
     const { leading, leader, rights, now, timerStartedAt, electionTimeout } = this.core;
@@ -171,7 +163,7 @@ export class Raft {
     }
     const committedBefore = core.log.commitIndex;
     const configurationBefore = core.configurations.current;
-    dispatch(core, input, this.acceptsProposals);
+    dispatch(core, input);
     if (core.leading !== null) continueChange(core, core.leading);
     if (core.rights.lifecycle === 'recovering') reportRecovery(core);
     if (core.configurations.current !== configurationBefore) configurationChanged(core);
@@ -200,7 +192,7 @@ function configurationChanged(core: Core): void {
   confirmReads(core);
 }
 
-function dispatch(core: Core, input: Exclude<Input, { kind: 'applied' }>, acceptsProposals: boolean): void {
+function dispatch(core: Core, input: Exclude<Input, { kind: 'applied' }>): void {
   switch (input.kind) {
     case 'tick':
       core.now++;
@@ -211,12 +203,12 @@ function dispatch(core: Core, input: Exclude<Input, { kind: 'applied' }>, accept
       receive(core, input.message);
       return;
     case 'propose':
-      if (!acceptsProposals) return;
-      propose(core, input.batches);
-      if (input.isForReads && core.leading !== null) core.leading.readableFrom = core.log.lastIndex;
+      if (acceptsProposals(core)) propose(core, input.batches, input.isForReads === true);
+      else core.effects.proposalRefused = true;
       return;
     case 'raiseLevel':
-      if (acceptsProposals) raiseLevel(core, input.level);
+      if (acceptsProposals(core)) raiseLevel(core, input.level);
+      else core.effects.proposalRefused = true;
       return;
     case 'read':
       readLocally(core, input.id);
@@ -270,8 +262,9 @@ function dispatch(core: Core, input: Exclude<Input, { kind: 'applied' }>, accept
  * One entry for each batch. All of them leave in one message per follower, as far as the window allows. The followers
  * may have them on disk before this node has, and commit them without it (§10.2.1).
  */
-function propose(core: Core, batches: readonly Buffer[]): void {
+function propose(core: Core, batches: readonly Buffer[], isForReads: boolean): void {
   for (const bytes of batches) appendOwnEntry(core, bytes, 'data');
+  if (isForReads && core.leading !== null) core.leading.readableFrom = core.log.lastIndex;
   broadcastAppends(core);
 }
 

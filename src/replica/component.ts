@@ -7,11 +7,11 @@ import type { Parts } from './parts.ts';
 /**
  * One job of a replica, such as applying entries or taking snapshots. A component looks at `core`, and changes it only
  * by `loop.put`. It overrides the events that it needs. Every component of `assembly/components.ts` gets every event,
- * in no particular order. All but the last two come within an action, so they may `put`.
+ * in no particular order. All but the last come within an action, so they may `put`.
  *
  * - At each event, an entry may be applied in part. Who needs the state of one entry asks `stateMachine.isWhole` first.
  * - Work that waits for a file is an `async` function, and runs between actions. After each `await`, the core and
- *   the state may be others. Its result comes back as an action, by `onceDone` or `loop.run`.
+ *   the state may be others. It is given to `loop.background`, which brings its result back as an action.
  */
 export abstract class Component {
   protected readonly parts: Parts;
@@ -49,9 +49,6 @@ export abstract class Component {
 
   /** The replica has ended: fail all requests. Called again if more requests come. */
   replicaEnded?(failure: Failure): void;
-
-  /** Called after `replicaEnded`. Resolves once this component touches no file any more. */
-  whenFilesDone?(): Promise<void>;
 }
 
 export type Events = Pick<Component, keyof Component>;

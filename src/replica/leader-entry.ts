@@ -9,8 +9,8 @@ export class LeaderEntry {
   readonly #parts: Parts;
   readonly #loop: Loop;
   #term = 0;
-  /** The last entry before it. */
-  #previous = 0;
+  /** Infinity until the core has taken its input, and 0 if the core has refused it. */
+  #index = 0;
 
   constructor(parts: Parts, loop: Loop) {
     this.#parts = parts;
@@ -19,16 +19,16 @@ export class LeaderEntry {
 
   /** This leader has appended it, and it is not applied yet. */
   get isOnItsWay(): boolean {
-    return this.#term === this.#loop.core.term && this.#parts.stateMachine.appliedIndex <= this.#previous;
+    return this.#term === this.#loop.core.term && this.#parts.stateMachine.appliedIndex < this.#index;
   }
 
-  /** Returns false, and does nothing, while this node accepts no proposals. */
-  append(input: Extract<ReplicaInput, { readonly kind: 'propose' | 'raiseLevel' }>): boolean {
-    if (!this.#loop.acceptsProposals) return false;
-    const { term, log } = this.#loop.core;
-    this.#term = term;
-    this.#previous = log.lastIndex;
-    this.#loop.put(input);
-    return true;
+  /** If the core refuses it, it is not on its way, so its owner appends it again. */
+  append(input: Extract<ReplicaInput, { readonly kind: 'propose' | 'raiseLevel' }>): void {
+    const { core } = this.#loop;
+    this.#term = core.term;
+    this.#index = Number.POSITIVE_INFINITY;
+    this.#loop.put(input, ({ proposalRefused }) => {
+      this.#index = proposalRefused ? 0 : core.log.lastIndex;
+    });
   }
 }

@@ -16,6 +16,8 @@ type SnapshotReceived = Extract<Input, { readonly kind: 'snapshotReceived' }>;
  */
 export type ReplicaInput = Exclude<Input, SnapshotReceived> | (SnapshotReceived & { readonly state: StateMachine });
 
+type Afterwards = (effects: Effects) => void;
+
 /**
  * While requests are under way, a node looks every so many ticks whether something hangs (docs/why/speed.md, "A busy
  * node looks every 50 ms for what hangs").
@@ -72,9 +74,10 @@ export class NodeLoop {
   readonly #handler: () => LoopHandler;
   readonly #ticker: Ticker;
   /** Those that wait, oldest first. */
-  readonly #inputs: { readonly input: ReplicaInput; readonly afterwards: (() => void) | undefined }[] = [];
+  readonly #inputs: { readonly input: ReplicaInput; readonly afterwards: Afterwards | undefined }[] = [];
   /** Each cancels a timer of `after`. */
   readonly #timers = new Set<() => void>();
+  readonly #background = new Set<Promise<void>>();
   #turnScheduled = false;
   /** `run` is on the stack. */
   #isActing = false;
@@ -98,16 +101,12 @@ export class NodeLoop {
     return this.#ended;
   }
 
-  /** This node leads, and is neither handing leadership over nor about to. */
-  get acceptsProposals(): boolean {
-    return this.#raft.acceptsProposals && !this.#inputs.some(({ input }) => input.kind === 'transferLeadership');
-  }
-
   /**
-   * Has the core take an input when the present action is done. `afterwards` is called after its effects.
+   * Has the core take an input when the present action is done. `afterwards` gets its effects, once they are carried
+   * out. Inputs before it may change the core, so only these effects say what has become of it.
    * @throws RaftkvError INVARIANT_BROKEN outside an action: callbacks and promises come back through `run`
    */
-  put(input: ReplicaInput, afterwards?: () => void): void {
+  put(input: ReplicaInput, afterwards?: Afterwards): void {
     if (!this.#isActing) throw new RaftkvError('INVARIANT_BROKEN', `the input "${input.kind}" came outside an action`);
     this.#inputs.push({ input, afterwards });
   }
@@ -148,7 +147,7 @@ export class NodeLoop {
       const effects = this.#raft.step(input);
       for (const observer of this.observers) observer.stepped(input, effects);
       this.#handler().carryOut(input, effects);
-      if (this.#ended === null) afterwards?.();
+      if (this.#ended === null) afterwards?.(effects);
     }
   }
 
@@ -192,6 +191,26 @@ export class NodeLoop {
   };
 
   /**
+   * The way back from work that waits, for files or for turns: runs `action` with its result. If the work fails, the
+   * node can't go on. Resolves after either, so that further work can wait for this one.
+   */
+  background<T>(work: Promise<T>, action: (result: T) => void = () => {}): Promise<void> {
+    const done = work
+      .then(
+        (result) => this.run(() => action(result)),
+        (error) => this.fail(error),
+      )
+      .finally(() => this.#background.delete(done));
+    this.#background.add(done);
+    return done;
+  }
+
+  /** For a loop that has ended: resolves once no work touches a file any more. */
+  async whenBackgroundDone(): Promise<void> {
+    await Promise.all(this.#background);
+  }
+
+  /**
    * Resolves when there is time for the next piece of long work. Rejects once the loop has ended, which is where such
    * work breaks off.
    */
@@ -223,11 +242,3 @@ export class NodeLoop {
 
 /** What is public of the loop, so that a test can give a component another one. */
 export type Loop = Pick<NodeLoop, keyof NodeLoop>;
-
-/** Runs `action` with the result of what takes long, such as a disk operation. If that fails, the node can't go on. */
-export function onceDone<T>(loop: Loop, operation: Promise<T>, action: (result: T) => void): void {
-  operation.then(
-    (result) => loop.run(() => action(result)),
-    (error) => loop.fail(error),
-  );
-}

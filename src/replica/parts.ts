@@ -37,7 +37,10 @@ export interface Parts {
   readonly meta: Omit<Meta, 'persist'>;
   readonly stateMachine: StateView;
   readonly wal: Pick<Wal, 'firstIndex' | 'byteLength' | 'read' | 'indexBehind'>;
-  readonly transport: Omit<Transport, 'start' | 'stop'>;
+  readonly transport: Pick<
+    Transport,
+    'send' | 'sendBulk' | 'isUp' | 'problemOf' | 'setPeers' | 'setClusterId' | 'setLevel'
+  >;
   readonly metrics: ReplicaMetrics;
   /** Told what the replica does; for tests. */
   readonly observer?: ReplicaObserver;
@@ -63,7 +66,10 @@ export interface AllParts extends Parts {
 }
 
 /** The state, without what applies entries to it. */
-type StateView = Readonly<Omit<StateMachine, 'apply' | 'resume' | 'raiseLevel' | 'adopt' | 'beginHistory'>>;
+type StateView = Readonly<
+  Pick<StateMachine, 'appliedIndex' | 'isWhole' | 'level' | 'timeMs' | 'nextEventMs' | 'session'> &
+    Pick<StateMachine, 'items' | 'totalItems' | 'storeBytes' | 'beginSnapshot' | 'beginDigest'>
+>;
 
 export interface ReplicaTiming {
   readonly heartbeatIntervalMs: number;

@@ -1,4 +1,5 @@
 import { type CoreSummary, summarize } from '../raft/invariants.ts';
+import { acceptsProposals } from '../raft/own-log.ts';
 import { Raft } from '../raft/raft.ts';
 import { EMPTY_CONFIGURATION, members } from '../raft/state/configuration.ts';
 import type { Core, CoreOptions } from '../raft/state/core.ts';
@@ -190,7 +191,8 @@ export class CoreCluster {
   }
 
   propose(id: NodeId, ...payloads: readonly string[]): boolean {
-    const accepts = this.node(id).raft?.acceptsProposals === true;
+    const { raft } = this.node(id);
+    const accepts = raft !== null && acceptsProposals(raft.core);
     this.step(id, { kind: 'propose', batches: payloads.map(batchOf) });
     return accepts;
   }

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { NO_NODE } from '../../src/raft/state/types.ts';
 import { BUSY_TICKS, type End, NodeLoop, type ReplicaInput } from '../../src/replica/node-loop.ts';
 import { raftOf } from './cores.ts';
-import { ManualClock, partsOf } from './support.ts';
+import { ManualClock, microtasks, partsOf } from './support.ts';
 
 const TICK_MS = 10;
 
@@ -123,16 +123,39 @@ describe('the loop of a node', () => {
     expect(events).toEqual(['refuse all: failed']);
   });
 
-  it('accepts no proposals behind a handover that the core has yet to take', () => {
-    Object.assign(loop.core, { leading: { transfer: null, reads: [] } });
-    const accepted: boolean[] = [];
+  it('tells who has put a proposal that the core has refused it', () => {
     loop.run(() => {
-      accepted.push(loop.acceptsProposals);
-      loop.put({ kind: 'transferLeadership', to: 3 });
-      accepted.push(loop.acceptsProposals);
-      loop.end({ kind: 'failed' });
+      loop.put({ kind: 'raiseLevel', level: 5 }, ({ proposalRefused }) => events.push(`refused: ${proposalRefused}`));
     });
-    expect(accepted).toEqual([true, false]);
+    expect(events.at(-1)).toBe('refused: true');
+  });
+
+  it('brings the result of work back as an action', async () => {
+    await loop.background(Promise.resolve(true), (full) => loop.put({ kind: 'diskFull', full }));
+    expect(loop.core.diskFull).toBe(true);
+  });
+
+  it('ends if work in the background fails', async () => {
+    await loop.background(Promise.reject(new Error('no disk')), () => events.push('not reached'));
+    expect(loop.ended).toEqual({ kind: 'failed' });
+    expect(events).not.toContain('not reached');
+  });
+
+  it('says after its end when the work in the background is done, whose result nobody gets any more', async () => {
+    let finish = () => {};
+    void loop.background(
+      new Promise<void>((resolve) => {
+        finish = resolve;
+      }),
+      () => events.push('not reached'),
+    );
+    loop.end({ kind: 'failed' });
+    const done = loop.whenBackgroundDone().then(() => events.push('done'));
+    await microtasks();
+    events.push('finishes');
+    finish();
+    await done;
+    expect(events).toEqual(['refuse all: failed', 'finishes', 'done']);
   });
 
   it('calls back after the effects of an input, and before the next one', () => {

@@ -70,14 +70,27 @@ export function partsOf({ limits, timing, ...fakes }: Fakes = {}): AllParts {
 
 /** A loop that only runs what it is given. */
 export function loopOf(core: CoreView, fakes: Partial<Loop> = {}): Loop {
+  const background: Promise<void>[] = [];
   return {
     core,
     outcomes: new Outcomes({ after: () => () => {} }),
     observers: [],
     ended: null,
-    acceptsProposals: true,
+    background(work, action) {
+      const done = work.then(
+        (result) => this.run(() => action?.(result)),
+        (error) => this.fail(error),
+      );
+      background.push(done);
+      return done;
+    },
+    async whenBackgroundDone() {
+      await Promise.all(background);
+    },
     put() {},
-    run: (action) => action(),
+    run(action) {
+      if (this.ended === null) action();
+    },
     after: () => () => {},
     longWorkTurn: () => Promise.resolve(),
     scheduleTurn() {},

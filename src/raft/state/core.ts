@@ -161,6 +161,7 @@ export function emptyEffects(): Effects {
     sendNow: [],
     sendAfterPersist: [],
     readBacks: [],
+    proposalRefused: false,
     reads: [],
     readsRejected: [],
     configuration: null,

@@ -290,9 +290,9 @@ export type Input =
   /** Some time has passed: always the same, and short beside an election timeout. */
   | { readonly kind: 'tick' }
   | { readonly kind: 'receive'; readonly message: Message }
-  /** For a leader only: append these encoded entries (see `entry.ts`). `isForReads`: later reads wait for them. */
+  /** Append these encoded entries (see `entry.ts`), or refuse all. `isForReads`: later reads wait for them. */
   | { readonly kind: 'propose'; readonly batches: readonly Buffer[]; readonly isForReads?: boolean }
-  /** Leader only, otherwise ignored: append a level entry. */
+  /** Append a level entry, or refuse it. */
   | { readonly kind: 'raiseLevel'; readonly level: number }
   /** A linearizable read; `id` must never be used twice by this node in this incarnation. */
   | { readonly kind: 'read'; readonly id: number }
@@ -353,6 +353,8 @@ export interface Effects {
   sendAfterPersist: Message[];
   /** Entries to be read back from disk for a slow follower. */
   readBacks: ReadBack[];
+  /** `propose` or `raiseLevel` has appended nothing: see `acceptsProposals`. */
+  proposalRefused: boolean;
   /** Reads that may be served once their index is applied. */
   reads: ReadState[];
   /** Reads that could not be confirmed; ask again under a new id. */

@@ -86,10 +86,7 @@ export class EffectHandler implements LoopHandler {
     if (isOtherLeader) this.#parts.onLeaderChanged(core.leader, core.term);
   }
 
-  /**
-   * In this order, a leader appends the writes of its own clients in the turn in which they came. And nothing is put
-   * before them, so the core still accepts proposals when it takes them: their proposers would not send them again.
-   */
+  /** In this order, a leader appends the writes of its own clients in the turn in which they came. */
   endTurn(): boolean {
     const { writes, proposer, proposals, applier, expiry, reads } = this.#components;
     const nowMs = this.#parts.clock.monotonicMs();

@@ -21,7 +21,7 @@ import type {
 } from '../replica.ts';
 import { holdForBackup, markStale, quorumForBackup } from '../snapshots/backup.ts';
 import type { StoreView } from '../store-view.ts';
-import { type Components, createComponents, listOf } from './components.ts';
+import { type Components, createComponents } from './components.ts';
 import { EffectHandler } from './effect-handler.ts';
 import { PeerEvents } from './peer-events.ts';
 import { describeStatus } from './status.ts';
@@ -178,7 +178,7 @@ export class NodeReplica implements Replica {
     const { transport, meta, wal, snapshots } = this.#parts;
     this.stop();
     await transport.stop();
-    await Promise.all(listOf(this.#components).map((component) => component.whenFilesDone?.()));
+    await this.#loop.whenBackgroundDone();
     await meta.whenWritten();
     await wal.close();
     await snapshots.close();

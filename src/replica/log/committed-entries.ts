@@ -1,6 +1,6 @@
 import { readEntry } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
-import { type Loop, onceDone } from '../node-loop.ts';
+import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 
 /** The size of one read from disk while a node catches up from there. */
@@ -50,7 +50,7 @@ export class CommittedEntries {
       return [];
     });
     this.#fromDisk = null;
-    onceDone(this.#loop, read, (records) => {
+    this.#loop.background(read, (records) => {
       if (isOvertaken()) return;
       this.#fromDisk = records.toReversed();
       this.#onRead();

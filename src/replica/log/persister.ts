@@ -2,7 +2,7 @@ import { readEntry } from '../../raft/state/entry.ts';
 import type { Effects, Entry, HardState, Message, ReadBack } from '../../raft/state/types.ts';
 import type { LogBase, Wal } from '../../storage/wal/types.ts';
 import { Component } from '../component.ts';
-import { type Loop, onceDone } from '../node-loop.ts';
+import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import type { Sender } from '../peers/sender.ts';
 import { encodeHardState } from './hard-state.ts';
@@ -95,7 +95,7 @@ export class Persister extends Component {
       if (fromIndex > log.snapshotIndex) throw error;
       return [];
     });
-    onceDone(this.loop, read, (records) =>
+    this.loop.background(read, (records) =>
       this.loop.put({ kind: 'readBack', peer, entries: records.map((record) => readEntry(record, 0)) }),
     );
   }

@@ -31,15 +31,26 @@ export class MetaWriter {
   #writeOldest(): void {
     const [oldest] = this.#changes;
     if (oldest === undefined) return;
-    const goOn = () => {
+    this.#loop.background(this.#persist(oldest.change), (isDurable) => {
+      if (!isDurable) {
+        this.#retryLater();
+        return;
+      }
       this.#changes.shift();
       this.#writeOldest();
       oldest.onDurable();
-    };
-    this.#meta.persist(oldest.change).then(
-      () => this.#loop.run(goOn),
-      (error) => (isDiskFull(error) ? this.#loop.run(() => this.#retryLater()) : this.#loop.fail(error)),
-    );
+    });
+  }
+
+  /** Resolves with false if the disk is full. */
+  async #persist(change: Partial<MetaState>): Promise<boolean> {
+    try {
+      await this.#meta.persist(change);
+      return true;
+    } catch (error) {
+      if (isDiskFull(error)) return false;
+      throw error;
+    }
   }
 
   #retryLater(): void {

@@ -1,6 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
-import { listed } from '../../base/node-names.ts';
-import { highestLevel, levelFor, thisProgram } from '../../base/versions.ts';
+import { highestLevel, thisProgram } from '../../base/versions.ts';
+import { acceptsProposals } from '../../raft/own-log.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import { Component, type PeerHello } from '../component.ts';
 import { LeaderEntry } from '../leader-entry.ts';
@@ -8,22 +8,13 @@ import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import type { NextLevel } from '../replica.ts';
 import { askLeader, mustLead } from './leader-requests.ts';
+import { type Prospect, prospectOf } from './next-level.ts';
 
 /** What the last hello of a member has said. */
 interface Program {
   readonly newestSpoken: number;
   /** Since when each hello has said so. */
   readonly sinceMs: number;
-}
-
-/** What is to become of the level, as this node sees it. */
-interface Prospect {
-  /** The level that all members know; the present one if it is as high. */
-  readonly to: number;
-  /** Until the leader raises the level by itself, if nothing is in the way. */
-  readonly dueInMs: number;
-  /** Why the level can't rise, or not as high as this program knows; null if nothing is in the way. */
-  readonly obstacle: string | null;
 }
 
 /**
@@ -66,9 +57,10 @@ export class LevelKeeper extends Component {
   }
 
   override timePassed(nowMs: number): void {
-    if (this.#level >= highestLevel() || !this.loop.acceptsProposals) return;
-    const { to, obstacle, dueInMs } = this.#prospect(nowMs);
-    if (to > this.#level && obstacle === null && (dueInMs === 0 || this.#requests > 0)) this.#propose(to);
+    if (this.#level >= highestLevel() || !acceptsProposals(this.core)) return;
+    const { to, obstacle } = this.#prospect();
+    const isDue = this.#requests > 0 || this.#dueInMs(nowMs) === 0;
+    if (to > this.#level && obstacle === null && isDue) this.#propose(to);
   }
 
   /**
@@ -77,15 +69,14 @@ export class LevelKeeper extends Component {
    */
   async raise(): Promise<void> {
     mustLead(this.loop);
-    const { clock, timing } = this.parts;
-    const { to, obstacle } = this.#prospect(clock.monotonicMs());
+    const { to, obstacle } = this.#prospect();
     if (obstacle !== null) throw refused(`the level of the cluster stays ${this.#level}: ${obstacle}`);
     if (to <= this.#level) return;
     this.#requests++;
     await askLeader(this.loop, {
       begin: () => this.#propose(to),
       find: () => this.#level >= to || undefined,
-      timeoutMs: timing.requestTimeoutMs,
+      timeoutMs: this.parts.timing.requestTimeoutMs,
       giveUp(_, text) {
         throw refused(text);
       },
@@ -96,42 +87,37 @@ export class LevelKeeper extends Component {
   next(): NextLevel | null {
     if (this.core.leading === null) return null;
     const { clock, limits } = this.parts;
-    const { to, dueInMs, obstacle } = this.#prospect(clock.monotonicMs());
-    if (to > this.#level) return { level: to, dueInMs: Math.ceil(dueInMs), obstacle: obstacle ?? '' };
+    const { to, obstacle } = this.#prospect();
+    if (to > this.#level)
+      return { level: to, dueInMs: Math.ceil(this.#dueInMs(clock.monotonicMs())), obstacle: obstacle ?? '' };
     // The members in the way first have to run a newer program, and then for the whole time.
     return obstacle === null ? null : { level: to, dueInMs: limits.levelDelayMs, obstacle };
   }
 
-  #prospect(nowMs: number): Prospect {
-    const { core } = this;
-    const others = [...core.configurations.possibleMembers()].filter((id) => id !== core.id);
-    const away = others.filter((id) => !this.parts.transport.isUp(id));
-    const sinceMs = Math.max(this.#startedAtMs, ...others.map((id) => this.#programs.get(id)?.sinceMs ?? nowMs));
-    const own = thisProgram.newestSpoken;
-    const spokenBy = (id: NodeId) => (id === core.id ? own : (this.#programs.get(id)?.newestSpoken ?? 0));
-    const spoken = [own, ...others.map(spokenBy)];
-    const newest = Math.max(...spoken);
-    // A member runs a newer program, whose highest level this one does not know.
-    const isOlder = newest > own;
-    const isBehind = (id: NodeId) => (isOlder ? spokenBy(id) < newest : levelFor(spokenBy(id)) < highestLevel());
-    const older = [core.id, ...others].filter(isBehind).sort((a, b) => a - b);
-    const to = Math.max(this.#level, levelFor(Math.min(...spoken)));
+  /** The other nodes that are members, or can turn out to be. */
+  #others(): NodeId[] {
+    return [...this.core.configurations.possibleMembers()].filter((id) => id !== this.core.id);
+  }
+
+  #prospect(): Prospect {
+    const others = this.#others().map((id) => {
+      return { id, isLinked: this.parts.transport.isUp(id), newestSpoken: this.#programs.get(id)?.newestSpoken ?? 0 };
+    });
+    const self = { id: this.core.id, isLinked: true, newestSpoken: thisProgram.newestSpoken };
+    return prospectOf(this.#level, [self, ...others]);
+  }
+
+  /** Until all members have run their programs for so long that the leader raises the level by itself. */
+  #dueInMs(nowMs: number): number {
     // Who opened the log of a new cluster need not wait: nobody can want to go back to an older program with it.
-    const isNew = core.leading?.firstIndex === 1 && !this.#hasSeenUpgrade;
-    const dueInMs = isNew ? 0 : Math.max(0, sinceMs + this.parts.limits.levelDelayMs - nowMs);
-    const isHighest = this.#level >= highestLevel() && !isOlder;
-    return { to, dueInMs, obstacle: isHighest ? null : obstacleOf(away, to > this.#level ? [] : older) };
+    if (this.core.leading?.firstIndex === 1 && !this.#hasSeenUpgrade) return 0;
+    const othersSinceMs = this.#others().map((id) => this.#programs.get(id)?.sinceMs ?? nowMs);
+    return Math.max(0, Math.max(this.#startedAtMs, ...othersSinceMs) + this.parts.limits.levelDelayMs - nowMs);
   }
 
   #propose(level: number): void {
     if (!this.#entry.isOnItsWay) this.#entry.append({ kind: 'raiseLevel', level });
   }
-}
-
-function obstacleOf(away: readonly NodeId[], older: readonly NodeId[]): string | null {
-  if (away.length > 0) return `${listed(away)} ${away.length > 1 ? 'are' : 'is'} not connected`;
-  if (older.length > 0) return `${listed(older)} ${older.length > 1 ? 'run' : 'runs'} an older program`;
-  return null;
 }
 
 function refused(text: string): RaftkvError {

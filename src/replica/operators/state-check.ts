@@ -1,16 +1,17 @@
 import { checkpointBatch } from '../../kv/operations/batch.ts';
 import type { StateDigest } from '../../kv/state-digest.ts';
+import { acceptsProposals } from '../../raft/own-log.ts';
 import { members } from '../../raft/state/configuration.ts';
-import { isQuorumOf } from '../../raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
-import type { Configuration, NodeId } from '../../raft/state/types.ts';
+import type { NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import { LeaderEntry } from '../leader-entry.ts';
-import { type Loop, onceDone } from '../node-loop.ts';
+import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import type { StateDigestMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { CheckOutcome } from '../replica.ts';
+import { type Comparison, compareDigests, Digests, UNKNOWN } from './digests.ts';
 import { askLeader, mustLead, RefusedError } from './leader-requests.ts';
 import { DIVERGED_REMEDY } from './leave-service.ts';
 
@@ -23,10 +24,7 @@ import { DIVERGED_REMEDY } from './leave-service.ts';
  *   checkpoint entry ─▶ every replica: digest, slice by slice ─▶ compare ─▶ who differs leaves service
  */
 
-/**
- * After a replica said that it was busy with a snapshot, another
- * checkpoint is written if an operator waits for the result.
- */
+/** If a replica has missed a checkpoint, busy with a snapshot, an operator gets another one so much later. */
 const RETRY_MS = 1_000;
 /**
  * For so long a check waits for the replicas, and for so much longer for
@@ -34,25 +32,19 @@ const RETRY_MS = 1_000;
  */
 const CHECK_MS_MAX = 60_000;
 const CHECK_MS_PER_ITEM = 0.01;
-/** In a digest message: this replica has no digest of that entry. */
-const UNKNOWN = '';
 
 export class StateCheck extends Component {
   readonly #leaveService: (reason: string) => void;
   /** This replica's own digest while it is computed. */
   #running: StateDigest | null = null;
-  /** The checkpoint that is compared: the newest that this replica has applied. */
+  /** The checkpoint that is compared: the newest that this replica has applied. And when it did. */
   #index = 0;
-  /** What each replica said last, this one included. Others may be ahead, so this may be of a later checkpoint. */
-  readonly #told = new Map<NodeId, StateDigestMessage>();
-  /** Requests of operators that wait for an outcome. */
-  #requests = 0;
-  /** When a checkpoint was last appended or applied. */
-  #writtenAtMs = this.parts.clock.monotonicMs();
+  #appliedAtMs = this.parts.clock.monotonicMs();
+  readonly #digests = new Digests();
+  /** Operators who wait, each for a checkpoint from this entry on. */
+  readonly #requests = new Set<{ readonly sinceIndex: number }>();
   /** The checkpoint that this leader has appended last. */
   readonly #entry = new LeaderEntry(this.parts, this.loop);
-  /** When an operator who waits gets another checkpoint. */
-  #retryAtMs = Number.POSITIVE_INFINITY;
   /** The problem of the present checkpoint that was logged last. */
   #reported = '';
 
@@ -76,9 +68,10 @@ export class StateCheck extends Component {
    */
   async check(): Promise<CheckOutcome> {
     const sinceIndex = this.core.log.lastIndex + 1;
-    this.#requests++;
+    const request = { sinceIndex };
+    this.#requests.add(request);
     return askLeader(this.loop, {
-      begin: () => this.#write(),
+      begin: () => this.#appendIfDue(this.parts.clock.monotonicMs()),
       find: () => this.#outcomeSince(sinceIndex),
       timeoutMs: CHECK_MS_MAX + this.parts.stateMachine.items * CHECK_MS_PER_ITEM,
       giveUp: (why, text) => {
@@ -88,43 +81,54 @@ export class StateCheck extends Component {
           why === 'BUSY' ? text : 'no states were compared, because the checkpoint was not committed in time';
         throw new RefusedError('CHECK_REFUSED', why, what, 'Try again; `raftkv status` shows what is missing.');
       },
-    }).finally(() => this.#requests--);
+    }).finally(() => this.#requests.delete(request));
   }
 
   override timePassed(nowMs: number): void {
-    if (this.core.leading === null) return;
-    const isDue = nowMs - this.#writtenAtMs >= this.parts.limits.checkpointIntervalMs;
-    const isWanted = this.#requests > 0 && nowMs >= this.#retryAtMs;
-    if ((isDue || isWanted) && !this.#entry.isOnItsWay) this.#write();
+    this.#appendIfDue(nowMs);
   }
 
-  /** The leader appends a checkpoint. While leadership is being handed over it does not; `timePassed` tries again. */
-  #write(): void {
-    const isWritten = this.#entry.append({ kind: 'propose', batches: [checkpointBatch(ENTRY_HEADER_BYTES)] });
-    if (isWritten) this.#writtenAtMs = this.parts.clock.monotonicMs();
-    this.#retryAtMs = isWritten ? Number.POSITIVE_INFINITY : 0;
+  #appendIfDue(nowMs: number): void {
+    if (acceptsProposals(this.core) && !this.#entry.isOnItsWay && this.#isDue(nowMs - this.#appliedAtMs))
+      this.#entry.append({ kind: 'propose', batches: [checkpointBatch(ENTRY_HEADER_BYTES)] });
+  }
+
+  #isDue(ageMs: number): boolean {
+    if (ageMs >= this.parts.limits.checkpointIntervalMs) return true;
+    if (this.#requests.size === 0) return false;
+    if ([...this.#requests].some(({ sinceIndex }) => sinceIndex > this.#index)) return true;
+    return ageMs >= RETRY_MS && this.#digests.isMissedByAny(this.core.configurations.current, this.#index);
   }
 
   /** The checkpoint entry at `index` was applied, and nothing after it yet. */
   checkpointApplied(index: number): void {
-    this.#running?.close();
-    this.#running = null;
-    this.#index = index;
-    this.#reported = '';
-    this.#writtenAtMs = this.parts.clock.monotonicMs();
-    const { stateMachine } = this.parts;
-    const digest = stateMachine.beginDigest();
+    this.#moveTo(index);
+    const digest = this.parts.stateMachine.beginDigest();
     if (digest === null) {
-      // A snapshot is being written. The leader writes another checkpoint if an operator waits.
-      this.#finished(index, UNKNOWN);
+      // A snapshot is being written.
+      this.#tell(UNKNOWN);
       return;
     }
     this.#running = digest;
-    onceDone(this.loop, this.#compute(digest), (result) => {
+    this.loop.background(this.#compute(digest), (result) => {
       if (this.#running !== digest) return;
       this.#running = null;
-      this.#finished(index, result);
+      this.#tell(result);
     });
+  }
+
+  /** The snapshot may have overtaken a checkpoint. */
+  override snapshotInstalled(): void {
+    this.#moveTo(this.parts.stateMachine.appliedIndex);
+    this.#tell(UNKNOWN);
+  }
+
+  #moveTo(index: number): void {
+    this.#running?.close();
+    this.#running = null;
+    this.#index = index;
+    this.#appliedAtMs = this.parts.clock.monotonicMs();
+    this.#reported = '';
   }
 
   async #compute(digest: StateDigest): Promise<string> {
@@ -135,33 +139,28 @@ export class StateCheck extends Component {
     }
   }
 
-  #finished(index: number, digest: string): void {
+  #tell(digest: string): void {
     const { core } = this;
-    const message = { kind: 'stateDigest', index, digest } as const;
+    const message = { kind: 'stateDigest', index: this.#index, digest } as const;
     for (const id of members(core.configurations.current)) if (id !== core.id) sendMessage(this.parts, id, message);
     this.receive(core.id, message);
   }
 
-  /**
-   * A replica, perhaps this one, has a digest, or says that it has none. If it tells two for one checkpoint, another
-   * sender passes for it, and neither counts. Otherwise one sender could pass for a majority, one node after the other.
-   */
+  override linkUp(peer: NodeId): void {
+    const told = this.#digests.lastOf(this.core.id);
+    if (told !== undefined) sendMessage(this.parts, peer, told);
+  }
+
+  /** A replica, perhaps this one, has a digest, or says that it has none. */
   receive(from: NodeId, message: StateDigestMessage): void {
-    const before = this.#told.get(from);
-    const isContradiction = before?.index === message.index && before.digest !== message.digest;
-    this.#told.set(from, isContradiction ? { ...message, digest: UNKNOWN } : message);
-    if (message.digest === UNKNOWN) this.#retryAtMs = this.parts.clock.monotonicMs() + RETRY_MS;
+    this.#digests.add(from, message);
     this.#compare();
   }
 
   /** What the members have told of the checkpoint that is compared. */
   #comparison(): Comparison & { readonly digests: ReadonlyMap<NodeId, string> } {
     const { current } = this.core.configurations;
-    const digests = new Map<NodeId, string>();
-    for (const id of members(current)) {
-      const told = this.#told.get(id);
-      if (told?.index === this.#index && told.digest !== UNKNOWN) digests.set(id, told.digest);
-    }
+    const digests = this.#digests.at(current, this.#index);
     return { ...compareDigests(current, digests), digests };
   }
 
@@ -213,30 +212,4 @@ export class StateCheck extends Component {
     });
     return { index: this.#index, digest, nodes };
   }
-}
-
-/** What the digests of one checkpoint say. */
-interface Comparison {
-  /** The digest that a majority of the voters has. Empty if there is none. */
-  readonly digest: string;
-  /** The nodes that have another digest; if no digest has a majority, all nodes, provided that their digests differ. */
-  readonly differing: readonly NodeId[];
-}
-
-/**
- * Compares the digests of replicas at one entry. Only a majority of the voters can say which state is right: with two
- * digests of two voters, both are named and no one is right.
- */
-export function compareDigests(configuration: Configuration, digests: ReadonlyMap<NodeId, string>): Comparison {
-  const distinct = new Set(digests.values());
-  for (const digest of distinct) {
-    if (!isQuorumOf(configuration, (id) => digests.get(id) === digest)) continue;
-    const differing = [...digests].filter(([, other]) => other !== digest).map(([id]) => id);
-    return { digest, differing: differing.sort(byId) };
-  }
-  return { digest: '', differing: distinct.size > 1 ? [...digests.keys()].sort(byId) : [] };
-}
-
-function byId(one: NodeId, other: NodeId): number {
-  return one - other;
 }

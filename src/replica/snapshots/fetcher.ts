@@ -3,6 +3,7 @@ import { NO_NODE, type NodeId, type WantSnapshot } from '../../raft/state/types.
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { SnapshotReceiver } from '../../storage/snapshots/types.ts';
 import { Component } from '../component.ts';
+import type { ReplicaInput } from '../node-loop.ts';
 import type { SnapshotGone, SnapshotPieceMessage } from './bulk-wire.ts';
 import { StateLoader } from './state-loader.ts';
 import { Transfer } from './transfer.ts';
@@ -40,10 +41,15 @@ export class SnapshotFetcher extends Component {
     if (isBusy || this.parts.clock.monotonicMs() < this.#notBeforeMs) return;
     const transfer = new Transfer(this.parts, wanted);
     this.#transfer = transfer;
-    this.#work = this.#work.then(() => this.#fetch(transfer)).catch((error) => this.loop.fail(error));
+    const fetched = this.#work.then(() => this.#fetch(transfer));
+    this.#work = this.loop.background(fetched, (input) => {
+      // The core decides whether it still needs the snapshot.
+      if (input !== null) this.loop.put(input);
+    });
   }
 
-  async #fetch(transfer: Transfer): Promise<void> {
+  /** Resolves with the input that brings the snapshot to the core; null if the transfer has ended without one. */
+  async #fetch(transfer: Transfer): Promise<ReplicaInput | null> {
     const { clock, logger } = this.parts;
     let file: SnapshotReceiver | null = null;
     try {
@@ -55,7 +61,7 @@ export class SnapshotFetcher extends Component {
         await file.append(piece);
         transfer.written();
       }
-      if (transfer.phase === 'complete') await this.#load(file, transfer.wanted);
+      return transfer.phase === 'complete' ? await this.#load(file, transfer.wanted) : null;
     } catch (error) {
       // A full disk, and a file that this node can't use, end only this transfer.
       const isBadFile = error instanceof RaftkvError && error.code !== 'INVARIANT_BROKEN';
@@ -63,6 +69,7 @@ export class SnapshotFetcher extends Component {
       this.#notBeforeMs = clock.monotonicMs() + PAUSE_MS;
       logger.warn({ err: error }, 'fetching the snapshot failed; retrying');
       await file?.abandon();
+      return null;
     } finally {
       transfer.end();
     }
@@ -80,8 +87,8 @@ export class SnapshotFetcher extends Component {
     return file;
   }
 
-  /** Verifies the file, makes it durable, and offers its state to the core, which decides whether it still needs it. */
-  async #load(file: SnapshotReceiver, wanted: WantSnapshot): Promise<void> {
+  /** Verifies the file, makes it durable, and loads its state. */
+  async #load(file: SnapshotReceiver, wanted: WantSnapshot): Promise<ReplicaInput | null> {
     const { meta, clock, logger } = this.parts;
     const startedMs = clock.monotonicMs();
     const loader = new StateLoader(meta.clusterId);
@@ -98,11 +105,11 @@ export class SnapshotFetcher extends Component {
       },
     });
     // This node has meanwhile written a newer snapshot itself. The leader learns that with its next offer.
-    if (index !== wanted.index) return;
+    if (index !== wanted.index) return null;
     const tookMs = Math.round(clock.monotonicMs() - startedMs);
     logger.info({ index, bytes: byteLength, tookMs }, 'verified and loaded a snapshot');
     const { configuration, stateMachine: state } = loader.loaded;
-    this.loop.run(() => this.loop.put({ kind: 'snapshotReceived', index, term, configuration, logDigest, state }));
+    return { kind: 'snapshotReceived', index, term, configuration, logDigest, state };
   }
 
   receive(from: NodeId, message: SnapshotPieceMessage | SnapshotGone): void {
@@ -127,10 +134,6 @@ export class SnapshotFetcher extends Component {
 
   override replicaEnded(): void {
     this.#transfer?.end();
-  }
-
-  override whenFilesDone(): Promise<void> {
-    return this.#work;
   }
 }
 

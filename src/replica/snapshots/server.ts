@@ -43,21 +43,19 @@ export class SnapshotServer extends Component {
     const reader = this.#hold(from, request.index, request.term, this.parts.clock.monotonicMs());
     const beginsAgain = request.offset === 0 && reader.hasAll;
     if (beginsAgain) reader.hasAll = false;
-    this.#work = this.#work
-      .then(() => this.#answer(from, request, reader, beginsAgain))
-      .catch((error) => this.loop.fail(error));
+    const piece = this.#work.then(() => this.#read(request, beginsAgain));
+    this.#work = this.loop.background(piece, (read) => this.#send(from, request, reader, read));
   }
 
-  async #answer(to: NodeId, request: SnapshotRead, reader: Reader, beginsAgain: boolean): Promise<void> {
+  /** Null if the snapshot is gone. */
+  async #read({ index, term, offset, length }: SnapshotRead, beginsAgain: boolean): Promise<SnapshotPiece | null> {
     const { snapshots, limits } = this.parts;
-    const { index, term, offset } = request;
     this.#waiting--;
-    if (this.loop.ended !== null) return;
+    if (this.loop.ended !== null) return null;
     // The follower has all pieces and begins again, so they did not verify. If the file is damaged, `verify` moves it
     // aside, and the snapshotter takes another snapshot.
     if (beginsAgain) await snapshots.verify(index, term);
-    const piece = await snapshots.read(index, term, offset, Math.min(request.length, limits.transferPieceBytes));
-    this.loop.run(() => this.#send(to, request, reader, piece));
+    return snapshots.read(index, term, offset, Math.min(length, limits.transferPieceBytes));
   }
 
   #send(to: NodeId, { index, term, offset }: SnapshotRead, reader: Reader, piece: SnapshotPiece | null): void {
@@ -76,10 +74,6 @@ export class SnapshotServer extends Component {
   /** A follower that has not asked for long, or for what is gone, is probed again. */
   #stalled(peer: NodeId): void {
     this.loop.put({ kind: 'snapshotStalled', peer });
-  }
-
-  override whenFilesDone(): Promise<void> {
-    return this.#work;
   }
 
   #hold(from: NodeId, index: number, term: number, nowMs: number): Reader {

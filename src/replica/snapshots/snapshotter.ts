@@ -1,23 +1,23 @@
-import { encodeConfiguration } from '../../raft/state/configuration.ts';
-import { isDiskFull } from '../../storage/disk/disk.ts';
-import type { SnapshotInfo, SnapshotWriter } from '../../storage/snapshots/types.ts';
+import type { SnapshotInfo } from '../../storage/snapshots/types.ts';
 import type { Wal } from '../../storage/wal/types.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import type { Applier } from '../writes/applier.ts';
+import { writeState } from './state-writer.ts';
 
 /**
  * This folder takes, sends and receives snapshots. The state of a received one is installed by `Applier`.
  *
- *   own state ─▶ snapshotter.ts ─▶ file ─▶ server.ts ═ bulk link ═▶ fetcher.ts ─▶ file ─▶ state-loader.ts ─▶ state
- *                                   └───▶ backup.ts
+ *   own state ─▶ state-writer.ts ─▶ file ─▶ server.ts ═ bulk link ═▶ fetcher.ts ─▶ file ─▶ state-loader.ts ─▶ state
+ *                                    └───▶ backup.ts
  *
- * Here, snapshots of this node's state are taken while it works, and the log before them goes.
+ * In each of them, the work on files is an `async` function that changes nothing of the core. `loop.background` brings
+ * its result back as an action.
  *
- *   enough log since the last ─▶ iterator at the applied index ─▶ one chunk in each turn ─▶ file, durable
- *                                (what changes meanwhile is kept aside)                       │
- *   oldest segments of the log go ◀── all but a tail, and what a transfer needs ◀── compact ◀─┘
+ * Here it is decided when this node takes a snapshot, and which part of the log goes then.
+ *
+ *   enough log since the last ─▶ state-writer.ts ─▶ durable ─▶ compact: all but a tail, and what a transfer needs
  */
 
 /** After a snapshot that found the disk full: long enough not to fill it again at once. */
@@ -35,7 +35,7 @@ export class Snapshotter extends Component {
   readonly #wal: Pick<Wal, 'compact'>;
   readonly #applier: Pick<Applier, 'bytesApplied'>;
   /** The snapshot that is being written. */
-  #running: Promise<SnapshotInfo | null> | null = null;
+  #running: Promise<void> | null = null;
   /** `Applier.bytesApplied` as of the newest snapshot. Negative if the snapshot is older than this process. */
   #bytesAtSnapshot: number;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
@@ -63,8 +63,12 @@ export class Snapshotter extends Component {
     this.#beginIfDue();
   }
 
+  get #mayBegin(): boolean {
+    return this.#running === null && this.parts.stateMachine.isWhole;
+  }
+
   #beginIfDue(): void {
-    if (this.#running !== null || !this.parts.stateMachine.isWhole) return;
+    if (!this.#mayBegin) return;
     const bytesSince = this.#applier.bytesApplied - this.#bytesAtSnapshot;
     const isDue = this.#newestIsMissing() || bytesSince >= this.#thresholdBytes();
     if (isDue && this.parts.clock.monotonicMs() >= this.#notBeforeMs) void this.#begin();
@@ -115,77 +119,39 @@ export class Snapshotter extends Component {
     const wanted = stateMachine.appliedIndex;
     // A received snapshot that has replaced the state meanwhile holds what is wanted, too.
     const isThere = () => (snapshots.newest?.index ?? -1) >= wanted;
-    for (;;) {
-      // The state of a node that is out of service may be wrong.
-      if (this.loop.ended !== null || !isWanted()) return null;
+    // The state of a node that is out of service may be wrong.
+    while (this.loop.ended === null && isWanted()) {
       if (isThere()) return snapshots.newest;
-      if (this.#running !== null) await this.#running;
-      else if (!stateMachine.isWhole) await this.#endOfTurn();
-      else if ((await this.#begin(isWanted)) === null && !isThere()) return null;
+      if (this.#mayBegin) {
+        await this.#begin(isWanted);
+        if (!isThere()) break;
+      } else await (this.#running ?? this.#endOfTurn());
     }
+    return null;
   }
 
   #endOfTurn(): Promise<void> {
     return new Promise((resolve) => this.parts.clock.endOfTurn(resolve));
   }
 
-  /** A snapshot for a backup is abandoned once `isWanted` returns false. */
-  #begin(isWanted = () => true): Promise<SnapshotInfo | null> {
-    this.#running = this.#write(isWanted)
-      .catch((error: unknown) => this.#failed(error))
-      .finally(() => {
-        this.#running = null;
-      });
-    return this.#running;
-  }
-
   override snapshotInstalled(): void {
     this.#bytesAtSnapshot = this.#applier.bytesApplied;
   }
 
-  override async whenFilesDone(): Promise<void> {
-    await this.#running;
-  }
-
-  async #write(isWanted: () => boolean): Promise<SnapshotInfo | null> {
-    const { snapshots, clock, observer, limits } = this.parts;
-    const { core } = this;
+  /** A snapshot for a backup is abandoned once `isWanted` returns false. */
+  #begin(isWanted = () => true): Promise<void> {
     const index = this.parts.stateMachine.appliedIndex;
-    const term = core.log.termAt(index);
-    const logDigest = core.log.digestAt(index);
-    const members = core.configurations.asOf(index);
-    // A new node has not received an entry with a configuration yet.
-    if (members.voters.length === 0) return null;
-    const configuration = encodeConfiguration(members, 0);
     const bytesAtBegin = this.#applier.bytesApplied;
-    const startedMs = clock.monotonicMs();
-    observer?.snapshotBegins(index);
-    // This ends a digest that `StateCheck` is computing: the state has one iterator at a time.
-    const iterator = this.parts.stateMachine.beginSnapshot();
-    let writer: SnapshotWriter | null = null;
-    try {
-      writer = await snapshots.write({ index, term, configuration, logDigest });
-      for (;;) {
-        await this.loop.longWorkTurn();
-        // A received snapshot that replaces the state closes the iterator.
-        if (!iterator.isOpen || !isWanted()) {
-          await writer.abandon();
-          return null;
-        }
-        const chunk = iterator.next(limits.snapshotChunkBytes);
-        if (chunk === null) break;
-        await writer.write(chunk);
-      }
-      const info = await writer.finish();
+    const startedMs = this.parts.clock.monotonicMs();
+    const done = this.loop.background(writeState(this.parts, this.loop, isWanted), (outcome) => {
+      if (outcome === 'diskFull') this.#putOff();
       // A snapshot that was fetched meanwhile may reach further. The core hears of that once its state is installed.
-      if (info.index === index) this.loop.run(() => this.#taken(info, bytesAtBegin, startedMs));
-      return info;
-    } catch (error) {
-      await writer?.abandon().catch(() => {});
-      throw error;
-    } finally {
-      iterator.close();
-    }
+      else if (outcome !== 'abandoned' && outcome.index === index) this.#taken(outcome, bytesAtBegin, startedMs);
+    });
+    this.#running = done.then(() => {
+      this.#running = null;
+    });
+    return this.#running;
   }
 
   #taken({ index, term, byteLength }: SnapshotInfo, bytesAtBegin: number, startedMs: number): void {
@@ -198,15 +164,8 @@ export class Snapshotter extends Component {
     this.#compact();
   }
 
-  /** Nothing was promised of a snapshot that is not finished, so a full disk only puts it off. */
-  #failed(error: unknown): null {
-    const { clock, logger } = this.parts;
-    if (!isDiskFull(error)) {
-      this.loop.fail(error);
-      return null;
-    }
-    this.#notBeforeMs = clock.monotonicMs() + RETRY_MS;
-    logger.warn({ retryMs: RETRY_MS }, 'disk full: no snapshot taken; retrying later');
-    return null;
+  #putOff(): void {
+    this.#notBeforeMs = this.parts.clock.monotonicMs() + RETRY_MS;
+    this.parts.logger.warn({ retryMs: RETRY_MS }, 'disk full: no snapshot taken; retrying later');
   }
 }

@@ -1,4 +1,5 @@
 import { clockBatch, stampBatchTime } from '../../kv/operations/batch.ts';
+import { acceptsProposals } from '../../raft/own-log.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
@@ -93,7 +94,7 @@ export class Expiry extends Component {
     if (eventMs === this.#timer?.eventMs && nowMs < this.#timer.dueAtMs) return true;
     // While disks are full, time stands still: entries for it would use up the last room.
     if (this.core.clusterFull) return true;
-    const timeMs = this.loop.acceptsProposals ? this.#clusterClock.now() : null;
+    const timeMs = acceptsProposals(this.core) ? this.#clusterClock.now() : null;
     if (timeMs === null) return eventMs > clock.wallMs();
     const delayMs = Math.max(eventMs - timeMs, this.#entryAtMs + INTERVAL_MS - nowMs);
     this.#cancelTimer();

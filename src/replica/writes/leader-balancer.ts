@@ -1,3 +1,4 @@
+import { acceptsProposals } from '../../raft/own-log.ts';
 import { NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 
@@ -40,7 +41,7 @@ export class LeaderBalancer extends Component {
   }
 
   override timePassed(nowMs: number): void {
-    const to = this.loop.acceptsProposals ? this.#successor(nowMs) : NO_NODE;
+    const to = acceptsProposals(this.core) ? this.#successor(nowMs) : NO_NODE;
     if (to !== NO_NODE) this.loop.put({ kind: 'transferLeadership', to });
   }
 

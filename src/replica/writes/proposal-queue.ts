@@ -1,5 +1,5 @@
 import { REGISTRATION_SEQUENCE, readBatchHeader, stampBatchTime } from '../../kv/operations/batch.ts';
-import { proposalRoomBytes } from '../../raft/own-log.ts';
+import { acceptsProposals, proposalRoomBytes } from '../../raft/own-log.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { entryCost } from '../../raft/state/log.ts';
 import type { NodeId } from '../../raft/state/types.ts';
@@ -83,16 +83,20 @@ export class ProposalQueue extends Component {
    * proposers, which push back on their clients.
    */
   endTurn(): void {
-    // While leadership is being handed over, all batches wait.
-    if (!this.isWaiting() || !this.loop.acceptsProposals) return;
     const { core } = this;
+    // While leadership is being handed over, all batches wait.
+    if (!this.isWaiting() || !acceptsProposals(core)) return;
     if (this.parts.stateMachine.appliedIndex < this.#copiesUpTo) return;
     const roomBytes = proposalRoomBytes(core);
     if (roomBytes <= 0) return;
     const timeMs = this.#clusterClock.now();
     if (timeMs === null) return;
     const batches = this.#take(timeMs, roomBytes);
-    if (batches.length > 0) this.loop.put({ kind: 'propose', batches });
+    if (batches.length === 0) return;
+    this.loop.put({ kind: 'propose', batches }, ({ proposalRefused }) => {
+      // Their proposers would not send them again in this term.
+      if (proposalRefused && core.leading !== null) this.#batches = [...batches, ...this.#batches];
+    });
   }
 
   /** Removes the oldest batches until they fill `roomBytes`; the last one may exceed it. */

@@ -3,10 +3,14 @@ import { silentLogger } from '../../../src/base/logger.ts';
 import { configurationOf, EMPTY_CONFIGURATION, enterJoint } from '../../../src/raft/state/configuration.ts';
 import { ConfigurationTracker } from '../../../src/raft/state/configuration-tracker.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
+import { emptyEffects } from '../../../src/raft/state/core.ts';
 import type { Configuration, Input, LifecycleStatus, Message, NodeAddress } from '../../../src/raft/state/types.ts';
 import { HealthReporter } from '../../../src/replica/health/health-reporter.ts';
+import { Bootstrap } from '../../../src/replica/membership/bootstrap.ts';
 import { Membership } from '../../../src/replica/membership/membership.ts';
+import { Neighbours } from '../../../src/replica/membership/neighbours.ts';
 import { newDirectoryId } from '../../../src/replica/membership/new-ids.ts';
+import { PeerSelection } from '../../../src/replica/membership/peer-selection.ts';
 import { Removal } from '../../../src/replica/membership/removal.ts';
 import type { LifecycleMessage } from '../../../src/replica/peers/messages.ts';
 import type { MetaState } from '../../../src/storage/meta.ts';
@@ -77,6 +81,8 @@ describe('the membership of a node', () => {
   let leavings: boolean[];
   /** What is to become durable waits here. */
   let disk: { resolve: () => void; reject: (error: Error) => void }[];
+  let neighbours: Neighbours;
+  let peers: PeerSelection;
   let membership: Membership;
   let removal: Removal;
   let health: HealthReporter;
@@ -170,19 +176,23 @@ describe('the membership of a node', () => {
         stepped.push(input);
         if (input.kind === 'lifecycle') core.rights.lifecycle = input.lifecycle;
         if (input.kind === 'begin') core.rights.lifecycle = 'normal';
-        afterwards?.();
+        afterwards?.(emptyEffects());
       },
       after: parts.clock.after,
       fail: (error: unknown) => fatal.push(error),
     });
-    membership = new Membership(parts, loop, parts.meta);
+    neighbours = new Neighbours(parts, loop);
+    peers = new PeerSelection(parts, loop);
+    const bootstrap = new Bootstrap(parts, core, peers, neighbours);
+    membership = new Membership(parts, loop, parts.meta, neighbours, peers, bootstrap);
     removal = new Removal(parts, loop);
-    health = new HealthReporter(parts, loop, membership);
+    health = new HealthReporter(parts, loop, bootstrap, neighbours);
     membership.listen();
   }
 
   function tick(nowMs: number): void {
     clock.moveTo(nowMs);
+    peers.timePassed(nowMs);
     membership.timePassed(nowMs);
     health.report();
   }
@@ -190,7 +200,8 @@ describe('the membership of a node', () => {
   function linkUp(peer: number, clusterId: string): void {
     health.linkUp(peer);
     removal.linkUp(peer);
-    membership.linkUp(peer, { clusterId, newestSpoken: 5 });
+    neighbours.linkUp(peer, { clusterId, newestSpoken: 5 });
+    membership.linkUp(peer);
   }
 
   /** Lets so many election timeouts pass. */
@@ -334,7 +345,7 @@ describe('the membership of a node', () => {
       expect(
         membership.admit({ kind: 'vote', from: 1, to: SELF, term: 9, transfer: false, lastIndex: 1, lastTerm: 1 }),
       ).toBe(false);
-      membership.linkLost(1);
+      neighbours.linkLost(1);
       expect(membership.admit(fromLeader('heartbeat'))).toBe(false);
       expect(persisted).toEqual([]);
     });
@@ -421,7 +432,7 @@ describe('the membership of a node', () => {
       begin('uninitialized', { initialMembers: LIST });
       listen();
       linkAll(3);
-      membership.linkLost(3);
+      neighbours.linkLost(3);
       linkAll(4);
       expect(persisted).toEqual([]);
     });
@@ -665,7 +676,7 @@ describe('the membership of a node', () => {
     expect(health.problem).toBe('');
     membership.receive(3, news('recovering', [1, SELF, 3]));
     expect(health.problem).toContain('nodes 1 and 3 lost data');
-    membership.linkLost(1);
+    neighbours.linkLost(1);
     expect(health.problem).toBe('');
     membership.receive(1, news('recovering', [1, SELF, 3]));
     membership.receive(3, news('normal', [1, SELF, 3]));

@@ -8,7 +8,7 @@ import type { PeerMessage } from '../../../src/replica/peers/messages.ts';
 import type { PeerAddress } from '../../../src/transport/types.ts';
 import { addressOf } from '../cluster.ts';
 import { coreOf } from '../cores.ts';
-import { partsOf, sendTo, TIMING } from '../support.ts';
+import { loopOf, partsOf, sendTo, TIMING } from '../support.ts';
 
 const detail = (id: number) => ({ id, address: addressOf(id), directoryId: 0, joins: false, replaces: 0 });
 const of = (ids: number[], changes: Partial<Configuration> = {}): Configuration => ({
@@ -33,7 +33,7 @@ describe('whom a node keeps links with', () => {
       setPeers: (peers: readonly PeerAddress[], removed: readonly number[]) => told.push({ peers, removed }),
       send: sendTo((to, news) => said.push({ to, news }) > 0),
     };
-    const peers = new PeerSelection(partsOf({ transport, initial: { nodes } }), core);
+    const peers = new PeerSelection(partsOf({ transport, initial: { nodes } }), loopOf(core));
     peers.link();
     return peers;
   }

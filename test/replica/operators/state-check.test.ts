@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
 import { configurationOf } from '../../../src/raft/state/configuration.ts';
+import { compareDigests } from '../../../src/replica/operators/digests.ts';
 import { NotLeaderError } from '../../../src/replica/operators/leader-requests.ts';
-import { compareDigests } from '../../../src/replica/operators/state-check.ts';
 import { decodeMessage, encodeMessage } from '../../../src/replica/peers/wire.ts';
 import type { CheckOutcome } from '../../../src/replica/replica.ts';
 import { flipBitOfValue } from '../../support/corrupted-item.ts';
@@ -186,6 +186,53 @@ describe('a check of the states', () => {
     await cluster.run(3_000);
     const { digest, nodes } = await checking;
     expect(nodes.map((node) => node.digest)).toEqual([digest, digest, digest]);
+  });
+
+  it('gets a digest that was lost with a link over the next one', async () => {
+    const cluster = await start();
+    const leader = cluster.leader();
+    const [first = 0, second = 0] = cluster.ids.filter((id) => id !== leader);
+    cluster.network.admits = (_from, to, bytes) => to !== leader || bytes[0] !== FRAME_KIND.stateDigest;
+    let outcome: CheckOutcome | undefined;
+    void cluster
+      .replica(leader)
+      .check()
+      .then((found) => {
+        outcome = found;
+      });
+    await cluster.run(100);
+    cluster.network.admits = () => true;
+    for (const id of [first, second]) {
+      cluster.partition(leader, id);
+      cluster.heal(leader, id);
+    }
+    await cluster.run(ELECTION_MS);
+    expect(outcome?.nodes.map(({ digest }) => digest)).toEqual(cluster.ids.map(() => outcome?.digest));
+  });
+
+  it('writes another checkpoint if a snapshot has taken a replica past the first', async () => {
+    const limits = { checkpointIntervalMs: INTERVAL_MS, snapshotLogBytes: 2000, logTailBytes: 0, logCacheBytesMax: 0 };
+    const cluster = await start({ limits });
+    const leader = cluster.leader();
+    const behind = follower(cluster);
+    cluster.network.admits = (_from, to, bytes) => to !== behind || bytes[0] !== FRAME_KIND.append;
+    let outcome: CheckOutcome | undefined;
+    void cluster
+      .replica(leader)
+      .check()
+      .then((found) => {
+        outcome = found;
+      });
+    for (let i = 0; i < 30; i++) {
+      cluster.set(leader, `long${i}`, 'x'.repeat(500));
+      await cluster.run(100);
+    }
+    expect(cluster.replica(leader).core.log.snapshotIndex).toBeGreaterThan(
+      cluster.replica(behind).core.log.lastIndex + 1,
+    );
+    cluster.network.admits = () => true;
+    await cluster.run(5_000);
+    expect(outcome?.nodes.map(({ digest }) => digest)).toEqual(cluster.ids.map(() => outcome?.digest));
   });
 
   it('is not put off by leadership that was about to be handed over', async () => {

@@ -383,7 +383,7 @@ describe('fetching a snapshot', () => {
     let stopped = false;
     Object.assign(loop, { run() {}, fail() {} });
     fetcher.replicaEnded();
-    const stopping = fetcher.whenFilesDone().then(() => {
+    const stopping = loop.whenBackgroundDone().then(() => {
       stopped = true;
     });
     await microtasks();

@@ -46,6 +46,7 @@ describe('serving a snapshot', () => {
   let sent: { to: number; message: BulkMessage }[];
   let stalled: number[];
   let fatal: unknown[];
+  let loop: ReturnType<typeof loopOf>;
   let server: SnapshotServer;
 
   beforeEach(() => {
@@ -63,7 +64,7 @@ describe('serving a snapshot', () => {
       limits: { transferPieceBytes: PIECE_BYTES_MAX },
       transport: { sendBulk: (to, frame) => sent.push({ to, message: decodeBulk(Buffer.concat(frame), 1) }) > 0 },
     });
-    const loop = loopOf({ leading: { progress } } as unknown as Core, {
+    loop = loopOf({ leading: { progress } } as unknown as Core, {
       put(input) {
         if (input.kind === 'snapshotStalled') stalled.push(input.peer);
       },
@@ -182,14 +183,14 @@ describe('serving a snapshot', () => {
     ask(2, 0);
     await answerReads();
     expect(sent).toEqual([]);
-    await server.whenFilesDone();
+    await loop.whenBackgroundDone();
   });
 
   it('is stopped only once nothing is being read any more', async () => {
     ask(2, 0);
     await microtasks();
     let stopped = false;
-    const stopping = server.whenFilesDone().then(() => {
+    const stopping = loop.whenBackgroundDone().then(() => {
       stopped = true;
     });
     await microtasks();

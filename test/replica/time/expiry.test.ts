@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import type { Core } from '../../../src/raft/state/core.ts';
+import { type Core, emptyEffects } from '../../../src/raft/state/core.ts';
 import { Expiry } from '../../../src/replica/time/expiry.ts';
 import { Cluster, ELECTION_MS, FRAME_KIND } from '../cluster.ts';
 import { loopOf, partsOf } from '../support.ts';
@@ -112,10 +112,11 @@ it('an item that is due soon after another is gone in time, although timers go o
   };
   const stateMachine = { nextEventMs: () => eventMs, appliedIndex: 0 };
   const log = { lastIndex: 0 };
-  const loop = loopOf({ log } as unknown as Core, {
+  const loop = loopOf({ log, leading: { transfer: null } } as unknown as Core, {
     after: clock.after,
-    put() {
+    put(_, afterwards) {
       log.lastIndex++;
+      afterwards?.(emptyEffects());
       stateMachine.appliedIndex = log.lastIndex;
     },
   });

@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest';
+import type { Leadership } from '../../../src/raft/state/core.ts';
 import { NO_NODE } from '../../../src/raft/state/types.ts';
 import type { ReplicaInput } from '../../../src/replica/node-loop.ts';
 import { LeaderBalancer } from '../../../src/replica/writes/leader-balancer.ts';
@@ -16,7 +17,8 @@ describe('leadership follows the writes', () => {
     const put = (input: ReplicaInput) => {
       if (input.kind === 'transferLeadership') successor = input.to;
     };
-    balancer = new LeaderBalancer(partsOf({ clock: { monotonicMs: () => nowMs } }), loopOf(coreOf(1), { put }));
+    const core = Object.assign(coreOf(1), { leading: { transfer: null } as Leadership });
+    balancer = new LeaderBalancer(partsOf({ clock: { monotonicMs: () => nowMs } }), loopOf(core, { put }));
     balancer.leaderChanged();
   });
 

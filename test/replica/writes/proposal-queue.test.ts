@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { readBatchHeader } from '../../../src/kv/operations/batch.ts';
 import type { SessionProgress } from '../../../src/kv/sessions.ts';
 import type { StateMachine } from '../../../src/kv/state-machine.ts';
-import type { Core, Leadership } from '../../../src/raft/state/core.ts';
+import { type Core, emptyEffects, type Leadership } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
 import { entryCost } from '../../../src/raft/state/log.ts';
 import { ProposalQueue } from '../../../src/replica/writes/proposal-queue.ts';
@@ -21,6 +21,7 @@ describe('proposals to a leader', () => {
   let appended: Buffer[];
   /** The proposers of the batches that the balancer was told of. */
   let counted: number[];
+  let proposalRefused: boolean;
   let queue: ProposalQueue;
   let stateMachine: Pick<StateMachine, 'session'> & { appliedIndex: number };
 
@@ -30,9 +31,11 @@ describe('proposals to a leader', () => {
     timeMs = 1234;
     appended = [];
     counted = [];
+    proposalRefused = false;
     const loop = loopOf(core, {
-      put(input) {
-        if (input.kind === 'propose') appended.push(...input.batches);
+      put(input, afterwards) {
+        if (input.kind === 'propose' && !proposalRefused) appended.push(...input.batches);
+        afterwards?.({ ...emptyEffects(), proposalRefused });
       },
     });
     stateMachine = { session: (id: number) => rows.get(id), appliedIndex: 0 };
@@ -50,7 +53,7 @@ describe('proposals to a leader', () => {
   }
 
   function lead(term = core.term): void {
-    Object.assign(core, { role: 'leader', leader: SELF, term, leading: {} as Leadership });
+    Object.assign(core, { role: 'leader', leader: SELF, term, leading: { transfer: null } as Leadership });
     queue.leaderChanged();
   }
 
@@ -72,6 +75,16 @@ describe('proposals to a leader', () => {
     queue.endTurn();
     return appended.splice(0).map((bytes) => readBatchHeader(bytes, ENTRY_HEADER_BYTES).sequence);
   }
+
+  it('stay in their order if the core refuses them, because a handover has begun', () => {
+    lead();
+    add([1, 2]);
+    proposalRefused = true;
+    expect(append()).toEqual([]);
+    add([3]);
+    proposalRefused = false;
+    expect(append()).toEqual([1, 2, 3]);
+  });
 
   it('enter its log in order, under its time', () => {
     lead();

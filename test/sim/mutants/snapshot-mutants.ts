@@ -111,23 +111,23 @@ await file.moveTo(info.path);`,
   {
     name: 'stored-before-durable',
     fault: 'compacts the log behind a snapshot that is not durable (RedisRaft 43)',
-    file: 'replica/snapshots/snapshotter.ts',
-    within: '#write',
-    find: 'const info = await writer.finish();',
-    replace: `this.loop.run(() => {
-  this.loop.put({ kind: 'snapshotStored', index, term });
-  this.loop.put({ kind: 'compact', index });
-  void this.#wal.compact(index);
+    file: 'replica/snapshots/state-writer.ts',
+    within: 'writeState',
+    find: 'if (chunk === null) return',
+    replace: `if (chunk === null) loop.run(() => {
+  loop.put({ kind: 'snapshotStored', index, term });
+  loop.put({ kind: 'compact', index });
+  void (parts.wal as unknown as { compact(index: number): unknown }).compact(index);
 });
-const info = await writer.finish();`,
+if (chunk === null) return`,
   },
   {
     name: 'snapshot-of-newer-members',
     fault: 'writes the newest configuration into a snapshot of an earlier entry',
-    file: 'replica/snapshots/snapshotter.ts',
-    within: '#write',
-    find: 'const members = core.configurations.asOf(index);',
-    replace: 'const members = index < 0 ? core.configurations.asOf(index) : core.configurations.current;',
+    file: 'replica/snapshots/state-writer.ts',
+    within: 'writeState',
+    find: 'const members = configurations.asOf(index);',
+    replace: 'const members = index < 0 ? configurations.asOf(index) : configurations.current;',
   },
   {
     name: 'snapshot-keeps-members',
@@ -309,9 +309,9 @@ acknowledge(core, from, snapshotIndex);`,
   {
     name: 'snapshot-without-members',
     fault: 'takes a snapshot before it knows a member, which cannot be read back',
-    file: 'replica/snapshots/snapshotter.ts',
-    within: '#write',
-    find: 'if (members.voters.length === 0) return null;',
+    file: 'replica/snapshots/state-writer.ts',
+    within: 'writeState',
+    find: "if (members.voters.length === 0) return 'abandoned';",
     replace: '',
   },
   {
