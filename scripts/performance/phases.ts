@@ -33,8 +33,8 @@ interface ProfileNode {
 const PHASES: readonly (readonly [path: string, phase: string])[] = [
   ['memcached/', 'parse requests, encode replies'],
   ['server/', 'connections: order, replies, sockets'],
-  ['replica/writes/applier.ts', 'apply entries'],
-  ['replica/log/apply-entry.ts', 'apply entries'],
+  ['replica/applying/applier.ts', 'apply entries'],
+  ['replica/applying/apply-entry.ts', 'apply entries'],
   ['replica/writes/', 'gather and propose writes'],
   ['replica/reads/read-path.ts', 'confirm reads'],
   ['kv/operations/', 'encode and check write batches'],

@@ -1,7 +1,7 @@
 import { RaftkvError } from '../base/errors.ts';
 import { SnapshotLoader } from '../kv/snapshot.ts';
 import { StateMachine } from '../kv/state-machine.ts';
-import { applyEntry } from '../replica/log/apply-entry.ts';
+import { applyEntry } from '../replica/applying/apply-entry.ts';
 import type { Disk } from '../storage/disk/disk.ts';
 import { refuseForeign } from '../storage/meta.ts';
 import { readSnapshotFile } from '../storage/snapshots/reader.ts';

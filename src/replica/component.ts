@@ -6,19 +6,21 @@ import type { Parts } from './parts.ts';
 
 /**
  * One job of a replica, such as applying entries or taking snapshots. A component looks at `core`, and changes it only
- * by `loop.put`. It overrides the events that it needs. Every component of `assembly/components.ts` gets every event,
- * in no particular order. All but the last come within an action, so they may `put`.
+ * by `loop.enqueue`. If it changes the log file, the state, `meta`, snapshots or links, its type says so (`Changes`).
+ *
+ * It overrides the events that it needs. Every component of `assembly/components.ts` gets every event, in no particular
+ * order. All but `replicaEnded` come within an action, so they may enqueue inputs.
  *
  * - At each event, an entry may be applied in part. Who needs the state of one entry asks `stateMachine.isWhole` first.
  * - Work that waits for a file is an `async` function, and runs between actions. After each `await`, the core and
  *   the state may be others. It is given to `loop.background`, which brings its result back as an action.
  */
-export abstract class Component {
-  protected readonly parts: Parts;
+export abstract class Component<Own extends Parts = Parts> {
+  protected readonly parts: Own;
   protected readonly loop: Loop;
   protected readonly core: CoreView;
 
-  constructor(parts: Parts, loop: Loop) {
+  constructor(parts: Own, loop: Loop) {
     this.parts = parts;
     this.loop = loop;
     this.core = loop.core;

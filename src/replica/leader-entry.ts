@@ -27,7 +27,7 @@ export class LeaderEntry {
     const { core } = this.#loop;
     this.#term = core.term;
     this.#index = Number.POSITIVE_INFINITY;
-    this.#loop.put(input, ({ proposalRefused }) => {
+    this.#loop.enqueue(input, ({ proposalRefused }) => {
       this.#index = proposalRefused ? 0 : core.log.lastIndex;
     });
   }

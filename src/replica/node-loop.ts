@@ -36,9 +36,11 @@ export type End =
 export interface LoopHandler {
   /** Carries out all effects of `input`. */
   carryOut(input: ReplicaInput, effects: Effects): void;
-  /** Sends what this turn of the event loop has gathered. Returns whether it wants another turn. */
-  endTurn(): boolean;
-  /** Sends what has waited for the appends of this turn. Called once the core has taken the inputs of `endTurn`. */
+  /** No input waits: applies what is committed. */
+  applyCommitted(): void;
+  /** The first action at the end of a turn: hands on the requests that the turn has gathered. */
+  endTurn(): void;
+  /** The second one: sends the messages that the appends of the first one have not made needless. */
   sendHeldBack(): void;
   /** The timer of the loop has gone off. */
   timePassed(nowMs: number): void;
@@ -51,19 +53,24 @@ export interface LoopHandler {
 }
 
 /**
- * The loop of one replica. It alone steps the core. Three words say when code runs:
+ * The loop of one replica. It alone steps the core. All that changes the replica is an *action*, and each action runs
+ * in the same way:
  *
- * - An *action* is whatever happens: a frame, a timer, a completed write. It enters by `run`, and may `put` inputs.
- * - A *turn* is one round of the event loop. Its end is an action, which sends what the turn has gathered.
- * - A *tick* is the core's unit of time. Before each action, the core gets those that are due.
- *
- *   ticks that are due ─▶ the action, which `put`s inputs ─▶ each input: Raft.step, then its effects ─▶ set the timer
- *                                                                ▲                        │ may `put` more
- *                                                                └────────────────────────┘
+ *   1. The core gets the *ticks* that are due, its unit of time.
+ *   2. The code of the action runs. It may look at the core, and `enqueue` inputs for it.
+ *   3. The core takes each input in turn (`Raft.step`), and its effects are carried out. They may enqueue more.
+ *   4. When no input is left, committed entries are applied. If that enqueues inputs, step 3 follows again.
+ *   5. Operators who wait are told their `outcomes`, and the timer for the next tick is set.
  *
  * So the core never changes within an action's own code, and no effect of a later input overtakes one of an earlier
- * input (docs/why/raft.md, "One input is carried out before the next"). Only `end` acts at once. After it no
- * action runs any more, and requests that still come are failed at the end of their turn.
+ * input (docs/why/raft.md, "One input is carried out before the next"). Actions come from four places:
+ *
+ *   `run`           something has arrived: a frame, a completed write, the request of an operator
+ *   `after`         a timer has gone off; the loop's own one brings `timePassed`
+ *   `background`    work that has waited for files has its result
+ *   `scheduleTurn`  a *turn*, one round of Node's event loop, is over: what it has gathered is sent as one batch
+ *
+ * Only `end` acts at once. After it no action runs any more, and requests that still come fail at the end of the turn.
  */
 export class NodeLoop {
   readonly core: CoreView;
@@ -73,13 +80,13 @@ export class NodeLoop {
   readonly #parts: Parts;
   readonly #handler: () => LoopHandler;
   readonly #ticker: Ticker;
-  /** Those that wait, oldest first. */
+  /** The inputs that wait, oldest first. */
   readonly #inputs: { readonly input: ReplicaInput; readonly afterwards: Afterwards | undefined }[] = [];
   /** Each cancels a timer of `after`. */
   readonly #timers = new Set<() => void>();
   readonly #background = new Set<Promise<void>>();
   #turnScheduled = false;
-  /** `run` is on the stack. */
+  /** An action is on the stack. */
   #isActing = false;
   #ended: End | null = null;
 
@@ -90,7 +97,7 @@ export class NodeLoop {
     this.#raft = raft;
     this.#parts = parts;
     this.#handler = handler;
-    this.outcomes = new Outcomes(clock);
+    this.outcomes = new Outcomes(this);
     // After a pause of the process, the leader's heartbeats may be waiting to be read. So a pause proves no silence.
     const pauseTicksMax = this.core.options.electionTimeoutTicks >> 1;
     this.#ticker = new Ticker(clock, timing.tickMs, pauseTicksMax, () => this.run(this.#onTimer));
@@ -106,30 +113,34 @@ export class NodeLoop {
    * out. Inputs before it may change the core, so only these effects say what has become of it.
    * @throws RaftkvError INVARIANT_BROKEN outside an action: callbacks and promises come back through `run`
    */
-  put(input: ReplicaInput, afterwards?: Afterwards): void {
+  enqueue(input: ReplicaInput, afterwards?: Afterwards): void {
     if (!this.#isActing) throw new RaftkvError('INVARIANT_BROKEN', `the input "${input.kind}" came outside an action`);
     this.#inputs.push({ input, afterwards });
   }
 
   /** Runs an action, unless the loop has ended. An error ends the loop. Within an action, it is a part of that one. */
   run(action: () => void): void {
+    if (!this.#isActing) this.#act(action, true);
+    else if (this.#ended === null) action();
+  }
+
+  #act(action: () => void, needsEndOfTurn: boolean): void {
     if (this.#ended !== null || !this.#parts.mayAct()) return;
-    if (this.#isActing) {
-      action();
-      return;
-    }
     this.#isActing = true;
     try {
       // So the time of the core is exact however long the node has slept.
-      for (let due = this.#ticker.takeDue(); due > 0; due--) this.put({ kind: 'tick' });
+      for (let due = this.#ticker.takeDue(); due > 0; due--) this.enqueue({ kind: 'tick' });
       this.#takeInputs();
       if (this.#ended === null) action();
-      this.#takeInputs();
-      this.outcomes.settle();
+      do {
+        this.#takeInputs();
+        if (this.#ended === null) this.#handler().applyCommitted();
+      } while (this.#ended === null && this.#inputs.length > 0);
       if (this.#ended !== null) return;
+      this.outcomes.settle();
       const { idleTicks } = this.#raft;
       this.#ticker.wakeWithin(this.#handler().isIdle() ? idleTicks : Math.min(idleTicks, BUSY_TICKS));
-      if (action !== this.#endTurn) this.scheduleTurn();
+      if (needsEndOfTurn) this.scheduleTurn();
     } catch (error) {
       this.fail(error);
     } finally {
@@ -168,8 +179,8 @@ export class NodeLoop {
   }
 
   /**
-   * Has `endTurn` called once this turn of the event loop is over. Each action does so by itself. A request of a client
-   * is no action, because it only joins a batch, so it calls this.
+   * Has `endTurn` called once this turn of the event loop is over, or if that is being done, after the next turn. `run`
+   * does so by itself. A request of a client is no action, because it only joins a batch, so it calls this.
    */
   scheduleTurn(): void {
     if (this.#turnScheduled) return;
@@ -181,14 +192,12 @@ export class NodeLoop {
     this.#turnScheduled = false;
     // A connection that is itself being closed may still have asked for something.
     if (this.#ended !== null) this.#handler().failAll(this.#ended);
-    else this.run(this.#endTurn);
+    this.#act(this.#endTurn, false);
+    this.#act(this.#sendHeldBack, false);
   };
 
-  readonly #endTurn = (): void => {
-    if (this.#handler().endTurn()) this.scheduleTurn();
-    this.#takeInputs();
-    this.#handler().sendHeldBack();
-  };
+  readonly #endTurn = (): void => this.#handler().endTurn();
+  readonly #sendHeldBack = (): void => this.#handler().sendHeldBack();
 
   /**
    * The way back from work that waits, for files or for turns: runs `action` with its result. If the work fails, the

@@ -12,20 +12,21 @@ export interface Pending<T> {
   readonly giveUp: (why: Unfinished) => T;
 }
 
-/** An operator or two, not a service. */
+/** Requests come from an operator or two. More would be a program gone wrong, and each is looked at in each action. */
 const WAITING_MAX = 64;
 
 /**
- * Requests that take longer than one turn. The loop looks at all of them after everything that it has done, so who
+ * Requests that take longer than one turn. The loop looks at all of them at the end of each action, so the code that
  * brings an outcome about need not know who waits for it.
  */
 export class Outcomes {
-  readonly #clock: Pick<Clock, 'after'>;
+  readonly #loop: Pick<Clock, 'after'>;
   /** Each settles its request if it can. With a reason to give up, in any case. */
   readonly #waiting = new Set<(why?: Unfinished) => void>();
+  #hasEnded = false;
 
-  constructor(clock: Pick<Clock, 'after'>) {
-    this.#clock = clock;
+  constructor(loop: Pick<Clock, 'after'>) {
+    this.#loop = loop;
   }
 
   /** The next request should be refused. */
@@ -50,9 +51,9 @@ export class Outcomes {
           reject(error);
         }
       };
-      const cancelTimer = this.#clock.after(timeoutMs, () => settle('TIMEOUT'));
+      const cancelTimer = this.#loop.after(timeoutMs, () => settle('TIMEOUT'));
       this.#waiting.add(settle);
-      settle();
+      settle(this.#hasEnded ? 'STOPPING' : undefined);
     });
   }
 
@@ -62,6 +63,7 @@ export class Outcomes {
 
   /** The node has ended. */
   end(): void {
+    this.#hasEnded = true;
     for (const settle of this.#waiting) settle('STOPPING');
   }
 }

@@ -32,15 +32,12 @@ export interface Parts {
   /** Uniform in [0, 1). */
   readonly random: () => number;
   readonly logger: Logger;
-  readonly snapshots: Snapshots;
-  /** These three are to look at. Who changes one gets it as an argument in `assembly/components.ts`. */
+  /** These five have only the methods that change nothing on this node. For the others, see `Changes`. */
+  readonly snapshots: Pick<Snapshots, 'newest'>;
   readonly meta: Omit<Meta, 'persist'>;
   readonly stateMachine: StateView;
   readonly wal: Pick<Wal, 'firstIndex' | 'byteLength' | 'read' | 'indexBehind'>;
-  readonly transport: Pick<
-    Transport,
-    'send' | 'sendBulk' | 'isUp' | 'problemOf' | 'setPeers' | 'setClusterId' | 'setLevel'
-  >;
+  readonly transport: Pick<Transport, 'send' | 'sendBulk' | 'isUp' | 'problemOf'>;
   readonly metrics: ReplicaMetrics;
   /** Told what the replica does; for tests. */
   readonly observer?: ReplicaObserver;
@@ -59,16 +56,20 @@ export interface Parts {
 
 /** For those who put a replica together, and close it. */
 export interface AllParts extends Parts {
+  readonly snapshots: Snapshots;
   readonly meta: Meta;
   readonly stateMachine: StateMachine;
   readonly wal: Wal;
   readonly transport: Transport;
 }
 
-/** The state, without what applies entries to it. */
+/** The parts for a component that changes some of them, such as `Changes<'wal'>` for one that writes the log. */
+export type Changes<Name extends keyof AllParts> = Omit<Parts, Name> & Pick<AllParts, Name>;
+
+/** What all components may know of the state. */
 type StateView = Readonly<
   Pick<StateMachine, 'appliedIndex' | 'isWhole' | 'level' | 'timeMs' | 'nextEventMs' | 'session'> &
-    Pick<StateMachine, 'items' | 'totalItems' | 'storeBytes' | 'beginSnapshot' | 'beginDigest'>
+    Pick<StateMachine, 'items' | 'totalItems' | 'storeBytes'>
 >;
 
 export interface ReplicaTiming {

@@ -97,9 +97,9 @@ const message: readonly Change[] = [
   },
   {
     file: 'replica/assembly/peer-events.ts',
-    find: "this.#loop.put({ kind: 'linkUp', peer });",
+    find: "this.#loop.enqueue({ kind: 'linkUp', peer });",
     replace: `if (newestSpoken >= ${NEXT_VERSION}) sendMessage(this.#parts, peer, { kind: 'greeting' });
-      this.#loop.put({ kind: 'linkUp', peer });`,
+      this.#loop.enqueue({ kind: 'linkUp', peer });`,
   },
   {
     file: 'replica/assembly/peer-events.ts',

@@ -13,7 +13,7 @@ function waitingEntry() {
   const entry = new LeaderEntry(
     parts,
     loopOf(core, {
-      put: (_, given) => {
+      enqueue: (_, given) => {
         afterwards = given;
       },
     }),

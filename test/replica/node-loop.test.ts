@@ -14,6 +14,7 @@ describe('the loop of a node', () => {
   let failure: Error | null;
   /** What the effects of each input lead to. */
   let effectOf: (input: ReplicaInput) => void;
+  let onApply: () => void;
   let isIdle: boolean;
   /** After the first. */
   let turnsWanted: number;
@@ -25,7 +26,7 @@ describe('the loop of a node', () => {
   const heartbeat = { kind: 'heartbeat', term: 4, round: 1, commitIndex: 0 } as const;
   const hearLeader = () => {
     const message = { ...heartbeat, from: 1, to: 2, directoryId: 0, clusterFull: false };
-    loop.run(() => loop.put({ kind: 'receive', message }));
+    loop.run(() => loop.enqueue({ kind: 'receive', message }));
   };
   /** How many ticks the core was given since the last call. */
   let counted: number;
@@ -44,6 +45,7 @@ describe('the loop of a node', () => {
     effectOf = () => {};
     isIdle = false;
     turnsWanted = 0;
+    onApply = () => {};
     mayAct = true;
     tickTakesMs = 0;
     const parts = partsOf({
@@ -65,8 +67,9 @@ describe('the loop of a node', () => {
       isIdle: () => isIdle,
       endTurn() {
         events.push('end of turn');
-        return turnsWanted-- > 0;
+        if (turnsWanted-- > 0) loop.scheduleTurn();
       },
+      applyCommitted: () => onApply(),
       sendHeldBack() {},
       beforeEnd: () => events.push('before end'),
       failAll: ({ kind }: End) => events.push(`refuse all: ${kind}`),
@@ -75,8 +78,8 @@ describe('the loop of a node', () => {
   });
 
   it('steps the core and has the effects carried out', () => {
-    loop.run(() => loop.put({ kind: 'linkUp', peer: 3 }));
-    loop.run(() => loop.put({ kind: 'diskFull', full: true }));
+    loop.run(() => loop.enqueue({ kind: 'linkUp', peer: 3 }));
+    loop.run(() => loop.enqueue({ kind: 'diskFull', full: true }));
     expect([events, loop.core.diskFull, loop.core.leader]).toEqual([['linkUp', 'diskFull'], true, NO_NODE]);
   });
 
@@ -89,22 +92,42 @@ describe('the loop of a node', () => {
     effectOf = (input) => {
       if (input.kind !== 'read') return;
       log.push(`begin ${input.id}`);
-      for (const id of followers.get(input.id) ?? []) loop.put({ kind: 'read', id });
+      for (const id of followers.get(input.id) ?? []) loop.enqueue({ kind: 'read', id });
       log.push(`end ${input.id}`);
     };
     loop.run(() => {
-      loop.put({ kind: 'read', id: 1 });
+      loop.enqueue({ kind: 'read', id: 1 });
       log.push('action done');
     });
     expect(log).toEqual(['action done', ...[1, 2, 3, 4].flatMap((id) => [`begin ${id}`, `end ${id}`])]);
   });
 
+  it('has entries applied when no input is left, and takes the inputs that come of that', () => {
+    onApply = () => {
+      if (!events.includes('apply')) loop.enqueue({ kind: 'linkLost', peer: 3 });
+      events.push('apply');
+    };
+    loop.run(() => {
+      loop.enqueue({ kind: 'linkUp', peer: 3 });
+      loop.enqueue({ kind: 'diskFull', full: true });
+    });
+    expect(events).toEqual(['linkUp', 'diskFull', 'apply', 'linkLost', 'apply']);
+  });
+
+  it('tells at once who begins to wait for an outcome after its end', async () => {
+    loop.end({ kind: 'stopping' });
+    expect(await loop.outcomes.wait({ find: () => undefined, timeoutMs: 60_000, giveUp: (why) => why })).toBe(
+      'STOPPING',
+    );
+    expect(clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);
+  });
+
   it('takes nothing more once an effect has ended it', () => {
     effectOf = () => {
-      loop.put({ kind: 'linkUp', peer: 3 });
+      loop.enqueue({ kind: 'linkUp', peer: 3 });
       loop.end({ kind: 'stopping' });
     };
-    loop.run(() => loop.put({ kind: 'diskFull', full: true }));
+    loop.run(() => loop.enqueue({ kind: 'diskFull', full: true }));
     expect(events).toEqual(['diskFull', 'before end', 'refuse all: stopping']);
   });
 
@@ -125,13 +148,15 @@ describe('the loop of a node', () => {
 
   it('tells who has put a proposal that the core has refused it', () => {
     loop.run(() => {
-      loop.put({ kind: 'raiseLevel', level: 5 }, ({ proposalRefused }) => events.push(`refused: ${proposalRefused}`));
+      loop.enqueue({ kind: 'raiseLevel', level: 5 }, ({ proposalRefused }) =>
+        events.push(`refused: ${proposalRefused}`),
+      );
     });
     expect(events.at(-1)).toBe('refused: true');
   });
 
   it('brings the result of work back as an action', async () => {
-    await loop.background(Promise.resolve(true), (full) => loop.put({ kind: 'diskFull', full }));
+    await loop.background(Promise.resolve(true), (full) => loop.enqueue({ kind: 'diskFull', full }));
     expect(loop.core.diskFull).toBe(true);
   });
 
@@ -160,8 +185,8 @@ describe('the loop of a node', () => {
 
   it('calls back after the effects of an input, and before the next one', () => {
     loop.run(() => {
-      loop.put({ kind: 'diskFull', full: true }, () => events.push(`full: ${loop.core.diskFull}`));
-      loop.put({ kind: 'linkUp', peer: 3 });
+      loop.enqueue({ kind: 'diskFull', full: true }, () => events.push(`full: ${loop.core.diskFull}`));
+      loop.enqueue({ kind: 'linkUp', peer: 3 });
     });
     expect(events).toEqual(['diskFull', 'full: true', 'linkUp']);
   });
@@ -173,10 +198,10 @@ describe('the loop of a node', () => {
   });
 
   it('runs an action after its delay, unless that is cancelled or the loop ends', () => {
-    const put = (peer: number) => () => loop.put({ kind: 'linkUp', peer });
-    loop.after(2, put(1));
-    loop.after(1, put(3))();
-    loop.after(60_000, put(3));
+    const enqueue = (peer: number) => () => loop.enqueue({ kind: 'linkUp', peer });
+    loop.after(2, enqueue(1));
+    loop.after(1, enqueue(3))();
+    loop.after(60_000, enqueue(3));
     clock.moveTo(clock.nowMs + 2);
     expect(events).toEqual(['linkUp']);
     loop.end({ kind: 'failed' });
@@ -272,7 +297,7 @@ describe('the loop of a node', () => {
     isIdle = true;
     clock.moveTo(clock.nowMs + TICK_MS);
     // The leader is gone: the next election is near.
-    loop.run(() => loop.put({ kind: 'linkLost', peer: 1 }));
+    loop.run(() => loop.enqueue({ kind: 'linkLost', peer: 1 }));
     expect(clock.nextTimerMs()).toBe(clock.nowMs + TICK_MS);
   });
 
@@ -298,8 +323,8 @@ describe('the loop of a node', () => {
     failure = new Error('broken');
     loop.scheduleTurn();
     loop.run(() => {
-      loop.put({ kind: 'linkUp', peer: 3 });
-      loop.put({ kind: 'diskFull', full: true });
+      loop.enqueue({ kind: 'linkUp', peer: 3 });
+      loop.enqueue({ kind: 'diskFull', full: true });
     });
     loop.run(() => events.push('run after the error'));
     loop.fail(new Error('another'));
@@ -336,10 +361,10 @@ describe('the loop of a node', () => {
   });
 
   it('takes inputs only from the actions that it runs', () => {
-    const put = () => loop.put({ kind: 'linkUp', peer: 3 });
-    expect(put).toThrow(expect.objectContaining({ code: 'INVARIANT_BROKEN' }));
-    loop.run(put);
-    expect(put).toThrow('linkUp');
+    const enqueue = () => loop.enqueue({ kind: 'linkUp', peer: 3 });
+    expect(enqueue).toThrow(expect.objectContaining({ code: 'INVARIANT_BROKEN' }));
+    loop.run(enqueue);
+    expect(enqueue).toThrow('linkUp');
     expect([events, fatal, loop.ended]).toEqual([['linkUp'], [], null]);
   });
 

@@ -87,7 +87,7 @@ export function loopOf(core: CoreView, fakes: Partial<Loop> = {}): Loop {
     async whenBackgroundDone() {
       await Promise.all(background);
     },
-    put() {},
+    enqueue() {},
     run(action) {
       if (this.ended === null) action();
     },

@@ -1,3 +1,4 @@
+import { Applier } from '../applying/applier.ts';
 import type { Events } from '../component.ts';
 import { HealthReporter } from '../health/health-reporter.ts';
 import { Persister } from '../log/persister.ts';
@@ -14,6 +15,7 @@ import { StateCheck } from '../operators/state-check.ts';
 import type { AllParts } from '../parts.ts';
 import { PeerMonitor } from '../peers/peer-monitor.ts';
 import { Sender } from '../peers/sender.ts';
+import { ReadGate } from '../reads/read-gate.ts';
 import { ReadPath } from '../reads/read-path.ts';
 import { SnapshotFetcher } from '../snapshots/fetcher.ts';
 import { SnapshotServer } from '../snapshots/server.ts';
@@ -21,53 +23,52 @@ import { Snapshotter } from '../snapshots/snapshotter.ts';
 import { StoreView } from '../store-view.ts';
 import { ClusterClock } from '../time/cluster-clock.ts';
 import { Expiry } from '../time/expiry.ts';
-import { Applier } from '../writes/applier.ts';
 import { LeaderBalancer } from '../writes/leader-balancer.ts';
 import { ProposalQueue } from '../writes/proposal-queue.ts';
 import { Proposer } from '../writes/proposer.ts';
 import { WritePath } from '../writes/write-path.ts';
 
 /**
- * All components of a replica. The arguments after `parts` and `loop` show which one calls which, and which one
- * changes the log, the state or `meta`.
+ * All components of a replica. The arguments after `parts` and `loop` show which one calls which.
  *
  * @param bytesSinceSnapshot the length of the log behind the newest snapshot
  */
 export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot: number) {
-  const { wal, stateMachine, meta } = parts;
-  const view = new StoreView(stateMachine);
+  const view = new StoreView(parts.stateMachine);
   const clusterClock = new ClusterClock(parts, loop);
   const sender = new Sender(parts, loop, view, clusterClock);
   const expiry = new Expiry(parts, loop, clusterClock);
+  const readGate = new ReadGate(parts, loop, expiry);
   const balancer = new LeaderBalancer(parts, loop);
   const proposals = new ProposalQueue(parts, loop, clusterClock, balancer);
   const writes = new WritePath(parts, loop);
   const proposer = new Proposer(parts, loop, writes, proposals);
   const stateCheck = new StateCheck(parts, loop, (reason) => leaveService(parts, loop, reason));
-  const applier = new Applier(parts, loop, stateMachine, proposer, stateCheck);
+  const applier = new Applier(parts, loop, proposer, stateCheck);
   const neighbours = new Neighbours(parts, loop);
   const peers = new PeerSelection(parts, loop);
   const bootstrap = new Bootstrap(parts, loop.core, peers, neighbours);
   return {
     // What the Raft paper has: disk, network, writes, reads and snapshots.
-    persister: new Persister(parts, loop, wal, sender),
+    persister: new Persister(parts, loop, sender),
     sender,
     writes,
     proposer,
     proposals,
     applier,
-    reads: new ReadPath(parts, loop, expiry),
-    snapshotter: new Snapshotter(parts, loop, wal, applier, bytesSinceSnapshot),
+    reads: new ReadPath(parts, loop, readGate),
+    snapshotter: new Snapshotter(parts, loop, applier, bytesSinceSnapshot),
     snapshotServer: new SnapshotServer(parts, loop),
     fetcher: new SnapshotFetcher(parts, loop),
     // What the store needs beyond that: a time for items that expire, and listings.
     clusterClock,
     expiry,
+    readGate,
     view,
     // What it takes to operate a cluster.
     neighbours,
     peers,
-    membership: new Membership(parts, loop, meta, neighbours, peers, bootstrap),
+    membership: new Membership(parts, loop, neighbours, peers, bootstrap),
     removal: new Removal(parts, loop),
     memberRequests: new MemberRequests(parts, loop),
     levels: new LevelKeeper(parts, loop),

@@ -13,8 +13,8 @@ import { type Components, listOf } from './components.ts';
  *    entries that it rests on are on disk: those of this step and of all steps before. The core marks such messages as
  *    `sendAfterPersist`, and the persister holds them back. All others are `sendNow`: a leader sends its entries while
  *    its own disk still writes them (§10.2.1), but nothing before its term is there.
- * 2. Install before you apply. A snapshot from the leader replaces the state machine before committed entries are
- *    applied. Otherwise the entries after the snapshot would be applied to a state that lacks those before them.
+ * 2. Install before you apply. A snapshot from the leader replaces the state machine within its step, and entries
+ *    are applied only after the steps. Otherwise they could be applied to a state that lacks those before them.
  *
  * Raft asks for no other order.
  */
@@ -23,25 +23,27 @@ export class EffectHandler implements LoopHandler {
   readonly #loop: Loop;
   readonly #components: Components;
   readonly #all: readonly Events[];
-  /** Those that have one of the two most frequent events. */
-  readonly #mayWait: readonly Events[];
-  readonly #followEntries: readonly Events[];
+  /** `isWaiting` and `entriesApplied` are frequent, so only the components that have these methods are visited. */
+  readonly #withIsWaiting: readonly Events[];
+  readonly #withEntriesApplied: readonly Events[];
   /** What the components were told last. */
   #leader: NodeId = NO_NODE;
   #term = -1;
+  #appliedIndex: number;
 
   constructor(parts: Parts, loop: Loop, components: Components) {
     this.#parts = parts;
     this.#loop = loop;
     this.#components = components;
+    this.#appliedIndex = parts.stateMachine.appliedIndex;
     this.#all = listOf(components);
-    this.#mayWait = this.#all.filter((component) => 'isWaiting' in component);
-    this.#followEntries = this.#all.filter((component) => 'entriesApplied' in component);
+    this.#withIsWaiting = this.#all.filter((component) => 'isWaiting' in component);
+    this.#withEntriesApplied = this.#all.filter((component) => 'entriesApplied' in component);
   }
 
   carryOut(input: ReplicaInput, effects: Effects): void {
-    const { persister, sender, applier, reads } = this.#components;
-    // The network and the disk. Messages leave first, because they have the disks of the others still before them.
+    const { persister, sender } = this.#components;
+    // The network and the disk. Messages leave first: an append has to travel, and then to wait for a disk, too.
     for (const message of effects.sendNow) sender.send(message);
     persister.persist(effects);
     for (const request of effects.readBacks) persister.readBack(request);
@@ -49,10 +51,18 @@ export class EffectHandler implements LoopHandler {
     // News for the components, in any order.
     this.#tellOneComponent(effects);
     this.#noticeLeader();
-    // If the applier gets on, it puts the input `applied`, whose step comes to the last line.
-    applier.applyCommitted();
-    reads.answered(effects);
-    if (input.kind === 'applied') for (const component of this.#followEntries) component.entriesApplied?.();
+  }
+
+  applyCommitted(): void {
+    this.#components.applier.applyCommitted();
+    const { appliedIndex } = this.#parts.stateMachine;
+    if (appliedIndex === this.#appliedIndex) return;
+    this.#appliedIndex = appliedIndex;
+    // The core only needs this to know which entries it may drop.
+    this.#loop.enqueue({ kind: 'applied', index: appliedIndex });
+    for (const component of this.#withEntriesApplied) component.entriesApplied?.();
+    // Batches and reads may have waited for these entries.
+    this.#loop.scheduleTurn();
   }
 
   /** Replaces the state by that of the snapshot up to entry `index`, which `input` brings. */
@@ -66,7 +76,8 @@ export class EffectHandler implements LoopHandler {
   }
 
   #tellOneComponent(effects: Effects): void {
-    const { membership, memberRequests, fetcher, health } = this.#components;
+    const { reads, membership, memberRequests, fetcher, health } = this.#components;
+    reads.answered(effects);
     if (effects.configuration !== null) membership.configurationChanged();
     if (effects.recovered) membership.recovered();
     for (const outcome of effects.memberChanges) memberRequests.answered(outcome);
@@ -86,17 +97,17 @@ export class EffectHandler implements LoopHandler {
     if (isOtherLeader) this.#parts.onLeaderChanged(core.leader, core.term);
   }
 
-  /** In this order, a leader appends the writes of its own clients in the turn in which they came. */
-  endTurn(): boolean {
-    const { writes, proposer, proposals, applier, expiry, reads } = this.#components;
+  endTurn(): void {
+    const { writes, proposer, proposals, reads, readGate, applier } = this.#components;
     const nowMs = this.#parts.clock.monotonicMs();
+    // Each hands on to the next, so a leader appends the writes of its own clients in the turn in which they came.
     writes.endTurn(nowMs);
     proposer.endTurn(nowMs);
     proposals.endTurn();
-    const hasApplied = applier.applySlice();
-    expiry.endTurn();
-    const waitsForReads = reads.endTurn(nowMs);
-    return hasApplied || waitsForReads;
+    // These depend on no order.
+    readGate.endTurn();
+    reads.endTurn(nowMs);
+    applier.endTurn();
   }
 
   sendHeldBack(): void {
@@ -108,7 +119,7 @@ export class EffectHandler implements LoopHandler {
   }
 
   isIdle(): boolean {
-    for (const component of this.#mayWait) if (component.isWaiting?.()) return false;
+    for (const component of this.#withIsWaiting) if (component.isWaiting?.()) return false;
     return true;
   }
 

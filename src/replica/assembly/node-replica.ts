@@ -35,6 +35,14 @@ import { describeStatus } from './status.ts';
  *   clients ─ read ──▶ read-path.ts ──┼─▶ node-loop.ts ─ Raft.step ─▶┼─▶ sender.ts ────▶ peers
  *   peers ─── frames ▶ peer-events.ts ┘                              └─▶ applier.ts ───▶ state machine ─▶ results
  *
+ * Five words here are not in the Raft paper:
+ *
+ * - *batch*: the writes of one node's clients in one turn of the event loop. It becomes one entry.
+ * - *level*: the version of the features that the whole cluster uses. It rises once all nodes are upgraded.
+ * - *rights*: a data directory has them if its votes and acknowledgements count. One that was wiped has none.
+ * - *history*: one cluster from its beginning on, named by a random id. A restored backup begins another.
+ * - *link*: the connection to one peer. It delivers messages in order, or breaks.
+ *
  * In which order to read the folder: docs/architecture.md, "How to read `replica/`".
  */
 export class NodeReplica implements Replica {
@@ -148,7 +156,7 @@ export class NodeReplica implements Replica {
 
   /** The log file has, or no longer has, room to go on. */
   diskFull(full: boolean): void {
-    this.#loop.run(() => this.#loop.put({ kind: 'diskFull', full }));
+    this.#loop.run(() => this.#loop.enqueue({ kind: 'diskFull', full }));
   }
 
   /** The log file has failed, and has reported that. */
@@ -160,7 +168,7 @@ export class NodeReplica implements Replica {
   async handOver(): Promise<void> {
     const { core, outcomes } = this.#loop;
     if (core.leading === null || core.configurations.current.voters.length === 1) return;
-    this.#loop.run(() => this.#loop.put({ kind: 'transferLeadership', to: NO_NODE }));
+    this.#loop.run(() => this.#loop.enqueue({ kind: 'transferLeadership', to: NO_NODE }));
     await outcomes.wait({
       find: () => (core.leader !== NO_NODE && core.leader !== core.id) || undefined,
       timeoutMs: this.#parts.timing.electionTimeoutMs,

@@ -50,27 +50,27 @@ export class PeerEvents implements TransportEvents {
   }
 
   #receiveForCore(message: CoreMessage): void {
-    const { membership, sender, clusterClock, expiry } = this.#components;
+    const { membership, sender, clusterClock, readGate } = this.#components;
     if (message.kind === 'heartbeatReply') {
       sender.heartbeatAnswered(message);
       clusterClock.heartbeatAnswered(message);
     }
     if (!membership.admit(message)) return;
-    if (message.kind === 'readIndex') expiry.putRead(message.from, { kind: 'receive', message });
-    else this.#loop.put({ kind: 'receive', message });
+    if (message.kind === 'readIndex') readGate.pass(message.from, { kind: 'receive', message });
+    else this.#loop.enqueue({ kind: 'receive', message });
   }
 
   onLinkUp(peer: NodeId, clusterId: ClusterId, newestSpoken: number): void {
     this.#loop.run(() => {
       for (const component of listOf(this.#components)) component.linkUp?.(peer, { clusterId, newestSpoken });
-      this.#loop.put({ kind: 'linkUp', peer });
+      this.#loop.enqueue({ kind: 'linkUp', peer });
     });
   }
 
   onLinkLost(peer: NodeId): void {
     this.#loop.run(() => {
       for (const component of listOf(this.#components)) component.linkLost?.(peer);
-      this.#loop.put({ kind: 'linkLost', peer });
+      this.#loop.enqueue({ kind: 'linkLost', peer });
     });
   }
 

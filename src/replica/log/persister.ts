@@ -1,9 +1,9 @@
 import { readEntry } from '../../raft/state/entry.ts';
 import type { Effects, Entry, HardState, Message, ReadBack } from '../../raft/state/types.ts';
-import type { LogBase, Wal } from '../../storage/wal/types.ts';
+import type { LogBase } from '../../storage/wal/types.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
+import type { Changes } from '../parts.ts';
 import type { Sender } from '../peers/sender.ts';
 import { encodeHardState } from './hard-state.ts';
 
@@ -20,15 +20,13 @@ interface Write {
  * Between the core's effects and the log file: writes what must be durable. Once it is, sends the messages that promise
  * it, and tells the core. The log completes writes in order, so a promise never overtakes what it rests on.
  */
-export class Persister extends Component {
-  readonly #wal: Wal;
+export class Persister extends Component<Changes<'wal'>> {
   readonly #sender: Pick<Sender, 'send'>;
   /** Written or waiting to be, oldest first. */
   readonly #pending: Write[] = [];
 
-  constructor(parts: Parts, loop: Loop, wal: Wal, sender: Pick<Sender, 'send'>) {
+  constructor(parts: Changes<'wal'>, loop: Loop, sender: Pick<Sender, 'send'>) {
     super(parts, loop);
-    this.#wal = wal;
     this.#sender = sender;
   }
 
@@ -57,7 +55,7 @@ export class Persister extends Component {
     const last = append.at(-1);
     this.#pending.push({ term: last?.term ?? 0, index: last?.index ?? 0, hardState, messages });
     this.parts.observer?.writing(reset, hardState, append);
-    this.#wal.append({
+    this.parts.wal.append({
       reset,
       hardState: hardState === null ? null : encodeHardState(hardState),
       // If this is not after the last index of the log file, the file is truncated there first.
@@ -84,19 +82,19 @@ export class Persister extends Component {
     if (write === undefined) return;
     const { term, index, hardState, messages } = write;
     for (const message of messages) this.#sender.send(message);
-    this.loop.put({ kind: 'persisted', term, index, hardState });
+    this.loop.enqueue({ kind: 'persisted', term, index, hardState });
   }
 
   /** Reads entries for a lagging follower from the log file, because the core's cache does not hold them any more. */
   readBack({ peer, fromIndex, bytesMax }: ReadBack): void {
     const { log } = this.core;
-    const read = this.#wal.read(fromIndex, log.firstCachedIndex - 1, bytesMax).catch((error) => {
+    const read = this.parts.wal.read(fromIndex, log.firstCachedIndex - 1, bytesMax).catch((error) => {
       // If they were compacted away meanwhile, nobody needs them: the follower gets a snapshot.
       if (fromIndex > log.snapshotIndex) throw error;
       return [];
     });
     this.loop.background(read, (records) =>
-      this.loop.put({ kind: 'readBack', peer, entries: records.map((record) => readEntry(record, 0)) }),
+      this.loop.enqueue({ kind: 'readBack', peer, entries: records.map((record) => readEntry(record, 0)) }),
     );
   }
 }

@@ -6,13 +6,11 @@ import { digestOf, ENTRY_HEADER_BYTES, NO_DIGEST, readEntry } from '../../raft/s
 import { RaftLog } from '../../raft/state/log.ts';
 import { type Configuration, type Entry, type HardState, NO_NODE } from '../../raft/state/types.ts';
 import type { LogBase, RecoverySink } from '../../storage/wal/types.ts';
-import { applyEntry } from './apply-entry.ts';
+import { applyEntry } from '../applying/apply-entry.ts';
 import { EntryMemory } from './entry-memory.ts';
 import { decodeHardState } from './hard-state.ts';
 
-/**
- * The pieces of memory that are used again while the log is read: so many would hold all that the log keeps in memory.
- */
+/** `EntryMemory` divides the log's memory into so many pieces, and uses each again once its entries are applied. */
 const MEMORY_PIECES = 32;
 
 /** The start of a node before it reads its log: its newest snapshot, or an empty state at index 0. */
@@ -32,7 +30,7 @@ export interface Recovered {
   /** Ascending; the first is the base's. */
   readonly configurations: readonly IndexedConfiguration[];
   readonly stateMachine: StateMachine;
-  /** Bytes of all entries that were read after the base, also of those that later ones replaced. */
+  /** Bytes of the entries after the base that are applied already. */
   readonly bytesAfterBase: number;
   /** Where the log file must be reset to begin, before anything else is written to it; null if it need not. */
   readonly logReset: LogBase | null;
@@ -43,12 +41,13 @@ export interface Recovered {
  * term and vote, the configurations, and the state machine as far as the file tells what was committed. The leader
  * tells the rest.
  *
- * The file may begin before the snapshot: that tail is kept for slow followers. The first entry there stands for
- * all before it, since the term of the one before is no longer known.
+ * The file may begin before the snapshot: that tail is kept for slow followers. The log then uses the first entry of
+ * the file as it would use a snapshot, for its index and term only. That entry could not be sent to a follower anyway:
+ * an append names the term of the entry before, which is gone.
  */
 export class LogRecovery implements RecoverySink {
   #log: RaftLog;
-  /** The newest read so far. */
+  /** The newest hard state that was read so far. */
   #hardState: HardState = { term: 0, vote: NO_NODE, commitIndex: 0 };
   readonly #configurations: IndexedConfiguration[];
   #bytesAfterBase = 0;
@@ -88,7 +87,6 @@ export class LogRecovery implements RecoverySink {
 
   onEntry(index: number, bytes: Buffer): void {
     const entry = readEntry(this.#memory.copy(bytes, index, this.#log.firstCachedIndex), 0);
-    if (index > this.#base.index) this.#bytesAfterBase += bytes.length;
     if (this.#beginsAt(index)) this.#beginWith(entry);
     else if (index <= this.#log.lastIndex) this.#replace(entry);
     else this.#append(entry);
@@ -105,7 +103,7 @@ export class LogRecovery implements RecoverySink {
     return !this.#begun || index <= this.#log.snapshotIndex;
   }
 
-  /** The log begins with this entry, which stands for all before it. Before the first entry of all there is none. */
+  /** The log begins behind this entry, as behind a snapshot. Only entry 1 is kept, because none comes before it. */
   #beginWith(entry: Entry): void {
     const { index, term } = entry;
     this.#forgetConfigurationsFrom(index);
@@ -148,7 +146,7 @@ export class LogRecovery implements RecoverySink {
     this.#applyCommitted();
   }
 
-  /** Takes for committed, and applies, what the file and the snapshot say is. */
+  /** Raises the commit index as far as the snapshot and the hard states prove, and applies the entries up to there. */
   #applyCommitted(): void {
     const log = this.#log;
     const base = this.#base;
@@ -162,6 +160,7 @@ export class LogRecovery implements RecoverySink {
       if (entry === undefined) break;
       applyEntry(base.stateMachine, entry);
       log.appliedIndex = entry.index;
+      this.#bytesAfterBase += entry.bytes.length;
     }
     // No follower is linked yet. One that lags gets these entries from the log file.
     log.heldByFollowersTo(log.appliedIndex);

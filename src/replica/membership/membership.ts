@@ -1,9 +1,9 @@
 import { comesFromLeader } from '../../raft/messages.ts';
 import { type ClusterId, type Message, NO_CLUSTER, NO_NODE, type NodeId } from '../../raft/state/types.ts';
-import type { Meta, MetaState } from '../../storage/meta.ts';
+import type { MetaState } from '../../storage/meta.ts';
 import { Component } from '../component.ts';
 import type { Loop, ReplicaInput } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
+import type { Changes } from '../parts.ts';
 import type { LifecycleMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { Bootstrap } from './bootstrap.ts';
@@ -19,11 +19,11 @@ import type { PeerSelection } from './peer-selection.ts';
  *   uninitialized ── first configuration, drawn or told (`Bootstrap`) ──▶ normal
  *        └── heard the leader of an existing cluster ──▶ recovering ── named by a committed configuration ──▶ normal
  */
-export class Membership extends Component {
+export class Membership extends Component<Changes<'meta' | 'transport'>> {
   readonly #neighbours: Neighbours;
   readonly #peers: PeerSelection;
   readonly #bootstrap: Bootstrap;
-  readonly #meta: MetaWriter;
+  readonly #meta = new MetaWriter(this.parts, this.loop);
   /** One of the two arrows from `uninitialized` is, or is being made, durable. No other may be taken any more. */
   #isEntering = false;
   /** What `meta` says, or is about to say; null if it has never said. */
@@ -31,9 +31,8 @@ export class Membership extends Component {
   #announcedAtMs = 0;
 
   constructor(
-    parts: Parts,
+    parts: Changes<'meta' | 'transport'>,
     loop: Loop,
-    meta: Meta,
     neighbours: Neighbours,
     peers: PeerSelection,
     bootstrap: Bootstrap,
@@ -42,7 +41,6 @@ export class Membership extends Component {
     this.#neighbours = neighbours;
     this.#peers = peers;
     this.#bootstrap = bootstrap;
-    this.#meta = new MetaWriter(parts, loop, meta);
   }
 
   /** To be called once other nodes can link with this one. */
@@ -145,7 +143,7 @@ export class Membership extends Component {
   #become(change: Partial<MetaState>, input: ReplicaInput): void {
     this.#meta.write(change, () => {
       if (change.clusterId !== undefined) this.parts.transport.setClusterId(change.clusterId);
-      this.loop.put(input, () => {
+      this.loop.enqueue(input, () => {
         this.configurationChanged();
         this.#announce();
       });

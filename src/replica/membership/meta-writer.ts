@@ -1,24 +1,22 @@
 import { createRateLimitedLog, type RateLimitedLog } from '../../base/logger.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
-import type { Meta, MetaState } from '../../storage/meta.ts';
+import type { MetaState } from '../../storage/meta.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
+import type { Changes } from '../parts.ts';
 
 const WAITS = new Error('disk full: this node cannot record its place in the cluster until space is freed');
 
 /** Writes changes of `meta` in their order. One that finds the disk full is tried again; any other failure is final. */
 export class MetaWriter {
-  readonly #parts: Parts;
+  readonly #parts: Changes<'meta'>;
   readonly #loop: Loop;
-  readonly #meta: Meta;
   readonly #rateLimitedLog: RateLimitedLog;
   /** Oldest first. That one is being written, or waits for another try. */
   readonly #changes: { readonly change: Partial<MetaState>; readonly onDurable: () => void }[] = [];
 
-  constructor(parts: Parts, loop: Loop, meta: Meta) {
+  constructor(parts: Changes<'meta'>, loop: Loop) {
     this.#parts = parts;
     this.#loop = loop;
-    this.#meta = meta;
     this.#rateLimitedLog = createRateLimitedLog(parts.clock, parts.logger);
   }
 
@@ -45,7 +43,7 @@ export class MetaWriter {
   /** Resolves with false if the disk is full. */
   async #persist(change: Partial<MetaState>): Promise<boolean> {
     try {
-      await this.#meta.persist(change);
+      await this.#parts.meta.persist(change);
       return true;
     } catch (error) {
       if (isDiskFull(error)) return false;

@@ -23,7 +23,7 @@ export class MemberRequests extends Component {
     const id = this.#nextId++;
     this.#answers.set(id, null);
     await askLeader(this.loop, {
-      begin: () => this.loop.put({ kind: 'changeMembers', id, change }),
+      begin: () => this.loop.enqueue({ kind: 'changeMembers', id, change }),
       find: () => this.#isCommitted(id) || undefined,
       timeoutMs: this.parts.timing.requestTimeoutMs,
       giveUp(why, text) {

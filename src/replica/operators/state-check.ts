@@ -7,7 +7,7 @@ import type { NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import { LeaderEntry } from '../leader-entry.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
+import type { Changes } from '../parts.ts';
 import type { StateDigestMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { CheckOutcome } from '../replica.ts';
@@ -24,7 +24,11 @@ import { DIVERGED_REMEDY } from './leave-service.ts';
  *   checkpoint entry ─▶ every replica: digest, slice by slice ─▶ compare ─▶ who differs leaves service
  */
 
-/** If a replica has missed a checkpoint, busy with a snapshot, an operator gets another one so much later. */
+/**
+ * A replica that is busy with a snapshot misses a checkpoint. Then another one follows after this share of the
+ * interval, or after `RETRY_MS` if an operator waits.
+ */
+const RETRY_SHARE = 0.1;
 const RETRY_MS = 1_000;
 /**
  * For so long a check waits for the replicas, and for so much longer for
@@ -33,7 +37,7 @@ const RETRY_MS = 1_000;
 const CHECK_MS_MAX = 60_000;
 const CHECK_MS_PER_ITEM = 0.01;
 
-export class StateCheck extends Component {
+export class StateCheck extends Component<Changes<'stateMachine'>> {
   readonly #leaveService: (reason: string) => void;
   /** This replica's own digest while it is computed. */
   #running: StateDigest | null = null;
@@ -48,7 +52,7 @@ export class StateCheck extends Component {
   /** The problem of the present checkpoint that was logged last. */
   #reported = '';
 
-  constructor(parts: Parts, loop: Loop, leaveService: (reason: string) => void) {
+  constructor(parts: Changes<'stateMachine'>, loop: Loop, leaveService: (reason: string) => void) {
     super(parts, loop);
     this.#leaveService = leaveService;
   }
@@ -94,10 +98,11 @@ export class StateCheck extends Component {
   }
 
   #isDue(ageMs: number): boolean {
-    if (ageMs >= this.parts.limits.checkpointIntervalMs) return true;
-    if (this.#requests.size === 0) return false;
-    if ([...this.#requests].some(({ sinceIndex }) => sinceIndex > this.#index)) return true;
-    return ageMs >= RETRY_MS && this.#digests.isMissedByAny(this.core.configurations.current, this.#index);
+    const { checkpointIntervalMs } = this.parts.limits;
+    if (ageMs >= checkpointIntervalMs) return true;
+    for (const { sinceIndex } of this.#requests) if (sinceIndex > this.#index) return true;
+    const retryMs = this.#requests.size > 0 ? RETRY_MS : RETRY_SHARE * checkpointIntervalMs;
+    return ageMs >= retryMs && this.#digests.isMissedByAny(this.core.configurations.current, this.#index);
   }
 
   /** The checkpoint entry at `index` was applied, and nothing after it yet. */

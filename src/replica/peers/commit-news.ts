@@ -6,7 +6,7 @@ import type { Append, Commit, Entry, NodeId } from '../../raft/state/types.ts';
  * Which followers must hear at once how far the log is committed. The others learn it from the next append or heartbeat
  * (docs/why/raft.md, "A commit is told at once to those who wait"). A follower waits if it has proposed an entry,
  * because its clients wait for the result; for every entry that is no data, because it may change what the follower is
- * allowed to do; and for every entry at all while clients follow its store.
+ * allowed to do; and for every entry at all while its clients keep copies of items.
  *
  * To forget a message here is as good as to lose it on the way, so
  * nothing depends on this but the time that a follower waits.
@@ -16,8 +16,8 @@ export class CommitNews {
   readonly #held = new Map<NodeId, Commit>();
   /** By follower: the last entry that it waits for. Absent once it was told that this entry is committed. */
   readonly #awaited = new Map<NodeId, number>();
-  /** Clients follow the stores of these. */
-  readonly #followed = new Set<NodeId>();
+  /** The followers whose clients keep copies of items, with the command `follow`. */
+  readonly #withCopies = new Set<NodeId>();
 
   /** Keeps a message until `take`. */
   hold(message: Commit): void {
@@ -28,14 +28,14 @@ export class CommitNews {
   appended({ to, commitIndex, entries }: Append): void {
     this.#held.delete(to);
     this.#told(to, commitIndex);
-    const awaitsAll = this.#followed.has(to);
+    const awaitsAll = this.#withCopies.has(to);
     for (const entry of entries) if (awaitsAll || isAwaited(entry, to)) this.#awaited.set(to, entry.index);
   }
 
-  /** `peer` says whether clients follow its store. */
-  follow(peer: NodeId, isFollowed: boolean): void {
-    if (isFollowed) this.#followed.add(peer);
-    else this.#followed.delete(peer);
+  /** `peer` says whether its clients keep copies of items. */
+  setHasCopies(peer: NodeId, hasCopies: boolean): void {
+    if (hasCopies) this.#withCopies.add(peer);
+    else this.#withCopies.delete(peer);
   }
 
   /** Removes and returns the message for `peer`, if there is one that it does not know yet. */

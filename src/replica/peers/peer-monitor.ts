@@ -58,16 +58,20 @@ export class PeerMonitor extends Component {
     return asked;
   }
 
-  override leaderChanged(): void {
+  #tellChange(): void {
     this.handler?.changed(this.core.leader, this.core.term);
   }
 
+  override leaderChanged(): void {
+    this.#tellChange();
+  }
+
   override linkUp(): void {
-    this.leaderChanged();
+    this.#tellChange();
   }
 
   override linkLost(): void {
-    this.leaderChanged();
+    this.#tellChange();
   }
 
   receive(peer: NodeId, message: SampleRequest | SampleReply): void {

@@ -52,7 +52,7 @@ export class Sender extends Component {
   }
 
   heartbeatAnswered({ from, isFollowed }: ClockedReply): void {
-    this.#commitNews.follow(from, isFollowed);
+    this.#commitNews.setHasCopies(from, isFollowed);
   }
 
   /** To be called after the appends of a turn were sent: they say what is committed, which may be enough. */

@@ -4,8 +4,8 @@ import type { Failure } from '../failure.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import type { ReadCompletion } from '../replica.ts';
-import type { Expiry } from '../time/expiry.ts';
 import { BatchDelay } from './batch-delay.ts';
+import type { ReadGate } from './read-gate.ts';
 
 /** The reads of one turn. */
 interface Gathered {
@@ -34,9 +34,11 @@ const ID_UPPER_PARTS = 2 ** 20;
  * while one batch is being confirmed form the next one, so the cost of confirming does not grow with their number.
  *
  *   read ─▶ open ─(end of turn)─▶ gathered ─(no batch asked)─▶ asked(id) ─▶ confirmed(index) ─(applied)─▶ readable
+ *                                                             │             ▲
+ *                                       at the leader: read-gate.ts ─▶ raft/reads.ts
  */
 export class ReadPath extends Component {
-  readonly #expiry: Pick<Expiry, 'putRead'>;
+  readonly #gate: Pick<ReadGate, 'pass'>;
   /** The reads of the present turn. */
   #open: ReadCompletion[] = [];
   /** Oldest first, as in every list of turns here. */
@@ -47,9 +49,9 @@ export class ReadPath extends Component {
   /** Its upper part is random, so that an answer to an earlier process of this node fits no read of this one. */
   #nextId = Math.floor(this.parts.random() * ID_UPPER_PARTS) * 2 ** 32 + 1;
 
-  constructor(parts: Parts, loop: Loop, expiry: Pick<Expiry, 'putRead'>) {
+  constructor(parts: Parts, loop: Loop, gate: Pick<ReadGate, 'pass'>) {
     super(parts, loop);
-    this.#expiry = expiry;
+    this.#gate = gate;
   }
 
   override isWaiting(): boolean {
@@ -72,23 +74,19 @@ export class ReadPath extends Component {
     this.#open = [];
   }
 
-  /**
-   * Asks for the next batch if reads wait, none is on its way, and a leader is known. Returns whether the batch waits a
-   * turn for more.
-   */
-  endTurn(nowMs: number): boolean {
+  /** Asks for the next batch if reads wait, none is on its way, and a leader is known. */
+  endTurn(nowMs: number): void {
     this.closeTurn(nowMs);
     const [oldest] = this.#gathered;
-    if (oldest === undefined || this.#asked !== null || this.core.leader === NO_NODE) return false;
-    if (this.#delay.waits(countReads(this.#gathered), nowMs - oldest.cameAtMs)) return true;
-    this.#ask(this.#gathered.splice(0), nowMs);
-    return false;
+    if (oldest === undefined || this.#asked !== null || this.core.leader === NO_NODE) return;
+    if (this.#delay.waits(countReads(this.#gathered), nowMs - oldest.cameAtMs)) this.loop.scheduleTurn();
+    else this.#ask(this.#gathered.splice(0), nowMs);
   }
 
   #ask(turns: Gathered[], nowMs: number): void {
     const id = this.#nextId++;
     this.#asked = { turns, id, againAtMs: nowMs + this.parts.timing.electionTimeoutMs };
-    this.#expiry.putRead(this.parts.nodeId, { kind: 'read', id });
+    this.#gate.pass(this.parts.nodeId, { kind: 'read', id });
   }
 
   /** The core has confirmed or rejected these reads. */

@@ -4,6 +4,7 @@ import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { SnapshotReceiver } from '../../storage/snapshots/types.ts';
 import { Component } from '../component.ts';
 import type { ReplicaInput } from '../node-loop.ts';
+import type { Changes } from '../parts.ts';
 import type { SnapshotGone, SnapshotPieceMessage } from './bulk-wire.ts';
 import { StateLoader } from './state-loader.ts';
 import { Transfer } from './transfer.ts';
@@ -15,7 +16,7 @@ const PAUSE_MS = 1_000;
  * The follower's side of InstallSnapshot (§5.1): fetches the file that the leader offers, verifies it, loads the state
  * from it, and gives that to the core. `#fetch` has these steps in their order. What has arrived survives a lost link.
  */
-export class SnapshotFetcher extends Component {
+export class SnapshotFetcher extends Component<Changes<'snapshots'>> {
   /** The newest transfer. It may be over. */
   #transfer: Transfer | null = null;
   /** Resolves when all transfers are done. They run one after the other, because they may write the same file. */
@@ -44,7 +45,7 @@ export class SnapshotFetcher extends Component {
     const fetched = this.#work.then(() => this.#fetch(transfer));
     this.#work = this.loop.background(fetched, (input) => {
       // The core decides whether it still needs the snapshot.
-      if (input !== null) this.loop.put(input);
+      if (input !== null) this.loop.enqueue(input);
     });
   }
 

@@ -1,6 +1,7 @@
 import type { NodeId } from '../../raft/state/types.ts';
 import type { SnapshotPiece } from '../../storage/snapshots/types.ts';
 import { Component } from '../component.ts';
+import type { Changes } from '../parts.ts';
 import { encodeBulk, type SnapshotRead } from './bulk-wire.ts';
 
 /**
@@ -28,7 +29,7 @@ interface Reader {
  */
 const REQUESTS_WAITING_MAX = 1024;
 
-export class SnapshotServer extends Component {
+export class SnapshotServer extends Component<Changes<'snapshots'>> {
   readonly #stalledMs = STALLED_TIMEOUTS * this.parts.timing.electionTimeoutMs;
   readonly #readers = new Map<NodeId, Reader>();
   /** Resolves when all requests are answered. They take turns: a piece that overtakes another is asked for again. */
@@ -73,7 +74,7 @@ export class SnapshotServer extends Component {
 
   /** A follower that has not asked for long, or for what is gone, is probed again. */
   #stalled(peer: NodeId): void {
-    this.loop.put({ kind: 'snapshotStalled', peer });
+    this.loop.enqueue({ kind: 'snapshotStalled', peer });
   }
 
   #hold(from: NodeId, index: number, term: number, nowMs: number): Reader {

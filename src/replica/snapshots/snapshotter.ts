@@ -1,9 +1,8 @@
 import type { SnapshotInfo } from '../../storage/snapshots/types.ts';
-import type { Wal } from '../../storage/wal/types.ts';
+import type { Applier } from '../applying/applier.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
-import type { Applier } from '../writes/applier.ts';
+import type { Changes } from '../parts.ts';
 import { writeState } from './state-writer.ts';
 
 /**
@@ -31,8 +30,7 @@ const EARLIEST_SHARE = 0.75;
 /** How often the log is compacted: to measure its tail is to look at each entry in it, some thousands. */
 const COMPACTION_INTERVAL_MS = 1000;
 
-export class Snapshotter extends Component {
-  readonly #wal: Pick<Wal, 'compact'>;
+export class Snapshotter extends Component<Changes<'snapshots' | 'stateMachine' | 'wal'>> {
   readonly #applier: Pick<Applier, 'bytesApplied'>;
   /** The snapshot that is being written. */
   #running: Promise<void> | null = null;
@@ -43,14 +41,12 @@ export class Snapshotter extends Component {
 
   /** @param bytesSince the length of the log behind the newest snapshot */
   constructor(
-    parts: Parts,
+    parts: Changes<'snapshots' | 'stateMachine' | 'wal'>,
     loop: Loop,
-    wal: Pick<Wal, 'compact'>,
     applier: Pick<Applier, 'bytesApplied'>,
     bytesSince: number,
   ) {
     super(parts, loop);
-    this.#wal = wal;
     this.#applier = applier;
     this.#bytesAtSnapshot = -bytesSince;
   }
@@ -87,8 +83,8 @@ export class Snapshotter extends Component {
     const newest = snapshots.newest?.index ?? 0;
     const isDone = newest <= this.core.log.snapshotIndex;
     const index = isDone ? newest : Math.min(newest, wal.indexBehind(limits.logTailBytes));
-    this.loop.put({ kind: 'compact', index }, () => {
-      this.#wal.compact(this.core.log.snapshotIndex, this.#thresholdBytes()).catch((error) => this.loop.fail(error));
+    this.loop.enqueue({ kind: 'compact', index }, () => {
+      wal.compact(this.core.log.snapshotIndex, this.#thresholdBytes()).catch((error) => this.loop.fail(error));
     });
   }
 
@@ -160,7 +156,7 @@ export class Snapshotter extends Component {
     metrics.snapshots.recordMs(tookMs);
     logger.info({ index, bytes: byteLength, tookMs }, 'took a snapshot');
     this.#bytesAtSnapshot = bytesAtBegin;
-    this.loop.put({ kind: 'snapshotStored', index, term });
+    this.loop.enqueue({ kind: 'snapshotStored', index, term });
     this.#compact();
   }
 

@@ -2,7 +2,7 @@ import { encodeConfiguration } from '../../raft/state/configuration.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { SnapshotInfo, SnapshotWriter } from '../../storage/snapshots/types.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
+import type { Changes } from '../parts.ts';
 
 /** Nothing was promised of a snapshot that is not finished, so a full disk does not end the node. */
 export type WriteOutcome = SnapshotInfo | 'abandoned' | 'diskFull';
@@ -11,7 +11,11 @@ export type WriteOutcome = SnapshotInfo | 'abandoned' | 'diskFull';
  * Writes a snapshot of the state as it is at this call, one chunk in each turn. No entry may be applied in part now.
  * All that it needs of the core, it takes before it waits for the first time.
  */
-export async function writeState(parts: Parts, loop: Loop, isWanted: () => boolean): Promise<WriteOutcome> {
+export async function writeState(
+  parts: Changes<'snapshots' | 'stateMachine'>,
+  loop: Loop,
+  isWanted: () => boolean,
+): Promise<WriteOutcome> {
   const { stateMachine, snapshots, observer, limits } = parts;
   const { log, configurations } = loop.core;
   const index = stateMachine.appliedIndex;

@@ -42,7 +42,7 @@ export class LeaderBalancer extends Component {
 
   override timePassed(nowMs: number): void {
     const to = acceptsProposals(this.core) ? this.#successor(nowMs) : NO_NODE;
-    if (to !== NO_NODE) this.loop.put({ kind: 'transferLeadership', to });
+    if (to !== NO_NODE) this.loop.enqueue({ kind: 'transferLeadership', to });
   }
 
   /** The node that should lead instead of this one, or `NO_NODE`. */

@@ -12,7 +12,8 @@ import type { LeaderBalancer } from './leader-balancer.ts';
 
 /**
  * The batches that a leader has received, from its own proposer and those of the others, until it appends them to its
- * log at the end of the turn.
+ * log at the end of the turn. It writes the cluster's time into each, so they also wait while a new leader does not
+ * know the clocks of a majority yet (`ClusterClock`).
  *
  * Proposers send batches again to a new leader and over a new link (`Proposer`), so a batch may be in the log
  * already. The session table of the state machine skips each copy, but copies must not fill the log. Suppose that the
@@ -93,7 +94,7 @@ export class ProposalQueue extends Component {
     if (timeMs === null) return;
     const batches = this.#take(timeMs, roomBytes);
     if (batches.length === 0) return;
-    this.loop.put({ kind: 'propose', batches }, ({ proposalRefused }) => {
+    this.loop.enqueue({ kind: 'propose', batches }, ({ proposalRefused }) => {
       // Their proposers would not send them again in this term.
       if (proposalRefused && core.leading !== null) this.#batches = [...batches, ...this.#batches];
     });

@@ -21,8 +21,6 @@ type Session =
 interface OpenSession {
   readonly kind: 'open';
   readonly id: number;
-  /** The sequence of the oldest batch that is not applied. The others follow without gaps. */
-  oldestSequence: number;
   /** The present leader was sent every batch up to this sequence. */
   sentUpTo: number;
   /** No batch after this one has reached a log. */
@@ -31,7 +29,7 @@ interface OpenSession {
 
 /**
  * Has each batch of `WritePath` applied exactly once, as long as this process runs (§6.3; docs/why/raft.md, "Why a
- * write takes effect once"). All that a node remembers for this is here.
+ * write takes effect once").
  *
  * - *At most once:* this process registers a session and numbers its batches within it. The state machine applies a
  *   batch only if it has the next number of a session that has not ended (`kv/sessions.ts`), so copies have no effect.
@@ -96,9 +94,8 @@ export class Proposer extends Component {
   }
 
   #sendBatches(session: OpenSession): void {
-    let sequence = Math.max(session.sentUpTo + 1, session.oldestSequence);
-    while (this.#writes.batch(sequence - session.oldestSequence)?.send(session.id, sequence, this.#send))
-      session.sentUpTo = sequence++;
+    let sequence = Math.max(session.sentUpTo + 1, this.#writes.oldestSequence);
+    while (this.#writes.batchNumbered(sequence)?.send(session.id, sequence, this.#send)) session.sentUpTo = sequence++;
     session.everSentUpTo = Math.max(session.everSentUpTo, session.sentUpTo);
   }
 
@@ -115,11 +112,12 @@ export class Proposer extends Component {
     const session = this.#session;
     if (entry.kind !== 'data' || session.kind !== 'open') return null;
     const { proposer, sessionId, sequence } = readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES);
-    if (proposer !== this.parts.nodeId || sessionId !== session.id || sequence !== session.oldestSequence) return null;
+    const isNext = sequence === this.#writes.oldestSequence;
+    if (proposer !== this.parts.nodeId || sessionId !== session.id || !isNext) return null;
     // Without TLS, another process can write under the id of this node, and use up a number of its session.
     session.everSentUpTo = Math.max(session.everSentUpTo, sequence);
-    const batch = this.#writes.batch(0) ?? null;
-    if (batch === null) session.oldestSequence++;
+    const batch = this.#writes.batchNumbered(sequence) ?? null;
+    if (batch === null) this.#writes.removeUpTo(sequence);
     return batch;
   }
 
@@ -127,17 +125,17 @@ export class Proposer extends Component {
   endApplying(entry: Entry, own: OwnBatch | null, outcome: ApplyOutcome): void {
     const { nodeId, metrics } = this.parts;
     if (outcome === 'registered' && readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES).proposer === nodeId)
-      this.#followSession();
+      this.#adoptSession();
     const session = this.#session;
     if (own === null || session.kind !== 'open') return;
+    const sequence = this.#writes.oldestSequence;
     // `aboveLevel` is no fault of this node: without TLS, another process can write such a batch under its id.
     if (outcome !== 'applied' && outcome !== 'aboveLevel') {
-      const batch = `batch ${session.oldestSequence} of this node, session ${session.id},`;
+      const batch = `batch ${sequence} of this node, session ${session.id},`;
       throw new RaftkvError('INVARIANT_BROKEN', `${batch} was not applied: ${outcome}`);
     }
     metrics.clientBatchApplied(own.acceptedAtMs, own.answered, entry.bytes.length);
-    session.oldestSequence++;
-    this.#writes.removeOldest();
+    this.#writes.removeUpTo(sequence);
   }
 
   /**
@@ -151,28 +149,26 @@ export class Proposer extends Component {
     const session = this.#session;
     if (row !== undefined && session.kind === 'open') {
       const overtakenUpTo = row.sessionId === session.id ? row.lastSequence : session.everSentUpTo;
-      const overtaken = Math.min(overtakenUpTo + 1 - session.oldestSequence, this.#writes.unapplied);
-      for (let i = 0; i < overtaken; i++) metrics.writesOvertaken += this.#writes.removeOldest();
-      session.oldestSequence = Math.max(session.oldestSequence, overtakenUpTo + 1);
+      metrics.writesOvertaken += this.#writes.removeUpTo(overtakenUpTo);
     }
-    this.#followSession();
+    this.#adoptSession();
   }
 
   /**
-   * Follows this node's row in the session table, which names the incarnation that has registered last
+   * Goes by this node's row in the session table, which names the incarnation that has registered last
    * (docs/why/raft.md, "A session begins with an entry of the log"). If that is another one, two processes may run as
    * this node. Then this one registers again after a pause, so that each has the session for a while, and the log does
    * not fill with registrations.
    */
-  #followSession(): void {
+  #adoptSession(): void {
     const { stateMachine, nodeId, incarnation, clock, timing } = this.parts;
     const row = stateMachine.session(nodeId);
     const before = this.#session;
     if (row === undefined || row.sessionId === this.sessionId) return;
     if (before.kind === 'open') this.#rateLimitedLog.warn('session', superseded(nodeId), { sessionId: before.id });
     if (row.incarnation === incarnation) {
-      const oldestSequence = row.lastSequence + 1;
-      this.#session = { kind: 'open', id: row.sessionId, oldestSequence, sentUpTo: 0, everSentUpTo: 0 };
+      this.#writes.numberFrom(row.lastSequence + 1);
+      this.#session = { kind: 'open', id: row.sessionId, sentUpTo: 0, everSentUpTo: 0 };
     } else if (before.kind !== 'none') {
       this.#session = { kind: 'none', registerAtMs: clock.monotonicMs() + timing.electionTimeoutMs };
     }

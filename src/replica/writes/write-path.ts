@@ -8,7 +8,7 @@ import { OwnBatch } from './own-batch.ts';
 import { Queue } from './queue.ts';
 
 /**
- * Keeps the writes of this node's clients, in batches, until they are applied. It knows nothing of leaders and
+ * Keeps the writes of this node's clients, in numbered batches, until they are applied. It knows nothing of leaders and
  * sessions; `Proposer` does, and knows nothing of clients.
  *
  *   client ─▶ write-path.ts ─▶ proposer.ts ─▶ leader: proposal-queue.ts ─▶ log ─ committed ─▶ each node: applier.ts
@@ -20,6 +20,8 @@ import { Queue } from './queue.ts';
 export class WritePath extends Component {
   /** Commands that were accepted, and are neither applied nor failed. */
   pendingCommands = 0;
+  /** The number of the oldest batch that is not applied. The others follow without gaps. */
+  #oldestSequence = 1;
   /** The open batch: its commands, and one completion for each. */
   readonly #builder = new BatchBuilder(ENTRY_HEADER_BYTES);
   #completions: WriteCompletion[] = [];
@@ -73,11 +75,33 @@ export class WritePath extends Component {
     return this.#batches.at(position);
   }
 
+  get oldestSequence(): number {
+    return this.#oldestSequence;
+  }
+
+  batchNumbered(sequence: number): OwnBatch | undefined {
+    return this.#batches.at(sequence - this.#oldestSequence);
+  }
+
+  /** A new session begins. The batches that are not applied get its numbers, from this one on. */
+  numberFrom(sequence: number): void {
+    this.#oldestSequence = sequence;
+  }
+
   /**
-   * Forgets the oldest batch, whose commands nearly always have their results. The others will never get one: a
-   * snapshot has overtaken them, or another process has written fewer in their place. Returns how many they are.
+   * The numbers up to `sequence` are used up, so their batches go. Their commands nearly always have their results. The
+   * others will never get one: a snapshot has overtaken them, or another process has written fewer in their place.
+   * Returns how many of those there are.
    */
-  removeOldest(): number {
+  removeUpTo(sequence: number): number {
+    let unanswered = 0;
+    for (let left = Math.min(sequence + 1 - this.#oldestSequence, this.unapplied); left > 0; left--)
+      unanswered += this.#removeOldest();
+    this.#oldestSequence = Math.max(this.#oldestSequence, sequence + 1);
+    return unanswered;
+  }
+
+  #removeOldest(): number {
     const batch = this.#batches.shift();
     if (batch === undefined) return 0;
     this.#batchesBytes -= batch.byteLength;
@@ -110,7 +134,7 @@ export class WritePath extends Component {
   override replicaEnded(failure: Failure): void {
     this.endTurn(0);
     this.#failOlderThan(Number.POSITIVE_INFINITY, failure);
-    while (this.unapplied > 0) this.removeOldest();
+    while (this.unapplied > 0) this.#removeOldest();
     for (const goOn of this.#waitingForRoom.splice(0)) goOn();
   }
 

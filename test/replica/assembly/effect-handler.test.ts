@@ -14,6 +14,7 @@ describe('the effects of a step', () => {
   /** What the components were told, in this order. */
   let events: string[];
   let handler: EffectHandler;
+  let stateMachine: StateMachine;
 
   beforeEach(() => {
     events = [];
@@ -24,14 +25,20 @@ describe('the effects of a step', () => {
       applier: { applyCommitted: says('apply'), install: says('install') },
       other: { snapshotInstalled: says('installed'), entriesApplied: says('applied'), leaderChanged: says('leader') },
     } as unknown as Components;
-    handler = new EffectHandler(partsOf({ onLeaderChanged() {} }), loopOf(raftOf(2).core), components);
+    stateMachine = new StateMachine();
+    const loop = loopOf(raftOf(2).core, {
+      enqueue: ({ kind }) => events.push(`input ${kind}`),
+      scheduleTurn: says('turn'),
+    });
+    handler = new EffectHandler(partsOf({ stateMachine, onLeaderChanged() {} }), loop, components);
     handler.carryOut({ kind: 'tick' }, emptyEffects());
     events = [];
   });
 
   it('tell the components of nothing that is as it was', () => {
     handler.carryOut({ kind: 'tick' }, emptyEffects());
-    expect(events).toEqual(['persist', 'apply', 'answer reads']);
+    handler.applyCommitted();
+    expect(events).toEqual(['persist', 'answer reads', 'apply']);
   });
 
   it('install a snapshot before anything is applied, and answer reads after that', () => {
@@ -39,12 +46,14 @@ describe('the effects of a step', () => {
     const state = new StateMachine();
     const input: ReplicaInput = { kind: 'snapshotReceived', index: 9, term: 2, configuration, logDigest: 0, state };
     handler.carryOut(input, { ...emptyEffects(), install: INSTALL, reads: [{ id: 1, index: 9 }] });
-    expect(events).toEqual(['persist', 'install', 'installed', 'apply', 'answer reads']);
+    expect(events).toEqual(['persist', 'install', 'installed', 'answer reads']);
   });
 
-  it('tell the components of applied entries when the core knows of them', () => {
-    handler.carryOut({ kind: 'applied', index: 9 }, emptyEffects());
-    expect(events.at(-1)).toBe('applied');
+  it('tell the core and the components of applied entries, once', () => {
+    stateMachine.appliedIndex = 9;
+    handler.applyCommitted();
+    handler.applyCommitted();
+    expect(events).toEqual(['apply', 'input applied', 'applied', 'turn', 'apply']);
   });
 
   it('can install no snapshot without its state', () => {

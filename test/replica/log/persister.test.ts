@@ -27,8 +27,8 @@ function setUp() {
   const wal = new FakeWal();
   /** What was sent, and what the core was told, in this order. */
   const events: (Message | ReplicaInput)[] = [];
-  const loop = loopOf(coreOf(1), { put: (input) => events.push(input) });
-  const persister = new Persister(partsOf({ wal }), loop, wal, { send: (message) => events.push(message) });
+  const loop = loopOf(coreOf(1), { enqueue: (input) => events.push(input) });
+  const persister = new Persister(partsOf({ wal }), loop, { send: (message) => events.push(message) });
   return { wal, events, persister };
 }
 

@@ -234,7 +234,7 @@ describe('recovery behind a snapshot', () => {
       '7@1',
       undefined,
     ]);
-    expect(recovered.bytesAfterBase).toBe(entries(6, 8).reduce((sum, { bytes }) => sum + bytes.length, 0));
+    expect(recovered.bytesAfterBase).toBe(entries(6, 7).reduce((sum, { bytes }) => sum + bytes.length, 0));
   });
 
   it('keeps a whole log from its first entry on', () => {

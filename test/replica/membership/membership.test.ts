@@ -172,7 +172,7 @@ describe('the membership of a node', () => {
       onRemoved: () => removals++,
     });
     const loop = loopOf(core, {
-      put(input: Input, afterwards) {
+      enqueue(input: Input, afterwards) {
         stepped.push(input);
         if (input.kind === 'lifecycle') core.rights.lifecycle = input.lifecycle;
         if (input.kind === 'begin') core.rights.lifecycle = 'normal';
@@ -184,7 +184,7 @@ describe('the membership of a node', () => {
     neighbours = new Neighbours(parts, loop);
     peers = new PeerSelection(parts, loop);
     const bootstrap = new Bootstrap(parts, core, peers, neighbours);
-    membership = new Membership(parts, loop, parts.meta, neighbours, peers, bootstrap);
+    membership = new Membership(parts, loop, neighbours, peers, bootstrap);
     removal = new Removal(parts, loop);
     health = new HealthReporter(parts, loop, bootstrap, neighbours);
     membership.listen();

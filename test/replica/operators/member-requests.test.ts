@@ -28,7 +28,7 @@ describe('questions about members', () => {
     stepped = [];
     outcomes = [];
     const parts = partsOf({ clock: clock.forProcess(() => true), timing: { requestTimeoutMs: TIMEOUT_MS } });
-    loop = loopOf(core, { put: (input) => stepped.push(input), outcomes: new Outcomes(parts.clock) });
+    loop = loopOf(core, { enqueue: (input) => stepped.push(input), outcomes: new Outcomes(parts.clock) });
     requests = new MemberRequests(parts, loop);
   });
 

@@ -188,6 +188,18 @@ describe('a check of the states', () => {
     expect(nodes.map((node) => node.digest)).toEqual([digest, digest, digest]);
   });
 
+  it('comes again by itself, long before its time, if a replica was busy with a snapshot', async () => {
+    const cluster = await start();
+    const victim = follower(cluster);
+    flip(cluster, victim);
+    const snapshot = cluster.replica(victim).stateMachine.beginSnapshot();
+    await cluster.run(INTERVAL_MS);
+    expect(problemOf(cluster, victim)).toBe('');
+    snapshot.close();
+    await cluster.run(INTERVAL_MS / 5);
+    expect(problemOf(cluster, victim)).toMatch(/but a majority/);
+  });
+
   it('gets a digest that was lost with a link over the next one', async () => {
     const cluster = await start();
     const leader = cluster.leader();

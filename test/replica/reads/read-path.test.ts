@@ -17,11 +17,11 @@ describe('batches of reads', () => {
     const core = coreOf(2);
     core.leader = 1;
     const loop = loopOf(core, {
-      put: (input) => void (input.kind === 'read' && asked.push(input.id)),
+      enqueue: (input) => void (input.kind === 'read' && asked.push(input.id)),
     });
     const timing = { electionTimeoutMs: ELECTION_TIMEOUT_MS, requestTimeoutMs: 1000 };
     reads = new ReadPath(partsOf({ random: () => random, timing, stateMachine }), loop, {
-      putRead: (_, input) => loop.put(input),
+      pass: (_, input) => loop.enqueue(input),
     });
   }
 

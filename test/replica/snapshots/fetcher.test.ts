@@ -92,7 +92,7 @@ describe('fetching a snapshot', () => {
       },
     });
     loop = loopOf(core, {
-      put(input) {
+      enqueue(input) {
         if (input.kind === 'snapshotReceived') loaded.push(`${input.index}@${input.term} ${input.state.hash()}`);
       },
       fail: (error) => fatal.push(error),

@@ -65,7 +65,7 @@ describe('serving a snapshot', () => {
       transport: { sendBulk: (to, frame) => sent.push({ to, message: decodeBulk(Buffer.concat(frame), 1) }) > 0 },
     });
     loop = loopOf({ leading: { progress } } as unknown as Core, {
-      put(input) {
+      enqueue(input) {
         if (input.kind === 'snapshotStalled') stalled.push(input.peer);
       },
       fail(error) {

@@ -114,7 +114,7 @@ it('an item that is due soon after another is gone in time, although timers go o
   const log = { lastIndex: 0 };
   const loop = loopOf({ log, leading: { transfer: null } } as unknown as Core, {
     after: clock.after,
-    put(_, afterwards) {
+    enqueue(_, afterwards) {
       log.lastIndex++;
       afterwards?.(emptyEffects());
       stateMachine.appliedIndex = log.lastIndex;

@@ -5,8 +5,8 @@ import { StateMachine } from '../../../src/kv/state-machine.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import { RaftLog } from '../../../src/raft/state/log.ts';
+import { Applier } from '../../../src/replica/applying/applier.ts';
 import type { Proposal } from '../../../src/replica/peers/messages.ts';
-import { Applier } from '../../../src/replica/writes/applier.ts';
 import { Proposer } from '../../../src/replica/writes/proposer.ts';
 import { WritePath } from '../../../src/replica/writes/write-path.ts';
 import { seededRandom } from '../../support/random.ts';
@@ -79,7 +79,7 @@ class Process {
     const loop = loopOf(this.#core);
     this.writes = new WritePath(parts, loop);
     this.proposer = new Proposer(parts, loop, this.writes, { add() {} });
-    this.#applier = new Applier(parts, loop, parts.stateMachine, this.proposer, { checkpointApplied() {} });
+    this.#applier = new Applier(parts, loop, this.proposer, { checkpointApplied() {} });
     this.follow();
   }
 

@@ -14,11 +14,11 @@ describe('leadership follows the writes', () => {
 
   beforeEach(() => {
     nowMs = 1000;
-    const put = (input: ReplicaInput) => {
+    const enqueue = (input: ReplicaInput) => {
       if (input.kind === 'transferLeadership') successor = input.to;
     };
     const core = Object.assign(coreOf(1), { leading: { transfer: null } as Leadership });
-    balancer = new LeaderBalancer(partsOf({ clock: { monotonicMs: () => nowMs } }), loopOf(core, { put }));
+    balancer = new LeaderBalancer(partsOf({ clock: { monotonicMs: () => nowMs } }), loopOf(core, { enqueue }));
     balancer.leaderChanged();
   });
 

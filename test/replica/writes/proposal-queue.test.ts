@@ -33,7 +33,7 @@ describe('proposals to a leader', () => {
     counted = [];
     proposalRefused = false;
     const loop = loopOf(core, {
-      put(input, afterwards) {
+      enqueue(input, afterwards) {
         if (input.kind === 'propose' && !proposalRefused) appended.push(...input.batches);
         afterwards?.({ ...emptyEffects(), proposalRefused });
       },

@@ -41,7 +41,7 @@ describe('the writes of a node', () => {
   /** Completes the oldest batch, whose command is `stored`. */
   function completeOldest(): void {
     writes.batch(0)?.result(0, 'stored', null, '');
-    writes.removeOldest();
+    writes.removeUpTo(writes.oldestSequence);
   }
 
   /** The time of what was accepted up to `acceptedAtMs` is up. */
@@ -94,7 +94,7 @@ describe('the writes of a node', () => {
     const later = addBatch();
     writes.batch(0)?.result(0, 'stored', null, '');
     writes.batch(0)?.result(1, 'number', null, '42');
-    writes.removeOldest();
+    writes.removeUpTo(writes.oldestSequence);
     expect(requests.map(({ outcomes }) => outcomes)).toEqual([['stored'], ['42']]);
     expect(later.outcomes).toEqual([]);
     completeOldest();

@@ -115,8 +115,8 @@ await file.moveTo(info.path);`,
     within: 'writeState',
     find: 'if (chunk === null) return',
     replace: `if (chunk === null) loop.run(() => {
-  loop.put({ kind: 'snapshotStored', index, term });
-  loop.put({ kind: 'compact', index });
+  loop.enqueue({ kind: 'snapshotStored', index, term });
+  loop.enqueue({ kind: 'compact', index });
   void (parts.wal as unknown as { compact(index: number): unknown }).compact(index);
 });
 if (chunk === null) return`,
@@ -264,7 +264,7 @@ acknowledge(core, from, snapshotIndex);`,
     file: 'replica/assembly/effect-handler.ts',
     within: 'carryOut',
     find: 'if (effects.install !== null)',
-    replace: 'applier.applyCommitted(); if (effects.install !== null)',
+    replace: 'this.applyCommitted(); if (effects.install !== null)',
   },
   {
     name: 'overtaken-never-completed',

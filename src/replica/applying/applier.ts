@@ -3,21 +3,24 @@ import type { ApplyOutcome, Pace } from '../../kv/operations/operations.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import type { Entry } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
-import { applyEntry } from '../log/apply-entry.ts';
-import { CommittedEntries } from '../log/committed-entries.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
-import type { OwnBatch } from './own-batch.ts';
-import type { Proposer } from './proposer.ts';
+import type { Changes } from '../parts.ts';
+import type { OwnBatch } from '../writes/own-batch.ts';
+import type { Proposer } from '../writes/proposer.ts';
+import { applyEntry } from './apply-entry.ts';
+import { CommittedEntries } from './committed-entries.ts';
 
 /**
  * Applies committed entries to the state machine, in order, each once.
  *
- *   log/committed-entries.ts ──▶ state machine ──▶ results to this node's own clients
+ *   committed-entries.ts ──▶ apply-entry.ts ──▶ state machine ──▶ results to this node's own clients
  *
- * The work is done in slices, and the event loop gets its turn after each. A slice
- * may end within an entry. Then reads see that some of its commands have taken
- * effect, but `appliedIndex`, snapshots and digests are those of whole entries.
+ * The loop calls `applyCommitted` in each action, once the core has taken all inputs. That applies one *slice*: all
+ * that is committed, or as much as fits into some milliseconds. In that case the applier rests until the turn is over,
+ * so that heartbeats and other clients get through during a long catch-up.
+ *
+ * A slice may end within an entry. Then reads see that some of its commands have taken effect, but `appliedIndex`,
+ * snapshots and digests are those of whole entries.
  */
 
 /** A slice may take so many times `longWorkMs`. It gets more than other long work, because clients wait for it. */
@@ -34,74 +37,57 @@ interface PartialEntry {
   readonly own: OwnBatch | null;
 }
 
-export class Applier extends Component implements Pace {
+export class Applier extends Component<Changes<'stateMachine'>> implements Pace {
   /** Bytes of the entries that were applied since the start. */
   bytesApplied = 0;
   readonly stepBytes = this.parts.limits.applyStepBytes;
-  readonly #stateMachine: StateMachine;
   readonly #proposer: Proposer;
   readonly #checkpoints: CheckpointListener;
-  readonly #entries = new CommittedEntries(this.parts, this.loop, () => this.applySlice());
+  readonly #entries = new CommittedEntries(this.parts, this.loop);
   #sliceBeganMs = 0;
-  /** The last slice ended before its work. The rest waits for the end of the turn. */
-  #isSliced = false;
+  #restsUntilEndOfTurn = false;
   /** The entry that is partly applied. */
   #partial: PartialEntry | null = null;
 
-  constructor(
-    parts: Parts,
-    loop: Loop,
-    stateMachine: StateMachine,
-    proposer: Proposer,
-    checkpoints: CheckpointListener,
-  ) {
+  constructor(parts: Changes<'stateMachine'>, loop: Loop, proposer: Proposer, checkpoints: CheckpointListener) {
     super(parts, loop);
-    this.#stateMachine = stateMachine;
     this.#proposer = proposer;
     this.#checkpoints = checkpoints;
   }
 
   get #appliedIndex(): number {
-    return this.#stateMachine.appliedIndex;
+    return this.parts.stateMachine.appliedIndex;
   }
 
-  /**
-   * To be called after each step of the core. Applies a slice if there is anything to apply, unless an earlier slice
-   * has ended before its work: the rest waits for the end of the turn. Otherwise a long catch-up would be one turn.
-   */
   applyCommitted(): void {
-    if (!this.#isSliced) this.applySlice();
-  }
-
-  /**
-   * Applies committed entries until none is left or the slice is over, and tells the core; `entriesApplied` follows
-   * that. To be called at the end of each turn, too. Returns whether it has applied anything.
-   */
-  applySlice(): boolean {
-    if (this.#entries.isReading || this.#appliedIndex === this.core.log.commitIndex) return false;
-    const from = this.#appliedIndex;
+    if (this.#restsUntilEndOfTurn || this.#appliedIndex === this.core.log.commitIndex) return;
     this.#sliceBeganMs = this.parts.clock.monotonicMs();
-    // An entry that goes on after a pause keeps its beginning, so its measured time includes the pause.
-    if (this.#partial === null) this.parts.metrics.beginApplying();
-    this.#isSliced = this.#applyUntilOver();
-    if (this.#appliedIndex > from) this.loop.put({ kind: 'applied', index: this.#appliedIndex });
-    return true;
+    this.#restsUntilEndOfTurn = this.#partial === null ? this.#applyNewEntries() : this.#goOnWith(this.#partial);
+    if (this.#restsUntilEndOfTurn) this.loop.scheduleTurn();
   }
 
+  endTurn(): void {
+    this.#restsUntilEndOfTurn = false;
+  }
+
+  /** Whether the time of this slice is up. The state machine asks between commands. */
   isOver(): boolean {
     return this.parts.clock.monotonicMs() - this.#sliceBeganMs >= APPLY_SHARE * this.parts.limits.longWorkMs;
   }
 
-  /** Returns whether the slice has ended before its work. */
-  #applyUntilOver(): boolean {
+  /**
+   * The rest of an entry has a slice to itself. Otherwise slices might always end within an entry, and a snapshot,
+   * which needs a moment between two entries, could never begin. Returns whether committed entries are left.
+   */
+  #goOnWith({ entry, own }: PartialEntry): boolean {
+    this.#pauseOrFinish(entry, own, this.parts.stateMachine.resume(this));
+    return this.#appliedIndex < this.core.log.commitIndex;
+  }
+
+  /** Returns whether the time was up before all were applied. */
+  #applyNewEntries(): boolean {
     const { log } = this.core;
-    if (this.#partial !== null) {
-      // The slice ends here even if there is time left. Otherwise slices
-      // might always end within an entry, and no snapshot could begin.
-      const { entry, own } = this.#partial;
-      this.#pauseOrFinish(entry, own, this.#stateMachine.resume(this));
-      return this.#appliedIndex < log.commitIndex;
-    }
+    this.parts.metrics.beginApplying();
     while (this.#appliedIndex < log.commitIndex) {
       const entry = this.#entries.next();
       if (entry === undefined) return false;
@@ -113,12 +99,10 @@ export class Applier extends Component implements Pace {
 
   /** Replaces the state by that of a snapshot from the leader. */
   install(state: StateMachine): void {
-    this.#stateMachine.adopt(state);
+    this.parts.stateMachine.adopt(state);
     this.parts.observer?.installed(state.appliedIndex);
     this.#partial = null;
     this.#entries.forget();
-    this.#isSliced = false;
-    this.loop.put({ kind: 'applied', index: this.#appliedIndex });
   }
 
   #apply(entry: Entry): void {
@@ -129,7 +113,7 @@ export class Applier extends Component implements Pace {
       );
     }
     const own = this.#proposer.beginApplying(entry);
-    this.#pauseOrFinish(entry, own, applyEntry(this.#stateMachine, entry, own, this));
+    this.#pauseOrFinish(entry, own, applyEntry(this.parts.stateMachine, entry, own, this));
   }
 
   #pauseOrFinish(entry: Entry, own: OwnBatch | null, outcome: ApplyOutcome): void {

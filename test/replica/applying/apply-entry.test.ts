@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { checkpointBatch } from '../../../src/kv/operations/batch.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { ENTRY_HEADER_BYTES, levelPayload, sealEntry } from '../../../src/raft/state/entry.ts';
-import { applyEntry } from '../../../src/replica/log/apply-entry.ts';
+import { applyEntry } from '../../../src/replica/applying/apply-entry.ts';
 import { batchOf, beginSession } from '../support.ts';
 
 describe('an entry that is applied', () => {

@@ -5,9 +5,8 @@ import { StateMachine } from '../../../src/kv/state-machine.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import { RaftLog } from '../../../src/raft/state/log.ts';
+import { APPLY_SHARE, Applier } from '../../../src/replica/applying/applier.ts';
 import type { ReplicaMetrics } from '../../../src/replica/metrics.ts';
-import type { ReplicaInput } from '../../../src/replica/node-loop.ts';
-import { APPLY_SHARE, Applier } from '../../../src/replica/writes/applier.ts';
 import { Proposer } from '../../../src/replica/writes/proposer.ts';
 import { WritePath } from '../../../src/replica/writes/write-path.ts';
 import { commandOf } from '../../support/write-command.ts';
@@ -42,8 +41,8 @@ describe('the applier', () => {
   /** One later each time that the applier looks. */
   let nowMs: number;
   let metrics: ReplicaMetrics;
-  /** What the core was told: indexes up to which entries are applied. */
-  let applied: number[];
+  /** How often the applier has asked for another turn, or a write for its own. */
+  let turns: number;
   let applier: Applier;
   /** How much time passes each time that the applier looks whether its slice is over. */
   let lookMs: number;
@@ -63,14 +62,13 @@ describe('the applier', () => {
     lookMs = 0;
     let sliceMs = 0;
     const clock = { monotonicMs: () => (sliceMs += lookMs) };
-    applied = [];
+    turns = 0;
     const loop = loopOf({ log, leader: SELF, rights: { lifecycle: 'normal' } } as Core, {
-      put(input: ReplicaInput) {
-        if (input.kind === 'applied') applied.push(input.index);
-      },
+      scheduleTurn: () => void turns++,
       run(action: () => void) {
         try {
           action();
+          applier.applyCommitted();
         } catch (error) {
           fatal.push(error);
         }
@@ -82,17 +80,21 @@ describe('the applier', () => {
     writes = new WritePath(parts, loop);
     proposer = new Proposer(parts, loop, writes, { add: (_, { bytes }) => proposed.push(bytes) });
     proposer.snapshotInstalled();
-    applier = new Applier(parts, loop, parts.stateMachine, proposer, {
+    applier = new Applier(parts, loop, proposer, {
       checkpointApplied: (index) => checkpoints.push(index),
     });
   }
 
-  /** How many times the applier has told the core of applied entries in this call. */
+  /** Returns how many entries it has applied. */
   function apply(): number {
-    const before = applied.length;
+    const before = stateMachine.appliedIndex;
     applier.applyCommitted();
-    if (applied.length > before) expect(applied.at(-1)).toBe(stateMachine.appliedIndex);
-    return applied.length - before;
+    return stateMachine.appliedIndex - before;
+  }
+
+  function applyInNextTurn(): number {
+    applier.endTurn();
+    return apply();
   }
 
   /** Puts a batch into the log, and what the log's memory does not hold on the disk. */
@@ -133,7 +135,7 @@ describe('the applier', () => {
     appendSets(3);
     expect(apply()).toBe(0);
     commit(2);
-    expect(apply()).toBe(1);
+    expect(apply()).toBe(2);
     expect(stateMachine.appliedIndex).toBe(2);
     expect([stateMachine.items, stateMachine.totalItems]).toEqual([2, 2]);
     expect(apply()).toBe(0);
@@ -270,11 +272,10 @@ describe('the applier', () => {
     appendSets(5);
     commit(4);
     lookMs = SLICE_MS / 2;
-    expect(apply()).toBe(1);
-    expect(stateMachine.appliedIndex).toBe(2);
+    expect([apply(), turns]).toEqual([2, 1]);
     commit(5);
     expect(apply()).toBe(0);
-    expect([applier.applySlice(), applier.applySlice(), applier.applySlice()]).toEqual([true, true, false]);
+    expect([applyInNextTurn(), applyInNextTurn(), applyInNextTurn(), turns]).toEqual([2, 1, 0, 2]);
     expect(stateMachine.appliedIndex).toBe(5);
     appendSets(1);
     commit();
@@ -309,13 +310,13 @@ describe('the applier', () => {
       applier.applyCommitted();
       expect(completed()).toBe(before);
       while (!stateMachine.isWhole) {
-        applier.applySlice();
+        applyInNextTurn();
         expect(completed()).toBeGreaterThan(before);
         before = completed();
       }
-      expect([stateMachine.appliedIndex, applied]).toEqual([1, [1]]);
+      expect(stateMachine.appliedIndex).toBe(1);
       expect(outcomes()).toEqual(requests.map(() => 'stored'));
-      applier.applySlice();
+      applyInNextTurn();
       expect(stateMachine.appliedIndex).toBe(2);
     });
 
@@ -327,10 +328,10 @@ describe('the applier', () => {
       other.appliedIndex = 1;
       applier.install(other);
       proposer.snapshotInstalled();
-      expect(applied).toEqual([1]);
+      expect(stateMachine.appliedIndex).toBe(1);
       expect(metrics.writesOvertaken).toBe(requests.length - done);
       expect(outcomes()).toEqual(requests.map((_, i) => (i < done ? 'stored' : 'failed: overtaken')));
-      applier.applySlice();
+      applyInNextTurn();
       expect([stateMachine.appliedIndex, fatal]).toEqual([2, []]);
     });
 
@@ -353,8 +354,7 @@ describe('the applier', () => {
     lookMs = SLICE_MS / 10;
     await wal.answerReads();
     expect(stateMachine.appliedIndex).toBe(10);
-    while (applier.applySlice());
-    expect(applied).toEqual([10, 20, 30, 40, 50, 60, 70, 80, 90, 100]);
+    expect(Array.from({ length: 9 }, applyInNextTurn)).toEqual(Array(9).fill(10));
     expect(stateMachine.items).toBe(100);
     expect(fatal).toEqual([]);
   });

@@ -10,25 +10,19 @@ const READ_BYTES = 4 * 1024 * 1024;
 export class CommittedEntries {
   readonly #parts: Parts;
   readonly #loop: Loop;
-  readonly #onRead: () => void;
   /** Entries that were read from disk and not handed out yet, the next one last. Null while they are being read. */
   #fromDisk: Buffer[] | null = [];
 
-  /** @param onRead runs as an action when entries have come from the disk */
-  constructor(parts: Parts, loop: Loop, onRead: () => void) {
+  constructor(parts: Parts, loop: Loop) {
     this.#parts = parts;
     this.#loop = loop;
-    this.#onRead = onRead;
   }
 
-  get isReading(): boolean {
-    return this.#fromDisk === null;
-  }
-
-  /** The entry after the last applied one, which must be committed. Undefined if it is being read now. */
+  /** The entry after the last applied one, which must be committed. Undefined while it is being read from disk. */
   next(): Entry | undefined {
+    if (this.#fromDisk === null) return undefined;
     const { appliedIndex } = this.#parts.stateMachine;
-    const record = this.#fromDisk?.pop();
+    const record = this.#fromDisk.pop();
     const entry = record === undefined ? this.#loop.core.log.cached(appliedIndex + 1) : readEntry(record, 0);
     if (entry === undefined) this.#readAfter(appliedIndex);
     return entry;
@@ -51,9 +45,7 @@ export class CommittedEntries {
     });
     this.#fromDisk = null;
     this.#loop.background(read, (records) => {
-      if (isOvertaken()) return;
-      this.#fromDisk = records.toReversed();
-      this.#onRead();
+      if (!isOvertaken()) this.#fromDisk = records.toReversed();
     });
   }
 }

@@ -1,0 +1,49 @@
+import type { NodeId } from '../../raft/state/types.ts';
+import { Component } from '../component.ts';
+import type { Loop, ReplicaInput } from '../node-loop.ts';
+import type { Parts } from '../parts.ts';
+import type { Expiry } from '../time/expiry.ts';
+
+/**
+ * Every request for a ReadIndex passes here on its way into the core, from this node's `ReadPath` or from a follower.
+ * Raft needs no such stage, but items that expire do: an item is gone only once an entry says that its time has come.
+ *
+ * Nearly always the gate is open: if an item is due, the leader appends that entry, and the read follows it. A leader
+ * that is new, or hands over, can't append the entry yet, and reads wait here until it can, or leads no more. Otherwise
+ * the first read after an hour without a leader would show what has expired in that hour.
+ */
+export class ReadGate extends Component {
+  readonly #expiry: Pick<Expiry, 'expireDue' | 'isBehind'>;
+  /** By the node that asks: the input of its read. A node counts only the answer to its newest one. */
+  readonly #held = new Map<NodeId, ReplicaInput>();
+
+  constructor(parts: Parts, loop: Loop, expiry: Pick<Expiry, 'expireDue' | 'isBehind'>) {
+    super(parts, loop);
+    this.#expiry = expiry;
+  }
+
+  pass(reader: NodeId, input: ReplicaInput): void {
+    this.#expiry.expireDue();
+    if (this.#isOpen) this.loop.enqueue(input);
+    else this.#held.set(reader, input);
+  }
+
+  /** The reads that wait try again. */
+  endTurn(): void {
+    if (this.#held.size === 0) return;
+    const held = [...this.#held];
+    this.#held.clear();
+    for (const [reader, input] of held) this.pass(reader, input);
+  }
+
+  get #isOpen(): boolean {
+    const { leading } = this.core;
+    // Until a leader has applied its first entry, it may not know all items.
+    return leading === null || (this.parts.stateMachine.appliedIndex >= leading.firstIndex && !this.#expiry.isBehind);
+  }
+
+  /** Another data directory may be at the end of the next link. */
+  override linkLost(peer: NodeId): void {
+    this.#held.delete(peer);
+  }
+}
