@@ -8,12 +8,12 @@ import type { Parts } from './parts.ts';
  * One job of a replica, such as applying entries or taking snapshots. A component looks at `core`, and changes it only
  * by `loop.enqueue`. If it changes the log file, the state, `meta`, snapshots or links, its type says so (`Changes`).
  *
- * It overrides the events that it needs. Every component of `assembly/components.ts` gets every event, in no particular
- * order. All but `replicaEnded` come within an action, so they may enqueue inputs.
+ * It overrides the events that it needs. Each event goes to all components, in the order of the list in
+ * `assembly/components.ts`. All but `replicaEnded` come within an action, so they may enqueue inputs.
  *
  * - At each event, an entry may be applied in part. Who needs the state of one entry asks `stateMachine.isWhole` first.
- * - Work that waits for a file is an `async` function, and runs between actions. After each `await`, the core and
- *   the state may be others. It is given to `loop.background`, which brings its result back as an action.
+ * - Work on files is an `async` function that is given to `loop.background`. It runs between actions, so after each
+ *   `await` the core and the state may be others. Whatever follows from it is an action again.
  */
 export abstract class Component<Own extends Parts = Parts> {
   protected readonly parts: Own;
@@ -31,6 +31,9 @@ export abstract class Component<Own extends Parts = Parts> {
    * an exact time there is `loop.after`.
    */
   timePassed?(nowMs: number): void;
+
+  /** A turn of the event loop is over: hand on what it has gathered, and try again what had to wait. */
+  endTurn?(nowMs: number): void;
 
   /** Whether it waits for something that has a time limit. While no component does, the node is idle. */
   isWaiting?(): boolean;

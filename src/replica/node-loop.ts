@@ -53,8 +53,8 @@ export interface LoopHandler {
 }
 
 /**
- * The loop of one replica. It alone steps the core. All that changes the replica is an *action*, and each action runs
- * in the same way:
+ * The loop of one replica. It alone steps the core. Only in an *action* does the core get an input, a message leave or
+ * an entry get applied. Each action runs in the same way:
  *
  *   1. The core gets the *ticks* that are due, its unit of time.
  *   2. The code of the action runs. It may look at the core, and `enqueue` inputs for it.
@@ -69,6 +69,9 @@ export interface LoopHandler {
  *   `after`         a timer has gone off; the loop's own one brings `timePassed`
  *   `background`    work that has waited for files has its result
  *   `scheduleTurn`  a *turn*, one round of Node's event loop, is over: what it has gathered is sent as one batch
+ *
+ * The first three are always followed by the end of a turn. So work that has to wait for something needs no callback:
+ * its component looks again in `endTurn`.
  *
  * Only `end` acts at once. After it no action runs any more, and requests that still come fail at the end of the turn.
  */
@@ -120,11 +123,16 @@ export class NodeLoop {
 
   /** Runs an action, unless the loop has ended. An error ends the loop. Within an action, it is a part of that one. */
   run(action: () => void): void {
-    if (!this.#isActing) this.#act(action, true);
-    else if (this.#ended === null) action();
+    if (this.#ended !== null) return;
+    if (this.#isActing) {
+      action();
+      return;
+    }
+    this.#act(action);
+    if (this.#ended === null) this.scheduleTurn();
   }
 
-  #act(action: () => void, needsEndOfTurn: boolean): void {
+  #act(action: () => void): void {
     if (this.#ended !== null || !this.#parts.mayAct()) return;
     this.#isActing = true;
     try {
@@ -140,7 +148,6 @@ export class NodeLoop {
       this.outcomes.settle();
       const { idleTicks } = this.#raft;
       this.#ticker.wakeWithin(this.#handler().isIdle() ? idleTicks : Math.min(idleTicks, BUSY_TICKS));
-      if (needsEndOfTurn) this.scheduleTurn();
     } catch (error) {
       this.fail(error);
     } finally {
@@ -192,8 +199,8 @@ export class NodeLoop {
     this.#turnScheduled = false;
     // A connection that is itself being closed may still have asked for something.
     if (this.#ended !== null) this.#handler().failAll(this.#ended);
-    this.#act(this.#endTurn, false);
-    this.#act(this.#sendHeldBack, false);
+    this.#act(this.#endTurn);
+    this.#act(this.#sendHeldBack);
   };
 
   readonly #endTurn = (): void => this.#handler().endTurn();

@@ -7,7 +7,8 @@ export type Unfinished = 'TIMEOUT' | 'STOPPING';
 export interface Pending<T> {
   /** Returns undefined while the outcome is open. May throw: then the request has failed. */
   readonly find: () => T | undefined;
-  readonly timeoutMs: number;
+  /** Null for no limit. */
+  readonly timeoutMs: number | null;
   /** Returns or throws the outcome after this time, or when the node ends. */
   readonly giveUp: (why: Unfinished) => T;
 }
@@ -37,7 +38,7 @@ export class Outcomes {
   wait<T>({ find, timeoutMs, giveUp }: Pending<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       const end = () => {
-        cancelTimer();
+        cancelTimer?.();
         this.#waiting.delete(settle);
       };
       const settle = (why?: Unfinished) => {
@@ -51,7 +52,7 @@ export class Outcomes {
           reject(error);
         }
       };
-      const cancelTimer = this.#loop.after(timeoutMs, () => settle('TIMEOUT'));
+      const cancelTimer = timeoutMs === null ? null : this.#loop.after(timeoutMs, () => settle('TIMEOUT'));
       this.#waiting.add(settle);
       settle(this.#hasEnded ? 'STOPPING' : undefined);
     });

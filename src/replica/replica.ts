@@ -42,7 +42,7 @@ export interface Replica {
    */
   propose(command: WriteCommand, completion: WriteCompletion): void;
   read(completion: ReadCompletion): void;
-  /** The item as of the last applied entry; undefined if there is none or it has expired. */
+  /** The item as of the last applied command; undefined if there is none or it has expired. */
   get(key: string): Item | undefined;
   /** False while this operation has no place in the log: the level of the cluster is too low, or the disks are full. */
   mayPropose(op: Op): boolean;

@@ -7,9 +7,7 @@ import type { Events } from './component.ts';
 /** To put a million keys in order takes about a second, and to keep them so costs each new item some microseconds. */
 const ORDER_KEPT_MS = 600_000;
 
-/**
- * All items of this node, as of the last applied entry, for those who list them or follow their changes.
- */
+/** All items of this node, as of the last applied command, for clients that list them or keep copies of them. */
 export class StoreView implements Pick<Events, 'timePassed' | 'entriesApplied'> {
   /**
    * Set while clients follow the store. Called when entries were applied or a snapshot was installed, and must only

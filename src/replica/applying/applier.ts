@@ -66,7 +66,7 @@ export class Applier extends Component<Changes<'stateMachine'>> implements Pace 
     if (this.#restsUntilEndOfTurn) this.loop.scheduleTurn();
   }
 
-  endTurn(): void {
+  override endTurn(): void {
     this.#restsUntilEndOfTurn = false;
   }
 

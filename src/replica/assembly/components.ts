@@ -52,6 +52,7 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
     // What the Raft paper has: disk, network, writes, reads and snapshots.
     persister: new Persister(parts, loop, sender),
     sender,
+    // At the end of a turn each of these three hands on to the next, so a leader appends its own writes in that turn.
     writes,
     proposer,
     proposals,

@@ -23,7 +23,8 @@ export class EffectHandler implements LoopHandler {
   readonly #loop: Loop;
   readonly #components: Components;
   readonly #all: readonly Events[];
-  /** `isWaiting` and `entriesApplied` are frequent, so only the components that have these methods are visited. */
+  /** Three events are frequent, so only the components that have these methods are visited. */
+  readonly #withEndTurn: readonly Events[];
   readonly #withIsWaiting: readonly Events[];
   readonly #withEntriesApplied: readonly Events[];
   /** What the components were told last. */
@@ -37,6 +38,7 @@ export class EffectHandler implements LoopHandler {
     this.#components = components;
     this.#appliedIndex = parts.stateMachine.appliedIndex;
     this.#all = listOf(components);
+    this.#withEndTurn = this.#all.filter((component) => 'endTurn' in component);
     this.#withIsWaiting = this.#all.filter((component) => 'isWaiting' in component);
     this.#withEntriesApplied = this.#all.filter((component) => 'entriesApplied' in component);
   }
@@ -98,16 +100,8 @@ export class EffectHandler implements LoopHandler {
   }
 
   endTurn(): void {
-    const { writes, proposer, proposals, reads, readGate, applier } = this.#components;
     const nowMs = this.#parts.clock.monotonicMs();
-    // Each hands on to the next, so a leader appends the writes of its own clients in the turn in which they came.
-    writes.endTurn(nowMs);
-    proposer.endTurn(nowMs);
-    proposals.endTurn();
-    // These depend on no order.
-    readGate.endTurn();
-    reads.endTurn(nowMs);
-    applier.endTurn();
+    for (const component of this.#withEndTurn) component.endTurn?.(nowMs);
   }
 
   sendHeldBack(): void {

@@ -56,7 +56,7 @@ export class PeerEvents implements TransportEvents {
       clusterClock.heartbeatAnswered(message);
     }
     if (!membership.admit(message)) return;
-    if (message.kind === 'readIndex') readGate.pass(message.from, { kind: 'receive', message });
+    if (message.kind === 'readIndex') readGate.expireAndPass(message.from, { kind: 'receive', message });
     else this.#loop.enqueue({ kind: 'receive', message });
   }
 

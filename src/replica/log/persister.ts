@@ -1,3 +1,4 @@
+import { RaftkvError } from '../../base/errors.ts';
 import { readEntry } from '../../raft/state/entry.ts';
 import type { Effects, Entry, HardState, Message, ReadBack } from '../../raft/state/types.ts';
 import type { LogBase } from '../../storage/wal/types.ts';
@@ -79,7 +80,8 @@ export class Persister extends Component<Changes<'wal'>> {
 
   #complete(): void {
     const write = this.#pending.shift();
-    if (write === undefined) return;
+    if (write === undefined)
+      throw new RaftkvError('INVARIANT_BROKEN', 'the log has completed a write that it never got');
     const { term, index, hardState, messages } = write;
     for (const message of messages) this.#sender.send(message);
     this.loop.enqueue({ kind: 'persisted', term, index, hardState });

@@ -49,7 +49,8 @@ export class RefusedError extends RaftkvError {
   }
 }
 
-interface LeaderRequest<T> extends Pick<Pending<T>, 'find' | 'timeoutMs'> {
+interface LeaderRequest<T> extends Pick<Pending<T>, 'find'> {
+  readonly timeoutMs: number;
   /** Gives the core its input. Runs within the loop. */
   readonly begin: () => void;
   /** Returns or throws what the operator is told then; `text` says why. */

@@ -72,7 +72,9 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
   preVoteReply: answerToVote('preVoteReply', 2),
   vote: {
     code: 3,
-    encode: ({ term, transfer, lastIndex, lastTerm }) => [head(flagsOf(transfer), term, [lastIndex, lastTerm])],
+    encode: ({ term, transfer, lastIndex, lastTerm }) => [
+      head(flagsOf({ yes: transfer }), term, [lastIndex, lastTerm]),
+    ],
     decode: (frame) => {
       const { from, to, term, yes: transfer } = frame;
       return { kind: 'vote', from, to, term, transfer, lastIndex: frame.number(0), lastTerm: frame.number(1) };
@@ -96,7 +98,7 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
   appendReply: {
     code: 6,
     encode: ({ term, success, withoutRights, diskFull, index, hintIndex, hintTerm, directoryId }) => [
-      head(flagsOf(success, withoutRights, diskFull), term, [index, hintIndex, hintTerm, directoryId]),
+      head(flagsOf({ yes: success, withoutRights, full: diskFull }), term, [index, hintIndex, hintTerm, directoryId]),
     ],
     decode: (frame) => {
       const { from, to, term, yes: success, withoutRights, full: diskFull } = frame;
@@ -118,7 +120,7 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
   heartbeat: {
     code: 7,
     encode: ({ term, clusterFull, commitIndex, directoryId, round }) => [
-      head(flagsOf(false, false, clusterFull), term, [commitIndex, directoryId, round]),
+      head(flagsOf({ full: clusterFull }), term, [commitIndex, directoryId, round]),
     ],
     decode: (frame) => {
       const { from, to, term, full: clusterFull } = frame;
@@ -129,7 +131,7 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
   heartbeatReply: {
     code: 8,
     encode: ({ term, isFollowed, withoutRights, diskFull, round, directoryId, wallMs }) => [
-      head(flagsOf(isFollowed, withoutRights, diskFull), term, [round, directoryId, wallMs]),
+      head(flagsOf({ yes: isFollowed, withoutRights, full: diskFull }), term, [round, directoryId, wallMs]),
     ],
     decode: (frame) => {
       const { from, to, term, yes: isFollowed, withoutRights, full: diskFull } = frame;
@@ -164,9 +166,7 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
   },
   readIndex: {
     code: 11,
-    encode: ({ term, withoutRights, id, directoryId }) => [
-      head(flagsOf(false, withoutRights), term, [id, directoryId]),
-    ],
+    encode: ({ term, withoutRights, id, directoryId }) => [head(flagsOf({ withoutRights }), term, [id, directoryId])],
     decode: (frame) => {
       const { from, to, term, withoutRights } = frame;
       return { kind: 'readIndex', from, to, term, id: frame.number(0), directoryId: frame.number(1), withoutRights };
@@ -207,7 +207,7 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
     /** Yes: the first configuration follows. */
     encode: ({ lifecycle, directoryId, nodes, first }) => {
       const numbers = [LIFECYCLE_STATUSES.indexOf(lifecycle), directoryId, nodes.length, ...nodes];
-      const parts = [head(flagsOf(first !== null), 0, numbers)];
+      const parts = [head(flagsOf({ yes: first !== null }), 0, numbers)];
       if (first !== null) parts.push(encodeConfiguration(first, 0));
       return parts;
     },
@@ -232,7 +232,7 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
     /** Yes: there is a digest. It travels in two halves. */
     encode: ({ index, digest }) => {
       const halves = [digest.slice(0, 8), digest.slice(8)].map((hex) => Number.parseInt(hex || '0', 16));
-      return [head(flagsOf(digest !== ''), 0, [index, ...halves])];
+      return [head(flagsOf({ yes: digest !== '' }), 0, [index, ...halves])];
     },
     decode: (frame) => {
       const digest = digestIn(frame);
@@ -259,7 +259,7 @@ function answerToVote<K extends 'preVoteReply' | 'voteReply'>(kind: K, code: num
   return {
     code,
     encode({ term, granted, withoutRights, directoryId }: PreVoteReply | VoteReply) {
-      return [head(flagsOf(granted, withoutRights), term, [directoryId])];
+      return [head(flagsOf({ yes: granted, withoutRights }), term, [directoryId])];
     },
     decode(frame: Frame) {
       const { from, to, term, yes: granted, withoutRights } = frame;
@@ -298,7 +298,7 @@ export function decodeMessage(bytes: Buffer, from: NodeId, to: NodeId): PeerMess
   return form.decode(frame);
 }
 
-function flagsOf(yes: boolean, withoutRights = false, full = false): number {
+function flagsOf({ yes = false, withoutRights = false, full = false }): number {
   return (yes ? YES : 0) | (withoutRights ? WITHOUT_RIGHTS : 0) | (full ? FULL : 0);
 }
 

@@ -22,18 +22,19 @@ export class ReadGate extends Component {
     this.#expiry = expiry;
   }
 
-  pass(reader: NodeId, input: ReplicaInput): void {
+  /** Has the leader append an entry for the items that are due, and lets the read into the core behind it. */
+  expireAndPass(reader: NodeId, input: ReplicaInput): void {
     this.#expiry.expireDue();
     if (this.#isOpen) this.loop.enqueue(input);
     else this.#held.set(reader, input);
   }
 
   /** The reads that wait try again. */
-  endTurn(): void {
+  override endTurn(): void {
     if (this.#held.size === 0) return;
     const held = [...this.#held];
     this.#held.clear();
-    for (const [reader, input] of held) this.pass(reader, input);
+    for (const [reader, input] of held) this.expireAndPass(reader, input);
   }
 
   get #isOpen(): boolean {

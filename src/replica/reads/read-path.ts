@@ -38,7 +38,7 @@ const ID_UPPER_PARTS = 2 ** 20;
  *                                       at the leader: read-gate.ts ─▶ raft/reads.ts
  */
 export class ReadPath extends Component {
-  readonly #gate: Pick<ReadGate, 'pass'>;
+  readonly #gate: Pick<ReadGate, 'expireAndPass'>;
   /** The reads of the present turn. */
   #open: ReadCompletion[] = [];
   /** Oldest first, as in every list of turns here. */
@@ -49,7 +49,7 @@ export class ReadPath extends Component {
   /** Its upper part is random, so that an answer to an earlier process of this node fits no read of this one. */
   #nextId = Math.floor(this.parts.random() * ID_UPPER_PARTS) * 2 ** 32 + 1;
 
-  constructor(parts: Parts, loop: Loop, gate: Pick<ReadGate, 'pass'>) {
+  constructor(parts: Parts, loop: Loop, gate: Pick<ReadGate, 'expireAndPass'>) {
     super(parts, loop);
     this.#gate = gate;
   }
@@ -75,7 +75,7 @@ export class ReadPath extends Component {
   }
 
   /** Asks for the next batch if reads wait, none is on its way, and a leader is known. */
-  endTurn(nowMs: number): void {
+  override endTurn(nowMs: number): void {
     this.closeTurn(nowMs);
     const [oldest] = this.#gathered;
     if (oldest === undefined || this.#asked !== null || this.core.leader === NO_NODE) return;
@@ -86,7 +86,7 @@ export class ReadPath extends Component {
   #ask(turns: Gathered[], nowMs: number): void {
     const id = this.#nextId++;
     this.#asked = { turns, id, againAtMs: nowMs + this.parts.timing.electionTimeoutMs };
-    this.#gate.pass(this.parts.nodeId, { kind: 'read', id });
+    this.#gate.expireAndPass(this.parts.nodeId, { kind: 'read', id });
   }
 
   /** The core has confirmed or rejected these reads. */

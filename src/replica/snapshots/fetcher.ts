@@ -7,10 +7,13 @@ import type { ReplicaInput } from '../node-loop.ts';
 import type { Changes } from '../parts.ts';
 import type { SnapshotGone, SnapshotPieceMessage } from './bulk-wire.ts';
 import { StateLoader } from './state-loader.ts';
-import { Transfer } from './transfer.ts';
+import { SnapshotTransfer } from './transfer.ts';
 
 /** The pause after a transfer that found the disk full, or whose file did not verify. */
 const PAUSE_MS = 1_000;
+
+/** Of a transfer that succeeds, it is the input that brings the snapshot to the core. */
+type Outcome = ReplicaInput | 'abandoned' | 'failed';
 
 /**
  * The follower's side of InstallSnapshot (§5.1): fetches the file that the leader offers, verifies it, loads the state
@@ -18,7 +21,7 @@ const PAUSE_MS = 1_000;
  */
 export class SnapshotFetcher extends Component<Changes<'snapshots'>> {
   /** The newest transfer. It may be over. */
-  #transfer: Transfer | null = null;
+  #transfer: SnapshotTransfer | null = null;
   /** Resolves when all transfers are done. They run one after the other, because they may write the same file. */
   #work: Promise<void> = Promise.resolve();
   /** The node whose file has partly arrived. Another node's snapshot of the same entry is a different file. */
@@ -31,7 +34,7 @@ export class SnapshotFetcher extends Component<Changes<'snapshots'>> {
   }
 
   /** The transfer that waits for pieces, if there is one. */
-  get #fetching(): Transfer | null {
+  get #fetching(): SnapshotTransfer | null {
     return this.#transfer?.phase === 'fetching' ? this.#transfer : null;
   }
 
@@ -40,18 +43,19 @@ export class SnapshotFetcher extends Component<Changes<'snapshots'>> {
     if (this.#fetching !== null && !isSame(this.#fetching.wanted, wanted)) this.#fetching.end();
     const isBusy = this.#transfer !== null && this.#transfer.phase !== 'over';
     if (isBusy || this.parts.clock.monotonicMs() < this.#notBeforeMs) return;
-    const transfer = new Transfer(this.parts, wanted);
+    const transfer = new SnapshotTransfer(this.parts, wanted);
     this.#transfer = transfer;
     const fetched = this.#work.then(() => this.#fetch(transfer));
-    this.#work = this.loop.background(fetched, (input) => {
+    this.#work = this.loop.background(fetched, (outcome) => {
+      transfer.end();
+      if (outcome === 'failed') this.#notBeforeMs = this.parts.clock.monotonicMs() + PAUSE_MS;
       // The core decides whether it still needs the snapshot.
-      if (input !== null) this.loop.enqueue(input);
+      else if (outcome !== 'abandoned') this.loop.enqueue(outcome);
     });
   }
 
-  /** Resolves with the input that brings the snapshot to the core; null if the transfer has ended without one. */
-  async #fetch(transfer: Transfer): Promise<ReplicaInput | null> {
-    const { clock, logger } = this.parts;
+  async #fetch(transfer: SnapshotTransfer): Promise<Outcome> {
+    const { logger } = this.parts;
     let file: SnapshotReceiver | null = null;
     try {
       file = await this.#openFile(transfer.wanted);
@@ -60,19 +64,17 @@ export class SnapshotFetcher extends Component<Changes<'snapshots'>> {
       this.loop.run(() => transfer.begin(resumedAtByte));
       for (let piece = await transfer.nextPiece(); piece !== undefined; piece = await transfer.nextPiece()) {
         await file.append(piece);
-        transfer.written();
+        const { length } = piece;
+        this.loop.run(() => transfer.written(length));
       }
-      return transfer.phase === 'complete' ? await this.#load(file, transfer.wanted) : null;
+      return transfer.phase === 'complete' ? await this.#load(file, transfer.wanted) : 'abandoned';
     } catch (error) {
       // A full disk, and a file that this node can't use, end only this transfer.
       const isBadFile = error instanceof RaftkvError && error.code !== 'INVARIANT_BROKEN';
       if (!isDiskFull(error) && !isBadFile) throw error;
-      this.#notBeforeMs = clock.monotonicMs() + PAUSE_MS;
       logger.warn({ err: error }, 'fetching the snapshot failed; retrying');
       await file?.abandon();
-      return null;
-    } finally {
-      transfer.end();
+      return 'failed';
     }
   }
 
@@ -89,7 +91,7 @@ export class SnapshotFetcher extends Component<Changes<'snapshots'>> {
   }
 
   /** Verifies the file, makes it durable, and loads its state. */
-  async #load(file: SnapshotReceiver, wanted: WantSnapshot): Promise<ReplicaInput | null> {
+  async #load(file: SnapshotReceiver, wanted: WantSnapshot): Promise<Outcome> {
     const { meta, clock, logger } = this.parts;
     const startedMs = clock.monotonicMs();
     const loader = new StateLoader(meta.clusterId);
@@ -106,7 +108,7 @@ export class SnapshotFetcher extends Component<Changes<'snapshots'>> {
       },
     });
     // This node has meanwhile written a newer snapshot itself. The leader learns that with its next offer.
-    if (index !== wanted.index) return null;
+    if (index !== wanted.index) return 'abandoned';
     const tookMs = Math.round(clock.monotonicMs() - startedMs);
     logger.info({ index, bytes: byteLength, tookMs }, 'verified and loaded a snapshot');
     const { configuration, stateMachine: state } = loader.loaded;

@@ -11,9 +11,6 @@ import { writeState } from './state-writer.ts';
  *   own state ─▶ state-writer.ts ─▶ file ─▶ server.ts ═ bulk link ═▶ fetcher.ts ─▶ file ─▶ state-loader.ts ─▶ state
  *                                    └───▶ backup.ts
  *
- * In each of them, the work on files is an `async` function that changes nothing of the core. `loop.background` brings
- * its result back as an action.
- *
  * Here it is decided when this node takes a snapshot, and which part of the log goes then.
  *
  *   enough log since the last ─▶ state-writer.ts ─▶ durable ─▶ compact: all but a tail, and what a transfer needs
@@ -30,10 +27,18 @@ const EARLIEST_SHARE = 0.75;
 /** How often the log is compacted: to measure its tail is to look at each entry in it, some thousands. */
 const COMPACTION_INTERVAL_MS = 1000;
 
+/** Somebody waits for a snapshot that holds the entry at `index`, for a backup. */
+interface Request {
+  readonly index: number;
+  readonly isWanted: () => boolean;
+  /** A snapshot that was begun for it is over, with or without success. */
+  wasTried: boolean;
+}
+
 export class Snapshotter extends Component<Changes<'snapshots' | 'stateMachine' | 'wal'>> {
   readonly #applier: Pick<Applier, 'bytesApplied'>;
-  /** The snapshot that is being written. */
-  #running: Promise<void> | null = null;
+  readonly #requests = new Set<Request>();
+  #isWriting = false;
   /** `Applier.bytesApplied` as of the newest snapshot. Negative if the snapshot is older than this process. */
   #bytesAtSnapshot: number;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
@@ -52,22 +57,26 @@ export class Snapshotter extends Component<Changes<'snapshots' | 'stateMachine' 
   }
 
   get isRunning(): boolean {
-    return this.#running !== null;
+    return this.#isWriting && this.loop.ended === null;
   }
 
   override entriesApplied(): void {
     this.#beginIfDue();
   }
 
-  get #mayBegin(): boolean {
-    return this.#running === null && this.parts.stateMachine.isWhole;
+  #beginIfDue(): void {
+    if (this.#isWriting || !this.parts.stateMachine.isWhole) return;
+    const bytesSince = this.#applier.bytesApplied - this.#bytesAtSnapshot;
+    const isNeeded = this.#newestIsMissing() || bytesSince >= this.#thresholdBytes();
+    const isDue = isNeeded && this.parts.clock.monotonicMs() >= this.#notBeforeMs;
+    if (!isDue && this.#requests.size === 0) return;
+    const requests = [...this.#requests].filter((request) => this.#isOpen(request));
+    // A snapshot that only backups want is abandoned when they no longer do.
+    if (isDue || requests.length > 0) this.#begin(requests, () => isDue || requests.some(({ isWanted }) => isWanted()));
   }
 
-  #beginIfDue(): void {
-    if (!this.#mayBegin) return;
-    const bytesSince = this.#applier.bytesApplied - this.#bytesAtSnapshot;
-    const isDue = this.#newestIsMissing() || bytesSince >= this.#thresholdBytes();
-    if (isDue && this.parts.clock.monotonicMs() >= this.#notBeforeMs) void this.#begin();
+  override isWaiting(): boolean {
+    return this.#requests.size > 0;
   }
 
   /** Compacts again, because a follower may need less of the log by now, and a log file that lagged has caught up. */
@@ -84,7 +93,7 @@ export class Snapshotter extends Component<Changes<'snapshots' | 'stateMachine' 
     const isDone = newest <= this.core.log.snapshotIndex;
     const index = isDone ? newest : Math.min(newest, wal.indexBehind(limits.logTailBytes));
     this.loop.enqueue({ kind: 'compact', index }, () => {
-      wal.compact(this.core.log.snapshotIndex, this.#thresholdBytes()).catch((error) => this.loop.fail(error));
+      this.loop.background(wal.compact(this.core.log.snapshotIndex, this.#thresholdBytes()));
     });
   }
 
@@ -111,43 +120,44 @@ export class Snapshotter extends Component<Changes<'snapshots' | 'stateMachine' 
    * ended, or it is not wanted any more.
    */
   async take(isWanted = () => true): Promise<SnapshotInfo | null> {
-    const { snapshots, stateMachine } = this.parts;
-    const wanted = stateMachine.appliedIndex;
-    // A received snapshot that has replaced the state meanwhile holds what is wanted, too.
-    const isThere = () => (snapshots.newest?.index ?? -1) >= wanted;
+    const request = { index: this.parts.stateMachine.appliedIndex, isWanted, wasTried: false };
+    this.#requests.add(request);
+    this.loop.run(() => this.#beginIfDue());
+    await this.loop.outcomes.wait({
+      find: () => !this.#isOpen(request) || undefined,
+      timeoutMs: null,
+      giveUp: () => true,
+    });
+    this.#requests.delete(request);
     // The state of a node that is out of service may be wrong.
-    while (this.loop.ended === null && isWanted()) {
-      if (isThere()) return snapshots.newest;
-      if (this.#mayBegin) {
-        await this.#begin(isWanted);
-        if (!isThere()) break;
-      } else await (this.#running ?? this.#endOfTurn());
-    }
-    return null;
+    return this.loop.ended === null && isWanted() && this.#isMet(request) ? this.parts.snapshots.newest : null;
   }
 
-  #endOfTurn(): Promise<void> {
-    return new Promise((resolve) => this.parts.clock.endOfTurn(resolve));
+  /** Also by a snapshot that was received from the leader. */
+  #isMet({ index }: Request): boolean {
+    return (this.parts.snapshots.newest?.index ?? -1) >= index;
+  }
+
+  #isOpen(request: Request): boolean {
+    return !request.wasTried && !this.#isMet(request) && request.isWanted();
   }
 
   override snapshotInstalled(): void {
     this.#bytesAtSnapshot = this.#applier.bytesApplied;
   }
 
-  /** A snapshot for a backup is abandoned once `isWanted` returns false. */
-  #begin(isWanted = () => true): Promise<void> {
+  #begin(requests: readonly Request[], isWanted: () => boolean): void {
     const index = this.parts.stateMachine.appliedIndex;
     const bytesAtBegin = this.#applier.bytesApplied;
     const startedMs = this.parts.clock.monotonicMs();
-    const done = this.loop.background(writeState(this.parts, this.loop, isWanted), (outcome) => {
+    this.#isWriting = true;
+    this.loop.background(writeState(this.parts, this.loop, isWanted), (outcome) => {
+      this.#isWriting = false;
+      for (const request of requests) request.wasTried = true;
       if (outcome === 'diskFull') this.#putOff();
       // A snapshot that was fetched meanwhile may reach further. The core hears of that once its state is installed.
       else if (outcome !== 'abandoned' && outcome.index === index) this.#taken(outcome, bytesAtBegin, startedMs);
     });
-    this.#running = done.then(() => {
-      this.#running = null;
-    });
-    return this.#running;
   }
 
   #taken({ index, term, byteLength }: SnapshotInfo, bytesAtBegin: number, startedMs: number): void {

@@ -5,7 +5,7 @@ import type { Loop } from '../node-loop.ts';
 import type { Changes } from '../parts.ts';
 
 /** Nothing was promised of a snapshot that is not finished, so a full disk does not end the node. */
-export type WriteOutcome = SnapshotInfo | 'abandoned' | 'diskFull';
+type WriteOutcome = SnapshotInfo | 'abandoned' | 'diskFull';
 
 /**
  * Writes a snapshot of the state as it is at this call, one chunk in each turn. No entry may be applied in part now.

@@ -12,7 +12,7 @@ const MB = 1_000_000;
  * nothing has come for an election timeout, the follower asks for zero bytes. Answers keep their order: a piece that is
  * missing when that answer comes was lost, and is asked for again.
  */
-export class Transfer {
+export class SnapshotTransfer {
   readonly wanted: WantSnapshot;
   /** `opening`: waits for `begin`. `complete`: all pieces have come. Any phase may lead to `over`. */
   phase: 'opening' | 'fetching' | 'complete' | 'over' = 'opening';
@@ -23,7 +23,7 @@ export class Transfer {
   #askedTo = 0;
   /** The length of the whole file; null until the first piece tells it. */
   #fileBytes: number | null = null;
-  /** The pieces between `#writtenTo` and `#receivedTo`. */
+  /** The pieces that have come, and were not given to the writer yet. */
   readonly #pieces: Buffer[] = [];
   #wakeWriter = (): void => {};
   /** When something last came or was written, or the leader was asked whether it is there. */
@@ -62,12 +62,12 @@ export class Transfer {
         this.#wakeWriter = resolve;
       });
     }
-    return this.#pieces[0];
+    return this.#pieces.shift();
   }
 
   /** The piece that `nextPiece` has given is written. */
-  written(): void {
-    this.#writtenTo += this.#pieces.shift()?.length ?? 0;
+  written(bytes: number): void {
+    this.#writtenTo += bytes;
     this.#askAhead();
   }
 

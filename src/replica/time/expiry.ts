@@ -53,10 +53,12 @@ export class Expiry extends Component {
     this.#cancelTimer();
   }
 
-  /** An item is due by this leader's own clock, and it can't append the entry: it hands over, or knows no time yet. */
+  /** An item is due, and this leader can't append the entry for it: it hands over, or knows no time but its own yet. */
   get isBehind(): boolean {
     const eventMs = this.#unattendedEventMs();
-    return eventMs !== null && eventMs <= this.parts.clock.wallMs() && this.#timeForEntry() === null;
+    if (eventMs === null) return false;
+    const timeMs = this.#clusterClock.now();
+    return timeMs === null ? eventMs <= this.parts.clock.wallMs() : eventMs <= timeMs && !acceptsProposals(this.core);
   }
 
   /** When the next item is due, in cluster time; null if this node need not do anything about that now. */
@@ -68,16 +70,12 @@ export class Expiry extends Component {
     return this.core.clusterFull ? null : eventMs;
   }
 
-  #timeForEntry(): number | null {
-    return acceptsProposals(this.core) ? this.#clusterClock.now() : null;
-  }
-
   /** On a leader: appends an entry if an item is due, or sets a timer if one soon is. */
   expireDue(): void {
     const eventMs = this.#unattendedEventMs();
-    if (eventMs === null) return;
+    if (eventMs === null || !acceptsProposals(this.core)) return;
     const nowMs = this.parts.clock.monotonicMs();
-    const timeMs = this.#timeForEntry();
+    const timeMs = this.#clusterClock.now();
     if (timeMs === null) return;
     const delayMs = Math.max(eventMs - timeMs, this.#entryAtMs + INTERVAL_MS - nowMs);
     this.#cancelTimer();

@@ -83,7 +83,7 @@ export class ProposalQueue extends Component {
    * Appends batches to the log, as many as it has room for. Those that are left take up room at their
    * proposers, which push back on their clients.
    */
-  endTurn(): void {
+  override endTurn(): void {
     const { core } = this;
     // While leadership is being handed over, all batches wait.
     if (!this.isWaiting() || !acceptsProposals(core)) return;

@@ -68,7 +68,7 @@ export class Proposer extends Component {
   }
 
   /** Sends the leader what it lacks, as far as the link takes it. */
-  endTurn(nowMs: number): void {
+  override endTurn(nowMs: number): void {
     const { leader, term } = this.core;
     if (leader === NO_NODE || !this.#hasRights) return;
     // The same leader may be lost and found again within a term. It still has what it was sent.

@@ -8,8 +8,8 @@ import { OwnBatch } from './own-batch.ts';
 import { Queue } from './queue.ts';
 
 /**
- * Keeps the writes of this node's clients, in numbered batches, until they are applied. It knows nothing of leaders and
- * sessions; `Proposer` does, and knows nothing of clients.
+ * Keeps the writes of this node's clients, in numbered batches, until they are applied. `Proposer` sends them, and
+ * tells this class where the numbers begin and which are used up. Only this class deals with clients.
  *
  *   client ─▶ write-path.ts ─▶ proposer.ts ─▶ leader: proposal-queue.ts ─▶ log ─ committed ─▶ each node: applier.ts
  *     ▲                                                                                                     │
@@ -50,7 +50,7 @@ export class WritePath extends Component {
   }
 
   /** Makes a batch of the writes of this turn. */
-  endTurn(nowMs: number): void {
+  override endTurn(nowMs: number): void {
     if (this.#refused.length > 0) for (const completion of this.#refused.splice(0)) completion.writeFailed('diskFull');
     this.#closeBatch(nowMs);
   }

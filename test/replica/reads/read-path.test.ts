@@ -21,7 +21,7 @@ describe('batches of reads', () => {
     });
     const timing = { electionTimeoutMs: ELECTION_TIMEOUT_MS, requestTimeoutMs: 1000 };
     reads = new ReadPath(partsOf({ random: () => random, timing, stateMachine }), loop, {
-      pass: (_, input) => loop.enqueue(input),
+      expireAndPass: (_, input) => loop.enqueue(input),
     });
   }
 

@@ -739,12 +739,16 @@ describe('a backup', () => {
   it('that is not wanted any more leaves no file', async () => {
     const cluster = await start({ snapshotLogBytes: 1 << 20 });
     await write(cluster, 1, 30);
-    let asked = 0;
-    const taking = cluster.replica(2).backup({ isWanted: () => ++asked < 4 });
+    let hasBegun = false;
+    const isWanted = () => {
+      hasBegun ||= filesOf(cluster, 2).length > 0;
+      return !hasBegun;
+    };
+    const taking = cluster.replica(2).backup({ isWanted });
     const refused = taking.catch((error: unknown) => error);
     await cluster.waitUntilIdle();
     expect(await refused).toMatchObject({ code: 'BACKUP_INVALID' });
-    expect([asked, filesOf(cluster, 2)]).toEqual([4, []]);
+    expect([hasBegun, filesOf(cluster, 2)]).toEqual([true, []]);
   });
 
   it('is refused if it is unknown what has been acknowledged', async () => {

@@ -66,6 +66,13 @@ it('a leader that hands over shows no item that expires meanwhile', async () => 
   expect(reads.map(({ outcomes }) => outcomes)).toEqual(reads.map(() => ['none']));
 });
 
+it('a leader that hands over goes by the clocks of the majority, also if its own is slow', () => {
+  const parts = partsOf({ clock: { wallMs: () => 1000 }, stateMachine: { nextEventMs: () => 5000, appliedIndex: 0 } });
+  const loop = loopOf({ leading: { transfer: {} } } as Core);
+  const isBehindAt = (timeMs: number | null) => new Expiry(parts, loop, { now: () => timeMs }).isBehind;
+  expect([4999, 5000, null].map(isBehindAt)).toEqual([false, true, false]);
+});
+
 it('a node that stops leaves no timer behind for an item that is due soon', async () => {
   const cluster = await Cluster.start({ nodes: 1 });
   cluster.set(1, 'a', 'x', 1);
