@@ -100,7 +100,8 @@ export class NodeLoop {
     this.#raft = raft;
     this.#parts = parts;
     this.#handler = handler;
-    this.outcomes = new Outcomes(this);
+    // Its time limits must also hold while the node may not act, so they are not timers of `after`.
+    this.outcomes = new Outcomes(clock);
     // After a pause of the process, the leader's heartbeats may be waiting to be read. So a pause proves no silence.
     const pauseTicksMax = this.core.options.electionTimeoutTicks >> 1;
     this.#ticker = new Ticker(clock, timing.tickMs, pauseTicksMax, () => this.run(this.#onTimer));

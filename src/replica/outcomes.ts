@@ -21,13 +21,13 @@ const WAITING_MAX = 64;
  * brings an outcome about need not know who waits for it.
  */
 export class Outcomes {
-  readonly #loop: Pick<Clock, 'after'>;
+  readonly #clock: Pick<Clock, 'after'>;
   /** Each settles its request if it can. With a reason to give up, in any case. */
   readonly #waiting = new Set<(why?: Unfinished) => void>();
   #hasEnded = false;
 
-  constructor(loop: Pick<Clock, 'after'>) {
-    this.#loop = loop;
+  constructor(clock: Pick<Clock, 'after'>) {
+    this.#clock = clock;
   }
 
   /** The next request should be refused. */
@@ -52,7 +52,7 @@ export class Outcomes {
           reject(error);
         }
       };
-      const cancelTimer = timeoutMs === null ? null : this.#loop.after(timeoutMs, () => settle('TIMEOUT'));
+      const cancelTimer = timeoutMs === null ? null : this.#clock.after(timeoutMs, () => settle('TIMEOUT'));
       this.#waiting.add(settle);
       settle(this.#hasEnded ? 'STOPPING' : undefined);
     });

@@ -114,6 +114,13 @@ describe('the loop of a node', () => {
     expect(events).toEqual(['linkUp', 'diskFull', 'apply', 'linkLost', 'apply']);
   });
 
+  it('lets nobody wait beyond the time limit while it may not act', async () => {
+    const outcome = loop.outcomes.wait({ find: () => undefined, timeoutMs: 100, giveUp: (why) => why });
+    mayAct = false;
+    clock.moveTo(clock.nowMs + 100);
+    expect(await Promise.race([outcome, microtasks()])).toBe('TIMEOUT');
+  });
+
   it('tells at once who begins to wait for an outcome after its end', async () => {
     loop.end({ kind: 'stopping' });
     expect(await loop.outcomes.wait({ find: () => undefined, timeoutMs: 60_000, giveUp: (why) => why })).toBe(

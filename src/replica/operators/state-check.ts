@@ -101,6 +101,8 @@ export class StateCheck extends Component<Changes<'stateMachine'>> {
     const { checkpointIntervalMs } = this.parts.limits;
     if (ageMs >= checkpointIntervalMs) return true;
     for (const { sinceIndex } of this.#requests) if (sinceIndex > this.#index) return true;
+    // Another checkpoint would end the digests that are being computed.
+    if (this.#running !== null) return false;
     const retryMs = this.#requests.size > 0 ? RETRY_MS : RETRY_SHARE * checkpointIntervalMs;
     return ageMs >= retryMs && this.#digests.isMissedByAny(this.core.configurations.current, this.#index);
   }

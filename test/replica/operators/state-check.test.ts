@@ -200,6 +200,18 @@ describe('a check of the states', () => {
     expect(problemOf(cluster, victim)).toMatch(/but a majority/);
   });
 
+  it('does not come again while the digest of the leader is being computed', async () => {
+    const cluster = await start();
+    const leader = cluster.replica(cluster.leader());
+    cluster.replica(follower(cluster)).stateMachine.beginSnapshot();
+    // The long work of the leader gets no turn.
+    vi.spyOn(leader.longWork, 'turn').mockReturnValue(new Promise(() => {}));
+    await cluster.run(INTERVAL_MS);
+    const { lastIndex } = leader.core.log;
+    await cluster.run(INTERVAL_MS / 2);
+    expect(leader.core.log.lastIndex).toBe(lastIndex);
+  });
+
   it('gets a digest that was lost with a link over the next one', async () => {
     const cluster = await start();
     const leader = cluster.leader();
