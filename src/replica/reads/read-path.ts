@@ -116,15 +116,13 @@ export class ReadPath extends Component {
   /** Serves the batches that are confirmed and whose index is applied. */
   #serve(): void {
     const { appliedIndex } = this.parts.stateMachine;
-    let served = 0;
-    for (const { index, turns } of this.#confirmed) {
-      // Indexes never fall from one batch to the next, so what comes first is served first.
-      if (index > appliedIndex) break;
-      served++;
+    // Indexes never fall from one batch to the next, so what comes first is served first.
+    const waiting = this.#confirmed.findIndex(({ index }) => index > appliedIndex);
+    if (waiting === 0 || this.#confirmed.length === 0) return;
+    // They leave the list first, so that no read is told twice if a completion ends the replica.
+    const batches = this.#confirmed.splice(0, waiting < 0 ? this.#confirmed.length : waiting);
+    for (const { turns } of batches)
       for (const { completions } of turns) for (const completion of completions) completion.readable();
-    }
-    if (served === 0) return;
-    const batches = this.#confirmed.splice(0, served);
     this.parts.metrics.readsServed(batches);
   }
 

@@ -96,6 +96,13 @@ describe('batches of reads', () => {
     expect(seen.every(([is, hasNone]) => is === hasNone)).toBe(true);
   });
 
+  it('are told once, also if the replica ends while they are served', () => {
+    const first = add();
+    reads.read({ readable: () => reads.replicaEnded('stopping'), readFailed() {} });
+    reads.answered({ ...emptyEffects(), reads: [{ id: begin(), index: 0 }] });
+    expect(first.outcomes).toHaveLength(1);
+  });
+
   it('ask nothing if no read waits', () => {
     reads.closeTurn(0);
     expect(begin()).toBe(0);
