@@ -55,6 +55,9 @@ export class StateCheck extends Component<Changes<'stateMachine'>> {
   constructor(parts: Changes<'stateMachine'>, loop: Loop, leaveService: (reason: string) => void) {
     super(parts, loop);
     this.#leaveService = leaveService;
+    // The start has applied the log, and with it perhaps a checkpoint.
+    const index = parts.stateMachine.appliedIndex;
+    if (index > 0) this.#digests.add(parts.nodeId, { kind: 'stateDigest', index, digest: UNKNOWN });
   }
 
   /** Names the replicas whose states differ, if it is not known which is right; else empty. */

@@ -212,6 +212,28 @@ describe('a check of the states', () => {
     expect(leader.core.log.lastIndex).toBe(lastIndex);
   });
 
+  it('writes another checkpoint if a replica has restarted behind the first', async () => {
+    const cluster = await start();
+    const leader = cluster.leader();
+    const [restarts = 0, slow = 0] = cluster.ids.filter((id) => id !== leader);
+    cluster.network.admits = (_from, to, bytes) => to !== leader || bytes[0] !== FRAME_KIND.stateDigest;
+    let outcome: CheckOutcome | undefined;
+    void cluster
+      .replica(leader)
+      .check()
+      .then((found) => {
+        outcome = found;
+      });
+    await cluster.run(200);
+    await cluster.stop(restarts);
+    cluster.network.admits = (from, _to, bytes) => from !== slow || bytes[0] !== FRAME_KIND.stateDigest;
+    await cluster.restart(restarts);
+    await cluster.run(200);
+    cluster.network.admits = () => true;
+    await cluster.run(3_000);
+    expect(outcome?.nodes.map(({ digest }) => digest)).toEqual(cluster.ids.map(() => outcome?.digest));
+  });
+
   it('gets a digest that was lost with a link over the next one', async () => {
     const cluster = await start();
     const leader = cluster.leader();
