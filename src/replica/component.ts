@@ -8,8 +8,8 @@ import type { Parts } from './parts.ts';
  * One job of a replica, such as applying entries or taking snapshots. A component looks at `core`, and changes it only
  * by `loop.enqueue`. If it changes the log file, the state, `meta`, snapshots or links, its type says so (`Changes`).
  *
- * It overrides the events that it needs. Each event goes to all components, in the order of the list in
- * `assembly/components.ts`. All but `replicaEnded` come within an action, so they may enqueue inputs.
+ * It overrides the events that it needs. Each event goes to all components of `assembly/components.ts`, and nothing
+ * depends on their order. All but `replicaEnded` come within an action, so they may enqueue inputs.
  *
  * - At each event, an entry may be applied in part. Who needs the state of one entry asks `stateMachine.isWhole` first.
  * - Work on files is an `async` function that is given to `loop.background`. It runs between actions, so after each

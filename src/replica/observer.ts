@@ -40,6 +40,9 @@ export interface ReplicaView {
   readonly wal: Pick<Wal, 'firstIndex'>;
   readonly incarnation: number;
   /** The batches that were accepted from clients and wait to be applied, oldest first. */
-  readonly writes: { readonly unapplied: number; batch(position: number): object | undefined };
-  readonly proposer: { readonly sessionId: number | null };
+  readonly batches: {
+    readonly length: number;
+    readonly sessionId: number | null;
+    at(position: number): object | undefined;
+  };
 }

@@ -95,11 +95,11 @@ export class SimNode {
 
   /** Tells whether something waits to be applied that this node, in this incarnation, has accepted before this call. */
   watchAccepted(): () => boolean {
-    const writes = this.running?.view.writes;
-    const newest = writes?.batch(writes.unapplied - 1);
+    const batches = this.running?.view.batches;
+    const newest = batches?.at(batches.length - 1);
     return () => {
-      if (writes === undefined || this.running?.view.writes !== writes) return false;
-      return Array.from({ length: writes.unapplied }).some((_, position) => writes.batch(position) === newest);
+      if (batches === undefined || this.running?.view.batches !== batches) return false;
+      return Array.from({ length: batches.length }).some((_, position) => batches.at(position) === newest);
     };
   }
 

@@ -151,7 +151,7 @@ function oldDiskWrites(scene: Scene): boolean {
   victim.swapBack();
   if (!comesUp(scene, victim)) return false;
   ask(scene, victim, counting);
-  const isAccepted = wait(scene, 1, () => (victim.running?.view.writes.unapplied ?? 0) > 0);
+  const isAccepted = wait(scene, 1, () => (victim.running?.view.batches.length ?? 0) > 0);
   scene.network.healAll();
   wait(scene, 20);
   return isAccepted && world.violation === null;
@@ -162,7 +162,7 @@ function lateRegistration(scene: Scene): boolean {
   const leader = faults.leader();
   if (nodes.length < 3 || leader === null) return false;
   const victim = otherThan(scene, leader);
-  const sessionOf = () => victim.running?.view.proposer.sessionId ?? 0;
+  const sessionOf = () => victim.running?.view.batches.sessionId ?? 0;
   const counting = [request({ kind: 'incr', key: KEY, delta: 1 })];
   if (!isAnswered(scene, ask(scene, leader, [request({ kind: 'set', key: KEY, value: '0' })]))) return false;
   const ended = victim.running?.view.incarnation;

@@ -42,7 +42,7 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
   const balancer = new LeaderBalancer(parts, loop);
   const proposals = new ProposalQueue(parts, loop, clusterClock, balancer);
   const writes = new WritePath(parts, loop);
-  const proposer = new Proposer(parts, loop, writes, proposals);
+  const proposer = new Proposer(parts, loop, writes.batches, proposals);
   const stateCheck = new StateCheck(parts, loop, (reason) => leaveService(parts, loop, reason));
   const applier = new Applier(parts, loop, proposer, stateCheck);
   const neighbours = new Neighbours(parts, loop);
@@ -52,7 +52,6 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
     // What the Raft paper has: disk, network, writes, reads and snapshots.
     persister: new Persister(parts, loop, sender),
     sender,
-    // At the end of a turn each of these three hands on to the next, so a leader appends its own writes in that turn.
     writes,
     proposer,
     proposals,

@@ -100,7 +100,12 @@ export class EffectHandler implements LoopHandler {
   }
 
   endTurn(): void {
+    const { writes, proposer, proposals } = this.#components;
     const nowMs = this.#parts.clock.monotonicMs();
+    // Each hands on to the next, so a leader appends the writes of its own clients in the turn in which they came.
+    writes.closeTurn(nowMs);
+    proposer.sendToLeader(nowMs);
+    proposals.appendToLog();
     for (const component of this.#withEndTurn) component.endTurn?.(nowMs);
   }
 

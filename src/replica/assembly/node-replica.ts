@@ -35,9 +35,10 @@ import { describeStatus } from './status.ts';
  *   clients ─ read ──▶ read-path.ts ──┼─▶ node-loop.ts ─ Raft.step ─▶┼─▶ sender.ts ────▶ peers
  *   peers ─── frames ▶ peer-events.ts ┘                              └─▶ applier.ts ───▶ state machine ─▶ results
  *
- * Five words here are not in the Raft paper:
+ * These words are not in the Raft paper (for *action*, *turn* and *tick*, see `node-loop.ts`):
  *
  * - *batch*: the writes of one node's clients in one turn of the event loop. It becomes one entry.
+ * - *incarnation*: one run of a node's process, named by a random number.
  * - *level*: the version of the features that the whole cluster uses. It rises once all nodes are upgraded.
  * - *rights*: a data directory has them if its votes and acknowledgements count. One that was wiped has none.
  * - *history*: one cluster from its beginning on, named by a random id. A restored backup begins another.
@@ -74,12 +75,12 @@ export class NodeReplica implements Replica {
     this.#components = createComponents(parts, this.#loop, bytesSinceSnapshot);
     const effectHandler = new EffectHandler(parts, this.#loop, this.#components);
     this.peerEvents = new PeerEvents(parts, this.#loop, this.#components);
-    const { view, monitor, writes, proposer } = this.#components;
+    const { view, monitor, writes } = this.#components;
     this.view = view;
     this.monitor = monitor;
     if (observer === undefined) return;
     this.observeSteps(observer);
-    observer.opened({ core: raft.core, stateMachine, wal, incarnation, writes, proposer });
+    observer.opened({ core: raft.core, stateMachine, wal, incarnation, batches: writes.batches });
   }
 
   /** Opens the links. @throws as `Transport.start` does */

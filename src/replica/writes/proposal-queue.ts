@@ -83,7 +83,7 @@ export class ProposalQueue extends Component {
    * Appends batches to the log, as many as it has room for. Those that are left take up room at their
    * proposers, which push back on their clients.
    */
-  override endTurn(): void {
+  appendToLog(): void {
     const { core } = this;
     // While leadership is being handed over, all batches wait.
     if (!this.isWaiting() || !acceptsProposals(core)) return;
@@ -95,7 +95,7 @@ export class ProposalQueue extends Component {
     const batches = this.#take(timeMs, roomBytes);
     if (batches.length === 0) return;
     this.loop.enqueue({ kind: 'propose', batches }, ({ proposalRefused }) => {
-      // Their proposers would not send them again in this term.
+      // Proposers send batches again only in a new term or over a new link. So a leader must keep what it has got.
       if (proposalRefused && core.leading !== null) this.#batches = [...batches, ...this.#batches];
     });
   }

@@ -10,52 +10,27 @@ import type { Parts } from '../parts.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { OwnBatch } from './own-batch.ts';
 import type { ProposalQueue } from './proposal-queue.ts';
-import type { WritePath } from './write-path.ts';
-
-type Session =
-  | { readonly kind: 'none'; readonly registerAtMs: number }
-  /** The leader was sent the registration. */
-  | { readonly kind: 'registering' }
-  | OpenSession;
-
-interface OpenSession {
-  readonly kind: 'open';
-  readonly id: number;
-  /** The present leader was sent every batch up to this sequence. */
-  sentUpTo: number;
-  /** No batch after this one has reached a log. */
-  everSentUpTo: number;
-}
+import type { SessionQueue } from './session-queue.ts';
 
 /**
- * Has each batch of `WritePath` applied exactly once, as long as this process runs (§6.3; docs/why/raft.md, "Why a
- * write takes effect once").
+ * Sends the batches of a `SessionQueue` to the leader, and tells the queue what the log shows of them.
  *
- * - *At most once:* this process registers a session and numbers its batches within it. The state machine applies a
- *   batch only if it has the next number of a session that has not ended (`kv/sessions.ts`), so copies have no effect.
- * - *At least once:* all batches that are not applied are sent again, in order, to the leader of a new term, over a new
- *   link to the leader, and in a new session. Nothing else can lose one: a link delivers everything in order or breaks,
- *   and a leader that drops what it has received never leads in the same term again.
+ * All are sent again to the leader of a new term, and over a new link to the leader. Nothing else can lose one: a link
+ * delivers everything in order or breaks, and a leader that drops what it has received never leads in that term again.
  */
 export class Proposer extends Component {
-  readonly #writes: WritePath;
+  readonly #batches: SessionQueue;
   /** Gets the batches while this node leads. */
   readonly #proposals: Pick<ProposalQueue, 'add'>;
   readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
-  #session: Session = { kind: 'none', registerAtMs: 0 };
   /** To whom batches were sent last, and in which term. */
   #leader: NodeId = NO_NODE;
   #term = 0;
 
-  constructor(parts: Parts, loop: Loop, writes: WritePath, proposals: Pick<ProposalQueue, 'add'>) {
+  constructor(parts: Parts, loop: Loop, batches: SessionQueue, proposals: Pick<ProposalQueue, 'add'>) {
     super(parts, loop);
-    this.#writes = writes;
+    this.#batches = batches;
     this.#proposals = proposals;
-  }
-
-  /** Null while there is no session. */
-  get sessionId(): number | null {
-    return this.#session.kind === 'open' ? this.#session.id : null;
   }
 
   /** Only a member with rights registers a session, and proposes in it. */
@@ -64,40 +39,27 @@ export class Proposer extends Component {
   }
 
   override isWaiting(): boolean {
-    return this.#hasRights && this.#session.kind !== 'open';
+    return this.#hasRights && this.#batches.sessionId === null;
   }
 
   /** Sends the leader what it lacks, as far as the link takes it. */
-  override endTurn(nowMs: number): void {
+  sendToLeader(nowMs: number): void {
     const { leader, term } = this.core;
     if (leader === NO_NODE || !this.#hasRights) return;
     // The same leader may be lost and found again within a term. It still has what it was sent.
-    if (leader !== this.#leader || term !== this.#term) this.#sendAllAgain();
+    if (leader !== this.#leader || term !== this.#term) this.#batches.sendAllAgain();
     this.#leader = leader;
     this.#term = term;
-    if (this.#session.kind === 'open') this.#sendBatches(this.#session);
-    else if (this.#session.kind === 'none' && nowMs >= this.#session.registerAtMs) this.#register();
+    this.#batches.register(nowMs, this.#sendRegistration);
+    this.#batches.sendNew(this.#send);
   }
 
   override linkUp(peer: NodeId): void {
-    if (peer === this.#leader) this.#sendAllAgain();
+    if (peer === this.#leader) this.#batches.sendAllAgain();
   }
 
-  #sendAllAgain(): void {
-    if (this.#session.kind === 'open') this.#session.sentUpTo = 0;
-    else if (this.#session.kind === 'registering') this.#session = { kind: 'none', registerAtMs: 0 };
-  }
-
-  #register(): void {
-    const { nodeId, incarnation } = this.parts;
-    if (this.#send(registrationBatch(ENTRY_HEADER_BYTES, nodeId, incarnation))) this.#session = { kind: 'registering' };
-  }
-
-  #sendBatches(session: OpenSession): void {
-    let sequence = Math.max(session.sentUpTo + 1, this.#writes.oldestSequence);
-    while (this.#writes.batchNumbered(sequence)?.send(session.id, sequence, this.#send)) session.sentUpTo = sequence++;
-    session.everSentUpTo = Math.max(session.everSentUpTo, session.sentUpTo);
-  }
+  readonly #sendRegistration = (): boolean =>
+    this.#send(registrationBatch(ENTRY_HEADER_BYTES, this.parts.nodeId, this.parts.incarnation));
 
   /** Returns false if the link takes no more now. */
   readonly #send = (bytes: Buffer): boolean => {
@@ -109,16 +71,9 @@ export class Proposer extends Component {
 
   /** `entry` is about to be applied. Returns the batch that gets its results, if this process has proposed it. */
   beginApplying(entry: Entry): OwnBatch | null {
-    const session = this.#session;
-    if (entry.kind !== 'data' || session.kind !== 'open') return null;
+    if (entry.kind !== 'data') return null;
     const { proposer, sessionId, sequence } = readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES);
-    const isNext = sequence === this.#writes.oldestSequence;
-    if (proposer !== this.parts.nodeId || sessionId !== session.id || !isNext) return null;
-    // Without TLS, another process can write under the id of this node, and use up a number of its session.
-    session.everSentUpTo = Math.max(session.everSentUpTo, sequence);
-    const batch = this.#writes.batchNumbered(sequence) ?? null;
-    if (batch === null) this.#writes.removeUpTo(sequence);
-    return batch;
+    return proposer === this.parts.nodeId ? this.#batches.beginApplying(sessionId, sequence) : null;
   }
 
   /** `entry` is applied. `own` is what `beginApplying` has returned for it. */
@@ -126,52 +81,35 @@ export class Proposer extends Component {
     const { nodeId, metrics } = this.parts;
     if (outcome === 'registered' && readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES).proposer === nodeId)
       this.#adoptSession();
-    const session = this.#session;
-    if (own === null || session.kind !== 'open') return;
-    const sequence = this.#writes.oldestSequence;
+    if (own === null) return;
     // `aboveLevel` is no fault of this node: without TLS, another process can write such a batch under its id.
     if (outcome !== 'applied' && outcome !== 'aboveLevel') {
-      const batch = `batch ${sequence} of this node, session ${session.id},`;
+      const batch = `the batch of this node in entry ${entry.index}, session ${this.#batches.sessionId},`;
       throw new RaftkvError('INVARIANT_BROKEN', `${batch} was not applied: ${outcome}`);
     }
     metrics.clientBatchApplied(own.acceptedAtMs, own.answered, entry.bytes.length);
-    this.#writes.removeUpTo(sequence);
+    this.#batches.endApplying();
   }
 
-  /**
-   * If the snapshot still has the session of this process, the batches up to its last sequence took effect, but their
-   * results are lost. Otherwise the session ended in entries that this node has not seen, and any batch that was sent
-   * may have taken effect before. In both cases these batches must not be proposed again.
-   */
   override snapshotInstalled(): void {
     const { stateMachine, nodeId, metrics } = this.parts;
     const row = stateMachine.session(nodeId);
-    const session = this.#session;
-    if (row !== undefined && session.kind === 'open') {
-      const overtakenUpTo = row.sessionId === session.id ? row.lastSequence : session.everSentUpTo;
-      metrics.writesOvertaken += this.#writes.removeUpTo(overtakenUpTo);
-    }
+    if (row !== undefined) metrics.writesOvertaken += this.#batches.overtake(row);
     this.#adoptSession();
   }
 
   /**
-   * Goes by this node's row in the session table, which names the incarnation that has registered last
-   * (docs/why/raft.md, "A session begins with an entry of the log"). If that is another one, two processes may run as
-   * this node. Then this one registers again after a pause, so that each has the session for a while, and the log does
-   * not fill with registrations.
+   * This node's row in the session table names the incarnation that has registered last. If that is another one, two
+   * processes may run as this node. Then this one registers again after a pause, so that each has the session for a
+   * while, and the log does not fill with registrations.
    */
   #adoptSession(): void {
     const { stateMachine, nodeId, incarnation, clock, timing } = this.parts;
     const row = stateMachine.session(nodeId);
-    const before = this.#session;
-    if (row === undefined || row.sessionId === this.sessionId) return;
-    if (before.kind === 'open') this.#rateLimitedLog.warn('session', superseded(nodeId), { sessionId: before.id });
-    if (row.incarnation === incarnation) {
-      this.#writes.numberFrom(row.lastSequence + 1);
-      this.#session = { kind: 'open', id: row.sessionId, sentUpTo: 0, everSentUpTo: 0 };
-    } else if (before.kind !== 'none') {
-      this.#session = { kind: 'none', registerAtMs: clock.monotonicMs() + timing.electionTimeoutMs };
-    }
+    const { sessionId } = this.#batches;
+    if (row === undefined || row.sessionId === sessionId) return;
+    if (sessionId !== null) this.#rateLimitedLog.warn('session', superseded(nodeId), { sessionId });
+    this.#batches.adopt(row, row.incarnation === incarnation, clock.monotonicMs() + timing.electionTimeoutMs);
   }
 }
 

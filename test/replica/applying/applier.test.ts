@@ -78,7 +78,7 @@ describe('the applier', () => {
     const parts = partsOf({ clock, wal, stateMachine, metrics });
     proposed = [];
     writes = new WritePath(parts, loop);
-    proposer = new Proposer(parts, loop, writes, { add: (_, { bytes }) => proposed.push(bytes) });
+    proposer = new Proposer(parts, loop, writes.batches, { add: (_, { bytes }) => proposed.push(bytes) });
     proposer.snapshotInstalled();
     applier = new Applier(parts, loop, proposer, {
       checkpointApplied: (index) => checkpoints.push(index),
@@ -124,8 +124,8 @@ describe('the applier', () => {
   }
 
   function endTurn(nowMs = 0): void {
-    writes.endTurn(nowMs);
-    proposer.endTurn(nowMs);
+    writes.closeTurn(nowMs);
+    proposer.sendToLeader(nowMs);
   }
 
   /** A copy of one of this node's batches; 1 is the first that it has proposed. */
@@ -204,7 +204,7 @@ describe('the applier', () => {
     append(batchOf('old', 'v', { proposer: SELF, sessionId: SESSION - 1 }));
     commit();
     applier.applyCommitted();
-    expect([own.outcomes, writes.unapplied]).toEqual([[], 1]);
+    expect([own.outcomes, writes.batches.length]).toEqual([[], 1]);
     expect(stateMachine.get('old')).toBeUndefined();
   });
 
@@ -213,11 +213,11 @@ describe('the applier', () => {
     append(registrationBatch(ENTRY_HEADER_BYTES, 9, INCARNATION + 1));
     commit();
     applier.applyCommitted();
-    expect(proposer.sessionId).toBe(SESSION);
+    expect(writes.batches.sessionId).toBe(SESSION);
     append(registrationBatch(ENTRY_HEADER_BYTES, SELF, INCARNATION + 1));
     commit();
     applier.applyCommitted();
-    expect(proposer.sessionId).toBeNull();
+    expect(writes.batches.sessionId).toBeNull();
     expect(stateMachine.session(SELF)).toEqual({ sessionId: 3, incarnation: INCARNATION + 1, lastSequence: 0 });
   });
 

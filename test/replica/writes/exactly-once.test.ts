@@ -78,7 +78,7 @@ class Process {
     Object.assign(this.#core, { role: 'follower', leader: LEADER, log: this.#log });
     const loop = loopOf(this.#core);
     this.writes = new WritePath(parts, loop);
-    this.proposer = new Proposer(parts, loop, this.writes, { add() {} });
+    this.proposer = new Proposer(parts, loop, this.writes.batches, { add() {} });
     this.#applier = new Applier(parts, loop, this.proposer, { checkpointApplied() {} });
     this.follow();
   }
@@ -93,11 +93,11 @@ class Process {
     const request = new Request();
     this.requests.set(key, request);
     this.writes.propose(commandOf(Op.set, key), request);
-    this.writes.endTurn(this.#nowMs);
+    this.writes.closeTurn(this.#nowMs);
   }
 
   endTurn(): void {
-    this.proposer.endTurn(this.#nowMs);
+    this.proposer.sendToLeader(this.#nowMs);
   }
 
   tick(): void {
@@ -157,7 +157,7 @@ function run(seed: number, counts: Counts): void {
   const [first, second] = [linked(history, 1), linked(history, 2)];
   let written = 0;
   const step = ({ process, link }: Linked) => {
-    const before = process.proposer.sessionId;
+    const before = process.writes.batches.sessionId;
     const dice = random();
     if (dice < 0.2) process.write(`w${written++}`);
     else if (dice < 0.4) process.endTurn();
@@ -169,7 +169,7 @@ function run(seed: number, counts: Counts): void {
     else if (dice < 0.98) process.install();
     else if (dice < 0.99) history.elect(random());
     else process.follow();
-    if (before !== null && process.proposer.sessionId !== before) counts.superseded++;
+    if (before !== null && process.writes.batches.sessionId !== before) counts.superseded++;
   };
   const deliver = (link: Proposal[]) => {
     const proposal = link.shift();
@@ -187,7 +187,7 @@ function run(seed: number, counts: Counts): void {
   // One process goes on alone, and everything arrives.
   const { process, link } = first;
   process.follow();
-  for (let round = 0; round < 20 && process.writes.unapplied > 0; round++) {
+  for (let round = 0; round < 20 && process.writes.batches.length > 0; round++) {
     process.tick();
     for (let turn = 0; turn < 50; turn++) {
       process.endTurn();
@@ -196,7 +196,7 @@ function run(seed: number, counts: Counts): void {
       for (let i = 0; i < 100; i++) process.applyOne();
     }
   }
-  expect(process.writes.unapplied, `seed ${seed}`).toBe(0);
+  expect(process.writes.batches.length, `seed ${seed}`).toBe(0);
   for (const { process: each } of [first, second]) {
     for (const [key, { outcomes }] of each.requests) {
       const times = history.writes.get(key) ?? 0;

@@ -72,7 +72,7 @@ describe('proposals to a leader', () => {
 
   /** The sequences of the batches that go into the log now. */
   function append(): number[] {
-    queue.endTurn();
+    queue.appendToLog();
     return appended.splice(0).map((bytes) => readBatchHeader(bytes, ENTRY_HEADER_BYTES).sequence);
   }
 
@@ -90,7 +90,7 @@ describe('proposals to a leader', () => {
     lead();
     add([1], { from: SELF });
     add([4, 5]);
-    queue.endTurn();
+    queue.appendToLog();
     expect(appended.map((bytes) => readBatchHeader(bytes, ENTRY_HEADER_BYTES))).toMatchObject([
       { proposer: SELF, sequence: 1, timeMs: 1234 },
       { proposer: PEER, sequence: 4, timeMs: 1234 },

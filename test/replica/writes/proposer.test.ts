@@ -47,7 +47,7 @@ beforeEach(() => {
     stateMachine: { session: () => row },
   });
   writes = new WritePath(parts, loopOf(core));
-  proposer = new Proposer(parts, loopOf(core), writes, { add: send });
+  proposer = new Proposer(parts, loopOf(core), writes.batches, { add: send });
   follow(1);
 });
 
@@ -60,7 +60,7 @@ function accept(count = 1): Request[] {
   return Array.from({ length: count }, () => {
     const request = new Request();
     writes.propose(commandOf(Op.set, 'k'), request);
-    writes.endTurn(nowMs);
+    writes.closeTurn(nowMs);
     return request;
   });
 }
@@ -68,7 +68,7 @@ function accept(count = 1): Request[] {
 /** What is sent at the end of a turn, as `session:sequence`. */
 function endTurn(): string[] {
   sent = [];
-  proposer.endTurn(nowMs);
+  proposer.sendToLeader(nowMs);
   const headers = sent.map(({ message }) => readBatchHeader(message.bytes, ENTRY_HEADER_BYTES));
   return headers.map(({ sessionId, sequence }) => `${sessionId}:${sequence}`);
 }
@@ -126,10 +126,10 @@ describe('a proposer without a session', () => {
   it('has none until its own registration is applied, and then sends its batches from the first', () => {
     const requests = accept();
     register(5, OTHER);
-    expect([proposer.sessionId, apply(5, 1)]).toEqual([null, false]);
+    expect([writes.batches.sessionId, apply(5, 1)]).toEqual([null, false]);
     register(6);
     accept();
-    expect([proposer.sessionId, proposer.isWaiting(), endTurn()]).toEqual([6, false, ['6:1', '6:2']]);
+    expect([writes.batches.sessionId, proposer.isWaiting(), endTurn()]).toEqual([6, false, ['6:1', '6:2']]);
     apply(6, 1);
     expect(outcomesOf(requests)).toEqual(['stored']);
   });
@@ -225,7 +225,7 @@ describe('a proposer in its session', () => {
     endTurn();
     apply(SESSION, 1);
     register(20, OTHER);
-    expect([proposer.sessionId, apply(SESSION, 2)]).toEqual([null, false]);
+    expect([writes.batches.sessionId, apply(SESSION, 2)]).toEqual([null, false]);
     requests.push(...accept());
     register(30);
     expect(endTurn()).toEqual(['30:1', '30:2', '30:3']);
@@ -248,7 +248,7 @@ describe('a proposer in its session', () => {
     proposer.linkUp(1);
     requests.push(...accept());
     install(40, incarnation);
-    expect([outcomesOf(requests), proposer.sessionId]).toEqual([['failed: overtaken', ''], sessionId]);
+    expect([outcomesOf(requests), writes.batches.sessionId]).toEqual([['failed: overtaken', ''], sessionId]);
     register(50);
     expect(endTurn()).toEqual(['50:1']);
   });

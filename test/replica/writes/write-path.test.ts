@@ -21,6 +21,7 @@ describe('the writes of a node', () => {
   function start(limits: Partial<ReplicaLimits> = {}): void {
     core = coreOf(SELF);
     writes = new WritePath(partsOf({ nodeId: SELF, limits }), loopOf(core));
+    writes.batches.adopt({ sessionId: 8, incarnation: 1, lastSequence: 0 }, true, 0);
   }
 
   beforeEach(() => start());
@@ -34,14 +35,14 @@ describe('the writes of a node', () => {
 
   function addBatch(nowMs = 0): Request {
     const request = add();
-    writes.endTurn(nowMs);
+    writes.closeTurn(nowMs);
     return request;
   }
 
   /** Completes the oldest batch, whose command is `stored`. */
   function completeOldest(): void {
-    writes.batch(0)?.result(0, 'stored', null, '');
-    writes.removeUpTo(writes.oldestSequence);
+    writes.batches.at(0)?.result(0, 'stored', null, '');
+    writes.batches.endApplying();
   }
 
   /** The time of what was accepted up to `acceptedAtMs` is up. */
@@ -50,55 +51,55 @@ describe('the writes of a node', () => {
   it('become one batch in each turn, under the limits of the node', () => {
     add();
     add();
-    writes.endTurn(5);
+    writes.closeTurn(5);
     addBatch(6);
     const bytes: Buffer[] = [];
-    for (const position of [0, 1]) writes.batch(position)?.send(8, 1, (sent) => bytes.push(sent) > 0);
+    for (const position of [0, 1]) writes.batches.at(position)?.send(8, 1, (sent) => bytes.push(sent) > 0);
     const { itemBytesMax, storeBytesMax } = LIMITS;
     const common = { timeMs: 0, proposer: SELF, sessionId: 8, sequence: 1, itemBytesMax, storeBytesMax };
     expect(bytes.map((each) => readBatchHeader(each, ENTRY_HEADER_BYTES))).toEqual([
       { ...common, level: FIRST_LEVEL, count: 2 },
       { ...common, level: FIRST_LEVEL, count: 1 },
     ]);
-    expect([writes.unapplied, writes.isWaiting()]).toEqual([2, true]);
+    expect([writes.batches.length, writes.isWaiting()]).toEqual([2, true]);
   });
 
   it('make no batch of a turn without any', () => {
-    writes.endTurn(0);
-    expect([writes.unapplied, writes.isWaiting()]).toEqual([0, false]);
+    writes.closeTurn(0);
+    expect([writes.batches.length, writes.isWaiting()]).toEqual([0, false]);
   });
 
   it('begin another batch within a turn when one is full, but for the same request', () => {
     start({ batchBytesMax: 1000 });
     const request = new Request();
     for (let i = 0; i < 5; i++) writes.propose(commandOf(Op.set, `k${i}`, 'v'.repeat(500)), request);
-    expect(writes.unapplied).toBe(0);
+    expect(writes.batches.length).toBe(0);
     add(500);
     add(500);
-    expect(writes.unapplied).toBe(1);
+    expect(writes.batches.length).toBe(1);
     add();
-    expect(writes.unapplied).toBe(2);
+    expect(writes.batches.length).toBe(2);
   });
 
   it('are refused at the end of the turn while the disks are full', () => {
     core.clusterFull = true;
     const request = add();
     expect(request.outcomes).toEqual([]);
-    writes.endTurn(0);
-    expect([request.outcomes, writes.unapplied, writes.pendingCommands]).toEqual([['failed: diskFull'], 0, 0]);
+    writes.closeTurn(0);
+    expect([request.outcomes, writes.batches.length, writes.pendingCommands]).toEqual([['failed: diskFull'], 0, 0]);
   });
 
   it('get each its own result, once', () => {
     const requests = [add(), add()];
-    writes.endTurn(0);
+    writes.closeTurn(0);
     const later = addBatch();
-    writes.batch(0)?.result(0, 'stored', null, '');
-    writes.batch(0)?.result(1, 'number', null, '42');
-    writes.removeUpTo(writes.oldestSequence);
+    writes.batches.at(0)?.result(0, 'stored', null, '');
+    writes.batches.at(0)?.result(1, 'number', null, '42');
+    writes.batches.endApplying();
     expect(requests.map(({ outcomes }) => outcomes)).toEqual([['stored'], ['42']]);
     expect(later.outcomes).toEqual([]);
     completeOldest();
-    expect([later.outcomes, writes.unapplied]).toEqual([['stored'], 0]);
+    expect([later.outcomes, writes.batches.length]).toEqual([['stored'], 0]);
   });
 
   it('are not kept if they come after the end of their node', () => {
@@ -109,7 +110,7 @@ describe('the writes of a node', () => {
       const late = add(500);
       expect(writes.hasRoom).toBe(true);
       writes.replicaEnded('outOfService');
-      expect([late.outcomes, writes.unapplied, writes.pendingCommands]).toEqual([['failed: outOfService'], 0, 0]);
+      expect([late.outcomes, writes.batches.length, writes.pendingCommands]).toEqual([['failed: outOfService'], 0, 0]);
     }
   });
 
@@ -119,7 +120,7 @@ describe('the writes of a node', () => {
     expect(early.outcomes).toEqual([]);
     timeOut(100);
     timeOut(150);
-    expect([early.outcomes, late.outcomes, writes.unapplied]).toEqual([['failed: timeout'], [], 2]);
+    expect([early.outcomes, late.outcomes, writes.batches.length]).toEqual([['failed: timeout'], [], 2]);
     completeOldest();
     timeOut(200);
     completeOldest();
@@ -129,12 +130,12 @@ describe('the writes of a node', () => {
   it('have room until what is not applied reaches its limit, and again when enough is', () => {
     start({ pendingWriteBytesMax: 4000 });
     add(1000);
-    writes.endTurn(0);
+    writes.closeTurn(0);
     add(2000);
     expect(writes.hasRoom).toBe(true);
     add(1000);
     expect(writes.hasRoom).toBe(false);
-    writes.endTurn(0);
+    writes.closeTurn(0);
     expect(writes.hasRoom).toBe(false);
     completeOldest();
     expect(writes.hasRoom).toBe(true);
@@ -143,7 +144,7 @@ describe('the writes of a node', () => {
   it('count against that limit after a timeout, too: the memory is still in use', () => {
     start({ pendingWriteBytesMax: 1000 });
     add(1000);
-    writes.endTurn(0);
+    writes.closeTurn(0);
     timeOut(0);
     expect(writes.hasRoom).toBe(false);
   });
@@ -164,9 +165,9 @@ describe('the writes of a node', () => {
   it('are taken while others get their results', () => {
     const again: Request[] = [];
     writes.propose(commandOf(Op.delete, 'k'), { written: () => again.push(addBatch()), writeFailed() {} });
-    writes.endTurn(0);
+    writes.closeTurn(0);
     completeOldest();
-    expect([again.map(({ outcomes }) => outcomes), writes.unapplied]).toEqual([[[]], 1]);
+    expect([again.map(({ outcomes }) => outcomes), writes.batches.length]).toEqual([[[]], 1]);
   });
 
   it('of a long outage go without stopping the node', () => {
@@ -175,7 +176,7 @@ describe('the writes of a node', () => {
     for (let i = 0; i < batches; i++) addBatch(i);
     for (let tick = 0; tick < 1000; tick++) timeOut(batches);
     for (let i = 0; i < batches; i++) completeOldest();
-    expect(writes.unapplied).toBe(0);
+    expect(writes.batches.length).toBe(0);
   });
 });
 
