@@ -8,7 +8,7 @@ import type { Backup, Replica } from '../replica.ts';
 
 /**
  * Resolves when `replica` has applied all that had been acknowledged before the call.
- * @throws RaftkvError BACKUP_INVALID if no quorum confirms what that is
+ * @throws RaftkvError BACKUP_INVALID if no quorum confirms what that is, or the replica ends
  */
 export function quorumForBackup(replica: Pick<Replica, 'read'>): Promise<void> {
   const error = new RaftkvError(
@@ -16,7 +16,9 @@ export function quorumForBackup(replica: Pick<Replica, 'read'>): Promise<void> {
     'no majority of the nodes answered, so it is unknown what has been acknowledged',
     'Try again in a moment; `raftkv status` shows what is missing. A stale backup needs no majority.',
   );
-  return new Promise((resolve, reject) => replica.read({ readable: resolve, readFailed: () => reject(error) }));
+  return new Promise((resolve, reject) =>
+    replica.read({ readable: resolve, readFailed: (failure) => reject(failure === 'timeout' ? error : noSnapshot()) }),
+  );
 }
 
 /**
