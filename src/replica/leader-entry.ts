@@ -9,26 +9,32 @@ export class LeaderEntry {
   readonly #parts: Parts;
   readonly #loop: Loop;
   #term = 0;
-  /** Infinity until the core has taken its input, and 0 if the core has refused it. */
-  #index = 0;
+  /** Where it is in the log, or why it is not. */
+  #place: number | 'queued' | 'refused' = 'refused';
 
   constructor(parts: Parts, loop: Loop) {
     this.#parts = parts;
     this.#loop = loop;
   }
 
-  /** This leader has appended it, and it is not applied yet. */
+  /** Its input waits in the loop. The core may still refuse it, because of an input before it. */
+  get isQueued(): boolean {
+    return this.#place === 'queued';
+  }
+
+  /** It is queued, or this leader has appended it and not applied it yet. */
   get isOnItsWay(): boolean {
-    return this.#term === this.#loop.core.term && this.#parts.stateMachine.appliedIndex < this.#index;
+    if (this.#term !== this.#loop.core.term || this.#place === 'refused') return false;
+    return this.#place === 'queued' || this.#parts.stateMachine.appliedIndex < this.#place;
   }
 
   /** If the core refuses it, it is not on its way, so its owner appends it again. */
   append(input: Extract<ReplicaInput, { readonly kind: 'propose' | 'raiseLevel' }>): void {
     const { core } = this.#loop;
     this.#term = core.term;
-    this.#index = Number.POSITIVE_INFINITY;
+    this.#place = 'queued';
     this.#loop.enqueue(input, ({ proposalRefused }) => {
-      this.#index = proposalRefused ? 0 : core.log.lastIndex;
+      this.#place = proposalRefused ? 'refused' : core.log.lastIndex;
     });
   }
 }

@@ -31,7 +31,7 @@ import { WritePath } from '../writes/write-path.ts';
 /**
  * All components of a replica. The arguments after `parts` and `loop` show which one calls which.
  *
- * @param bytesSinceSnapshot the length of the log behind the newest snapshot
+ * @param bytesSinceSnapshot the length of the log after the newest snapshot
  */
 export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot: number) {
   const view = new StoreView(parts.stateMachine);

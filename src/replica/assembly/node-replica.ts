@@ -62,7 +62,7 @@ export class NodeReplica implements Replica {
   readonly #loop: NodeLoop;
   readonly #components: Components;
 
-  /** @param bytesSinceSnapshot the length of the log behind the newest snapshot */
+  /** @param bytesSinceSnapshot the length of the log after the newest snapshot */
   constructor(parts: AllParts, raft: Raft, bytesSinceSnapshot: number) {
     const { stateMachine, observer, wal, incarnation } = parts;
     this.#parts = parts;

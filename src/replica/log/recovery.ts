@@ -103,7 +103,7 @@ export class LogRecovery implements RecoverySink {
     return !this.#begun || index <= this.#log.snapshotIndex;
   }
 
-  /** The log begins behind this entry, as behind a snapshot. Only entry 1 is kept, because none comes before it. */
+  /** The log begins after this entry, as after a snapshot. Only entry 1 is kept, because none comes before it. */
   #beginWith(entry: Entry): void {
     const { index, term } = entry;
     this.#forgetConfigurationsFrom(index);

@@ -109,7 +109,7 @@ export class LevelKeeper extends Component<Changes<'transport'>> {
 
   /** Until all members have run their programs for so long that the leader raises the level by itself. */
   #dueInMs(nowMs: number): number {
-    // Who opened the log of a new cluster need not wait: nobody can want to go back to an older program with it.
+    // The delay lets operators go back to the older program. The first leader of a new cluster has none to go back to.
     if (this.core.leading?.firstIndex === 1 && !this.#hasSeenUpgrade) return 0;
     const othersSinceMs = this.#others().map((id) => this.#programs.get(id)?.sinceMs ?? nowMs);
     return Math.max(0, Math.max(this.#startedAtMs, ...othersSinceMs) + this.parts.limits.levelDelayMs - nowMs);

@@ -44,7 +44,7 @@ export class Snapshotter extends Component<Changes<'snapshots' | 'stateMachine' 
   #notBeforeMs = Number.NEGATIVE_INFINITY;
   #compactedAtMs = Number.NEGATIVE_INFINITY;
 
-  /** @param bytesSince the length of the log behind the newest snapshot */
+  /** @param bytesSince the length of the log after the newest snapshot */
   constructor(
     parts: Changes<'snapshots' | 'stateMachine' | 'wal'>,
     loop: Loop,

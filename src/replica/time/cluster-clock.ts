@@ -7,8 +7,8 @@ import { PeerClocks, type Sample, SKEW_MS_MAX } from './peer-clocks.ts';
 
 /**
  * The time that a leader writes into its entries: that of its own clock, unless a majority of the voters' clocks shows
- * another. So one clock that is wrong changes nothing (docs/why/time.md, "The time is that of a majority of the
- * clocks").
+ * another. So one clock that is wrong changes nothing while the others are a majority (docs/why/time.md, "The time is
+ * that of a majority of the clocks"). If they are not, a slow clock makes items live longer; none expires early.
  *
  *   heartbeat ─▶ reply, with the voter's time ─▶ peer-clocks.ts ─▶ the latest time that a majority has reached
  *

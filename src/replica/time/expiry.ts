@@ -53,8 +53,12 @@ export class Expiry extends Component {
     this.#cancelTimer();
   }
 
-  /** An item is due, and this leader can't append the entry for it: it hands over, or knows no time but its own yet. */
+  /**
+   * An item is due, and the entry for it is not in the log: the core has yet to take it, or this leader hands over, or
+   * knows no time but its own yet.
+   */
   get isBehind(): boolean {
+    if (this.#entry.isQueued) return true;
     const eventMs = this.#unattendedEventMs();
     if (eventMs === null) return false;
     const timeMs = this.#clusterClock.now();
@@ -88,6 +92,8 @@ export class Expiry extends Component {
     stampBatchTime(batch, ENTRY_HEADER_BYTES, timeMs);
     this.#entryAtMs = nowMs;
     this.#entry.append({ kind: 'propose', batches: [batch], isForReads: true });
+    // Reads that wait for the core to take it try again then.
+    this.loop.scheduleTurn();
   }
 
   #setTimer(eventMs: number, nowMs: number, delayMs: number): void {
