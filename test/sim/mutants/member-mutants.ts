@@ -322,7 +322,7 @@ message.term === core.term &&`,
     file: 'raft/following.ts',
     within: 'handleHeartbeat',
     find: 'const isMeant = message.directoryId === directoryId && !withoutRights;',
-    replace: 'const isMeant = core.rights.directoryId >= 0 && !withoutRights(core);',
+    replace: 'const isMeant = !withoutRights;',
   },
   {
     name: 'superseded-does-not-ask',
