@@ -29,6 +29,16 @@ async function checked(cluster: Cluster, forMs = 1000): Promise<CheckOutcome> {
   return checking;
 }
 
+/** Unlike `checked`, it lets a test see that there is no outcome yet. */
+function beginCheck(cluster: Cluster): { outcome?: CheckOutcome } {
+  const check: { outcome?: CheckOutcome } = {};
+  const checking = cluster.replica(cluster.leader()).check();
+  void checking.then((outcome) => {
+    check.outcome = outcome;
+  });
+  return check;
+}
+
 const problemOf = (cluster: Cluster, id: number) => cluster.replica(id).status().healthProblem;
 const follower = (cluster: Cluster) => cluster.ids.find((id) => id !== cluster.leader()) ?? 0;
 
@@ -217,13 +227,7 @@ describe('a check of the states', () => {
     const leader = cluster.leader();
     const [restarts = 0, slow = 0] = cluster.ids.filter((id) => id !== leader);
     cluster.network.admits = (_from, to, bytes) => to !== leader || bytes[0] !== FRAME_KIND.stateDigest;
-    let outcome: CheckOutcome | undefined;
-    void cluster
-      .replica(leader)
-      .check()
-      .then((found) => {
-        outcome = found;
-      });
+    const check = beginCheck(cluster);
     await cluster.run(200);
     await cluster.stop(restarts);
     cluster.network.admits = (from, _to, bytes) => from !== slow || bytes[0] !== FRAME_KIND.stateDigest;
@@ -231,7 +235,7 @@ describe('a check of the states', () => {
     await cluster.run(200);
     cluster.network.admits = () => true;
     await cluster.run(3_000);
-    expect(outcome?.nodes.map(({ digest }) => digest)).toEqual(cluster.ids.map(() => outcome?.digest));
+    expect(check.outcome?.nodes.map(({ digest }) => digest)).toEqual(cluster.ids.map(() => check.outcome?.digest));
   });
 
   it('gets a digest that was lost with a link over the next one', async () => {
@@ -239,13 +243,7 @@ describe('a check of the states', () => {
     const leader = cluster.leader();
     const [first = 0, second = 0] = cluster.ids.filter((id) => id !== leader);
     cluster.network.admits = (_from, to, bytes) => to !== leader || bytes[0] !== FRAME_KIND.stateDigest;
-    let outcome: CheckOutcome | undefined;
-    void cluster
-      .replica(leader)
-      .check()
-      .then((found) => {
-        outcome = found;
-      });
+    const check = beginCheck(cluster);
     await cluster.run(100);
     cluster.network.admits = () => true;
     for (const id of [first, second]) {
@@ -253,7 +251,7 @@ describe('a check of the states', () => {
       cluster.heal(leader, id);
     }
     await cluster.run(ELECTION_MS);
-    expect(outcome?.nodes.map(({ digest }) => digest)).toEqual(cluster.ids.map(() => outcome?.digest));
+    expect(check.outcome?.nodes.map(({ digest }) => digest)).toEqual(cluster.ids.map(() => check.outcome?.digest));
   });
 
   it('writes another checkpoint if a snapshot has taken a replica past the first', async () => {
@@ -262,13 +260,7 @@ describe('a check of the states', () => {
     const leader = cluster.leader();
     const behind = follower(cluster);
     cluster.network.admits = (_from, to, bytes) => to !== behind || bytes[0] !== FRAME_KIND.append;
-    let outcome: CheckOutcome | undefined;
-    void cluster
-      .replica(leader)
-      .check()
-      .then((found) => {
-        outcome = found;
-      });
+    const check = beginCheck(cluster);
     for (let i = 0; i < 30; i++) {
       cluster.set(leader, `long${i}`, 'x'.repeat(500));
       await cluster.run(100);
@@ -278,7 +270,7 @@ describe('a check of the states', () => {
     );
     cluster.network.admits = () => true;
     await cluster.run(5_000);
-    expect(outcome?.nodes.map(({ digest }) => digest)).toEqual(cluster.ids.map(() => outcome?.digest));
+    expect(check.outcome?.nodes.map(({ digest }) => digest)).toEqual(cluster.ids.map(() => check.outcome?.digest));
   });
 
   it('is not put off by leadership that was about to be handed over', async () => {
