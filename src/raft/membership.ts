@@ -20,9 +20,9 @@ import { becomeFollower, type Core, isQuorumOf, type Leadership, send } from './
 import { ENTRY_HEADER_BYTES } from './state/entry.ts';
 import type { Progress } from './state/progress.ts';
 import {
+  type ChangeRefusal,
   type Configuration,
   type MemberChange,
-  type MemberRefusal,
   NO_NODE,
   type NodeAddress,
   type NodeId,
@@ -55,17 +55,11 @@ const HAND_OVER_ELECTION_TIMEOUTS = 2;
 const FAREWELL_ELECTION_TIMEOUTS = 1;
 
 /**
- * An operator asks for a change. Either its entry is in the log after this step, or the outcome says why not. The
- * caller learns that it is committed from the commit index: the outcome comes back under the same `id`.
+ * An operator asks for a change. Either its entry is in the log after this step, or `changeRefused` says why not. The
+ * caller learns that it is committed from the commit index.
  */
-export function changeMembers(core: Core, id: number, change: MemberChange): void {
-  const refusal = obstacle(core) ?? begin(core, change);
-  core.effects.memberChanges.push({ id, refusal: refusal?.code ?? null, text: refusal?.text ?? '' });
-}
-
-interface Refusal {
-  readonly code: MemberRefusal;
-  readonly text: string;
+export function changeMembers(core: Core, change: MemberChange): void {
+  core.effects.changeRefused = obstacle(core) ?? begin(core, change);
 }
 
 /**
@@ -76,7 +70,7 @@ interface Refusal {
  * commits its old change with voters that leader 2 does not count. An entry of the own term that is committed rules
  * that out, because a quorum of the latest configuration has then seen this leader (copycat 23).
  */
-function obstacle(core: Core): Refusal | null {
+function obstacle(core: Core): ChangeRefusal | null {
   const { leading, log } = core;
   const configuration = core.configurations.current;
   if (leading === null) {
@@ -109,7 +103,7 @@ function obstacle(core: Core): Refusal | null {
   return null;
 }
 
-function begin(core: Core, change: MemberChange): Refusal | null {
+function begin(core: Core, change: MemberChange): ChangeRefusal | null {
   switch (change.op) {
     case 'add':
       return add(core, change);
@@ -127,7 +121,7 @@ function begin(core: Core, change: MemberChange): Refusal | null {
  * four voters would have to hold each entry. With one of the old ones down, nothing could be committed until the new
  * node had copied the whole log.
  */
-function add(core: Core, change: Extract<MemberChange, { op: 'add' }>): Refusal | null {
+function add(core: Core, change: Extract<MemberChange, { op: 'add' }>): ChangeRefusal | null {
   const configuration = core.configurations.current;
   const { id, address, joins, replaces } = change;
   if (isMember(configuration, id)) {
@@ -149,7 +143,7 @@ function add(core: Core, change: Extract<MemberChange, { op: 'add' }>): Refusal 
 }
 
 /** An address is a detail of a member: no quorum changes, so one entry is enough. */
-function update(core: Core, id: NodeId, address: NodeAddress): Refusal | null {
+function update(core: Core, id: NodeId, address: NodeAddress): ChangeRefusal | null {
   const configuration = core.configurations.current;
   const detail = detailOf(configuration, id);
   if (detail === undefined) return unknown(core, id);
@@ -160,7 +154,7 @@ function update(core: Core, id: NodeId, address: NodeAddress): Refusal | null {
 }
 
 /** Two nodes cannot listen at one place: one of the two would be dialed instead of the other, and refuse the link. */
-function takenBy({ details }: Configuration, id: NodeId, address: NodeAddress): Refusal | null {
+function takenBy({ details }: Configuration, id: NodeId, address: NodeAddress): ChangeRefusal | null {
   const ports = [address.clientPort, address.peerPort, address.adminPort];
   const host = canonicalHost(address.host);
   const other = details.find((detail) => {
@@ -173,7 +167,7 @@ function takenBy({ details }: Configuration, id: NodeId, address: NodeAddress): 
 }
 
 /** A learner leaves in one step; a voter leaves by a joint configuration, in which the others must agree without it. */
-function remove(core: Core, id: NodeId): Refusal | null {
+function remove(core: Core, id: NodeId): ChangeRefusal | null {
   const configuration = core.configurations.current;
   if (!isMember(configuration, id)) return unknown(core, id);
   const steps: ConfigurationStep[] = [{ op: 'remove', id }];
@@ -188,7 +182,7 @@ function remove(core: Core, id: NodeId): Refusal | null {
 }
 
 /** For a learner that was added without `joins`. The operator is told what it lacks, rather than made to wait. */
-function promoteByHand(core: Core, id: NodeId): Refusal | null {
+function promoteByHand(core: Core, id: NodeId): ChangeRefusal | null {
   const configuration = core.configurations.current;
   if (!isMember(configuration, id)) return unknown(core, id);
   if (isVoter(configuration, id)) return { code: 'MEMBER_EXISTS', text: `node ${id} is a voter already` };
@@ -219,7 +213,7 @@ function isDirectoryKnown(core: Core, id: NodeId): boolean {
  * The learner becomes a voter, and the member that it replaces leaves in the same change. In two changes there would be
  * four voters in between. If the one to be replaced is dead, all three others would be needed for every entry.
  */
-function promote(core: Core, id: NodeId): Refusal | null {
+function promote(core: Core, id: NodeId): ChangeRefusal | null {
   const configuration = core.configurations.current;
   const detail = detailOf(configuration, id);
   if (detail === undefined) return unknown(core, id);
@@ -238,7 +232,7 @@ function promote(core: Core, id: NodeId): Refusal | null {
  * Its old directory may still answer, because anyone who reaches this
  *   port can send the request in its name. But what it answers does not count any more.
  */
-function appendUnlessQuorumIsLost(core: Core, next: Configuration, renamed: NodeId = NO_NODE): Refusal | null {
+function appendUnlessQuorumIsLost(core: Core, next: Configuration, renamed: NodeId = NO_NODE): ChangeRefusal | null {
   const agrees = (id: NodeId) => id !== renamed && isThere(core, id);
   if (!isQuorumOf(next, agrees)) {
     const absent = members(next).filter((id) => isVoter(next, id) && !agrees(id));
@@ -258,7 +252,7 @@ function isThere(core: Core, id: NodeId): boolean {
   return progress.hasAnsweredWithin(core.options.electionTimeoutTicks, core.now);
 }
 
-function unknown(core: Core, id: NodeId): Refusal {
+function unknown(core: Core, id: NodeId): ChangeRefusal {
   return {
     code: 'MEMBER_UNKNOWN',
     text: `node ${id} is not a member; the members are ${listOf(members(core.configurations.current))}`,

@@ -244,7 +244,7 @@ function dispatch(core: Core, input: Exclude<Input, { kind: 'applied' }>): void 
       snapshotStalled(core, input.peer);
       return;
     case 'changeMembers':
-      changeMembers(core, input.id, input.change);
+      changeMembers(core, input.change);
       return;
     case 'begin':
       beginCluster(core, input.first);

@@ -4,16 +4,22 @@ import type { Failure } from './failure.ts';
 import type { Loop } from './node-loop.ts';
 import type { Parts } from './parts.ts';
 
+/** A deadline that never comes. */
+export const NEVER = Number.POSITIVE_INFINITY;
+
 /**
- * One job of a replica, such as applying entries or taking snapshots. A component looks at `core`, and changes it only
- * by `loop.enqueue`. If it changes the log file, the state, `meta`, snapshots or links, its type says so (`Changes`).
+ * One job of a replica, such as applying entries or taking snapshots. A component reads `core`, and changes it only by
+ * `loop.step`. If it changes the log file, the state, `meta`, snapshots or links, its type says so (`Changes`).
  *
  * It overrides the events that it needs. Each event goes to all components of `assembly/components.ts`, and nothing
- * depends on their order. All but `replicaEnded` come within an action, so they may enqueue inputs.
+ * depends on their order. All but `replicaEnded` come within an action, so they may step the core.
  *
- * - At each event, an entry may be applied in part. Who needs the state of one entry asks `stateMachine.isWhole` first.
- * - Work on files is an `async` function that is given to `loop.background`. It runs between actions, so after each
- *   `await` the core and the state may be others. Whatever follows from it is an action again.
+ * A component waits in one of three ways:
+ *
+ *   for a time              it names that in `deadlineMs`, and acts in `timePassed`
+ *   for a change of state   it tries again in `endTurn`, which follows every change
+ *   for a file              it gives an `async` function to `loop.background`. That runs between actions, so the core
+ *                           and the state may have changed after each `await`
  */
 export abstract class Component<Own extends Parts = Parts> {
   protected readonly parts: Own;
@@ -26,22 +32,22 @@ export abstract class Component<Own extends Parts = Parts> {
     this.core = loop.core;
   }
 
+  /** When it needs `timePassed` at the latest, by the monotonic clock; or `NEVER`. Asked after each action. */
+  deadlineMs?(): number;
+
   /**
-   * For what may be late: 10 to 50 ms have passed on a busy node, up to an election timeout or two on an idle one. For
-   * an exact time there is `loop.after`.
+   * The loop's timer has gone off. It does so at each deadline, and whenever the core needs a tick: at each heartbeat
+   * of a leader, within two election timeouts on a follower. So periodic work that may be late needs no deadline.
    */
   timePassed?(nowMs: number): void;
 
-  /** A turn of the event loop is over: hand on what it has gathered, and try again what had to wait. */
+  /** A turn of the event loop is over: send what it has gathered, and try again what was blocked. */
   endTurn?(nowMs: number): void;
-
-  /** Whether it waits for something that has a time limit. While no component does, the node is idle. */
-  isWaiting?(): boolean;
 
   /** The term or the leader has changed. */
   leaderChanged?(): void;
 
-  /** `stateMachine.appliedIndex` has risen. */
+  /** `stateMachine.appliedIndex` has risen. The next entry may be applied in part: see `Applier`. */
   entriesApplied?(): void;
 
   /** A snapshot from the leader has replaced the state machine's state. `entriesApplied` follows. */

@@ -10,8 +10,8 @@ export type Failure =
    */
   | 'overtaken'
   /**
-   * This node has taken itself out of service, because its state
-   * differs from that of the others. A write may take effect.
+   * This node has taken itself out of service, because its state differs from that of the others. A write may take
+   * effect.
    */
   | 'outOfService'
   /** Refused, and certainly without effect: no quorum of nodes has room on its disk. */

@@ -2,14 +2,14 @@ import type { CoreOptions } from '../raft/state/core.ts';
 
 /** The limits that an operator may set. Their defaults are in `config/schema.ts`. */
 interface ConfiguredLimits {
-  /** Travel in each batch: what every replica refuses to store. */
+  /** The largest item and store. Each batch carries both, so that all replicas refuse the same writes. */
   readonly itemBytesMax: number;
   readonly storeBytesMax: number;
   /** Accepted and not yet applied; beyond it the ports stop reading. Bounds this node's memory and the leader's. */
   readonly pendingWriteBytesMax: number;
   /** Log since the last snapshot that makes a node take one. Bounds the disk, and what a restart has to apply. */
   readonly snapshotLogBytes: number;
-  /** The leader writes a checkpoint so long after the last one. */
+  /** The time between two checkpoints, at which the replicas compare their states. */
   readonly checkpointIntervalMs: number;
 }
 
@@ -25,7 +25,7 @@ export interface ReplicaLimits extends ConfiguredLimits, Pick<CoreOptions, 'appe
    * (docs/why/speed.md, "Long work has half a millisecond in a turn").
    */
   readonly longWorkMs: number;
-  /** Within an entry the clock is asked after so many bytes of commands: about 0.2 ms of work. */
+  /** While an entry is applied, the clock is read after each such number of bytes: about 0.2 ms of work. */
   readonly applyStepBytes: number;
   /** Log entries kept in memory for followers that lag a little; older ones are read back from the log file. */
   readonly logCacheBytesMax: number;

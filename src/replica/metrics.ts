@@ -53,7 +53,7 @@ export class ReplicaMetrics {
     this.logWrites = logWrites;
   }
 
-  /** To be called when the term or the leader is another. */
+  /** To be called when the term or the leader has changed. */
   leaderChanged({ role, leader }: Pick<CoreView, 'role' | 'leader'>): void {
     if (role === 'candidate') this.elections++;
     if (leader === NO_NODE || leader === this.#lastLeader) return;

@@ -1,28 +1,12 @@
 import { RaftkvError } from '../base/errors.ts';
-import type { StateMachine } from '../kv/state-machine.ts';
 import type { Raft } from '../raft/raft.ts';
+import { emptyEffects } from '../raft/state/core.ts';
 import type { CoreView } from '../raft/state/core-view.ts';
 import type { Effects, Input } from '../raft/state/types.ts';
 import type { StepObserver } from './observer.ts';
 import { Outcomes } from './outcomes.ts';
 import type { Parts } from './parts.ts';
 import { Ticker } from './ticker.ts';
-
-type SnapshotReceived = Extract<Input, { readonly kind: 'snapshotReceived' }>;
-
-/**
- * An input of the core. A snapshot from another node brings its state
- * with it, because the core only keeps track of snapshots.
- */
-export type ReplicaInput = Exclude<Input, SnapshotReceived> | (SnapshotReceived & { readonly state: StateMachine });
-
-type Afterwards = (effects: Effects) => void;
-
-/**
- * While requests are under way, a node looks every so many ticks whether something hangs (docs/why/speed.md, "A busy
- * node looks every 50 ms for what hangs").
- */
-export const BUSY_TICKS = 5;
 
 /** How a replica has ended. It never goes on: its process ends too, or opens another replica. */
 export type End =
@@ -34,18 +18,15 @@ export type End =
 
 /** What the loop calls; `EffectHandler` implements it. */
 export interface LoopHandler {
-  /** Carries out all effects of `input`. */
-  carryOut(input: ReplicaInput, effects: Effects): void;
-  /** No input waits: applies what is committed. */
+  /** Gives the messages of a step to the links, and its entries to the log file. Never steps the core. */
+  sendAndPersist(effects: Effects): void;
+  /** Tells the components what a step has changed. */
+  notify(effects: Effects): void;
   applyCommitted(): void;
-  /** The first action at the end of a turn: hands on the requests that the turn has gathered. */
-  endTurn(): void;
-  /** The second one: sends the messages that the appends of the first one have not made needless. */
-  sendHeldBack(): void;
-  /** The timer of the loop has gone off. */
+  /** These three go to all components: see `Component`. */
+  endTurn(nowMs: number): void;
   timePassed(nowMs: number): void;
-  /** No request waits for anything, so the timer may sleep as long as the core allows. */
-  isIdle(): boolean;
+  deadlineMs(): number;
   /** Records how far the log is committed, for the next start. Not called if the replica has failed. */
   beforeEnd(): void;
   /** Fails all pending requests, because the loop has ended. Called again if more arrive after that. */
@@ -53,27 +34,26 @@ export interface LoopHandler {
 }
 
 /**
- * The loop of one replica. It alone steps the core. Only in an *action* does the core get an input, a message leave or
- * an entry get applied. Each action runs in the same way:
+ * The loop of one replica. All that the replica does to the core, the state machine and the links happens in an
+ * *action*, a function that the loop runs in this way:
  *
  *   1. The core gets the *ticks* that are due, its unit of time.
- *   2. The code of the action runs. It may look at the core, and `enqueue` inputs for it.
- *   3. The core takes each input in turn (`Raft.step`), and its effects are carried out. They may enqueue more.
- *   4. When no input is left, committed entries are applied. If that enqueues inputs, step 3 follows again.
- *   5. Operators who wait are told their `outcomes`, and the timer for the next tick is set.
+ *   2. The function runs. It may `step` the core, which sends the messages and begins the writes of that step at once.
+ *   3. The components are notified of each step, oldest first. They may step the core again.
+ *   4. Committed entries are applied. If that leads to steps, 3 follows again.
+ *   5. Waiting operators are answered (`outcomes`), and the timer is set.
  *
- * So the core never changes within an action's own code, and no effect of a later input overtakes one of an earlier
- * input (docs/why/raft.md, "One input is carried out before the next"). Actions come from four places:
+ * So `step` is a plain call: the core has changed when it returns, and no component has run in between
+ * (docs/why/raft.md, "A step calls no component"). Four things cause an action:
  *
  *   `run`           something has arrived: a frame, a completed write, the request of an operator
- *   `after`         a timer has gone off; the loop's own one brings `timePassed`
- *   `background`    work that has waited for files has its result
- *   `scheduleTurn`  a *turn*, one round of Node's event loop, is over: what it has gathered is sent as one batch
+ *   `background`    work on files has its result
+ *   the timer       the core needs a tick, or the deadline of a component has come: `timePassed`
+ *   `scheduleTurn`  a *turn*, one round of Node's event loop, is over: `endTurn`
  *
- * The first three are always followed by the end of a turn. So work that has to wait for something needs no callback:
- * its component looks again in `endTurn`.
+ * The first three are always followed by `endTurn`. So work that is blocked needs no callback: it tries again there.
  *
- * Only `end` acts at once. After it no action runs any more, and requests that still come fail at the end of the turn.
+ * After `end` no action runs any more, and requests that still come fail at the end of the turn.
  */
 export class NodeLoop {
   readonly core: CoreView;
@@ -83,28 +63,25 @@ export class NodeLoop {
   readonly #parts: Parts;
   readonly #handler: () => LoopHandler;
   readonly #ticker: Ticker;
-  /** The inputs that wait, oldest first. */
-  readonly #inputs: { readonly input: ReplicaInput; readonly afterwards: Afterwards | undefined }[] = [];
-  /** Each cancels a timer of `after`. */
-  readonly #timers = new Set<() => void>();
+  /** The effects of the steps that the components were not notified of yet, oldest first. */
+  readonly #steps: Effects[] = [];
   readonly #background = new Set<Promise<void>>();
   #turnScheduled = false;
   /** An action is on the stack. */
   #isActing = false;
   #ended: End | null = null;
 
-  /** Ticks begin at once. `handler` is asked for later: its components need the loop. */
+  /** Ticks begin at once. `handler` is a function because the handler is made later: its components need the loop. */
   constructor(raft: Raft, parts: Parts, handler: () => LoopHandler) {
     const { clock, timing } = parts;
     this.core = raft.core;
     this.#raft = raft;
     this.#parts = parts;
     this.#handler = handler;
-    // Its time limits must also hold while the node may not act, so they are not timers of `after`.
     this.outcomes = new Outcomes(clock);
     // After a pause of the process, the leader's heartbeats may be waiting to be read. So a pause proves no silence.
     const pauseTicksMax = this.core.options.electionTimeoutTicks >> 1;
-    this.#ticker = new Ticker(clock, timing.tickMs, pauseTicksMax, () => this.run(this.#onTimer));
+    this.#ticker = new Ticker(clock, timing.tickMs, pauseTicksMax, () => this.run(this.#timePassed));
   }
 
   /** Null while the loop runs. */
@@ -113,13 +90,18 @@ export class NodeLoop {
   }
 
   /**
-   * Has the core take an input when the present action is done. `afterwards` gets its effects, once they are carried
-   * out. Inputs before it may change the core, so only these effects say what has become of it.
+   * Gives the core an input, and returns its effects. There are none if the present action has ended the loop.
    * @throws RaftkvError INVARIANT_BROKEN outside an action: callbacks and promises come back through `run`
    */
-  enqueue(input: ReplicaInput, afterwards?: Afterwards): void {
+  step(input: Input): Effects {
     if (!this.#isActing) throw new RaftkvError('INVARIANT_BROKEN', `the input "${input.kind}" came outside an action`);
-    this.#inputs.push({ input, afterwards });
+    if (this.#ended !== null) return emptyEffects();
+    for (const observer of this.observers) observer.stepping?.(input);
+    const effects = this.#raft.step(input);
+    for (const observer of this.observers) observer.stepped(input, effects);
+    this.#steps.push(effects);
+    this.#handler().sendAndPersist(effects);
+    return effects;
   }
 
   /** Runs an action, unless the loop has ended. An error ends the loop. Within an action, it is a part of that one. */
@@ -137,18 +119,18 @@ export class NodeLoop {
     if (this.#ended !== null || !this.#parts.mayAct()) return;
     this.#isActing = true;
     try {
-      // So the time of the core is exact however long the node has slept.
-      for (let due = this.#ticker.takeDue(); due > 0; due--) this.enqueue({ kind: 'tick' });
-      this.#takeInputs();
+      for (let due = this.#ticker.takeDue(); due > 0; due--) {
+        this.step({ kind: 'tick' });
+        this.#notify();
+      }
       if (this.#ended === null) action();
       do {
-        this.#takeInputs();
+        this.#notify();
         if (this.#ended === null) this.#handler().applyCommitted();
-      } while (this.#ended === null && this.#inputs.length > 0);
+      } while (this.#steps.length > 0);
       if (this.#ended !== null) return;
       this.outcomes.settle();
-      const { idleTicks } = this.#raft;
-      this.#ticker.wakeWithin(this.#handler().isIdle() ? idleTicks : Math.min(idleTicks, BUSY_TICKS));
+      this.#ticker.wake(this.#raft.idleTicks, this.#handler().deadlineMs());
     } catch (error) {
       this.fail(error);
     } finally {
@@ -156,39 +138,17 @@ export class NodeLoop {
     }
   }
 
-  #takeInputs(): void {
-    // An effect of one input may end the loop.
-    while (this.#ended === null) {
-      const next = this.#inputs.shift();
-      if (next === undefined) return;
-      const { input, afterwards } = next;
-      for (const observer of this.observers) observer.stepping?.(input);
-      const effects = this.#raft.step(input);
-      for (const observer of this.observers) observer.stepped(input, effects);
-      this.#handler().carryOut(input, effects);
-      if (this.#ended === null) afterwards?.(effects);
-    }
+  #notify(): void {
+    for (let effects = this.#steps.shift(); effects !== undefined; effects = this.#steps.shift())
+      this.#handler().notify(effects);
   }
 
-  readonly #onTimer = (): void => this.#handler().timePassed(this.#parts.clock.monotonicMs());
-
-  /** Runs an action after a delay, unless the loop ends before, or the returned function is called. */
-  after(delayMs: number, action: () => void): () => void {
-    const cancel = () => {
-      this.#timers.delete(cancel);
-      cancelTimer();
-    };
-    const cancelTimer = this.#parts.clock.after(delayMs, () => {
-      this.#timers.delete(cancel);
-      this.run(action);
-    });
-    this.#timers.add(cancel);
-    return cancel;
-  }
+  readonly #timePassed = (): void => this.#handler().timePassed(this.#parts.clock.monotonicMs());
+  readonly #endTurn = (): void => this.#handler().endTurn(this.#parts.clock.monotonicMs());
 
   /**
-   * Has `endTurn` called once this turn of the event loop is over, or if that is being done, after the next turn. `run`
-   * does so by itself. A request of a client is no action, because it only joins a batch, so it calls this.
+   * Has `endTurn` called when this turn of the event loop is over; within `endTurn`, when the next one is. `run` does
+   * so by itself. A request of a client is no action, because it only joins a batch, so it calls this.
    */
   scheduleTurn(): void {
     if (this.#turnScheduled) return;
@@ -200,16 +160,12 @@ export class NodeLoop {
     this.#turnScheduled = false;
     // A connection that is itself being closed may still have asked for something.
     if (this.#ended !== null) this.#handler().failAll(this.#ended);
-    this.#act(this.#endTurn);
-    this.#act(this.#sendHeldBack);
+    else this.#act(this.#endTurn);
   };
 
-  readonly #endTurn = (): void => this.#handler().endTurn();
-  readonly #sendHeldBack = (): void => this.#handler().sendHeldBack();
-
   /**
-   * The way back from work that waits, for files or for turns: runs `action` with its result. If the work fails, the
-   * node can't go on. Resolves after either, so that further work can wait for this one.
+   * Runs `action` with the result of `work`. If the work fails, the node can't go on. Resolves after either, so that
+   * further work can wait for this one.
    */
   background<T>(work: Promise<T>, action: (result: T) => void = () => {}): Promise<void> {
     const done = work
@@ -227,10 +183,7 @@ export class NodeLoop {
     await Promise.all(this.#background);
   }
 
-  /**
-   * Resolves when there is time for the next piece of long work. Rejects once the loop has ended, which is where such
-   * work breaks off.
-   */
+  /** Work in the background awaits this between its pieces. Rejects once the loop has ended, to stop that work. */
   async longWorkTurn(): Promise<void> {
     await this.#parts.longWork.turn();
     if (this.#ended !== null) throw new Error('the node has ended');
@@ -243,15 +196,15 @@ export class NodeLoop {
     this.end({ kind: 'failed' });
   }
 
-  /** Ends the loop. All who wait for something are told. */
+  /** Ends the loop at once, also within an action. All pending requests fail. */
   end(how: End): void {
     if (how.kind !== 'failed') this.run(() => this.#handler().beforeEnd());
     // If `beforeEnd` failed, the loop has ended already.
     if (this.#ended !== null) return;
     this.#ended = how;
+    this.#steps.length = 0;
     this.#raft.end();
     this.#ticker.stop();
-    for (const cancel of this.#timers) cancel();
     this.#handler().failAll(how);
     this.outcomes.end();
   }

@@ -18,7 +18,8 @@ const WAITING_MAX = 64;
 
 /**
  * Requests that take longer than one turn. The loop looks at all of them at the end of each action, so the code that
- * brings an outcome about need not know who waits for it.
+ * brings an outcome about need not know who waits for it. Their time limits are timers of their own, because they must
+ * also hold while the loop may not act (`Parts.mayAct`).
  */
 export class Outcomes {
   readonly #clock: Pick<Clock, 'after'>;

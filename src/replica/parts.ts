@@ -32,7 +32,7 @@ export interface Parts {
   /** Uniform in [0, 1). */
   readonly random: () => number;
   readonly logger: Logger;
-  /** These five have only the methods that change nothing on this node. For the others, see `Changes`. */
+  // The next five are read-only views. A component that changes one of them asks for it with `Changes`.
   readonly snapshots: Pick<Snapshots, 'newest'>;
   readonly meta: Omit<Meta, 'persist'>;
   readonly stateMachine: StateView;
@@ -89,9 +89,9 @@ export interface InitialCluster {
   readonly kind: 'bootstrap' | 'join';
   readonly nodes: readonly InitialMember[];
   /**
-   * The addresses of the nodes were never those of another cluster. Otherwise a
-   * node with an empty directory first listens for an election timeout: it may be
-   * a wiped member whose file is old, and then the other members ask for links.
+   * The addresses of the nodes were never those of another cluster. Otherwise a node with an empty directory first
+   * listens for an election timeout: it may be a wiped member whose file is old, and then the other members ask for
+   * links.
    */
   readonly isUnknown?: boolean;
 }

@@ -31,9 +31,10 @@ export interface ReadCompletion {
 }
 
 /**
- * A node's door to the replicated store, for the ports above. Commands proposed in one turn of the event loop become
- * one batch and one log entry, or a few if they are long; reads asked for in one turn share one ReadIndex request. Both
- * may be called at any time; results come in a later turn, or in this one's end, but never from inside the call.
+ * The replicated store, as the ports for clients and operators see it. Commands proposed in one turn of the event loop
+ * become one batch and one log entry, or a few if they are long; reads asked for in one turn share one ReadIndex
+ * request. Both may be called at any time; results come in a later turn, or in this one's end, but never from inside
+ * the call.
  */
 export interface Replica {
   /**

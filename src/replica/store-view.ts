@@ -31,7 +31,7 @@ export class StoreView implements Pick<Events, 'timePassed' | 'entriesApplied'> 
     return this.#stateMachine.isWhole ? this.#stateMachine.appliedIndex : null;
   }
 
-  /** To be used at once: an installed snapshot brings another one. */
+  /** Must not be kept across turns, because an installed snapshot replaces it. */
   get store(): Store {
     return this.#stateMachine.store;
   }
@@ -40,7 +40,7 @@ export class StoreView implements Pick<Events, 'timePassed' | 'entriesApplied'> 
     this.onApplied?.();
   }
 
-  /** To be called now and then: what listings need is kept as long as there is one every `ORDER_KEPT_MS`. */
+  /** Frees the sorted index of the keys if no listing has used it for `ORDER_KEPT_MS`. */
   timePassed(nowMs: number): void {
     if (nowMs - this.#orderLookedAtMs < ORDER_KEPT_MS) return;
     this.#orderLookedAtMs = nowMs;

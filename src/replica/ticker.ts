@@ -1,9 +1,9 @@
 import type { Clock } from '../base/clock.ts';
 
-/** A node may look at the clock so many ticks late. If it is later, the process was paused. */
+/** If the loop reads the clock more ticks late than this, the process was paused. */
 const TICKS_LATE_MAX = 2;
 
-/** The time of the core: counts the ticks that have passed, and wakes the node when the core needs them. */
+/** The loop's one timer. It counts the ticks that have passed, so the node can sleep through those that do nothing. */
 export class Ticker {
   readonly #clock: Clock;
   readonly #tickMs: number;
@@ -28,17 +28,18 @@ export class Ticker {
     };
     this.#lastTickMs = clock.monotonicMs();
     this.#lookedAtMs = this.#lastTickMs;
-    this.wakeWithin(1);
+    this.wake(1, Number.POSITIVE_INFINITY);
   }
 
-  /** Has the timer go off in `ticks`, unless it does so earlier. To be called soon after `takeDue`. */
-  wakeWithin(ticks: number): void {
-    const atMs = this.#lookedAtMs + ticks * this.#tickMs;
-    if (this.#cancelTimer !== null && this.#wakesAtMs <= atMs) return;
+  /** Has the timer go off in `ticks` or at `deadlineMs`, whichever is first. To be called soon after `takeDue`. */
+  wake(ticks: number, deadlineMs: number): void {
+    // At least 1 ms, as for all timers of Node.js.
+    const delayMs = Math.max(1, Math.min(ticks * this.#tickMs, Math.ceil(deadlineMs - this.#lookedAtMs)));
+    if (this.#cancelTimer !== null && this.#wakesAtMs <= this.#lookedAtMs + delayMs) return;
     this.stop();
     // What was done since `takeDue` may have taken long. That is no pause.
-    this.#wakesAtMs = this.#clock.monotonicMs() + ticks * this.#tickMs;
-    this.#cancelTimer = this.#clock.after(ticks * this.#tickMs, this.#onTimer);
+    this.#wakesAtMs = this.#clock.monotonicMs() + delayMs;
+    this.#cancelTimer = this.#clock.after(delayMs, this.#onTimer);
   }
 
   /** Returns how many ticks are due since the last call. */

@@ -9,7 +9,7 @@ import type {
   Entry,
   Input,
   MemberChange,
-  MemberChangeOutcome,
+  MemberRefusal,
   Message,
   NodeId,
 } from '../raft/state/types.ts';
@@ -53,7 +53,6 @@ export class CoreCluster {
   lostOnLink: (from: NodeId, to: NodeId) => boolean = () => false;
   private readonly options: ClusterOptions;
   private lastReadId = 0;
-  private lastChangeId = 0;
   private lastDirectoryId = 0;
 
   constructor(options: ClusterOptions) {
@@ -119,10 +118,10 @@ export class CoreCluster {
     this.options.trace?.(`${id} has its old disk back, of directory ${node.disk.directoryId}`);
   }
 
-  /** Asks `id` for a change of members. */
-  change(id: NodeId, change: MemberChange): MemberChangeOutcome | undefined {
-    const changeId = ++this.lastChangeId;
-    return this.step(id, { kind: 'changeMembers', id: changeId, change })?.memberChanges[0];
+  /** Asks `id` for a change of members. Returns why it has refused, if it has; undefined if the node is down. */
+  change(id: NodeId, change: MemberChange): { refusal: MemberRefusal | null; text: string } | undefined {
+    const refused = this.step(id, { kind: 'changeMembers', change })?.changeRefused;
+    return refused === undefined ? undefined : { refusal: refused?.code ?? null, text: refused?.text ?? '' };
   }
 
   /** Ends the node's process; see `SimulatedDisk.crash` for `recordsKept`. What it had sent is still under way. */

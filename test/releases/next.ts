@@ -97,9 +97,9 @@ const message: readonly Change[] = [
   },
   {
     file: 'replica/assembly/peer-events.ts',
-    find: "this.#loop.enqueue({ kind: 'linkUp', peer });",
+    find: "this.#loop.step({ kind: 'linkUp', peer });",
     replace: `if (newestSpoken >= ${NEXT_VERSION}) sendMessage(this.#parts, peer, { kind: 'greeting' });
-      this.#loop.enqueue({ kind: 'linkUp', peer });`,
+      this.#loop.step({ kind: 'linkUp', peer });`,
   },
   {
     file: 'replica/assembly/peer-events.ts',

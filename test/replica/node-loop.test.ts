@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { NO_NODE } from '../../src/raft/state/types.ts';
-import { BUSY_TICKS, type End, NodeLoop, type ReplicaInput } from '../../src/replica/node-loop.ts';
+import { type Input, NO_NODE } from '../../src/raft/state/types.ts';
+import { NEVER } from '../../src/replica/component.ts';
+import { type End, NodeLoop } from '../../src/replica/node-loop.ts';
 import { raftOf } from './cores.ts';
 import { ManualClock, microtasks, partsOf } from './support.ts';
 
@@ -13,9 +14,12 @@ describe('the loop of a node', () => {
   let loop: NodeLoop;
   let failure: Error | null;
   /** What the effects of each input lead to. */
-  let effectOf: (input: ReplicaInput) => void;
+  let effectOf: (input: Input) => void;
+  /** The inputs that the handler was not notified of yet, and the number of steps that it has sent. */
+  let stepped: Input[];
+  let sent: number;
   let onApply: () => void;
-  let isIdle: boolean;
+  let deadlineMs: () => number;
   /** After the first. */
   let turnsWanted: number;
   let mayAct: boolean;
@@ -26,7 +30,7 @@ describe('the loop of a node', () => {
   const heartbeat = { kind: 'heartbeat', term: 4, round: 1, commitIndex: 0 } as const;
   const hearLeader = () => {
     const message = { ...heartbeat, from: 1, to: 2, directoryId: 0, clusterFull: false };
-    loop.run(() => loop.enqueue({ kind: 'receive', message }));
+    loop.run(() => loop.step({ kind: 'receive', message }));
   };
   /** How many ticks the core was given since the last call. */
   let counted: number;
@@ -39,11 +43,13 @@ describe('the loop of a node', () => {
   beforeEach(() => {
     clock = new ManualClock();
     events = [];
+    stepped = [];
+    sent = 0;
     counted = 0;
     fatal = [];
     failure = null;
     effectOf = () => {};
-    isIdle = false;
+    deadlineMs = () => NEVER;
     turnsWanted = 0;
     onApply = () => {};
     mayAct = true;
@@ -55,7 +61,9 @@ describe('the loop of a node', () => {
       onFatal: (error: unknown) => fatal.push(error),
     });
     const handler = {
-      carryOut(input: ReplicaInput) {
+      sendAndPersist: () => void sent++,
+      notify() {
+        const input = stepped.shift() ?? expect.unreachable();
         events.push(input.kind);
         if (failure !== null) throw failure;
         effectOf(input);
@@ -64,26 +72,26 @@ describe('the loop of a node', () => {
         events.push('looked after');
         clock.nowMs += tickTakesMs;
       },
-      isIdle: () => isIdle,
+      deadlineMs: () => deadlineMs(),
       endTurn() {
         events.push('end of turn');
         if (turnsWanted-- > 0) loop.scheduleTurn();
       },
       applyCommitted: () => onApply(),
-      sendHeldBack() {},
       beforeEnd: () => events.push('before end'),
       failAll: ({ kind }: End) => events.push(`refuse all: ${kind}`),
     };
     loop = new NodeLoop(raftOf(2), parts, () => handler);
+    loop.observers.push({ stepped: (input) => stepped.push(input) });
   });
 
   it('steps the core and has the effects carried out', () => {
-    loop.run(() => loop.enqueue({ kind: 'linkUp', peer: 3 }));
-    loop.run(() => loop.enqueue({ kind: 'diskFull', full: true }));
+    loop.run(() => loop.step({ kind: 'linkUp', peer: 3 }));
+    loop.run(() => loop.step({ kind: 'diskFull', full: true }));
     expect([events, loop.core.diskFull, loop.core.leader]).toEqual([['linkUp', 'diskFull'], true, NO_NODE]);
   });
 
-  it('takes no input before the action and the effects of the input in front are done, and all in their order', () => {
+  it('notifies of no step before the action and the notice of the step in front are done, and of all in their order', () => {
     const log: string[] = [];
     const followers = new Map([
       [1, [2, 3]],
@@ -92,24 +100,24 @@ describe('the loop of a node', () => {
     effectOf = (input) => {
       if (input.kind !== 'read') return;
       log.push(`begin ${input.id}`);
-      for (const id of followers.get(input.id) ?? []) loop.enqueue({ kind: 'read', id });
+      for (const id of followers.get(input.id) ?? []) loop.step({ kind: 'read', id });
       log.push(`end ${input.id}`);
     };
     loop.run(() => {
-      loop.enqueue({ kind: 'read', id: 1 });
+      loop.step({ kind: 'read', id: 1 });
       log.push('action done');
     });
     expect(log).toEqual(['action done', ...[1, 2, 3, 4].flatMap((id) => [`begin ${id}`, `end ${id}`])]);
   });
 
-  it('has entries applied when no input is left, and takes the inputs that come of that', () => {
+  it('has entries applied after all notices, and notifies of the steps that come of that', () => {
     onApply = () => {
-      if (!events.includes('apply')) loop.enqueue({ kind: 'linkLost', peer: 3 });
+      if (!events.includes('apply')) loop.step({ kind: 'linkLost', peer: 3 });
       events.push('apply');
     };
     loop.run(() => {
-      loop.enqueue({ kind: 'linkUp', peer: 3 });
-      loop.enqueue({ kind: 'diskFull', full: true });
+      loop.step({ kind: 'linkUp', peer: 3 });
+      loop.step({ kind: 'diskFull', full: true });
     });
     expect(events).toEqual(['linkUp', 'diskFull', 'apply', 'linkLost', 'apply']);
   });
@@ -129,13 +137,14 @@ describe('the loop of a node', () => {
     expect(clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);
   });
 
-  it('takes nothing more once an effect has ended it', () => {
+  it('notifies of nothing and steps no more once a component has ended it', () => {
     effectOf = () => {
-      loop.enqueue({ kind: 'linkUp', peer: 3 });
+      loop.step({ kind: 'linkUp', peer: 3 });
       loop.end({ kind: 'stopping' });
+      loop.step({ kind: 'diskFull', full: false });
     };
-    loop.run(() => loop.enqueue({ kind: 'diskFull', full: true }));
-    expect(events).toEqual(['diskFull', 'before end', 'refuse all: stopping']);
+    loop.run(() => loop.step({ kind: 'diskFull', full: true }));
+    expect([events, loop.core.diskFull]).toEqual([['diskFull', 'before end', 'refuse all: stopping'], true]);
   });
 
   it('runs no action once a tick before it has ended the loop', () => {
@@ -153,17 +162,13 @@ describe('the loop of a node', () => {
     expect(events).toEqual(['refuse all: failed']);
   });
 
-  it('tells who has put a proposal that the core has refused it', () => {
-    loop.run(() => {
-      loop.enqueue({ kind: 'raiseLevel', level: 5 }, ({ proposalRefused }) =>
-        events.push(`refused: ${proposalRefused}`),
-      );
-    });
-    expect(events.at(-1)).toBe('refused: true');
+  it('returns the effects of a step', () => {
+    loop.run(() => events.push(`refused: ${loop.step({ kind: 'raiseLevel', level: 5 }).proposalRefused}`));
+    expect(events).toEqual(['refused: true', 'raiseLevel']);
   });
 
   it('brings the result of work back as an action', async () => {
-    await loop.background(Promise.resolve(true), (full) => loop.enqueue({ kind: 'diskFull', full }));
+    await loop.background(Promise.resolve(true), (full) => loop.step({ kind: 'diskFull', full }));
     expect(loop.core.diskFull).toBe(true);
   });
 
@@ -190,29 +195,18 @@ describe('the loop of a node', () => {
     expect(events).toEqual(['refuse all: failed', 'finishes', 'done']);
   });
 
-  it('calls back after the effects of an input, and before the next one', () => {
+  it('has changed the core, sent and begun to write when a step returns, and has notified no component', () => {
     loop.run(() => {
-      loop.enqueue({ kind: 'diskFull', full: true }, () => events.push(`full: ${loop.core.diskFull}`));
-      loop.enqueue({ kind: 'linkUp', peer: 3 });
+      loop.step({ kind: 'diskFull', full: true });
+      events.push(`full: ${loop.core.diskFull}, sent: ${sent}`);
     });
-    expect(events).toEqual(['diskFull', 'full: true', 'linkUp']);
+    expect(events).toEqual(['full: true, sent: 1', 'diskFull']);
   });
 
   it('leaves no timer behind when it fails, also of those who wait for an outcome', async () => {
     const outcome = loop.outcomes.wait({ find: () => undefined, timeoutMs: 60_000, giveUp: () => 'unknown' });
     loop.fail(new Error('a fault'));
     expect([await outcome, clock.nextTimerMs()]).toEqual(['unknown', Number.POSITIVE_INFINITY]);
-  });
-
-  it('runs an action after its delay, unless that is cancelled or the loop ends', () => {
-    const enqueue = (peer: number) => () => loop.enqueue({ kind: 'linkUp', peer });
-    loop.after(2, enqueue(1));
-    loop.after(1, enqueue(3))();
-    loop.after(60_000, enqueue(3));
-    clock.moveTo(clock.nowMs + 2);
-    expect(events).toEqual(['linkUp']);
-    loop.end({ kind: 'failed' });
-    expect(clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);
   });
 
   it('gives ticks as time passes', () => {
@@ -239,7 +233,6 @@ describe('the loop of a node', () => {
   });
 
   it('sleeps while it is idle, until the leader may have been silent for too long', () => {
-    isIdle = true;
     clock.moveTo(clock.nowMs + TICK_MS);
     expect(clock.nextTimerMs()).toBe(clock.nowMs + TICK_MS);
     hearLeader();
@@ -254,7 +247,6 @@ describe('the loop of a node', () => {
   });
 
   it('does not take a pause in its sleep for silence of the leader', () => {
-    isIdle = true;
     hearLeader();
     clock.moveTo(clock.nowMs + TICK_MS);
     ticks();
@@ -263,7 +255,6 @@ describe('the loop of a node', () => {
   });
 
   it('campaigns as early as if it had not slept', () => {
-    isIdle = true;
     hearLeader();
     const heardMs = clock.nowMs;
     const { electionTimeout } = loop.core;
@@ -272,7 +263,6 @@ describe('the loop of a node', () => {
   });
 
   it('does not take its own work before it fell asleep for a pause', () => {
-    isIdle = true;
     hearLeader();
     tickTakesMs = 4 * TICK_MS;
     clock.moveTo(clock.nowMs + TICK_MS);
@@ -283,7 +273,6 @@ describe('the loop of a node', () => {
   });
 
   it('gives the core the ticks that it has slept through before anything else', () => {
-    isIdle = true;
     hearLeader();
     clock.moveTo(clock.nowMs + TICK_MS);
     ticks();
@@ -294,18 +283,26 @@ describe('the loop of a node', () => {
     expect(loop.core.timerStartedAt).toBe(loop.core.now);
   });
 
-  it('wakes when there is something to wait for', () => {
-    isIdle = true;
+  it('wakes at the deadline of a component, or when the core needs a tick before that', () => {
     hearLeader();
     clock.moveTo(clock.nowMs + TICK_MS);
-    isIdle = false;
+    const atMs = clock.nowMs + 33;
+    deadlineMs = () => atMs;
     loop.run(() => {});
-    expect(clock.nextTimerMs()).toBe(clock.nowMs + BUSY_TICKS * TICK_MS);
-    isIdle = true;
-    clock.moveTo(clock.nowMs + TICK_MS);
+    expect(clock.nextTimerMs()).toBe(atMs);
     // The leader is gone: the next election is near.
-    loop.run(() => loop.enqueue({ kind: 'linkLost', peer: 1 }));
+    loop.run(() => loop.step({ kind: 'linkLost', peer: 1 }));
     expect(clock.nextTimerMs()).toBe(clock.nowMs + TICK_MS);
+  });
+
+  it('does not put its timer off from action to action when a deadline has passed', () => {
+    deadlineMs = () => 0;
+    const atMs = clock.nowMs + 1;
+    for (let i = 0; i < 8; i++) {
+      loop.run(() => {});
+      clock.nowMs += 0.25;
+    }
+    expect(clock.nextTimerMs()).toBe(atMs);
   });
 
   it('ends each turn in which something has happened, and more of them while another is wanted', () => {
@@ -330,8 +327,8 @@ describe('the loop of a node', () => {
     failure = new Error('broken');
     loop.scheduleTurn();
     loop.run(() => {
-      loop.enqueue({ kind: 'linkUp', peer: 3 });
-      loop.enqueue({ kind: 'diskFull', full: true });
+      loop.step({ kind: 'linkUp', peer: 3 });
+      loop.step({ kind: 'diskFull', full: true });
     });
     loop.run(() => events.push('run after the error'));
     loop.fail(new Error('another'));
@@ -368,7 +365,7 @@ describe('the loop of a node', () => {
   });
 
   it('takes inputs only from the actions that it runs', () => {
-    const enqueue = () => loop.enqueue({ kind: 'linkUp', peer: 3 });
+    const enqueue = () => loop.step({ kind: 'linkUp', peer: 3 });
     expect(enqueue).toThrow(expect.objectContaining({ code: 'INVARIANT_BROKEN' }));
     loop.run(enqueue);
     expect(enqueue).toThrow('linkUp');

@@ -6,8 +6,10 @@ import { registrationBatch } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder } from '../../src/kv/operations/batch-builder.ts';
 import { type Item, Op, type ResultCode } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
+import { emptyEffects } from '../../src/raft/state/core.ts';
 import type { CoreView } from '../../src/raft/state/core-view.ts';
 import { ENTRY_HEADER_BYTES } from '../../src/raft/state/entry.ts';
+import type { Effects, Input } from '../../src/raft/state/types.ts';
 import type { Failure } from '../../src/replica/failure.ts';
 import { DEFAULT_LIMITS, type ReplicaLimits } from '../../src/replica/limits.ts';
 import { ReplicaMetrics } from '../../src/replica/metrics.ts';
@@ -68,8 +70,11 @@ export function partsOf({ limits, timing, ...fakes }: Fakes = {}): AllParts {
   return parts as AllParts;
 }
 
-/** A loop that only runs what it is given. */
-export function loopOf(core: CoreView, fakes: Partial<Loop> = {}): Loop {
+/** A loop that only runs what it is given. `onStep` sees each input, whose effects are none. */
+export function loopOf(
+  core: CoreView,
+  { onStep, ...fakes }: Partial<Loop> & { onStep?: (input: Input) => unknown } = {},
+): Loop {
   const background: Promise<void>[] = [];
   return {
     core,
@@ -87,11 +92,13 @@ export function loopOf(core: CoreView, fakes: Partial<Loop> = {}): Loop {
     async whenBackgroundDone() {
       await Promise.all(background);
     },
-    enqueue() {},
+    step(input): Effects {
+      onStep?.(input);
+      return emptyEffects();
+    },
     run(action) {
       if (this.ended === null) action();
     },
-    after: () => () => {},
     longWorkTurn: () => Promise.resolve(),
     scheduleTurn() {},
     end() {},

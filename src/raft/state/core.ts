@@ -165,7 +165,7 @@ export function emptyEffects(): Effects {
     reads: [],
     readsRejected: [],
     configuration: null,
-    memberChanges: [],
+    changeRefused: null,
     wantSnapshot: null,
     install: null,
     difference: null,

@@ -102,11 +102,10 @@ export type MemberRefusal =
   | 'NOT_CAUGHT_UP'
   | 'TOO_MANY_MEMBERS';
 
-/** What became of a `changeMembers` input: in the log, or refused. */
-export interface MemberChangeOutcome {
-  readonly id: number;
-  readonly refusal: MemberRefusal | null;
-  /** For people: empty if it is in the log. */
+/** Why a `changeMembers` input has appended nothing. */
+export interface ChangeRefusal {
+  readonly code: MemberRefusal;
+  /** For people. */
   readonly text: string;
 }
 
@@ -308,8 +307,8 @@ export type Input =
   | { readonly kind: 'linkUp'; readonly peer: NodeId }
   /** Leader only: hand over to `to`, or to the most advanced voter if it is NO_NODE. */
   | { readonly kind: 'transferLeadership'; readonly to: NodeId }
-  /** Leader only. `id` comes back in the outcome. */
-  | { readonly kind: 'changeMembers'; readonly id: number; readonly change: MemberChange }
+  /** Leader only; see `changeRefused`. */
+  | { readonly kind: 'changeMembers'; readonly change: MemberChange }
   /** A snapshot of this node's own state up to `index` is durable. */
   | { readonly kind: 'snapshotStored'; readonly index: number; readonly term: number }
   /** The log up to `index` may be compacted: at most up to the newest snapshot, and less while a follower needs it. */
@@ -361,7 +360,7 @@ export interface Effects {
   readsRejected: number[];
   /** The configuration in force, if this step changed it. */
   configuration: Configuration | null;
-  memberChanges: MemberChangeOutcome[];
+  changeRefused: ChangeRefusal | null;
   /** To be fetched from the leader, unless that is under way; answer with `snapshotReceived`. */
   wantSnapshot: WantSnapshot | null;
   /** The state is to be replaced by the snapshot received. With `resetLog`, the log now begins behind it. */

@@ -19,11 +19,12 @@ import { CommittedEntries } from './committed-entries.ts';
  * that is committed, or as much as fits into some milliseconds. In that case the applier rests until the turn is over,
  * so that heartbeats and other clients get through during a long catch-up.
  *
- * A slice may end within an entry. Then reads see that some of its commands have taken effect, but `appliedIndex`,
- * snapshots and digests are those of whole entries.
+ * A slice may end between two commands of an entry, because a batch of a megabyte takes longer than heartbeats may
+ * wait. Its commands are separate writes, so a read may see only some of them. `appliedIndex` counts whole entries.
+ * Snapshots, digests and listings need the state of one index, and wait for `stateMachine.isWhole`.
  */
 
-/** A slice may take so many times `longWorkMs`. It gets more than other long work, because clients wait for it. */
+/** The length of a slice, in `longWorkMs`. It gets more than other long work, because clients wait for it. */
 export const APPLY_SHARE = 10;
 
 /** Called when the checkpoint entry at `index` was applied, and nothing after it. */

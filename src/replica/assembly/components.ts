@@ -4,6 +4,7 @@ import { HealthReporter } from '../health/health-reporter.ts';
 import { Persister } from '../log/persister.ts';
 import { Bootstrap } from '../membership/bootstrap.ts';
 import { Membership } from '../membership/membership.ts';
+import { MetaWriter } from '../membership/meta-writer.ts';
 import { Neighbours } from '../membership/neighbours.ts';
 import { PeerSelection } from '../membership/peer-selection.ts';
 import { Removal } from '../membership/removal.ts';
@@ -36,7 +37,7 @@ import { WritePath } from '../writes/write-path.ts';
 export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot: number) {
   const view = new StoreView(parts.stateMachine);
   const clusterClock = new ClusterClock(parts, loop);
-  const sender = new Sender(parts, loop, view, clusterClock);
+  const sender = new Sender(parts, loop, () => view.isFollowed, clusterClock);
   const expiry = new Expiry(parts, loop, clusterClock);
   const readGate = new ReadGate(parts, loop, expiry);
   const balancer = new LeaderBalancer(parts, loop);
@@ -48,6 +49,7 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
   const neighbours = new Neighbours(parts, loop);
   const peers = new PeerSelection(parts, loop);
   const bootstrap = new Bootstrap(parts, loop.core, peers, neighbours);
+  const metaWriter = new MetaWriter(parts, loop);
   return {
     // What the Raft paper has: disk, network, writes, reads and snapshots.
     persister: new Persister(parts, loop, sender),
@@ -59,7 +61,7 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
     reads: new ReadPath(parts, loop, readGate),
     snapshotter: new Snapshotter(parts, loop, applier, bytesSinceSnapshot),
     snapshotServer: new SnapshotServer(parts, loop),
-    fetcher: new SnapshotFetcher(parts, loop),
+    fetcher: new SnapshotFetcher(parts, loop, applier),
     // What the store needs beyond that: a time for items that expire, and listings.
     clusterClock,
     expiry,
@@ -68,7 +70,8 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
     // What it takes to operate a cluster.
     neighbours,
     peers,
-    membership: new Membership(parts, loop, neighbours, peers, bootstrap),
+    metaWriter,
+    membership: new Membership(parts, loop, { neighbours, peers, bootstrap, metaWriter }),
     removal: new Removal(parts, loop),
     memberRequests: new MemberRequests(parts, loop),
     levels: new LevelKeeper(parts, loop),

@@ -1,31 +1,26 @@
-import { RaftkvError } from '../../base/errors.ts';
 import { type Effects, NO_NODE, type NodeId } from '../../raft/state/types.ts';
-import type { Events } from '../component.ts';
-import type { End, Loop, LoopHandler, ReplicaInput } from '../node-loop.ts';
+import { type Events, NEVER } from '../component.ts';
+import type { End, Loop, LoopHandler } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import { type Components, listOf } from './components.ts';
 
 /**
  * Carries out what the Raft core asks for: `Raft.step` itself writes, sends and applies nothing, but returns effects.
- * All effects of a step are carried out before the next step. Two rules order them:
+ * One rule orders them: write before you promise. A vote or a successful AppendEntries reply is sent only once the
+ * term, the vote and the entries that it rests on are on disk: those of this step and of all steps before. The core
+ * marks such messages as `sendAfterPersist`, and the persister holds them back. All others are `sendNow`: a leader
+ * sends its entries while its own disk still writes them (§10.2.1), but nothing before its term is there.
  *
- * 1. Write before you promise. A vote or a successful AppendEntries reply is sent only once the term, the vote and the
- *    entries that it rests on are on disk: those of this step and of all steps before. The core marks such messages as
- *    `sendAfterPersist`, and the persister holds them back. All others are `sendNow`: a leader sends its entries while
- *    its own disk still writes them (§10.2.1), but nothing before its term is there.
- * 2. Install before you apply. A snapshot from the leader replaces the state machine within its step, and entries
- *    are applied only after the steps. Otherwise they could be applied to a state that lacks those before them.
- *
- * Raft asks for no other order.
+ * Effects that answer one input are for the caller of `loop.step`: `proposalRefused`, `changeRefused` and `install`.
  */
 export class EffectHandler implements LoopHandler {
   readonly #parts: Parts;
   readonly #loop: Loop;
   readonly #components: Components;
   readonly #all: readonly Events[];
-  /** Three events are frequent, so only the components that have these methods are visited. */
+  /** These three are frequent, so only the components that have these methods are visited. */
   readonly #withEndTurn: readonly Events[];
-  readonly #withIsWaiting: readonly Events[];
+  readonly #withDeadline: readonly Events[];
   readonly #withEntriesApplied: readonly Events[];
   /** What the components were told last. */
   #leader: NodeId = NO_NODE;
@@ -39,19 +34,27 @@ export class EffectHandler implements LoopHandler {
     this.#appliedIndex = parts.stateMachine.appliedIndex;
     this.#all = listOf(components);
     this.#withEndTurn = this.#all.filter((component) => 'endTurn' in component);
-    this.#withIsWaiting = this.#all.filter((component) => 'isWaiting' in component);
+    this.#withDeadline = this.#all.filter((component) => 'deadlineMs' in component);
     this.#withEntriesApplied = this.#all.filter((component) => 'entriesApplied' in component);
   }
 
-  carryOut(input: ReplicaInput, effects: Effects): void {
+  sendAndPersist(effects: Effects): void {
     const { persister, sender } = this.#components;
-    // The network and the disk. Messages leave first: an append has to travel, and then to wait for a disk, too.
+    // Messages leave first: an append has to travel, and then to wait for a disk, too.
     for (const message of effects.sendNow) sender.send(message);
     persister.persist(effects);
     for (const request of effects.readBacks) persister.readBack(request);
-    if (effects.install !== null) this.#install(input, effects.install.index);
-    // News for the components, in any order.
-    this.#tellOneComponent(effects);
+  }
+
+  notify(effects: Effects): void {
+    const { reads, membership, fetcher, health } = this.#components;
+    if (effects.install !== null) for (const component of this.#all) component.snapshotInstalled?.();
+    reads.answered(effects);
+    if (effects.configuration !== null) membership.configurationChanged();
+    if (effects.recovered) membership.recovered();
+    if (effects.wantSnapshot !== null) fetcher.want(effects.wantSnapshot);
+    if (effects.difference !== null) health.report();
+    if (effects.leavesSlowDisk !== NO_NODE) health.warnOfSlowDisk(effects.leavesSlowDisk);
     this.#noticeLeader();
   }
 
@@ -61,31 +64,10 @@ export class EffectHandler implements LoopHandler {
     if (appliedIndex === this.#appliedIndex) return;
     this.#appliedIndex = appliedIndex;
     // The core only needs this to know which entries it may drop.
-    this.#loop.enqueue({ kind: 'applied', index: appliedIndex });
+    this.#loop.step({ kind: 'applied', index: appliedIndex });
     for (const component of this.#withEntriesApplied) component.entriesApplied?.();
     // Batches and reads may have waited for these entries.
     this.#loop.scheduleTurn();
-  }
-
-  /** Replaces the state by that of the snapshot up to entry `index`, which `input` brings. */
-  #install(input: ReplicaInput, index: number): void {
-    if (input.kind !== 'snapshotReceived') {
-      const what = `the input "${input.kind}" installs a snapshot up to entry ${index}, but brings no state`;
-      throw new RaftkvError('INVARIANT_BROKEN', what);
-    }
-    this.#components.applier.install(input.state);
-    for (const component of this.#all) component.snapshotInstalled?.();
-  }
-
-  #tellOneComponent(effects: Effects): void {
-    const { reads, membership, memberRequests, fetcher, health } = this.#components;
-    reads.answered(effects);
-    if (effects.configuration !== null) membership.configurationChanged();
-    if (effects.recovered) membership.recovered();
-    for (const outcome of effects.memberChanges) memberRequests.answered(outcome);
-    if (effects.wantSnapshot !== null) fetcher.want(effects.wantSnapshot);
-    if (effects.difference !== null) health.report();
-    if (effects.leavesSlowDisk !== NO_NODE) health.warnOfSlowDisk(effects.leavesSlowDisk);
   }
 
   #noticeLeader(): void {
@@ -99,27 +81,25 @@ export class EffectHandler implements LoopHandler {
     if (isOtherLeader) this.#parts.onLeaderChanged(core.leader, core.term);
   }
 
-  endTurn(): void {
-    const { writes, proposer, proposals } = this.#components;
-    const nowMs = this.#parts.clock.monotonicMs();
+  endTurn(nowMs: number): void {
+    const { writes, proposer, proposals, sender } = this.#components;
     // Each hands on to the next, so a leader appends the writes of its own clients in the turn in which they came.
     writes.closeTurn(nowMs);
     proposer.sendToLeader(nowMs);
     proposals.appendToLog();
     for (const component of this.#withEndTurn) component.endTurn?.(nowMs);
-  }
-
-  sendHeldBack(): void {
-    this.#components.sender.sendCommits();
+    // Last, because an append says what is committed, which makes such a message needless.
+    sender.sendCommits();
   }
 
   timePassed(nowMs: number): void {
     for (const component of this.#all) component.timePassed?.(nowMs);
   }
 
-  isIdle(): boolean {
-    for (const component of this.#withIsWaiting) if (component.isWaiting?.()) return false;
-    return true;
+  deadlineMs(): number {
+    let earliestMs = NEVER;
+    for (const component of this.#withDeadline) earliestMs = Math.min(earliestMs, component.deadlineMs?.() ?? NEVER);
+    return earliestMs;
   }
 
   beforeEnd(): void {

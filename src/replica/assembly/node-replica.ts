@@ -70,7 +70,7 @@ export class NodeReplica implements Replica {
     this.longWork = parts.longWork;
     this.tickMs = parts.timing.tickMs;
     this.core = raft.core;
-    // The one circle: the loop calls the handler, the handler calls the components, and they put inputs into the loop.
+    // The one circle: the loop calls the handler, the handler calls the components, and they call `loop.step`.
     this.#loop = new NodeLoop(raft, parts, () => effectHandler);
     this.#components = createComponents(parts, this.#loop, bytesSinceSnapshot);
     const effectHandler = new EffectHandler(parts, this.#loop, this.#components);
@@ -157,7 +157,7 @@ export class NodeReplica implements Replica {
 
   /** The log file has, or no longer has, room to go on. */
   diskFull(full: boolean): void {
-    this.#loop.run(() => this.#loop.enqueue({ kind: 'diskFull', full }));
+    this.#loop.run(() => this.#loop.step({ kind: 'diskFull', full }));
   }
 
   /** The log file has failed, and has reported that. */
@@ -169,7 +169,7 @@ export class NodeReplica implements Replica {
   async handOver(): Promise<void> {
     const { core, outcomes } = this.#loop;
     if (core.leading === null || core.configurations.current.voters.length === 1) return;
-    this.#loop.run(() => this.#loop.enqueue({ kind: 'transferLeadership', to: NO_NODE }));
+    this.#loop.run(() => this.#loop.step({ kind: 'transferLeadership', to: NO_NODE }));
     await outcomes.wait({
       find: () => (core.leader !== NO_NODE && core.leader !== core.id) || undefined,
       timeoutMs: this.#parts.timing.electionTimeoutMs,

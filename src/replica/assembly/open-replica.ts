@@ -49,9 +49,8 @@ export interface OpenedReplica {
 }
 
 /**
- * Brings a replica up from its data directory: who it is, its newest snapshot, what its log
- * holds, then its links. The program and the simulator start their nodes through here, on their own disk, clock and
- * transport.
+ * Brings a replica up from its data directory: who it is, its newest snapshot, what its log holds, then its links. The
+ * program and the simulator start their nodes through here, on their own disk, clock and transport.
  *
  *   meta ─▶ newest snapshot that verifies ─▶ log after it ──▶ replica ─▶ links
  *     ▲                                           │ damaged, or does not reach back to the snapshot
@@ -82,7 +81,7 @@ export async function openReplica(options: OpenReplicaOptions): Promise<OpenedRe
     onDamage: isAlone ? null : moveAside,
   });
   const limits = { ...DEFAULT_LIMITS, ...options.limits };
-  const hasLostSome = () => meta.lifecycle === 'recovering';
+  const hasLostEntries = () => meta.lifecycle === 'recovering';
   let replica: NodeReplica | null = null;
   const { wal, sink: recovery } = await openWal({
     disk,
@@ -91,7 +90,7 @@ export async function openReplica(options: OpenReplicaOptions): Promise<OpenedRe
     random,
     logger,
     newSink: async () =>
-      new LogRecovery(await loadBase(options, meta, snapshots), limits.logCacheBytesMax, hasLostSome),
+      new LogRecovery(await loadBase(options, meta, snapshots), limits.logCacheBytesMax, hasLostEntries),
     directory: join(directory, WAL_FOLDER),
     mustExist: meta.logCreated,
     writer: meta.writer,
@@ -192,9 +191,9 @@ function warnOfNonMembers({ initial, nodeId, logger }: OpenReplicaOptions, { con
 }
 
 /**
- * No other node could restore what a node without others lost, so it refuses to
- * start on damage and changes nothing. Who its others are, the configuration file
- * says only if the node itself has not recorded it, or can't read that any more.
+ * No other node could restore what a node without others lost, so it refuses to start on damage and changes nothing.
+ * Who its others are, the configuration file says only if the node itself has not recorded it, or can't read that any
+ * more.
  */
 function isOnlyNode({ initial }: OpenReplicaOptions): boolean {
   return initial.kind === 'bootstrap' && initial.nodes.length === 1;

@@ -57,20 +57,20 @@ export class PeerEvents implements TransportEvents {
     }
     if (!membership.admit(message)) return;
     if (message.kind === 'readIndex') readGate.expireAndPass(message.from, { kind: 'receive', message });
-    else this.#loop.enqueue({ kind: 'receive', message });
+    else this.#loop.step({ kind: 'receive', message });
   }
 
   onLinkUp(peer: NodeId, clusterId: ClusterId, newestSpoken: number): void {
     this.#loop.run(() => {
       for (const component of listOf(this.#components)) component.linkUp?.(peer, { clusterId, newestSpoken });
-      this.#loop.enqueue({ kind: 'linkUp', peer });
+      this.#loop.step({ kind: 'linkUp', peer });
     });
   }
 
   onLinkLost(peer: NodeId): void {
     this.#loop.run(() => {
       for (const component of listOf(this.#components)) component.linkLost?.(peer);
-      this.#loop.enqueue({ kind: 'linkLost', peer });
+      this.#loop.step({ kind: 'linkLost', peer });
     });
   }
 

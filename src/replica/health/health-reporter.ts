@@ -29,7 +29,7 @@ const DISK_SLOW = new RaftkvError(
   'If this repeats, look for what else uses the disk, and check its health.',
 );
 
-/** A node of another history that still runs asks for a link every second. One that has not for so long is gone. */
+/** A node of another history that still runs asks for a link every second. After this long without, it is gone. */
 const FOREIGN_REMEMBERED_MS = 10_000;
 
 /** Reports what keeps the cluster from serving, and warnings about this node: in the log, and to those who ask. */
@@ -84,7 +84,7 @@ export class HealthReporter extends Component {
   }
 
   override timePassed(nowMs: number): void {
-    // A member stays a problem until it has a link.
+    // A member of another history is reported until it has a link, however long it is silent.
     for (const [peer, { atMs }] of this.#foreignPeers) {
       const isGone = nowMs - atMs > FOREIGN_REMEMBERED_MS && !isMember(this.core.configurations.current, peer);
       if (isGone) this.#foreignPeers.delete(peer);

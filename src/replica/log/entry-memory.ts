@@ -16,8 +16,8 @@ export class EntryMemory {
   readonly #pieceBytes: number;
 
   /**
-   * @param pieceBytes the memory that is used again at once. A longer
-   * entry gets memory of its own, which is not used again.
+   * @param pieceBytes the memory that is used again at once. A longer entry gets memory of its own, which is not used
+   * again.
    */
   constructor(pieceBytes: number) {
     this.#pieceBytes = pieceBytes;

@@ -84,7 +84,7 @@ export class Persister extends Component<Changes<'wal'>> {
       throw new RaftkvError('INVARIANT_BROKEN', 'the log has completed a write that it never got');
     const { term, index, hardState, messages } = write;
     for (const message of messages) this.#sender.send(message);
-    this.loop.enqueue({ kind: 'persisted', term, index, hardState });
+    this.loop.step({ kind: 'persisted', term, index, hardState });
   }
 
   /** Reads entries for a lagging follower from the log file, because the core's cache does not hold them any more. */
@@ -96,7 +96,7 @@ export class Persister extends Component<Changes<'wal'>> {
       return [];
     });
     this.loop.background(read, (records) =>
-      this.loop.enqueue({ kind: 'readBack', peer, entries: records.map((record) => readEntry(record, 0)) }),
+      this.loop.step({ kind: 'readBack', peer, entries: records.map((record) => readEntry(record, 0)) }),
     );
   }
 }

@@ -23,8 +23,8 @@ import { UnknownPeers } from './unknown-peers.ts';
  *
  * The configuration file of a wiped node may be older than its cluster and name too few nodes. Two things keep the node
  * from bootstrapping a second cluster. It listens for a while, because members that it does not know keep dialing it.
- * And initial members tell each other which nodes they know. While a node of this cluster's name that is on
- * no list asks for links, or the lists differ, no node bootstraps.
+ * And initial members tell each other which nodes they know. While a node of this cluster's name that is on no list
+ * asks for links, or the lists differ, no node bootstraps.
  */
 
 /**
@@ -62,7 +62,7 @@ export class Bootstrap {
     this.#initialMembers = initial.kind === 'join' ? null : initial.nodes;
     const isAlone = this.#initialMembers?.length === 1;
     const electionTimeouts = isAlone ? ALONE_ELECTION_TIMEOUTS : LISTEN_ELECTION_TIMEOUTS;
-    // No other cluster can know an unknown node, so it need not listen before it tells anything.
+    // If its addresses were never used, no member of an older cluster can dial it, so there is nothing to listen for.
     this.#listenMs = initial.isUnknown === true ? 0 : timing.electionTimeoutMs * electionTimeouts;
   }
 

@@ -1,46 +1,48 @@
 import { comesFromLeader } from '../../raft/messages.ts';
-import { type ClusterId, type Message, NO_CLUSTER, NO_NODE, type NodeId } from '../../raft/state/types.ts';
+import { type ClusterId, type Input, type Message, NO_CLUSTER, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import type { MetaState } from '../../storage/meta.ts';
 import { Component } from '../component.ts';
-import type { Loop, ReplicaInput } from '../node-loop.ts';
+import type { Loop } from '../node-loop.ts';
 import type { Changes } from '../parts.ts';
 import type { LifecycleMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { Bootstrap } from './bootstrap.ts';
-import { MetaWriter } from './meta-writer.ts';
+import type { MetaWriter } from './meta-writer.ts';
 import type { Neighbours } from './neighbours.ts';
 import { newDirectoryId } from './new-ids.ts';
 import type { PeerSelection } from './peer-selection.ts';
 
+interface Collaborators {
+  readonly neighbours: Neighbours;
+  readonly peers: PeerSelection;
+  readonly bootstrap: Bootstrap;
+  readonly metaWriter: MetaWriter;
+}
+
 /**
  * How this data directory comes to belong to a cluster, and to have a vote in it (docs/why/members.md, "Rights belong
- * to a data directory"). Each arrow is durable before anything else follows from it:
+ * to a data directory"). Each transition is written to `meta` before the core hears of it:
  *
  *   uninitialized ── first configuration, drawn or told (`Bootstrap`) ──▶ normal
  *        └── heard the leader of an existing cluster ──▶ recovering ── named by a committed configuration ──▶ normal
  */
-export class Membership extends Component<Changes<'meta' | 'transport'>> {
+export class Membership extends Component<Changes<'transport'>> {
   readonly #neighbours: Neighbours;
   readonly #peers: PeerSelection;
   readonly #bootstrap: Bootstrap;
-  readonly #meta = new MetaWriter(this.parts, this.loop);
-  /** One of the two arrows from `uninitialized` is, or is being made, durable. No other may be taken any more. */
+  readonly #meta: MetaWriter;
+  /** This directory has chosen its cluster, though `meta` may not say so yet. It never chooses another one. */
   #isEntering = false;
   /** What `meta` says, or is about to say; null if it has never said. */
   #onlyVoter = this.parts.meta.onlyVoter;
   #announcedAtMs = 0;
 
-  constructor(
-    parts: Changes<'meta' | 'transport'>,
-    loop: Loop,
-    neighbours: Neighbours,
-    peers: PeerSelection,
-    bootstrap: Bootstrap,
-  ) {
+  constructor(parts: Changes<'transport'>, loop: Loop, { neighbours, peers, bootstrap, metaWriter }: Collaborators) {
     super(parts, loop);
     this.#neighbours = neighbours;
     this.#peers = peers;
     this.#bootstrap = bootstrap;
+    this.#meta = metaWriter;
   }
 
   /** To be called once other nodes can link with this one. */
@@ -140,13 +142,12 @@ export class Membership extends Component<Changes<'meta' | 'transport'>> {
    * back as one that has never had a vote. A directory belongs to one history in its life, and then has links only
    * with nodes of that one.
    */
-  #become(change: Partial<MetaState>, input: ReplicaInput): void {
+  #become(change: Partial<MetaState>, input: Input): void {
     this.#meta.write(change, () => {
       if (change.clusterId !== undefined) this.parts.transport.setClusterId(change.clusterId);
-      this.loop.enqueue(input, () => {
-        this.configurationChanged();
-        this.#announce();
-      });
+      this.loop.step(input);
+      this.configurationChanged();
+      this.#announce();
     });
   }
 

@@ -1,24 +1,17 @@
-import { createRateLimitedLog, type RateLimitedLog } from '../../base/logger.ts';
+import { createRateLimitedLog } from '../../base/logger.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { MetaState } from '../../storage/meta.ts';
-import type { Loop } from '../node-loop.ts';
+import { Component, NEVER } from '../component.ts';
 import type { Changes } from '../parts.ts';
 
 const WAITS = new Error('disk full: this node cannot record its place in the cluster until space is freed');
 
-/** Writes changes of `meta` in their order. One that finds the disk full is tried again; any other failure is final. */
-export class MetaWriter {
-  readonly #parts: Changes<'meta'>;
-  readonly #loop: Loop;
-  readonly #rateLimitedLog: RateLimitedLog;
-  /** Oldest first. That one is being written, or waits for another try. */
+/** Writes changes of `meta`. One that finds the disk full is tried again, and later ones wait for it. */
+export class MetaWriter extends Component<Changes<'meta'>> {
+  readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
+  /** Oldest first. That one is being written, or waits for `#retryAtMs`. */
   readonly #changes: { readonly change: Partial<MetaState>; readonly onDurable: () => void }[] = [];
-
-  constructor(parts: Changes<'meta'>, loop: Loop) {
-    this.#parts = parts;
-    this.#loop = loop;
-    this.#rateLimitedLog = createRateLimitedLog(parts.clock, parts.logger);
-  }
+  #retryAtMs = NEVER;
 
   /** `onDurable` runs as an action. */
   write(change: Partial<MetaState>, onDurable = () => {}): void {
@@ -26,12 +19,22 @@ export class MetaWriter {
     if (this.#changes.length === 1) this.#writeOldest();
   }
 
+  override deadlineMs(): number {
+    return this.#retryAtMs;
+  }
+
+  override timePassed(nowMs: number): void {
+    if (nowMs >= this.#retryAtMs) this.#writeOldest();
+  }
+
   #writeOldest(): void {
+    this.#retryAtMs = NEVER;
     const [oldest] = this.#changes;
     if (oldest === undefined) return;
-    this.#loop.background(this.#persist(oldest.change), (isDurable) => {
+    this.loop.background(this.#persist(oldest.change), (isDurable) => {
       if (!isDurable) {
-        this.#retryLater();
+        this.#rateLimitedLog.warn('meta', WAITS, {});
+        this.#retryAtMs = this.parts.clock.monotonicMs() + this.parts.timing.electionTimeoutMs;
         return;
       }
       this.#changes.shift();
@@ -40,19 +43,14 @@ export class MetaWriter {
     });
   }
 
-  /** Resolves with false if the disk is full. */
+  /** Resolves with false if the disk is full. Any other failure is final. */
   async #persist(change: Partial<MetaState>): Promise<boolean> {
     try {
-      await this.#parts.meta.persist(change);
+      await this.parts.meta.persist(change);
       return true;
     } catch (error) {
       if (isDiskFull(error)) return false;
       throw error;
     }
-  }
-
-  #retryLater(): void {
-    this.#rateLimitedLog.warn('meta', WAITS, {});
-    this.#loop.after(this.#parts.timing.electionTimeoutMs, () => this.#writeOldest());
   }
 }

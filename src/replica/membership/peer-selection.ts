@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { detailOf, members } from '../../raft/state/configuration.ts';
 import { type Configuration, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
 import type { PeerAddress } from '../../transport/types.ts';
@@ -7,7 +8,7 @@ import type { MembersNews } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 
 /**
- * A member that has heard no leader for so long also asks the nodes of its configuration file. Longer than several
+ * A member that has heard no leader for this long also asks the nodes of its configuration file. Longer than several
  * contested elections take, so that an election alone opens no links.
  */
 const LOST_ELECTION_TIMEOUTS = 10;
@@ -25,14 +26,14 @@ const LOST_ELECTION_TIMEOUTS = 10;
  * node that answers under another id is refused by the handshake, so a wrong address costs nothing but time.
  */
 export class PeerSelection extends Component<Changes<'transport'>> {
-  /** No leader has been heard of for long: the members may be others than this node knows. */
+  /** This node has had no leader for `LOST_ELECTION_TIMEOUTS`, so the members may have changed without it. */
   isLost = false;
   #leaderlessSinceMs: number | null = null;
   /** What the transport was told last. */
-  #told = '';
+  #told: { readonly wanted: PeerAddress[]; readonly gone: NodeId[] } | null = null;
   /**
-   * By sender: the newest committed configuration that it knew. Kept
-   * apart, so that a false one does not displace a true one.
+   * By sender: the newest committed configuration that it knew. Kept apart, so that a false one does not displace a
+   * true one.
    */
   readonly #heard = new Map<NodeId, MembersNews>();
 
@@ -67,13 +68,12 @@ export class PeerSelection extends Component<Changes<'transport'>> {
     // from its beginning, and finds nodes removed there that were added again since.
     const removed = rights.lifecycle === 'normal' ? configurations.committed.configuration.removed : [];
     const gone = removed.filter((id) => !wanted.some((peer) => peer.id === id));
-    const told = JSON.stringify([wanted, gone]);
-    if (told === this.#told) return;
-    this.#told = told;
+    if (isDeepStrictEqual({ wanted, gone }, this.#told)) return;
+    this.#told = { wanted, gone };
     this.parts.transport.setPeers(wanted, gone);
   }
 
-  /** The members as others know them, while this node's own log does not reach so far; the newest first. */
+  /** The configurations that peers have told, while this node's own log does not reach so far; the newest first. */
   get #ahead(): Configuration[] {
     const { index } = this.core.configurations.committed;
     const news = [...this.#heard.values()].filter((each) => each.index > index);
@@ -87,8 +87,7 @@ export class PeerSelection extends Component<Changes<'transport'>> {
     const { removed } = configurations.committed.configuration;
     const isOutside = !ids.has(self) || this.isLost;
     if (isOutside) for (const { id } of this.parts.initial.nodes) if (!removed.includes(id)) ids.add(id);
-    // Anyone can be named here. A node that follows a leader needs no
-    // other to learn the members, so it dials no one else.
+    // News from peers is unchecked. A node that has a leader learns the members from it, so it dials no one else.
     const { leader } = this.core;
     for (const id of this.#ahead.flatMap(members)) if (leader === NO_NODE || leader === id) ids.add(id);
     ids.delete(self);
@@ -107,9 +106,8 @@ export class PeerSelection extends Component<Changes<'transport'>> {
 
   #loggedAddressOf(id: NodeId): NodeAddress | null {
     const known = this.core.configurations.entries.map(({ configuration }) => configuration).reverse();
-    for (const configuration of this.core.leader === NO_NODE
-      ? [...this.#ahead, ...known]
-      : [...known, ...this.#ahead]) {
+    const trustedFirst = this.core.leader === NO_NODE ? [...this.#ahead, ...known] : [...known, ...this.#ahead];
+    for (const configuration of trustedFirst) {
       const address = detailOf(configuration, id)?.address;
       if (address) return address;
     }

@@ -1,8 +1,8 @@
 import type { NodeId } from '../../raft/state/types.ts';
 
 /**
- * An unknown node that has asked for a link keeps a cluster from being bootstrapped until it has not asked for so long.
- * A refused member asks again within 800 ms, so a single hello of an unknown node costs a moment.
+ * An unknown node that has asked for a link keeps a cluster from being bootstrapped until it has not asked for this
+ * long. A refused member asks again within 800 ms, so a single hello of an unknown node costs a moment.
  */
 const REMEMBERED_MS = 1_200;
 /**
@@ -11,7 +11,7 @@ const REMEMBERED_MS = 1_200;
  */
 const INSISTENT_ELECTION_TIMEOUTS = 100;
 const INSISTENT_ASKS = 3;
-/** One is enough to wait; this many are enough to name. */
+/** Bounds the memory. One unknown node blocks the bootstrap; the others are only named in the message. */
 const REMEMBERED_MAX = 16;
 
 /** How often an unknown node asked for a link, and when last. */

@@ -107,7 +107,7 @@ export class LevelKeeper extends Component<Changes<'transport'>> {
     return prospectOf(this.#level, [self, ...others]);
   }
 
-  /** Until all members have run their programs for so long that the leader raises the level by itself. */
+  /** The time until all members have run their programs for `levelDelayMs`. Then the leader raises the level. */
   #dueInMs(nowMs: number): number {
     // The delay lets operators go back to the older program. The first leader of a new cluster has none to go back to.
     if (this.core.leading?.firstIndex === 1 && !this.#hasSeenUpgrade) return 0;
@@ -116,7 +116,7 @@ export class LevelKeeper extends Component<Changes<'transport'>> {
   }
 
   #propose(level: number): void {
-    if (!this.#entry.isOnItsWay) this.#entry.append({ kind: 'raiseLevel', level });
+    if (!this.#entry.isPending) this.#entry.append({ kind: 'raiseLevel', level });
   }
 }
 

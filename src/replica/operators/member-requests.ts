@@ -1,5 +1,5 @@
 import { detailOf, members } from '../../raft/state/configuration.ts';
-import { type MemberChange, type MemberChangeOutcome, NO_NODE, type NodeId } from '../../raft/state/types.ts';
+import { type MemberChange, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { MembersView, MemberView } from '../replica.ts';
 import { askLeader, mustLead, type Refusal, RefusedError } from './leader-requests.ts';
@@ -10,31 +10,32 @@ import { askLeader, mustLead, type Refusal, RefusedError } from './leader-reques
  *   change ─▶ core ─▶ in the log ─▶ committed ─▶ done
  */
 
-/** What the core has said to a request: that it is refused, or in this leader's log and not yet committed. */
+/** What the core has said to a request: that it is refused, or where it is in this leader's log. */
 type Answer = RefusedError | { readonly index: number; readonly term: number };
 
 export class MemberRequests extends Component {
-  #nextId = 1;
-  /** By id of each request that waits; null while the core has said nothing. */
-  readonly #answers = new Map<number, Answer | null>();
-
   /** Resolves once the change is committed. @throws RaftkvError NOT_LEADER (`NotLeaderError`), MEMBER_CHANGE_REFUSED */
   async change(change: MemberChange): Promise<void> {
-    const id = this.#nextId++;
-    this.#answers.set(id, null);
+    let answer: Answer | null = null;
     await askLeader(this.loop, {
-      begin: () => this.loop.enqueue({ kind: 'changeMembers', id, change }),
-      find: () => this.#isCommitted(id) || undefined,
+      begin: () => {
+        answer = this.#append(change);
+      },
+      find: () => (answer !== null && this.#isCommitted(answer)) || undefined,
       timeoutMs: this.parts.timing.requestTimeoutMs,
       giveUp(why, text) {
         throw refusal(why, text);
       },
-    }).finally(() => this.#answers.delete(id));
+    });
   }
 
-  #isCommitted(id: number): boolean {
-    const answer = this.#answers.get(id) ?? null;
-    if (answer === null) return false;
+  #append(change: MemberChange): Answer {
+    const { changeRefused } = this.loop.step({ kind: 'changeMembers', change });
+    if (changeRefused !== null) return refusal(changeRefused.code, changeRefused.text);
+    return { index: this.core.configurations.newest.index, term: this.core.term };
+  }
+
+  #isCommitted(answer: Answer): boolean {
     if (answer instanceof RefusedError) throw answer;
     const { log, leading, term } = this.core;
     if (log.commitIndex >= answer.index && log.termAt(answer.index) === answer.term) return true;
@@ -58,13 +59,6 @@ export class MemberRequests extends Component {
       changing: configuration.votersOutgoing.length > 0 || !configurations.isCommitted,
       members: members(configuration).map((id) => this.#describeMember(id)),
     };
-  }
-
-  /** The core has appended or refused a change. */
-  answered({ id, refusal: code, text }: MemberChangeOutcome): void {
-    const { configurations, term } = this.core;
-    const answer = code === null ? { index: configurations.newest.index, term } : refusal(code, text);
-    if (this.#answers.has(id)) this.#answers.set(id, answer);
   }
 
   #describeMember(id: NodeId): MemberView {

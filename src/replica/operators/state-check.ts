@@ -31,8 +31,8 @@ import { DIVERGED_REMEDY } from './leave-service.ts';
 const RETRY_SHARE = 0.1;
 const RETRY_MS = 1_000;
 /**
- * For so long a check waits for the replicas, and for so much longer for
- * each item: ten times what a digest takes on a machine that does nothing else.
+ * How long a check waits for the replicas: a fixed time, and for each item ten times what its digest takes on an idle
+ * machine.
  */
 const CHECK_MS_MAX = 60_000;
 const CHECK_MS_PER_ITEM = 0.01;
@@ -96,7 +96,7 @@ export class StateCheck extends Component<Changes<'stateMachine'>> {
   }
 
   #appendIfDue(nowMs: number): void {
-    if (acceptsProposals(this.core) && !this.#entry.isOnItsWay && this.#isDue(nowMs - this.#appliedAtMs))
+    if (acceptsProposals(this.core) && !this.#entry.isPending && this.#isDue(nowMs - this.#appliedAtMs))
       this.#entry.append({ kind: 'propose', batches: [checkpointBatch(ENTRY_HEADER_BYTES)] });
   }
 

@@ -6,18 +6,17 @@ import type { Append, Commit, Entry, NodeId } from '../../raft/state/types.ts';
  * Which followers must hear at once how far the log is committed. The others learn it from the next append or heartbeat
  * (docs/why/raft.md, "A commit is told at once to those who wait"). A follower waits if it has proposed an entry,
  * because its clients wait for the result; for every entry that is no data, because it may change what the follower is
- * allowed to do; and for every entry at all while its clients keep copies of items.
+ * allowed to do; and for every entry at all if it asks for that, because its clients watch for changes.
  *
- * To forget a message here is as good as to lose it on the way, so
- * nothing depends on this but the time that a follower waits.
+ * Safety does not depend on this: a message that is dropped here only makes a follower wait longer.
  */
 export class CommitNews {
   /** By follower: the newest message that was not sent. A later append, which says as much, replaces it. */
   readonly #held = new Map<NodeId, Commit>();
   /** By follower: the last entry that it waits for. Absent once it was told that this entry is committed. */
   readonly #awaited = new Map<NodeId, number>();
-  /** The followers whose clients keep copies of items, with the command `follow`. */
-  readonly #withCopies = new Set<NodeId>();
+  /** The followers that have asked to be told of each commit. */
+  readonly #wantAll = new Set<NodeId>();
 
   /** Keeps a message until `take`. */
   hold(message: Commit): void {
@@ -28,14 +27,14 @@ export class CommitNews {
   appended({ to, commitIndex, entries }: Append): void {
     this.#held.delete(to);
     this.#told(to, commitIndex);
-    const awaitsAll = this.#withCopies.has(to);
+    const awaitsAll = this.#wantAll.has(to);
     for (const entry of entries) if (awaitsAll || isAwaited(entry, to)) this.#awaited.set(to, entry.index);
   }
 
-  /** `peer` says whether its clients keep copies of items. */
-  setHasCopies(peer: NodeId, hasCopies: boolean): void {
-    if (hasCopies) this.#withCopies.add(peer);
-    else this.#withCopies.delete(peer);
+  /** `peer` says in each reply to a heartbeat whether it wants to be told of each commit. */
+  setWantsAll(peer: NodeId, wantsAll: boolean): void {
+    if (wantsAll) this.#wantAll.add(peer);
+    else this.#wantAll.delete(peer);
   }
 
   /** Removes and returns the message for `peer`, if there is one that it does not know yet. */

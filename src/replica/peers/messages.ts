@@ -23,9 +23,9 @@ export interface LifecycleMessage {
 }
 
 /**
- * The newest configuration that the sender knows to be committed, and the entry it
- * is from; in answer to a `lifecycle` message. So a node that was away while members
- * changed learns where the leader is, which it does not know and so refuses.
+ * The newest configuration that the sender knows to be committed, and the entry it is from; in answer to a `lifecycle`
+ * message. So a node that was away while members changed learns where the leader is, which it does not know and so
+ * refuses.
  */
 export interface MembersNews {
   readonly kind: 'membersNews';
@@ -34,8 +34,8 @@ export interface MembersNews {
 }
 
 /**
- * To all members: the digest of the sender's state as of the
- * checkpoint entry at `index`; empty if it could not compute it.
+ * To all members: the digest of the sender's state as of the checkpoint entry at `index`; empty if it could not compute
+ * it.
  */
 export interface StateDigestMessage {
   readonly kind: 'stateDigest';
@@ -48,13 +48,13 @@ export interface StateDigestMessage {
 export interface ClockedReply extends HeartbeatReply {
   /** What the sender's clock shows, since the Unix epoch; see `ClusterClock`. */
   readonly wallMs: number;
-  /** Clients follow the store of the sender, so it waits for the commit of each entry; see `CommitNews`. */
-  readonly isFollowed: boolean;
+  /** The sender asks to be told of each commit at once, because its clients watch for changes; see `CommitNews`. */
+  readonly wantsCommits: boolean;
 }
 
 /**
- * Many times what a node says of itself, also as the leader of
- * `MEMBERS_MAX` members. Reading it takes less than a millisecond.
+ * Many times what a node says of itself, also as the leader of `MEMBERS_MAX` members. Reading it takes less than a
+ * millisecond.
  */
 export const SAMPLE_BYTES_MAX = 64 * 1024;
 

@@ -18,9 +18,9 @@ import { invalid, type PeerMessage, type Proposal } from './messages.ts';
 import { decodeMessage } from './wire.ts';
 
 /**
- * Decides which frames of peers this node takes. A frame that passes can break no
- * invariant of this node and leaves nothing on its disk that a later start could not
- * read. Any other frame throws MESSAGE_INVALID, which closes its link and nothing else.
+ * Decides which frames of peers this node takes. A frame that passes can break no invariant of this node and leaves
+ * nothing on its disk that a later start could not read. Any other frame throws MESSAGE_INVALID, which closes its link
+ * and nothing else.
  *
  *   frame ─▶ wire.ts: shape and absolute ranges ─▶ payloads of entries ─▶ what this node knows ─▶ core, or another part
  *
@@ -38,8 +38,8 @@ export const ENTRY_BYTES_MAX = 16 * 1024 * 1024;
 const TERMS_AHEAD_MAX = 2 ** 32;
 const ENTRIES_AHEAD_MAX = 2 ** 44;
 /**
- * Reads of one follower that wait at the leader. A follower asks for
- * its next read once the last one is answered or overdue.
+ * Reads of one follower that wait at the leader. A follower asks for its next read once the last one is answered or
+ * overdue.
  */
 const READS_WAITING_MAX = 1024;
 
@@ -124,9 +124,9 @@ export class PeerGuard {
   }
 
   /**
-   * A term has one leader. If two nodes claim to lead, at least one of them is
-   * broken or forged, and this node can't know which. It stays with the first. So of
-   * two leaders at most one is followed by a majority, and only that one commits.
+   * A term has one leader. If two nodes claim to lead, at least one of them is broken or forged, and this node can't
+   * know which. It stays with the first. So of two leaders at most one is followed by a majority, and only that one
+   * commits.
    */
   #checkLeader({ from, term }: Message): void {
     const { leader } = this.#core;

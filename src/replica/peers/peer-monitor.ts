@@ -3,7 +3,7 @@ import { Component } from '../component.ts';
 import { SAMPLE_BYTES_MAX, type SampleReply, type SampleRequest } from './messages.ts';
 import { sendMessage } from './wire.ts';
 
-/** The floor above, which alone knows what a sample holds. */
+/** Implemented by the server of the live page, which alone knows what a sample contains. */
 export interface SampleHandler {
   /** Returns this node's sample, for a peer that asks: at most `SAMPLE_BYTES_MAX`. */
   describe(): Buffer;
@@ -27,8 +27,8 @@ export class PeerMonitor extends Component {
   /** Null until the ports above are assembled: then nothing is answered. */
   handler: SampleHandler | null = null;
   /**
-   * Peers that were asked and have not answered. Only they may answer,
-   * so that no peer can have this node read samples at will.
+   * Peers that were asked and have not answered. Only they may answer, so that no peer can have this node read samples
+   * at will.
    */
   readonly #asked = new Set<NodeId>();
   readonly #answeredAtMs = new Map<NodeId, number>();

@@ -2,7 +2,6 @@ import type { Heartbeat, Message, NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
-import type { StoreView } from '../store-view.ts';
 import { CommitNews } from './commit-news.ts';
 import type { ClockedReply } from './messages.ts';
 import { sendMessage } from './wire.ts';
@@ -14,16 +13,17 @@ interface HeartbeatListener {
 
 /**
  * Sends the messages of the core. It holds `commit` messages back until the end of the turn (`CommitNews`), and adds to
- * replies to heartbeats what the core does not know.
+ * replies to heartbeats the two fields that the core does not know (`ClockedReply`).
  */
 export class Sender extends Component {
-  readonly #view: Pick<StoreView, 'isFollowed'>;
+  readonly #wantsCommits: () => boolean;
   readonly #clusterClock: HeartbeatListener;
   readonly #commitNews = new CommitNews();
 
-  constructor(parts: Parts, loop: Loop, view: Pick<StoreView, 'isFollowed'>, clusterClock: HeartbeatListener) {
+  /** @param wantsCommits whether this node asks its leader to tell it of each commit at once */
+  constructor(parts: Parts, loop: Loop, wantsCommits: () => boolean, clusterClock: HeartbeatListener) {
     super(parts, loop);
-    this.#view = view;
+    this.#wantsCommits = wantsCommits;
     this.#clusterClock = clusterClock;
   }
 
@@ -38,7 +38,11 @@ export class Sender extends Component {
         return;
       case 'heartbeatReply':
         // The spread comes last, because Node.js 20 takes microseconds for properties after one.
-        sendMessage(parts, message.to, { wallMs: parts.clock.wallMs(), isFollowed: this.#view.isFollowed, ...message });
+        sendMessage(parts, message.to, {
+          wallMs: parts.clock.wallMs(),
+          wantsCommits: this.#wantsCommits(),
+          ...message,
+        });
         return;
       case 'append':
         this.#commitNews.appended(message);
@@ -51,8 +55,8 @@ export class Sender extends Component {
     sendMessage(parts, message.to, message);
   }
 
-  heartbeatAnswered({ from, isFollowed }: ClockedReply): void {
-    this.#commitNews.setHasCopies(from, isFollowed);
+  heartbeatAnswered({ from, wantsCommits }: ClockedReply): void {
+    this.#commitNews.setWantsAll(from, wantsCommits);
   }
 
   /** To be called after the appends of a turn were sent: they say what is committed, which may be enough. */

@@ -130,11 +130,11 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
   },
   heartbeatReply: {
     code: 8,
-    encode: ({ term, isFollowed, withoutRights, diskFull, round, directoryId, wallMs }) => [
-      head(flagsOf({ yes: isFollowed, withoutRights, full: diskFull }), term, [round, directoryId, wallMs]),
+    encode: ({ term, wantsCommits, withoutRights, diskFull, round, directoryId, wallMs }) => [
+      head(flagsOf({ yes: wantsCommits, withoutRights, full: diskFull }), term, [round, directoryId, wallMs]),
     ],
     decode: (frame) => {
-      const { from, to, term, yes: isFollowed, withoutRights, full: diskFull } = frame;
+      const { from, to, term, yes: wantsCommits, withoutRights, full: diskFull } = frame;
       const [round, directoryId, wallMs] = [frame.number(0), frame.number(1), frame.number(2)];
       return {
         kind: 'heartbeatReply',
@@ -146,7 +146,7 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
         withoutRights,
         diskFull,
         wallMs,
-        isFollowed,
+        wantsCommits,
       };
     },
   },
@@ -356,7 +356,7 @@ class Frame {
   }
 }
 
-/** The entries that stand after so many numbers, and follow `prevIndex` of `prevTerm`. */
+/** The entries of a frame, after its numbers. They follow `prevIndex` of `prevTerm`. */
 function entriesIn({ bytes, from, term }: Frame, numbers: number, prevIndex: number, prevTerm: number): Entry[] {
   const entries: Entry[] = [];
   let lastTerm = prevTerm;

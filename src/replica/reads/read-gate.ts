@@ -1,6 +1,6 @@
-import type { NodeId } from '../../raft/state/types.ts';
+import type { Input, NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
-import type { Loop, ReplicaInput } from '../node-loop.ts';
+import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import type { Expiry } from '../time/expiry.ts';
 
@@ -13,19 +13,20 @@ import type { Expiry } from '../time/expiry.ts';
  * the first read after an hour without a leader would show what has expired in that hour.
  */
 export class ReadGate extends Component {
-  readonly #expiry: Pick<Expiry, 'expireDue' | 'isBehind'>;
+  readonly #expiry: Pick<Expiry, 'expireDue'>;
   /** By the node that asks: the input of its read. A node counts only the answer to its newest one. */
-  readonly #held = new Map<NodeId, ReplicaInput>();
+  readonly #held = new Map<NodeId, Input>();
 
-  constructor(parts: Parts, loop: Loop, expiry: Pick<Expiry, 'expireDue' | 'isBehind'>) {
+  constructor(parts: Parts, loop: Loop, expiry: Pick<Expiry, 'expireDue'>) {
     super(parts, loop);
     this.#expiry = expiry;
   }
 
-  /** Has the leader append an entry for the items that are due, and lets the read into the core behind it. */
-  expireAndPass(reader: NodeId, input: ReplicaInput): void {
-    this.#expiry.expireDue();
-    if (this.#isOpen) this.loop.enqueue(input);
+  /** Has the leader append an entry for the items that are due, and lets the read into the core after it. */
+  expireAndPass(reader: NodeId, input: Input): void {
+    // Until a leader has applied its first entry, it may not know all items.
+    const knowsAllItems = this.parts.stateMachine.appliedIndex >= (this.core.leading?.firstIndex ?? 0);
+    if (knowsAllItems && this.#expiry.expireDue()) this.loop.step(input);
     else this.#held.set(reader, input);
   }
 
@@ -35,12 +36,6 @@ export class ReadGate extends Component {
     const held = [...this.#held];
     this.#held.clear();
     for (const [reader, input] of held) this.expireAndPass(reader, input);
-  }
-
-  get #isOpen(): boolean {
-    const { leading } = this.core;
-    // Until a leader has applied its first entry, it may not know all items.
-    return leading === null || (this.parts.stateMachine.appliedIndex >= leading.firstIndex && !this.#expiry.isBehind);
   }
 
   /** Another data directory may be at the end of the next link. */

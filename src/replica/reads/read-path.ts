@@ -1,5 +1,5 @@
 import { type Effects, NO_NODE } from '../../raft/state/types.ts';
-import { Component } from '../component.ts';
+import { Component, NEVER } from '../component.ts';
 import type { Failure } from '../failure.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
@@ -52,10 +52,6 @@ export class ReadPath extends Component {
   constructor(parts: Parts, loop: Loop, gate: Pick<ReadGate, 'expireAndPass'>) {
     super(parts, loop);
     this.#gate = gate;
-  }
-
-  override isWaiting(): boolean {
-    return this.#open.length > 0 || this.#gathered.length > 0 || this.#asked !== null || this.#confirmed.length > 0;
   }
 
   get pending(): number {
@@ -127,17 +123,28 @@ export class ReadPath extends Component {
   }
 
   /**
-   * Has `timePassed` ask again for the batch that is on its way, because no leader will answer it. To ask at once
-   * would be a busy loop with a node that has stopped to lead.
+   * No leader will answer the batch that is on its way. It is asked for again after a tick: to ask at once would be a
+   * busy loop with a node that has stopped to lead.
    */
   #askAgain(): void {
-    if (this.#asked !== null) this.#asked.againAtMs = 0;
+    const { clock, timing } = this.parts;
+    if (this.#asked !== null)
+      this.#asked.againAtMs = Math.min(this.#asked.againAtMs, clock.monotonicMs() + timing.tickMs);
+  }
+
+  override deadlineMs(): number {
+    const oldest = this.#confirmed[0]?.turns[0] ?? this.#asked?.turns[0] ?? this.#gathered[0];
+    if (oldest === undefined) return NEVER;
+    return Math.min(oldest.cameAtMs + this.parts.timing.requestTimeoutMs, this.#againAtMs);
+  }
+
+  /** Without a leader there is nobody to ask. */
+  get #againAtMs(): number {
+    return this.#asked === null || this.core.leader === NO_NODE ? NEVER : this.#asked.againAtMs;
   }
 
   override timePassed(nowMs: number): void {
-    const asked = this.#asked;
-    const isOverdue = asked !== null && nowMs >= asked.againAtMs;
-    if (isOverdue && this.core.leader !== NO_NODE) this.#ask(asked.turns, nowMs);
+    if (this.#asked !== null && nowMs >= this.#againAtMs) this.#ask(this.#asked.turns, nowMs);
     this.#failOlderThan(nowMs - this.parts.timing.requestTimeoutMs, 'timeout');
   }
 

@@ -1,9 +1,11 @@
 import { RaftkvError } from '../../base/errors.ts';
-import { NO_NODE, type NodeId, type WantSnapshot } from '../../raft/state/types.ts';
+import type { StateMachine } from '../../kv/state-machine.ts';
+import { type Input, NO_NODE, type NodeId, type WantSnapshot } from '../../raft/state/types.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { SnapshotReceiver } from '../../storage/snapshots/types.ts';
+import type { Applier } from '../applying/applier.ts';
 import { Component } from '../component.ts';
-import type { ReplicaInput } from '../node-loop.ts';
+import type { Loop } from '../node-loop.ts';
 import type { Changes } from '../parts.ts';
 import type { SnapshotGone, SnapshotPieceMessage } from './bulk-wire.ts';
 import { StateLoader } from './state-loader.ts';
@@ -12,14 +14,20 @@ import { SnapshotTransfer } from './transfer.ts';
 /** The pause after a transfer that found the disk full, or whose file did not verify. */
 const PAUSE_MS = 1_000;
 
-/** Of a transfer that succeeds, it is the input that brings the snapshot to the core. */
-type Outcome = ReplicaInput | 'abandoned' | 'failed';
+/** A snapshot that is verified and durable: the input that tells the core of it, and the state in it. */
+interface Fetched {
+  readonly input: Input;
+  readonly state: StateMachine;
+}
+
+type Outcome = Fetched | 'abandoned' | 'failed';
 
 /**
  * The follower's side of InstallSnapshot (§5.1): fetches the file that the leader offers, verifies it, loads the state
- * from it, and gives that to the core. `#fetch` has these steps in their order. What has arrived survives a lost link.
+ * from it, and installs that. `#fetch` has these steps in their order. What has arrived survives a lost link.
  */
 export class SnapshotFetcher extends Component<Changes<'snapshots'>> {
+  readonly #applier: Pick<Applier, 'install'>;
   /** The newest transfer. It may be over. */
   #transfer: SnapshotTransfer | null = null;
   /** Resolves when all transfers are done. They run one after the other, because they may write the same file. */
@@ -27,6 +35,11 @@ export class SnapshotFetcher extends Component<Changes<'snapshots'>> {
   /** The node whose file has partly arrived. Another node's snapshot of the same entry is a different file. */
   #partlyFrom: NodeId = NO_NODE;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
+
+  constructor(parts: Changes<'snapshots'>, loop: Loop, applier: Pick<Applier, 'install'>) {
+    super(parts, loop);
+    this.#applier = applier;
+  }
 
   /** How much of a snapshot has arrived, in words; empty if this node fetches none. */
   get progress(): string {
@@ -49,9 +62,13 @@ export class SnapshotFetcher extends Component<Changes<'snapshots'>> {
     this.#work = this.loop.background(fetched, (outcome) => {
       transfer.end();
       if (outcome === 'failed') this.#notBeforeMs = this.parts.clock.monotonicMs() + PAUSE_MS;
-      // The core decides whether it still needs the snapshot.
-      else if (outcome !== 'abandoned') this.loop.enqueue(outcome);
+      else if (outcome !== 'abandoned') this.#install(outcome);
     });
+  }
+
+  /** The core decides whether it still needs the snapshot. No entry is applied between its step and the new state. */
+  #install({ input, state }: Fetched): void {
+    if (this.loop.step(input).install !== null) this.#applier.install(state);
   }
 
   async #fetch(transfer: SnapshotTransfer): Promise<Outcome> {
@@ -112,7 +129,7 @@ export class SnapshotFetcher extends Component<Changes<'snapshots'>> {
     const tookMs = Math.round(clock.monotonicMs() - startedMs);
     logger.info({ index, bytes: byteLength, tookMs }, 'verified and loaded a snapshot');
     const { configuration, stateMachine: state } = loader.loaded;
-    return { kind: 'snapshotReceived', index, term, configuration, logDigest, state };
+    return { input: { kind: 'snapshotReceived', index, term, configuration, logDigest }, state };
   }
 
   receive(from: NodeId, message: SnapshotPieceMessage | SnapshotGone): void {

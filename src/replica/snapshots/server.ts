@@ -9,11 +9,13 @@ import { encodeBulk, type SnapshotRead } from './bulk-wire.ts';
  * as a follower reads it. The reader sets the pace.
  */
 
-/** A transfer is restarted if the follower has asked for nothing for so many election timeouts. */
+/** A transfer is restarted if the follower has asked for nothing for this many election timeouts. */
 const STALLED_TIMEOUTS = 10;
 
+const NONE_YET = { index: 0, term: 0, release: null, hasAll: false, work: Promise.resolve() };
+
 interface Reader {
-  /** The snapshot that the follower reads; both 0 if it was offered one and has not asked for a piece yet. */
+  /** The snapshot that the follower reads; `NONE_YET` if it was offered one and has not asked for a piece. */
   readonly index: number;
   readonly term: number;
   /** Lets go of its file; null if that is not held. */
@@ -21,19 +23,19 @@ interface Reader {
   askedAtMs: number;
   /** Whether the last piece was sent to it. */
   hasAll: boolean;
+  /** Resolves when all its requests are answered. They take turns, because a piece that overtakes another is lost. */
+  work: Promise<void>;
 }
 
 /**
- * Far more than all followers of a cluster ask for ahead. Bounds the
- * memory of requests that come faster than the disk answers.
+ * Far more than all followers of a cluster ask for ahead. Bounds the memory of requests that come faster than the disk
+ * answers.
  */
 const REQUESTS_WAITING_MAX = 1024;
 
 export class SnapshotServer extends Component<Changes<'snapshots'>> {
   readonly #stalledMs = STALLED_TIMEOUTS * this.parts.timing.electionTimeoutMs;
   readonly #readers = new Map<NodeId, Reader>();
-  /** Resolves when all requests are answered. They take turns: a piece that overtakes another is asked for again. */
-  #work: Promise<void> = Promise.resolve();
   /** Requests that are not being answered yet. */
   #waiting = 0;
 
@@ -44,8 +46,8 @@ export class SnapshotServer extends Component<Changes<'snapshots'>> {
     const reader = this.#hold(from, request.index, request.term, this.parts.clock.monotonicMs());
     const beginsAgain = request.offset === 0 && reader.hasAll;
     if (beginsAgain) reader.hasAll = false;
-    const piece = this.#work.then(() => this.#read(request, beginsAgain));
-    this.#work = this.loop.background(piece, (read) => this.#send(from, request, reader, read));
+    const piece = reader.work.then(() => this.#read(request, beginsAgain));
+    reader.work = this.loop.background(piece, (read) => this.#send(from, request, reader, read));
   }
 
   /** Null if the snapshot is gone. */
@@ -74,7 +76,7 @@ export class SnapshotServer extends Component<Changes<'snapshots'>> {
 
   /** A follower that has not asked for long, or for what is gone, is probed again. */
   #stalled(peer: NodeId): void {
-    this.loop.enqueue({ kind: 'snapshotStalled', peer });
+    this.loop.step({ kind: 'snapshotStalled', peer });
   }
 
   #hold(from: NodeId, index: number, term: number, nowMs: number): Reader {
@@ -85,7 +87,7 @@ export class SnapshotServer extends Component<Changes<'snapshots'>> {
     }
     known?.release?.();
     const release = this.parts.snapshots.hold(index, term);
-    const reader = { index, term, release, askedAtMs: nowMs, hasAll: false };
+    const reader = { index, term, release, askedAtMs: nowMs, hasAll: false, work: known?.work ?? Promise.resolve() };
     this.#readers.set(from, reader);
     return reader;
   }
@@ -96,8 +98,7 @@ export class SnapshotServer extends Component<Changes<'snapshots'>> {
     for (const [peer, progress] of leading?.progress ?? []) {
       if (progress.state !== 'snapshot') continue;
       const reader = this.#readers.get(peer);
-      if (reader === undefined)
-        this.#readers.set(peer, { index: 0, term: 0, release: null, askedAtMs: nowMs, hasAll: false });
+      if (reader === undefined) this.#readers.set(peer, { ...NONE_YET, askedAtMs: nowMs });
       else if (nowMs - reader.askedAtMs >= this.#stalledMs) {
         reader.askedAtMs = nowMs;
         this.#stalled(peer);

@@ -19,12 +19,12 @@ import { writeState } from './state-writer.ts';
 /** After a snapshot that found the disk full: long enough not to fill it again at once. */
 const RETRY_MS = 10_000;
 /**
- * Nodes apply the same log at the same time. The first in line takes its snapshot at this share of the limit, the last
- * at all of it, so that they don't all write theirs at once.
+ * Staggers the snapshots of the nodes, which apply the same log at the same time: the first voter takes its snapshot at
+ * this share of the limit, the last one at the limit.
  */
 const EARLIEST_SHARE = 0.75;
 
-/** How often the log is compacted: to measure its tail is to look at each entry in it, some thousands. */
+/** How often the log is compacted. Not at each entry, because finding the tail visits thousands of entries. */
 const COMPACTION_INTERVAL_MS = 1000;
 
 /** Somebody waits for a snapshot that holds the entry at `index`, for a backup. */
@@ -75,8 +75,9 @@ export class Snapshotter extends Component<Changes<'snapshots' | 'stateMachine' 
     if (isDue || requests.length > 0) this.#begin(requests, () => isDue || requests.some(({ isWanted }) => isWanted()));
   }
 
-  override isWaiting(): boolean {
-    return this.#requests.size > 0;
+  /** A backup may have waited for another snapshot to end. */
+  override endTurn(): void {
+    if (this.#requests.size > 0) this.#beginIfDue();
   }
 
   /** Compacts again, because a follower may need less of the log by now, and a log file that lagged has caught up. */
@@ -92,14 +93,13 @@ export class Snapshotter extends Component<Changes<'snapshots' | 'stateMachine' 
     const newest = snapshots.newest?.index ?? 0;
     const isDone = newest <= this.core.log.snapshotIndex;
     const index = isDone ? newest : Math.min(newest, wal.indexBehind(limits.logTailBytes));
-    this.loop.enqueue({ kind: 'compact', index }, () => {
-      this.loop.background(wal.compact(this.core.log.snapshotIndex, this.#thresholdBytes()));
-    });
+    this.loop.step({ kind: 'compact', index });
+    this.loop.background(wal.compact(this.core.log.snapshotIndex, this.#thresholdBytes()));
   }
 
   /**
-   * Whether the newest snapshot was found damaged. The log may lack entries
-   * before it, so another is needed even without new entries.
+   * Whether the newest snapshot was found damaged. The log may lack entries before it, so another is needed even
+   * without new entries.
    */
   #newestIsMissing(): boolean {
     return (this.parts.snapshots.newest?.index ?? 0) < (this.core.snapshot?.index ?? 0);
@@ -166,7 +166,7 @@ export class Snapshotter extends Component<Changes<'snapshots' | 'stateMachine' 
     metrics.snapshots.recordMs(tookMs);
     logger.info({ index, bytes: byteLength, tookMs }, 'took a snapshot');
     this.#bytesAtSnapshot = bytesAtBegin;
-    this.loop.enqueue({ kind: 'snapshotStored', index, term });
+    this.loop.step({ kind: 'snapshotStored', index, term });
     this.#compact();
   }
 

@@ -1,9 +1,9 @@
-import { RaftkvError } from '../../base/errors.ts';
 import { createRateLimitedLog } from '../../base/logger.ts';
 import type { Heartbeat, NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { ClockedReply } from '../peers/messages.ts';
 import { PeerClocks, type Sample, SKEW_MS_MAX } from './peer-clocks.ts';
+import { findWrongClocks } from './wrong-clocks.ts';
 
 /**
  * The time that a leader writes into its entries: that of its own clock, unless a majority of the voters' clocks shows
@@ -29,7 +29,7 @@ interface Comparison {
   /** Those that are known, this node's included. */
   readonly samples: ReadonlyMap<NodeId, Sample>;
   readonly ownOffsetMs: number;
-  /** The largest offset that a majority meets or exceeds, and how long so many are known. Null if they are too few. */
+  /** The largest offset that a majority meets or exceeds, valid while a majority is known. Null if none is. */
   readonly majority: Sample | null;
 }
 
@@ -67,7 +67,9 @@ export class ClusterClock extends Component {
     const { samples, majority } = this.#compare(nowMs);
     if (majority === null) return;
     this.#checkedAtMs = nowMs;
-    this.#wrongClocks = this.#reportSkew(samples, majority);
+    const wrong = findWrongClocks(samples, majority, this.core.configurations.current.voters.length);
+    for (const { error, ...fields } of wrong) this.#rateLimitedLog.warn(`clock ${fields.peer}`, error, fields);
+    this.#wrongClocks = wrong.map(({ error }) => error.message);
   }
 
   /** The time goes on from that of the state. */
@@ -80,10 +82,10 @@ export class ClusterClock extends Component {
   }
 
   /**
-   * Returns the time for an entry of this leader, in milliseconds since the Unix epoch; null while it does not know the
-   * clocks of a majority. Never goes back.
+   * Advances the time of this leader's entries to the present and returns it, in milliseconds since the Unix epoch.
+   * Null while the leader does not know the clocks of a majority. The time never goes back.
    */
-  now(): number | null {
+  advance(): number | null {
     const atMs = this.parts.clock.monotonicMs();
     this.#noticeJump(atMs);
     const known = this.#comparison.majority;
@@ -123,18 +125,6 @@ export class ClusterClock extends Component {
     };
     return this.#comparison;
   }
-
-  #reportSkew(samples: ReadonlyMap<NodeId, Sample>, majority: Sample): readonly string[] {
-    const reported: string[] = [];
-    for (const [id, { offsetMs }] of samples) {
-      const aheadMs = Math.round(offsetMs - majority.offsetMs);
-      if (Math.abs(aheadMs) <= SKEW_MS_MAX) continue;
-      const error = skewed(id, aheadMs);
-      this.#rateLimitedLog.warn(`clock ${id}`, error, { peer: id, aheadMs });
-      reported.push(error.message);
-    }
-    return reported;
-  }
 }
 
 function majorityOf(samples: readonly Sample[], voters: number): Sample | null {
@@ -143,13 +133,4 @@ function majorityOf(samples: readonly Sample[], voters: number): Sample | null {
   const offsetMs = reachedByMajority('offsetMs');
   const countsUntilMs = reachedByMajority('countsUntilMs');
   return offsetMs === undefined || countsUntilMs === undefined ? null : { offsetMs, countsUntilMs };
-}
-
-function skewed(id: NodeId, aheadMs: number): RaftkvError {
-  const seconds = (Math.abs(aheadMs) / 1000).toFixed(1);
-  return new RaftkvError(
-    'CLOCK_WRONG',
-    `the clock of node ${id} is ${seconds} s ${aheadMs > 0 ? 'ahead of' : 'behind'} those of a majority`,
-    'Synchronize the clocks, for example with NTP. The times at which items expire do not depend on this clock alone.',
-  );
 }

@@ -6,7 +6,7 @@ import type { ClockedReply } from '../peers/messages.ts';
 const SAMPLE_AGE_MS_MAX = 10_000;
 /**
  * A clock that differs by more from that of the majority is wrong. NTP keeps clocks much closer, and a reply is seldom
- * on its way for so long.
+ * on its way for this long.
  */
 export const SKEW_MS_MAX = 1_000;
 

@@ -11,15 +11,15 @@ import { Component } from '../component.ts';
 
 /** The length of one window in which batches are counted per proposer. */
 const WINDOW_MS = 500;
-/** So many windows in a row must agree on the proposer. */
+/** The number of windows in a row that must agree on the proposer. */
 const WINDOWS_AGREEING = 2;
 /** A window with fewer batches is not decisive. */
 const BATCHES_PER_WINDOW_MIN = 50;
 /** The share of all batches that one proposer must reach. */
 const SHARE_MIN = 0.9;
 /**
- * No further transfer for so long after one, successful or not:
- * otherwise two busy clients could move leadership back and forth.
+ * The pause after a transfer, successful or not.
+ * Otherwise two busy clients could move leadership back and forth.
  */
 const PAUSE_MS = 10_000;
 
@@ -42,7 +42,7 @@ export class LeaderBalancer extends Component {
 
   override timePassed(nowMs: number): void {
     const to = acceptsProposals(this.core) ? this.#successor(nowMs) : NO_NODE;
-    if (to !== NO_NODE) this.loop.enqueue({ kind: 'transferLeadership', to });
+    if (to !== NO_NODE) this.loop.step({ kind: 'transferLeadership', to });
   }
 
   /** The node that should lead instead of this one, or `NO_NODE`. */

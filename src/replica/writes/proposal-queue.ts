@@ -24,7 +24,7 @@ import type { LeaderBalancer } from './leader-balancer.ts';
  * moment. Then the session table shows which of the batches that wait are copies, and these are dropped.
  */
 export class ProposalQueue extends Component {
-  readonly #clusterClock: Pick<ClusterClock, 'now'>;
+  readonly #clusterClock: Pick<ClusterClock, 'advance'>;
   readonly #balancer: Pick<LeaderBalancer, 'count'>;
   /** Oldest first. */
   #batches: Buffer[] = [];
@@ -36,16 +36,12 @@ export class ProposalQueue extends Component {
   constructor(
     parts: Parts,
     loop: Loop,
-    clusterClock: Pick<ClusterClock, 'now'>,
+    clusterClock: Pick<ClusterClock, 'advance'>,
     balancer: Pick<LeaderBalancer, 'count'>,
   ) {
     super(parts, loop);
     this.#clusterClock = clusterClock;
     this.#balancer = balancer;
-  }
-
-  override isWaiting(): boolean {
-    return this.#batches.length > 0;
   }
 
   override leaderChanged(): void {
@@ -86,18 +82,14 @@ export class ProposalQueue extends Component {
   appendToLog(): void {
     const { core } = this;
     // While leadership is being handed over, all batches wait.
-    if (!this.isWaiting() || !acceptsProposals(core)) return;
+    if (this.#batches.length === 0 || !acceptsProposals(core)) return;
     if (this.parts.stateMachine.appliedIndex < this.#copiesUpTo) return;
     const roomBytes = proposalRoomBytes(core);
     if (roomBytes <= 0) return;
-    const timeMs = this.#clusterClock.now();
+    const timeMs = this.#clusterClock.advance();
     if (timeMs === null) return;
     const batches = this.#take(timeMs, roomBytes);
-    if (batches.length === 0) return;
-    this.loop.enqueue({ kind: 'propose', batches }, ({ proposalRefused }) => {
-      // Proposers send batches again only in a new term or over a new link. So a leader must keep what it has got.
-      if (proposalRefused && core.leading !== null) this.#batches = [...batches, ...this.#batches];
-    });
+    if (batches.length > 0) this.loop.step({ kind: 'propose', batches });
   }
 
   /** Removes the oldest batches until they fill `roomBytes`; the last one may exceed it. */

@@ -33,19 +33,11 @@ export class Proposer extends Component {
     this.#proposals = proposals;
   }
 
-  /** Only a member with rights registers a session, and proposes in it. */
-  get #hasRights(): boolean {
-    return this.core.rights.lifecycle === 'normal';
-  }
-
-  override isWaiting(): boolean {
-    return this.#hasRights && this.#batches.sessionId === null;
-  }
-
   /** Sends the leader what it lacks, as far as the link takes it. */
   sendToLeader(nowMs: number): void {
-    const { leader, term } = this.core;
-    if (leader === NO_NODE || !this.#hasRights) return;
+    const { leader, term, rights } = this.core;
+    // Only a member with rights registers a session, and proposes in it.
+    if (leader === NO_NODE || rights.lifecycle !== 'normal') return;
     // The same leader may be lost and found again within a term. It still has what it was sent.
     if (leader !== this.#leader || term !== this.#term) this.#batches.sendAllAgain();
     this.#leader = leader;

@@ -1,4 +1,4 @@
-/** Beyond so many free places in front, they are given back: seldom, so that each `shift` stays cheap. */
+/** The array is copied only when more places than this are free at its front, so that `shift` stays cheap. */
 const FREE_PLACES_MAX = 1024;
 
 /**

@@ -38,7 +38,7 @@ export class SessionQueue {
   pendingCommands = 0;
   /** Oldest first. */
   readonly #batches = new Queue<OwnBatch>();
-  /** The clients of so many of the oldest batches were told of a failure. In a long outage these are many. */
+  /** The number of batches, from the oldest on, whose clients were told of a failure. */
   #failedBatches = 0;
   #session: Session = { kind: 'none', registerAtMs: 0 };
 
@@ -49,6 +49,11 @@ export class SessionQueue {
   /** 0 is the oldest. */
   at(position: number): OwnBatch | undefined {
     return this.#batches.at(position);
+  }
+
+  /** The oldest batch whose clients still wait. */
+  get oldestAwaited(): OwnBatch | undefined {
+    return this.#batches.at(this.#failedBatches);
   }
 
   /** Null while there is no session. */
@@ -84,7 +89,7 @@ export class SessionQueue {
     else if (this.#session.kind === 'registering') this.#session = { kind: 'none', registerAtMs: 0 };
   }
 
-  /** An entry with these numbers is about to be applied. Returns its batch; null for a copy, or that of another. */
+  /** An entry with these numbers is about to be applied. Returns its batch; null for a copy, or another session. */
   beginApplying(sessionId: number, sequence: number): OwnBatch | null {
     const session = this.#session;
     if (session.kind !== 'open' || sessionId !== session.id || sequence !== session.oldestSequence) return null;
@@ -125,7 +130,7 @@ export class SessionQueue {
   /** Tells the clients of old batches that they have failed. The batches stay, because a leader may have them. */
   failOlderThan(acceptedBeforeMs: number, failure: Failure): void {
     for (;;) {
-      const batch = this.#batches.at(this.#failedBatches);
+      const batch = this.oldestAwaited;
       if (batch === undefined || batch.acceptedAtMs > acceptedBeforeMs) return;
       this.#failedBatches++;
       this.pendingCommands -= batch.completions.length;

@@ -1,7 +1,7 @@
 import { BatchBuilder } from '../../kv/operations/batch-builder.ts';
 import type { WriteCommand } from '../../kv/operations/operations.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
-import { Component } from '../component.ts';
+import { Component, NEVER } from '../component.ts';
 import type { Failure } from '../failure.ts';
 import type { WriteCompletion } from '../replica.ts';
 import { OwnBatch } from './own-batch.ts';
@@ -72,8 +72,8 @@ export class WritePath extends Component {
     if (this.#waitingForRoom.length > 0 && this.hasRoom) for (const goOn of this.#waitingForRoom.splice(0)) goOn();
   }
 
-  override isWaiting(): boolean {
-    return this.batches.length > 0;
+  override deadlineMs(): number {
+    return (this.batches.oldestAwaited?.acceptedAtMs ?? NEVER) + this.parts.timing.requestTimeoutMs;
   }
 
   override timePassed(nowMs: number): void {

@@ -2,7 +2,6 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { emptyEffects } from '../../../src/raft/state/core.ts';
 import { EffectHandler } from '../../../src/replica/assembly/effect-handler.ts';
-import type { ReplicaInput } from '../../../src/replica/node-loop.ts';
 import { raftOf } from '../cores.ts';
 import { loopOf, partsOf } from '../support.ts';
 
@@ -22,31 +21,35 @@ describe('the effects of a step', () => {
     const components = {
       persister: { persist: says('persist') },
       reads: { answered: says('answer reads') },
-      applier: { applyCommitted: says('apply'), install: says('install') },
+      applier: { applyCommitted: says('apply') },
+      early: { deadlineMs: () => 5 },
+      late: { deadlineMs: () => 7 },
       other: { snapshotInstalled: says('installed'), entriesApplied: says('applied'), leaderChanged: says('leader') },
     } as unknown as Components;
     stateMachine = new StateMachine();
     const loop = loopOf(raftOf(2).core, {
-      enqueue: ({ kind }) => events.push(`input ${kind}`),
+      onStep: ({ kind }) => events.push(`input ${kind}`),
       scheduleTurn: says('turn'),
     });
     handler = new EffectHandler(partsOf({ stateMachine, onLeaderChanged() {} }), loop, components);
-    handler.carryOut({ kind: 'tick' }, emptyEffects());
+    handler.notify(emptyEffects());
     events = [];
   });
 
   it('tell the components of nothing that is as it was', () => {
-    handler.carryOut({ kind: 'tick' }, emptyEffects());
+    handler.notify(emptyEffects());
     handler.applyCommitted();
-    expect(events).toEqual(['persist', 'answer reads', 'apply']);
+    expect(events).toEqual(['answer reads', 'apply']);
   });
 
-  it('install a snapshot before anything is applied, and answer reads after that', () => {
-    const configuration = raftOf(2).core.configurations.current;
-    const state = new StateMachine();
-    const input: ReplicaInput = { kind: 'snapshotReceived', index: 9, term: 2, configuration, logDigest: 0, state };
-    handler.carryOut(input, { ...emptyEffects(), install: INSTALL, reads: [{ id: 1, index: 9 }] });
-    expect(events).toEqual(['persist', 'install', 'installed', 'answer reads']);
+  it('reach the disk without a word to the other components', () => {
+    handler.sendAndPersist({ ...emptyEffects(), install: INSTALL, reads: [{ id: 1, index: 9 }] });
+    expect(events).toEqual(['persist']);
+  });
+
+  it('tell of an installed snapshot, and answer reads after that', () => {
+    handler.notify({ ...emptyEffects(), install: INSTALL, reads: [{ id: 1, index: 9 }] });
+    expect(events).toEqual(['installed', 'answer reads']);
   });
 
   it('tell the core and the components of applied entries, once', () => {
@@ -56,9 +59,7 @@ describe('the effects of a step', () => {
     expect(events).toEqual(['apply', 'input applied', 'applied', 'turn', 'apply']);
   });
 
-  it('can install no snapshot without its state', () => {
-    const carryOut = () => handler.carryOut({ kind: 'tick' }, { ...emptyEffects(), install: INSTALL });
-    expect(carryOut).toThrow(expect.objectContaining({ code: 'INVARIANT_BROKEN' }));
-    expect(events).not.toContain('apply');
+  it('are followed by the earliest deadline of the components', () => {
+    expect(handler.deadlineMs()).toBe(5);
   });
 });

@@ -361,21 +361,22 @@ describe('reads', () => {
 });
 
 describe('the core', () => {
-  it('is given no input while effects of another are carried out', async () => {
+  it('may be stepped while an entry is applied, which is still applied once', async () => {
     const cluster = await Cluster.start();
     const replica = cluster.replica(1);
     const { core, stateMachine } = replica;
     const events: string[] = [];
     const apply = stateMachine.apply.bind(stateMachine);
     stateMachine.apply = (...args) => {
+      events.push('begins');
       replica.diskFull(true);
       const outcome = apply(...args);
-      events.push(`applied, disk full: ${core.diskFull}`);
+      events.push('applied');
       return outcome;
     };
     const write = cluster.set(1, 'a', 'x');
     await cluster.waitUntilIdle();
     expect(write.outcomes).toEqual(['stored']);
-    expect([events, core.diskFull]).toEqual([['applied, disk full: false'], true]);
+    expect([events, core.diskFull]).toEqual([['begins', 'applied'], true]);
   });
 });

@@ -51,7 +51,7 @@ export class Past {
       ...{ ...place, clock: new ManualClock().forProcess(() => true), random: this.#random, limits: SMALL },
       ...{ newSink: async () => recovery, onDamage: null, onFull() {}, onFatal: fail, logger: silentLogger },
     });
-    const loop = loopOf(coreOf(1), { enqueue: () => void this.#durable++ });
+    const loop = loopOf(coreOf(1), { onStep: () => void this.#durable++ });
     const persister = new Persister(partsOf({ wal }), loop, { send() {} });
     for (let step = 0; step < steps; step++) await this.#step(persister, wal);
     this.#written++;

@@ -1,10 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { emptyEffects } from '../../../src/raft/state/core.ts';
 import { sealEntry } from '../../../src/raft/state/entry.ts';
-import type { AppendReply, Effects, HardState, Message } from '../../../src/raft/state/types.ts';
+import type { AppendReply, Effects, HardState, Input, Message } from '../../../src/raft/state/types.ts';
 import { decodeHardState, encodeHardState } from '../../../src/replica/log/hard-state.ts';
 import { Persister } from '../../../src/replica/log/persister.ts';
-import type { ReplicaInput } from '../../../src/replica/node-loop.ts';
 import { coreOf } from '../cores.ts';
 import { batchOf, FakeWal, loopOf, partsOf } from '../support.ts';
 
@@ -26,13 +25,13 @@ function effects(parts: Partial<Effects>): Effects {
 function setUp() {
   const wal = new FakeWal();
   /** What was sent, and what the core was told, in this order. */
-  const events: (Message | ReplicaInput)[] = [];
-  const loop = loopOf(coreOf(1), { enqueue: (input) => events.push(input) });
+  const events: (Message | Input)[] = [];
+  const loop = loopOf(coreOf(1), { onStep: (input) => events.push(input) });
   const persister = new Persister(partsOf({ wal }), loop, { send: (message) => events.push(message) });
   return { wal, events, persister };
 }
 
-function sentIn(events: readonly (Message | ReplicaInput)[]): (Message | ReplicaInput)[] {
+function sentIn(events: readonly (Message | Input)[]): (Message | Input)[] {
   return events.filter(({ kind }) => kind !== 'persisted');
 }
 

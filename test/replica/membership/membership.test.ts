@@ -3,11 +3,11 @@ import { silentLogger } from '../../../src/base/logger.ts';
 import { configurationOf, EMPTY_CONFIGURATION, enterJoint } from '../../../src/raft/state/configuration.ts';
 import { ConfigurationTracker } from '../../../src/raft/state/configuration-tracker.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
-import { emptyEffects } from '../../../src/raft/state/core.ts';
 import type { Configuration, Input, LifecycleStatus, Message, NodeAddress } from '../../../src/raft/state/types.ts';
 import { HealthReporter } from '../../../src/replica/health/health-reporter.ts';
 import { Bootstrap } from '../../../src/replica/membership/bootstrap.ts';
 import { Membership } from '../../../src/replica/membership/membership.ts';
+import { MetaWriter } from '../../../src/replica/membership/meta-writer.ts';
 import { Neighbours } from '../../../src/replica/membership/neighbours.ts';
 import { newDirectoryId } from '../../../src/replica/membership/new-ids.ts';
 import { PeerSelection } from '../../../src/replica/membership/peer-selection.ts';
@@ -84,6 +84,7 @@ describe('the membership of a node', () => {
   let neighbours: Neighbours;
   let peers: PeerSelection;
   let membership: Membership;
+  let metaWriter: MetaWriter;
   let removal: Removal;
   let health: HealthReporter;
   /** The nodes with which links are kept. */
@@ -172,19 +173,18 @@ describe('the membership of a node', () => {
       onRemoved: () => removals++,
     });
     const loop = loopOf(core, {
-      enqueue(input: Input, afterwards) {
+      onStep(input: Input) {
         stepped.push(input);
         if (input.kind === 'lifecycle') core.rights.lifecycle = input.lifecycle;
         if (input.kind === 'begin') core.rights.lifecycle = 'normal';
-        afterwards?.(emptyEffects());
       },
-      after: parts.clock.after,
       fail: (error: unknown) => fatal.push(error),
     });
     neighbours = new Neighbours(parts, loop);
     peers = new PeerSelection(parts, loop);
     const bootstrap = new Bootstrap(parts, core, peers, neighbours);
-    membership = new Membership(parts, loop, neighbours, peers, bootstrap);
+    metaWriter = new MetaWriter(parts, loop);
+    membership = new Membership(parts, loop, { neighbours, peers, bootstrap, metaWriter });
     removal = new Removal(parts, loop);
     health = new HealthReporter(parts, loop, bootstrap, neighbours);
     membership.listen();
@@ -194,6 +194,7 @@ describe('the membership of a node', () => {
     clock.moveTo(nowMs);
     peers.timePassed(nowMs);
     membership.timePassed(nowMs);
+    metaWriter.timePassed(nowMs);
     health.report();
   }
 

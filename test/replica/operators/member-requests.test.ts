@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { configurationOf } from '../../../src/raft/state/configuration.ts';
-import type { Core } from '../../../src/raft/state/core.ts';
+import { type Core, emptyEffects } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
-import { type Input, type MemberChange, NO_NODE } from '../../../src/raft/state/types.ts';
+import { type ChangeRefusal, type Input, type MemberChange, NO_NODE } from '../../../src/raft/state/types.ts';
 import type { Loop } from '../../../src/replica/node-loop.ts';
 import { NotLeaderError } from '../../../src/replica/operators/leader-requests.ts';
 import { MemberRequests } from '../../../src/replica/operators/member-requests.ts';
@@ -18,6 +18,7 @@ describe('questions about members', () => {
   let clock: ManualClock;
   let core: Core;
   let stepped: Input[];
+  let changeRefused: ChangeRefusal | null;
   let loop: Loop;
   let requests: MemberRequests;
   let outcomes: string[];
@@ -27,8 +28,9 @@ describe('questions about members', () => {
     core = coreOf(SELF);
     stepped = [];
     outcomes = [];
+    changeRefused = null;
     const parts = partsOf({ clock: clock.forProcess(() => true), timing: { requestTimeoutMs: TIMEOUT_MS } });
-    loop = loopOf(core, { enqueue: (input) => stepped.push(input), outcomes: new Outcomes(parts.clock) });
+    loop = loopOf(core, { step, outcomes: new Outcomes(parts.clock) });
     requests = new MemberRequests(parts, loop);
   });
 
@@ -52,31 +54,29 @@ describe('questions about members', () => {
     return outcomes.splice(0);
   }
 
-  /** The core has put the change into the log. */
-  function begun(): void {
-    const input = stepped.at(-1);
-    if (input?.kind !== 'changeMembers') throw new Error('nothing was asked of the core');
+  /** The core puts the change into the log, or refuses it. */
+  function step(input: Input) {
+    stepped.push(input);
+    if (changeRefused !== null) return { ...emptyEffects(), changeRefused };
     const index = core.log.lastIndex + 1;
     core.configurations.append(index, configurationOf([1, 2]));
     core.log.append(sealEntry(Buffer.alloc(ENTRY_HEADER_BYTES), 'configuration', core.term, index));
-    requests.answered({ id: input.id, refusal: null, text: '' });
+    return emptyEffects();
   }
 
   it('are done once the change is committed', async () => {
     lead();
     await ask();
-    begun();
     expect(await told()).toEqual([]);
     core.log.commitIndex = 1;
     expect(await told()).toEqual(['done']);
     expect(clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);
   });
 
-  it('are given up in time, once, whether the core has said anything or not', async () => {
+  it('are given up in time, once', async () => {
     lead();
     await ask();
     await ask();
-    begun();
     clock.moveTo(clock.nowMs + TIMEOUT_MS - 1);
     expect(await told()).toEqual([]);
     clock.moveTo(clock.nowMs + 1);
@@ -88,12 +88,10 @@ describe('questions about members', () => {
   it('have an unknown outcome if this node stops to lead, or leads again, before they are committed', async () => {
     lead();
     await ask();
-    begun();
     core.leading = null;
     expect(await told()).toEqual(['NOT_LEADER']);
     lead();
     await ask();
-    begun();
     core.term++;
     expect(await told()).toEqual(['NOT_LEADER']);
   });
@@ -101,7 +99,6 @@ describe('questions about members', () => {
   it('are done also if they were committed just before this node stopped to lead', async () => {
     lead();
     await ask();
-    begun();
     core.log.commitIndex = 1;
     core.leading = null;
     expect(await told()).toEqual(['done']);
@@ -109,8 +106,8 @@ describe('questions about members', () => {
 
   it('are refused as the core says', async () => {
     lead();
+    changeRefused = { code: 'CHANGE_RUNNING', text: 'one runs' };
     await ask();
-    requests.answered({ id: 1, refusal: 'CHANGE_RUNNING', text: 'one runs' });
     expect(await told()).toEqual(['CHANGE_RUNNING']);
   });
 

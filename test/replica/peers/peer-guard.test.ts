@@ -53,7 +53,7 @@ const TO_LEADER: Readonly<Record<string, Forgery>> = {
     ...speaker,
   }),
   'an answer to a round that has not begun': ({ term }) => ({
-    ...{ kind: 'heartbeatReply', from: 3, to: 1, term, round: COUNT_MAX, wallMs: 0, isFollowed: false },
+    ...{ kind: 'heartbeatReply', from: 3, to: 1, term, round: COUNT_MAX, wallMs: 0, wantsCommits: false },
     ...speaker,
   }),
   'a batch of another node': ({ term }) => ({

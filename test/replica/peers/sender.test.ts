@@ -16,19 +16,14 @@ beforeEach(() => {
   told = [];
   const send = (_: number, parts: readonly Buffer[]) => linkTakes && sent.push(Buffer.concat(parts)) > 0;
   const parts = partsOf({ transport: { send }, clock: { wallMs: () => 5100 } });
-  sender = new Sender(
-    parts,
-    loopOf(coreOf(1)),
-    { isFollowed: true },
-    { heartbeatSent: ({ round }) => told.push(round) },
-  );
+  sender = new Sender(parts, loopOf(coreOf(1)), () => true, { heartbeatSent: ({ round }) => told.push(round) });
 });
 
-it('an answer to a heartbeat leaves with the time of the clock, and says whether clients follow the store', () => {
+it('an answer to a heartbeat leaves with the time of the clock, and says whether this node wants to be told of each commit', () => {
   const rights = { directoryId: 0, withoutRights: false, diskFull: false };
   const reply = { kind: 'heartbeatReply', from: 1, to: 2, term: 3, round: 4, ...rights } as const;
   sender.send(reply);
-  expect(sent.map((frame) => decodeMessage(frame, 1, 2))).toEqual([{ ...reply, wallMs: 5100, isFollowed: true }]);
+  expect(sent.map((frame) => decodeMessage(frame, 1, 2))).toEqual([{ ...reply, wallMs: 5100, wantsCommits: true }]);
 });
 
 it('a heartbeat is timed only if the link takes it', () => {

@@ -110,7 +110,7 @@ const MESSAGES: Arbitraries = {
     withoutRights: fc.boolean(),
     diskFull: fc.boolean(),
     wallMs: number,
-    isFollowed: fc.boolean(),
+    wantsCommits: fc.boolean(),
   }),
   commit: fc.record({
     kind: fc.constant('commit'),

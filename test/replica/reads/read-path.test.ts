@@ -17,11 +17,11 @@ describe('batches of reads', () => {
     const core = coreOf(2);
     core.leader = 1;
     const loop = loopOf(core, {
-      enqueue: (input) => void (input.kind === 'read' && asked.push(input.id)),
+      onStep: (input) => void (input.kind === 'read' && asked.push(input.id)),
     });
     const timing = { electionTimeoutMs: ELECTION_TIMEOUT_MS, requestTimeoutMs: 1000 };
     reads = new ReadPath(partsOf({ random: () => random, timing, stateMachine }), loop, {
-      expireAndPass: (_, input) => loop.enqueue(input),
+      expireAndPass: (_, input) => loop.step(input),
     });
   }
 
@@ -76,24 +76,24 @@ describe('batches of reads', () => {
     expect(requests.map(({ outcomes }) => outcomes)).toEqual([['readable'], ['readable'], ['readable']]);
   });
 
-  it('are idle while no read waits for anything', () => {
-    const isIdle = () => [!reads.isWaiting(), reads.pending === 0];
-    const seen = [isIdle()];
-    reads.read(new Request());
-    seen.push(isIdle());
-    reads.closeTurn(0);
-    seen.push(isIdle());
-    const id = begin();
-    seen.push(isIdle());
-    confirm(id, 10);
-    seen.push(isIdle());
+  it('have a deadline while a read waits: to ask again, or to give up', () => {
+    const deadlines = [reads.deadlineMs()];
+    const note = () => deadlines.push(reads.deadlineMs());
+    add(5);
+    note();
+    const id = begin(5);
+    note();
+    reject(id);
+    note();
+    confirm(tick(10), 10);
+    add(20);
+    note();
     serve(10);
-    seen.push(isIdle());
-    add();
-    tick(1001);
-    seen.push(isIdle());
-    expect(seen.map(([is]) => is)).toEqual([true, false, false, false, false, true, true]);
-    expect(seen.every(([is, hasNone]) => is === hasNone)).toBe(true);
+    note();
+    tick(1020);
+    note();
+    const never = Number.POSITIVE_INFINITY;
+    expect(deadlines).toEqual([never, 1005, 5 + ELECTION_TIMEOUT_MS, 10, 1005, 1020, never]);
   });
 
   it('are told once, also if the replica ends while they are served', () => {
@@ -184,7 +184,7 @@ describe('batches of reads', () => {
     expect(tick(10 * ELECTION_TIMEOUT_MS)).toBe(0);
   });
 
-  it('ask again when no answer came in time, and at once when they were rejected or the leader changed', () => {
+  it('ask again when no answer came in time, and after a tick when they were rejected or the leader changed', () => {
     add();
     const id = begin();
     expect(tick(ELECTION_TIMEOUT_MS - 1)).toBe(0);

@@ -3,7 +3,7 @@ import { silentLogger } from '../../../src/base/logger.ts';
 import { Op } from '../../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { configurationOf, encodeConfiguration } from '../../../src/raft/state/configuration.ts';
-import type { Core, Leadership } from '../../../src/raft/state/core.ts';
+import { type Core, emptyEffects, type Leadership } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
 import type { Loop } from '../../../src/replica/node-loop.ts';
 import { decodeBulk, type SnapshotRead } from '../../../src/replica/snapshots/bulk-wire.ts';
@@ -51,6 +51,8 @@ describe('fetching a snapshot', () => {
   let clock: ManualClock;
   let disk: MemoryDisk;
   let asked: (SnapshotRead & { to: number })[];
+  /** Whether the core installs a snapshot that it is given. */
+  let isNeeded: boolean;
   let loaded: string[];
   let fatal: unknown[];
   let core: Core;
@@ -73,6 +75,7 @@ describe('fetching a snapshot', () => {
       },
     });
     asked = [];
+    isNeeded = true;
     loaded = [];
     fatal = [];
     core = coreOf(2);
@@ -91,13 +94,19 @@ describe('fetching a snapshot', () => {
         },
       },
     });
+    let received = '';
     loop = loopOf(core, {
-      enqueue(input) {
-        if (input.kind === 'snapshotReceived') loaded.push(`${input.index}@${input.term} ${input.state.hash()}`);
+      step(input) {
+        if (input.kind !== 'snapshotReceived') throw new Error(`the input ${input.kind}`);
+        received = `${input.index}@${input.term}`;
+        return {
+          ...emptyEffects(),
+          install: isNeeded ? { index: input.index, term: input.term, resetLog: true } : null,
+        };
       },
       fail: (error) => fatal.push(error),
     });
-    fetcher = new SnapshotFetcher(parts, loop);
+    fetcher = new SnapshotFetcher(parts, loop, { install: (state) => loaded.push(`${received} ${state.hash()}`) });
   });
 
   const offsets = () => asked.splice(0).map(({ offset }) => offset);
@@ -149,6 +158,13 @@ describe('fetching a snapshot', () => {
     expect([fetcher.progress, fatal]).toEqual(['', []]);
     await passMs(2 * RETRY_MS);
     expect(asked).toEqual([]);
+  });
+
+  it('installs no state that the core does not need any more', async () => {
+    isNeeded = false;
+    await want();
+    await serve();
+    expect([loaded, fetcher.progress, fatal]).toEqual([[], '', []]);
   });
 
   it('keeps pieces in line that come between a lost link and the end of a slow write', async () => {

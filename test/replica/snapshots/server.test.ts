@@ -65,7 +65,7 @@ describe('serving a snapshot', () => {
       transport: { sendBulk: (to, frame) => sent.push({ to, message: decodeBulk(Buffer.concat(frame), 1) }) > 0 },
     });
     loop = loopOf({ leading: { progress } } as unknown as Core, {
-      enqueue(input) {
+      onStep(input) {
         if (input.kind === 'snapshotStalled') stalled.push(input.peer);
       },
       fail(error) {
@@ -94,12 +94,12 @@ describe('serving a snapshot', () => {
       return `${to} ${message.offset}+${message.bytes.length} of ${message.byteLength}`;
     });
 
-  it('answers in the order asked, one read at a time, with pieces no longer than allowed', async () => {
+  it('answers each follower in the order asked, one read at a time, with pieces no longer than allowed', async () => {
     ask(2, 0, 9, 1e9);
     ask(3, 100);
     ask(2, 200);
     await microtasks();
-    expect(snapshots.reads).toHaveLength(1);
+    expect(snapshots.reads).toHaveLength(2);
     await answerReads();
     expect(described()).toEqual(['2 0+100 of 250', '3 100+100 of 250', '2 200+50 of 250']);
     expect([stalled, fatal]).toEqual([[], []]);
@@ -172,6 +172,17 @@ describe('serving a snapshot', () => {
     await answerReads();
     expect([snapshots.verified, fatal]).toEqual([[9], []]);
     expect(described()).toHaveLength(5);
+  });
+
+  it('answers other followers while it verifies the file for one', async () => {
+    for (const offset of [0, 100, 200]) ask(2, offset);
+    await answerReads();
+    sent = [];
+    snapshots.verify = () => new Promise(() => {});
+    ask(2, 0);
+    ask(3, 0);
+    await answerReads();
+    expect(described()).toEqual(['3 0+100 of 250']);
   });
 
   it('ends the node if the disk fails, and answers nothing from then on', async () => {

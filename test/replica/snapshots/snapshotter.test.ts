@@ -2,8 +2,8 @@ import { expect, it } from 'vitest';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { configurationOf } from '../../../src/raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
+import type { Input } from '../../../src/raft/state/types.ts';
 import type { Applier } from '../../../src/replica/applying/applier.ts';
-import type { ReplicaInput } from '../../../src/replica/node-loop.ts';
 import { Snapshotter } from '../../../src/replica/snapshots/snapshotter.ts';
 import { openSnapshots } from '../../../src/storage/snapshots/files.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
@@ -18,7 +18,7 @@ it('compacts further once the log file has caught up, though no other snapshot i
   for (let index = 1; index <= LAST_INDEX; index++)
     core.log.append(sealEntry(Buffer.alloc(ENTRY_HEADER_BYTES), 'noop', 4, index));
   const compactions: number[] = [];
-  const enqueue = (input: ReplicaInput) => {
+  const onStep = (input: Input) => {
     if (input.kind === 'snapshotStored') core.snapshot = { index: input.index, term: input.term };
     if (input.kind === 'compact') compactions.push(input.index);
   };
@@ -35,7 +35,7 @@ it('compacts further once the log file has caught up, though no other snapshot i
   });
   parts.stateMachine.appliedIndex = LAST_INDEX;
   const applier = { bytesApplied: Number.POSITIVE_INFINITY } as Applier;
-  const snapshotter = new Snapshotter(parts, loopOf(core, { enqueue }), applier, 0);
+  const snapshotter = new Snapshotter(parts, loopOf(core, { onStep }), applier, 0);
   snapshotter.entriesApplied();
   while (snapshotter.isRunning) {
     await microtasks();

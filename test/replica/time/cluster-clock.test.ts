@@ -57,7 +57,7 @@ function answer(peers: readonly number[] = [2, 3], lateMs = 0): void {
 
 /** What the leader writes, less the true time. */
 function offMs(): number {
-  const nowMs = clusterClock.now();
+  const nowMs = clusterClock.advance();
   if (nowMs === null) throw new Error('the time is unknown');
   return nowMs - trueMs();
 }
@@ -184,7 +184,7 @@ describe('the time of a leader', () => {
       create([1, 2, 3], timeMs);
       ahead.set(SELF, HOUR_MS);
       for (; monotonicMs < 3000; monotonicMs += 10) clusterClock.timePassed(monotonicMs);
-      expect(clusterClock.now()).toBeNull();
+      expect(clusterClock.advance()).toBeNull();
       answer([2]);
       expect(offMs()).toBe(0);
     }
@@ -206,7 +206,7 @@ describe('the time of a leader', () => {
 
   it('is known from replies that took a second, and no longer', () => {
     answer([2], 1001);
-    expect(clusterClock.now()).toBeNull();
+    expect(clusterClock.advance()).toBeNull();
     answer([2], 1000);
     expect(offMs()).toBe(0);
   });
@@ -228,14 +228,14 @@ describe('a leader that wakes from a long pause', () => {
   it('has no time until a majority has told it again, because its own clock may have drifted', () => {
     monotonicMs += HOUR_MS;
     ahead.set(SELF, 60_000);
-    expect(clusterClock.now()).toBeNull();
+    expect(clusterClock.advance()).toBeNull();
     answer([2]);
     expect(offMs()).toBe(0);
   });
 
   it('does not believe what had been on its way before', () => {
     passSecond([2, 3], HOUR_MS);
-    expect(clusterClock.now()).toBeNull();
+    expect(clusterClock.advance()).toBeNull();
     answer([3]);
     expect(offMs()).toBe(0);
   });
@@ -249,7 +249,7 @@ describe('a leader that wakes from a long pause', () => {
 
   it('notices it by its other clock if the monotonic clock stood still with the machine', () => {
     suspendAll();
-    expect(clusterClock.now()).toBeNull();
+    expect(clusterClock.advance()).toBeNull();
     answer();
     expect(offMs()).toBe(HOUR_MS);
   });
@@ -260,9 +260,9 @@ describe('a leader that wakes from a long pause', () => {
     suspendAll();
     // One reply is read before anything else happens, the other one when the jump was noticed.
     reply(2, beforeMs);
-    expect(clusterClock.now()).toBeNull();
+    expect(clusterClock.advance()).toBeNull();
     reply(3, beforeMs);
-    expect(clusterClock.now()).toBeNull();
+    expect(clusterClock.advance()).toBeNull();
     answer();
     expect(offMs()).toBe(HOUR_MS);
   });
@@ -270,7 +270,7 @@ describe('a leader that wakes from a long pause', () => {
   it('does not go by what it knew before if it is elected then', () => {
     suspendAll();
     clusterClock.leaderChanged();
-    expect(clusterClock.now()).toBeNull();
+    expect(clusterClock.advance()).toBeNull();
     answer();
     expect(offMs()).toBe(HOUR_MS);
   });
@@ -283,6 +283,15 @@ describe('a clock that is off', () => {
     pass(10);
     const fields = expect.objectContaining({ code: 'CLOCK_WRONG', peer: 3, aheadMs: -90_000 });
     expect(warnings).toEqual([[fields, 'the clock of node 3 is 90.0 s behind those of a majority']]);
+  });
+
+  it('is not told from the right one while only these two are known', () => {
+    create([1, 2, 3]);
+    ahead.set(2, -90_000);
+    pass(2, [2]);
+    expect(clusterClock.wrongClocks).toEqual([
+      'the clock of node 1 is 90.0 s ahead of that of node 2; either may be wrong',
+    ]);
   });
 
   it('is in the status until it is right', () => {

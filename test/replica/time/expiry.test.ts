@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { type Core, emptyEffects } from '../../../src/raft/state/core.ts';
+import type { Core } from '../../../src/raft/state/core.ts';
 import { Expiry } from '../../../src/replica/time/expiry.ts';
 import { Cluster, ELECTION_MS, FRAME_KIND } from '../cluster.ts';
 import { loopOf, partsOf } from '../support.ts';
@@ -69,8 +69,8 @@ it('a leader that hands over shows no item that expires meanwhile', async () => 
 it('a leader that hands over goes by the clocks of the majority, also if its own is slow', () => {
   const parts = partsOf({ clock: { wallMs: () => 1000 }, stateMachine: { nextEventMs: () => 5000, appliedIndex: 0 } });
   const loop = loopOf({ leading: { transfer: {} } } as Core);
-  const isBehindAt = (timeMs: number | null) => new Expiry(parts, loop, { now: () => timeMs }).isBehind;
-  expect([4999, 5000, null].map(isBehindAt)).toEqual([false, true, false]);
+  const mayReadAt = (timeMs: number | null) => new Expiry(parts, loop, { advance: () => timeMs }).expireDue();
+  expect([4999, 5000, null].map(mayReadAt)).toEqual([true, false, true]);
 });
 
 it('a node that stops leaves no timer behind for an item that is due soon', async () => {
@@ -102,42 +102,27 @@ it('reads are served while all disks are full, however many items are due', asyn
   expect(items()).toBe(1);
 });
 
-it('an item that is due soon after another is gone in time, although timers go off up to a millisecond early', () => {
-  let nowMs = 0.5;
-  let eventMs = 0;
-  let timer: { readonly atMs: number; readonly callback: () => void } | null = null;
-  const clock = {
-    wallMs: () => nowMs,
-    monotonicMs: () => nowMs,
-    endOfTurn() {},
-    after(delayMs: number, callback: () => void) {
-      timer = { atMs: nowMs + Math.max(1, Math.trunc(delayMs)), callback };
-      return () => {
-        timer = null;
-      };
-    },
-  };
+it('has a deadline at the next item, but not within 10 ms of its last entry, and none once it leads no more', () => {
+  let nowMs = 100;
+  let eventMs = 5300;
   const stateMachine = { nextEventMs: () => eventMs, appliedIndex: 0 };
-  const log = { lastIndex: 0 };
-  const loop = loopOf({ log, leading: { transfer: null } } as unknown as Core, {
-    after: clock.after,
-    enqueue(_, afterwards) {
-      log.lastIndex++;
-      afterwards?.(emptyEffects());
-      stateMachine.appliedIndex = log.lastIndex;
-    },
-  });
-  const expiry = new Expiry(partsOf({ clock, stateMachine }), loop, { now: () => Math.floor(nowMs) });
-  expiry.timePassed();
-  eventMs = 1;
-  nowMs = 1.7;
-  expiry.timePassed();
-  expect(log.lastIndex).toBe(1);
-  for (let i = 0; i < 3 && timer !== null; i++) {
-    const { atMs, callback }: { atMs: number; callback: () => void } = timer;
-    timer = null;
-    nowMs = atMs;
-    callback();
-  }
-  expect(log.lastIndex).toBe(2);
+  const core = { log: { lastIndex: 0 }, leading: { transfer: null } } as Core;
+  const loop = loopOf(core, { onStep: () => (stateMachine.appliedIndex = ++core.log.lastIndex) });
+  const parts = partsOf({ clock: { monotonicMs: () => nowMs }, stateMachine });
+  const expiry = new Expiry(parts, loop, { advance: () => 5000 + nowMs });
+  const at = (ms: number) => {
+    nowMs = ms;
+    expiry.timePassed();
+    return [core.log.lastIndex, expiry.deadlineMs()];
+  };
+  // Timers of Node.js go off up to a millisecond early.
+  expect([100, 299.5, 300].map(at)).toEqual([
+    [0, 300],
+    [0, 300],
+    [1, Number.POSITIVE_INFINITY],
+  ]);
+  eventMs = 5301;
+  expect(at(302)).toEqual([1, 310]);
+  core.leading = null;
+  expect(at(310)).toEqual([1, Number.POSITIVE_INFINITY]);
 });

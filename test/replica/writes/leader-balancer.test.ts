@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { Leadership } from '../../../src/raft/state/core.ts';
+import type { Input } from '../../../src/raft/state/types.ts';
 import { NO_NODE } from '../../../src/raft/state/types.ts';
-import type { ReplicaInput } from '../../../src/replica/node-loop.ts';
 import { LeaderBalancer } from '../../../src/replica/writes/leader-balancer.ts';
 import { coreOf } from '../cores.ts';
 import { loopOf, partsOf } from '../support.ts';
@@ -14,11 +14,11 @@ describe('leadership follows the writes', () => {
 
   beforeEach(() => {
     nowMs = 1000;
-    const enqueue = (input: ReplicaInput) => {
+    const onStep = (input: Input) => {
       if (input.kind === 'transferLeadership') successor = input.to;
     };
     const core = Object.assign(coreOf(1), { leading: { transfer: null } as Leadership });
-    balancer = new LeaderBalancer(partsOf({ clock: { monotonicMs: () => nowMs } }), loopOf(core, { enqueue }));
+    balancer = new LeaderBalancer(partsOf({ clock: { monotonicMs: () => nowMs } }), loopOf(core, { onStep }));
     balancer.leaderChanged();
   });
 

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { readBatchHeader } from '../../../src/kv/operations/batch.ts';
 import type { SessionProgress } from '../../../src/kv/sessions.ts';
 import type { StateMachine } from '../../../src/kv/state-machine.ts';
-import { type Core, emptyEffects, type Leadership } from '../../../src/raft/state/core.ts';
+import type { Core, Leadership } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
 import { entryCost } from '../../../src/raft/state/log.ts';
 import { ProposalQueue } from '../../../src/replica/writes/proposal-queue.ts';
@@ -21,7 +21,6 @@ describe('proposals to a leader', () => {
   let appended: Buffer[];
   /** The proposers of the batches that the balancer was told of. */
   let counted: number[];
-  let proposalRefused: boolean;
   let queue: ProposalQueue;
   let stateMachine: Pick<StateMachine, 'session'> & { appliedIndex: number };
 
@@ -31,18 +30,14 @@ describe('proposals to a leader', () => {
     timeMs = 1234;
     appended = [];
     counted = [];
-    proposalRefused = false;
     const loop = loopOf(core, {
-      enqueue(input, afterwards) {
-        if (input.kind === 'propose' && !proposalRefused) appended.push(...input.batches);
-        afterwards?.({ ...emptyEffects(), proposalRefused });
-      },
+      onStep: (input) => input.kind === 'propose' && appended.push(...input.batches),
     });
     stateMachine = { session: (id: number) => rows.get(id), appliedIndex: 0 };
     queue = new ProposalQueue(
       partsOf({ stateMachine }),
       loop,
-      { now: () => timeMs },
+      { advance: () => timeMs },
       { count: (from) => counted.push(from) },
     );
   });
@@ -76,13 +71,13 @@ describe('proposals to a leader', () => {
     return appended.splice(0).map((bytes) => readBatchHeader(bytes, ENTRY_HEADER_BYTES).sequence);
   }
 
-  it('stay in their order if the core refuses them, because a handover has begun', () => {
+  it('wait in their order while it hands over', () => {
     lead();
     add([1, 2]);
-    proposalRefused = true;
+    core.leading = { transfer: {} } as Leadership;
     expect(append()).toEqual([]);
     add([3]);
-    proposalRefused = false;
+    core.leading.transfer = null;
     expect(append()).toEqual([1, 2, 3]);
   });
 
@@ -96,14 +91,15 @@ describe('proposals to a leader', () => {
       { proposer: PEER, sequence: 4, timeMs: 1234 },
       { proposer: PEER, sequence: 5, timeMs: 1234 },
     ]);
-    expect(queue.isWaiting()).toBe(false);
+    appended = [];
+    expect(append()).toEqual([]);
   });
 
   it('wait until it knows the time', () => {
     lead();
     add([1]);
     timeMs = null;
-    expect([append(), queue.isWaiting()]).toEqual([[], true]);
+    expect(append()).toEqual([]);
     timeMs = 5;
     expect(append()).toEqual([1]);
   });
@@ -117,10 +113,9 @@ describe('proposals to a leader', () => {
     expect(append()).toEqual([1]);
     setRoom(entryCost(second));
     expect(append()).toEqual([2]);
-    expect(queue.isWaiting()).toBe(true);
     setRoom(entryCost(second) + 1);
     expect(append()).toEqual([3]);
-    expect(queue.isWaiting()).toBe(false);
+    expect(append()).toEqual([]);
   });
 
   it('of a peer that comes back over a new link wait once, however often that happens', () => {
@@ -144,11 +139,11 @@ describe('proposals to a leader', () => {
         add([1, 2, 3]);
         core.log.lastIndex = 6;
         stateMachine.appliedIndex = 4;
-        expect([append(), queue.isWaiting()]).toEqual([[], true]);
+        expect(append()).toEqual([]);
         stateMachine.appliedIndex = 5;
         rows.set(PEER, { sessionId: SESSION, incarnation: 1, lastSequence: 2 });
         expect(append()).toEqual([3]);
-        expect(queue.isWaiting()).toBe(false);
+        expect(append()).toEqual([]);
       },
     );
 
@@ -183,7 +178,6 @@ describe('proposals to a leader', () => {
     lead();
     add([1]);
     follow(1, 5);
-    expect(queue.isWaiting()).toBe(false);
     lead(6);
     expect(append()).toEqual([]);
   });
@@ -194,9 +188,9 @@ describe('proposals to a leader', () => {
     queue.add(PEER, { kind: 'proposal', term: core.term, bytes });
     lead();
     queue.add(PEER, { kind: 'proposal', term: core.term - 1, bytes });
-    expect(queue.isWaiting()).toBe(false);
+    expect(append()).toEqual([]);
     queue.add(PEER, { kind: 'proposal', term: core.term, bytes });
     expect(counted).toEqual([PEER]);
-    expect(queue.isWaiting()).toBe(true);
+    expect(append()).toHaveLength(1);
   });
 });

@@ -100,7 +100,7 @@ const outcomesOf = (requests: readonly Request[]) => requests.map(({ outcomes })
 describe('a proposer without a session', () => {
   it('sends only its registration, once', () => {
     accept(2);
-    expect([endTurn(), proposer.isWaiting()]).toEqual([[REGISTRATION], true]);
+    expect([endTurn(), writes.batches.sessionId]).toEqual([[REGISTRATION], null]);
     const [{ to, message }] = sent as [(typeof sent)[0]];
     expect([to, message.term]).toEqual([1, core.term]);
     checkProposal(SELF, message);
@@ -129,7 +129,7 @@ describe('a proposer without a session', () => {
     expect([writes.batches.sessionId, apply(5, 1)]).toEqual([null, false]);
     register(6);
     accept();
-    expect([writes.batches.sessionId, proposer.isWaiting(), endTurn()]).toEqual([6, false, ['6:1', '6:2']]);
+    expect([writes.batches.sessionId, endTurn()]).toEqual([6, ['6:1', '6:2']]);
     apply(6, 1);
     expect(outcomesOf(requests)).toEqual(['stored']);
   });

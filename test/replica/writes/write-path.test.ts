@@ -61,12 +61,12 @@ describe('the writes of a node', () => {
       { ...common, level: FIRST_LEVEL, count: 2 },
       { ...common, level: FIRST_LEVEL, count: 1 },
     ]);
-    expect([writes.batches.length, writes.isWaiting()]).toEqual([2, true]);
+    expect([writes.batches.length, writes.deadlineMs()]).toEqual([2, 5 + TIMING.requestTimeoutMs]);
   });
 
   it('make no batch of a turn without any', () => {
     writes.closeTurn(0);
-    expect([writes.batches.length, writes.isWaiting()]).toEqual([0, false]);
+    expect([writes.batches.length, writes.deadlineMs()]).toEqual([0, Number.POSITIVE_INFINITY]);
   });
 
   it('begin another batch within a turn when one is full, but for the same request', () => {

@@ -115,8 +115,8 @@ await file.moveTo(info.path);`,
     within: 'writeState',
     find: 'if (chunk === null) return',
     replace: `if (chunk === null) loop.run(() => {
-  loop.enqueue({ kind: 'snapshotStored', index, term });
-  loop.enqueue({ kind: 'compact', index });
+  loop.step({ kind: 'snapshotStored', index, term });
+  loop.step({ kind: 'compact', index });
   void (parts.wal as unknown as { compact(index: number): unknown }).compact(index);
 });
 if (chunk === null) return`,
@@ -259,12 +259,20 @@ acknowledge(core, from, snapshotIndex);`,
   },
   {
     name: 'applied-before-install',
-    test: 'test/replica/assembly/effect-handler.test.ts',
     fault: 'applies the entries behind a snapshot to the state before it',
-    file: 'replica/assembly/effect-handler.ts',
-    within: 'carryOut',
-    find: 'if (effects.install !== null)',
-    replace: 'this.applyCommitted(); if (effects.install !== null)',
+    file: 'replica/snapshots/fetcher.ts',
+    within: '#install',
+    find: 'this.#applier.install(state);',
+    replace: 'this.parts.clock.after(1, () => this.loop.run(() => this.#applier.install(state)));',
+  },
+  {
+    name: 'installs-needless-snapshot',
+    test: 'test/replica/snapshots/fetcher.test.ts',
+    fault: 'goes back to the state of a snapshot that its log has overtaken meanwhile',
+    file: 'replica/snapshots/fetcher.ts',
+    within: '#install',
+    find: '.install !== null',
+    replace: '.install !== undefined',
   },
   {
     name: 'overtaken-never-completed',
