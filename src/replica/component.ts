@@ -9,7 +9,7 @@ export const NEVER = Number.POSITIVE_INFINITY;
 
 /**
  * One job of a replica, such as applying entries or taking snapshots. A component reads `core`, and changes it only by
- * `loop.step`. If it changes the log file, the state, `meta`, snapshots or links, its type says so (`Changes`).
+ * `loop.step`. If it changes the log file, the state, `meta`, snapshots or links, its type says so (`Mutating`).
  *
  * It overrides the events that it needs. Each event goes to all components of `assembly/components.ts`, and nothing
  * depends on their order. All but `replicaEnded` come within an action, so they may step the core.
@@ -17,7 +17,7 @@ export const NEVER = Number.POSITIVE_INFINITY;
  * A component waits in one of three ways:
  *
  *   for a time              it names that in `deadlineMs`, and acts in `timePassed`
- *   for a change of state   it tries again in `endTurn`, which follows every change
+ *   for a change of state   it tries again in `endTurn`, which follows every other action
  *   for a file              it gives an `async` function to `loop.background`. That runs between actions, so the core
  *                           and the state may have changed after each `await`
  */
@@ -41,7 +41,10 @@ export abstract class Component<Own extends Parts = Parts> {
    */
   timePassed?(nowMs: number): void;
 
-  /** A turn of the event loop is over: send what it has gathered, and try again what was blocked. */
+  /**
+   * A turn of the event loop is over: send what it has gathered, and try again what was blocked. No further one follows
+   * by itself, so code that unblocks work from here calls `loop.scheduleTurn`.
+   */
   endTurn?(nowMs: number): void;
 
   /** The term or the leader has changed. */

@@ -32,7 +32,7 @@ export interface Parts {
   /** Uniform in [0, 1). */
   readonly random: () => number;
   readonly logger: Logger;
-  // The next five are read-only views. A component that changes one of them asks for it with `Changes`.
+  // The next five are read-only views. A component that changes one of them asks for it with `Mutating`.
   readonly snapshots: Pick<Snapshots, 'newest'>;
   readonly meta: Omit<Meta, 'persist'>;
   readonly stateMachine: StateView;
@@ -63,8 +63,8 @@ export interface AllParts extends Parts {
   readonly transport: Transport;
 }
 
-/** The parts for a component that changes some of them, such as `Changes<'wal'>` for one that writes the log. */
-export type Changes<Name extends keyof AllParts> = Omit<Parts, Name> & Pick<AllParts, Name>;
+/** The parts for a component that changes some of them, such as `Mutating<'wal'>` for one that writes the log. */
+export type Mutating<Name extends keyof AllParts> = Omit<Parts, Name> & Pick<AllParts, Name>;
 
 /** What all components may know of the state. */
 type StateView = Readonly<

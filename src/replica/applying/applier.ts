@@ -4,7 +4,7 @@ import type { StateMachine } from '../../kv/state-machine.ts';
 import type { Entry } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Changes } from '../parts.ts';
+import type { Mutating } from '../parts.ts';
 import type { OwnBatch } from '../writes/own-batch.ts';
 import type { Proposer } from '../writes/proposer.ts';
 import { applyEntry } from './apply-entry.ts';
@@ -38,7 +38,7 @@ interface PartialEntry {
   readonly own: OwnBatch | null;
 }
 
-export class Applier extends Component<Changes<'stateMachine'>> implements Pace {
+export class Applier extends Component<Mutating<'stateMachine'>> implements Pace {
   /** Bytes of the entries that were applied since the start. */
   bytesApplied = 0;
   readonly stepBytes = this.parts.limits.applyStepBytes;
@@ -50,7 +50,7 @@ export class Applier extends Component<Changes<'stateMachine'>> implements Pace 
   /** The entry that is partly applied. */
   #partial: PartialEntry | null = null;
 
-  constructor(parts: Changes<'stateMachine'>, loop: Loop, proposer: Proposer, checkpoints: CheckpointListener) {
+  constructor(parts: Mutating<'stateMachine'>, loop: Loop, proposer: Proposer, checkpoints: CheckpointListener) {
     super(parts, loop);
     this.#proposer = proposer;
     this.#checkpoints = checkpoints;

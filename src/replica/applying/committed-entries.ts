@@ -10,8 +10,9 @@ const READ_BYTES = 4 * 1024 * 1024;
 export class CommittedEntries {
   readonly #parts: Parts;
   readonly #loop: Loop;
-  /** Entries that were read from disk and not handed out yet, the next one last. Null while they are being read. */
-  #fromDisk: Buffer[] | null = [];
+  /** Entries that were read from disk and not handed out yet, the next one last. */
+  #fromDisk: Buffer[] = [];
+  #isReading = false;
 
   constructor(parts: Parts, loop: Loop) {
     this.#parts = parts;
@@ -20,7 +21,7 @@ export class CommittedEntries {
 
   /** The entry after the last applied one, which must be committed. Undefined while it is being read from disk. */
   next(): Entry | undefined {
-    if (this.#fromDisk === null) return undefined;
+    if (this.#isReading) return undefined;
     const { appliedIndex } = this.#parts.stateMachine;
     const record = this.#fromDisk.pop();
     const entry = record === undefined ? this.#loop.core.log.cached(appliedIndex + 1) : readEntry(record, 0);
@@ -31,6 +32,7 @@ export class CommittedEntries {
   /** A snapshot was installed in the place of the entries that were to come. */
   forget(): void {
     this.#fromDisk = [];
+    this.#isReading = false;
   }
 
   #readAfter(appliedIndex: number): void {
@@ -43,9 +45,11 @@ export class CommittedEntries {
       if (!isOvertaken()) throw error;
       return [];
     });
-    this.#fromDisk = null;
+    this.#isReading = true;
     this.#loop.background(read, (records) => {
-      if (!isOvertaken()) this.#fromDisk = records.toReversed();
+      if (isOvertaken()) return;
+      this.#fromDisk = records.toReversed();
+      this.#isReading = false;
     });
   }
 }

@@ -18,6 +18,7 @@ import { PeerMonitor } from '../peers/peer-monitor.ts';
 import { Sender } from '../peers/sender.ts';
 import { ReadGate } from '../reads/read-gate.ts';
 import { ReadPath } from '../reads/read-path.ts';
+import { Backups } from '../snapshots/backup.ts';
 import { SnapshotFetcher } from '../snapshots/fetcher.ts';
 import { SnapshotServer } from '../snapshots/server.ts';
 import { Snapshotter } from '../snapshots/snapshotter.ts';
@@ -46,6 +47,7 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
   const proposer = new Proposer(parts, loop, writes.batches, proposals);
   const stateCheck = new StateCheck(parts, loop, (reason) => leaveService(parts, loop, reason));
   const applier = new Applier(parts, loop, proposer, stateCheck);
+  const snapshotter = new Snapshotter(parts, loop, applier, bytesSinceSnapshot);
   const neighbours = new Neighbours(parts, loop);
   const peers = new PeerSelection(parts, loop);
   const bootstrap = new Bootstrap(parts, loop.core, peers, neighbours);
@@ -59,7 +61,7 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
     proposals,
     applier,
     reads: new ReadPath(parts, loop, readGate),
-    snapshotter: new Snapshotter(parts, loop, applier, bytesSinceSnapshot),
+    snapshotter,
     snapshotServer: new SnapshotServer(parts, loop),
     fetcher: new SnapshotFetcher(parts, loop, applier),
     // What the store needs beyond that: a time for items that expire, and listings.
@@ -76,6 +78,7 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
     memberRequests: new MemberRequests(parts, loop),
     levels: new LevelKeeper(parts, loop),
     stateCheck,
+    backups: new Backups(parts, loop, snapshotter),
     balancer,
     health: new HealthReporter(parts, loop, bootstrap, neighbours),
     monitor: new PeerMonitor(parts, loop),

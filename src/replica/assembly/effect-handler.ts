@@ -11,7 +11,7 @@ import { type Components, listOf } from './components.ts';
  * marks such messages as `sendAfterPersist`, and the persister holds them back. All others are `sendNow`: a leader
  * sends its entries while its own disk still writes them (§10.2.1), but nothing before its term is there.
  *
- * Effects that answer one input are for the caller of `loop.step`: `proposalRefused`, `changeRefused` and `install`.
+ * `proposalRefused` and `changeRefused` are for the caller of `loop.step`. For `install`, see `SnapshotFetcher`.
  */
 export class EffectHandler implements LoopHandler {
   readonly #parts: Parts;

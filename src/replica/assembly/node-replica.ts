@@ -19,7 +19,7 @@ import type {
   ReplicaStatus,
   WriteCompletion,
 } from '../replica.ts';
-import { holdForBackup, markStale, quorumForBackup } from '../snapshots/backup.ts';
+import { markStale, quorumForBackup } from '../snapshots/backup.ts';
 import type { StoreView } from '../store-view.ts';
 import { type Components, createComponents } from './components.ts';
 import { EffectHandler } from './effect-handler.ts';
@@ -151,7 +151,7 @@ export class NodeReplica implements Replica {
 
   async backup({ isWanted, isStale = false }: BackupOptions = {}): Promise<Backup> {
     if (!isStale) await quorumForBackup(this);
-    const backup = holdForBackup(this.#parts.snapshots, await this.#components.snapshotter.take(isWanted));
+    const backup = await this.#components.backups.take(isWanted);
     return isStale ? markStale(backup) : backup;
   }
 

@@ -4,7 +4,7 @@ import type { Effects, Entry, HardState, Message, ReadBack } from '../../raft/st
 import type { LogBase } from '../../storage/wal/types.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Changes } from '../parts.ts';
+import type { Mutating } from '../parts.ts';
 import type { Sender } from '../peers/sender.ts';
 import { encodeHardState } from './hard-state.ts';
 
@@ -21,12 +21,12 @@ interface Write {
  * Between the core's effects and the log file: writes what must be durable. Once it is, sends the messages that promise
  * it, and tells the core. The log completes writes in order, so a promise never overtakes what it rests on.
  */
-export class Persister extends Component<Changes<'wal'>> {
+export class Persister extends Component<Mutating<'wal'>> {
   readonly #sender: Pick<Sender, 'send'>;
   /** Written or waiting to be, oldest first. */
   readonly #pending: Write[] = [];
 
-  constructor(parts: Changes<'wal'>, loop: Loop, sender: Pick<Sender, 'send'>) {
+  constructor(parts: Mutating<'wal'>, loop: Loop, sender: Pick<Sender, 'send'>) {
     super(parts, loop);
     this.#sender = sender;
   }

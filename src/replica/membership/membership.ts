@@ -3,7 +3,7 @@ import { type ClusterId, type Input, type Message, NO_CLUSTER, NO_NODE, type Nod
 import type { MetaState } from '../../storage/meta.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Changes } from '../parts.ts';
+import type { Mutating } from '../parts.ts';
 import type { LifecycleMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { Bootstrap } from './bootstrap.ts';
@@ -26,7 +26,7 @@ interface Collaborators {
  *   uninitialized ── first configuration, drawn or told (`Bootstrap`) ──▶ normal
  *        └── heard the leader of an existing cluster ──▶ recovering ── named by a committed configuration ──▶ normal
  */
-export class Membership extends Component<Changes<'transport'>> {
+export class Membership extends Component<Mutating<'transport'>> {
   readonly #neighbours: Neighbours;
   readonly #peers: PeerSelection;
   readonly #bootstrap: Bootstrap;
@@ -37,7 +37,7 @@ export class Membership extends Component<Changes<'transport'>> {
   #onlyVoter = this.parts.meta.onlyVoter;
   #announcedAtMs = 0;
 
-  constructor(parts: Changes<'transport'>, loop: Loop, { neighbours, peers, bootstrap, metaWriter }: Collaborators) {
+  constructor(parts: Mutating<'transport'>, loop: Loop, { neighbours, peers, bootstrap, metaWriter }: Collaborators) {
     super(parts, loop);
     this.#neighbours = neighbours;
     this.#peers = peers;

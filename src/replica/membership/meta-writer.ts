@@ -2,12 +2,12 @@ import { createRateLimitedLog } from '../../base/logger.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { MetaState } from '../../storage/meta.ts';
 import { Component, NEVER } from '../component.ts';
-import type { Changes } from '../parts.ts';
+import type { Mutating } from '../parts.ts';
 
 const WAITS = new Error('disk full: this node cannot record its place in the cluster until space is freed');
 
 /** Writes changes of `meta`. One that finds the disk full is tried again, and later ones wait for it. */
-export class MetaWriter extends Component<Changes<'meta'>> {
+export class MetaWriter extends Component<Mutating<'meta'>> {
   readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
   /** Oldest first. That one is being written, or waits for `#retryAtMs`. */
   readonly #changes: { readonly change: Partial<MetaState>; readonly onDurable: () => void }[] = [];

@@ -3,7 +3,7 @@ import { detailOf, members } from '../../raft/state/configuration.ts';
 import { type Configuration, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
 import type { PeerAddress } from '../../transport/types.ts';
 import { Component } from '../component.ts';
-import type { Changes } from '../parts.ts';
+import type { Mutating } from '../parts.ts';
 import type { MembersNews } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 
@@ -25,7 +25,7 @@ const LOST_ELECTION_TIMEOUTS = 10;
  * The file may be older than `raftkv member update`, or the log older than a file in which all addresses changed. A
  * node that answers under another id is refused by the handshake, so a wrong address costs nothing but time.
  */
-export class PeerSelection extends Component<Changes<'transport'>> {
+export class PeerSelection extends Component<Mutating<'transport'>> {
   /** This node has had no leader for `LOST_ELECTION_TIMEOUTS`, so the members may have changed without it. */
   isLost = false;
   #leaderlessSinceMs: number | null = null;

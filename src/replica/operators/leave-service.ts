@@ -13,6 +13,7 @@ export const DIVERGED_REMEDY =
 export function leaveService({ logger, transport, meta, onFatal }: AllParts, loop: Loop, reason: string): void {
   logger.error({ code: 'DIVERGED', remedy: DIVERGED_REMEDY }, reason);
   loop.end({ kind: 'outOfService', reason });
+  // Not through `MetaWriter`, because that needs the loop.
   const remembered = meta.persist({ divergence: reason }).catch((error: unknown) => {
     // The process goes on: after its end, the next one would serve, because it would not know.
     if (!isDiskFull(error)) throw error;

@@ -5,7 +5,7 @@ import type { NodeId } from '../../raft/state/types.ts';
 import { Component, type PeerHello } from '../component.ts';
 import { LeaderEntry } from '../leader-entry.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Changes } from '../parts.ts';
+import type { Mutating } from '../parts.ts';
 import type { NextLevel } from '../replica.ts';
 import { askLeader, mustLead } from './leader-requests.ts';
 import { type Prospect, prospectOf } from './next-level.ts';
@@ -21,7 +21,7 @@ interface Program {
  * Raises the level of the cluster, by whose rules all replicas apply the log (docs/versions.md). Each node remembers
  * what the others speak, so that a new leader need not begin to count.
  */
-export class LevelKeeper extends Component<Changes<'transport'>> {
+export class LevelKeeper extends Component<Mutating<'transport'>> {
   readonly #programs = new Map<NodeId, Program>();
   readonly #startedAtMs = this.parts.clock.monotonicMs();
   /** A member has come back with another program. */
@@ -32,7 +32,7 @@ export class LevelKeeper extends Component<Changes<'transport'>> {
   /** Requests of operators that have neither been done nor failed. */
   #requests = 0;
 
-  constructor(parts: Changes<'transport'>, loop: Loop) {
+  constructor(parts: Mutating<'transport'>, loop: Loop) {
     super(parts, loop);
     this.#tellLevel();
   }

@@ -7,7 +7,7 @@ import type { NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import { LeaderEntry } from '../leader-entry.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Changes } from '../parts.ts';
+import type { Mutating } from '../parts.ts';
 import type { StateDigestMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { CheckOutcome } from '../replica.ts';
@@ -37,7 +37,7 @@ const RETRY_MS = 1_000;
 const CHECK_MS_MAX = 60_000;
 const CHECK_MS_PER_ITEM = 0.01;
 
-export class StateCheck extends Component<Changes<'stateMachine'>> {
+export class StateCheck extends Component<Mutating<'stateMachine'>> {
   readonly #leaveService: (reason: string) => void;
   /** This replica's own digest while it is computed. */
   #running: StateDigest | null = null;
@@ -52,7 +52,7 @@ export class StateCheck extends Component<Changes<'stateMachine'>> {
   /** The problem of the present checkpoint that was logged last. */
   #reported = '';
 
-  constructor(parts: Changes<'stateMachine'>, loop: Loop, leaveService: (reason: string) => void) {
+  constructor(parts: Mutating<'stateMachine'>, loop: Loop, leaveService: (reason: string) => void) {
     super(parts, loop);
     this.#leaveService = leaveService;
     // The start has applied the log, and with it perhaps a checkpoint.

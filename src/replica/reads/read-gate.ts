@@ -26,7 +26,7 @@ export class ReadGate extends Component {
   expireAndPass(reader: NodeId, input: Input): void {
     // Until a leader has applied its first entry, it may not know all items.
     const knowsAllItems = this.parts.stateMachine.appliedIndex >= (this.core.leading?.firstIndex ?? 0);
-    if (knowsAllItems && this.#expiry.expireDue()) this.loop.step(input);
+    if (knowsAllItems && this.#expiry.expireDue() === 'done') this.loop.step(input);
     else this.#held.set(reader, input);
   }
 

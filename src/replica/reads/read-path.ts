@@ -103,6 +103,8 @@ export class ReadPath extends Component {
     this.#confirmed.push({ turns, index });
     this.#delay.expected = countReads(turns) + countReads(this.#gathered) + this.#open.length;
     this.#asked = null;
+    // A single voter confirms a batch within `endTurn`.
+    if (this.#gathered.length > 0) this.loop.scheduleTurn();
   }
 
   override entriesApplied(): void {

@@ -2,9 +2,73 @@ import { RaftkvError } from '../../base/errors.ts';
 import { encodeSnapshotTrailer, readSnapshotTrailer, SNAPSHOT_TRAILER_BYTES } from '../../storage/snapshots/format.ts';
 import { snapshotDamaged } from '../../storage/snapshots/reader.ts';
 import type { SnapshotInfo, Snapshots } from '../../storage/snapshots/types.ts';
+import { Component } from '../component.ts';
+import type { Loop } from '../node-loop.ts';
+import type { Mutating } from '../parts.ts';
 import type { Backup, Replica } from '../replica.ts';
+import type { Snapshotter } from './snapshotter.ts';
 
-/** Backups: snapshot files of this node, read by others. */
+/** An operator waits for a snapshot that holds the entry at `index`. */
+interface Request {
+  readonly index: number;
+  readonly isWanted: () => boolean;
+  /** A snapshot that was begun for it is over, with or without success. */
+  wasTried: boolean;
+}
+
+/** Backups: snapshot files of this node, read by others. If the newest one is too old, it has another one taken. */
+export class Backups extends Component<Mutating<'snapshots'>> {
+  readonly #snapshotter: Pick<Snapshotter, 'mayBegin' | 'begin'>;
+  readonly #requests = new Set<Request>();
+
+  constructor(parts: Mutating<'snapshots'>, loop: Loop, snapshotter: Pick<Snapshotter, 'mayBegin' | 'begin'>) {
+    super(parts, loop);
+    this.#snapshotter = snapshotter;
+  }
+
+  /**
+   * Resolves with a snapshot that holds all that is applied now.
+   * @throws RaftkvError BACKUP_INVALID if the disk is full, the node is empty or has ended, or `isWanted` says no
+   */
+  async take(isWanted = () => true): Promise<Backup> {
+    const { stateMachine, snapshots } = this.parts;
+    const request = { index: stateMachine.appliedIndex, isWanted, wasTried: false };
+    this.#requests.add(request);
+    this.loop.run(() => this.#beginIfAsked());
+    const find = () => !this.#isOpen(request) || undefined;
+    await this.loop.outcomes.wait({ find, timeoutMs: null, giveUp: () => true });
+    this.#requests.delete(request);
+    // The state of a node that is out of service may be wrong.
+    return hold(snapshots, this.loop.ended === null && isWanted() && this.#isMet(request) ? snapshots.newest : null);
+  }
+
+  /** Under load, a turn may always end within an entry. */
+  override entriesApplied(): void {
+    this.#beginIfAsked();
+  }
+
+  override endTurn(): void {
+    this.#beginIfAsked();
+  }
+
+  #beginIfAsked(): void {
+    if (this.#requests.size === 0 || !this.#snapshotter.mayBegin) return;
+    const open = [...this.#requests].filter((request) => this.#isOpen(request));
+    const onEnd = () => {
+      for (const request of open) request.wasTried = true;
+    };
+    if (open.length > 0) this.#snapshotter.begin(() => open.some(({ isWanted }) => isWanted()), onEnd);
+  }
+
+  /** Also by a snapshot that was taken for another reason, or received from the leader. */
+  #isMet({ index }: Request): boolean {
+    return (this.parts.snapshots.newest?.index ?? -1) >= index;
+  }
+
+  #isOpen(request: Request): boolean {
+    return !request.wasTried && !this.#isMet(request) && request.isWanted();
+  }
+}
 
 /**
  * Resolves when `replica` has applied all that had been acknowledged before the call.
@@ -25,7 +89,7 @@ export function quorumForBackup(replica: Pick<Replica, 'read'>): Promise<void> {
  * Keeps a snapshot until the backup is released.
  * @throws RaftkvError BACKUP_INVALID if there is none
  */
-export function holdForBackup(snapshots: Snapshots, info: SnapshotInfo | null): Backup {
+function hold(snapshots: Snapshots, info: SnapshotInfo | null): Backup {
   const release = info && snapshots.hold(info.index, info.term);
   if (info === null || release === null) throw noSnapshot();
   return {

@@ -6,7 +6,7 @@ import type { SnapshotReceiver } from '../../storage/snapshots/types.ts';
 import type { Applier } from '../applying/applier.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Changes } from '../parts.ts';
+import type { Mutating } from '../parts.ts';
 import type { SnapshotGone, SnapshotPieceMessage } from './bulk-wire.ts';
 import { StateLoader } from './state-loader.ts';
 import { SnapshotTransfer } from './transfer.ts';
@@ -26,7 +26,7 @@ type Outcome = Fetched | 'abandoned' | 'failed';
  * The follower's side of InstallSnapshot (§5.1): fetches the file that the leader offers, verifies it, loads the state
  * from it, and installs that. `#fetch` has these steps in their order. What has arrived survives a lost link.
  */
-export class SnapshotFetcher extends Component<Changes<'snapshots'>> {
+export class SnapshotFetcher extends Component<Mutating<'snapshots'>> {
   readonly #applier: Pick<Applier, 'install'>;
   /** The newest transfer. It may be over. */
   #transfer: SnapshotTransfer | null = null;
@@ -36,7 +36,7 @@ export class SnapshotFetcher extends Component<Changes<'snapshots'>> {
   #partlyFrom: NodeId = NO_NODE;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
 
-  constructor(parts: Changes<'snapshots'>, loop: Loop, applier: Pick<Applier, 'install'>) {
+  constructor(parts: Mutating<'snapshots'>, loop: Loop, applier: Pick<Applier, 'install'>) {
     super(parts, loop);
     this.#applier = applier;
   }
@@ -66,7 +66,13 @@ export class SnapshotFetcher extends Component<Changes<'snapshots'>> {
     });
   }
 
-  /** The core decides whether it still needs the snapshot. No entry is applied between its step and the new state. */
+  /**
+   * One action installs a snapshot, so no entry is applied in between:
+   *
+   *   1. The core decides whether it still needs it. If its log disagrees, the step resets the log file (`Persister`).
+   *   2. The state machine takes the new state.
+   *   3. The loop notifies the components: `snapshotInstalled`, then `entriesApplied`.
+   */
   #install({ input, state }: Fetched): void {
     if (this.loop.step(input).install !== null) this.#applier.install(state);
   }

@@ -1,7 +1,7 @@
 import type { NodeId } from '../../raft/state/types.ts';
 import type { SnapshotPiece } from '../../storage/snapshots/types.ts';
 import { Component } from '../component.ts';
-import type { Changes } from '../parts.ts';
+import type { Mutating } from '../parts.ts';
 import { encodeBulk, type SnapshotRead } from './bulk-wire.ts';
 
 /**
@@ -33,7 +33,7 @@ interface Reader {
  */
 const REQUESTS_WAITING_MAX = 1024;
 
-export class SnapshotServer extends Component<Changes<'snapshots'>> {
+export class SnapshotServer extends Component<Mutating<'snapshots'>> {
   readonly #stalledMs = STALLED_TIMEOUTS * this.parts.timing.electionTimeoutMs;
   readonly #readers = new Map<NodeId, Reader>();
   /** Requests that are not being answered yet. */
@@ -70,7 +70,7 @@ export class SnapshotServer extends Component<Changes<'snapshots'>> {
       return;
     }
     const { bytes, byteLength } = piece;
-    if (offset + bytes.length >= byteLength) reader.hasAll = true;
+    if (bytes.length > 0 && offset + bytes.length >= byteLength) reader.hasAll = true;
     transport.sendBulk(to, encodeBulk({ kind: 'piece', index, term, offset, byteLength, bytes }));
   }
 

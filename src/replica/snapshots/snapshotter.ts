@@ -2,11 +2,11 @@ import type { SnapshotInfo } from '../../storage/snapshots/types.ts';
 import type { Applier } from '../applying/applier.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Changes } from '../parts.ts';
+import type { Mutating } from '../parts.ts';
 import { writeState } from './state-writer.ts';
 
 /**
- * This folder takes, sends and receives snapshots. The state of a received one is installed by `Applier`.
+ * This folder takes, sends and receives snapshots. The state of a received one is installed by `fetcher.ts`.
  *
  *   own state ─▶ state-writer.ts ─▶ file ─▶ server.ts ═ bulk link ═▶ fetcher.ts ─▶ file ─▶ state-loader.ts ─▶ state
  *                                    └───▶ backup.ts
@@ -27,17 +27,8 @@ const EARLIEST_SHARE = 0.75;
 /** How often the log is compacted. Not at each entry, because finding the tail visits thousands of entries. */
 const COMPACTION_INTERVAL_MS = 1000;
 
-/** Somebody waits for a snapshot that holds the entry at `index`, for a backup. */
-interface Request {
-  readonly index: number;
-  readonly isWanted: () => boolean;
-  /** A snapshot that was begun for it is over, with or without success. */
-  wasTried: boolean;
-}
-
-export class Snapshotter extends Component<Changes<'snapshots' | 'stateMachine' | 'wal'>> {
+export class Snapshotter extends Component<Mutating<'snapshots' | 'stateMachine' | 'wal'>> {
   readonly #applier: Pick<Applier, 'bytesApplied'>;
-  readonly #requests = new Set<Request>();
   #isWriting = false;
   /** `Applier.bytesApplied` as of the newest snapshot. Negative if the snapshot is older than this process. */
   #bytesAtSnapshot: number;
@@ -46,7 +37,7 @@ export class Snapshotter extends Component<Changes<'snapshots' | 'stateMachine' 
 
   /** @param bytesSince the length of the log after the newest snapshot */
   constructor(
-    parts: Changes<'snapshots' | 'stateMachine' | 'wal'>,
+    parts: Mutating<'snapshots' | 'stateMachine' | 'wal'>,
     loop: Loop,
     applier: Pick<Applier, 'bytesApplied'>,
     bytesSince: number,
@@ -60,24 +51,20 @@ export class Snapshotter extends Component<Changes<'snapshots' | 'stateMachine' 
     return this.#isWriting && this.loop.ended === null;
   }
 
+  /** One snapshot is written at a time, and it needs the state between two entries. */
+  get mayBegin(): boolean {
+    return !this.#isWriting && this.parts.stateMachine.isWhole;
+  }
+
   override entriesApplied(): void {
     this.#beginIfDue();
   }
 
   #beginIfDue(): void {
-    if (this.#isWriting || !this.parts.stateMachine.isWhole) return;
+    if (!this.mayBegin) return;
     const bytesSince = this.#applier.bytesApplied - this.#bytesAtSnapshot;
     const isNeeded = this.#newestIsMissing() || bytesSince >= this.#thresholdBytes();
-    const isDue = isNeeded && this.parts.clock.monotonicMs() >= this.#notBeforeMs;
-    if (!isDue && this.#requests.size === 0) return;
-    const requests = [...this.#requests].filter((request) => this.#isOpen(request));
-    // A snapshot that only backups want is abandoned when they no longer do.
-    if (isDue || requests.length > 0) this.#begin(requests, () => isDue || requests.some(({ isWanted }) => isWanted()));
-  }
-
-  /** A backup may have waited for another snapshot to end. */
-  override endTurn(): void {
-    if (this.#requests.size > 0) this.#beginIfDue();
+    if (isNeeded && this.parts.clock.monotonicMs() >= this.#notBeforeMs) this.begin(() => true);
   }
 
   /** Compacts again, because a follower may need less of the log by now, and a log file that lagged has caught up. */
@@ -115,45 +102,19 @@ export class Snapshotter extends Component<Changes<'snapshots' | 'stateMachine' 
     return share * Math.max(limits.snapshotLogBytes, snapshots.newest?.byteLength ?? 0);
   }
 
-  /**
-   * A snapshot that holds all that is applied now. Null if the disk is full, the node belongs to no cluster or has
-   * ended, or it is not wanted any more.
-   */
-  async take(isWanted = () => true): Promise<SnapshotInfo | null> {
-    const request = { index: this.parts.stateMachine.appliedIndex, isWanted, wasTried: false };
-    this.#requests.add(request);
-    this.loop.run(() => this.#beginIfDue());
-    await this.loop.outcomes.wait({
-      find: () => !this.#isOpen(request) || undefined,
-      timeoutMs: null,
-      giveUp: () => true,
-    });
-    this.#requests.delete(request);
-    // The state of a node that is out of service may be wrong.
-    return this.loop.ended === null && isWanted() && this.#isMet(request) ? this.parts.snapshots.newest : null;
-  }
-
-  /** Also by a snapshot that was received from the leader. */
-  #isMet({ index }: Request): boolean {
-    return (this.parts.snapshots.newest?.index ?? -1) >= index;
-  }
-
-  #isOpen(request: Request): boolean {
-    return !request.wasTried && !this.#isMet(request) && request.isWanted();
-  }
-
   override snapshotInstalled(): void {
     this.#bytesAtSnapshot = this.#applier.bytesApplied;
   }
 
-  #begin(requests: readonly Request[], isWanted: () => boolean): void {
+  /** Only if `mayBegin`. The snapshot is abandoned once `isWanted` returns false. `onEnd` is called in any case. */
+  begin(isWanted: () => boolean, onEnd = () => {}): void {
     const index = this.parts.stateMachine.appliedIndex;
     const bytesAtBegin = this.#applier.bytesApplied;
     const startedMs = this.parts.clock.monotonicMs();
     this.#isWriting = true;
     this.loop.background(writeState(this.parts, this.loop, isWanted), (outcome) => {
       this.#isWriting = false;
-      for (const request of requests) request.wasTried = true;
+      onEnd();
       if (outcome === 'diskFull') this.#putOff();
       // A snapshot that was fetched meanwhile may reach further. The core hears of that once its state is installed.
       else if (outcome !== 'abandoned' && outcome.index === index) this.#taken(outcome, bytesAtBegin, startedMs);

@@ -2,7 +2,7 @@ import { encodeConfiguration } from '../../raft/state/configuration.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { SnapshotInfo, SnapshotWriter } from '../../storage/snapshots/types.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Changes } from '../parts.ts';
+import type { Mutating } from '../parts.ts';
 
 /** Nothing was promised of a snapshot that is not finished, so a full disk does not end the node. */
 type WriteOutcome = SnapshotInfo | 'abandoned' | 'diskFull';
@@ -12,7 +12,7 @@ type WriteOutcome = SnapshotInfo | 'abandoned' | 'diskFull';
  * All that it needs of the core, it takes before it waits for the first time.
  */
 export async function writeState(
-  parts: Changes<'snapshots' | 'stateMachine'>,
+  parts: Mutating<'snapshots' | 'stateMachine'>,
   loop: Loop,
   isWanted: () => boolean,
 ): Promise<WriteOutcome> {

@@ -40,24 +40,25 @@ export class Expiry extends Component {
   }
 
   /**
-   * On a leader: appends a clock entry if an item is due. Returns false if one is due and the leader can't append it,
+   * On a leader: appends a clock entry if an item is due. `blocked`: one is due, and the leader can't append it,
    * because it hands leadership over, or does not know the cluster's time yet.
    */
-  expireDue(): boolean {
+  expireDue(): 'done' | 'blocked' {
     const { core } = this;
     const { clock, stateMachine } = this.parts;
     this.#dueAtMs = NEVER;
     // While disks are full, time stands still: clock entries would use up the last room.
-    if (core.leading === null || core.clusterFull || this.#entry.isPending) return true;
+    if (core.leading === null || core.clusterFull || this.#entry.isPending) return 'done';
     const expiresAtMs = stateMachine.nextEventMs();
-    if (expiresAtMs === NEVER) return true;
+    if (expiresAtMs === NEVER) return 'done';
     const timeMs = this.#clusterClock.advance();
-    if (timeMs === null || !acceptsProposals(core)) return expiresAtMs > (timeMs ?? clock.wallMs());
+    if (timeMs === null || !acceptsProposals(core))
+      return expiresAtMs > (timeMs ?? clock.wallMs()) ? 'done' : 'blocked';
     const nowMs = clock.monotonicMs();
     const dueAtMs = Math.max(nowMs + (expiresAtMs - timeMs), this.#appendedAtMs + INTERVAL_MS);
     if (dueAtMs > nowMs) this.#dueAtMs = dueAtMs;
     else this.#append(timeMs, nowMs);
-    return true;
+    return 'done';
   }
 
   #append(timeMs: number, nowMs: number): void {

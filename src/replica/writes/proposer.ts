@@ -4,7 +4,7 @@ import { readBatchHeader, registrationBatch } from '../../kv/operations/batch.ts
 import type { ApplyOutcome } from '../../kv/operations/operations.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { type Entry, NO_NODE, type NodeId } from '../../raft/state/types.ts';
-import { Component } from '../component.ts';
+import { Component, NEVER } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import { sendMessage } from '../peers/wire.ts';
@@ -33,7 +33,13 @@ export class Proposer extends Component {
     this.#proposals = proposals;
   }
 
-  /** Sends the leader what it lacks, as far as the link takes it. */
+  /** The end of the pause before it registers again. After that, `sendToLeader` tries in each turn. */
+  override deadlineMs(): number {
+    const { registerAtMs } = this.#batches;
+    return registerAtMs !== null && registerAtMs > this.parts.clock.monotonicMs() ? registerAtMs : NEVER;
+  }
+
+  /** Sends the leader what it lacks, as far as the link takes it. The rest follows in a later turn. */
   sendToLeader(nowMs: number): void {
     const { leader, term, rights } = this.core;
     // Only a member with rights registers a session, and proposes in it.
@@ -86,7 +92,7 @@ export class Proposer extends Component {
   override snapshotInstalled(): void {
     const { stateMachine, nodeId, metrics } = this.parts;
     const row = stateMachine.session(nodeId);
-    if (row !== undefined) metrics.writesOvertaken += this.#batches.overtake(row);
+    if (row !== undefined) metrics.writesOvertaken += this.#batches.dropCoveredBySnapshot(row);
     this.#adoptSession();
   }
 

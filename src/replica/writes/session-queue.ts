@@ -67,6 +67,11 @@ export class SessionQueue {
     this.pendingCommands += batch.completions.length;
   }
 
+  /** When a session is to be registered; null if there is one, or its registration was sent. */
+  get registerAtMs(): number | null {
+    return this.#session.kind === 'none' ? this.#session.registerAtMs : null;
+  }
+
   /** Registers a session if that is due. `send` returns false if the link takes nothing now. */
   register(nowMs: number, send: () => boolean): void {
     if (this.#session.kind === 'none' && nowMs >= this.#session.registerAtMs && send())
@@ -96,13 +101,13 @@ export class SessionQueue {
     // Without TLS, another process can write under the id of this node, and use up a number of its session.
     session.everSentUpTo = Math.max(session.everSentUpTo, sequence);
     const batch = this.#batches.at(0) ?? null;
-    if (batch === null) this.#useUpTo(session, sequence);
+    if (batch === null) this.#removeThrough(session, sequence);
     return batch;
   }
 
   /** The batch that `beginApplying` has returned is applied. */
   endApplying(): void {
-    if (this.#session.kind === 'open') this.#useUpTo(this.#session, this.#session.oldestSequence);
+    if (this.#session.kind === 'open') this.#removeThrough(this.#session, this.#session.oldestSequence);
   }
 
   /**
@@ -111,10 +116,10 @@ export class SessionQueue {
    * node has not seen, and any batch that was sent may have taken effect before. Neither may be proposed again.
    * @returns how many commands get no result
    */
-  overtake(row: SessionProgress): number {
+  dropCoveredBySnapshot(row: SessionProgress): number {
     const session = this.#session;
     if (session.kind !== 'open') return 0;
-    return this.#useUpTo(session, row.sessionId === session.id ? row.lastSequence : session.everSentUpTo);
+    return this.#removeThrough(session, row.sessionId === session.id ? row.lastSequence : session.everSentUpTo);
   }
 
   /**
@@ -145,7 +150,7 @@ export class SessionQueue {
   }
 
   /** Removes the batches up to `sequence`. Returns how many of their commands have no result, and never will. */
-  #useUpTo(session: OpenSession, sequence: number): number {
+  #removeThrough(session: OpenSession, sequence: number): number {
     let unanswered = 0;
     for (let left = Math.min(sequence + 1 - session.oldestSequence, this.length); left > 0; left--)
       unanswered += this.#removeOldest();

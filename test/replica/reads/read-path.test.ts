@@ -11,12 +11,14 @@ describe('batches of reads', () => {
   let stateMachine: { appliedIndex: number };
   /** The ids under which the core was asked. */
   let asked: number[];
+  let turnsAskedFor = 0;
 
   function start(random = 0.5): void {
     stateMachine = { appliedIndex: 0 };
     const core = coreOf(2);
     core.leader = 1;
     const loop = loopOf(core, {
+      scheduleTurn: () => void turnsAskedFor++,
       onStep: (input) => void (input.kind === 'read' && asked.push(input.id)),
     });
     const timing = { electionTimeoutMs: ELECTION_TIMEOUT_MS, requestTimeoutMs: 1000 };
@@ -121,6 +123,15 @@ describe('batches of reads', () => {
     confirm(asked[0] ?? 0, 5);
     serve(5);
     expect(late.outcomes).toEqual(['readable']);
+  });
+
+  it('ask for another turn when a batch is confirmed and the next one waits', () => {
+    add();
+    const id = begin();
+    add();
+    turnsAskedFor = 0;
+    confirm(id);
+    expect(turnsAskedFor).toBe(1);
   });
 
   describe('after a batch of two', () => {

@@ -174,6 +174,14 @@ describe('serving a snapshot', () => {
     expect(described()).toHaveLength(5);
   });
 
+  it('verifies nothing for a reader that has only asked whether the leader is there', async () => {
+    ask(2, FILE.length, 9, 0);
+    await answerReads();
+    ask(2, 0);
+    await answerReads();
+    expect(snapshots.verified).toEqual([]);
+  });
+
   it('answers other followers while it verifies the file for one', async () => {
     for (const offset of [0, 100, 200]) ask(2, offset);
     await answerReads();

@@ -69,8 +69,8 @@ it('a leader that hands over shows no item that expires meanwhile', async () => 
 it('a leader that hands over goes by the clocks of the majority, also if its own is slow', () => {
   const parts = partsOf({ clock: { wallMs: () => 1000 }, stateMachine: { nextEventMs: () => 5000, appliedIndex: 0 } });
   const loop = loopOf({ leading: { transfer: {} } } as Core);
-  const mayReadAt = (timeMs: number | null) => new Expiry(parts, loop, { advance: () => timeMs }).expireDue();
-  expect([4999, 5000, null].map(mayReadAt)).toEqual([true, false, true]);
+  const outcomeAt = (timeMs: number | null) => new Expiry(parts, loop, { advance: () => timeMs }).expireDue();
+  expect([4999, 5000, null].map(outcomeAt)).toEqual(['done', 'blocked', 'done']);
 });
 
 it('a node that stops leaves no timer behind for an item that is due soon', async () => {

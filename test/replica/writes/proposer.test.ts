@@ -220,6 +220,15 @@ describe('a proposer in its session', () => {
     expect([endTurn(), endTurn()]).toEqual([[REGISTRATION], []]);
   });
 
+  it('has a deadline at the end of that while, and none before or after it', () => {
+    const deadlines = [proposer.deadlineMs()];
+    register(9, OTHER);
+    deadlines.push(proposer.deadlineMs());
+    nowMs += PAUSE_MS;
+    deadlines.push(proposer.deadlineMs());
+    expect(deadlines).toEqual([Number.POSITIVE_INFINITY, nowMs, Number.POSITIVE_INFINITY]);
+  });
+
   it('expects no batch of a session that has ended, and gives the rest to the next one, from 1', () => {
     const requests = accept(3);
     endTurn();

@@ -220,7 +220,7 @@ item.snapshotNumber = this.#snapshotNumber;`,
     test: 'test/replica/time/expiry.test.ts',
     file: 'replica/reads/read-gate.ts',
     within: 'expireAndPass',
-    find: '&& this.#expiry.expireDue()',
+    find: "&& this.#expiry.expireDue() === 'done'",
     replace: '',
   },
   {
