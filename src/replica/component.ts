@@ -32,7 +32,10 @@ export abstract class Component<Own extends Parts = Parts> {
     this.core = loop.core;
   }
 
-  /** When it needs `timePassed` at the latest, by the monotonic clock; or `NEVER`. Asked after each action. */
+  /**
+   * When it needs `timePassed` at the latest, by the monotonic clock; or `NEVER`. Asked after each action. `timePassed`
+   * must move a deadline that has come, otherwise the node wakes each millisecond.
+   */
   deadlineMs?(): number;
 
   /**

@@ -43,15 +43,15 @@ export interface LoopHandler {
  *   4. Committed entries are applied. If that leads to steps, 3 follows again.
  *   5. Waiting operators are answered (`outcomes`), and the timer is set.
  *
- * So `step` is a plain call: the core has changed when it returns, and no component has run in between
- * (docs/why/raft.md, "A step calls no component"). Four things cause an action:
+ * So `step` is a plain call: the core has changed when it returns, and no component was notified or has stepped it
+ * (docs/why/raft.md, "A step notifies no component"). Four things cause an action:
  *
  *   `run`           something has arrived: a frame, a completed write, the request of an operator
  *   `background`    work on files has its result
  *   the timer       the core needs a tick, or the deadline of a component has come: `timePassed`
  *   `scheduleTurn`  a *turn*, one round of Node's event loop, is over: `endTurn`
  *
- * The first three are always followed by `endTurn`. So work that is blocked needs no callback: it tries again there.
+ * The first three are always followed by `endTurn`. So work that they unblock needs no callback: it goes on there.
  *
  * After `end` no action runs any more, and requests that still come fail at the end of the turn.
  */

@@ -35,7 +35,7 @@ export class Persister extends Component<Mutating<'wal'>> {
   persist({ install, hardState, append, sendAfterPersist }: Effects): void {
     // The snapshot that the log is reset to is durable.
     const reset = install?.resetLog === true ? install : null;
-    if (reset === null && hardState === null && append.length === 0) this.#promise(sendAfterPersist);
+    if (reset === null && hardState === null && append.length === 0) this.#sendAfterPendingWrites(sendAfterPersist);
     else this.#write(reset, hardState, append, sendAfterPersist);
   }
 
@@ -67,7 +67,7 @@ export class Persister extends Component<Mutating<'wal'>> {
   }
 
   /** Sends messages that wait for earlier writes only: at once if none is pending, else after the last of them. */
-  #promise(messages: readonly Message[]): void {
+  #sendAfterPendingWrites(messages: readonly Message[]): void {
     if (messages.length === 0) return;
     const last = this.#pending.pop();
     if (last === undefined) {

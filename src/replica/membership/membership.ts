@@ -152,7 +152,7 @@ export class Membership extends Component<Mutating<'transport'>> {
   }
 
   configurationChanged(): void {
-    this.#peers.link();
+    this.#peers.updateLinks();
     this.#persistOnlyVoter();
   }
 

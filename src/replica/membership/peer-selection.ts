@@ -41,7 +41,7 @@ export class PeerSelection extends Component<Mutating<'transport'>> {
     this.#leaderlessSinceMs = this.core.leader === NO_NODE ? (this.#leaderlessSinceMs ?? nowMs) : null;
     const leaderlessMs = nowMs - (this.#leaderlessSinceMs ?? nowMs);
     this.isLost = leaderlessMs >= LOST_ELECTION_TIMEOUTS * this.parts.timing.electionTimeoutMs;
-    this.link();
+    this.updateLinks();
   }
 
   /** Tells `peer`, which may have been away, who the members are. */
@@ -56,11 +56,11 @@ export class PeerSelection extends Component<Mutating<'transport'>> {
     const known = Math.max(this.core.configurations.committed.index, this.#heard.get(peer)?.index ?? 0);
     if (news.index <= known) return;
     this.#heard.set(peer, news);
-    this.link();
+    this.updateLinks();
   }
 
   /** To be called when the members in the core have changed. */
-  link(): void {
+  updateLinks(): void {
     const { configurations, rights } = this.core;
     const wanted = this.#wanted();
     // A node that is told of its removal ends its process, so only a committed removal

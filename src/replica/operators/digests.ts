@@ -11,8 +11,8 @@ export class Digests {
   readonly #told = new Map<NodeId, StateDigestMessage>();
 
   /**
-   * If a replica tells two digests for one checkpoint, another sender passes for it, and neither counts. Otherwise one
-   * sender could pass for a majority, one node after the other.
+   * If a replica tells two digests in a row for one checkpoint, two processes run under its id, and neither counts.
+   * This guards against accidents; only TLS keeps a stranger out (docs/security.md).
    */
   add(from: NodeId, message: StateDigestMessage): void {
     const before = this.#told.get(from);

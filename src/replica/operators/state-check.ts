@@ -18,7 +18,7 @@ import { DIVERGED_REMEDY } from './leave-service.ts';
 /**
  * Compares the states of the replicas (docs/why/storage.md, "Replicas compare their states"): each computes the digest
  * of its state as of a checkpoint entry and tells all members. One that differs from a majority of the voters takes
- * itself out of service. It believes only what each voter says of itself, so no single sender can talk it into that.
+ * itself out of service. It believes only what each voter says of itself, so no single node can talk it into that.
  * The leader also reports the outcome.
  *
  *   checkpoint entry ─▶ every replica: digest, slice by slice ─▶ compare ─▶ who differs leaves service

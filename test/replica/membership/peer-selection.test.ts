@@ -34,7 +34,7 @@ describe('whom a node keeps links with', () => {
       send: sendTo((to, news) => said.push({ to, news }) > 0),
     };
     const peers = new PeerSelection(partsOf({ transport, initial: { nodes } }), loopOf(core));
-    peers.link();
+    peers.updateLinks();
     return peers;
   }
 
@@ -67,11 +67,11 @@ describe('whom a node keeps links with', () => {
   it('are told to the transport only when they change', () => {
     const core = coreOf(2, { configuration: of([1, 2, 3]) });
     const peers = peersOf(core, addressesOf(1, 3));
-    peers.link();
+    peers.updateLinks();
     expect(told).toHaveLength(1);
     adopt(core, of([1, 2, 3, 4]));
-    peers.link();
-    peers.link();
+    peers.updateLinks();
+    peers.updateLinks();
     expect(told).toHaveLength(2);
     expect(ids()).toEqual([1, 3, 4]);
   });
@@ -83,10 +83,10 @@ describe('whom a node keeps links with', () => {
     const core = coreOf(1, { configuration: of([1, 2, 3]) });
     const peers = peersOf(core, listed);
     adopt(core, of([1, 2], { removed: [3] }), { committed: false });
-    peers.link();
+    peers.updateLinks();
     expect([ids(), told.at(-1)?.removed]).toEqual([[2, 3], []]);
     core.configurations.commit(core.configurations.newest.index);
-    peers.link();
+    peers.updateLinks();
     expect([ids(), told.at(-1)?.removed]).toEqual([[2], [3]]);
   });
 
@@ -124,7 +124,7 @@ describe('whom a node keeps links with', () => {
     const peers = peersOf(core, addressesOf(1, 2));
     expect(told.at(-1)?.removed).toEqual([]);
     core.rights.lifecycle = 'normal';
-    peers.link();
+    peers.updateLinks();
     expect(told.at(-1)?.removed).toEqual([3]);
   });
 
@@ -133,7 +133,7 @@ describe('whom a node keeps links with', () => {
     const peers = peersOf(core, addressesOf(1, 2, 3));
     expect([ids(), told.at(-1)?.removed]).toEqual([[2], [3]]);
     adopt(core, of([1, 2], { learners: [3], details: [1, 2, 3].map(detail) }), { committed: false });
-    peers.link();
+    peers.updateLinks();
     expect([ids(), told.at(-1)?.removed]).toEqual([[2, 3], []]);
   });
 
@@ -157,7 +157,7 @@ describe('whom a node keeps links with', () => {
     expect(told).toHaveLength(changes);
     core.configurations.append(6, of([1, 4]));
     core.configurations.commit(6);
-    peers.link();
+    peers.updateLinks();
     expect(ids()).toEqual([4]);
     peers.receive(3, { kind: 'membersNews', index: 6, configuration: of([1, 9]) });
     expect(ids()).toEqual([4]);
@@ -171,11 +171,11 @@ describe('whom a node keeps links with', () => {
     expect(ids()).toEqual([2, 3]);
     // A node that was away is found by the leader of members that it does not know.
     core.leader = 0;
-    peers.link();
+    peers.updateLinks();
     peers.receive(2, { kind: 'membersNews', index: 7, configuration: of([1, 4, 5]) });
     expect(ids()).toEqual([2, 3, 4, 5, 9]);
     core.leader = 5;
-    peers.link();
+    peers.updateLinks();
     expect(ids()).toEqual([2, 3, 5]);
   });
 
