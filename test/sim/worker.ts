@@ -7,7 +7,8 @@ import type { RunResult } from './run-result.ts';
 // Most code runs seldom here, and V8 would take longer to optimize it than to run it. So it is compiled at once, and
 // optimized later than usual.
 setFlagsFromString('--always-sparkplug');
-setFlagsFromString('--interrupt-budget=200000');
+// Later releases of Node.js lack this flag, and would print an error.
+if (process.versions.node.startsWith('20.')) setFlagsFromString('--interrupt-budget=200000');
 
 const send = (result: RunResult) => process.send?.(result);
 
