@@ -151,7 +151,7 @@ message.term === core.term &&`,
       file: 'replica/membership/peer-selection.ts',
       within: 'updateLinks',
       find: 'removed.filter((id) => !wanted.some((peer) => peer.id === id))',
-      replace: 'removed',
+      replace: '[...removed]',
     },
   },
   {
