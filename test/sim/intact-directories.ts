@@ -22,6 +22,10 @@ export class IntactDirectories {
     const configurations = this.#inForce();
     if (configurations.length === 0 || victim.core === null) return false;
     const intact = this.#intact((node) => node !== victim);
+    // A joint configuration names the new directory of a voter that has lost data. That directory votes only once it
+    // has fetched the log, for which it needs a leader.
+    const voting = this.#intact((node) => node !== victim && node.core?.rights.lifecycle === 'normal');
+    if (!configurations.every((each) => isQuorum(each, (key) => voting.has(key)))) return false;
     return configurations.every((each) => this.#possible(each).every((one) => isQuorum(one, (key) => intact.has(key))));
   }
 
