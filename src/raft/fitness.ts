@@ -10,10 +10,11 @@ import { startTransfer } from './transfer.ts';
  *
  * - *leadership leaves a bad disk in bounded time.* While the disk stands still, the others get ahead. It has an
  *   election timeout, and as long as they had needed, to catch up; more if its last write took long, too. If it is only
- *   slow, more and more waits for it, and then it has ten election timeouts.
+ *   slow, more and more waits for it, and then it has ten election timeouts. If it is level between bursts of writes,
+ *   the others are idle for most of each burst, which `slowTicks` counts.
  * - *leadership stays among equal disks.* If all slow down together, the others soon lack as much; and if they had done
  *   all there was to do just before, this deceives each node only once: who has left its disk gives it ten election
- *   timeouts from then on.
+ *   timeouts from then on. And an equal disk is not idle for half of the time that this one needs for the same bytes.
  * - *leadership goes to no worse disk.* The successor has the most of the log, so all that is committed, which this
  *   disk lacks. If this disk is full, that of the successor has room.
  */
@@ -31,6 +32,8 @@ export interface Standing {
   readonly behindTicks: number;
   /** Half of what may wait for the disk does. So a leader can leave before it must hold back writes. */
   readonly isCrowded: boolean;
+  /** Rises with each tick at which the disk is crowded though a quorum has the whole log, and falls with each other. */
+  readonly slowTicks: number;
   /** This node has handed over because of its disk before. */
   readonly hasLeft: boolean;
 }
@@ -41,9 +44,10 @@ const SLOWER_STEPS_MAX = 3;
 const PATIENT_TIMEOUTS = 10;
 
 export function shouldLeave(standing: Standing, electionTimeoutTicks: number): boolean {
-  const { isFull, lacks, quorumLacks, stillTicks, stepTicks, behindTicks, isCrowded, hasLeft } = standing;
+  const { isFull, lacks, quorumLacks, stillTicks, stepTicks, behindTicks, isCrowded, slowTicks, hasLeft } = standing;
   if (isFull) return true;
   if (2 * quorumLacks >= lacks) return false;
+  if (slowTicks > PATIENT_TIMEOUTS * electionTimeoutTicks) return true;
   const isStill = stillTicks > Math.max(electionTimeoutTicks, SLOWER_STEPS_MAX * stepTicks);
   if (behindTicks > PATIENT_TIMEOUTS * electionTimeoutTicks) return isStill || isCrowded;
   return isStill && !hasLeft && 2 * behindTicks > stillTicks + electionTimeoutTicks;
@@ -60,6 +64,8 @@ export function tickFitness(core: Core, leading: Leadership): void {
   const successor = leading.progress.get(to);
   const holdsUp = disk.movedAt < now && (successor?.readingBack === true || isWaitedFor(core, leading));
   if (!holdsUp && log.commitIndex <= log.persistedIndex) disk.levelAt = now;
+  const isCrowded = 2 * log.unpersistedBytes >= options.flow.inflightBytesMax;
+  disk.slowTicks = Math.max(0, disk.slowTicks + (isCrowded && log.commitIndex === log.lastIndex ? 1 : -1));
   if (leading.transfer !== null || successor?.hasAnsweredWithin(options.electionTimeoutTicks, now) !== true) return;
   const standing = {
     isFull: core.diskFull && !core.clusterFull && !successor.diskFull,
@@ -68,11 +74,13 @@ export function tickFitness(core: Core, leading: Leadership): void {
     stillTicks: now - disk.movedAt,
     stepTicks: disk.stepTicks,
     behindTicks: now - disk.levelAt,
-    isCrowded: 2 * log.unpersistedBytes >= options.flow.inflightBytesMax,
+    isCrowded,
+    slowTicks: disk.slowTicks,
     hasLeft: core.hasLeftDisk,
   };
   if (!shouldLeave(standing, options.electionTimeoutTicks)) return;
   disk.levelAt = now;
+  disk.slowTicks = 0;
   startTransfer(core, to, holdsUp);
   if (leading.transfer === null || standing.isFull) return;
   core.hasLeftDisk = true;

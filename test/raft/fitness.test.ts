@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { type Standing, shouldLeave } from '../../src/raft/fitness.ts';
+import { BusyDisks } from './busy-disks.ts';
 import { crash, ELECTION_TIMEOUT_TICKS, elect, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
 
 const T = ELECTION_TIMEOUT_TICKS;
@@ -13,6 +14,7 @@ const stillFor = (ticks: number, differing: Partial<Standing> = {}): Standing =>
   stepTicks: 0,
   behindTicks: ticks,
   isCrowded: false,
+  slowTicks: 0,
   hasLeft: false,
   ...differing,
 });
@@ -28,6 +30,7 @@ const standings = fc.record({
   stepTicks: fc.nat(20 * T),
   behindTicks: fc.nat(20 * T),
   isCrowded: fc.boolean(),
+  slowTicks: fc.nat(20 * T),
   hasLeft: fc.boolean(),
 });
 
@@ -59,6 +62,11 @@ describe('a leader leaves its disk', () => {
     expect(shouldLeave(slowFor(100 * T, { isCrowded: false }), T)).toBe(false);
   });
 
+  it('when the others have been idle beside it for ten election timeouts more than not', () => {
+    expect(shouldLeave(slowFor(1, { slowTicks: 10 * T }), T)).toBe(false);
+    expect(shouldLeave(slowFor(1, { slowTicks: 10 * T + 1 }), T)).toBe(true);
+  });
+
   it('after ten election timeouts if it has left it before', () => {
     expect(shouldLeave(stillFor(10 * T, { hasLeft: true }), T)).toBe(false);
     expect(shouldLeave(stillFor(10 * T + 1, { hasLeft: true }), T)).toBe(true);
@@ -70,7 +78,7 @@ describe('a leader leaves its disk', () => {
   });
 
   it('never because of a moment: the others were ahead for at least half an election timeout', () => {
-    const isBrief = standings.filter(({ behindTicks }) => 2 * behindTicks <= T);
+    const isBrief = standings.filter(({ behindTicks, slowTicks }) => 2 * behindTicks <= T && slowTicks <= 10 * T);
     fc.assert(fc.property(isBrief, (standing) => !shouldLeave(standing, T)));
   });
 });
@@ -87,6 +95,79 @@ it('a leader whose disk hangs leaves it, too, if a follower that is needed lacks
   }
   stabilize(cluster, undefined, (id) => id !== 1);
   expect(cluster.leader()?.id).toBe(2);
+});
+
+describe('a leader whose disk holds back writes', () => {
+  it.each([
+    ['between two bursts', false],
+    ['and a tick comes before the next burst', true],
+  ])('leaves it though it is level %s', (_, ticksFirst) => {
+    const disks = new BusyDisks({ ticksFirst });
+    const timeouts = disks.write(100 * T, (id) => (id === 1 ? 8 : 1)) / T;
+    expect(timeouts).toBeGreaterThan(10);
+    expect(timeouts).toBeLessThan(20);
+  });
+
+  it('leaves it as soon if it was level for long before', () => {
+    const disks = new BusyDisks();
+    expect(disks.write(50 * T, () => 4)).toBe(Infinity);
+    expect(disks.write(20 * T, (id) => (id === 1 ? 8 : 1))).toBeLessThan(Infinity);
+  });
+
+  it('leaves it only if the others need less than half of its time for a burst', () => {
+    const withLeaderTaking = (ticks: number) => new BusyDisks().write(100 * T, (id) => (id === 1 ? ticks : 4));
+    expect(withLeaderTaking(8)).toBe(Infinity);
+    expect(withLeaderTaking(10)).toBeLessThan(Infinity);
+  });
+
+  it('tries again after ten election timeouts if the successor did not take over', () => {
+    const cluster = smallCluster(votersOf(3));
+    elect(cluster, 1);
+    cluster.propose(1, 'x'.repeat(cluster.node(1).core?.options.flow.inflightBytesMax ?? 0));
+    const transfers = new Set<unknown>();
+    for (let i = 0; i < 25 * T; i++) {
+      stabilize(
+        cluster,
+        ({ kind }) => kind === 'timeoutNow',
+        (id) => id !== 1,
+      );
+      tick(cluster, 1);
+      transfers.add(cluster.node(1).core?.leading?.transfer);
+    }
+    transfers.delete(null);
+    expect(transfers.size).toBe(3);
+  });
+
+  it('stays if it is slow only now and then', () => {
+    const disks = new BusyDisks();
+    for (let i = 0; i < 5; i++) {
+      expect(disks.write(8 * T, (id) => (id === 1 ? 8 : 1))).toBe(Infinity);
+      expect(disks.write(8 * T, () => 1)).toBe(Infinity);
+    }
+  });
+
+  it('stays among equal disks though the others have most entries of each burst sooner', () => {
+    const cluster = smallCluster(votersOf(3));
+    elect(cluster, 1);
+    for (let burst = 0; burst < 30; burst++) {
+      for (let i = 0; i < 3; i++) cluster.propose(1, 'x');
+      stabilize(cluster, undefined, (id) => id !== 1);
+      cluster.propose(1, 'x'.repeat(cluster.node(1).core?.options.flow.inflightBytesMax ?? 0));
+      for (let i = 0; i < T - 2; i++) {
+        stabilize(cluster, undefined, () => false);
+        tick(cluster, 1);
+        expect(cluster.node(1).core?.leading?.transfer).toBeNull();
+      }
+      stabilize(cluster);
+      tick(cluster, 1);
+    }
+  });
+
+  it.each([3, 5, 7])('stays among equal disks though its own is %d of 8 ticks later with each write', (lateTicks) => {
+    const disks = new BusyDisks({ firstEntries: 5 });
+    expect(disks.write(1, (id) => (id === 1 ? 8 + lateTicks : 8))).toBe(Infinity);
+    expect(disks.write(100 * T, () => 8)).toBe(Infinity);
+  });
 });
 
 describe('leadership stays', () => {
@@ -119,6 +200,20 @@ describe('leadership stays', () => {
     cluster.step(3, { kind: 'diskFull', full: false });
     pass(T, (id) => id !== 1);
     expect([2, 3]).toContain(cluster.leader()?.id);
+  });
+
+  it('on a slow disk for which little waits', () => {
+    const cluster = smallCluster(votersOf(3));
+    elect(cluster, 1);
+    for (let i = 0; i < 30 * T; i++) {
+      if (i % 8 === 0) {
+        stabilize(cluster);
+        cluster.propose(1, 'x');
+      }
+      stabilize(cluster, undefined, (id) => id !== 1);
+      tick(cluster, 1);
+      expect(cluster.node(1).core?.leading?.transfer).toBeNull();
+    }
   });
 
   it('if all disks hang, though those of the others have written more', () => {

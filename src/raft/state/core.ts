@@ -124,6 +124,8 @@ interface OwnDisk {
   stepTicks: number;
   /** The last tick at which it held all that is committed, or at which another node was asked to lead. */
   levelAt: number;
+  /** See `Standing`. */
+  slowTicks: number;
 }
 
 interface Transfer {

@@ -1,0 +1,77 @@
+import { proposalRoomBytes } from '../../src/raft/own-log.ts';
+import type { Core } from '../../src/raft/state/core.ts';
+import type { NodeId } from '../../src/raft/state/types.ts';
+import { elect, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
+
+const IDS = [1, 2, 3];
+const ENTRY = 'x'.repeat(300);
+
+/** How many ticks the disk of a node takes for a write. */
+type TicksOf = (id: NodeId) => number;
+
+/**
+ * Three nodes whose leader, node 1, is given all the writes that may wait for its disk. A disk makes one write at a
+ * time, of all that waited when it began.
+ */
+export class BusyDisks {
+  readonly #cluster = smallCluster(votersOf(3), {
+    flow: { inflightMessagesMax: 256, inflightBytesMax: 10_000 },
+    appendBytesMax: 1 << 20,
+  });
+  readonly #writes = new Map<NodeId, { readonly lastIndex: number; ticksLeft: number }>();
+  readonly #ticksFirst: boolean;
+
+  /**
+   * @param firstEntries begin a write of their own, so that one write waits while another is made
+   * @param ticksFirst a tick comes between the end of a write and the entries for which that makes room
+   */
+  constructor({ firstEntries = 0, ticksFirst = false } = {}) {
+    this.#ticksFirst = ticksFirst;
+    elect(this.#cluster, 1);
+    for (let i = 0; i < firstEntries; i++) this.#cluster.propose(1, ENTRY);
+  }
+
+  /** Lets so many ticks pass at most. Gives after how many node 1 began to hand over; Infinity if it did not. */
+  write(ticks: number, ticksOf: TicksOf): number {
+    for (let passed = 1; passed <= ticks; passed++) {
+      this.#beginWrites(ticksOf);
+      if (!this.#ticksFirst) this.#fill(ticksOf);
+      for (const id of IDS) tick(this.#cluster, id);
+      if (this.#coreOf(1).leading?.transfer !== null) return passed;
+      this.#fill(ticksOf);
+      this.#advanceWrites();
+    }
+    return Number.POSITIVE_INFINITY;
+  }
+
+  #fill(ticksOf: TicksOf): void {
+    while (proposalRoomBytes(this.#coreOf(1)) > 0) this.#cluster.propose(1, ENTRY);
+    this.#beginWrites(ticksOf);
+  }
+
+  #beginWrites(ticksOf: TicksOf): void {
+    stabilize(this.#cluster, undefined, () => false);
+    for (const id of IDS) {
+      const { lastIndex, persistedIndex } = this.#coreOf(id).log;
+      if (lastIndex > persistedIndex && !this.#writes.has(id))
+        this.#writes.set(id, { lastIndex, ticksLeft: ticksOf(id) });
+    }
+  }
+
+  #advanceWrites(): void {
+    for (const [id, write] of this.#writes) {
+      if (--write.ticksLeft > 0) continue;
+      this.#writes.delete(id);
+      while (this.#coreOf(id).log.persistedIndex < write.lastIndex) {
+        this.#cluster.persist(id);
+        this.#cluster.complete(id);
+      }
+    }
+  }
+
+  #coreOf(id: NodeId): Core {
+    const { core } = this.#cluster.node(id);
+    if (core === null) throw new Error(`node ${id} is down`);
+    return core;
+  }
+}
