@@ -106,10 +106,6 @@ export class SimDisk {
     this.#slownessMs = slownessMs;
   }
 
-  get isSlow(): boolean {
-    return this.#slownessMs > 0;
-  }
-
   goOn(): void {
     this.#stalledUntilMs = 0;
     this.#slownessMs = 0;

@@ -155,7 +155,7 @@ const WIDE = { appendBytesMax: 1 << 20, flow: { inflightMessagesMax: 256, inflig
 const LOW = { appendBytesMax: 1 << 20, flow: { inflightMessagesMax: 256, inflightBytesMax: 8 * KIB } };
 const NARROW = { appendBytesMax: 300, flow: { inflightMessagesMax: 2, inflightBytesMax: 1000 } };
 /** Where clients write as much as the disks take, they must not wait for the windows as well. */
-const SENDING: Partial<Record<string, readonly (typeof WIDE)[]>> = { diskSlow: [LOW], disksChange: [WIDE] };
+const SENDING: Partial<Record<string, readonly (typeof WIDE)[]>> = { diskSlow: [LOW], disksChange: [WIDE, LOW] };
 
 /** What one history may hold: a verdict must take little of the time of a run. */
 const OPERATIONS_MAX = 600;

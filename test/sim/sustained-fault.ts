@@ -125,7 +125,7 @@ export function sustainFault(
  */
 const WRITERS = 4;
 
-/** Writes through all nodes, one request after the other over each connection, while `goesOn`. */
+/** Writes through `nodes`, one request after the other over each connection, while `goesOn`. */
 function keepWriting(world: World, plan: Plan, nodes: readonly SimNode[], goesOn: () => boolean): void {
   const write = Buffer.from(`set load 0 0 300\r\n${'v'.repeat(300)}\r\n`);
   const pauseMs = plan.timing.electionTimeoutMs / 100;
@@ -187,15 +187,17 @@ function lay(
     case 'diskHangs':
       victim.disk.stall(world, world.nowMs + FOR_EVER_MS, onMet);
       return;
-    case 'diskSlow':
+    case 'diskSlow': {
       victim.disk.slowDown(plan.timing.electionTimeoutMs / 10);
-      keepWriting(world, plan, nodes, () => {
+      // The load goes on after the handover: without it, leadership may follow other writes back to this disk.
+      const entrances = random.chance(0.5) ? nodes : nodes.map(() => victim);
+      keepWriting(world, plan, entrances, () => {
         const { core } = victim;
-        if (core?.role !== 'leader' || !victim.disk.isSlow) return false;
-        if (proposalRoomBytes(core) <= 0) onMet();
-        return true;
+        if (core?.role === 'leader' && proposalRoomBytes(core) <= 0) onMet();
+        return goesOn();
       });
       return;
+    }
     case 'disksChange':
       changeDisks(world, plan, random, nodes, onMet, goesOn);
       keepWriting(world, plan, nodes, goesOn);
