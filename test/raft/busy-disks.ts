@@ -1,7 +1,6 @@
 import { proposalRoomBytes } from '../../src/raft/own-log.ts';
-import type { Core } from '../../src/raft/state/core.ts';
 import type { NodeId } from '../../src/raft/state/types.ts';
-import { elect, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
+import { coreOf, elect, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
 
 const IDS = [1, 2, 3];
 const ENTRY = 'x'.repeat(300);
@@ -37,7 +36,7 @@ export class BusyDisks {
       this.#beginWrites(ticksOf);
       if (!this.#ticksFirst) this.#fill(ticksOf);
       for (const id of IDS) tick(this.#cluster, id);
-      if (this.#coreOf(1).leading?.transfer !== null) return passed;
+      if (coreOf(this.#cluster, 1).leading?.transfer !== null) return passed;
       this.#fill(ticksOf);
       this.#advanceWrites();
     }
@@ -45,14 +44,14 @@ export class BusyDisks {
   }
 
   #fill(ticksOf: TicksOf): void {
-    while (proposalRoomBytes(this.#coreOf(1)) > 0) this.#cluster.propose(1, ENTRY);
+    while (proposalRoomBytes(coreOf(this.#cluster, 1)) > 0) this.#cluster.propose(1, ENTRY);
     this.#beginWrites(ticksOf);
   }
 
   #beginWrites(ticksOf: TicksOf): void {
     stabilize(this.#cluster, undefined, () => false);
     for (const id of IDS) {
-      const { lastIndex, persistedIndex } = this.#coreOf(id).log;
+      const { lastIndex, persistedIndex } = coreOf(this.#cluster, id).log;
       if (lastIndex > persistedIndex && !this.#writes.has(id))
         this.#writes.set(id, { lastIndex, ticksLeft: ticksOf(id) });
     }
@@ -62,16 +61,10 @@ export class BusyDisks {
     for (const [id, write] of this.#writes) {
       if (--write.ticksLeft > 0) continue;
       this.#writes.delete(id);
-      while (this.#coreOf(id).log.persistedIndex < write.lastIndex) {
+      while (coreOf(this.#cluster, id).log.persistedIndex < write.lastIndex) {
         this.#cluster.persist(id);
         this.#cluster.complete(id);
       }
     }
-  }
-
-  #coreOf(id: NodeId): Core {
-    const { core } = this.#cluster.node(id);
-    if (core === null) throw new Error(`node ${id} is down`);
-    return core;
   }
 }

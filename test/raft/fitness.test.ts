@@ -2,7 +2,16 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { type Standing, shouldLeave } from '../../src/raft/fitness.ts';
 import { BusyDisks } from './busy-disks.ts';
-import { crash, ELECTION_TIMEOUT_TICKS, elect, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
+import {
+  coreOf,
+  crash,
+  ELECTION_TIMEOUT_TICKS,
+  elect,
+  smallCluster,
+  stabilize,
+  tick,
+  votersOf,
+} from './small-cluster.ts';
 
 const T = ELECTION_TIMEOUT_TICKS;
 /** The disk has stood still since it was given an entry, which the others had at once. */
@@ -108,7 +117,7 @@ describe('a leader whose disk holds back writes', () => {
     expect(timeouts).toBeLessThan(20);
   });
 
-  it('leaves it as soon if it was level for long before', () => {
+  it('leaves it no later for having kept up for long before', () => {
     const disks = new BusyDisks();
     expect(disks.write(50 * T, () => 4)).toBe(Infinity);
     expect(disks.write(20 * T, (id) => (id === 1 ? 8 : 1))).toBeLessThan(Infinity);
@@ -123,7 +132,7 @@ describe('a leader whose disk holds back writes', () => {
   it('tries again after ten election timeouts if the successor did not take over', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
-    cluster.propose(1, 'x'.repeat(cluster.node(1).core?.options.flow.inflightBytesMax ?? 0));
+    cluster.propose(1, 'x'.repeat(coreOf(cluster, 1).options.flow.inflightBytesMax));
     const transfers = new Set<unknown>();
     for (let i = 0; i < 25 * T; i++) {
       stabilize(
@@ -152,7 +161,7 @@ describe('a leader whose disk holds back writes', () => {
     for (let burst = 0; burst < 30; burst++) {
       for (let i = 0; i < 3; i++) cluster.propose(1, 'x');
       stabilize(cluster, undefined, (id) => id !== 1);
-      cluster.propose(1, 'x'.repeat(cluster.node(1).core?.options.flow.inflightBytesMax ?? 0));
+      cluster.propose(1, 'x'.repeat(coreOf(cluster, 1).options.flow.inflightBytesMax));
       for (let i = 0; i < T - 2; i++) {
         stabilize(cluster, undefined, () => false);
         tick(cluster, 1);

@@ -8,6 +8,7 @@ import type { Effects, Entry, Input, Message, NodeId } from '../../src/raft/stat
 import { batchOf } from '../../src/scenario/cluster-node.ts';
 import type { CoreCluster } from '../../src/scenario/core-cluster.ts';
 import {
+  coreOf,
   crash,
   ELECTION_TIMEOUT_TICKS,
   elect,
@@ -39,12 +40,6 @@ function stabilizeWithoutTransfers(cluster: CoreCluster): void {
   cluster.moveTransfer = () => false;
   stabilize(cluster);
   cluster.moveTransfer = moveTransfer;
-}
-
-function coreOf(cluster: CoreCluster, id: NodeId) {
-  const { core } = cluster.node(id);
-  if (core === null) throw new Error(`node ${id} is down`);
-  return core;
 }
 
 function progressOf(cluster: CoreCluster, leader: NodeId, peer: NodeId) {
