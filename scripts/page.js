@@ -14,7 +14,7 @@ const FONT = '@fontsource-variable/atkinson-hyperlegible-next';
  * configurations are not among them, because configurations are written as JSON.
  */
 const LONG_NAMES =
-  /^((applied|commit|last|match|next|persisted|snapshot)Index|(higher|last|older|snapshot)Term|configurations?|electionTimeoutTicks|hardState|progress|quickCampaignsLeft|timerStartedAt|withoutRights)$/;
+  /^((applied|commit|last|match|next|persisted|snapshot)Index|(higher|last|older|snapshot)Term|cacheBytesMax|configurations?|electionTimeoutTicks|hardState|progress|quickCampaignsLeft|sendAfterPersist|timerStartedAt|unpersistedBytes|withoutRights)$/;
 
 /**
  * The live page of a node.

@@ -78,7 +78,7 @@ export interface RaftStart extends CoreOptions {
  *   state/types.ts            messages, inputs and effects: the paper's RPCs
  *   state/quorum.ts           what a majority decided            state/entry.ts  one log entry and its bytes
  *   state/configuration.ts    who the members are                state/configuration-tracker.ts  and since which entry
- *   state/log.ts              one node's log
+ *   state/queue.ts            first in, first out                state/log.ts  one node's log
  *   state/catch-up.ts, state/progress.ts                         what the leader knows of one follower
  *   state/core.ts             everything that one node knows: the paper's "State"
  *   state/core-view.ts        the same for those who only look at it

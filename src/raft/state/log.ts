@@ -1,5 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { digestBefore, digestOf, NO_DIGEST } from './entry.ts';
+import { Queue } from './queue.ts';
 import type { Entry } from './types.ts';
 
 /** A run of neighbouring entries of one term, from `fromIndex` to where the next run begins. */
@@ -62,9 +63,7 @@ export class RaftLog {
   unpersistedBytes = 0;
 
   readonly #runs: TermRun[] = [];
-  #cache: (Entry | undefined)[] = [];
-  /** Position in `cache` of the first entry still held; the empty places before it are removed in bulk. */
-  #cacheHead = 0;
+  #cache = new Queue<Entry>();
   #cacheFrom: number;
   #cacheBytes = 0;
   /** The digest of the last entry, if that is not in memory. */
@@ -169,7 +168,6 @@ export class RaftLog {
     this.snapshotIndex = index;
     this.snapshotTerm = term;
     while (this.#cacheFrom <= index) this.#evictOldest();
-    this.#trimEmptySlots();
   }
 
   /** Drops everything: the log is empty and begins after the entry that a snapshot stands for. */
@@ -178,8 +176,7 @@ export class RaftLog {
       throw new RaftkvError('INVARIANT_BROKEN', `restore to ${index} of a log committed up to ${this.commitIndex}`);
     }
     this.#runs.length = 0;
-    this.#cache = [];
-    this.#cacheHead = 0;
+    this.#cache = new Queue();
     this.#cacheFrom = index + 1;
     this.#cacheBytes = 0;
     this.unpersistedBytes = 0;
@@ -194,8 +191,7 @@ export class RaftLog {
 
   /** The entry at `index`, if it is in memory. */
   cached(index: number): Entry | undefined {
-    if (index < this.#cacheFrom) return undefined;
-    return this.#cache[this.#cacheHead + index - this.#cacheFrom];
+    return this.#cache.at(index - this.#cacheFrom);
   }
 
   /** Cached entries from `from` on: at least one if there is any, then as many as fit into `bytesMax`. */
@@ -218,11 +214,9 @@ export class RaftLog {
   persistedTo(index: number): void {
     while (this.persistedIndex < index) {
       this.persistedIndex++;
-      const entry = this.#cache[this.#cacheHead + this.persistedIndex - this.#cacheFrom] as Entry;
-      this.unpersistedBytes -= entryCost(entry.bytes);
+      this.unpersistedBytes -= entryCost((this.cached(this.persistedIndex) as Entry).bytes);
     }
     while (this.#cacheBytes > this.cacheBytesMax && this.#cacheFrom <= this.persistedIndex) this.#evictOldest();
-    this.#trimEmptySlots();
   }
 
   /**
@@ -232,23 +226,13 @@ export class RaftLog {
   heldByFollowersTo(index: number): void {
     const unneeded = Math.min(index, this.persistedIndex, this.appliedIndex);
     while (this.#cacheBytes > UNNEEDED_BYTES_MAX && this.#cacheFrom <= unneeded) this.#evictOldest();
-    this.#trimEmptySlots();
   }
 
   #evictOldest(): void {
-    const oldest = this.#cache[this.#cacheHead] as Entry;
+    const oldest = this.#cache.shift() as Entry;
     if (oldest.index === this.lastIndex) this.#lastDigest = digestOf(oldest);
     this.#cacheBytes -= entryCost(oldest.bytes);
-    this.#cache[this.#cacheHead] = undefined;
-    this.#cacheHead++;
     this.#cacheFrom++;
-  }
-
-  /** Trimming in bulk keeps eviction at constant cost per entry. */
-  #trimEmptySlots(): void {
-    if (this.#cacheHead <= 1024 || this.#cacheHead * 2 <= this.#cache.length) return;
-    this.#cache = this.#cache.slice(this.#cacheHead);
-    this.#cacheHead = 0;
   }
 
   /**

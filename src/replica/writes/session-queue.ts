@@ -1,7 +1,7 @@
 import type { SessionProgress } from '../../kv/sessions.ts';
+import { Queue } from '../../raft/state/queue.ts';
 import type { Failure } from '../failure.ts';
 import type { OwnBatch } from './own-batch.ts';
-import { Queue } from './queue.ts';
 
 type Session =
   | { readonly kind: 'none'; readonly registerAtMs: number }

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { digestOf, NO_DIGEST, sealEntry } from '../../../src/raft/state/entry.ts';
 import { entryCost, RaftLog } from '../../../src/raft/state/log.ts';
 import { batchOf } from '../../../src/scenario/cluster-node.ts';
-import { collectGarbage } from '../../support/garbage.ts';
+import { bufferBytesBefore, collectGarbage } from '../../support/garbage.ts';
 import { sampleOf } from '../../support/sweep.ts';
 
 const entryOf = (term: number, index: number, payload = `${index}@${term}`) =>
@@ -250,6 +250,22 @@ describe('the log of one node', () => {
       expect(evicted.deref()).toBeUndefined();
       expect(log.cached(2)?.index).toBe(2);
     });
+  });
+
+  it('lets entries die young, so that no full garbage collection is needed for their memory', async () => {
+    const MIB = 1024 * 1024;
+    const log = logOf([], MIB / 2);
+    const bytesBefore = await bufferBytesBefore();
+    let mostBytes = 0;
+    for (let index = 1; index <= 12_000; index++) {
+      log.append(sealEntry(Buffer.allocUnsafeSlow(16 * 1024), 'data', 1, index));
+      log.persistedTo(index);
+      if (index % 64 > 0) continue;
+      collectGarbage({ type: 'minor' });
+      mostBytes = Math.max(mostBytes, process.memoryUsage().arrayBuffers - bytesBefore);
+    }
+    // The entries in memory, and those that the last collections have not freed yet: 2.5 MiB.
+    expect(mostBytes).toBeLessThan(6 * MIB);
   });
 
   it('keeps its place through thousands of evictions', () => {

@@ -1,5 +1,6 @@
+import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { Queue } from '../../../src/replica/writes/queue.ts';
+import { Queue } from '../../../src/raft/state/queue.ts';
 
 it('a queue gives items back in the order in which they came, and shows each that waits', () => {
   const queue = new Queue<number>();
@@ -18,4 +19,18 @@ it('a queue gives items back in the order in which they came, and shows each tha
     if (oldest < next) expect([queue.at(0), queue.at(next - oldest - 1)]).toEqual([oldest, next - 1]);
   }
   expect([queue.shift(), queue.length]).toEqual([undefined, 0]);
+});
+
+it('a queue has what an array would have, whatever is added and removed at its ends', () => {
+  fc.assert(
+    fc.property(fc.array(fc.constantFrom('push', 'push', 'push', 'shift', 'pop'), { size: 'medium' }), (calls) => {
+      const queue = new Queue<number>();
+      const array: number[] = [];
+      for (const [i, call] of calls.entries()) {
+        if (call === 'push') for (const both of [queue, array]) both.push(i);
+        else expect(queue[call]()).toBe(array[call]());
+        expect(Array.from({ length: queue.length + 1 }, (_, at) => queue.at(at))).toEqual([...array, undefined]);
+      }
+    }),
+  );
 });

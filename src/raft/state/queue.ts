@@ -1,0 +1,53 @@
+/**
+ * First in, first out, with a look at each item. It is a ring, which grows but never shrinks. In an array, `shift`
+ * would move all items, and those that pass through would stay in memory (docs/why/speed.md, "Entries die young").
+ */
+export class Queue<T> {
+  /** Its length is a power of two. */
+  #ring: (T | undefined)[] = [undefined];
+  #first = 0;
+  #length = 0;
+
+  get length(): number {
+    return this.#length;
+  }
+
+  push(item: T): void {
+    if (this.#length === this.#ring.length) this.#grow();
+    this.#ring[this.#placeOf(this.#length++)] = item;
+  }
+
+  /** The item at `position`, 0 for the oldest; undefined if there is none. */
+  at(position: number): T | undefined {
+    return position >= 0 && position < this.#length ? this.#ring[this.#placeOf(position)] : undefined;
+  }
+
+  /** Removes and returns the oldest item. */
+  shift(): T | undefined {
+    const oldest = this.#takeOut(0);
+    this.#first = this.#placeOf(1);
+    return oldest;
+  }
+
+  /** Removes and returns the newest item. */
+  pop(): T | undefined {
+    return this.#takeOut(this.#length - 1);
+  }
+
+  #takeOut(position: number): T | undefined {
+    if (this.#length === 0) return undefined;
+    const item = this.at(position);
+    this.#ring[this.#placeOf(position)] = undefined;
+    this.#length--;
+    return item;
+  }
+
+  #placeOf(position: number): number {
+    return (this.#first + position) & (this.#ring.length - 1);
+  }
+
+  #grow(): void {
+    this.#ring = Array.from({ length: 2 * this.#length }, (_, position) => this.at(position));
+    this.#first = 0;
+  }
+}
