@@ -95,10 +95,10 @@ export class BinaryParser extends Request {
     const bytes = this.keyEnd - start;
     if (end - start < bytes) return this.#incomplete(bytes);
     this.#refuse(TOO_LARGE, valueBytes, bytes);
-    return command === Command.set && !this.#hasCas ? this.complete(Command.setTooLarge, bytes) : bytes;
+    return command === Command.set && !this.#hasCas() ? this.complete(Command.setTooLarge, bytes) : bytes;
   }
 
-  get #hasCas(): boolean {
+  #hasCas(): boolean {
     return this.#casHigh !== 0 || this.#casLow !== 0;
   }
 
@@ -119,16 +119,16 @@ export class BinaryParser extends Request {
         this.exptimeSeconds = buffer.readUInt32BE(extras + 4);
         this.argHigh = this.#casHigh;
         this.argLow = this.#casLow;
-        return this.complete(this.#hasCas ? Command.cas : command, consumed);
+        return this.complete(this.#hasCas() ? Command.cas : command, consumed);
       case Command.append:
       case Command.prepend:
         this.flags = 0;
         this.exptimeSeconds = 0;
-        if (!this.#hasCas) return this.complete(command, consumed);
+        if (!this.#hasCas()) return this.complete(command, consumed);
         this.#beginMeta('MC', command === Command.append ? 'A' : 'P');
         return this.complete(Command.metaSet, consumed);
       case Command.delete:
-        if (!this.#hasCas) return this.complete(command, consumed);
+        if (!this.#hasCas()) return this.complete(command, consumed);
         this.#beginMeta('C', '');
         return this.complete(Command.metaDelete, consumed);
       case Command.incr:
@@ -163,9 +163,9 @@ export class BinaryParser extends Request {
     this.argLow = buffer.readUInt32BE(extras + 4);
     const exptimeSeconds = buffer.readUInt32BE(extras + 16);
     const creates = exptimeSeconds !== NO_INITIAL_VALUE;
-    if (!creates && !this.#hasCas) return this.complete(command, consumed);
+    if (!creates && !this.#hasCas()) return this.complete(command, consumed);
     const mode = command === Command.incr ? 'I' : 'D';
-    if (creates) this.#beginMeta(this.#hasCas ? 'MDNJC' : 'MDNJ', mode);
+    if (creates) this.#beginMeta(this.#hasCas() ? 'MDNJC' : 'MDNJ', mode);
     else this.#beginMeta('MDC', mode);
     const { meta } = this;
     meta.delta.high = this.argHigh;

@@ -176,7 +176,7 @@ export class Connection {
   /** Returns false and drops the frame if the connection is not up or its buffer is full. */
   send(parts: readonly Buffer[]): boolean {
     if (this.#state !== 'up') return false;
-    const wasAtRest = this.#isAtRest;
+    const wasAtRest = this.#isAtRest();
     this.#isInUse = true;
     if (wasAtRest) this.#keepAliveLater();
     return this.#outbox.send('data', parts);
@@ -321,14 +321,14 @@ export class Connection {
   }
 
   /** Whether nothing waits for this link: no snapshot is being transferred, and no ping is unanswered. */
-  get #isAtRest(): boolean {
+  #isAtRest(): boolean {
     return this.#channel === 'bulk' && !this.#isInUse && this.#silentKeepAlives === 0;
   }
 
   /** The timers of all links go off at the same moments, so that they wake an idle node only once. */
   #keepAliveLater(): void {
     const { clock, limits } = this.#context;
-    const intervalMs = this.#isAtRest ? limits.bulkKeepAliveMs : limits.keepAliveMs;
+    const intervalMs = this.#isAtRest() ? limits.bulkKeepAliveMs : limits.keepAliveMs;
     const waitMs = intervalMs - (clock.monotonicMs() % intervalMs);
     const isShort = waitMs < intervalMs / 2;
     this.#cancelTimer();

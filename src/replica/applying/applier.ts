@@ -56,12 +56,12 @@ export class Applier extends Component<Mutating<'stateMachine'>> implements Pace
     this.#checkpoints = checkpoints;
   }
 
-  get #appliedIndex(): number {
+  #appliedIndex(): number {
     return this.parts.stateMachine.appliedIndex;
   }
 
   applyCommitted(): void {
-    if (this.#restsUntilEndOfTurn || this.#appliedIndex === this.core.log.commitIndex) return;
+    if (this.#restsUntilEndOfTurn || this.#appliedIndex() === this.core.log.commitIndex) return;
     this.#sliceBeganMs = this.parts.clock.monotonicMs();
     this.#restsUntilEndOfTurn = this.#partial === null ? this.#applyNewEntries() : this.#goOnWith(this.#partial);
     if (this.#restsUntilEndOfTurn) this.loop.scheduleTurn();
@@ -82,18 +82,18 @@ export class Applier extends Component<Mutating<'stateMachine'>> implements Pace
    */
   #goOnWith({ entry, own }: PartialEntry): boolean {
     this.#pauseOrFinish(entry, own, this.parts.stateMachine.resume(this));
-    return this.#appliedIndex < this.core.log.commitIndex;
+    return this.#appliedIndex() < this.core.log.commitIndex;
   }
 
   /** Returns whether the time was up before all were applied. */
   #applyNewEntries(): boolean {
     const { log } = this.core;
     this.parts.metrics.beginApplying();
-    while (this.#appliedIndex < log.commitIndex) {
+    while (this.#appliedIndex() < log.commitIndex) {
       const entry = this.#entries.next();
       if (entry === undefined) return false;
       this.#apply(entry);
-      if (this.#partial !== null || (this.#appliedIndex < log.commitIndex && this.isOver())) return true;
+      if (this.#partial !== null || (this.#appliedIndex() < log.commitIndex && this.isOver())) return true;
     }
     return false;
   }
@@ -107,10 +107,10 @@ export class Applier extends Component<Mutating<'stateMachine'>> implements Pace
   }
 
   #apply(entry: Entry): void {
-    if (entry.index !== this.#appliedIndex + 1) {
+    if (entry.index !== this.#appliedIndex() + 1) {
       throw new RaftkvError(
         'INVARIANT_BROKEN',
-        `entry ${entry.index} does not follow the last applied entry ${this.#appliedIndex}`,
+        `entry ${entry.index} does not follow the last applied entry ${this.#appliedIndex()}`,
       );
     }
     const own = this.#proposer.beginApplying(entry);

@@ -137,16 +137,16 @@ export class ReadPath extends Component {
   override deadlineMs(): number {
     const oldest = this.#confirmed[0]?.turns[0] ?? this.#asked?.turns[0] ?? this.#gathered[0];
     if (oldest === undefined) return NEVER;
-    return Math.min(oldest.cameAtMs + this.parts.timing.requestTimeoutMs, this.#againAtMs);
+    return Math.min(oldest.cameAtMs + this.parts.timing.requestTimeoutMs, this.#againAtMs());
   }
 
   /** Without a leader there is nobody to ask. */
-  get #againAtMs(): number {
+  #againAtMs(): number {
     return this.#asked === null || this.core.leader === NO_NODE ? NEVER : this.#asked.againAtMs;
   }
 
   override timePassed(nowMs: number): void {
-    if (this.#asked !== null && nowMs >= this.#againAtMs) this.#ask(this.#asked.turns, nowMs);
+    if (this.#asked !== null && nowMs >= this.#againAtMs()) this.#ask(this.#asked.turns, nowMs);
     this.#failOlderThan(nowMs - this.parts.timing.requestTimeoutMs, 'timeout');
   }
 

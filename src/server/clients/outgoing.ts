@@ -90,14 +90,14 @@ export class Outgoing {
   }
 
   /** Whoever sends a value without a key counts it until it is sent, because many clients may get the same. */
-  get #largeBytes(): number {
+  #largeBytes(): number {
     return this.#large === null || this.#large.key === '' ? 0 : this.#large.value.length;
   }
 
   #setLarge(large: LargeValue | null): void {
-    const countedBytes = this.#largeBytes;
+    const countedBytes = this.#largeBytes();
     this.#large = large;
-    this.#host.memory.addValue(this.#largeBytes - countedBytes);
+    this.#host.memory.addValue(this.#largeBytes() - countedBytes);
     this.#sentBytes = 0;
   }
 
@@ -147,7 +147,7 @@ export class Outgoing {
   heldBytes(): number {
     const large = this.#large;
     if (large === null || this.#host.replica.get(large.key)?.lastingValue === large.value) return this.count();
-    return this.count() + this.#largeBytes;
+    return this.count() + this.#largeBytes();
   }
 
   /** Ends our side, and closes the connection when the client has ended its side, too, or does not do so in time. */

@@ -69,7 +69,7 @@ export class PortMemory {
     this.#valueBytes += bytes;
   }
 
-  get #atMost(): number {
+  #atMost(): number {
     return this.bytes + this.#valueBytes;
   }
 
@@ -88,15 +88,15 @@ export class PortMemory {
 
   /** Makes room, if necessary, at the end of the present callback. */
   relieveSoon(): void {
-    if (this.#atMost > this.#lookAtBytes) this.#relieveAtEnd();
+    if (this.#atMost() > this.#lookAtBytes) this.#relieveAtEnd();
   }
 
   /** Makes room at once. A connection must not call it, because that one may have to make room. */
   relieve(): void {
-    if (this.#atMost <= this.#lookAtBytes) return;
+    if (this.#atMost() <= this.#lookAtBytes) return;
     this.#look();
-    this.#lookAtBytes = Math.max(this.#bytesMax, this.#atMost + this.#bytesMax * LOOK_SHARE);
-    if (this.#atMost > this.#bytesMax) this.#lookAgain();
+    this.#lookAtBytes = Math.max(this.#bytesMax, this.#atMost() + this.#bytesMax * LOOK_SHARE);
+    if (this.#atMost() > this.#bytesMax) this.#lookAgain();
   }
 
   #look(): void {

@@ -113,10 +113,10 @@ class SnapshotFiles implements Snapshots {
   }
 
   get newest(): SnapshotInfo | null {
-    return this.#newestFile?.info ?? null;
+    return this.#newestFile()?.info ?? null;
   }
 
-  get #newestFile(): StoredFile | undefined {
+  #newestFile(): StoredFile | undefined {
     return this.#files.findLast(({ isDamaged }) => !isDamaged);
   }
 
@@ -157,7 +157,7 @@ class SnapshotFiles implements Snapshots {
   }
 
   async load(reader: SnapshotReader): Promise<void> {
-    const stored = this.#newestFile;
+    const stored = this.#newestFile();
     if (stored === undefined) throw new RaftkvError('INVARIANT_BROKEN', 'there is no snapshot to load');
     stored.holds++;
     try {
@@ -190,7 +190,7 @@ class SnapshotFiles implements Snapshots {
 
   async read(index: number, term: number, offset: number, length: number): Promise<SnapshotPiece | null> {
     const stored = this.#find(index, term);
-    if (stored === undefined || (stored.holds === 0 && stored !== this.#newestFile)) return null;
+    if (stored === undefined || (stored.holds === 0 && stored !== this.#newestFile())) return null;
     const { path, byteLength } = stored.info;
     const wanted = Math.max(0, Math.min(length, SNAPSHOT_PIECE_BYTES_MAX, byteLength - offset));
     stored.holds++;
@@ -285,7 +285,7 @@ class SnapshotFiles implements Snapshots {
   }
 
   async #removeOlder(): Promise<void> {
-    const newest = this.#newestFile;
+    const newest = this.#newestFile();
     if (newest === undefined) return;
     for (const stored of [...this.#files]) {
       if (stored === newest || stored.holds > 0) continue;
@@ -303,7 +303,7 @@ class SnapshotFiles implements Snapshots {
   #releaseHold(stored: StoredFile): void {
     stored.holds--;
     // The file may have been found to be damaged in the meantime.
-    if (stored.holds > 0 || !this.#files.includes(stored) || stored === this.#newestFile) return;
+    if (stored.holds > 0 || !this.#files.includes(stored) || stored === this.#newestFile()) return;
     this.#inTurn(() => this.#removeOlder()).catch((error: unknown) => {
       // The file stays in the list, so the next snapshot tries to remove it again and reports a further failure.
       this.#options.logger.error({ path: stored.info.path, err: error }, 'cannot remove an old snapshot');
