@@ -1,9 +1,9 @@
 import type { KeyTable } from './key-table.ts';
-import { NOWHERE, type RecordMemory } from './record-memory.ts';
+import type { RecordMemory } from './record-memory.ts';
 import { RECORD_HEADER_BYTES } from './segment.ts';
 
 /** So many keys are looked up together. With twice as many it is no faster. */
-export const PREFETCHED_MAX = 32;
+export const PREFETCHED_MAX = 128;
 
 /**
  * Reads the records of the next commands, so that they are in the cache of the processor when
@@ -18,7 +18,12 @@ export class Prefetcher {
   sum = 0;
   readonly #hashes = new Uint32Array(PREFETCHED_MAX);
   readonly #sizes = new Uint32Array(PREFETCHED_MAX);
+  readonly #locations = new Uint32Array(PREFETCHED_MAX);
   #count = 0;
+
+  get isFull(): boolean {
+    return this.#count === PREFETCHED_MAX;
+  }
 
   /** The hash of the key that was added at `position` before the last `run`. */
   hashAt(position: number): number {
@@ -36,12 +41,15 @@ export class Prefetcher {
   }
 
   run(table: KeyTable, memory: RecordMemory): void {
+    const hashes = this.#hashes;
+    const locations = this.#locations;
+    const count = this.#count;
     let sum = 0;
-    for (let i = 0; i < this.#count; i++) sum ^= table.touch(this.#hashes[i] as number);
-    for (let i = 0; i < this.#count; i++) {
-      const location = table.guess(this.#hashes[i] as number);
-      if (location !== NOWHERE) sum ^= memory.touch(location, this.#sizes[i] as number);
-    }
+    // The shorter a loop, the more of its reads the processor has under way.
+    for (let i = 0; i < count; i++) sum ^= table.touch(hashes[i] as number);
+    for (let i = 0; i < count; i++) locations[i] = table.guess(hashes[i] as number);
+    for (let i = 0; i < count; i++) sum ^= memory.touchFirst(locations[i] as number);
+    for (let i = 0; i < count; i++) sum ^= memory.touch(locations[i] as number, this.#sizes[i] as number);
     this.sum = sum;
     this.#count = 0;
   }

@@ -65,13 +65,19 @@ export class RecordMemory {
     return this.#segments[location >>> NUMBER_SHIFT] as Segment;
   }
 
-  /** Reads one word in each cache line of the first `bytes` of a record; see `Prefetcher`. */
+  /** Reads the first word of a record, if there is one; see `Prefetcher`. */
+  touchFirst(location: Location): number {
+    return location === NOWHERE ? 0 : (this.segmentOf(location).words[placeOf(location) >>> 2] as number);
+  }
+
+  /** Reads one word in each further cache line of its first `bytes`. */
   touch(location: Location, bytes: number): number {
+    if (location === NOWHERE) return 0;
     const { words } = this.segmentOf(location);
     const start = placeOf(location) >>> 2;
     const end = Math.min(start + (bytes >>> 2), words.length);
     let sum = 0;
-    for (let at = start; at < end; at += CACHE_LINE_WORDS) sum ^= words[at] as number;
+    for (let at = start + CACHE_LINE_WORDS; at < end; at += CACHE_LINE_WORDS) sum ^= words[at] as number;
     return sum;
   }
 

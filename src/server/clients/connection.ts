@@ -115,6 +115,11 @@ export class Connection implements AnswerContext, Holder {
     return this.#requests.length > 0 ? 'conn_io_pending' : 'conn_read';
   }
 
+  /** The key that its next reply shows; empty if that is none, or several. */
+  get nextKey(): string {
+    return this.#requests.head?.key ?? '';
+  }
+
   /** What has come is answered, and then the connection is closed. Thousands may end at once. */
   readonly #endInput = (): void => {
     this.#inputOver = true;
