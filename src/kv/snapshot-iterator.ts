@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import { copyBytes } from '../base/bytes.ts';
+import { copyOutOf, recentView } from '../base/bytes.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { writeUint64 } from '../base/uint64.ts';
 import { checkLevel, FIRST_LEVEL } from '../base/versions.ts';
@@ -169,7 +169,7 @@ export class SnapshotIterator {
    * Fills the chunk with the rest of the last value, then unfinished commands and items. Returns where the chunk ends.
    */
   #fill(chunk: Buffer): number {
-    const view = new DataView(chunk.buffer, chunk.byteOffset, chunk.length);
+    const view = recentView(chunk);
     const iterator = this.#iterator;
     let at = this.#writeValue(chunk, this.#rest, CHECKSUM_BYTES);
     while (at + ITEM_ROOM_BYTES <= chunk.length) {
@@ -198,10 +198,10 @@ export class SnapshotIterator {
     const { segment, keyAt, valueAt, valueLength, longValue } = item;
     const isWhole = longValue === null && at + valueAt - keyAt + valueLength <= chunk.length;
     const end = isWhole ? valueAt + valueLength : valueAt;
-    copyBytes(segment.bytes, keyAt, end, chunk, at);
+    copyOutOf(segment, keyAt, end, chunk, at);
     const keyEnd = at + end - keyAt;
     // The rest may be written after the item has changed.
-    return isWhole ? keyEnd : this.#writeValue(chunk, longValue?.share() ?? Buffer.from(item.bytes), keyEnd);
+    return isWhole ? keyEnd : this.#writeValue(chunk, longValue?.bytes ?? Buffer.from(item.bytes), keyEnd);
   }
 
   /** Writes as much of the value as fits and keeps the rest for the next chunk. Returns where the written part ends. */

@@ -103,7 +103,7 @@ export class StateDigest {
     const { segment, valueAt, valueLength, longValue } = item;
     beginItem(this.#digest, item);
     if (longValue !== null) {
-      this.#beginPart(longValue.share());
+      this.#beginPart(longValue.bytes);
       return 0;
     }
     this.#digest.bytes(segment.bytes, valueAt, valueAt + valueLength).end();

@@ -1,15 +1,32 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { copyBytes } from '../../src/base/bytes.ts';
+import { copyBytes, copyInto, copyOutOf, recentView, viewOf } from '../../src/base/bytes.ts';
 
-it('copies short and long ranges between views as Buffer.copy does, and nothing else', () => {
+const viewed = (bytes: Buffer) => ({ bytes, view: viewOf(bytes) });
+
+it.each<[name: string, copy: (source: Buffer, start: number, end: number, target: Buffer, at: number) => void]>([
+  ['copyBytes', copyBytes],
+  ['copyInto', (source, start, end, target, at) => copyInto(source, start, end, viewed(target), at)],
+  ['copyOutOf', (source, start, end, target, at) => copyOutOf(viewed(source), start, end, target, at)],
+])('%s copies ranges of each length between views as Buffer.copy does, and nothing else', (_, copy) => {
+  const all = Buffer.from(Array.from({ length: 600 }, (_, i) => i % 251));
   fc.assert(
-    fc.property(fc.nat(20), fc.nat(20), fc.nat(200), fc.nat(20), (viewAt, start, length, at) => {
-      const source = Buffer.from(Array.from({ length: 256 }, (_, i) => i)).subarray(viewAt);
-      const [target, expected] = [Buffer.alloc(256, 'x'), Buffer.alloc(256, 'x')];
-      copyBytes(source, start, start + length, target.subarray(viewAt), at);
-      source.copy(expected.subarray(viewAt), at, start, start + length);
-      expect(target).toEqual(expected);
+    fc.property(fc.nat(20), fc.nat(20), fc.nat(20), (viewAt, start, at) => {
+      for (let length = 0; length <= 520; length++) {
+        const source = all.subarray(viewAt, viewAt + start + length);
+        const [target, expected] = [Buffer.alloc(600, 255), Buffer.alloc(600, 255)];
+        copy(source, start, start + length, target.subarray(viewAt), at);
+        source.copy(expected, viewAt + at, start);
+        if (!target.equals(expected)) expect.fail(`${length} bytes`);
+      }
     }),
+    { numRuns: 20 },
   );
+});
+
+it('makes one view for a buffer that is used again and again, and another for another part of its memory', () => {
+  const bytes = Buffer.from([1, 2, 3]);
+  expect(recentView(bytes)).toBe(recentView(bytes));
+  const view = recentView(bytes.subarray(1));
+  expect([view.byteLength, view.getUint8(0)]).toEqual([2, 2]);
 });

@@ -179,6 +179,22 @@ describe('a snapshot iterator', () => {
     expect(portrait(load(drain(driver.machine.beginSnapshot())))).toEqual(portrait(driver.machine));
   });
 
+  it('leaves the memory of long values that it has read to their next values, unless a reply has them', () => {
+    const keys = ['read', 'touched', 'in a reply'];
+    const driver = new Driver();
+    const { store } = driver.machine;
+    // The item that is read last stays lent.
+    driver.runAll([...keys.map((key) => set(key, 'o'.repeat(20_000))), set('last', '')]);
+    const inReply = driver.machine.get('in a reply')?.lastingValue;
+    const iterator = driver.machine.beginSnapshot();
+    driver.run({ op: Op.touch, key: 'touched', exptime: 100 });
+    drain(iterator);
+    const before = keys.map((key) => store.get(key)?.bytes.buffer);
+    driver.runAll(keys.map((key) => set(key, 'n'.repeat(20_000))));
+    expect(keys.map((key, i) => store.get(key)?.bytes.buffer === before[i])).toEqual([true, true, false]);
+    expect(String(inReply)).toBe('o'.repeat(20_000));
+  });
+
   it('looks at a bounded number of items in a slice, though most were taken before', () => {
     const driver = filled(20_000);
     const asItWas = portrait(driver.machine);

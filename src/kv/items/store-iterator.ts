@@ -1,4 +1,5 @@
 import { RaftkvError } from '../../base/errors.ts';
+import type { LongValue } from '../records/long-value.ts';
 import type { Walk } from '../records/record-memory.ts';
 import { DEAD, Segment, Word } from '../records/segment.ts';
 import { ItemInPlace, type StoredItem } from './stored-item.ts';
@@ -27,6 +28,8 @@ export class StoreIterator {
   #keptAt = 0;
   /** A piece of memory whose items were all returned, for the next ones. */
   #spare: Segment | null = null;
+  /** The long value of the item that was returned last. */
+  #lent: LongValue | null = null;
   /** The number of items that the iterator has not returned yet, and the bytes of their keys and values. */
   itemsLeft: number;
   bytesLeft: number;
@@ -50,17 +53,20 @@ export class StoreIterator {
       last.longValues.length = 0;
       this.#kept.push(last);
     }
-    segment.longValue(at)?.share();
+    segment.longValue(at)?.lend();
     last.copy(segment, at, size);
     last.end += size;
   }
 
   /**
    * Looks at one item. Returns it if it belongs to the snapshot and was not returned before, otherwise null. The caller
-   * must use it before the store changes. Kept items are returned first, so that their memory is freed soon.
+   * must use it before the store changes; only its long value lasts until the next step. Kept items are returned first,
+   * so that their memory is freed soon.
    * @throws RaftkvError INVARIANT_BROKEN if the number or size of the items is less than when the snapshot began
    */
   step(): StoredItem | null {
+    this.#lent?.giveBack();
+    this.#lent = null;
     const [kept] = this.#kept;
     if (kept !== undefined) return this.#given(this.#nextKept(kept));
     const walk = this.#walks.at(-1);
@@ -74,6 +80,7 @@ export class StoreIterator {
     if ((segment.word(at, Word.lengths) & DEAD) !== 0 || segment.word(at, Word.snapshotNumber) === this.#number)
       return null;
     segment.setWord(at, Word.snapshotNumber, this.#number);
+    segment.longValue(at)?.lend();
     return this.#given(new ItemInPlace(segment, at));
   }
 
@@ -97,6 +104,7 @@ export class StoreIterator {
   }
 
   #given(item: StoredItem): StoredItem {
+    this.#lent = item.longValue;
     this.itemsLeft--;
     this.bytesLeft -= item.keyLength + item.valueLength;
     if (this.itemsLeft === 0) {

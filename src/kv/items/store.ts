@@ -1,4 +1,4 @@
-import { copyBytes } from '../../base/bytes.ts';
+import { copyBytes, copyInto } from '../../base/bytes.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { type BatchHeader, KEY_BYTES_MAX } from '../operations/batch.ts';
 import type { Cas } from '../operations/operations.ts';
@@ -129,12 +129,13 @@ export class Store {
     this.#prefetcher.add(hashOf(this.#secret, bytes, start, end), end - start + valueBytes);
   }
 
-  /** A `get` of this key follows after the next call of `prefetch`. */
+  /** A `get` of this key follows after the next call of `prefetch`. Any number of them may be expected. */
   expectGet(key: string): void {
+    if (this.#prefetcher.isFull) this.prefetch();
     this.expect(this.#bytesOf(key), 0, key.length, READ_VALUE_BYTES);
   }
 
-  /** Makes the expected commands faster. At most `PREFETCHED_MAX` may be expected. */
+  /** Makes the expected commands faster. At most `PREFETCHED_MAX` writes may be expected. */
   prefetch(): void {
     this.#prefetcher.run(this.#table, this.#memory);
   }
@@ -364,7 +365,7 @@ export class Store {
     segment.setWord(at, Word.valueLength, value.length);
     // Without tokens.
     segment.setWord(at, Word.lengths, isLong ? keyLength | LONG : keyLength);
-    if (!isLong) copyBytes(bytes, start, end, segment.bytes, item.valueAt);
+    if (!isLong) copyInto(bytes, start, end, segment, item.valueAt);
     item.flags = flags;
     item.cas = cas;
     item.accessedAtSeconds = -Math.trunc(nowMs / 1000);

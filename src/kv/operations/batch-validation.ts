@@ -1,4 +1,4 @@
-import { readUint32 } from '../../base/uint64.ts';
+import { recentView } from '../../base/bytes.ts';
 import { FIRST_LEVEL } from '../../base/versions.ts';
 import {
   BATCH_HEADER_BYTES,
@@ -10,7 +10,6 @@ import {
   readBatchHeader,
   SESSION_BLOCK_BYTES,
 } from './batch.ts';
-import { readDouble } from './command-reader.ts';
 import { faultOfMetaBlock, META_BLOCK_BYTES } from './meta.ts';
 import { Op, opTraits, traitsOfNumber } from './operations.ts';
 
@@ -49,11 +48,12 @@ function validateCommands(
   isInTransaction: boolean,
   offset: number,
 ): number {
+  const view = recentView(bytes);
   let level = FIRST_LEVEL;
   let at = start;
   for (let left = count; left > 0; left--) {
     if (at + COMMAND_HEADER_BYTES > end) throw invalidBatch('ends within a command', offset);
-    const head = readUint32(bytes, at);
+    const head = view.getUint32(at, true);
     const op = head & 0xff;
     const keyLength = head >>> 8;
     const isInSession = op === Op.inSession;
@@ -65,16 +65,16 @@ function validateCommands(
     // `keyLength` includes the 16 reserved bits, so this also refuses a command in which they are not zero.
     if (keyLength > KEY_BYTES_MAX) throw invalidBatch('has a key that is too long', offset);
     if (keyLength === 0 && traits.hasKey) throw invalidBatch('has a command without a key', offset);
-    if (!Number.isInteger(readDouble(bytes, at + 8)))
+    if (!Number.isInteger(view.getFloat64(at + 8, true)))
       throw invalidBatch('has an exptime that is not whole seconds', offset);
     const valueAt = at + COMMAND_HEADER_BYTES + (isInSession ? SESSION_BLOCK_BYTES : 0) + keyLength;
-    const valueLength = readUint32(bytes, at + 16);
+    const valueLength = view.getUint32(at + 16, true);
     if (
       applied === Op.part &&
-      readUint32(bytes, at + 24) + valueLength > Math.min(readUint32(bytes, at + 20), COMMAND_BYTES_MAX)
+      view.getUint32(at + 24, true) + valueLength > Math.min(view.getUint32(at + 20, true), COMMAND_BYTES_MAX)
     )
       throw invalidBatch('has a part that is not within its command', offset);
-    const innerCount = applied === Op.transaction ? readUint32(bytes, at + 24) : 0;
+    const innerCount = applied === Op.transaction ? view.getUint32(at + 24, true) : 0;
     if (traits.hasBlock) validateMetaBlock(bytes, valueAt, valueLength, offset);
     level = Math.max(level, traits.level, isInSession ? opTraits(op).level : FIRST_LEVEL);
     at = valueAt + valueLength;

@@ -1,4 +1,5 @@
-import { readUint32, readUint64 } from '../../base/uint64.ts';
+import { recentView } from '../../base/bytes.ts';
+import { readUint64 } from '../../base/uint64.ts';
 import { COMMAND_HEADER_BYTES, SESSION_BLOCK_BYTES } from './batch.ts';
 import { casOf } from './meta.ts';
 import { type AppliedOp, type Cas, Op } from './operations.ts';
@@ -22,14 +23,15 @@ export class CommandReader {
 
   /** Reads the command at `offset` and returns the offset of the next. */
   read(bytes: Buffer, offset: number): number {
-    const head = readUint32(bytes, offset);
+    const view = recentView(bytes);
+    const head = view.getUint32(offset, true);
     const keyLength = (head >>> 8) & 0xff;
     this.op = (head & 0xff) as AppliedOp;
-    this.flags = readUint32(bytes, offset + 4);
-    this.exptimeSeconds = readDouble(bytes, offset + 8);
-    this.valueLength = readUint32(bytes, offset + 16);
-    this.argHigh = readUint32(bytes, offset + 20);
-    this.argLow = readUint32(bytes, offset + 24);
+    this.flags = view.getUint32(offset + 4, true);
+    this.exptimeSeconds = view.getFloat64(offset + 8, true);
+    this.valueLength = view.getUint32(offset + 16, true);
+    this.argHigh = view.getUint32(offset + 20, true);
+    this.argLow = view.getUint32(offset + 24, true);
     this.keyStart = offset + COMMAND_HEADER_BYTES;
     this.sessionId = 0;
     if ((head & 0xff) === Op.inSession) this.#readPlace(bytes, this.keyStart);
@@ -61,10 +63,4 @@ export class CommandReader {
   cas(): Cas {
     return casOf(this.argHigh, this.argLow);
   }
-}
-
-/** Returns 0, which most commands have as their exptime, without `readDoubleLE`; see `readUint32`. */
-export function readDouble(bytes: Buffer, offset: number): number {
-  const isZero = readUint32(bytes, offset) === 0 && readUint32(bytes, offset + 4) === 0;
-  return isZero ? 0 : bytes.readDoubleLE(offset);
 }

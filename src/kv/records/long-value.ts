@@ -1,8 +1,8 @@
 /** Memory for one long value. */
 interface Memory {
   readonly bytes: Buffer;
-  /** A snapshot, a digest or a reply reads the value in slices, so its bytes must not change. */
-  isShared: boolean;
+  /** How many snapshots, digests and replies read the value in slices. Until none does, its bytes must not change. */
+  readers: number;
 }
 
 /**
@@ -21,7 +21,7 @@ const UNUSED_PART_MAX = 0.25;
 export class LongValue {
   readonly #memory: Memory;
   readonly #start: number;
-  /** Valid until the next command, unless `share` was called. */
+  /** Valid until the next command, unless `share` or `lend` was called. */
   readonly bytes: Buffer;
 
   private constructor(memory: Memory, start: number, end: number) {
@@ -32,15 +32,15 @@ export class LongValue {
 
   /** Makes a value of `bytes`, which must not change any more. */
   static of(bytes: Buffer): LongValue {
-    return new LongValue({ bytes, isShared: false }, 0, bytes.length);
+    return new LongValue({ bytes, readers: 0 }, 0, bytes.length);
   }
 
   /** Copies the bytes from `start` to `end`, into the memory of the value before if that is possible. */
   static copyOf(source: Buffer, start: number, end: number, before: LongValue | null): LongValue {
     const length = end - start;
-    const free = before === null || before.#memory.isShared ? null : before.#memory;
+    const free = before === null || before.#memory.readers > 0 ? null : before.#memory;
     const fits = free !== null && length <= free.bytes.length && length >= (1 - UNUSED_PART_MAX) * free.bytes.length;
-    const memory = fits ? free : { bytes: Buffer.allocUnsafeSlow(length), isShared: false };
+    const memory = fits ? free : { bytes: Buffer.allocUnsafeSlow(length), readers: 0 };
     source.copy(memory.bytes, 0, start, end);
     return new LongValue(memory, 0, length);
   }
@@ -52,7 +52,7 @@ export class LongValue {
     const bytes = Buffer.allocUnsafeSlow(length + 2 * room);
     value.copy(bytes, isPrepend ? room + end - start : room);
     source.copy(bytes, isPrepend ? room : room + value.length, start, end);
-    return new LongValue({ bytes, isShared: false }, room, room + length);
+    return new LongValue({ bytes, readers: 0 }, room, room + length);
   }
 
   /**
@@ -70,7 +70,16 @@ export class LongValue {
 
   /** Returns the bytes, which stay as they are from now on. */
   share(): Buffer {
-    this.#memory.isShared = true;
+    this.#memory.readers = Number.POSITIVE_INFINITY;
     return this.bytes;
+  }
+
+  /** The bytes stay as they are until `giveBack` was called as often as this. */
+  lend(): void {
+    this.#memory.readers++;
+  }
+
+  giveBack(): void {
+    this.#memory.readers--;
   }
 }

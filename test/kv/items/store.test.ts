@@ -57,7 +57,7 @@ describe('the store', () => {
 
   it('copies a value, short or long, to where it is wanted', () => {
     const writer = new StoreWriter();
-    for (const value of ['', 'short \xff', 'long \xff'.repeat(10_000)]) {
+    for (const value of ['', 'short \xff', 'medium \xff'.repeat(25), 'long \xff'.repeat(10_000)]) {
       writer.set('key', value);
       const target = Buffer.alloc(value.length + 2, '-');
       writer.store.get('key')?.copyValue(target, 1);
