@@ -50,6 +50,8 @@ export interface Replica {
   /** False while too much waits to be applied: stop reading sockets until `onceAccepting` calls back. */
   accepting(): boolean;
   onceAccepting(callback: () => void): void;
+  /** To be called for each accepted connection. It only saves time. */
+  clientConnected(): void;
   /** For all that takes long on this node. */
   readonly longWork: LongWork;
   status(): ReplicaStatus;

@@ -68,6 +68,10 @@ export class CheckedReads implements Replica {
     this.#replica.onceAccepting(callback);
   }
 
+  clientConnected(): void {
+    this.#replica.clientConnected();
+  }
+
   status(): ReplicaStatus {
     return this.#replica.status();
   }

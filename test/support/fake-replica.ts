@@ -42,6 +42,7 @@ export class FakeReplica implements Replica {
   /** Every proposal so far, as `set key`. Kept only where a test asks for it. */
   proposals: string[] | null = null;
   reads = 0;
+  connections = 0;
   /** Changes with a restore. */
   clusterId = '0123456789abcdef0123456789abcdef';
   hold = false;
@@ -101,6 +102,10 @@ export class FakeReplica implements Replica {
 
   accepting(): boolean {
     return this.#accepting;
+  }
+
+  clientConnected(): void {
+    this.connections++;
   }
 
   onceAccepting(callback: () => void): void {

@@ -100,6 +100,10 @@ export class NodeReplica implements Replica {
     this.#components.writes.propose(command, completion);
   }
 
+  clientConnected(): void {
+    this.#components.writes.clientConnected();
+  }
+
   read(completion: ReadCompletion): void {
     this.#components.reads.read(completion);
   }

@@ -7,6 +7,9 @@ import type { WriteCompletion } from '../replica.ts';
 import { OwnBatch } from './own-batch.ts';
 import { SessionQueue } from './session-queue.ts';
 
+/** So long a batch stays open while a client connects in each turn: time for about sixteen of them. */
+export const CONNECTING_MS_MAX = 2;
+
 /**
  * Gathers the writes of this node's clients in batches, fails those that take too long, and pushes back if too many
  * wait.
@@ -21,6 +24,10 @@ export class WritePath extends Component {
   /** The open batch: its commands, and one completion for each. */
   readonly #builder = new BatchBuilder(ENTRY_HEADER_BYTES);
   #completions: WriteCompletion[] = [];
+  /** The end of the turn in which it was begun; `NEVER` before that. */
+  #openSinceMs = NEVER;
+  /** A client has connected in this turn. */
+  #hasConnected = false;
   /** Writes that were refused in this turn. They are told at its end, because `propose` must not call back. */
   readonly #refused: WriteCompletion[] = [];
   readonly #waitingForRoom: (() => void)[] = [];
@@ -39,10 +46,28 @@ export class WritePath extends Component {
     this.#completions.push(completion);
   }
 
-  /** Makes a batch of the writes of this turn. */
+  /**
+   * Node.js accepts one client in a turn, so more may be waiting, each with a write (docs/why/speed.md, "Clients that
+   * connect together share a batch").
+   */
+  clientConnected(): void {
+    this.#hasConnected = true;
+    this.loop.scheduleTurn();
+  }
+
+  /** Makes a batch of the writes of this turn, unless a client has connected in it. */
   closeTurn(nowMs: number): void {
+    this.#tellRefused();
+    const hasConnected = this.#hasConnected;
+    this.#hasConnected = false;
+    if (this.#builder.count === 0) return;
+    this.#openSinceMs = Math.min(this.#openSinceMs, nowMs);
+    if (hasConnected && nowMs - this.#openSinceMs < CONNECTING_MS_MAX) this.loop.scheduleTurn();
+    else this.#closeBatch(nowMs);
+  }
+
+  #tellRefused(): void {
     if (this.#refused.length > 0) for (const completion of this.#refused.splice(0)) completion.writeFailed('diskFull');
-    this.#closeBatch(nowMs);
   }
 
   #closeBatch(nowMs: number): void {
@@ -50,7 +75,8 @@ export class WritePath extends Component {
     const { nodeId, limits } = this.parts;
     // It gets its session and its sequence when it is sent.
     const bytes = this.#builder.seal(nodeId, 0, 0, limits.itemBytesMax, limits.storeBytesMax);
-    this.batches.add(new OwnBatch(bytes, nowMs, this.#completions));
+    this.batches.add(new OwnBatch(bytes, Math.min(this.#openSinceMs, nowMs), this.#completions));
+    this.#openSinceMs = NEVER;
     this.#completions = [];
   }
 
@@ -81,7 +107,8 @@ export class WritePath extends Component {
   }
 
   override replicaEnded(failure: Failure): void {
-    this.closeTurn(0);
+    this.#tellRefused();
+    this.#closeBatch(0);
     this.batches.failAll(failure);
     for (const goOn of this.#waitingForRoom.splice(0)) goOn();
   }

@@ -157,6 +157,7 @@ function accept(socket: Socket, host: ConnectionHost<Connection>, dialect: Diale
   }
   clients.add(new Connection(socket, host, dialect));
   host.longWork.accepted();
+  host.replica.clientConnected();
 }
 
 function refuse(socket: Socket, { tooMany }: Dialect): void {

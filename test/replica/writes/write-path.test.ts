@@ -5,7 +5,7 @@ import { Op } from '../../../src/kv/operations/operations.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
 import type { ReplicaLimits } from '../../../src/replica/limits.ts';
-import { WritePath } from '../../../src/replica/writes/write-path.ts';
+import { CONNECTING_MS_MAX, WritePath } from '../../../src/replica/writes/write-path.ts';
 import { sampleOf } from '../../support/sweep.ts';
 import { commandOf } from '../../support/write-command.ts';
 import { Cluster, ELECTION_MS, FRAME_KIND } from '../cluster.ts';
@@ -17,10 +17,11 @@ const SELF = 3;
 describe('the writes of a node', () => {
   let core: Core;
   let writes: WritePath;
+  let turnsScheduled = 0;
 
   function start(limits: Partial<ReplicaLimits> = {}): void {
     core = coreOf(SELF);
-    writes = new WritePath(partsOf({ nodeId: SELF, limits }), loopOf(core));
+    writes = new WritePath(partsOf({ nodeId: SELF, limits }), loopOf(core, { scheduleTurn: () => turnsScheduled++ }));
     writes.batches.adopt({ sessionId: 8, incarnation: 1, lastSequence: 0 }, true, 0);
   }
 
@@ -62,6 +63,44 @@ describe('the writes of a node', () => {
       { ...common, level: FIRST_LEVEL, count: 1 },
     ]);
     expect([writes.batches.length, writes.deadlineMs()]).toEqual([2, 5 + TIMING.requestTimeoutMs]);
+  });
+
+  it('share a batch while a client connects in each turn, and its time counts from the first of them', () => {
+    for (const nowMs of [5, 5.1, 5.2]) {
+      writes.clientConnected();
+      add();
+      turnsScheduled = 0;
+      writes.closeTurn(nowMs);
+      expect([writes.batches.length, turnsScheduled]).toEqual([0, 1]);
+    }
+    writes.closeTurn(5.3);
+    expect([writes.batches.length, writes.batches.pendingCommands]).toEqual([1, 3]);
+    expect(writes.deadlineMs()).toBe(5 + TIMING.requestTimeoutMs);
+  });
+
+  it('wait only for a short time, however many clients connect', () => {
+    const lengths = [0, 0.5, 1, 1.25, 2, 2.25].map((share) => {
+      writes.clientConnected();
+      addBatch(share * CONNECTING_MS_MAX);
+      return writes.batches.length;
+    });
+    expect(lengths).toEqual([0, 0, 1, 1, 1, 2]);
+  });
+
+  it('do not wait if their client has connected in an earlier turn', () => {
+    turnsScheduled = 0;
+    writes.clientConnected();
+    expect(turnsScheduled).toBe(1);
+    writes.closeTurn(0);
+    addBatch(0);
+    expect(writes.batches.length).toBe(1);
+  });
+
+  it('fail with the replica, also in a turn in which a client has connected', () => {
+    writes.clientConnected();
+    const request = add();
+    writes.replicaEnded('stopping');
+    expect(request.outcomes).toEqual(['failed: stopping']);
   });
 
   it('make no batch of a turn without any', () => {

@@ -22,6 +22,15 @@ describe('the client port', () => {
     expect(output.match(/\[pass\]/g)?.length, output).toBe(27);
   });
 
+  it('tells the replica of each client that connects', async () => {
+    const { port, replica } = await serveStore();
+    for (const client of [await newClient(port), await newClient(port)]) {
+      client.send('version\r\n');
+      await client.reply('\r\n');
+    }
+    expect(replica.connections).toBe(2);
+  });
+
   it('serves on, whatever bytes others send it', async () => {
     const { port, server } = await serveStore({ lingerMsMax: 20 });
     const healthy = await newClient(port);
