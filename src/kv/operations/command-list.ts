@@ -1,4 +1,4 @@
-import { copyBytes, copyInto, viewOf } from '../../base/bytes.ts';
+import { copyBytes, viewOf } from '../../base/bytes.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { writeUint64 } from '../../base/uint64.ts';
 import { COMMAND_HEADER_BYTES, KEY_BYTES_MAX, SESSION_BLOCK_BYTES } from './batch.ts';
@@ -21,10 +21,10 @@ export function fitsTransaction(commands: CommandList, write: WriteCommand, item
 export class CommandList {
   /** The commands are in it from `headroomBytes` to `length`. */
   bytes: Buffer;
-  view: DataView;
   length: number;
   count = 0;
   readonly #headroomBytes: number;
+  #view: DataView;
 
   /**
    * @param headroomBytes the number of bytes that stay free before the commands
@@ -34,7 +34,7 @@ export class CommandList {
     this.#headroomBytes = headroomBytes;
     this.length = headroomBytes;
     this.bytes = Buffer.allocUnsafeSlow(headroomBytes + roomBytes);
-    this.view = viewOf(this.bytes);
+    this.#view = viewOf(this.bytes);
   }
 
   /**
@@ -52,7 +52,7 @@ export class CommandList {
     const keyAt = start + COMMAND_HEADER_BYTES + (session === null ? 0 : SESSION_BLOCK_BYTES);
     const end = keyAt + keyLength + valueLength;
     if (end > this.bytes.length) this.#grow(end);
-    const { view } = this;
+    const view = this.#view;
     view.setUint32(start, (session === null ? command.op : Op.inSession) | (keyLength << 8), true);
     if (session !== null) this.#addPlace(start + COMMAND_HEADER_BYTES, session, command.op);
     view.setUint32(start + 4, command.flags, true);
@@ -61,7 +61,7 @@ export class CommandList {
     view.setUint32(start + 20, command.argHigh, true);
     view.setUint32(start + 24, command.argLow, true);
     copyBytes(source, keyStart, keyEnd, this.bytes, keyAt);
-    copyInto(source, valueStart, valueEnd, this, keyAt + keyLength);
+    copyBytes(source, valueStart, valueEnd, this.bytes, keyAt + keyLength);
     this.length = end;
     this.count++;
   }
@@ -88,6 +88,6 @@ export class CommandList {
   /** Goes on in other memory, which has the same commands. */
   protected use(bytes: Buffer): void {
     this.bytes = bytes;
-    this.view = viewOf(bytes);
+    this.#view = viewOf(bytes);
   }
 }
