@@ -17,10 +17,10 @@ const DESCRIPTORS_BESIDE_CLIENTS = 256;
 const CLIENTS_SHARE_MIN = 1 / 8;
 
 /**
- * Between two full garbage collections the heap may grow by this part
- * of what was alive. V8 itself goes as far if it finds that worthwhile.
+ * Between two full garbage collections the heap may grow by this part of what was alive, which is 10 MiB and more. That
+ * must be more than the 32 MiB of young buffers that V8 lets gather: otherwise these alone bring full collections.
  */
-const HEAP_GROWTH_PERCENT = 300;
+const HEAP_GROWTH_PERCENT = 400;
 
 /**
  * Makes full garbage collections rare (docs/why/speed.md, "Full garbage collections are rare"). V8 sets their pace by
