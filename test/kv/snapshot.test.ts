@@ -195,6 +195,75 @@ describe('a snapshot iterator', () => {
     expect(String(inReply)).toBe('o'.repeat(20_000));
   });
 
+  it('passes the memory of replaced long values on, so that writes beside it need little new memory', () => {
+    const keys = Array.from({ length: 50 }, (_, i) => `key ${i}`);
+    const driver = new Driver();
+    const memories = new Set<unknown>();
+    const write = (key: string, byte: string) => {
+      driver.run(set(key, byte.repeat(20_000)));
+      memories.add(driver.machine.store.get(key)?.bytes.buffer);
+    };
+    for (const key of keys) write(key, 'o');
+    const asItWas = portrait(driver.machine);
+    const iterator = driver.machine.beginSnapshot();
+    const chunks: Buffer[] = [];
+    // The snapshot comes to these keys last.
+    for (const key of keys.toReversed()) {
+      write(key, 'n');
+      const chunk = iterator.next(30_000);
+      if (chunk !== null) chunks.push(Buffer.from(chunk));
+    }
+    expect(portrait(load([...chunks, ...drain(iterator)]))).toEqual(asItWas);
+    expect(memories.size).toBeLessThan(keys.length + 8);
+  });
+
+  it('never shares memory between long values, whatever is written, joined, touched or read beside it', () => {
+    const KEYS = ['a', 'b', 'c', 'd', 'e'];
+    const action = fc.tuple(
+      fc.constantFrom<Op | 'reply' | 'chunk'>(
+        Op.set,
+        Op.set,
+        Op.set,
+        Op.append,
+        Op.touch,
+        Op.delete,
+        'reply',
+        'chunk',
+        'chunk',
+      ),
+      fc.constantFrom(...KEYS),
+    );
+    fc.assert(
+      fc.property(fc.array(action, { minLength: 60, maxLength: 80 }), (actions) => {
+        const [driver, undisturbed] = [new Driver(), new Driver()];
+        const run = (command: Command) => [driver, undisturbed].map((each) => each.run(command));
+        for (const key of KEYS) run(set(key, key.repeat(17_000)));
+        const begin = () => ({ asItWas: portrait(driver.machine), iterator: driver.machine.beginSnapshot() });
+        let snapshot = begin();
+        const chunks: Buffer[] = [];
+        const replies: [lasting: unknown, text: string][] = [];
+        for (const [i, [op, key]] of actions.entries()) {
+          if (op === 'reply') {
+            const item = driver.machine.get(key);
+            if (item !== undefined) replies.push([item.lastingValue, item.value]);
+          } else if (op !== 'chunk') {
+            run({ op, key, value: op === Op.set ? `${i} `.padEnd(17_000, `${i}`) : `${i}`, exptime: 1000 });
+          } else {
+            const chunk = snapshot.iterator.next(25_000);
+            if (chunk !== null) chunks.push(Buffer.from(chunk));
+            else {
+              expect(portrait(load(chunks.splice(0)))).toEqual(snapshot.asItWas);
+              snapshot = begin();
+            }
+          }
+        }
+        expect(portrait(driver.machine)).toEqual(portrait(undisturbed.machine));
+        expect(replies.every(([lasting, text]) => String(lasting) === text)).toBe(true);
+      }),
+      { numRuns: 40, endOnFailure: true },
+    );
+  });
+
   it('looks at a bounded number of items in a slice, though most were taken before', () => {
     const driver = filled(20_000);
     const asItWas = portrait(driver.machine);

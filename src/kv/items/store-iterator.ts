@@ -30,6 +30,8 @@ export class StoreIterator {
   #spare: Segment | null = null;
   /** The long value of the item that was returned last. */
   #lent: LongValue | null = null;
+  /** Long values that were replaced before they were returned. Their memory is for the next that replace one. */
+  readonly unusedValues: LongValue[] = [];
   /** The number of items that the iterator has not returned yet, and the bytes of their keys and values. */
   itemsLeft: number;
   bytesLeft: number;
@@ -66,6 +68,7 @@ export class StoreIterator {
    */
   step(): StoredItem | null {
     this.#lent?.giveBack();
+    if (this.#lent?.isUnused) this.unusedValues.push(this.#lent);
     this.#lent = null;
     const [kept] = this.#kept;
     if (kept !== undefined) return this.#given(this.#nextKept(kept));
@@ -90,6 +93,7 @@ export class StoreIterator {
     this.#spare = null;
     this.#kept.length = 0;
     this.#walks.length = 0;
+    this.unusedValues.length = 0;
   }
 
   #nextKept(segment: Segment): ItemInPlace {

@@ -360,7 +360,7 @@ export class Store {
     const { segment, at } = item;
     const { keyLength } = item;
     const { bytes, start, end, isLong } = value;
-    if (isLong) segment.setLongValue(at, value.own ?? LongValue.copyOf(bytes, start, end, item.longValue));
+    if (isLong) segment.setLongValue(at, value.own ?? this.#copyOf(value, item.longValue));
     else segment.dropLongValue(at);
     segment.setWord(at, Word.valueLength, value.length);
     // Without tokens.
@@ -370,5 +370,9 @@ export class Store {
     item.cas = cas;
     item.accessedAtSeconds = -Math.trunc(nowMs / 1000);
     this.#expiry.schedule(segment, at, item.location, expiresAtMs);
+  }
+
+  #copyOf({ bytes, start, end }: NewValue, before: LongValue | null): LongValue {
+    return LongValue.copyOf(bytes, start, end, before, this.#iterator?.unusedValues ?? []);
   }
 }

@@ -3,6 +3,12 @@ interface Memory {
   readonly bytes: Buffer;
   /** How many snapshots, digests and replies read the value in slices. Until none does, its bytes must not change. */
   readers: number;
+  /** The item has got other memory for its next value. */
+  isLeft: boolean;
+}
+
+function memoryOf(bytes: Buffer): Memory {
+  return { bytes, readers: 0, isLeft: false };
 }
 
 /**
@@ -32,17 +38,29 @@ export class LongValue {
 
   /** Makes a value of `bytes`, which must not change any more. */
   static of(bytes: Buffer): LongValue {
-    return new LongValue({ bytes, readers: 0 }, 0, bytes.length);
+    return new LongValue(memoryOf(bytes), 0, bytes.length);
   }
 
-  /** Copies the bytes from `start` to `end`, into the memory of the value before if that is possible. */
-  static copyOf(source: Buffer, start: number, end: number, before: LongValue | null): LongValue {
+  /**
+   * Copies the bytes from `start` to `end`, if possible into the memory of the value before, or of another one.
+   * @param unused values for which `isUnused` is true; the last one may be taken out
+   */
+  static copyOf(source: Buffer, start: number, end: number, before: LongValue | null, unused: LongValue[]): LongValue {
     const length = end - start;
-    const free = before === null || before.#memory.readers > 0 ? null : before.#memory;
-    const fits = free !== null && length <= free.bytes.length && length >= (1 - UNUSED_PART_MAX) * free.bytes.length;
-    const memory = fits ? free : { bytes: Buffer.allocUnsafeSlow(length), readers: 0 };
+    const free = LongValue.#freeFor(length, before) ?? LongValue.#freeFor(length, unused.pop() ?? null);
+    const memory = free ?? memoryOf(Buffer.allocUnsafeSlow(length));
+    if (before !== null) before.#memory.isLeft = true;
+    memory.isLeft = false;
     source.copy(memory.bytes, 0, start, end);
     return new LongValue(memory, 0, length);
+  }
+
+  /** The memory of `value`, if another of this length may be written into it. */
+  static #freeFor(length: number, value: LongValue | null): Memory | null {
+    if (value === null) return null;
+    const { bytes, readers } = value.#memory;
+    const fits = length <= bytes.length && length >= (1 - UNUSED_PART_MAX) * bytes.length;
+    return fits && readers === 0 ? value.#memory : null;
   }
 
   /** The bytes of `value` with those from `start` to `end` of `source` behind them or, if `isPrepend`, before them. */
@@ -52,7 +70,7 @@ export class LongValue {
     const bytes = Buffer.allocUnsafeSlow(length + 2 * room);
     value.copy(bytes, isPrepend ? room + end - start : room);
     source.copy(bytes, isPrepend ? room : room + value.length, start, end);
-    return new LongValue({ bytes, readers: 0 }, room, room + length);
+    return new LongValue(memoryOf(bytes), room, room + length);
   }
 
   /**
@@ -81,5 +99,10 @@ export class LongValue {
 
   giveBack(): void {
     this.#memory.readers--;
+  }
+
+  /** Neither an item nor a reader has its memory. */
+  get isUnused(): boolean {
+    return this.#memory.isLeft && this.#memory.readers === 0;
   }
 }

@@ -12,8 +12,9 @@ export class StoreWriter {
     this.store.moveSome();
     const item = this.store.get(key);
     const bytes = Buffer.from(key, 'latin1');
-    if (item !== undefined) this.store.update(item, this.#value.ofText(value), 1, expiresAtMs, 2, 0);
-    else this.store.insert(bytes, 0, bytes.length, this.#value.ofText(value), 1, expiresAtMs, 2, 0);
+    const newValue = this.#value.ofBytes(Buffer.from(value, 'latin1'), 0, value.length);
+    if (item !== undefined) this.store.update(item, newValue, 1, expiresAtMs, 2, 0);
+    else this.store.insert(bytes, 0, bytes.length, newValue, 1, expiresAtMs, 2, 0);
   }
 
   remove(key: string): void {

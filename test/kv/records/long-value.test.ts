@@ -3,7 +3,7 @@ import { LongValue } from '../../../src/kv/records/long-value.ts';
 
 const filled = (length: number, byte: string): Buffer => Buffer.alloc(length, byte);
 const replaced = (before: LongValue, length: number): LongValue =>
-  LongValue.copyOf(filled(length, 'n'), 0, length, before);
+  LongValue.copyOf(filled(length, 'n'), 0, length, before, []);
 
 describe('a long value', () => {
   it('takes the memory of the value before if it fits and leaves little of it unused', () => {
