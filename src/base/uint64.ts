@@ -13,8 +13,8 @@ const HIGH = 0x1_0000_0000;
 export const COUNT_MAX = 2 ** 52;
 
 /**
- * Does the same as `Buffer.readUInt32LE`, which calls a function to check the type of its argument. Applying a `set`
- * reads twelve numbers, and takes 80 ns less this way.
+ * Does the same as `Buffer.readUInt32LE`, which calls a function to check the type of its argument. That takes 7 ns
+ * for each number.
  * @throws RangeError if the buffer is too short
  */
 export function readUint32(buffer: Buffer, offset: number): number {
