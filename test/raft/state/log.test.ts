@@ -258,7 +258,8 @@ describe('the log of one node', () => {
     const bytesBefore = await bufferBytesBefore();
     let mostBytes = 0;
     for (let index = 1; index <= 12_000; index++) {
-      log.append(sealEntry(Buffer.allocUnsafeSlow(16 * 1024), 'data', 1, index));
+      // Not by `sealEntry`: once other tests have kept its objects for long, V8 makes them old from the start.
+      log.append({ term: 1, index, kind: 'data', bytes: Buffer.allocUnsafeSlow(16 * 1024) });
       log.persistedTo(index);
       if (index % 64 > 0) continue;
       collectGarbage({ type: 'minor' });
