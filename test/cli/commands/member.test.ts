@@ -58,8 +58,8 @@ async function cluster(...answers: ((asked: string | object) => AdminAnswer)[]):
   const nodes = admins.map(({ port }, i) => ({
     id: i + 1,
     host: '127.0.0.1',
-    clientPort: 20_001 + i,
-    peerPort: 21_001 + i,
+    clientPort: 1001 + i,
+    peerPort: 2001 + i,
     adminPort: port,
   }));
   const newcomer = { id: 9, host: '127.0.0.9', clientPort: 9, peerPort: 109, adminPort: 209 };

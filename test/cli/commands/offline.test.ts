@@ -54,6 +54,7 @@ import {
 } from '../../../src/storage/snapshots/format.ts';
 import { writeSnapshotFile } from '../../../src/storage/snapshots/writer.ts';
 import { openWal } from '../../../src/storage/wal/wal.ts';
+import { closedPort } from '../../support/closed-port.ts';
 import { mountMemory, unmountAll, whyNoMounts } from '../../support/mounts.ts';
 import { commandOf } from '../../support/write-command.ts';
 import { createFakeAdmin, type FakeAdmin } from './fake-admin.ts';
@@ -86,13 +87,13 @@ afterEach(async () => {
   admin = undefined;
 });
 
-function writeConfig(cluster: string, ids: readonly number[], adminPort = 1): void {
+function writeConfig(cluster: string, ids: readonly number[], ...adminPorts: readonly number[]): void {
   const nodes = ids.map((id) => ({
     id,
     host: '127.0.0.1',
-    clientPort: 20_000 + id,
-    peerPort: 21_000 + id,
-    adminPort: id === 1 && adminPort !== 1 ? adminPort : 22_000 + id,
+    clientPort: id,
+    peerPort: 100 + id,
+    adminPort: adminPorts[id - 1] ?? closedPort(id),
   }));
   writeFileSync(config, JSON.stringify({ cluster, nodes, walSegmentBytes: SEGMENT_BYTES }));
 }
@@ -528,8 +529,7 @@ describe('raftkv snapshot', () => {
     admin = await createFakeAdmin(nodeAt(1, 10));
     const behind = await createFakeAdmin(nodeAt(2, 9));
     onTestFinished(() => behind.close());
-    writeConfig('demo', [2, 1, 3], admin.port);
-    writeFileSync(config, readFileSync(config, 'utf8').replace('22002', String(behind.port)));
+    writeConfig('demo', [2, 1, 3], admin.port, behind.port);
     await snapshotSaveCommand(join(folder, 'saved.snapshot'), { config, stale: true });
     expect(downloads).toEqual(['node 1: /snapshot?stale']);
     writeConfig('demo', [1, 2, 3]);

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { statusCommand } from '../../../src/cli/commands/status.ts';
+import { closedPort } from '../../support/closed-port.ts';
 
 /** Nodes that answer `/status` with what a test tells them to. */
 
@@ -26,13 +27,6 @@ async function serve(...bodies: string[]): Promise<number> {
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const address = server.address();
   return typeof address === 'object' && address ? address.port : 0;
-}
-
-/** A port that was free a moment ago. */
-async function closedPort(): Promise<number> {
-  const port = await serve('');
-  await new Promise((resolve) => servers.pop()?.close(resolve));
-  return port;
 }
 
 const CLUSTER_ID = '0123456789abcdef'.repeat(2);
@@ -78,7 +72,9 @@ async function status(
   bodies: readonly (string | readonly string[] | null)[],
   { json = false, strict = false }: { json?: boolean; strict?: boolean } = {},
 ): Promise<{ code: number; output: string }> {
-  const adminPorts = await Promise.all(bodies.map((body) => (body === null ? closedPort() : serve(...[body].flat()))));
+  const adminPorts = await Promise.all(
+    bodies.map((body, i) => (body === null ? closedPort(i) : serve(...[body].flat()))),
+  );
   const nodes = adminPorts.map((adminPort, i) => ({
     id: i + 1,
     host: '127.0.0.1',

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { chosenAfter, topCommand } from '../../../src/cli/commands/top.ts';
+import { closedPort } from '../../support/closed-port.ts';
 import { viewAfter } from '../top/views.ts';
 
 let folder: string;
@@ -45,11 +46,7 @@ describe('raftkv top', () => {
   });
 
   it('fails if no node can be reached', async () => {
-    const server = createServer();
-    await new Promise<void>((listening) => server.listen(0, '127.0.0.1', listening));
-    const { port } = server.address() as AddressInfo;
-    await new Promise((closed) => server.close(closed));
-    await expect(topCommand({ config: configWith(port), once: true })).rejects.toMatchObject({
+    await expect(topCommand({ config: configWith(closedPort()), once: true })).rejects.toMatchObject({
       code: 'PEER_UNREACHABLE',
       message: 'no node can be reached:\n  node 1: connection refused',
     });

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { closedPort } from '../../support/closed-port.ts';
 import { createManualClock, createSignal } from '../../support/manual-clock.ts';
 import { answers, type Behaviour, clientOf, dies, fakeNode, holds } from '../fake-node.ts';
 
@@ -258,10 +259,7 @@ describe('a client whose node is silent', () => {
 describe('a client without any node', () => {
   it('tries them in turn with a pause, and says after the timeout that nothing was changed', async () => {
     const time = createManualClock();
-    const closed = createServer().listen(0, '127.0.0.1');
-    await once(closed, 'listening');
-    const address = `127.0.0.1:${(closed.address() as AddressInfo).port}`;
-    await new Promise((resolve) => closed.close(resolve));
+    const address = `127.0.0.1:${closedPort()}`;
     const client = clientOf([{ address }, { address }], time.clock);
     const count = client.incr('n').catch((error) => error);
     await time.until(() => time.scheduled.includes(100));
