@@ -28,6 +28,7 @@ export function openClientDoor(clock: Clock, replica: Replica, differing: Partia
   return {
     accept(socket) {
       clients.add(new Connection(socket as unknown as Socket, host));
+      replica.clientConnected();
     },
     leave: (isLeaving) => clients.leave(isLeaving),
     stop: (giveUp) => clients.end(clock, limits, giveUp, false),

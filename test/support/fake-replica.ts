@@ -106,6 +106,7 @@ export class FakeReplica implements Replica {
 
   clientConnected(): void {
     this.connections++;
+    this.longWork.accepted();
   }
 
   onceAccepting(callback: () => void): void {

@@ -101,6 +101,7 @@ export class NodeReplica implements Replica {
   }
 
   clientConnected(): void {
+    this.longWork.accepted();
     this.#components.writes.clientConnected();
   }
 

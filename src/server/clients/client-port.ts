@@ -156,7 +156,6 @@ function accept(socket: Socket, host: ConnectionHost<Connection>, dialect: Diale
     clients.closed(silent);
   }
   clients.add(new Connection(socket, host, dialect));
-  host.longWork.accepted();
   host.replica.clientConnected();
 }
 
