@@ -45,7 +45,8 @@ export function runChild(): void {
   };
 
   process.once('message', (config) => {
-    const context = { join: false, isUnknown: true, logger, interrupted: new AbortController().signal, onEvent };
+    const interrupted = new AbortController().signal;
+    const context = { join: false, isUnknown: true, ownsProcess: true, logger, interrupted, onEvent };
     // It has come from `startLocalCluster`, which has checked it.
     runNode(config as Config, Number(id), context).catch(fail);
   });

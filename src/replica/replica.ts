@@ -19,6 +19,8 @@ import type { StoreView } from './store-view.ts';
  * proposing. Only `diskFull` and `timeout` may come earlier.
  */
 export interface WriteCompletion {
+  /** The same for all writes of a client. Its writes wait for nobody while it writes alone. */
+  readonly owner?: unknown;
   written(code: ResultCode, item: Item | null, text: string): void;
   writeFailed(failure: Failure): void;
 }
@@ -32,7 +34,7 @@ export interface ReadCompletion {
 
 /**
  * The replicated store, as the ports for clients and operators see it. Commands proposed in one turn of the event loop
- * become one batch and one log entry, or a few if they are long; reads asked for in one turn share one ReadIndex
+ * are in one batch and one log entry, or a few if they are long; reads asked for in one turn share one ReadIndex
  * request. Both may be called at any time; results come in a later turn, or in this one's end, but never from inside
  * the call.
  */

@@ -104,6 +104,14 @@ describe('what happens to a node', () => {
   }
   const fault = new RaftkvError('WAL_WRITE_FAILED', 'the disk is broken');
 
+  it('does not let it block the process, which is that of the program', async () => {
+    const runNode: RunNode = async (_, __, { ownsProcess = false }) => {
+      throw new Error(`owns the process: ${ownsProcess}`);
+    };
+    const embedded = embedNode({ id: 1, config: await newConfig() }, runNode, systemClock);
+    await expect(embedded).rejects.toThrow('owns the process: false');
+  });
+
   it('ends it gracefully when the cluster has removed it', async () => {
     const { node, calls, tell } = await fakeNode();
     tell({ kind: 'removed' });

@@ -101,6 +101,7 @@ export function loopOf(
     },
     longWorkTurn: () => Promise.resolve(),
     scheduleTurn() {},
+    napIfIdle() {},
     end() {},
     fail(error) {
       throw error;
@@ -162,6 +163,7 @@ export class ManualClock {
 
 /** A write or a read of a client, with all that it was told: exactly one outcome in the end. */
 export class Request implements WriteCompletion, ReadCompletion {
+  owner: string | undefined;
   readonly outcomes: string[] = [];
   private readonly onReadable: () => string;
 

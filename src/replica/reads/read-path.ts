@@ -1,10 +1,10 @@
 import { type Effects, NO_NODE } from '../../raft/state/types.ts';
+import { BatchDelay } from '../batch-delay.ts';
 import { Component, NEVER } from '../component.ts';
 import type { Failure } from '../failure.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import type { ReadCompletion } from '../replica.ts';
-import { BatchDelay } from './batch-delay.ts';
 import type { ReadGate } from './read-gate.ts';
 
 /** The reads of one turn. */
@@ -44,7 +44,7 @@ export class ReadPath extends Component {
   /** Oldest first, as in every list of turns here. */
   readonly #gathered: Gathered[] = [];
   #asked: Asked | null = null;
-  readonly #delay = new BatchDelay();
+  readonly #delay = new BatchDelay(this.loop);
   readonly #confirmed: Confirmed[] = [];
   /** Its upper part is random, so that an answer to an earlier process of this node fits no read of this one. */
   #nextId = Math.floor(this.parts.random() * ID_UPPER_PARTS) * 2 ** 32 + 1;
@@ -75,8 +75,8 @@ export class ReadPath extends Component {
     this.closeTurn(nowMs);
     const [oldest] = this.#gathered;
     if (oldest === undefined || this.#asked !== null || this.core.leader === NO_NODE) return;
-    if (this.#delay.waits(countReads(this.#gathered), nowMs - oldest.cameAtMs)) this.loop.scheduleTurn();
-    else this.#ask(this.#gathered.splice(0), nowMs);
+    if (this.#delay.waits(countReads(this.#gathered), nowMs - oldest.cameAtMs)) return;
+    this.#ask(this.#gathered.splice(0), nowMs);
   }
 
   #ask(turns: Gathered[], nowMs: number): void {

@@ -1,6 +1,7 @@
 import { BatchBuilder } from '../../kv/operations/batch-builder.ts';
 import type { WriteCommand } from '../../kv/operations/operations.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
+import { BatchDelay } from '../batch-delay.ts';
 import { Component, NEVER } from '../component.ts';
 import type { Failure } from '../failure.ts';
 import type { WriteCompletion } from '../replica.ts';
@@ -26,6 +27,10 @@ export class WritePath extends Component {
   #completions: WriteCompletion[] = [];
   /** The end of the turn in which it was begun; `NEVER` before that. */
   #openSinceMs = NEVER;
+  readonly #delay = new BatchDelay(this.loop);
+  /** The client that has written last, and whether it has done so since before the open batch. */
+  #lastOwner: unknown;
+  #isAlone = true;
   /** A client has connected in this turn. */
   #hasConnected = false;
   /** Writes that were refused in this turn. They are told at its end, because `propose` must not call back. */
@@ -44,6 +49,8 @@ export class WritePath extends Component {
     if (isFull && this.#completions.at(-1) !== completion) this.#closeBatch(this.parts.clock.monotonicMs());
     this.#builder.add(command);
     this.#completions.push(completion);
+    this.#isAlone &&= completion.owner === this.#lastOwner;
+    this.#lastOwner = completion.owner;
   }
 
   /**
@@ -55,15 +62,16 @@ export class WritePath extends Component {
     this.loop.scheduleTurn();
   }
 
-  /** Makes a batch of the writes of this turn, unless a client has connected in it. */
+  /** Makes a batch of the writes that have come, unless more are about to. */
   closeTurn(nowMs: number): void {
     this.#tellRefused();
     const hasConnected = this.#hasConnected;
     this.#hasConnected = false;
     if (this.#builder.count === 0) return;
     this.#openSinceMs = Math.min(this.#openSinceMs, nowMs);
-    if (hasConnected && nowMs - this.#openSinceMs < CONNECTING_MS_MAX) this.loop.scheduleTurn();
-    else this.#closeBatch(nowMs);
+    const ageMs = nowMs - this.#openSinceMs;
+    if (hasConnected && ageMs < CONNECTING_MS_MAX) this.loop.scheduleTurn();
+    else if (this.#isAlone || !this.#delay.waits(this.pendingCommands, ageMs)) this.#closeBatch(nowMs);
   }
 
   #tellRefused(): void {
@@ -77,6 +85,7 @@ export class WritePath extends Component {
     const bytes = this.#builder.seal(nodeId, 0, 0, limits.itemBytesMax, limits.storeBytesMax);
     this.batches.add(new OwnBatch(bytes, Math.min(this.#openSinceMs, nowMs), this.#completions));
     this.#openSinceMs = NEVER;
+    this.#isAlone = true;
     this.#completions = [];
   }
 

@@ -103,6 +103,48 @@ describe('the writes of a node', () => {
     expect(request.outcomes).toEqual(['failed: stopping']);
   });
 
+  describe('after a batch of three', () => {
+    function addOf(...owners: readonly string[]): void {
+      for (const owner of owners) writes.propose(commandOf(Op.set, 'k', 'v'), Object.assign(new Request(), { owner }));
+    }
+    const batchesAfterTurn = (nowMs = 0) => {
+      writes.closeTurn(nowMs);
+      return writes.batches.length;
+    };
+
+    beforeEach(() => {
+      addOf('a', 'b', 'c');
+      writes.closeTurn(0);
+    });
+
+    it('wait until three are under way again', () => {
+      writes.batches.endApplying();
+      const batches = ['a', 'b', 'c'].map((owner) => {
+        addOf(owner);
+        return batchesAfterTurn();
+      });
+      expect(batches).toEqual([0, 0, 1]);
+    });
+
+    it('do not wait for those that are still under way', () => {
+      addOf('d');
+      expect(batchesAfterTurn()).toBe(2);
+    });
+
+    it('do not wait if the client that wrote last goes on alone', () => {
+      writes.batches.endApplying();
+      addOf('c', 'c');
+      expect(batchesAfterTurn()).toBe(1);
+    });
+
+    it('wait if another client has written in between', () => {
+      writes.batches.endApplying();
+      addOf('a', 'a');
+      expect([batchesAfterTurn(10), batchesAfterTurn(11)]).toEqual([0, 1]);
+      expect(writes.deadlineMs()).toBe(10 + TIMING.requestTimeoutMs);
+    });
+  });
+
   it('make no batch of a turn without any', () => {
     writes.closeTurn(0);
     expect([writes.batches.length, writes.deadlineMs()]).toEqual([0, Number.POSITIVE_INFINITY]);
