@@ -28,7 +28,7 @@ describe('a batch', () => {
   });
 
   it('does not count the turns of the batch before it', () => {
-    expect(turnsAfter(3, [1, 1, 1, 3, 1, 1]).slice(3)).toEqual(['leaves', 'waits', 'waits']);
+    expect(turnsAfter(3, [1, 3, 1, 1, 1])).toEqual(['waits', 'leaves', 'waits', 'waits', 'waits']);
   });
 
   it('leaves after half a millisecond, however many keep coming', () => {
