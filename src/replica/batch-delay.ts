@@ -1,6 +1,6 @@
 import type { Loop } from './node-loop.ts';
 
-/** A turn in which nothing comes takes some 10 µs, or a nap. Others may be long, so the time has a limit of its own. */
+/** A turn in which nothing comes takes some 10 µs, or a nap. Others may be long, so the time has a limit, too. */
 const TURNS_MAX = 3;
 const DELAY_MS_MAX = 0.5;
 /** With fewer requests under way a node is not busy: a nap would save little, and be much of their time. */

@@ -163,7 +163,6 @@ export class ManualClock {
 
 /** A write or a read of a client, with all that it was told: exactly one outcome in the end. */
 export class Request implements WriteCompletion, ReadCompletion {
-  owner: string | undefined;
   readonly outcomes: string[] = [];
   private readonly onReadable: () => string;
 
