@@ -9,7 +9,7 @@ images:
   # Where your cluster finds the image of deploy/docker/Dockerfile.
   - name: raftkv
     newName: registry.example/raftkv
-    newTag: 0.1.0
+    newTag: 0.3.0
 configMapGenerator:
   # The name of the config map ends in a digest of the file. So a change of the file restarts the pods, one after the other.
   - name: raftkv
