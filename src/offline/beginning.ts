@@ -12,7 +12,7 @@ import {
   withDetail,
 } from '../raft/state/configuration.ts';
 import { NO_DIGEST } from '../raft/state/entry.ts';
-import { type Configuration, NO_NODE, type NodeId } from '../raft/state/types.ts';
+import { type ClusterId, type Configuration, NO_NODE, type NodeId } from '../raft/state/types.ts';
 import { encodeHardState } from '../replica/log/hard-state.ts';
 import { newClusterId, newDirectoryId } from '../replica/membership/new-ids.ts';
 import type { InitialMember } from '../replica/parts.ts';
@@ -21,6 +21,7 @@ import { openMeta, SNAPSHOTS_FOLDER, WAL_FOLDER } from '../storage/meta.ts';
 import { snapshotName } from '../storage/snapshots/files.ts';
 import { writeSnapshotFile } from '../storage/snapshots/writer.ts';
 import { openWal } from '../storage/wal/wal.ts';
+import { chooseCasStart } from './cas-counter.ts';
 
 /**
  * Makes the data directory of the node with which a new history begins (docs/why/members.md, "A restore fills one
@@ -54,32 +55,31 @@ export interface BeginningNode {
 /** The size of one slice of the state. It bounds the memory; nothing else waits for a slice. */
 const SLICE_BYTES = 256 * 1024;
 
+export interface NewHistory {
+  readonly clusterId: ClusterId;
+  /** What the operator should know about the new cluster's CAS values, as a line of text. Usually empty. */
+  readonly warning: string;
+}
+
+const COUNTER_AHEAD_OF_CLOCK =
+  "Warning: the data's CAS values are ahead of this machine's clock. Either this clock is slow, or the clock of an " +
+  'earlier restore was fast. New CAS values and fencing tokens exceed those of the cluster that the data came from, ' +
+  'but may repeat those of another restore.\n';
+
 /**
- * Returns the first configuration of the new history, with its cluster
- * id. The directory is valid once this has returned.
- * @throws RaftkvError BACKUP_INVALID if a number of the state leaves no room above it; then nothing was written
+ * Fills the data directory, which is valid once this has returned.
+ * @throws RaftkvError BACKUP_INVALID if a counter in the state is about to overflow; CLOCK_WRONG. Nothing was written.
  */
-export async function beginHistory(beginning: Beginning, node: BeginningNode): Promise<Configuration> {
+export async function beginHistory(beginning: Beginning, node: BeginningNode): Promise<NewHistory> {
   const { index, currentTerm, state } = beginning;
   const { nodeId, members, random, clock } = node;
   refuseFullCounters({ index, currentTerm, casCounter: state.casCounter, totalItems: state.totalItems });
-  state.beginHistory(newCasCounter(state.casCounter, clock.wallMs()));
+  const { casCounter, isAheadOfClock } = chooseCasStart(state.casCounter, clock.wallMs());
+  state.beginHistory(casCounter);
   const directoryId = newDirectoryId(random);
   const configuration = beginningAt(nodeId, directoryId, members, random);
   await buildNode(node, beginning, configuration, directoryId);
-  return configuration;
-}
-
-/** So many cas uniques no cluster gives out behind its last backup, nor in a millisecond. */
-const UNIQUES_LOST_MAX = 2 ** 40;
-const UNIQUES_PER_MS_MAX = 1024;
-
-/**
- * The state may be older than the last one of its cluster, or be the beginning of two histories. Programs rely on
- * uniques that rise: a lock's fencing token is one. So they go on above all that were ever given out.
- */
-function newCasCounter(casCounter: number, wallMs: number): number {
-  return Math.max(casCounter + UNIQUES_LOST_MAX, wallMs * UNIQUES_PER_MS_MAX);
+  return { clusterId: configuration.clusterId, warning: isAheadOfClock ? COUNTER_AHEAD_OF_CLOCK : '' };
 }
 
 function refuseFullCounters(counters: Readonly<Record<string, number>>): void {

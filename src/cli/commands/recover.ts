@@ -102,13 +102,13 @@ async function recover(config: Config, id: number, directory: string, disk: Disk
   const node = beginningNode(config, id, disk);
   const damagedFolder = join(directory, 'damaged', new Date().toISOString().replaceAll(':', '-'));
   const beginning = await readWithProgress(directory, (view) => readAllOf({ ...node, directory }, view, damagedFolder));
-  const { aside } = await replaceData(disk, directory, (folder) =>
+  const { result, aside } = await replaceData(disk, directory, (folder) =>
     beginHistory(beginning, { ...node, directory: folder }),
   );
   const { items } = beginning.state;
   const others = config.nodes.filter((other) => other.id !== id).map((other) => other.id);
   print(
-    `Node ${id} begins a new history, with ${counted(items, 'item')}. Its old files are in ${aside}.\n${nextSteps(id, others)}`,
+    `Node ${id} begins a new history, with ${counted(items, 'item')}. Its old files are in ${aside}.\n${result.warning}${nextSteps(id, others)}`,
   );
 }
 

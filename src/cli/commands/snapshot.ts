@@ -17,7 +17,7 @@ import { loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import { SnapshotLoader } from '../../kv/snapshot.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
-import { beginHistory } from '../../offline/beginning.ts';
+import { beginHistory, type NewHistory } from '../../offline/beginning.ts';
 import { changeDirectory, refuseNonEmpty, replaceData } from '../../offline/directory.ts';
 import { decodeConfiguration } from '../../raft/state/configuration.ts';
 import type { Configuration } from '../../raft/state/types.ts';
@@ -196,7 +196,7 @@ export async function snapshotRestoreCommand(file: string, options: SnapshotRest
   // The others have to start empty, too. Those on other machines can't be seen; they are refused by their cluster id.
   for (const node of config.nodes) refuseNonEmpty(nodeDirectory(config, node.id));
   const backup = await readBackup(file);
-  const { clusterId } = await restoreNode(config, id, backup);
+  const { clusterId, warning } = await restoreNode(config, id, backup);
   const others = config.nodes.map((node) => node.id).filter((other) => other !== id);
   const rest =
     others.length === 0
@@ -204,11 +204,11 @@ export async function snapshotRestoreCommand(file: string, options: SnapshotRest
       : `Start all nodes. Nodes ${others.join(', ')} start with empty data directories; node ${id} fills them and makes them voters.`;
   const what = `${counted(backup.state.items, 'item')}, as of entry ${backup.head.index}`;
   print(
-    `Restored ${what}, into node ${id} of cluster ${config.cluster}, which has the cluster id ${clusterId} now.\n${staleNote(backup.head, backup.state.timeMs)}${rest}\n`,
+    `Restored ${what}, into node ${id} of cluster ${config.cluster}, which has the cluster id ${clusterId} now.\n${staleNote(backup.head, backup.state.timeMs)}${warning}${rest}\n`,
   );
 }
 
-function restoreNode(config: Config, id: number, { head, state }: ReadBackup): Promise<Configuration> {
+function restoreNode(config: Config, id: number, { head, state }: ReadBackup): Promise<NewHistory> {
   const directory = nodeDirectory(config, id);
   const { index, term } = head;
   return changeDirectory(directory, async (disk) => {

@@ -406,15 +406,24 @@ describe('raftkv snapshot', () => {
     expect([...(await readBackup(fileIn(nodeFolder(1), 'snapshots'))).state.sessions()]).toEqual([]);
   });
 
-  it('restore goes on above every cas unique that can have been given out, by the old cluster or by an earlier restore', async () => {
-    const beganMs = Date.now();
-    for (const casCounter of [300, (beganMs + 60_000) * 1024]) {
-      await writeBackup(10, stateWith({ casCounter }));
+  it('restore starts CAS values higher each time the same backup is used, even one from a restored cluster', async () => {
+    const wallMs = vi.spyOn(systemClock, 'wallMs');
+    const restoreAt = async (timeMs: number) => {
+      wallMs.mockReturnValue(timeMs);
       await snapshotRestoreCommand(backupFile(), { config });
       const { state } = await readBackup(fileIn(nodeFolder(1), 'snapshots'));
-      expect(state.casCounter).toBeGreaterThanOrEqual(Math.max(beganMs * 1024, casCounter + 2 ** 40));
       rmSync(join(folder, 'data'), { recursive: true });
-    }
+      return state.casCounter;
+    };
+    const startMs = Date.UTC(2027, 0, 1);
+    await writeBackup(10, stateWith({ casCounter: 300 }));
+    const first = await restoreAt(startMs);
+    await writeBackup(10, stateWith({ casCounter: first + 5 }));
+    expect(await restoreAt(startMs + 1000)).toBe(first + 1_024_000);
+    expect(await restoreAt(startMs + 2000)).toBe(first + 2_048_000);
+    expect(output).not.toContain('Warning');
+    expect(await restoreAt(startMs - 1000)).toBe(first + 5 + 2 ** 40);
+    expect(output).toContain("Warning: the data's CAS values are ahead of this machine's clock.");
   });
 
   it.each<[what: string, index: number, state: Partial<MachineState>]>([
