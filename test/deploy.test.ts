@@ -91,7 +91,7 @@ describe('the image', () => {
       expect({ listenHost, clientPort, peerPort, adminPort }).toEqual({ listenHost: '0.0.0.0', ...PORTS });
       expect(services[host]).toMatchObject({
         hostname: host,
-        environment: { RAFTKV_ID: `${id}` },
+        environment: { RAFTKV_ID: `${id}`, RAFTKV_FLUSH_ENABLED: 'false' },
         ports: [`127.0.0.1:${clientPort + id - 1}:${clientPort}`],
         healthcheck: { test: ['CMD', 'node', '-e', expect.stringContaining(`http://127.0.0.1:${adminPort}/readyz`)] },
       });
@@ -218,6 +218,13 @@ it('the unit for systemd sets no variable with which this Node.js does not start
     status: 0,
     stderr: '',
   });
+});
+
+it('the unit for systemd and the StatefulSet disable flush_all', () => {
+  expect(readText(UNIT)).toMatch(/^Environment=RAFTKV_FLUSH_ENABLED=false$/m);
+  expect(readText('kubernetes/base/raftkv.yaml')).toContain("{ name: RAFTKV_FLUSH_ENABLED, value: 'false' }");
+  const environment = { RAFTKV_FLUSH_ENABLED: 'false' };
+  expect(loadConfig({ file: join(deploy, 'docker/cluster.json'), environment }).config.flushEnabled).toBe(false);
 });
 
 it('the unit for systemd has a node started again as often as it takes', () => {

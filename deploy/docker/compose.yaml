@@ -28,19 +28,19 @@ services:
   node-1:
     <<: *node
     hostname: node-1
-    environment: { RAFTKV_ID: '1' }
+    environment: { RAFTKV_ID: '1', RAFTKV_FLUSH_ENABLED: 'false' }
     ports: ['127.0.0.1:11211:11211']
     volumes: ['./cluster.json:/etc/raftkv/cluster.json:ro', 'data-1:/var/lib/raftkv']
   node-2:
     <<: *node
     hostname: node-2
-    environment: { RAFTKV_ID: '2' }
+    environment: { RAFTKV_ID: '2', RAFTKV_FLUSH_ENABLED: 'false' }
     ports: ['127.0.0.1:11212:11211']
     volumes: ['./cluster.json:/etc/raftkv/cluster.json:ro', 'data-2:/var/lib/raftkv']
   node-3:
     <<: *node
     hostname: node-3
-    environment: { RAFTKV_ID: '3' }
+    environment: { RAFTKV_ID: '3', RAFTKV_FLUSH_ENABLED: 'false' }
     ports: ['127.0.0.1:11213:11211']
     volumes: ['./cluster.json:/etc/raftkv/cluster.json:ro', 'data-3:/var/lib/raftkv']
 

@@ -14,6 +14,10 @@ export interface ClusterConfig {
    * server may.
    */
   readonly httpOrigins?: readonly string[];
+  /**
+   * Whether clients may delete all items with `flush_all`. `false` rejects it, like memcached's -F. By default true.
+   */
+  readonly flushEnabled?: boolean;
   /** If present, all ports use TLS. The files are read again when they change. */
   readonly tls?: {
     /** The authority, or several in one file, that the other end's certificate must come from. */

@@ -54,7 +54,7 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
   /** The source of a field that was not set by the file. */
   const origins = new Map<string, string>();
 
-  const override = (fieldPath: readonly string[], value: string | number, origin: string) => {
+  const override = (fieldPath: readonly string[], value: EnvironmentSetting['value'], origin: string) => {
     if (!setAt(raw, fieldPath, value)) return;
     origins.set(showPath(fieldPath), origin);
   };
@@ -186,14 +186,14 @@ const COMMAND_LINE_NAMES = ['RAFTKV_CONFIG', 'RAFTKV_ID'];
 interface Variable {
   readonly name: string;
   readonly path: readonly string[];
-  readonly numeric: boolean;
+  /** Converts the text to the field's type. Text of another form is returned as it is, for the schema to reject. */
+  readonly parse: (text: string) => EnvironmentSetting['value'];
 }
 
 export interface EnvironmentSetting {
   readonly name: string;
   readonly path: readonly string[];
-  /** A number if the field wants one and the text is one; else the text, for the schema to judge. */
-  readonly value: string | number;
+  readonly value: string | number | boolean;
 }
 
 export const VARIABLES: readonly Variable[] = variablesOf(configSchema, []);
@@ -212,8 +212,7 @@ export function readEnvironment(environment: Readonly<Record<string, string | un
       warnings.push(`environment: ${name} is unknown and has no effect${suggestion(name)}`);
       continue;
     }
-    const asNumber = variable.numeric && /^-?\d+(\.\d+)?$/.test(value);
-    settings.push({ name, path: variable.path, value: asNumber ? Number(value) : value });
+    settings.push({ name, path: variable.path, value: variable.parse(value) });
   }
   return { settings, warnings };
 }
@@ -234,8 +233,14 @@ function variablesOf(schema: z.ZodMiniObject, path: readonly string[]): Variable
     const fieldPath = [...path, key];
     if (inner instanceof z.ZodMiniObject) return variablesOf(inner, fieldPath);
     if (inner instanceof z.ZodMiniArray) return [];
-    return [{ name: variableName(fieldPath), path: fieldPath, numeric: inner instanceof z.ZodMiniNumber }];
+    return [{ name: variableName(fieldPath), path: fieldPath, parse: parserFor(inner) }];
   });
+}
+
+function parserFor(field: unknown): Variable['parse'] {
+  if (field instanceof z.ZodMiniNumber) return (text) => (/^-?\d+(\.\d+)?$/.test(text) ? Number(text) : text);
+  if (field instanceof z.ZodMiniBoolean) return (text) => (/^(true|false)$/.test(text) ? text === 'true' : text);
+  return (text) => text;
 }
 
 function unwrapped(field: unknown): unknown {

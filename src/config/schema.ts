@@ -200,6 +200,8 @@ export const configSchema = z.strictObject(
      * another server may.
      */
     httpOrigins: z.optional(z.array(origin(), { error: 'must be a list of origins' })),
+    /** Whether clients may delete all items with `flush_all`. `false` rejects it, like memcached's -F. */
+    flushEnabled: z._default(z.boolean({ error: 'must be true or false' }), true),
     /** If present, all ports use TLS. The files are read again when they change. */
     tls: z.optional(tlsSchema),
     /** The initial members. Later ones are added with `raftkv member add`. */

@@ -35,6 +35,7 @@ export const BAD_DATA_CHUNK = line('CLIENT_ERROR bad data chunk');
 export const BAD_DELTA = line('CLIENT_ERROR invalid numeric delta argument');
 export const BAD_EXPTIME = line('CLIENT_ERROR invalid exptime argument');
 export const NON_NUMERIC = line('CLIENT_ERROR cannot increment or decrement non-numeric value');
+export const FLUSH_NOT_ALLOWED = line('CLIENT_ERROR flush_all not allowed');
 export const BAD_STATS_DETAIL = line('CLIENT_ERROR usage: stats detail on|off|dump');
 export const UNAUTHENTICATED = line('CLIENT_ERROR unauthenticated');
 export const AUTHENTICATION_FAILURE = line('CLIENT_ERROR authentication failure');

@@ -228,6 +228,7 @@ async function openClients(assembly: Assembly, replica: NodeReplica) {
     replica,
     version,
     storeBytesMax: config.limits.storeBytesMax,
+    flushEnabled: config.flushEnabled,
     credentials: secrets.credentials,
     tls: secrets.tls.clients,
     http: node.httpPort === undefined ? null : httpOf(config, node, node.httpPort),

@@ -5,8 +5,8 @@ export type Failure =
   /** The node is stopping. The same caution holds for writes. */
   | 'stopping'
   /**
-   * This node installed a snapshot in place of the entries that tell what became of the write. It took effect, unless
-   * another process ended the session of this node before.
+   * This node installed a snapshot instead of applying the entries that hold the request, so its result is lost. A
+   * write has usually taken effect, but not if it was sent in parts, or if another process ended this node's session.
    */
   | 'overtaken'
   /**

@@ -137,6 +137,7 @@ export function fakeConfig(nodeCount: number): Config {
     snapshotLogBytes: 64 * MIB,
     checkpointIntervalMs: 600_000,
     logLevel: 'info',
+    flushEnabled: true,
     limits: {
       itemBytesMax: MIB,
       storeBytesMax: 64 * MIB,

@@ -7,6 +7,11 @@ describe('the names of the environment', () => {
     expect(settings.map(({ value }) => value)).toEqual(['42', 42]);
   });
 
+  it('turn into booleans only from true and false', () => {
+    const values = ['true', 'false', 'no', '0', ''].map((text) => readEnvironment({ RAFTKV_FLUSH_ENABLED: text }));
+    expect(values.map(({ settings }) => settings[0]?.value)).toEqual([true, false, 'no', '0', '']);
+  });
+
   it('leave a text that is no plain number for the schema to refuse', () => {
     for (const text of ['', ' 5', '0x10', '1e3', '5s', 'NaN', 'Infinity']) {
       expect(readEnvironment({ RAFTKV_REQUEST_TIMEOUT_MS: text }).settings[0]?.value).toBe(text);

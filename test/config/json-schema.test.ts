@@ -57,7 +57,7 @@ function typeOf(part: Part, indent: string): string {
   if (part.items !== undefined) return `readonly ${typeOf(part.items, indent)}[]`;
   if (part.properties === undefined) return part.type === 'integer' ? 'number' : String(part.type);
   const fields = Object.entries(part.properties).flatMap(([name, field]) => {
-    const isValue = ['string', 'number'].includes(typeof field.default);
+    const isValue = ['string', 'number', 'boolean'].includes(typeof field.default);
     const comment = `${field.description}${isValue ? ` By default ${field.default}.` : ''}`;
     const mark = part.required?.includes(name) ? '' : '?';
     return [...commentLines(comment, indent.length + 2), `readonly ${name}${mark}: ${typeOf(field, `${indent}  `)};`];

@@ -95,6 +95,8 @@ spec:
           args: [node, --id-from-hostname]
           env:
             - { name: NODE_OPTIONS, value: --disable-sigusr1 }
+            # Otherwise any client can delete all items with one command.
+            - { name: RAFTKV_FLUSH_ENABLED, value: 'false' }
           ports:
             - { name: client, containerPort: 11211 }
             - { name: peer, containerPort: 12211 }

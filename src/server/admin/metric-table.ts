@@ -156,6 +156,7 @@ const COUNTERS: Table<number> = {
         ['login', clients.counters.auth_errors],
       ],
   },
+  raftkv_flushes_total: ofCounters('cmd_flush', 'flush_all commands that clients of this node have executed.'),
   raftkv_keys_read_total: {
     help: 'Keys that clients have asked for.',
     label: 'result',

@@ -9,6 +9,7 @@ import { RequestParser } from '../../memcached/parser.ts';
 import { TOO_MANY_CONNECTIONS } from '../../memcached/replies.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { Credentials } from '../access/credentials.ts';
+import { FlushGuard } from '../access/flush-guard.ts';
 import { createDoorkeeper, type HttpAccess } from '../access/http-access.ts';
 import { Followers } from '../followers/followers.ts';
 import { writeAnswer } from '../requests/answers.ts';
@@ -30,6 +31,8 @@ export interface ClientPortOptions extends Omit<ListenerOptions, 'portName' | 's
   readonly version: string;
   /** The capacity of the store, for stats. */
   readonly storeBytesMax: number;
+  /** Whether `flush_all` is allowed. True by default. */
+  readonly flushEnabled?: boolean;
   /** The users of the port; null or absent if no login is needed. */
   readonly credentials?: Credentials | null;
   /** Null or absent: no HTTP. */
@@ -104,6 +107,7 @@ export function createSharedState(options: ClientPortOptions, limits: ClientLimi
     watchers,
     followers,
     prefixes,
+    flushGuard: new FlushGuard(options.flushEnabled ?? true, options.logger, rateLimitedLog),
     slots: new SlotPool(replica, memory, longWrites),
     memory,
     longWork: replica.longWork,

@@ -294,7 +294,7 @@ export class Connection implements AnswerContext, Holder {
       return true;
     }
     if (kindOf(parser.command) !== 'local') {
-      if (!this.#requests.place(parser, input, this.#reader.requestBytes)) return false;
+      if (!this.#requests.place(this.#reader.dialect, input, this.#reader.requestBytes)) return false;
       if (parser.command === Command.follow) this.following = new Following(this.#host, this);
       return true;
     }

@@ -1,5 +1,6 @@
 import type { Job } from '../../base/long-work.ts';
 import { Op } from '../../kv/operations/operations.ts';
+import { NOTHING } from '../../memcached/replies.ts';
 import { Command, type Request } from '../../memcached/request.ts';
 import { giveUp } from '../requests/failures.ts';
 import { copyArguments, kindOf, propose } from '../requests/requests.ts';
@@ -15,7 +16,7 @@ import { ConnectionTransaction } from './transaction.ts';
  * The requests of one client that have no reply yet, in the order in which they came. Each gets a slot, asks the
  * replica for what it needs, and is answered from the front.
  */
-export class RequestRow<Connection extends Job> implements SlotOwner {
+export class RequestRow<Connection extends Job & { readonly remoteAddress: string }> implements SlotOwner {
   readonly session: ConnectionSession;
   readonly transaction: ConnectionTransaction;
   readonly #connection: Connection;
@@ -85,7 +86,7 @@ export class RequestRow<Connection extends Job> implements SlotOwner {
   }
 
   /** Takes the read or write that the parser holds, and has it executed. False if it may not be taken yet. */
-  place(parser: Request, input: Buffer, requestBytes: number): boolean {
+  place({ parser, failures }: Dialect, input: Buffer, requestBytes: number): boolean {
     const { limits, longCommands, longWrites, replica } = this.#host;
     const isWrite = kindOf(parser.command) === 'write';
     const bytes = parser.command === Command.commit ? this.transaction.length : requestBytes;
@@ -100,6 +101,11 @@ export class RequestRow<Connection extends Job> implements SlotOwner {
       return true;
     }
     slot.noreply = parser.noreply;
+    if (parser.command === Command.flushAll && !this.#host.flushGuard.admit(this.#connection, parser.argLow)) {
+      slot.command = Command.reply;
+      slot.reply = parser.noreply ? NOTHING : failures.flushDisabled;
+      return true;
+    }
     if (this.#host.prefixes.isCounting) this.#host.prefixes.countWrite(parser, input);
     if (parser.command === Command.begin) {
       // It asks whether the cluster has transactions.

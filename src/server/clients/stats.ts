@@ -167,7 +167,7 @@ function seconds(microseconds: number): string {
   return (microseconds / 1_000_000).toFixed(6);
 }
 
-function settingsStats({ host, port, storeBytesMax, limits, text, prefixes }: StatsSources): Stat[] {
+function settingsStats({ host, port, storeBytesMax, limits, text, prefixes, flushGuard }: StatsSources): Stat[] {
   const authenticates = text.login === null ? 'no' : 'yes';
   return [
     ['maxbytes', storeBytesMax],
@@ -190,7 +190,7 @@ function settingsStats({ host, port, storeBytesMax, limits, text, prefixes }: St
     ['auth_enabled_ascii', authenticates],
     ['item_size_max', limits.itemBytesMax],
     ['maxconns_fast', 'yes'],
-    ['flush_enabled', 'yes'],
+    ['flush_enabled', flushGuard.isEnabled ? 'yes' : 'no'],
     ['dump_enabled', 'yes'],
     ['idle_timeout', Math.ceil(limits.connectionIdleMsMax / 1000)],
     ['track_sizes', 'no'],

@@ -1,6 +1,8 @@
 import { notDone, outcomeUnknown, STOPPING } from '../../http/replies.ts';
-import { temporaryFailure } from '../../memcached/binary-packets.ts';
+import { AUTHENTICATION_ERROR, temporaryFailure } from '../../memcached/binary-packets.ts';
+import { asksFor } from '../../memcached/items.ts';
 import {
+  FLUSH_NOT_ALLOWED,
   NOTHING,
   READ_OUT_OF_SERVICE,
   READ_STOPPED,
@@ -23,14 +25,18 @@ type Replies = Readonly<Record<Failure, Buffer>>;
 export interface FailureReplies {
   readonly reads: Replies;
   readonly writes: Replies;
+  /** The reply to `flush_all` while it is disabled. */
+  readonly flushDisabled: Buffer;
 }
 
 const READ_FAILURES: Replies = {
   outOfService: READ_OUT_OF_SERVICE,
   timeout: READ_TIMED_OUT,
   stopping: READ_STOPPED,
-  overtaken: READ_STOPPED,
-  diskFull: READ_STOPPED,
+  // Only a read that went through the log fails in these two ways. It gets the same reply as a write, because released
+  // client libraries retry a read after this reply, but not after one that they do not know.
+  overtaken: WRITE_OVERTAKEN,
+  diskFull: WRITE_REFUSED_DISK_FULL,
 };
 
 const WRITE_FAILURES: Replies = {
@@ -41,7 +47,11 @@ const WRITE_FAILURES: Replies = {
   diskFull: WRITE_REFUSED_DISK_FULL,
 };
 
-export const TEXT_FAILURES: FailureReplies = { reads: READ_FAILURES, writes: WRITE_FAILURES };
+export const TEXT_FAILURES: FailureReplies = {
+  reads: READ_FAILURES,
+  writes: WRITE_FAILURES,
+  flushDisabled: FLUSH_NOT_ALLOWED,
+};
 
 /** The same sentences as in the text protocol. */
 function asPackets(lines: Replies): Replies {
@@ -49,7 +59,11 @@ function asPackets(lines: Replies): Replies {
   return Object.fromEntries(packets) as Replies;
 }
 
-export const BINARY_FAILURES: FailureReplies = { reads: asPackets(READ_FAILURES), writes: asPackets(WRITE_FAILURES) };
+export const BINARY_FAILURES: FailureReplies = {
+  reads: asPackets(READ_FAILURES),
+  writes: asPackets(WRITE_FAILURES),
+  flushDisabled: AUTHENTICATION_ERROR,
+};
 
 const DISK_FULL = notDone('the disks are full');
 
@@ -68,14 +82,21 @@ export const HTTP_FAILURES: FailureReplies = {
     outOfService: outcomeUnknown('the node is out of service'),
     diskFull: DISK_FULL,
   },
+  // HTTP has no such request.
+  flushDisabled: NOTHING,
 };
 
 /** Counts a request that has failed, and makes it one whose whole reply is known. */
 export function giveUp(slot: Slot, failure: Failure, replies: FailureReplies, counters: Counters): void {
-  const { command, found } = slot;
-  // An mg that went through the log may have taken a token. A `begin` only asks whether there are transactions.
-  const isRead = command === Command.metaGet ? found === null : kindOf(command) === 'read' || command === Command.begin;
+  const isRead = isReadOnly(slot);
   counters[isRead ? 'failed_reads' : 'failed_writes'][failure]++;
   slot.command = Command.reply;
   slot.reply = slot.noreply ? NOTHING : replies[isRead ? 'reads' : 'writes'][failure];
+}
+
+function isReadOnly({ command, found, metaFlags }: Slot): boolean {
+  // Once in the log, an `mg` with N may create the item, and one with R may win the right to refresh it.
+  if (command === Command.metaGet && found !== null) return !asksFor(metaFlags, 'N') && !asksFor(metaFlags, 'R');
+  // `begin` only asks whether the cluster supports transactions.
+  return kindOf(command) === 'read' || command === Command.begin;
 }

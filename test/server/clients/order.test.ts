@@ -112,6 +112,20 @@ describe('one connection', () => {
     expect(await client.reply('unknown\r\n')).toBe(expected);
   });
 
+  it.each([
+    ['timeout', 'no quorum', 'no quorum: outcome unknown'],
+    ['stopping', 'node is stopping', 'node is stopping: outcome unknown'],
+    ['outOfService', 'node is out of service', 'node is out of service: outcome unknown'],
+    ['overtaken', 'node was behind: outcome unknown', 'node was behind: outcome unknown'],
+  ] as const)('names the cause (%s) when a get or mg in front of a write fails', async (failure, ofRead, ofWrite) => {
+    const { replica, client } = await serveHeldStore();
+    client.send('get a\r\nmg a v\r\nmg a v N30\r\nmg a v R30\r\nincr n 1\r\nmn\r\n');
+    await until(() => replica.pendingWrites === 5);
+    replica.fail(failure);
+    const expected = `SERVER_ERROR ${ofRead}\r\n`.repeat(2) + `SERVER_ERROR ${ofWrite}\r\n`.repeat(3);
+    expect(await client.reply('MN\r\n')).toBe(`${expected}MN\r\n`);
+  });
+
   it('executes a long read, a listing and a reply that has begun before it proposes the write behind them', async () => {
     const keys = Array.from({ length: 200 }, (_, i) => `${i}`.padStart(30, '0')).join(' ');
     for (const read of [`get ${keys}`, 'lru_crawler metadump all', 'me a']) {
