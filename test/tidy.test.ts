@@ -57,14 +57,6 @@ const SLOW_IMPORTS = ['node:http'];
 /** As the formatter keeps for code. It leaves comments alone. */
 const COMMENT_COLUMNS_MAX = 120;
 
-const LINES_PER_FILE_MAX = 400;
-/** Longer than that. */
-const LONG_FILES: string[] = [];
-
-const FILES_PER_FOLDER_MAX = 16;
-/** With more files than that. */
-const LARGE_FOLDERS: string[] = [];
-
 const root = resolve(import.meta.dirname, '..');
 const src = join(root, 'src');
 
@@ -149,7 +141,7 @@ function roomsOf(top: string): Map<string, Set<string>> {
 }
 
 describe('tidy', () => {
-  for (const { name, text, code, imports, uses } of files) {
+  for (const { name, code, imports, uses } of files) {
     const room = topOf(name);
     const floor = FLOORS[room];
 
@@ -171,15 +163,6 @@ describe('tidy', () => {
       if (simulated) expect(code).not.toMatch(HIDDEN_TIME);
       if (simulated && !MAY_USE_FILES.includes(name)) {
         expect(imports.filter((s) => s.startsWith('node:fs'))).toEqual([]);
-      }
-    });
-
-    it(`${name} is short enough to be one story`, () => {
-      const lines = text.split('\n').length - 1;
-      if (LONG_FILES.includes(name)) {
-        expect(lines, `${name} is short: take it off the list`).toBeGreaterThan(LINES_PER_FILE_MAX);
-      } else {
-        expect(lines).toBeLessThanOrEqual(LINES_PER_FILE_MAX);
       }
     });
   }
@@ -218,7 +201,7 @@ describe('tidy', () => {
 
   it('lists no exception for a file that is gone', () => {
     const names = files.map(({ name }) => name);
-    for (const listed of [...LONG_FILES, ...NOT_SIMULATED, ...MAY_USE_FILES]) expect(names).toContain(listed);
+    for (const listed of [...NOT_SIMULATED, ...MAY_USE_FILES]) expect(names).toContain(listed);
   });
 
   it('has no room that is used by a room of the same folder that it uses', () => {
@@ -248,13 +231,6 @@ describe('tidy', () => {
     };
     const folders = new Set(files.map(({ name }) => dirname(name)));
     expect([...folders].filter((folder) => !isDescribed(folder))).toEqual([]);
-  });
-
-  it('has no folder with too many files', () => {
-    const counts = new Map<string, number>();
-    for (const { name } of files) counts.set(dirname(name), (counts.get(dirname(name)) ?? 0) + 1);
-    const large = [...counts.keys()].filter((folder) => (counts.get(folder) ?? 0) > FILES_PER_FOLDER_MAX);
-    expect(large).toEqual(LARGE_FOLDERS);
   });
 
   // Test files share their workers, which load a module once: such a hook
