@@ -23,7 +23,7 @@ interface Program {
 /**
  * What this program speaks and knows. To be read anew each time, so that a test can take the part of another program.
  */
-export const thisProgram: Program = { oldestSpoken: 5, newestSpoken: 5, logLevels: [FIRST_LEVEL, 5] };
+export const thisProgram: Program = { oldestSpoken: 5, newestSpoken: 6, logLevels: [FIRST_LEVEL, 5, 6] };
 
 /** What to do about data that a newer program wrote. */
 export const NEWER = 'Start the release of raftkv that wrote it, or a newer one.';

@@ -28,6 +28,21 @@ export interface WriteOptions {
   readonly flags?: number;
 }
 
+export interface SetOptions extends WriteOptions {
+  /**
+   * Keeps the exact expiration time of the existing item; a new item never expires. Cannot be combined with
+   * `ttlSeconds`. Rejects with `NOT_DONE` until the upgrade of the cluster to 0.3.0 is finished.
+   */
+  readonly keepTtl?: boolean;
+}
+
+export interface UpdateOptions {
+  /** The item expires after this many seconds; 0 removes its TTL. By default, it keeps its expiration time. */
+  readonly ttlSeconds?: number;
+  /** By default, the item keeps its flags. */
+  readonly flags?: number;
+}
+
 export interface Item {
   readonly value: Buffer;
   /** Changes with every write of the item, and is the same on every node. For `cas`. */
@@ -94,8 +109,8 @@ export interface Transaction {
   getJson<Type = unknown>(key: string): Promise<Type | null>;
   /** `unique` is empty for an item that this transaction writes. */
   getItem(key: string): Promise<Item | null>;
-  set(key: string, value: string | Uint8Array, options?: WriteOptions): void;
-  setJson(key: string, value: unknown, options?: WriteOptions): void;
+  set(key: string, value: string | Uint8Array, options?: SetOptions): void;
+  setJson(key: string, value: unknown, options?: SetOptions): void;
   delete(key: string): void;
 }
 
@@ -109,7 +124,8 @@ export interface TransactionOptions {
  *
  * - `NOT_DONE`: nothing was changed, for example because no node can be reached. Try again.
  * - `OUTCOME_UNKNOWN`: the write may have taken effect, or may still do so.
- * - `REQUEST_REFUSED`: the store does not accept the request, for example because the value is too large.
+ * - `REQUEST_REFUSED`: the store does not accept the request, for example because the value is too large. Nothing
+ *   was changed.
  * - `REQUEST_INVALID`: the request was not sent, because an argument is wrong.
  * - `ACCESS_REFUSED`: the nodes require a login, or the password is wrong.
  */
@@ -122,13 +138,13 @@ export interface Client {
   getItem(key: string): Promise<Item | null>;
   /** Returns the values that exist. They are read one after the other, not at one moment. */
   getMany(keys: Iterable<string>): Promise<Map<string, string>>;
-  set(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<void>;
+  set(key: string, value: string | Uint8Array, options?: SetOptions): Promise<void>;
   /** Stores data as JSON: an object, an array, text, a number, `true`, `false` or null. */
-  setJson(key: string, value: unknown, options?: WriteOptions): Promise<void>;
+  setJson(key: string, value: unknown, options?: SetOptions): Promise<void>;
   /** Stores the value if the key has none. Returns whether it did. */
   add(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<boolean>;
   /** Stores the value if the item is still the one that `getItem` returned with `unique`. Returns whether it did. */
-  cas(key: string, value: string | Uint8Array, unique: string, options?: WriteOptions): Promise<boolean>;
+  cas(key: string, value: string | Uint8Array, unique: string, options?: SetOptions): Promise<boolean>;
   /**
    * Removes the item; with `unique`, only if it is still the one that
    * `getItem` returned with it. Returns whether it did.
@@ -160,12 +176,13 @@ export interface Client {
   transact<Result>(work: (transaction: Transaction) => Promise<Result>, options?: TransactionOptions): Promise<Result>;
   /**
    * Replaces the text of an item with what `change` makes of it, and returns that. Null stands for no item. If another
-   * program changes the item meanwhile, `change` is called again.
+   * program changes the item meanwhile, `change` is called again. The item keeps its TTL and flags unless `options`
+   * sets them.
    */
   update<Text extends string | null>(
     key: string,
     change: (text: string | null) => Text,
-    options?: WriteOptions,
+    options?: UpdateOptions,
   ): Promise<Text>;
   /**
    * Calls back for each write that a node applies from now on, until `signal` is

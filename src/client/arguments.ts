@@ -1,7 +1,7 @@
 import { type ConnectionOptions, createSecureContext } from 'node:tls';
 import { isUint8Array } from 'node:util/types';
 import { didYouMean, type ErrorCode, RaftkvError, shown } from '../base/errors.ts';
-import type { WriteOptions } from './api.ts';
+import type { SetOptions, UpdateOptions, WriteOptions } from './api.ts';
 import type { NodeAddress } from './nodes/connection.ts';
 
 /** What an option must be. */
@@ -43,6 +43,18 @@ export function required(rule: Rule): Rule {
 }
 
 export const WRITE: Rules<WriteOptions> = { ttlSeconds: SECONDS, flags: FLAGS };
+const SET: Rules<SetOptions> = { ...WRITE, keepTtl: BOOLEAN };
+export const UPDATE: Rules<UpdateOptions> = {
+  ttlSeconds: { is: 'a whole number from 1, or 0 for no TTL', holds: (value) => value === 0 || SECONDS.holds(value) },
+  flags: FLAGS,
+};
+
+/** @throws RaftkvError REQUEST_INVALID */
+export function checkSetOptions(options: SetOptions): void {
+  checkOptions(options, SET);
+  if (options.keepTtl && options.ttlSeconds !== undefined)
+    throw new RaftkvError('REQUEST_INVALID', 'keepTtl cannot be combined with ttlSeconds', 'Pass only one of them.');
+}
 
 /** Checks the options of a call, as they may come from a program without types. @throws RaftkvError `code` */
 export function checkOptions(

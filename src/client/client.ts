@@ -6,6 +6,7 @@ import type {
   ClientOptions,
   FollowOptions,
   ListOptions,
+  SetOptions,
   TransactionOptions,
   WriteOptions,
 } from './api.ts';
@@ -18,6 +19,7 @@ import {
   checkListedKey,
   checkOptions,
   checkPrefix,
+  checkSetOptions,
   checkTls,
   checkUnique,
   jsonOf,
@@ -30,10 +32,11 @@ import {
   SIGNAL,
   stepOf,
   TEXT,
+  UPDATE,
   WRITE,
 } from './arguments.ts';
 import { followItems } from './follow.ts';
-import { exptimeOf, itemOf, linesOf, parseJson, wordsOf } from './items.ts';
+import { exptimeOf, itemOf, linesOf, parseJson, storeCommand, wordsOf, writeOf } from './items.ts';
 import { deleteItems, LIST_END, type ListedItem, listItems, textOf } from './listing.ts';
 import { createSender, type Effect } from './nodes/failover.ts';
 import { ClientClosed } from './nodes/outcomes.ts';
@@ -41,7 +44,7 @@ import type { Reply } from './nodes/reply-reader.ts';
 import { createClusterCheck } from './nodes/same-cluster.ts';
 import { followStream } from './nodes/stream.ts';
 import { shared } from './pause.ts';
-import { type TransactionContext, transact } from './transaction.ts';
+import { CONDITION_FAILED, commitCommands, type TransactionContext, transact, update } from './transaction.ts';
 
 /** Above `requestTimeoutMs` of the nodes (10 s), so that a node can say what it knows. */
 const TIMEOUT_MS = 15_000;
@@ -102,18 +105,16 @@ export function createClient(options: ClientOptions, clock: Clock, random: () =>
     return line === yes;
   };
   const expiry = (ttlSeconds = 0) => exptimeOf(ttlSeconds, clock);
-  const store = (
-    effect: Effect,
-    name: string,
-    key: string,
-    value: string | Uint8Array,
-    write: WriteOptions,
-    end = '',
-  ) => {
-    checkOptions(write, WRITE);
-    const { flags = 0, ttlSeconds } = write;
-    const bytes = bytesOf(value);
-    return ask(effect, [key], `${name} ${checkKey(key)} ${flags} ${expiry(ttlSeconds)} ${bytes.length}${end}`, bytes);
+  const store: TransactionContext['store'] = (key, write, unique) => {
+    if (closed.signal.aborted) throw new ClientClosed();
+    if (write.keepTtl === 'required' && unique !== null)
+      return commitCommands(transactions, [{ key, parts: storeCommand(key, write, unique, clock) }]);
+    const reply = ask(unique === undefined ? 'repeatable' : 'once', [key], ...storeCommand(key, write, unique, clock));
+    return unique === undefined ? decide(reply, 'STORED') : decide(reply, 'STORED', ...CONDITION_FAILED);
+  };
+  const set = (key: string, value: string | Uint8Array, options: SetOptions, unique?: string) => {
+    checkSetOptions(options);
+    return store(checkKey(key), writeOf(bytesOf(value), options), unique);
   };
 
   const remove = (effect: Effect, key: string, unique: string) =>
@@ -152,21 +153,17 @@ export function createClient(options: ClientOptions, clock: Clock, random: () =>
       const replies = await Promise.all(parts.map((part) => ask('read', part, `get ${part.join(' ')}`)));
       return new Map(replies.flatMap(({ values }) => [...values].map(([key, value]) => [key, value.toString()])));
     },
-    async set(key, value, write = {}) {
-      await decide(store('repeatable', 'set', key, value, write), 'STORED');
+    async set(key, value, options = {}) {
+      await set(key, value, options);
     },
-    async setJson(key, value, write = {}) {
-      await decide(store('repeatable', 'set', key, jsonOf(value), write), 'STORED');
+    async setJson(key, value, options = {}) {
+      await set(key, jsonOf(value), options);
     },
-    add: async (key, value, write = {}) => decide(store('once', 'add', key, value, write), 'STORED', 'NOT_STORED'),
-    async cas(key, value, unique, write = {}) {
-      return decide(
-        store('once', 'cas', key, value, write, ` ${checkUnique(unique)}`),
-        'STORED',
-        'EXISTS',
-        'NOT_FOUND',
-      );
+    async add(key, value, options = {}) {
+      checkOptions(options, WRITE);
+      return store(checkKey(key), writeOf(bytesOf(value), options), null);
     },
+    cas: async (key, value, unique, options = {}) => set(key, value, options, checkUnique(unique)),
     async delete(key, unique) {
       if (unique === undefined)
         return decide(ask('repeatable', [key], `delete ${checkKey(key)}`), 'DELETED', 'NOT_FOUND');
@@ -208,15 +205,10 @@ export function createClient(options: ClientOptions, clock: Clock, random: () =>
       if (closed.signal.aborted) throw new ClientClosed();
       return transact(transactions, work, shared(options.signal));
     },
-    async update(key, change, write = {}) {
+    async update(key, change, options = {}) {
       checkFunction('what changes the text', change);
-      checkOptions(write, WRITE);
-      return client.transact(async (transaction) => {
-        const text = change(await transaction.get(key));
-        if (text === null) transaction.delete(key);
-        else transaction.set(key, text, write);
-        return text;
-      });
+      checkOptions(options, UPDATE);
+      return update(transactions, key, change, options);
     },
     async watch(onChange, signal) {
       checkFunction('what is called for each change', onChange);
@@ -232,7 +224,7 @@ export function createClient(options: ClientOptions, clock: Clock, random: () =>
     [Symbol.dispose]: close,
   };
   const transactions: TransactionContext = {
-    ...{ client, clock, random, timeoutMs },
+    ...{ client, clock, random, timeoutMs, store },
     remove: (key, unique) => remove('once', key, unique),
     send: (keys, bytes, shape) => sender.send(keys, bytes, 'once', shape),
   };

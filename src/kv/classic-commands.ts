@@ -37,6 +37,9 @@ export class ClassicCommands extends ItemCommands {
       case Op.add:
       case Op.replace:
       case Op.cas:
+      case Op.put:
+      case Op.putKeepTtl:
+      case Op.casKeepTtl:
         return this.#refuseSet(op, item, limits);
       case Op.append:
       case Op.prepend:
@@ -67,6 +70,9 @@ export class ClassicCommands extends ItemCommands {
       case Op.add:
       case Op.replace:
       case Op.cas:
+      case Op.put:
+      case Op.putKeepTtl:
+      case Op.casKeepTtl:
         return this.#set(item, payload);
       case Op.check:
         return 'ok';
@@ -105,11 +111,13 @@ export class ClassicCommands extends ItemCommands {
     if (isTooLarge(keyLength + valueLength, limits)) return 'tooLarge';
     if (op === Op.add && item !== undefined) return 'notStored';
     if (op === Op.replace && item === undefined) return 'notStored';
-    if (op === Op.cas) {
+    if (op === Op.cas || op === Op.casKeepTtl) {
       if (item === undefined) return 'notFound';
       if (item.cas !== this.command.cas()) return 'exists';
     }
-    if (!this.#expiresAtOnce()) this.growth = growthOf(keyLength, item, valueLength);
+    const keepsTtl = item !== undefined && (op === Op.putKeepTtl || op === Op.casKeepTtl);
+    this.#expiresAtMs = keepsTtl ? item.expiresAtMs : expiryOf(this.command.exptimeSeconds, this.nowMs);
+    if (this.#expiresAtMs > this.nowMs) this.growth = growthOf(keyLength, item, valueLength);
     else if (item !== undefined) this.growth = -bytesOf(item);
     return null;
   }

@@ -204,7 +204,8 @@ export class RequestParser extends Request {
     if (bytes < 0 || bytes > VALUE_LENGTH_MAX) return this.answer(BAD_LINE, next - start);
     if (!this.#readStorageFields(command, buffer)) return this.refuseBlock(BAD_LINE, bytes, next - start);
     if (this.itemBytes(bytes) > this.limits.itemBytesMax) {
-      if (command !== Command.set) return this.refuseBlock(OBJECT_TOO_LARGE, bytes, next - start);
+      const dropsOldValue = command === Command.set && this.keep === 'nothing';
+      if (!dropsOldValue) return this.refuseBlock(OBJECT_TOO_LARGE, bytes, next - start);
       return this.swallow(Command.setTooLarge, bytes, next - start);
     }
     return this.readBlock(command, bytes, buffer, start, next, end);
@@ -215,9 +216,28 @@ export class RequestParser extends Request {
     if (!this.readKey()) return false;
     this.flags = readUint32(buffer, skipPlus(buffer, tokens.start(2)), tokens.end(2));
     this.exptimeSeconds = readSeconds(buffer, skipPlus(buffer, tokens.start(3)), tokens.end(3));
+    this.keep = 'nothing';
+    if (command === Command.set) this.#readKeep(buffer, 5);
+    else if (command === Command.cas) this.#readKeep(buffer, 6);
     if (this.flags < 0 || Number.isNaN(this.exptimeSeconds)) return false;
     if (command === Command.cas) return tokens.count > 5 && this.readArg(buffer, 5);
     return true;
+  }
+
+  /**
+   * The position of each keyword decides what older nodes do: they ignore an option after the last field, and they
+   * reject `keep` as an exptime and skip the value.
+   * @param option the index of the token after the last field
+   */
+  #readKeep(buffer: Buffer, option: number): void {
+    const tokens = this.tokens;
+    if (Number.isNaN(this.exptimeSeconds) && tokens.is(3, buffer, 'keep')) {
+      this.keep = 'ttlOrFail';
+      this.exptimeSeconds = 0;
+    } else if (tokens.count > option) {
+      if (tokens.is(option, buffer, 'keepold')) this.keep = 'oldValue';
+      else if (tokens.is(option, buffer, 'keepttl')) this.keep = 'ttl';
+    }
   }
 
   /** `delete key [time] [noreply]`. Old clients send a time, which has no effect. */

@@ -74,6 +74,7 @@ export const OUT_OF_ORDER = line('SERVER_ERROR out of order: nothing was changed
 export const TOO_MANY_SESSIONS = line('SERVER_ERROR too many sessions');
 export const NO_TRANSACTION = line('CLIENT_ERROR begin a transaction first: nothing was changed');
 export const TRANSACTIONS_NOT_READY = line('SERVER_ERROR no transactions now: an upgrade is not finished');
+export const KEEP_TTL_NOT_READY = line('SERVER_ERROR cannot keep the TTL: an upgrade is not finished');
 export const NOT_IN_TRANSACTION = line('CLIENT_ERROR this command can not be in a transaction');
 export const TRANSACTION_TOO_LARGE = line('CLIENT_ERROR the transaction is too large');
 export const WRITTEN_TWICE = line('CLIENT_ERROR the transaction writes this item twice');

@@ -85,6 +85,15 @@ export function isOfTransaction(command: Command): boolean {
   return command >= Command.begin && command <= Command.check;
 }
 
+/**
+ * What a `set` or `cas` preserves of the existing item (docs/protocol.md, "Keeping the old value or the TTL").
+ *
+ * - `oldValue`: the whole item, if the write is rejected. memcached's own `set` removes it.
+ * - `ttl`: that, and the expiration time if the write succeeds. Falls back to the exptime below cluster level 6.
+ * - `ttlOrFail`: the same, but the write is rejected below cluster level 6.
+ */
+export type Keep = 'nothing' | 'oldValue' | 'ttl' | 'ttlOrFail';
+
 /** The length of the longest key: memcached's limit. */
 export const KEY_BYTES_MAX = 250;
 /**
@@ -162,6 +171,8 @@ export abstract class Request {
   keyEnd = 0;
   flags = 0;
   exptimeSeconds = 0;
+  /** For set and cas in the text protocol. */
+  keep: Keep = 'nothing';
   valueStart = 0;
   valueEnd = 0;
   /** A cas unique, a delta or the delay of flush_all. */

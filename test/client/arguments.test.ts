@@ -5,6 +5,7 @@ import type {
   FollowOptions,
   ListOptions,
   TransactionOptions,
+  UpdateOptions,
   WriteOptions,
 } from '../../src/client/api.ts';
 import type { WaitOptions } from '../../src/client/election.ts';
@@ -53,6 +54,8 @@ const VALUES = [5, 5n, null, undefined, {}, ['a'], Promise.resolve('x'), Symbol(
 const SECONDS = [0, -1, 0.5, '60', null, Number.NaN, Number.POSITIVE_INFINITY];
 const UNIQUES = ['', '0', 'x', '5 noreply', 5, null, {}];
 const WRITE = options<WriteOptions>({ ttlSeconds: SECONDS, flags: [-1, 2 ** 32, 0.5, '7', null] });
+const SET = [...WRITE, { keepTtl: 1 }, { keepTtl: null }, { keepTtl: true, ttlSeconds: 5 }];
+const UPDATE = options<UpdateOptions>({ ttlSeconds: SECONDS.filter((seconds) => seconds !== 0), flags: [-1, '7'] });
 const WAIT = [
   undefined,
   {},
@@ -67,13 +70,13 @@ const CALLS: ArgumentsOf<library.Client> = {
   getJson: { right: ['a'], wrong: [KEYS] },
   getItem: { right: ['a'], wrong: [KEYS] },
   getMany: { right: [['a']], wrong: [['abc', 5, null, undefined, {}, ...KEYS.map((key) => ['b', key])]] },
-  set: { right: ['a', 'x', {}], wrong: [KEYS, VALUES, WRITE] },
+  set: { right: ['a', 'x', {}], wrong: [KEYS, VALUES, SET] },
   setJson: {
     right: ['a', {}, {}],
-    wrong: [KEYS, [undefined, work, 5n, { n: 5n }, Symbol('a'), Promise.resolve(1), new Map([[1, 2]])], WRITE],
+    wrong: [KEYS, [undefined, work, 5n, { n: 5n }, Symbol('a'), Promise.resolve(1), new Map([[1, 2]])], SET],
   },
-  add: { right: ['a', 'x', {}], wrong: [KEYS, VALUES, WRITE] },
-  cas: { right: ['a', 'x', '1', {}], wrong: [KEYS, VALUES, [undefined, ...UNIQUES], WRITE] },
+  add: { right: ['a', 'x', {}], wrong: [KEYS, VALUES, [...WRITE, { keepTtl: true }]] },
+  cas: { right: ['a', 'x', '1', {}], wrong: [KEYS, VALUES, [undefined, ...UNIQUES], SET] },
   delete: { right: ['a', '1'], wrong: [KEYS, UNIQUES] },
   incr: {
     right: ['a', 1, {}],
@@ -100,7 +103,7 @@ const CALLS: ArgumentsOf<library.Client> = {
     right: [work, {}],
     wrong: [[undefined, null, 5, {}], options<TransactionOptions>({ signal: [null, 5, {}] })],
   },
-  update: { right: ['a', () => 'x', {}], wrong: [KEYS, [undefined, null, 5, {}, () => 5, () => undefined], WRITE] },
+  update: { right: ['a', () => 'x', {}], wrong: [KEYS, [undefined, null, 5, {}, () => 5, () => undefined], UPDATE] },
   watch: {
     right: [work, signal],
     wrong: [

@@ -192,13 +192,13 @@ describe('a session', () => {
     ).toEqual(['REQUEST_REFUSED', undefined, 'x', 1n, '1']);
   });
 
-  it('removes the old value of a set that is too large, although an earlier write is refused', async () => {
+  it('keeps the old value of a set that is too large, also after an earlier write is rejected', async () => {
     const { client } = await newCluster();
     await client.set('a', 'old');
     const large = 'x'.repeat(2 * 1024 * 1024);
     const refused = expect.objectContaining({ reason: expect.objectContaining({ code: 'REQUEST_REFUSED' }) });
     expect(await Promise.allSettled([client.add('b', large), client.set('a', large)])).toEqual([refused, refused]);
-    expect(await client.get('a')).toBeNull();
+    expect(await client.get('a')).toBe('old');
   });
 
   it('that has ended because no write came is followed by another one', async () => {

@@ -20,9 +20,9 @@ describe('the transactions of a client', () => {
     expect(node.requests).toEqual(['begin\r\n']);
     node.answer('begin', 'OK');
     await node.received('set c');
-    const transaction = 'begin\r\nset a 0 0 1\r\n1\r\nset b 0 0 1\r\n2\r\ncommit\r\n';
+    const transaction = 'begin\r\nset a 0 0 1 keepold\r\n1\r\nset b 0 0 1 keepold\r\n2\r\ncommit\r\n';
     const requests = node.requests.slice(1).join('');
-    expect(requests).toBe(`set c 0 0 1\r\nx\r\n${transaction}${transaction}`);
+    expect(requests).toBe(`set c 0 0 1 keepold\r\nx\r\n${transaction}${transaction}`);
     const committed = 'OK\r\nSTORED\r\nSTORED\r\nCOMMITTED 7';
     node.answer('set c', `STORED\r\n${committed}\r\nOK\r\nNOT_COMMITTED 2 SERVER_ERROR out of memory storing object`);
     expect(await Promise.allSettled(calls)).toMatchObject([
@@ -42,7 +42,7 @@ describe('the transactions of a client', () => {
         { reason: { code: 'NOT_DONE', message: expect.stringContaining(reply) } },
         { status: 'fulfilled' },
       ]);
-      expect(node.requests.join('')).toBe('begin\r\nset c 0 0 1\r\nx\r\n');
+      expect(node.requests.join('')).toBe('begin\r\nset c 0 0 1 keepold\r\nx\r\n');
     },
   );
 

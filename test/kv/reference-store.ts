@@ -11,6 +11,12 @@ const CODES: Readonly<Record<string, ResultCode>> = {
   TOUCHED: 'touched',
   'CLIENT_ERROR cannot increment or decrement non-numeric value': 'nonNumeric',
 };
+/** These reply like memcached's commands, and differ only in what they preserve of the existing item. */
+const CLASSIC_EQUIVALENTS: Readonly<Partial<Record<Op, Op>>> = {
+  [Op.put]: Op.set,
+  [Op.putKeepTtl]: Op.set,
+  [Op.casKeepTtl]: Op.cas,
+};
 /** Written out here rather than imported: the model must not share a mistake with what it checks. */
 const ITEM_OVERHEAD = 59;
 const STORE_OVERHEAD = 200;
@@ -111,8 +117,11 @@ export class ReferenceStore {
   }
 
   #run(command: Command, itemBytesMax: number, storeBytesMax: number): string {
-    const { op, key = '', value = '', flags = 0, arg = 0n } = command;
+    const { key = '', value = '', flags = 0, arg = 0n } = command;
+    const op = CLASSIC_EQUIVALENTS[command.op] ?? command.op;
     const old = this.items.get(key);
+    const keepsTtl = command.op === Op.putKeepTtl || command.op === Op.casKeepTtl;
+    const expiresAtMs = keepsTtl && old !== undefined ? old.expiresAtMs : this.#expiry(command);
     if (op === Op.flushAll) {
       const atMs = arg === 0n ? 0 : this.#expiry({ op, exptime: Number(arg) });
       if (atMs <= this.timeMs) this.items.clear();
@@ -134,14 +143,14 @@ export class ReferenceStore {
     if (typeof after !== 'string') return code;
 
     const changes = old !== undefined && [Op.append, Op.prepend, Op.incr, Op.decr].some((one) => one === op);
-    const item = changes ? { ...old, value: after } : { value, flags, expiresAtMs: this.#expiry(command) };
+    const item = changes ? { ...old, value: after } : { value, flags, expiresAtMs };
     const refusal = tooLarge(after.length)
       ? 'tooLarge'
       : this.#lacksRoom(key, item, storeBytesMax)
         ? 'outOfMemory'
         : null;
     if (refusal !== null) {
-      if (op === Op.set) this.items.delete(key);
+      if (command.op === Op.set) this.items.delete(key);
       return refusal;
     }
     this.items.set(key, { ...item, cas: ++this.lastCas });

@@ -9,24 +9,24 @@ import { changed, root } from '../sim/mutants/patched.ts';
  * The release after the present one, as changes of the source. It has what the first new rule for the log brings with
  * it, so that tests can run both releases in one cluster (docs/versions.md):
  *
- * - version 6 of the links, with a message that only nodes of this version understand;
- * - level 6 of the cluster, with an operation, `count`, in which `incr` goes into the log;
+ * - version 7 of the links, with a message that only nodes of this version understand;
+ * - level 7 of the cluster, with an operation, `count`, in which `incr` goes into the log;
  * - another effect of old operations from that level on: each new cas unique is 2 above the last one, and not 1.
  */
-export const NEXT_VERSION = 6;
+export const NEXT_VERSION = 7;
 /** What `raftkv --version` says. */
-const PROGRAM_VERSION = '0.2.0';
+const PROGRAM_VERSION = '0.4.0';
 
 const version: readonly Change[] = [
   {
     file: 'base/versions.ts',
-    find: 'oldestSpoken: 5, newestSpoken: 5, logLevels: [FIRST_LEVEL, 5]',
-    replace: `oldestSpoken: 5, newestSpoken: ${NEXT_VERSION}, logLevels: [FIRST_LEVEL, 5, ${NEXT_VERSION}]`,
+    find: 'oldestSpoken: 5, newestSpoken: 6, logLevels: [FIRST_LEVEL, 5, 6]',
+    replace: `oldestSpoken: 5, newestSpoken: ${NEXT_VERSION}, logLevels: [FIRST_LEVEL, 5, 6, ${NEXT_VERSION}]`,
   },
 ];
 
 const operation: readonly Change[] = [
-  { file: 'kv/operations/operations.ts', find: 'part: 24', replace: 'part: 24, count: 25' },
+  { file: 'kv/operations/operations.ts', find: 'part: 24', replace: 'part: 24, count: 99' },
   {
     file: 'kv/operations/operations.ts',
     find: '[Op.metaArithmetic]: META',

@@ -178,6 +178,8 @@ export function lineOf({ op, key = '', value = '', arg = 0n }: Command): string 
       return `delete ${key}\r\n`;
     case Op.cas:
       return `cas ${key} 0 0 ${value.length} ${arg}\r\n${value}\r\n`;
+    case Op.put:
+      return `set ${key} 0 0 ${value.length} keepold\r\n${value}\r\n`;
     case Op.add:
       return `add ${key} 0 0 ${value.length}\r\n${value}\r\n`;
     default:

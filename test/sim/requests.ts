@@ -62,6 +62,8 @@ function drawForNumber(random: Random, key: string): Request {
 function drawForExpiring(random: Random, key: string, name: string): Request {
   const draw = random.below(10);
   const seconds = random.pick([1, 1, 2, 5, 60]);
+  if (draw === 0)
+    return { ...withOption(request({ kind: 'set', key, value: name }, seconds), 'keepttl'), expires: true };
   if (draw < 4) return { ...request({ kind: 'set', key, value: name }, seconds), expires: true };
   if (draw < 8) return request({ kind: 'get', key });
   // Whatever time it gets, all that is stored here may vanish at any time.
@@ -79,8 +81,10 @@ function drawForString(
   const draw = random.below(20);
   if (draw < 5) return request({ kind: 'get', key });
   if (draw < 8) return request({ kind: 'gets', key });
+  if (draw < 10) return withOption(request({ kind: 'set', key, value }), draw === 8 ? 'keepold' : 'keepttl');
   if (draw < 11) return request({ kind: 'set', key, value });
   const unique = uniqueOf(key);
+  if (draw < 12 && unique !== undefined) return withOption(request({ kind: 'cas', key, value, unique }), 'keepttl');
   if (draw < 14 && unique !== undefined) return request({ kind: 'cas', key, value, unique });
   if (draw < 15) return { ...request({ kind: 'set', key, value }), silent: true };
   const kind = random.pick(['add', 'replace', 'append', 'prepend', 'delete', 'touch', 'gat', 'gats'] as const);
@@ -98,6 +102,11 @@ function drawForString(
 
 export function request(input: MemcachedInput, exptime = 0): Request {
   return { input, text: requestText(input, exptime), silent: false, expires: false };
+}
+
+/** The reply is the same with these options, but from cluster level 6 on the write is a different operation. */
+function withOption(plain: Request, option: 'keepold' | 'keepttl'): Request {
+  return { ...plain, text: plain.text.replace('\r\n', ` ${option}\r\n`) };
 }
 
 /** As the wire has it, `noreply` where the request is silent. */

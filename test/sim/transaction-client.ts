@@ -135,7 +135,7 @@ export class TransactionClient {
 
   #draw(): Transaction {
     const receipt = `receipt${this.#id}.${++this.#count}`;
-    const commands = [...this.#drawTransfer(), { op: Op.set, key: receipt, value: 'paid' }];
+    const commands = [...this.#drawTransfer(), { op: Op.put, key: receipt, value: 'paid' }];
     if (this.#paid !== '') commands.push({ op: Op.delete, key: this.#paid });
     const [first, ...rest] = commands;
     const isMixed = first !== undefined && this.#random.chance(0.5);

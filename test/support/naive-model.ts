@@ -120,7 +120,10 @@ export class NaiveModel {
     if (bytes === null || bytes > 2_147_483_645n) return this.#say(BCLF, quiet);
     const size = Number(bytes);
     const flagsNumber = unsigned(flags.replace(/^\+/, ''));
-    const exptimeNumber = signed(exptime.replace(/^\+(?!-)/, ''));
+    const option = name === 'set' ? fields[5] : name === 'cas' ? fields[6] : undefined;
+    const isKeep = exptime === 'keep' && (name === 'set' || name === 'cas');
+    const keepsTtl = isKeep || option === 'keepttl';
+    const exptimeNumber = isKeep ? 0n : signed(exptime.replace(/^\+(?!-)/, ''));
     const uniqueNumber = name === 'cas' ? unsigned(unique) : 0n;
     const bad = key.length > 250 || flagsNumber === null || flagsNumber >= 2n ** 32n || exptimeNumber === null;
     if (bad || uniqueNumber === null) {
@@ -129,13 +132,14 @@ export class NaiveModel {
     }
     if (this.#tooLarge(key, size)) {
       this.#data(size, bare);
-      if (name === 'set') this.items.delete(key);
+      if (name === 'set' && !keepsTtl && option !== 'keepold') this.items.delete(key);
       return this.#say('SERVER_ERROR object too large for cache', quiet);
     }
     const value = this.#data(size, bare);
     if (value === undefined) return;
     if (value === null) return this.#say('CLIENT_ERROR bad data chunk', quiet);
-    const fresh = { value, flags: String(flagsNumber), expires: this.#moment(exptimeNumber), stale: false, won: false };
+    const expires = (keepsTtl ? this.items.get(key)?.expires : undefined) ?? this.#moment(exptimeNumber);
+    const fresh = { value, flags: String(flagsNumber), expires, stale: false, won: false };
     this.#say(this.#store(name, key, fresh, uniqueNumber), quiet);
   }
 

@@ -78,7 +78,8 @@ function validateCommands(
     if (traits.hasBlock) validateMetaBlock(bytes, valueAt, valueLength, offset);
     level = Math.max(level, traits.level, isInSession ? opTraits(op).level : FIRST_LEVEL);
     at = valueAt + valueLength;
-    if (applied === Op.transaction && at <= end) validateCommands(bytes, valueAt, at, innerCount, true, offset);
+    if (applied === Op.transaction && at <= end)
+      level = Math.max(level, validateCommands(bytes, valueAt, at, innerCount, true, offset));
   }
   if (at > end) throw invalidBatch('ends within a value', offset);
   if (at < end) throw invalidBatch('is longer than its commands', offset);

@@ -31,6 +31,11 @@ export const Op = {
   transaction: 22,
   check: 23,
   part: 24,
+  /** Like `set`, but leaves the existing item in place if the write is rejected. */
+  put: 25,
+  /** Like `put` and `cas`, but an existing item keeps its expiration time. The exptime applies only to a new item. */
+  putKeepTtl: 26,
+  casKeepTtl: 27,
 } as const;
 export type Op = (typeof Op)[keyof typeof Op];
 /** Those of the meta commands, which have a block of arguments (meta.ts). */
@@ -106,6 +111,9 @@ const TRAITS: Readonly<Record<Op, OpTraits>> = {
   [Op.transaction]: { ...NO_KEY, level: 5 },
   [Op.check]: { ...KEY_ONLY, isAlone: false, level: 5 },
   [Op.part]: { ...NO_KEY, level: 5 },
+  [Op.put]: { ...STORES, level: 6 },
+  [Op.putKeepTtl]: { ...STORES, level: 6 },
+  [Op.casKeepTtl]: { ...STORES, level: 6 },
 };
 
 export function opTraits(op: Op): OpTraits {

@@ -126,7 +126,7 @@ export class RequestRow<Connection extends Job & { readonly remoteAddress: strin
 
   #propose(slot: Slot, parser: Request, input: Buffer): void {
     if (parser.number > 0 || parser.command === Command.session) this.session.place(slot, parser, input);
-    else propose(slot, parser, input, this.#host.longCommands);
+    else propose(slot, parser, input, this.#host.longCommands, this.#host.replica);
   }
 
   /** Writes the replies that are ready, from the front, as far as the client has room for them. */

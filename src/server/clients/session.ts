@@ -36,7 +36,7 @@ export class ConnectionSession {
   place(slot: Slot, parser: Request, input: Buffer): void {
     if (parser.command !== Command.session && this.#place !== null) {
       this.#place.number = parser.number;
-      propose(slot, parser, input, this);
+      propose(slot, parser, input, this, this.#replica);
       // Its reply is the same if the write was applied before.
       slot.found = null;
       return;

@@ -1,6 +1,7 @@
 import { CommandList, fitsTransaction } from '../../kv/operations/command-list.ts';
 import { Op, opTraits } from '../../kv/operations/operations.ts';
 import {
+  KEEP_TTL_NOT_READY,
   NO_TRANSACTION,
   NOT_IN_TRANSACTION,
   NOTHING,
@@ -10,7 +11,7 @@ import {
   TRANSACTIONS_NOT_READY,
 } from '../../memcached/replies.ts';
 import { Command, isOfTransaction, type Request } from '../../memcached/request.ts';
-import { writeOf } from '../requests/requests.ts';
+import { needsUpgrade, writeOf } from '../requests/requests.ts';
 import type { Slot } from '../requests/slots.ts';
 import { notCommitted } from '../requests/transaction-answers.ts';
 import type { ConnectionHost } from './connection-host.ts';
@@ -131,8 +132,9 @@ export class ConnectionTransaction {
   }
 
   #append(commands: CommandList, parser: Request, input: Buffer): Buffer | null {
-    const { limits, memory, prefixes } = this.#host;
-    const write = writeOf(parser, input);
+    const { limits, memory, prefixes, replica } = this.#host;
+    if (needsUpgrade(parser, replica)) return KEEP_TTL_NOT_READY;
+    const write = writeOf(parser, input, replica);
     if (write === null || !opTraits(write.op).isInTransaction) return NOT_IN_TRANSACTION;
     if (!fitsTransaction(commands, write, limits.itemBytesMax)) return TRANSACTION_TOO_LARGE;
     const heldBytes = this.heldBytes;

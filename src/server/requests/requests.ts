@@ -1,5 +1,6 @@
 import { KEY_BYTES_MAX } from '../../kv/operations/batch.ts';
 import { Op, opTraits, WriteCommand } from '../../kv/operations/operations.ts';
+import { KEEP_TTL_NOT_READY, NOTHING } from '../../memcached/replies.ts';
 import { Command, type Request } from '../../memcached/request.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { keepMeta, proposeMeta, proposeMetaRead } from './meta-requests.ts';
@@ -79,17 +80,25 @@ export function kindOf(command: Command): RequestKind {
 /** What it takes to propose a write. */
 export type Proposer = Pick<Replica, 'propose'>;
 
+/** Reports the cluster level, which decides the operation of some writes. */
+type LevelSource = Pick<Replica, 'mayPropose' | 'status'>;
+
 /** Filled again for every request, so that a request costs no object. */
 const command = new WriteCommand();
 
 /** Proposes the write that the parser holds, of which `input` has the bytes. */
-export function propose(slot: Slot, parser: Request, input: Buffer, replica: Proposer): void {
+export function propose(slot: Slot, parser: Request, input: Buffer, replica: Proposer, cluster: LevelSource): void {
+  if (needsUpgrade(parser, cluster)) {
+    slot.command = Command.reply;
+    slot.reply = parser.noreply ? NOTHING : KEEP_TTL_NOT_READY;
+    return;
+  }
   if (slot.command === Command.gat || slot.command === Command.gats) {
     copyArguments(slot, parser, input);
     proposeFetches(slot, Op.getAndTouch, parser.exptimeSeconds, replica);
     return;
   }
-  const write = writeOf(parser, input);
+  const write = writeOf(parser, input, cluster);
   if (write === null) {
     proposeMeta(slot, parser, input, replica);
     return;
@@ -103,8 +112,8 @@ export function propose(slot: Slot, parser: Request, input: Buffer, replica: Pro
  * Returns the operation of the write that the parser holds, until the next call; null if it is a meta command or no
  * write.
  */
-export function writeOf(parser: Request, input: Buffer): WriteCommand | null {
-  const { op } = TRAITS[parser.command];
+export function writeOf(parser: Request, input: Buffer, cluster: LevelSource): WriteCommand | null {
+  const op = opOf(parser, cluster);
   if (op === null) return null;
   const { hasKey, stores, hasExptime } = opTraits(op);
   command.begin(op, input, hasKey ? parser.keyStart : 0, hasKey ? parser.keyEnd : 0);
@@ -113,6 +122,29 @@ export function writeOf(parser: Request, input: Buffer): WriteCommand | null {
   else if (op === Op.transaction) command.store(0, 0, parser.valueStart, parser.valueEnd);
   else if (hasExptime) command.exptimeSeconds = parser.exptimeSeconds;
   return command.arg(parser.argHigh, parser.argLow);
+}
+
+/** Whether the cluster has `put` and its variants. `mayPropose` is cheaper, but also false while disks are full. */
+function hasPut(cluster: LevelSource): boolean {
+  return cluster.mayPropose(Op.put) || cluster.status().level >= opTraits(Op.put).level;
+}
+
+/**
+ * A `set` over HTTP always keeps the old value if it is rejected. Until the cluster has `put`, a write that asks to
+ * keep something falls back to memcached's operation.
+ */
+function opOf({ command, keep, http }: Request, cluster: LevelSource): Op | null {
+  const { op } = TRAITS[command];
+  if (keep === 'nothing' && http === null) return op;
+  if ((op !== Op.set && op !== Op.cas) || !hasPut(cluster)) return op;
+  const keepsTtl = keep === 'ttl' || keep === 'ttlOrFail';
+  if (op === Op.set) return keepsTtl ? Op.putKeepTtl : Op.put;
+  return keepsTtl ? Op.casKeepTtl : op;
+}
+
+/** Whether the write must be rejected because it forbids that fallback. */
+export function needsUpgrade({ command, keep }: Request, cluster: LevelSource): boolean {
+  return keep === 'ttlOrFail' && (command === Command.set || command === Command.cas) && !hasPut(cluster);
 }
 
 const keyBytes = Buffer.alloc(KEY_BYTES_MAX);

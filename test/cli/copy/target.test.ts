@@ -4,6 +4,9 @@ import type { SourceItem } from '../../../src/cli/copy/item-reader.ts';
 import { createTarget } from '../../../src/cli/copy/target.ts';
 import { createSender, type Sender } from '../../../src/client/nodes/failover.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
+import { FakeReplica } from '../../support/fake-replica.ts';
+
+const STORE_BYTES_MAX = 1000;
 
 function itemOf(value: string, isStale = false): SourceItem {
   const listed = { key: 'a', expiresAt: null, itemBytes: 0 };
@@ -13,7 +16,7 @@ function itemOf(value: string, isStale = false): SourceItem {
 
 /** A target that calls `beforeWrite` between its look at the item and its write, with what sends the write. */
 async function newTarget(beforeWrite: (write: () => Promise<unknown>) => Promise<unknown>) {
-  const { port } = await serveStore();
+  const { port } = await serveStore({}, new FakeReplica({ storeBytesMax: STORE_BYTES_MAX }));
   const client = await newClient(port);
   const sender = createSender({
     nodes: [{ host: '127.0.0.1', port }],
@@ -38,6 +41,7 @@ async function newTarget(beforeWrite: (write: () => Promise<unknown>) => Promise
     /** Of an earlier run. */
     copyBefore: (value: string) => createTarget(sender, false, false).store(itemOf(value)),
     copy: (value: string, isStale = false) => createTarget(delaying, false, false).store(itemOf(value, isStale)),
+    overwrite: (value: string) => createTarget(sender, true, false).store(itemOf(value)),
     async ask(request: string): Promise<string> {
       client.send(`${request}\r\nmn\r\n`);
       return (await client.reply('MN\r\n')).replace('MN\r\n', '');
@@ -60,6 +64,16 @@ describe('the target of a copy', () => {
     const target = await newTarget(() => target.ask('delete a'));
     await target.copyBefore('old');
     expect([await target.copy('new'), await target.ask('mg a v')]).toEqual(['kept', 'EN\r\n']);
+  });
+
+  it.each([
+    ['the store is full', STORE_BYTES_MAX],
+    ['the value is too large', 2 * 1024 * 1024],
+  ])('keeps the item that it was to overwrite if %s', async (_, bytes) => {
+    const { ask, overwrite } = await newTarget(async () => {});
+    await ask('set a 0 0 3\r\nold');
+    await expect(overwrite('x'.repeat(bytes))).rejects.toMatchObject({ code: 'REQUEST_REFUSED' });
+    expect(await ask('mg a v')).toBe('VA 3\r\nold\r\n');
   });
 
   it('marks an item as stale in a later run if the first one ended before that', async () => {

@@ -181,6 +181,11 @@ describe('a transaction', () => {
     fc.assert(fc.property(fc.array(inner, { maxLength: 5 }), isValid), { numRuns: 100 });
   });
 
+  it('needs the highest level of its commands', () => {
+    const commands = [Op.put, Op.set].map((op) => ({ op, key: `k${op}`, value: 'v' }));
+    expect(fieldsOf([transactionOf(commands)]).level).toBe(6);
+  });
+
   it('is refused with a command that it must not have', () => {
     const forbidden = Object.values(Op).filter((op) => !opTraits(op).isInTransaction);
     expect(forbidden).toEqual(expect.arrayContaining([Op.append, Op.prepend, Op.get, Op.inSession, Op.transaction]));

@@ -1,5 +1,6 @@
 import { nextRelease } from '../../releases/next.ts';
 import { followerMutants } from './follower-mutants.ts';
+import { keepMutants } from './keep-mutants.ts';
 import { levelMutants } from './level-mutants.ts';
 import { memberMutants } from './member-mutants.ts';
 import type { Change, Mutant } from './mutant.ts';
@@ -20,6 +21,7 @@ export const allMutants: readonly Mutant[] = [
   ...storageMutants,
   ...sessionMutants,
   ...transactionMutants,
+  ...keepMutants,
   ...partMutants,
   ...levelMutants,
   ...followerMutants,
