@@ -152,7 +152,7 @@ export class Outgoing {
 
   /** Ends our side, and closes the connection when the client has ended its side, too, or does not do so in time. */
   end(hasClientEnded: boolean): void {
-    const { clock, limits } = this.#host;
+    const { limits } = this.#host;
     const socket = this.#socket;
     // The system sends what is left, and the end. With TLS the end has a message of its own.
     if (hasClientEnded && socket.writableLength === 0 && !('encrypted' in socket)) {
@@ -161,7 +161,19 @@ export class Outgoing {
     }
     socket.end(() => {
       if (socket.destroyed) return;
-      this.#cancelLinger = clock.after(hasClientEnded ? 0 : limits.lingerMsMax, () => socket.destroy());
+      this.#linger(hasClientEnded ? 0 : limits.lingerTotalMsMax);
+    });
+  }
+
+  /** Closes the socket once the client has stopped sending, or after `leftMs` at the latest. */
+  #linger(leftMs: number): void {
+    const socket = this.#socket;
+    const { bytesRead } = socket;
+    const waitMs = Math.min(leftMs, this.#host.limits.lingerMsMax);
+    this.#cancelLinger?.();
+    this.#cancelLinger = this.#host.clock.after(waitMs, () => {
+      if (leftMs > waitMs && socket.bytesRead > bytesRead) this.#linger(leftMs - waitMs);
+      else socket.destroy();
     });
   }
 

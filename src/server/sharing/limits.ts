@@ -61,6 +61,11 @@ export const DEFAULT_CLIENT_LIMITS = {
   watchedBytesMax: MIB,
   /** A connection that this node closes waits for the client to close, too, for so long, so that no reply is lost. */
   lingerMsMax: 500,
+  /**
+   * The wait is extended up to this total while the client keeps sending, as with nginx's lingering_time. Many clients
+   * read a rejection only after they have sent the whole request, and closing earlier would reset their connection.
+   */
+  lingerTotalMsMax: 30_000,
   /** `stop` waits for so long for pending replies. */
   drainMsMax: 3000,
   /**
