@@ -49,11 +49,25 @@ const CONTENTS = {
   description: { 'application/json': { schema: { type: 'object' } } },
 };
 
-const PROBLEM = json({
+const PROBLEM = {
   code: text('The kind of the error, for programs.'),
   error: text('What happened, for people.'),
   remedy: text('What to do.'),
-});
+};
+/** The additional properties of some errors, by status. */
+const PROBLEM_DETAILS: Readonly<Record<number, object>> = {
+  409: {
+    operation: number('The operation that failed, counted from 1.'),
+    reason: text('Why it failed, such as notStored or notFound.'),
+  },
+};
+
+const ETAG = {
+  ETag: {
+    description: 'The version of the item, in quotes, for If-Match and If-None-Match.',
+    schema: { type: 'string' },
+  },
+};
 
 const EVERYWHERE: Readonly<Record<number, string>> = {
   400: 'The request is wrong. Nothing was done.',
@@ -70,7 +84,19 @@ const parameter = (where: 'query' | 'header', name: string, { description, isNum
   schema: isNumber ? { type: 'integer', minimum: 1 } : { type: 'string' },
 });
 
-function describe({ id, summary, query = {}, fields = {}, takes, responses, gives }: Operation, isRead: boolean) {
+function describeResponse({ gives, etagWith }: Operation, method: string, status: number, description: string) {
+  const success = status === 200 && gives ? CONTENTS[gives] : undefined;
+  const content = status >= 400 ? json({ ...PROBLEM, ...PROBLEM_DETAILS[status] }) : success;
+  return {
+    description,
+    ...(etagWith?.includes(status) && { headers: ETAG }),
+    ...(content && method !== 'HEAD' && { content }),
+  };
+}
+
+function describe(operation: Operation, method: string) {
+  const { id, summary, query = {}, fields = {}, takes, responses } = operation;
+  const isRead = method === 'GET' || method === 'HEAD';
   const all = { ...EVERYWHERE, ...(isRead ? {} : AFTER_WRITES), ...responses };
   return {
     operationId: id,
@@ -81,19 +107,27 @@ function describe({ id, summary, query = {}, fields = {}, takes, responses, give
     ],
     ...(takes && { requestBody: { required: true, content: CONTENTS[takes] } }),
     responses: Object.fromEntries(
-      Object.entries(all).map(([status, description]) => {
-        const content = status === '200' && gives ? CONTENTS[gives] : Number(status) >= 400 ? PROBLEM : undefined;
-        return [status, { description, ...(content && { content }) }];
-      }),
+      Object.entries(all).map(([status, meaning]) => [
+        status,
+        describeResponse(operation, method, Number(status), meaning),
+      ]),
     ),
   };
 }
 
+/** Every GET route also answers HEAD, but only for an item does that return something useful. */
+function describeHead(getItem: Operation) {
+  const responses = { ...getItem.responses, 200: 'The item exists. Content-Length is the length of its value.' };
+  const summary = 'The ETag and length of an item';
+  return { ...describe({ ...getItem, summary, responses }, 'HEAD'), operationId: 'headItem' };
+}
+
 export function describeAll() {
   const paths = Object.entries(ROUTES).map(([path, route]) => {
-    const operations = Object.entries(route).map(([method, operation]) => {
-      return [method.toLowerCase(), describe(operation, method === 'GET')];
+    const operations = Object.entries(route).map(([method, operation]): [string, object] => {
+      return [method.toLowerCase(), describe(operation, method)];
     });
+    if (route.GET?.id === 'getItem') operations.push(['head', describeHead(route.GET)]);
     const key = { name: 'key', in: 'path', required: true, description: '1 to 250 bytes.', schema: { type: 'string' } };
     return [path, { ...(path.includes('{key}') && { parameters: [key] }), ...Object.fromEntries(operations) }];
   });

@@ -21,13 +21,17 @@ export interface Operation {
   readonly takes?: 'bytes' | 'transaction';
   /** What a response means, besides those that every request can have. */
   readonly responses: Readonly<Record<number, string>>;
+  /** The statuses whose responses have an ETag header. */
+  readonly etagWith?: readonly number[];
   /** The type of the body of a 200. */
   readonly gives?: 'bytes' | 'items' | 'committed' | 'description';
 }
 
 export type Method = 'GET' | 'PUT' | 'DELETE' | 'POST';
 
-const IF_MATCH: Parameter = { description: 'Only if the item still has this ETag; with *, only if there is an item.' };
+const IF_MATCH: Parameter = {
+  description: 'Only if the item still has this ETag; with *, only if there is an item. A write takes one ETag.',
+};
 const CONDITION_FAILED = 'The item is not as the condition demands. Nothing was changed.';
 
 export const ITEM_PATH = '/items/';
@@ -47,6 +51,7 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
         404: 'There is no such item.',
         412: CONDITION_FAILED,
       },
+      etagWith: [200, 304],
       gives: 'bytes',
     },
     PUT: {
@@ -57,6 +62,7 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
       },
       fields: { 'If-Match': IF_MATCH, 'If-None-Match': { description: 'With *, only if there is no item yet.' } },
       takes: 'bytes',
+      etagWith: [204],
       responses: {
         204: 'Stored on a majority of the nodes. The ETag is that of the new value.',
         412: CONDITION_FAILED,
@@ -81,7 +87,10 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
         position: { description: 'For a stream: goes on from the id of an event, as Last-Event-ID does.' },
       },
       fields: {
-        Accept: { description: 'With text/event-stream, all items and then each change, until the connection ends.' },
+        Accept: {
+          description:
+            'If text/event-stream is preferred to application/json: all items and then each change, until the connection ends.',
+        },
         'Last-Event-ID': { description: 'For a stream: the id of the last event that the client has.' },
       },
       responses: {
