@@ -1,12 +1,25 @@
-/**
- * A body in chunks (RFC 9112, 7.1): a line with the length of each, its bytes, and a line end; the last one is empty.
- * Fields behind it are refused: no client of this port has a reason to send them.
- */
+import { copyBytes } from '../base/bytes.ts';
+import { hasBareLineFeed, isFieldSection } from './head.ts';
 
 /**
- * What stands around the chunks may have so many bytes. With very short chunks, a body would take much time to read.
+ * Chunked transfer coding (RFC 9112, 7.1). Each chunk is a line with its length, its bytes, and a line ending. The last
+ * chunk is empty, and may be followed by trailer fields, which are validated and ignored.
  */
-export const FRAMING_BYTES_MAX = 64 * 1024;
+
+export const CHUNK_END = Buffer.from('\r\n');
+export const LAST_CHUNK = Buffer.from('0\r\n\r\n');
+
+export function chunkHeader(dataBytes: number): Buffer {
+  return Buffer.from(`${dataBytes.toString(16)}\r\n`);
+}
+
+/**
+ * The limit for the bytes of a body that are not data. It bounds the time to parse a body of tiny chunks, and allows
+ * about 100,000 of them: enough to send a value of 1 MiB line by line.
+ */
+export const FRAMING_BYTES_MAX = 512 * 1024;
+/** Trailer fields are scanned again whenever more bytes arrive, so they get the same limit as the headers. */
+const TRAILER_BYTES_MAX = 8 * 1024;
 /** The longest line of a chunk. What stands behind its length means nothing here. */
 const LINE_BYTES_MAX = 256;
 const LENGTH_DIGITS_MAX = 8;
@@ -27,26 +40,47 @@ export function findEnd(buffer: Buffer, at: number, end: number): ChunksFound {
   for (let next = at; ; ) {
     const state = readLine(buffer, next, end);
     if (state !== 'end') return { at: next, state };
+    if (dataBytes === 0) return skipTrailer(buffer, next, end);
     const after = dataAt + dataBytes;
     // A length that can't be is seen when its bytes are too many, not when they are there.
     if (after + 2 > end) return { at: next, state: 'incomplete' };
     if (buffer[after] !== RETURN || buffer[after + 1] !== NEWLINE) return { at: next, state: 'wrong' };
     next = after + 2;
-    if (dataBytes === 0) return { at: next, state: 'end' };
   }
 }
 
-/** Returns the bytes of a whole body, whose first chunk begins at `start`; null if there is too much around them. */
-export function joinChunks(buffer: Buffer, start: number, end: number): Buffer | null {
-  const parts: Buffer[] = [];
+/** Finds the empty line after the last chunk, which begins at `lastChunk` and whose line was just read. */
+function skipTrailer(buffer: Buffer, lastChunk: number, end: number): ChunksFound {
+  const start = dataAt - CHUNK_END.length;
+  const section = buffer.subarray(start, Math.min(end, start + TRAILER_BYTES_MAX));
+  const length = section.indexOf('\r\n\r\n');
+  if (length === -1) {
+    const isWrong = section.length === TRAILER_BYTES_MAX || hasBareLineFeed(section.toString('latin1'));
+    return { at: lastChunk, state: isWrong ? 'wrong' : 'incomplete' };
+  }
+  if (!isFieldSection(section.toString('latin1', 0, length))) return { at: lastChunk, state: 'wrong' };
+  return { at: start + length + 2 * CHUNK_END.length, state: 'end' };
+}
+
+/** Returns the number of data bytes in the chunks from `start` to `end`, which `findEnd` has validated. */
+export function countData(buffer: Buffer, start: number, end: number): number {
   let bytes = 0;
   for (let at = start; at < end; at = dataAt + dataBytes + 2) {
     readLine(buffer, at, end);
-    if (dataAt - start - bytes > FRAMING_BYTES_MAX) return null;
+    if (dataBytes === 0) break;
     bytes += dataBytes;
-    if (dataBytes > 0) parts.push(buffer.subarray(dataAt, dataAt + dataBytes));
   }
-  return Buffer.concat(parts, bytes);
+  return bytes;
+}
+
+/** Returns the data of a complete body whose first chunk begins at `start`. `bytes` is the result of `countData`. */
+export function joinChunks(buffer: Buffer, start: number, bytes: number): Buffer {
+  const body = Buffer.allocUnsafe(bytes);
+  for (let at = start, filled = 0; filled < bytes; at = dataAt + dataBytes + 2, filled += dataBytes) {
+    readLine(buffer, at, buffer.length);
+    copyBytes(buffer, dataAt, dataAt + dataBytes, body, filled);
+  }
+  return body;
 }
 
 /** Reads the line of a chunk into `dataAt` and `dataBytes`. */

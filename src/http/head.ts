@@ -14,7 +14,8 @@ export interface Head {
 
 /** A fragment never is in a request. */
 const REQUEST_LINE = /^([A-Z]+) ([!"$-~]+) HTTP\/1\.([01])$/;
-const HEAD = new RegExp(`${REQUEST_LINE.source.slice(0, -1)}(?:\\r\\n[!#$%&'*+.^_\`|~\\w-]+:[\\t -~\\x80-\\xff]*)*$`);
+const FIELD_SECTION = /^(?:\r\n[!#$%&'*+.^_`|~\w-]+:[\t -~\x80-\xff]*)*$/;
+const HEAD = new RegExp(REQUEST_LINE.source.slice(0, -1) + FIELD_SECTION.source.slice(1));
 /** What a proxy sends. */
 const ABSOLUTE = /^https?:\/\/([^/?]+)(.*)$/i;
 const BLANKS = ' \t';
@@ -41,7 +42,9 @@ export function readHead(text: string): Head | null {
   const isOld = found[3] === '0';
   const absolute = target.startsWith('/') ? null : ABSOLUTE.exec(target);
   if (absolute !== null) fields.set('host', absolute[1] ?? '');
-  if (!isOld && !fields.has('host')) return null;
+  const host = fields.get('host');
+  // Repeated fields were joined above.
+  if (host === undefined ? !isOld : host.includes(', ')) return null;
   const [, path = '', query = ''] = PATH_AND_QUERY.exec(absolute === null ? target : absolute[2] || '/') ?? [];
   return { method: found[1] ?? '', path, query, isOld, fields, bytes: text.length };
 }
@@ -54,9 +57,20 @@ export function lengthOf({ fields, isOld }: Head): number | 'chunks' | null {
   return length === undefined && !isOld && coding.toLowerCase() === 'chunked' ? 'chunks' : null;
 }
 
-/** Whether a line that has no end yet, or has one, can be the first of a request. */
-export function canBegin(line: string): boolean {
-  return line.includes('\n') ? REQUEST_LINE.test(line.slice(0, line.indexOf('\n')).replace(/\r$/, '')) : true;
+/** Whether an incomplete head can still become a valid one. */
+export function canBegin(text: string): boolean {
+  const lineEnd = text.indexOf('\r\n');
+  return !hasBareLineFeed(text) && (lineEnd === -1 || REQUEST_LINE.test(text.slice(0, lineEnd)));
+}
+
+/** A proxy may not treat a bare line feed as a line ending, and would then disagree about where a request ends. */
+export function hasBareLineFeed(text: string): boolean {
+  return /(?<!\r)\n/.test(text);
+}
+
+/** Whether `text` consists of valid fields, each preceded by a line ending. */
+export function isFieldSection(text: string): boolean {
+  return FIELD_SECTION.test(text);
 }
 
 /**

@@ -1,14 +1,16 @@
+import { isUtf8 } from 'node:buffer';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { NOTHING } from '../memcached/replies.ts';
 import { Command, type HttpForm, ITEM_OVERHEAD_BYTES, type ParserLimits, Request } from '../memcached/request.ts';
-import { FRAMING_BYTES_MAX, findEnd, joinChunks } from './chunks.ts';
+import { countData, FRAMING_BYTES_MAX, findEnd, joinChunks } from './chunks.ts';
+import { CHUNKED, prefersEvents } from './events.ts';
 import { canBegin, type Head, lengthOf, readHead } from './head.ts';
 import { DESCRIPTION } from './openapi.ts';
 import { CONDITION_FAILED, CONTINUE, invalid, problem, reply } from './replies.ts';
 import { ITEM_PATH, type Method, type Operation, ROUTES, routeOf } from './routes.ts';
 import { readTransaction } from './transactions.ts';
 import { decodeUri, readQuery } from './uri.ts';
-import { isCondition, readTimeToLive, readUint64, wantsEvents } from './values.ts';
+import { isCondition, readTimeToLive, readUint64 } from './values.ts';
 
 /**
  * HTTP/1.1 as one more protocol of the port for clients:
@@ -28,6 +30,7 @@ const NO_BYTES = Buffer.alloc(0);
 /** What is found instead of the end of a body. */
 const TOO_LONG = -1;
 const WRONG = -2;
+const FRAGMENTED = -3;
 
 /** Says whether a request may be made at all. */
 export interface Doorkeeper {
@@ -98,7 +101,7 @@ export class HttpParser extends Request {
         ? this.#joinChunks(buffer, start, bodyStart, end, scanned, bodyBytesMax)
         : this.#awaitBody(buffer, start, bodyStart, end, length, bodyBytesMax);
     if (bodyEnd < 0) {
-      const refusal = bodyEnd === WRONG ? BAD_CHUNKS : TOO_LARGE;
+      const refusal = bodyEnd === WRONG ? BAD_CHUNKS : bodyEnd === FRAGMENTED ? TOO_MANY_CHUNKS : TOO_LARGE;
       return this.#refuseLast(operation.takes === undefined ? UNWANTED_BODY : refusal, end - start);
     }
     if (bodyEnd === 0) {
@@ -127,7 +130,7 @@ export class HttpParser extends Request {
     return 0;
   }
 
-  /** The same for a body in chunks. */
+  /** The same for a body in chunks, which can also be `FRAGMENTED`. */
   #joinChunks(
     buffer: Buffer,
     start: number,
@@ -140,16 +143,16 @@ export class HttpParser extends Request {
     // Behind the end of the body may be further requests.
     const bytes = (state === 'end' ? at : end) - bodyStart;
     if (state === 'wrong') return WRONG;
-    if (bytes > bytesMax + FRAMING_BYTES_MAX) return TOO_LONG;
-    if (state === 'incomplete') {
+    if (state === 'incomplete' && bytes <= bytesMax + FRAMING_BYTES_MAX) {
       this.scannedBytes = at - start;
       return 0;
     }
-    const body = joinChunks(buffer, bodyStart, at);
-    if (body === null || body.length > bytesMax) return TOO_LONG;
-    this.#body = body;
+    const dataBytes = countData(buffer, bodyStart, at);
+    if (at - bodyStart - dataBytes > FRAMING_BYTES_MAX) return FRAGMENTED;
+    if (state === 'incomplete' || dataBytes > bytesMax) return TOO_LONG;
+    this.#body = joinChunks(buffer, bodyStart, dataBytes);
     this.valueStart = 0;
-    this.valueEnd = body.length;
+    this.valueEnd = dataBytes;
     return at;
   }
 
@@ -185,7 +188,9 @@ export class HttpParser extends Request {
       case 'listItems':
         return this.#readListing(head, query, consumed);
       case 'transact':
-        return ifMatch + ifNoneMatch === '' ? this.#readTransaction(consumed) : this.answer(BAD_CONDITION, consumed);
+        return ifMatch + ifNoneMatch === ''
+          ? this.#readTransaction(head, consumed)
+          : this.answer(BAD_CONDITION, consumed);
       case 'describe':
         return this.answer(DESCRIPTION, consumed);
     }
@@ -256,23 +261,26 @@ export class HttpParser extends Request {
     return null;
   }
 
-  #readListing({ fields }: Head, query: ReadonlyMap<string, string>, consumed: number): number {
+  #readListing({ fields, isOld }: Head, query: ReadonlyMap<string, string>, consumed: number): number {
     const [key, from] = ['prefix', 'from'].map((name) => Buffer.from(query.get(name) ?? '', 'latin1'));
     if (key === undefined || from === undefined || Math.max(key.length, from.length) > KEY_BYTES_MAX) {
       return this.answer(BAD_KEY, consumed);
     }
-    const isStream = !this.http.isHead && wantsEvents(fields.get('accept') ?? '');
+    const isStream = !this.http.isHead && prefersEvents(fields.get('accept') ?? '');
     this.http = { ...this.http, isStream, closes: isStream || this.http.closes };
     const position = isStream ? fields.get('last-event-id') || query.get('position') || null : null;
     const form = isStream ? 'events' : 'json';
-    this.listing = { form, key, from, position, isExact: false, shown: '' };
+    this.listing = { form, key, from, position, isExact: false, shown: isStream && !isOld ? CHUNKED : '' };
     return this.complete(isStream ? Command.follow : Command.list, consumed);
   }
 
-  #readTransaction(consumed: number): number {
+  #readTransaction({ fields }: Head, consumed: number): number {
     const body = this.#body.subarray(this.valueStart, this.valueEnd);
     const read = readTransaction(body, this.limits.itemBytesMax, this.#nowMs());
-    if (typeof read === 'string') return this.answer(invalid(read), consumed);
+    if (typeof read === 'string') {
+      const isCompressed = !isUtf8(body) && fields.has('content-encoding');
+      return this.answer(isCompressed ? COMPRESSED : invalid(read), consumed);
+    }
     const { commands, names } = read;
     this.source = commands.bytes;
     this.valueStart = 0;
@@ -319,7 +327,7 @@ function findOperation({ method, path }: Head): Operation | Buffer {
 
 const BAD_HEAD = invalid(
   'this is no request of HTTP/1.1, or one that could be read in two ways',
-  'This port speaks HTTP. Encode the key with %, and send Host and at most one length.',
+  'This port speaks HTTP. Percent-encode the key, end each line with CRLF, and send one Host and at most one length.',
 );
 const HEAD_TOO_LONG = problem({
   status: 431,
@@ -336,9 +344,18 @@ const TOO_LARGE = problem({
   error: 'the body is too large; nothing was changed',
   remedy: 'Send less, or raise limits.itemBytesMax on every node.',
 });
+const TOO_MANY_CHUNKS = problem({
+  status: 413,
+  error: `the body has too many chunks (more than ${FRAMING_BYTES_MAX} bytes of framing); nothing was changed`,
+  remedy: 'Send larger chunks, or a Content-Length.',
+});
+const COMPRESSED = invalid(
+  'Content-Encoding is not supported; nothing was changed',
+  'Send the transaction as uncompressed JSON.',
+);
 const BAD_CHUNKS = invalid(
   'the chunks of the body are wrong; nothing was changed',
-  'Send the length of each in hexadecimal digits, and no fields behind them.',
+  'Send the length of each chunk in hexadecimal, and end each line with CRLF.',
 );
 const UNWANTED_BODY = invalid('this request can not have a body');
 const BAD_KEY = invalid(

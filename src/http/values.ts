@@ -18,11 +18,6 @@ export function readTimeToLive(ttl: string, nowMs: number): number | null {
   return seconds <= RELATIVE_EXPTIME_SECONDS_MAX ? seconds : Math.ceil(nowMs / 1000) + seconds;
 }
 
-/** Whether a client that sends this field `Accept` names a stream of events: no other asks for one. */
-export function wantsEvents(accept: string): boolean {
-  return accept.split(',').some((range) => /^\s*text\/event-stream\s*(;|$)/i.test(range));
-}
-
 const ETAGS = /^(?:W\/)?"[!#-~\x80-\xff]*"(?:[\t ]*,[\t ]*(?:W\/)?"[!#-~\x80-\xff]*")*$/;
 
 /** Whether `condition` is `*`, a list of ETags as they came in responses, or empty. */

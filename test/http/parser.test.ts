@@ -5,6 +5,7 @@ import { Random } from '../support/random.ts';
 import { readRequests } from './requests.ts';
 
 const HOST = 'Host: localhost:15211\r\n';
+const CHUNKED_PUT = `PUT /items/a HTTP/1.1\r\n${HOST}Transfer-Encoding: chunked\r\n\r\n`;
 const TRANSACTION = '{"operations":[{"op":"decr","key":"stock","by":2},{"op":"set","key":"a","valueBase64":"AA=="}]}';
 
 /** Requests as they are sent one behind the other, each with what it is read as. */
@@ -22,6 +23,7 @@ const REQUESTS: readonly (readonly [sent: string, read: string])[] = [
     `PUT /items/b HTTP/1.1\r\n${HOST}Transfer-Encoding: Chunked\r\n\r\n3\r\nab\n\r\n0a ; x=y\r\n0123456789\r\n00\r\n\r\n`,
     'set b 0 0:0 ab\n0123456789',
   ],
+  [`${CHUNKED_PUT}1\r\n1\r\n0\r\nDigest: sha-256=x\r\nIf-Match: "7"\r\n\r\n`, 'set a 0 0:0 1'],
   [`PUT /items/a HTTP/1.1\r\n${HOST}If-Match: \r\nContent-Length: 1\r\n\r\n1`, '400'],
   [`DELETE /items/a HTTP/1.1\r\n${HOST}If-Match:\r\n\r\n`, '400'],
   [`DELETE /items/a HTTP/1.1\r\n${HOST}\r\n`, 'delete a'],
@@ -69,7 +71,10 @@ const REFUSED: Readonly<Record<string, string>> = {
   'a chunk without a length': `PUT /items/a HTTP/1.1\r\n${HOST}Transfer-Encoding: chunked\r\n\r\n\r\n`,
   'a chunk that is longer than it says': `PUT /items/a HTTP/1.1\r\n${HOST}Transfer-Encoding: chunked\r\n\r\n1\r\nab\r\n0\r\n\r\n`,
   'a bare line end behind a chunk': `PUT /items/a HTTP/1.1\r\n${HOST}Transfer-Encoding: chunked\r\n\r\n1;x\na\r\n0\r\n\r\n`,
-  'fields behind the chunks': `PUT /items/a HTTP/1.1\r\n${HOST}Transfer-Encoding: chunked\r\n\r\n0\r\nHost: b\r\n\r\n`,
+  'a trailer that is not a field': `${CHUNKED_PUT}0\r\nGET /items/a HTTP/1.1\r\n\r\n`,
+  'a bare line feed in a trailer': `${CHUNKED_PUT}0\r\nX: 1\n\n`,
+  'a trailer that is too long': `${CHUNKED_PUT}0\r\n${'X: 1\r\n'.repeat(1400)}\r\n`,
+  'two Host fields': `GET /items/a HTTP/1.1\r\n${HOST}${HOST}\r\n`,
   'a body without a meaning': `GET /items/a HTTP/1.1\r\n${HOST}Content-Length: 1\r\n\r\n1`,
   'a body for nothing': `POST /nothing HTTP/1.1\r\n${HOST}Content-Length: 1\r\n\r\n1`,
   'a body that is too long': `PUT /items/a HTTP/1.1\r\n${HOST}Content-Length: 4096\r\n\r\n`,
@@ -104,17 +109,34 @@ describe('the parser of HTTP', () => {
     ]);
   });
 
-  it('streams to those who name events', () => {
-    const read = (accept: string) =>
-      readRequests([Buffer.from(`GET /items HTTP/1.1\r\n${HOST}Accept: ${accept}\r\n\r\n`)])[0]?.split(' ')[0];
-    const streams = [
-      'text/event-stream',
-      'Text/Event-Stream',
-      '*/*, text/event-stream;q=0.9',
-      'a/b,text/event-stream ;',
-    ];
-    for (const accept of streams) expect(read(accept), accept).toBe('follow');
-    for (const accept of ['application/json', 'text/event-streams', '*/*']) expect(read(accept), accept).toBe('list');
+  it.each([
+    ['text/event-stream', 'follow'],
+    ['Text/Event-Stream', 'follow'],
+    ['a/b,text/event-stream ;', 'follow'],
+    ['text/event-stream;q=0.1', 'follow'],
+    ['text/event-stream, */*', 'follow'],
+    ['application/json;q=0.9, text/event-stream', 'follow'],
+    ['application/json; Q=0, */*, text/event-stream;charset=utf-8;q=0.5', 'follow'],
+    ['application/json', 'list'],
+    ['text/event-streams', 'list'],
+    ['*/*', 'list'],
+    ['text/*', 'list'],
+    ['application/json, text/event-stream', 'list'],
+    ['text/event-stream, application/json', 'list'],
+    ['text/event-stream;q=0', 'list'],
+    ['*/*, text/event-stream;q=0.9', 'list'],
+    ['application/*, text/event-stream;q=0.9', 'list'],
+  ])('treats Accept: %s as a request to %s', (accept, command) => {
+    const [request] = readRequests([Buffer.from(`GET /items HTTP/1.1\r\n${HOST}Accept: ${accept}\r\n\r\n`)]);
+    expect(request?.split(' ')[0]).toBe(command);
+  });
+
+  it.each([
+    'GET /items/a HTTP/1.1\nHost: localhost\n\n',
+    'GET /items/a HTTP/1.1\r\nHost: localhost\r\n\n',
+    `${CHUNKED_PUT}0\r\n\n`,
+  ])('rejects bare line feeds without waiting for more: %j', (request) => {
+    expect(readRequests([Buffer.from(request)])).toEqual(['400 last']);
   });
 
   it('invites only clients that know what that is', () => {

@@ -31,3 +31,18 @@ export function ask(port: number, what: string, { headers = {}, body }: HttpRequ
     asked.end(body);
   });
 }
+
+/** Returns the body of a raw chunked response. Throws unless its framing is exact, up to the last chunk. */
+export function decodeChunks(response: string): string {
+  let body = '';
+  let rest = response.slice(response.indexOf('\r\n\r\n') + 4);
+  while (rest !== '0\r\n\r\n') {
+    const [header] = /^[1-9a-f][0-9a-f]*\r\n/.exec(rest) ?? [''];
+    const end = header.length + Number.parseInt(header, 16);
+    if (header === '' || !rest.startsWith('\r\n', end))
+      throw new Error(`bad chunk: ${JSON.stringify(rest.slice(0, 80))}`);
+    body += rest.slice(header.length, end);
+    rest = rest.slice(end + 2);
+  }
+  return body;
+}

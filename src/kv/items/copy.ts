@@ -1,3 +1,4 @@
+import { KEY_BYTES_MAX } from '../operations/batch.ts';
 import type { ChangeOffset } from './recent-changes.ts';
 import type { Store } from './store.ts';
 import type { StoredItem } from './stored-item.ts';
@@ -13,21 +14,29 @@ export interface Selection {
 export interface CopyWriter {
   /** Nothing more is to be written in this step. */
   readonly isFull: boolean;
+  /** The size of a step. The changed keys that are waiting to be written may use as much memory. */
+  readonly bytesMax: number;
   /** Something was looked at in vain: that takes time, too. */
   passed(): void;
   item(item: StoredItem): void;
-  /** There is no item with this key any more. */
-  gone(key: string): void;
+  /** The item with this key has changed, or was removed (null). Changes come before all other items of a step. */
+  changed(key: string, item: StoredItem | null): void;
   /** All that was written so far is void, because the store no longer knows what has changed since. */
   restart(): void;
 }
 
 const FIRST_KEY = Buffer.alloc(0);
+const keyBytes = Buffer.alloc(KEY_BYTES_MAX);
+
+/** The number of change records that one step scans, which takes about a millisecond. */
+export const CHANGES_PER_STEP = 16 * 1024;
+/** The approximate memory of a string in a set, apart from its characters. */
+const PENDING_KEY_OVERHEAD_BYTES = 64;
 
 /**
  * A copy of some items, somewhere else, that follows the store. It is two places: one in the sequence of changes, up to
- * which the copy has them, and one in the order of the keys, up to which it has the items at all. So it costs the same
- * however far it is behind.
+ * which the copy has them, and one in the order of the keys, up to which it has the items at all. So its memory is
+ * bounded however far it is behind.
  *
  * ```
  *  keys in order:   a  b  c  d │ e  f  g           changes:  ── b ── f ── c ──│── a ── e ── b
@@ -36,10 +45,13 @@ const FIRST_KEY = Buffer.alloc(0);
  */
 export class Copy {
   readonly selection: Selection;
-  /** The changes before it are in the copy. */
+  /** The changes before it are in the copy, or pending. */
   at: ChangeOffset;
   /** The items with lower keys are in the copy; null: all are. */
   #next: Buffer | null;
+  /** Keys whose changes were scanned but not yet written, oldest first. Empty whenever the copy is complete. */
+  readonly #pending = new Set<string>();
+  #pendingBytes = 0;
 
   /** @param since the changes that the copy lacks; null if it is still empty */
   constructor(selection: Selection, store: Store, since: ChangeOffset | null) {
@@ -53,6 +65,11 @@ export class Copy {
     return this.#next === null || this.#next.length > 0;
   }
 
+  /** The memory that the pending keys use. */
+  get pendingBytes(): number {
+    return this.#pendingBytes;
+  }
+
   /**
    * Writes what has changed, and then more of the items that were never written, until `writer` is full. Returns true
    * if the copy is now equal to the store, but for items that are due at `timeMs`. To be called between two entries.
@@ -63,9 +80,15 @@ export class Copy {
       writer.restart();
       this.at = changes.end;
       this.#next = FIRST_KEY;
+      this.#pending.clear();
+      this.#pendingBytes = 0;
     }
-    this.#writeChanges(store, timeMs, writer);
-    if (this.at < changes.end) return false;
+    this.#scanChanges(store, writer.bytesMax);
+    // Nothing is written until the scan has caught up. Otherwise a slow reader would never get a complete copy: while
+    // it reads the items of one partial scan, they change again and the backlog grows by more than a scan covers.
+    if (this.at < changes.end && this.#pendingBytes < writer.bytesMax) return false;
+    this.#writePending(store, timeMs, writer);
+    if (this.at < changes.end || this.#pending.size > 0) return false;
     if (this.#next !== null && isOrdered(store, this.selection)) {
       this.#next = writeItems(store, this.selection, this.#next, timeMs, writer);
     }
@@ -73,21 +96,26 @@ export class Copy {
   }
 
   /** A change says only which item it was, so the state of each is written once, however often it has changed. */
-  #writeChanges(store: Store, timeMs: number, writer: CopyWriter): void {
-    const written = new Set<string>();
+  #scanChanges(store: Store, pendingBytesMax: number): void {
+    let left = CHANGES_PER_STEP;
     this.at = store.changes.read(this.at, (block, start, end) => {
-      if (writer.isFull) return false;
-      const key = this.#isCopied(block, start, end) ? block.toString('latin1', start, end) : null;
-      if (key === null || written.has(key)) {
-        writer.passed();
-        return true;
-      }
-      written.add(key);
-      const item = store.find(block, start, end);
-      if (item === undefined || item.expiresAtMs <= timeMs) writer.gone(key);
-      else writer.item(item);
+      if (left-- === 0 || this.#pendingBytes >= pendingBytesMax) return false;
+      if (!this.#isCopied(block, start, end)) return true;
+      const key = block.toString('latin1', start, end);
+      if (!this.#pending.has(key)) this.#pendingBytes += key.length + PENDING_KEY_OVERHEAD_BYTES;
+      this.#pending.add(key);
       return true;
     });
+  }
+
+  #writePending(store: Store, timeMs: number, writer: CopyWriter): void {
+    for (const key of this.#pending) {
+      if (writer.isFull) return;
+      this.#pending.delete(key);
+      this.#pendingBytes -= key.length + PENDING_KEY_OVERHEAD_BYTES;
+      const item = store.find(keyBytes, 0, keyBytes.write(key, 'latin1'));
+      writer.changed(key, item === undefined || item.expiresAtMs <= timeMs ? null : item);
+    }
   }
 
   #isCopied(block: Buffer, start: number, end: number): boolean {

@@ -21,7 +21,7 @@ const HOST_REFUSED = problem({
   status: 403,
   error: 'the Host field names another server',
   remedy:
-    'Use an IP address, localhost or the host of the node, or add the origin with this name to httpOrigins in cluster.json.',
+    'Use an IP address, localhost or the host of the node, or add the origin with this name to httpOrigins in cluster.json. A proxy must forward the Host of the client.',
 });
 const NO_PASSWORD = problem({
   status: 401,
@@ -37,14 +37,15 @@ const NO_PASSWORD = problem({
  */
 export function createDoorkeeper(access: HttpAccess, credentials: Credentials | null, counters: Counters): Doorkeeper {
   const { ownHost, origins } = access;
-  const names = origins.map((origin) => origin.replace(/^https?:\/\//, '').toLowerCase());
+  // Ports are ignored: proxies drop or change them, and DNS rebinding depends only on who controls the name.
+  const names = [ownHost, ...origins.map((origin) => origin.replace(/^https?:\/\/|:\d+$/g, ''))];
   const originOf = ({ fields }: Head) => origins.find((known) => known === fields.get('origin')) ?? '';
   const refuse = (head: Head): Buffer | null => {
     const { method, fields } = head;
     const isOfPage = isFromWebPage(fields.get('origin'), fields.get('sec-fetch-site'));
     if (isOfPage && originOf(head) === '') return PAGE_REFUSED;
     const host = fields.get('host');
-    if (!isOwnName(host, ownHost) && !names.includes(host?.toLowerCase() ?? '')) return HOST_REFUSED;
+    if (!names.some((name) => isOwnName(host, name))) return HOST_REFUSED;
     // A browser asks what a page may do before it sends a password.
     if (credentials === null || method === 'OPTIONS') return null;
     counters.auth_cmds++;

@@ -36,7 +36,8 @@ export function createEvents(
       return;
     }
     response.once('close', end);
-    response.writeHead(200, { 'content-type': 'text/event-stream; charset=utf-8' });
+    // The second header tells nginx not to hold events back until its buffer is full.
+    response.writeHead(200, { 'content-type': 'text/event-stream; charset=utf-8', 'x-accel-buffering': 'no' });
     response.write(`retry: ${RETRY_MS}\n\n`);
   };
 }

@@ -3,6 +3,7 @@ import type { ChangeOffset } from '../../kv/items/recent-changes.ts';
 import type { ListingRequest } from '../../memcached/request.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { keptBytes, type Part, partBytes } from '../requests/page.ts';
+import { terminatorOf } from '../requests/pages.ts';
 import type { AnswerContext } from '../requests/slots.ts';
 
 /** Lines that are sent as a whole. Followers who are equally far share them. */
@@ -82,7 +83,7 @@ export class Follower {
 
   /** What the end of this follower would free. */
   heldBytes(replica: Replica): number {
-    return this.#step === null ? 0 : this.#step.heldBytes(replica) / this.#step.holders;
+    return this.copy.pendingBytes + (this.#step === null ? 0 : this.#step.heldBytes(replica) / this.#step.holders);
   }
 
   /** The client gets everything up to now, and nothing more. */
@@ -92,6 +93,15 @@ export class Follower {
 
   /** Sends one step, or the rest of it. Returns false if that has to go on later, or if there is no news. */
   sendStep(outgoing: { hasRoom(): boolean }, context: Pick<AnswerContext, 'output' | 'mayGoOn'>): boolean {
+    const terminator = terminatorOf(this.asked);
+    // Nothing may follow a terminator.
+    if (this.isOver && terminator !== null) return false;
+    const isSent = this.#sendParts(outgoing, context);
+    if (this.isOver && terminator !== null) context.output.bytes(terminator);
+    return isSent;
+  }
+
+  #sendParts(outgoing: { hasRoom(): boolean }, context: Pick<AnswerContext, 'output' | 'mayGoOn'>): boolean {
     if (this.#step === null) {
       // A client that has to get much takes turns with others.
       if (!outgoing.hasRoom() || (!this.isComplete && !context.mayGoOn())) return false;

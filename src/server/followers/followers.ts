@@ -78,7 +78,8 @@ export class Followers {
     const { changes, orderBytes } = this.#replica.view.store;
     let lagBytes = 0;
     for (const { copy, group } of this.#followers) {
-      if (copy.at < group.changedTo) lagBytes = Math.max(lagBytes, changes.bytesBehind(copy.at));
+      const unscannedBytes = copy.at < group.changedTo ? changes.bytesBehind(copy.at) : 0;
+      lagBytes = Math.max(lagBytes, unscannedBytes + copy.pendingBytes);
     }
     return { clients: this.size, lagBytes, changesBytes: changes.bytes, orderBytes };
   }
@@ -103,6 +104,7 @@ export class Followers {
 
   remove(follower: Follower): void {
     if (!this.#followers.delete(follower)) return;
+    if (follower.copy.pendingBytes > 0) this.#memory.add(-follower.copy.pendingBytes);
     follower.group.followers.delete(follower);
     this.#woken.delete(follower);
     this.#waiting.delete(follower);
@@ -136,14 +138,14 @@ export class Followers {
       last.step.holders++;
       return last.step;
     }
-    // Who reads slowly could never catch up if the news of a whole copy came in parts while others write.
-    const itemsMax = follower.isComplete ? Number.POSITIVE_INFINITY : undefined;
-    const page = newPage(asked, Math.max(timeMs, this.#clock.wallMs()), itemsMax);
+    const page = newPage(asked, Math.max(timeMs, this.#clock.wallMs()));
     page.limit(this.#memory.share(PAGE_BYTES_MAX));
     if (follower.restarts) page.restart();
     follower.restarts = false;
     const wasComplete = follower.isComplete;
+    const { pendingBytes } = copy;
     follower.isComplete = copy.step(store, timeMs, page);
+    this.#memory.add(copy.pendingBytes - pendingBytes);
     if (follower.isComplete) {
       follower.owesEnd = false;
       page.position(`${historyOf(this.#replica.status().clusterId)}-${index}`);

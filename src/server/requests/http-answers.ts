@@ -1,3 +1,5 @@
+import { CHUNK_END, chunkHeader } from '../../http/chunks.ts';
+import { isChunkedStream } from '../../http/events.ts';
 import { CONDITION_FAILED, CONTINUE, JSON_FIELDS, jsonReply, NO_ITEM, notDone, problem } from '../../http/replies.ts';
 import { isMatch } from '../../http/values.ts';
 import type { ResultCode } from '../../kv/operations/operations.ts';
@@ -12,8 +14,9 @@ import { countWrite } from './write-results.ts';
 export function writeHttpAnswer(slot: Slot, context: AnswerContext): boolean {
   switch (slot.command) {
     case Command.reply:
-      if (slot.reply === CONTINUE) context.output.bytes(slot.reply);
-      else writeReply(slot, slot.reply, context);
+      if (slot.reply !== CONTINUE) writeReply(slot, slot.reply, context);
+      // A request that is pipelined after a stream is ignored, and its interim response would corrupt the stream.
+      else if (context.following === null) context.output.bytes(slot.reply);
       return true;
     case Command.gets:
       return writeRead(slot, context);
@@ -31,9 +34,12 @@ export function writeHttpAnswer(slot: Slot, context: AnswerContext): boolean {
   }
 }
 
-const EVENTS = 'content-type: text/event-stream\r\ncache-control: no-store\r\nx-accel-buffering: no\r\n\r\n';
+/** Without the charset, Python's requests decodes the stream as ISO-8859-1. */
+const EVENT_FIELDS =
+  'content-type: text/event-stream; charset=utf-8\r\ncache-control: no-store\r\nx-accel-buffering: no\r\n';
 /** A browser that gets an error instead of a stream never asks again. One whose stream ends does, after so long. */
 const RETRY = 'retry: 1000\n\n';
+const UNAVAILABLE = `: this node can not serve now\n${RETRY}`;
 
 /**
  * Writes a whole response that was made before. To one who waits for a stream, it is the end of one if he may ask
@@ -44,7 +50,7 @@ function writeReply(slot: Slot, made: Buffer, context: AnswerContext): void {
   const isTemporary = made.toString('latin1', 0, 3) === '503';
   if (slot.http?.isStream && isTemporary) {
     writeHead(slot, '200 OK\r\n', context);
-    output.latin1(`${EVENTS}: this node can not serve now\n${RETRY}`);
+    output.latin1(`${EVENT_FIELDS}content-length: ${UNAVAILABLE.length}\r\n\r\n${UNAVAILABLE}`);
     return;
   }
   const statusEnd = made.indexOf('\r\n') + 2;
@@ -117,7 +123,11 @@ function writeListing(slot: Slot, context: AnswerContext): boolean {
 function writeBeginning(slot: Slot, context: AnswerContext): void {
   if (slot.asked !== null) context.following?.begin(slot.asked);
   writeHead(slot, '200 OK\r\n', context);
-  context.output.latin1(`${EVENTS}${RETRY}`);
+  const isChunked = slot.asked !== null && isChunkedStream(slot.asked);
+  const rest = isChunked
+    ? `transfer-encoding: chunked\r\n\r\n${chunkHeader(RETRY.length)}${RETRY}${CHUNK_END}`
+    : `\r\n${RETRY}`;
+  context.output.latin1(`${EVENT_FIELDS}${rest}`);
 }
 
 const MAKE_ROOM = 'Delete items, or raise limits.storeBytesMax on every node.';

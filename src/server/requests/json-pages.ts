@@ -1,11 +1,13 @@
 import { isUtf8 } from 'node:buffer';
+import { CHUNK_END, chunkHeader } from '../../http/chunks.ts';
+import { isChunkedStream } from '../../http/events.ts';
 import { itemsTarget } from '../../http/uri.ts';
 import type { StoredItem } from '../../kv/items/stored-item.ts';
 import type { ListingRequest } from '../../memcached/request.ts';
-import { Page } from './page.ts';
+import { Page, type Part, partBytes } from './page.ts';
 
 /** JSON takes several times as long as the lines of `list`, so a page has less. */
-export const JSON_BYTES_MAX = 256 * 1024;
+const JSON_BYTES_MAX = 256 * 1024;
 /** So much of a text is written at once, so that a long one needs no larger buffer. In base64, it has no padding. */
 const PIECE_BYTES = 24 * 1024;
 
@@ -24,6 +26,9 @@ const KINDS = ESCAPES.map((letter, byte) => {
 /** The control characters above 0x7f begin with this byte in UTF-8. Behind it, they are below those of text. */
 const LATIN = 0xc2;
 const LATIN_TEXT = 0xa0;
+/** In UTF-8, U+2028 is E2 80 A8 and U+2029 is E2 80 A9. */
+const SEPARATOR_BYTES = 3;
+const LINE_SEPARATOR_END = 0xa8;
 
 /** Items as JSON, from their bytes: a string for each key and value would take most of the time, and leave garbage. */
 abstract class JsonItems extends Page {
@@ -42,14 +47,27 @@ abstract class JsonItems extends Page {
     const kinds = kindsOf(bytes, start, end);
     const asText = kinds <= ESCAPED || isText(kinds, bytes.subarray(start, end));
     this.write(asText ? `"${name}":"` : `"${name}Base64":"`);
+    let at = start;
+    if (asText && (kinds & BEYOND_ASCII) !== 0) {
+      for (let found = findSeparator(bytes, at, end); found !== -1; found = findSeparator(bytes, at, end)) {
+        this.#writePieces(bytes, at, found, 'escaped');
+        this.write(bytes[found + 2] === LINE_SEPARATOR_END ? '\\u2028' : '\\u2029');
+        at = found + SEPARATOR_BYTES;
+      }
+    }
+    const textEncoding = (kinds & ESCAPED) === 0 ? 'plain' : 'escaped';
+    this.#writePieces(bytes, at, end, asText ? textEncoding : 'base64');
+    this.write('"');
+  }
+
+  #writePieces(bytes: Buffer, start: number, end: number, encoding: 'plain' | 'escaped' | 'base64'): void {
     for (let at = start; at < end; at += PIECE_BYTES) {
       const pieceEnd = Math.min(end, at + PIECE_BYTES);
-      if (!asText) this.write(bytes.toString('base64', at, pieceEnd));
-      else if ((kinds & ESCAPED) === 0) this.count(this.output.part(bytes, at, pieceEnd));
+      if (encoding === 'base64') this.write(bytes.toString('base64', at, pieceEnd));
+      else if (encoding === 'plain') this.count(this.output.part(bytes, at, pieceEnd));
       else this.count(this.output.escaped(bytes, at, pieceEnd, ESCAPES));
       this.endFullPart();
     }
-    this.write('"');
   }
 }
 
@@ -86,6 +104,20 @@ export class JsonPage extends JsonItems {
  * position in the path would count, and the copy would go on as an earlier one.
  */
 export class EventPage extends JsonItems {
+  readonly #isChunked: boolean;
+
+  constructor(asked: ListingRequest, itemsMax: number) {
+    super(itemsMax, JSON_BYTES_MAX);
+    this.#isChunked = isChunkedStream(asked);
+  }
+
+  /** A page is one chunk. An empty page is none, because an empty chunk would end the stream. */
+  override take(): Part[] {
+    const parts = super.take();
+    if (!this.#isChunked || parts.length === 0) return parts;
+    return [{ key: '', bytes: chunkHeader(partBytes(parts)) }, ...parts, { key: '', bytes: CHUNK_END }];
+  }
+
   position(position: string): void {
     this.write(`event: current\nid: ${position}\ndata: ${position}\n\n`);
   }
@@ -107,6 +139,17 @@ export class EventPage extends JsonItems {
   protected writeRestart(): void {
     this.write('event: reset\nid: none\ndata: reset\n\n');
   }
+}
+
+/**
+ * Returns the offset of the next U+2028 or U+2029, or -1. They are escaped because Python splits lines at them, which
+ * would cut the JSON of an event in two.
+ */
+function findSeparator(bytes: Buffer, start: number, end: number): number {
+  for (let at = start; at + SEPARATOR_BYTES <= end; at++) {
+    if (bytes[at] === 0xe2 && bytes[at + 1] === 0x80 && ((bytes[at + 2] ?? 0) & ~1) === LINE_SEPARATOR_END) return at;
+  }
+  return -1;
 }
 
 /** The kinds of all these bytes. */

@@ -5,7 +5,7 @@ import type { Replica } from '../../replica/replica.ts';
 
 /** A page is gathered at one moment, and waits in memory for its reader: 1 MiB takes about a millisecond. */
 export const PAGE_BYTES_MAX = 1024 * 1024;
-/** What an item or a change costs at least, so that looking at many of them in vain ends a page, too. */
+/** The minimum cost of an item, so that skipping many expired items also ends a page. */
 const LOOK_BYTES = 64;
 
 /** Bytes of a page. */
@@ -31,25 +31,33 @@ const text = new Output();
 export abstract class Page implements CopyWriter {
   /** It has no item. */
   isEmpty = true;
+  bytesMax = PAGE_BYTES_MAX;
   protected readonly output = text;
-  #bytesMax: number;
   #parts: Part[] = [];
   #bytes = 0;
+  /** The part of `#bytes` that reports changes. */
+  #changeBytes = 0;
   #itemsLeft: number;
+  readonly #listedBytesMax: number;
 
-  constructor(itemsMax: number, bytesMax: number = PAGE_BYTES_MAX) {
+  /**
+   * The two limits apply to listed items only. Changes may fill the whole page, because a subscriber's mirror is only
+   * complete when all of them fit into one step.
+   */
+  constructor(itemsMax: number, listedBytesMax: number = PAGE_BYTES_MAX) {
     this.#itemsLeft = itemsMax;
-    this.#bytesMax = bytesMax;
+    this.#listedBytesMax = listedBytesMax;
     text.clear();
   }
 
   get isFull(): boolean {
-    return this.#bytes >= this.#bytesMax || this.#itemsLeft === 0;
+    const listedBytes = this.#bytes - this.#changeBytes;
+    return this.#bytes >= this.bytesMax || listedBytes >= this.#listedBytesMax || this.#itemsLeft === 0;
   }
 
   /** There is memory for so many bytes only. */
   limit(bytes: number): void {
-    this.#bytesMax = Math.min(this.#bytesMax, bytes);
+    this.bytesMax = Math.min(this.bytesMax, bytes);
   }
 
   passed(): void {
@@ -64,9 +72,11 @@ export abstract class Page implements CopyWriter {
     this.endFullPart();
   }
 
-  gone(key: string): void {
+  changed(key: string, item: StoredItem | null): void {
     this.#bytes += LOOK_BYTES;
-    this.writeGone(key);
+    if (item === null) this.writeGone(key);
+    else this.writeItem(item);
+    this.#changeBytes = this.#bytes;
     this.endFullPart();
   }
 

@@ -1,6 +1,8 @@
+import { LAST_CHUNK } from '../../http/chunks.ts';
+import { isChunkedStream } from '../../http/events.ts';
 import { goOnBehind, isOrdered, writeItems } from '../../kv/items/copy.ts';
 import type { ListingRequest } from '../../memcached/request.ts';
-import { EventPage, JSON_BYTES_MAX, JsonPage } from './json-pages.ts';
+import { EventPage, JsonPage } from './json-pages.ts';
 import { LinePage } from './line-page.ts';
 import { type Page, partBytes } from './page.ts';
 import type { AnswerContext, Slot } from './slots.ts';
@@ -8,15 +10,20 @@ import type { AnswerContext, Slot } from './slots.ts';
 /** So many items of a page need less time than the longest page, however short they are. */
 const PAGE_ITEMS_MAX = 1000;
 
-export function newPage(asked: ListingRequest, nowMs: number, itemsMax = PAGE_ITEMS_MAX): Page {
+export function newPage(asked: ListingRequest, nowMs: number): Page {
   switch (asked.form) {
     case 'lines':
-      return new LinePage(asked.shown, itemsMax, nowMs);
+      return new LinePage(asked.shown, PAGE_ITEMS_MAX, nowMs);
     case 'json':
-      return new JsonPage(asked, itemsMax);
+      return new JsonPage(asked, PAGE_ITEMS_MAX);
     case 'events':
-      return new EventPage(itemsMax, JSON_BYTES_MAX);
+      return new EventPage(asked, PAGE_ITEMS_MAX);
   }
+}
+
+/** The bytes that mark the orderly end of a subscription; null if closing the connection is enough. */
+export function terminatorOf(asked: ListingRequest): Buffer | null {
+  return isChunkedStream(asked) ? LAST_CHUNK : null;
 }
 
 /** Writes the reply to `list`. False if it has stopped in the middle of it. */

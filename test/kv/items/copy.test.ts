@@ -20,6 +20,7 @@ class Items implements CopyWriter {
   readonly items = new Map<string, string>();
   restarts = 0;
   room = 0;
+  readonly bytesMax = 500;
 
   get isFull(): boolean {
     return this.room <= 0;
@@ -34,8 +35,9 @@ class Items implements CopyWriter {
     this.room--;
   }
 
-  gone(key: string): void {
-    this.items.delete(key);
+  changed(key: string, item: StoredItem | null): void {
+    if (item === null) this.items.delete(key);
+    else this.items.set(key, item.value);
     this.room--;
   }
 

@@ -1,10 +1,11 @@
 import { once } from 'node:events';
 import { createServer, get, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, vi } from 'vitest';
 import { createEvents } from '../../../src/server/admin/events.ts';
 import type { Watcher } from '../../../src/server/feed/feed.ts';
 import { type Knowledge, viewOf } from '../../../src/server/feed/view.ts';
+import { hasPythonRequests, readWithRequests } from '../../support/python-requests.ts';
 import { sampleWith } from '../feed/samples.ts';
 
 const ending: (() => void)[] = [];
@@ -49,7 +50,7 @@ async function watch() {
   const tell = (atMs: number) => {
     for (const watcher of watchers) watcher(viewAt(atMs));
   };
-  return { reader, ask, tell, watchers, response: responses[0] as ServerResponse };
+  return { reader, port, ask, tell, watchers, response: responses[0] as ServerResponse };
 }
 
 /** Reads until `text` has come. */
@@ -102,4 +103,15 @@ describe('GET /events', () => {
     await closed;
     expect(watchers.size).toBe(0);
   });
+});
+
+it.skipIf(!hasPythonRequests)("sends each event to Python's requests at once, as UTF-8", async () => {
+  const { reader, port, watchers } = await watch();
+  expect(reader.headers).toMatchObject({ 'transfer-encoding': 'chunked', 'x-accel-buffering': 'no' });
+  reader.destroy();
+  await vi.waitUntil(() => watchers.size === 0, 60_000);
+  const python = readWithRequests(`http://127.0.0.1:${port}/events`);
+  await python.next('retry');
+  for (const watcher of watchers) watcher(viewOf({ ...known, cluster: 'Åland', atMs: 1 }));
+  expect(await python.next('data')).toContain('"Åland"');
 });

@@ -1,12 +1,15 @@
+import { gzipSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
 import { createCredentials } from '../../../src/server/access/credentials.ts';
 import type { ClientPortOptions } from '../../../src/server/clients/connection-host.ts';
 import type { ClientLimits } from '../../../src/server/sharing/limits.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
-import { ask, type HttpRequest } from '../../support/http-client.ts';
+import { ask, decodeChunks, type HttpRequest } from '../../support/http-client.ts';
+import { hasPythonRequests, readWithRequests } from '../../support/python-requests.ts';
 
 const HOST = 'Host: localhost\r\n';
+const WAIT = { timeout: 60_000 };
 const SHOP = 'https://shop.example';
 
 async function serveHttp(
@@ -14,7 +17,7 @@ async function serveHttp(
   replica = new FakeReplica(),
   limits: Partial<ClientLimits> = {},
 ) {
-  const http = { host: '127.0.0.1', port: 0, ownHost: 'node-1', origins: [SHOP] };
+  const http = { host: '127.0.0.1', port: 0, ownHost: 'node-1', origins: [SHOP, 'http://kv.example:8080'] };
   const { server, port: clientPort } = await serveStore(limits, replica, { http, ...options });
   const port = server.httpPort ?? 0;
   return { port, clientPort, server, replica, ask: (what: string, request?: HttpRequest) => ask(port, what, request) };
@@ -87,6 +90,45 @@ describe('an item over HTTP', () => {
     expect((await ask('GET /items/a')).body).toBe(body);
     expect((await ask('PUT /items/a', { body: `${body}x` })).status).toBe(413);
     expect((await ask('HEAD /items/a')).headers['content-length']).toBe(`${body.length}`);
+  });
+
+  it('can be uploaded line by line, and only a body of too many chunks is rejected as such', async () => {
+    const { ask, port } = await serveHttp();
+    const put = async (data: string, count: number) => {
+      const client = await newClient(port);
+      const chunks = `${data.length.toString(16)}\r\n${data}\r\n`.repeat(count);
+      client.end(`PUT /items/a HTTP/1.1\r\n${HOST}Transfer-Encoding: chunked\r\n\r\n${chunks}0\r\n\r\n`);
+      return client.rest();
+    };
+    const line = `${'x'.repeat(19)}\n`;
+    expect(await put(line, 50_000)).toMatch(/^HTTP\/1.1 204/);
+    for (const count of [120_000, 400_000]) expect(await put('x', count)).toMatch(/^HTTP\/1.1 413.*too many chunks/s);
+    for (const count of [53_000, 80_000]) expect(await put(line, count)).toMatch(/^HTTP\/1.1 413.*itemBytesMax/s);
+    expect((await ask('GET /items/a')).body === line.repeat(50_000)).toBe(true);
+  });
+
+  it('is stored as it was sent, whatever its Content-Encoding', async () => {
+    const { ask } = await serveHttp();
+    const body = gzipSync('hello');
+    expect((await ask('PUT /items/a', { body, headers: { 'content-encoding': 'gzip' } })).status).toBe(204);
+    expect((await ask('GET /items/a')).body).toBe(body.toString('latin1'));
+  });
+
+  it('is not written or deleted by a rejected request', async () => {
+    const { ask, replica } = await serveHttp({}, new FakeReplica(), { itemBytesMax: 1024 });
+    await ask('PUT /items/a', { body: 'old' });
+    replica.proposals = [];
+    const rejected: readonly (readonly [status: number, what: string, request: HttpRequest])[] = [
+      [413, 'PUT /items/a', { body: 'x'.repeat(2000) }],
+      [413, 'PUT /items/a', { body: 'x'.repeat(1024 - 59) }],
+      [400, 'PUT /items/a?ttl=0', { body: 'new' }],
+      [400, 'PUT /items/a', { body: 'new', headers: { 'content-range': 'bytes 0-2/9' } }],
+      [400, 'PUT /items/a', { body: 'new', headers: { 'if-match': '"1", "2"' } }],
+      [400, 'DELETE /items/a', { body: 'x' }],
+    ];
+    for (const [status, what, request] of rejected) expect((await ask(what, request)).status, what).toBe(status);
+    expect(replica.proposals).toEqual([]);
+    expect((await ask('GET /items/a')).body).toBe('old');
   });
 
   it('reaches only those who asked, however busy the node is', async () => {
@@ -166,6 +208,8 @@ describe('a listing over HTTP', () => {
 
 describe('a stream over HTTP', () => {
   const stream = (fields = '') => `GET /items?prefix=a HTTP/1.1\r\n${HOST}Accept: text/event-stream\r\n${fields}\r\n`;
+  /** HTTP/1.0 gets the events without chunk framing. */
+  const plainStream = (fields = '') => stream(fields).replace('HTTP/1.1', 'HTTP/1.0');
   const position = (text: string) => /id: (\S+-\S+)\n/.exec(text)?.[1] ?? '';
 
   it('has all items, and then each change', async () => {
@@ -173,10 +217,12 @@ describe('a stream over HTTP', () => {
     await ask('PUT /items/a1', { body: 'two\nlines' });
     const client = await newClient(port);
     // What follows the request means nothing.
-    client.send(`${stream()}GET /items/a1 HTTP/1.1\r\n${HOST}\r\nnonsense\r\n`);
+    client.send(`${plainStream()}GET /items/a1 HTTP/1.1\r\n${HOST}\r\nnonsense\r\n`);
     let all = '';
     while (!all.includes('current')) all += await client.reply('\n\n');
-    expect(all).toMatch(/^HTTP\/1.1 200 OK\r\n[\s\S]*connection: close\r\ncontent-type: text\/event-stream\r\n/);
+    expect(all).toMatch(
+      /^HTTP\/1.1 200 OK\r\n[\s\S]*connection: close\r\ncontent-type: text\/event-stream; charset=utf-8\r\n/,
+    );
     expect(all.split('\r\n\r\n')[1]).toBe(
       'retry: 1000\n\nevent: reset\nid: none\ndata: reset\n\n' +
         'data: {"key":"a1","cas":"1","value":"two\\nlines"}\n\n' +
@@ -185,6 +231,43 @@ describe('a stream over HTTP', () => {
     await ask('PUT /items/b', { body: '1' });
     await ask('DELETE /items/a1');
     expect(await client.reply('\n\n')).toMatch(/^data: {"key":"a1","cas":null}\n\nevent: current\nid: /);
+  });
+
+  it('is sent in chunks over HTTP/1.1, up to a last chunk, also next to a subscriber without chunks', async () => {
+    const { ask, port } = await serveHttp();
+    const [chunked, plain] = [await newClient(port), await newClient(port)];
+    // The 100 Continue for the pipelined request must not end up between the chunks.
+    chunked.send(`${stream()}PUT /items/a HTTP/1.1\r\n${HOST}Expect: 100-continue\r\nContent-Length: 1\r\n\r\n`);
+    plain.send(plainStream());
+    await expect.poll(() => [chunked, plain].every(({ received }) => received.includes('current')), WAIT).toBe(true);
+    await ask('PUT /items/a1', { body: 'x'.repeat(300_000) });
+    for (const client of [chunked, plain]) client.end();
+    const [response, plainResponse] = [await chunked.rest(), await plain.rest()];
+    expect(response).toContain('\r\ntransfer-encoding: chunked\r\n');
+    expect(plainResponse).not.toContain('transfer-encoding');
+    expect(decodeChunks(response)).toContain(`"value":"${'x'.repeat(300_000)}"`);
+    expect(decodeChunks(response)).toBe(plainResponse.split('\r\n\r\n')[1]);
+  });
+
+  it('ends with a last chunk when the node stops', async () => {
+    const { port, server } = await serveHttp();
+    const client = await newClient(port);
+    client.send(stream());
+    await expect.poll(() => client.received, WAIT).toContain('current');
+    await server.stop();
+    expect(decodeChunks(await client.rest())).toContain('event: current');
+  });
+
+  it.skipIf(!hasPythonRequests)("reaches Python's requests event by event, with its text intact", async () => {
+    const { ask, port, server } = await serveHttp();
+    const values = ['größe Åland', 'a\u2028"b"\u2029\u2027'];
+    await ask('PUT /items/a', { body: values[0] ?? '' });
+    const reader = readWithRequests(`http://127.0.0.1:${port}/items`);
+    expect(JSON.parse(await reader.next('data: {')).value).toBe(values[0]);
+    await ask('PUT /items/a', { body: values[1] ?? '' });
+    expect(JSON.parse(await reader.next('data: {')).value).toBe(values[1]);
+    await server.stop();
+    expect(await reader.exitCode).toBe(0);
   });
 
   it('goes on from the position that a browser or a page says', async () => {
@@ -201,7 +284,7 @@ describe('a stream over HTTP', () => {
     ]) {
       const next = await newClient(port);
       next.end(request);
-      const events = (await next.rest()).split('retry: 1000\n\n')[1];
+      const events = decodeChunks(await next.rest()).split('retry: 1000\n\n')[1];
       expect(events).toMatch(/^data: {"key":"a2","cas":"2","value":"2"}\n\nevent: current\nid: \S+\ndata: \S+\n\n$/);
     }
     const stranger = await newClient(port);
@@ -275,6 +358,13 @@ describe('a transaction over HTTP', () => {
       expect(JSON.parse(body).code).toBe('REQUEST_INVALID');
     }
     expect(replica.proposals).toEqual([]);
+  });
+
+  it('is rejected if it is compressed, with an error that says so', async () => {
+    const { ask } = await serveHttp();
+    const body = gzipSync(JSON.stringify({ operations: [{ op: 'delete', key: 'a' }] }));
+    const response = await ask('POST /transactions', { body, headers: { 'content-encoding': 'gzip' } });
+    expect(response).toMatchObject({ status: 400, body: expect.stringContaining('Content-Encoding') });
   });
 
   it('is not done while the cluster can have none', async () => {
@@ -369,6 +459,12 @@ describe('access over HTTP', () => {
     ],
     ['a program that uses the name of the node', { host: 'node-1:15211' }, 200],
     ['a program that uses a name of the configuration', { host: 'shop.example' }, 200],
+    ['a proxy that drops the port of a configured name', { host: 'kv.example' }, 200],
+    ['a proxy that serves a configured name at another port', { host: 'KV.example:9090' }, 200],
+    ['a name that only begins with a configured one', { host: 'kv.example.evil.example:8080' }, 403],
+    ['a name that only ends with a configured one', { host: 'evil-kv.example' }, 403],
+    ['a page at another port of a configured name', { host: 'kv.example', origin: 'http://kv.example:9090' }, 403],
+    ['an image on a page at another port', { host: 'kv.example', 'sec-fetch-site': 'same-site' }, 403],
   ];
   for (const [what, headers, status] of pages) {
     it(`is ${status === 200 ? 'given to' : 'refused to'} ${what}`, async () => {

@@ -1,4 +1,5 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { CHANGES_PER_STEP } from '../../../src/kv/items/copy.ts';
 import { NewValue } from '../../../src/kv/items/new-value.ts';
 import type { ItemInPlace } from '../../../src/kv/items/stored-item.ts';
 import { Followers } from '../../../src/server/followers/followers.ts';
@@ -104,5 +105,72 @@ describe('the steps of a copy', () => {
       await turn();
       expect(next()?.parts.at(-1)?.bytes.toString()).toMatch(/\r\nEN \S+\r\n$/);
     }
+  });
+});
+
+describe.each(['lines', 'events'] as const)('a slow subscriber (%s)', (form) => {
+  /** Subscribes to the prefix `hot`. All those items change while the subscriber reads each step that is not empty. */
+  function subscribe(items: number, valueLength: number, unrelatedWrites: number) {
+    const { replica, store, memory, followers, follower: unused } = newFollowers(0, 0);
+    const write = (name: string, value: NewValue) => {
+      const key = Buffer.from(name);
+      const old = store.find(key, 0, key.length);
+      if (old === undefined) store.insert(key, 0, key.length, value, 0, Number.POSITIVE_INFINITY, 1, 0);
+      else store.setCas(old, 2);
+    };
+    const writeRound = async () => {
+      const value = new NewValue().ofText('x'.repeat(valueLength));
+      const small = new NewValue().ofText('x');
+      for (let i = 0; i < items; i++) write(`hot${i}`, value);
+      for (let i = 0; i < unrelatedWrites; i++) write('other', small);
+      replica.view.onApplied?.();
+      await turn();
+    };
+    const follower = followers.add({ ...ALL, form, key: Buffer.from('hot'), position: null }, () => {});
+    unused.end();
+    onTestFinished(() => follower.end());
+    /** Returns the text of the next step that the subscriber has to read. */
+    const read = async () => {
+      await writeRound();
+      for (;;) {
+        const step = followers.next(follower);
+        if (step === null) throw new Error('the subscriber gets no changes');
+        const text = step.parts.map(({ bytes }) => bytes.toString()).join('');
+        followers.release(step);
+        if (text !== '') return text;
+      }
+    };
+    return { read, writeRound, followers, follower, memory };
+  }
+
+  const isWhole = (text: string) => /(\nEN \S+\r\n|event: current\nid: \S+\ndata: \S+\n\n)$/.test(text);
+
+  it.each([
+    ['400 kB change', 4, 100_000, 0],
+    ['1 MB changes', 10, 100_000, 0],
+    ['800 kB change among many unrelated writes', 8, 100_000, 3 * CHANGES_PER_STEP],
+    ['3000 small items change among many unrelated writes', 3000, 10, 2 * CHANGES_PER_STEP],
+  ])('gets a complete mirror with every step when %s', async (_, items, valueLength, unrelatedWrites) => {
+    const { read } = subscribe(items, valueLength, unrelatedWrites);
+    // The first mirror is paged, and has to be completed under the same load.
+    let firstSteps = 1;
+    while (firstSteps < 10 && !isWhole(await read())) firstSteps++;
+    expect(firstSteps).toBeLessThan(10);
+    for (let round = 0; round < 4; round++) {
+      const text = await read();
+      expect(isWhole(text)).toBe(true);
+      expect(text.match(/hot\d+/g)).toHaveLength(items);
+    }
+  });
+
+  it('is charged for the changed keys that did not fit into a step, until it disconnects', async () => {
+    const { read, writeRound, followers, follower, memory } = subscribe(30, 100_000, 0);
+    await writeRound();
+    for (let step = followers.next(follower); step !== null; step = followers.next(follower)) followers.release(step);
+    expect(isWhole(await read())).toBe(false);
+    expect(follower.copy.pendingBytes).toBeGreaterThan(0);
+    expect(memory.heldBytes).toBe(follower.copy.pendingBytes);
+    follower.end();
+    expect(memory.heldBytes).toBe(0);
   });
 });

@@ -64,4 +64,13 @@ export const followerMutants: readonly Mutant[] = [
     replace: 'return this.#next === null;',
     test,
   },
+  {
+    name: 'pending-change-ignored',
+    fault: 'reports a mirror as complete while changed keys are still waiting to be written',
+    file: 'kv/items/copy.ts',
+    within: 'step',
+    find: ' || this.#pending.size > 0',
+    replace: '',
+    test,
+  },
 ];

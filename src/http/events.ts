@@ -1,0 +1,31 @@
+import type { ListingRequest } from '../memcached/request.ts';
+
+/** Content negotiation and framing for the stream of server-sent events. */
+
+/**
+ * The `shown` flag of an event stream that uses chunked transfer coding, as every stream over HTTP/1.1 does. Without
+ * chunks, clients such as Python's requests hold events back until their read buffer is full.
+ */
+export const CHUNKED = 'chunked';
+
+export function isChunkedStream({ form, shown }: ListingRequest): boolean {
+  return form === 'events' && shown === CHUNKED;
+}
+
+/**
+ * Whether an `Accept` header names the event stream and prefers it to JSON (RFC 9110, 12.5.1). A tie goes to JSON:
+ * generated clients list every type of a response, and would wait forever for the end of a stream.
+ */
+export function prefersEvents(accept: string): boolean {
+  const weights = new Map(accept.toLowerCase().split(',').map(readMediaRange));
+  const events = weights.get('text/event-stream') ?? 0;
+  const json = weights.get('application/json');
+  if (json !== undefined) return events > json;
+  return events > 0 && events >= (weights.get('application/*') ?? weights.get('*/*') ?? 0);
+}
+
+function readMediaRange(range: string): [type: string, weight: number] {
+  const [type = '', ...parameters] = range.split(';').map((part) => part.trim());
+  const weight = parameters.find((parameter) => /^q=[\d.]+$/.test(parameter));
+  return [type, weight === undefined ? 1 : Number(weight.slice('q='.length))];
+}
