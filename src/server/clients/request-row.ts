@@ -6,6 +6,7 @@ import { giveUp } from '../requests/failures.ts';
 import { copyArguments, kindOf, propose } from '../requests/requests.ts';
 import { type AnswerContext, type Slot, type SlotOwner, SlotQueue } from '../requests/slots.ts';
 import type { ConnectionHost } from './connection-host.ts';
+import { LevelCheck } from './level-check.ts';
 import type { Outgoing } from './outgoing.ts';
 import { ReadRow } from './read-row.ts';
 import type { Dialect } from './request-reader.ts';
@@ -23,6 +24,7 @@ export class RequestRow<Connection extends Job & { readonly remoteAddress: strin
   readonly #host: ConnectionHost<Connection>;
   readonly #queue = new SlotQueue();
   readonly #reads = new ReadRow();
+  readonly #levelCheck: LevelCheck;
   /** What comes behind this request has to wait for its reply: see `place`. */
   #barrier: Slot | null = null;
   /** What the requests in the queue hold, or will hold when they are answered. */
@@ -33,6 +35,7 @@ export class RequestRow<Connection extends Job & { readonly remoteAddress: strin
     this.#host = host;
     this.session = new ConnectionSession(host.replica, host.longCommands);
     this.transaction = new ConnectionTransaction(host);
+    this.#levelCheck = new LevelCheck(host.replica, () => host.serveSoon(connection));
   }
 
   get head(): Slot | null {
@@ -89,6 +92,7 @@ export class RequestRow<Connection extends Job & { readonly remoteAddress: strin
   place({ parser, failures }: Dialect, input: Buffer, requestBytes: number): boolean {
     const { limits, longCommands, longWrites, replica } = this.#host;
     const isWrite = kindOf(parser.command) === 'write';
+    if (isWrite && this.#levelCheck.mustWait(parser)) return false;
     const bytes = parser.command === Command.commit ? this.transaction.length : requestBytes;
     // Earlier requests count as long as this one, so that none costs a sum.
     const isLong = isWrite && (this.#queue.length + 1) * bytes >= limits.shortWriteBytesMax;
@@ -101,6 +105,8 @@ export class RequestRow<Connection extends Job & { readonly remoteAddress: strin
       return true;
     }
     slot.noreply = parser.noreply;
+    slot.failure = this.#levelCheck.takeFailure();
+    if (slot.failure !== null) return true;
     if (parser.command === Command.flushAll && !this.#host.flushGuard.admit(this.#connection, parser.argLow)) {
       slot.command = Command.reply;
       slot.reply = parser.noreply ? NOTHING : failures.flushDisabled;

@@ -129,22 +129,28 @@ function hasPut(cluster: LevelSource): boolean {
   return cluster.mayPropose(Op.put) || cluster.status().level >= opTraits(Op.put).level;
 }
 
-/**
- * A `set` over HTTP always keeps the old value if it is rejected. Until the cluster has `put`, a write that asks to
- * keep something falls back to memcached's operation.
- */
-function opOf({ command, keep, http }: Request, cluster: LevelSource): Op | null {
-  const { op } = TRAITS[command];
-  if (keep === 'nothing' && http === null) return op;
-  if ((op !== Op.set && op !== Op.cas) || !hasPut(cluster)) return op;
-  const keepsTtl = keep === 'ttl' || keep === 'ttlOrFail';
-  if (op === Op.set) return keepsTtl ? Op.putKeepTtl : Op.put;
-  return keepsTtl ? Op.casKeepTtl : op;
+/** Whether the request needs `put` or one of its variants. A `set` over HTTP always does. */
+function asksToKeep({ command, keep, http }: Request): boolean {
+  if (command === Command.set) return keep !== 'nothing' || http !== null;
+  return command === Command.cas && (keep === 'ttl' || keep === 'ttlOrFail');
 }
 
-/** Whether the write must be rejected because it forbids that fallback. */
-export function needsUpgrade({ command, keep }: Request, cluster: LevelSource): boolean {
-  return keep === 'ttlOrFail' && (command === Command.set || command === Command.cas) && !hasPut(cluster);
+/** Whether the request needs a cluster level that this node has not applied. */
+export function lacksLevel(parser: Request, cluster: LevelSource): boolean {
+  return asksToKeep(parser) && !hasPut(cluster);
+}
+
+/** Whether the write must be rejected because it lacks its level and forbids the fallback of `opOf`. */
+export function needsUpgrade(parser: Request, cluster: LevelSource): boolean {
+  return parser.keep === 'ttlOrFail' && lacksLevel(parser, cluster);
+}
+
+/** Until the cluster has `put`, a write that asks to keep something falls back to memcached's operation. */
+function opOf(parser: Request, cluster: LevelSource): Op | null {
+  const { command, keep } = parser;
+  if (!asksToKeep(parser) || !hasPut(cluster)) return TRAITS[command].op;
+  if (command === Command.cas) return Op.casKeepTtl;
+  return keep === 'ttl' || keep === 'ttlOrFail' ? Op.putKeepTtl : Op.put;
 }
 
 const keyBytes = Buffer.alloc(KEY_BYTES_MAX);

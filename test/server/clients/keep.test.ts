@@ -3,6 +3,7 @@ import { highestLevel } from '../../../src/base/versions.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { ask } from '../../support/http-client.ts';
+import { turn } from '../../support/text-client.ts';
 
 const ITEM_BYTES_MAX = 2000;
 const STORE_BYTES_MAX = 1000;
@@ -94,5 +95,29 @@ describe('below cluster level 6', () => {
     expect(await send('begin', 'set k 0 keep 1', 'x', 'commit')).toEqual(['OK', `NOT_COMMITTED 1 ${error}`]);
     expect(replica.proposals).toEqual([]);
     expect(await send('delete k')).toEqual(['DELETED']);
+  });
+});
+
+describe('a node that has not applied the level entry yet', () => {
+  it('catches up before it chooses the operation, so a rejected PUT keeps the old value', async () => {
+    const { replica, httpPort } = await newStore(5);
+    replica.hold = true;
+    const response = ask(httpPort, 'PUT /items/k', { body: OVERFILLS });
+    while (replica.pendingReads + replica.pendingWrites === 0) await turn();
+    replica.machine.raiseLevel(highestLevel());
+    replica.release();
+    expect((await response).status).toBe(507);
+    expect(replica.get('k')?.value).toBe('old');
+  });
+
+  it('fails the write if it cannot catch up, and then serves the next one', async () => {
+    const { replica, send } = await newStore(5);
+    replica.hold = true;
+    const replies = send('set a 0 0 1 keepold', 'x', 'set b 0 0 1 keepold', 'x', 'set c 0 0 1 keepold', 'x');
+    while (replica.pendingReads + replica.pendingWrites === 0) await turn();
+    replica.fail('timeout');
+    replica.release();
+    expect(await replies).toEqual(['SERVER_ERROR no quorum: outcome unknown', 'STORED', 'STORED']);
+    expect([replica.proposals, replica.reads]).toEqual([['set b', 'set c'], 2]);
   });
 });
