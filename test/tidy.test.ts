@@ -16,7 +16,8 @@ const FLOORS: Record<string, number> = {
   transport: 1,
   client: 1,
   http: 1,
-  scenario: 1,
+  placement: 1,
+  scenario: 2,
   replica: 2,
   adapters: 2,
   server: 3,
@@ -29,7 +30,7 @@ const FLOORS: Record<string, number> = {
 };
 
 /** Above floor 0, but as pure. */
-const PURE_ROOMS = ['scenario', 'http'];
+const PURE_ROOMS = ['placement', 'scenario', 'http'];
 /** Pure rooms may import nothing of Node's but these, which neither do I/O nor read a clock. */
 const PURE_NODE_MODULES = ['node:buffer', 'node:zlib'];
 const IMPURE = /\b(Date\.|new Date|performance\.|setTimeout|setInterval|setImmediate|Math\.random|process\.|console\.)/;

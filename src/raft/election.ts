@@ -238,7 +238,6 @@ function becomeLeader(core: Core): void {
     heartbeatDueAt: now + heartbeatIntervalTicks,
     // The followers have an election timeout to answer for the first time; only then is it checked who does.
     quorumCheckDueAt: now + 2 * electionTimeoutTicks,
-    disk: { persistedIndex: log.persistedIndex, movedAt: now, stepTicks: 0, levelAt: now, slowTicks: 0 },
     jointSince: null,
   };
   // The no-op commits what earlier terms left behind; counting replicas of old entries must not do that (§3.6.2).

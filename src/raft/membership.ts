@@ -326,7 +326,7 @@ export function continueChange(core: Core, leading: Leadership): void {
     appendConfiguration(core, leaveJoint(configuration));
   } else if (!hasVote) {
     // If it left the joint configuration first, it would have to step down, and writes would stop for an election.
-    startTransfer(core, NO_NODE);
+    startTransfer(core, NO_NODE, 'removed');
   }
 }
 
@@ -343,6 +343,9 @@ function patience(core: Core, leading: Leadership, hasVote: boolean): number {
  */
 function stepDown(core: Core, leading: Leadership): void {
   const to = mostAdvancedVoter(core, leading);
-  if (to !== NO_NODE) send(core, { kind: 'timeoutNow', from: core.id, to, term: core.term });
+  if (to !== NO_NODE) {
+    send(core, { kind: 'timeoutNow', from: core.id, to, term: core.term });
+    core.effects.transferStarted = { to, reason: 'removed' };
+  }
   becomeFollower(core, core.term, NO_NODE);
 }

@@ -1,5 +1,5 @@
+import { diskFullChanged, updateClusterFull } from './disk-full.ts';
 import { leaderLinkLost, ownVotePersisted, tickElection } from './election.ts';
-import { diskFullChanged, tickFitness, updateClusterFull } from './fitness.ts';
 import { changeMembers, continueChange, promoteCaughtUp } from './membership.ts';
 import { receive } from './messages.ts';
 import { acceptsProposals, appendOwnEntry } from './own-log.ts';
@@ -36,7 +36,7 @@ import {
   NO_NODE,
   type SnapshotMark,
 } from './state/types.ts';
-import { continueTransfer, tickTransfer, transferOnRequest } from './transfer.ts';
+import { continueTransfer, startTransfer, tickTransfer } from './transfer.ts';
 
 /** A restart applies all but about so many entries without asking the others whether they are committed. */
 const COMMIT_HINT_INTERVAL_ENTRIES = 64;
@@ -71,6 +71,8 @@ export interface RaftStart extends CoreOptions {
  *                                                                       messages now, messages after the disk,
  *                                                                       reads that may be served
  *
+ * Which node should lead is not decided here, but in src/placement.
+ *
  * How far the log is committed is no effect: the caller reads `RaftLog.commitIndex` after the step.
  *
  * Files, each of which imports only from those above it:
@@ -87,7 +89,7 @@ export interface RaftStart extends CoreOptions {
  *   replication.ts            the leader's side                  following.ts  the follower's side
  *   election.ts               who leads                          reads.ts      linearizable reads
  *   snapshot.ts               compaction                         transfer.ts   handing over leadership
- *   fitness.ts                who should lead, and full disks    membership.ts changing the members
+ *   disk-full.ts              whether a quorum has free space    membership.ts changing the members
  *   messages.ts               one table: each kind of message, each relation of terms
  *   raft.ts                   one step                           invariants.ts what must always be true
  */
@@ -123,7 +125,6 @@ export class Raft {
       diskFull: false,
       clusterFull: false,
       difference: null,
-      hasLeftDisk: false,
       effects: emptyEffects(),
     };
     updateRights(this.core);
@@ -229,7 +230,7 @@ function dispatch(core: Core, input: Exclude<Input, { kind: 'applied' }>): void 
       linkUp(core, input.peer);
       return;
     case 'transferLeadership':
-      transferOnRequest(core, input.to);
+      startTransfer(core, input.to, input.reason, input.force);
       return;
     case 'snapshotStored':
       snapshotStored(core, input.index, input.term);
@@ -321,7 +322,6 @@ function tickLeader(core: Core, leading: Leadership): void {
     }
   }
   tickTransfer(core, leading);
-  tickFitness(core, leading);
   tickReads(core, leading);
   // Rounds that reads begin do not put this off. However many there are, lost appends must be found.
   if (now < leading.heartbeatDueAt) return;

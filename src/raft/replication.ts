@@ -2,6 +2,7 @@ import { RaftkvError } from '../base/errors.ts';
 import { recordReply } from './followers.ts';
 import { commitTo } from './own-log.ts';
 import { type Core, type Leadership, send } from './state/core.ts';
+import type { CoreView, LeadershipView } from './state/core-view.ts';
 import type { Progress } from './state/progress.ts';
 import { jointCommittedIndex } from './state/quorum.ts';
 import { type AppendReply, type Entry, type HeartbeatReply, NO_NODE, type NodeId } from './state/types.ts';
@@ -226,8 +227,8 @@ function offerSnapshot(core: Core, to: NodeId, progress: Progress): void {
 /**
  * The voter to hand leadership to: one that can be reached, if possible, and holds most of the log; NO_NODE if none.
  */
-export function mostAdvancedVoter(core: Core, leading: Leadership): NodeId {
-  let best: [NodeId, Progress] | undefined;
+export function mostAdvancedVoter(core: CoreView, leading: LeadershipView): NodeId {
+  let best: [NodeId, Readonly<Progress>] | undefined;
   for (const [id, progress] of leading.progress) {
     if (!progress.hasRights || !core.configurations.current.voters.includes(id)) continue;
     if (best === undefined || isBetterSuccessor(core, progress, best[1])) best = [id, progress];
@@ -235,7 +236,7 @@ export function mostAdvancedVoter(core: Core, leading: Leadership): NodeId {
   return best?.[0] ?? NO_NODE;
 }
 
-function isBetterSuccessor({ now, options }: Core, a: Progress, b: Progress): boolean {
+function isBetterSuccessor({ now, options }: CoreView, a: Readonly<Progress>, b: Readonly<Progress>): boolean {
   if (a.linked !== b.linked) return a.linked;
   if (a.diskFull !== b.diskFull) return b.diskFull;
   const answers = a.hasAnsweredWithin(options.electionTimeoutTicks, now);

@@ -2,14 +2,14 @@ import { startElection } from './election.ts';
 import { mostAdvancedVoter, sendAppends } from './replication.ts';
 import { mayCampaign } from './rights.ts';
 import { type Core, type Leadership, send } from './state/core.ts';
-import { NO_NODE, type NodeId, type TimeoutNow } from './state/types.ts';
+import { NO_NODE, type NodeId, type TimeoutNow, type TransferReason } from './state/types.ts';
 
 /**
- * Handing over leadership (§3.10): the leader stops taking writes, brings one follower up to date and tells it to
- * campaign at once. A time limit reopens writes whatever happens to
- * the target. `to`: NO_NODE for the most advanced voter.
+ * Leadership transfer (§3.10): the leader stops accepting writes, brings one follower up to date and tells it to
+ * campaign immediately. A deadline reopens writes whatever happens to the target. `TransferRequest` has the
+ * meaning of the arguments.
  */
-export function startTransfer(core: Core, to: NodeId, force = false): void {
+export function startTransfer(core: Core, to: NodeId, reason: TransferReason, force = false): void {
   const { leading } = core;
   if (leading === null || leading.transfer !== null) return;
   const target = to === NO_NODE ? mostAdvancedVoter(core, leading) : to;
@@ -19,18 +19,9 @@ export function startTransfer(core: Core, to: NodeId, force = false): void {
   // A target that was named must have room on its disk, if this node has: otherwise writes would stop that can go on.
   if (to !== NO_NODE && progress.diskFull && !core.diskFull) return;
   leading.transfer = { to: target, force, deadline: core.now + core.options.electionTimeoutTicks };
+  core.effects.transferStarted = { to: target, reason };
   sendAppends(core, target, progress);
   continueTransfer(core);
-}
-
-/**
- * A transfer that another part of this node asks for. It is refused if the target's disk does not keep up. Otherwise
- * the leader balancer would give leadership back to a node that has just handed it over because of its slow disk.
- */
-export function transferOnRequest(core: Core, to: NodeId): void {
-  const progress = core.leading?.progress.get(to);
-  const keepsUp = progress?.state === 'replicate' && 2 * progress.inflightBytes < core.options.flow.inflightBytesMax;
-  if (to === NO_NODE || keepsUp) startTransfer(core, to);
 }
 
 /**

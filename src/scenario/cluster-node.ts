@@ -1,3 +1,4 @@
+import type { LeaderPlacement } from '../placement/leader-placement.ts';
 import type { Raft } from '../raft/raft.ts';
 import type { Core } from '../raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../raft/state/entry.ts';
@@ -15,6 +16,8 @@ import { SimulatedDisk, type StoredSnapshot } from './simulated-disk.ts';
 /** One node of a `CoreCluster`: its core while it runs, its disk, and what is under way between the two. */
 export interface ClusterNode extends CheckedNode {
   raft: Raft | null;
+  /** Watches `raft`, as on a real node. */
+  placement: LeaderPlacement | null;
   /** What it takes the cluster for while its log and snapshots say nothing. */
   initial: Configuration;
   /** It was told that it is no member any more. */
@@ -44,6 +47,7 @@ export function makeNode(id: NodeId, initial: Configuration): ClusterNode {
     isRemoved: false,
     disk: new SimulatedDisk(),
     raft: null,
+    placement: null,
     readBacks: [],
     saving: null,
     transfer: null,

@@ -1,3 +1,4 @@
+import { LeaderPlacement } from '../placement/leader-placement.ts';
 import { type CoreSummary, summarize } from '../raft/invariants.ts';
 import { acceptsProposals } from '../raft/own-log.ts';
 import { Raft } from '../raft/raft.ts';
@@ -41,6 +42,9 @@ export interface ClusterOptions extends Omit<CoreOptions, 'random'> {
    */
   readonly onViolation?: (what: string) => void;
 }
+
+/** The nominal length of a tick. Only leader placement needs one, for its windows. */
+export const TICK_MS = 10;
 
 export class CoreCluster {
   readonly nodes: ReadonlyMap<NodeId, ClusterNode>;
@@ -98,6 +102,7 @@ export class CoreCluster {
     });
     this.options.trace?.(`${id} starts with ${log.lastIndex}@${log.lastTerm}, term ${node.disk.hardState.term}`);
     const { core } = node.raft;
+    node.placement = new LeaderPlacement(core, TICK_MS, (request) => this.step(id, request));
     this.verify(() => this.checks.afterStart(node, core));
   }
 
@@ -128,6 +133,7 @@ export class CoreCluster {
   crash(id: NodeId, recordsKept = 0): void {
     const node = this.node(id);
     node.raft = null;
+    node.placement = null;
     node.readBacks = [];
     node.saving = null;
     node.transfer = null;
@@ -156,6 +162,7 @@ export class CoreCluster {
     }
     this.options.observe?.(raft.core, before, effects);
     this.afterStep(node, raft, before, effects, input);
+    node.placement?.afterStep();
     return effects;
   }
 

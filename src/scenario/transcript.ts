@@ -93,7 +93,11 @@ export class Transcript {
     },
     read: ([id]) => void this.cluster.read(numberOf(id)),
     transfer: ([id, to]) =>
-      void this.cluster.step(numberOf(id), { kind: 'transferLeadership', to: Number(to ?? NO_NODE) }),
+      void this.cluster.step(numberOf(id), {
+        kind: 'transferLeadership',
+        to: Number(to ?? NO_NODE),
+        reason: 'requested',
+      }),
     deliver: (args) => this.receive(this.take(this.chosen(args))),
     drop: (args) => {
       const lost = this.take(this.chosen(args));

@@ -697,7 +697,11 @@ export class FaultyWorld {
   private transfer(): void {
     const leader = this.someLeader();
     if (leader === undefined) return;
-    this.cluster.step(leader, { kind: 'transferLeadership', to: this.random.chance(0.5) ? 0 : this.anyone() });
+    this.cluster.step(leader, {
+      kind: 'transferLeadership',
+      to: this.random.chance(0.5) ? 0 : this.anyone(),
+      reason: 'requested',
+    });
   }
 }
 

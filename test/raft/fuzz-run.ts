@@ -148,7 +148,7 @@ class Calm {
   /** Leadership moves when asked, unless no node can take it; either way writes go on soon (pitfall 27). */
   private handOver(): void {
     const leader = this.leader();
-    this.world.cluster.step(leader.id, { kind: 'transferLeadership', to: 0 });
+    this.world.cluster.step(leader.id, { kind: 'transferLeadership', to: 0, reason: 'requested' });
     const others = (id: NodeId) => id !== leader.id && !this.dead.has(id) && this.isVoter(id);
     if (!this.alive.some(others)) return;
     this.until('leadership is handed over', () => leader.role !== 'leader');

@@ -55,7 +55,7 @@ describe('a change of members', () => {
     cluster.change(1, { op: 'remove', id: 3 });
     expect(cluster.change(1, added(5))?.text).toBe('a change of the voters from 1, 2, 3 to 1, 2 is not finished');
     stabilize(cluster);
-    cluster.step(1, { kind: 'transferLeadership', to: 2 });
+    cluster.step(1, { kind: 'transferLeadership', to: 2, reason: 'requested' });
     expect(cluster.change(1, added(5))?.refusal).toBe('LEADER_NOT_READY');
   });
 

@@ -259,7 +259,7 @@ describe('a follower that needs what is no longer in the log', () => {
     crash(cluster, 3);
     write(cluster, 3);
     cluster.snapshot(2, 3);
-    cluster.step(1, { kind: 'transferLeadership', to: 2 });
+    cluster.step(1, { kind: 'transferLeadership', to: 2, reason: 'requested' });
     stabilize(cluster);
     expect(coreOf(cluster, 2)).toMatchObject({ role: 'leader', log: { snapshotIndex: 3 } });
     cluster.step(2, { kind: 'linkLost', peer: 3 });
@@ -429,7 +429,7 @@ describe('a follower that needs what is no longer in the log', () => {
     cluster.propose(1, 'x');
     stabilizeWithoutTransfers(cluster);
     cluster.snapshot(2, 6);
-    cluster.step(1, { kind: 'transferLeadership', to: 2 });
+    cluster.step(1, { kind: 'transferLeadership', to: 2, reason: 'requested' });
     stabilizeWithoutTransfers(cluster);
     expect(coreOf(cluster, 2).role).toBe('leader');
     expect(progressOf(cluster, 2, 3)).toMatchObject({ state: 'snapshot', pendingSnapshot: 7 });

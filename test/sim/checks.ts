@@ -178,7 +178,7 @@ export class ClusterChecks {
     this.members.checkHeartbeat(core, input, before.commitIndex);
     if (core.rights.lifecycle !== lifecycle) this.members.checkNoted(core, disk.durable());
     if (core.role === 'leader' && before.role !== 'leader') this.#checkElected(core);
-    if (effects.leavesSlowDisk !== NO_NODE) this.#checkHandover(core, effects.leavesSlowDisk);
+    if (effects.transferStarted?.reason === 'slowDisk') this.#checkHandover(core, effects.transferStarted.to);
     this.#checkVote(core, before, input, effects);
     this.#checkCommitted(core, before.commitIndex);
     this.durability.stepped(core, input, effects, before);

@@ -38,7 +38,7 @@ type LogView = Readonly<
   >
 >;
 
-interface LeadershipView extends Readonly<Omit<Leadership, 'progress' | 'reads'>> {
+export interface LeadershipView extends Readonly<Omit<Leadership, 'progress' | 'reads'>> {
   readonly progress: ReadonlyMap<NodeId, Readonly<Progress>>;
   readonly reads: Readonly<Leadership['reads']>;
 }

@@ -66,8 +66,6 @@ export interface Core {
   clusterFull: boolean;
   /** With which leader's log this node's differs; null since this node has followed a leader, or committed as one. */
   difference: LogDifference | null;
-  /** This node has handed over leadership because its disk stood still or was slow. */
-  hasLeftDisk: boolean;
   /** The effects of the step that runs. */
   effects: Effects;
 }
@@ -109,28 +107,13 @@ export interface Leadership {
   transfer: Transfer | null;
   heartbeatDueAt: number;
   quorumCheckDueAt: number;
-  /** Of this node's own disk (see `tickFitness`). */
-  readonly disk: OwnDisk;
   /** The tick since when this leader could leave the joint configuration in force; null if it can't. */
   jointSince: number | null;
 }
 
-interface OwnDisk {
-  /** How far it was at the last tick. */
-  persistedIndex: number;
-  /** The last tick at which it completed something, or had nothing to do. */
-  movedAt: number;
-  /** How long it took for what it completed last. */
-  stepTicks: number;
-  /** The last tick at which it held all that is committed, or at which another node was asked to lead. */
-  levelAt: number;
-  /** See `Standing`. */
-  slowTicks: number;
-}
-
 interface Transfer {
   readonly to: NodeId;
-  /** The target campaigns with the log that it has, because this node's disk cannot give it what it lacks. */
+  /** See `TransferRequest`. */
   readonly force: boolean;
   readonly deadline: number;
 }
@@ -171,7 +154,7 @@ export function emptyEffects(): Effects {
     wantSnapshot: null,
     install: null,
     difference: null,
-    leavesSlowDisk: NO_NODE,
+    transferStarted: null,
     recovered: false,
   };
 }

@@ -305,8 +305,7 @@ export type Input =
   | { readonly kind: 'linkLost'; readonly peer: NodeId }
   /** A link to a peer is up: whatever was in flight to it is lost, so probe at once. */
   | { readonly kind: 'linkUp'; readonly peer: NodeId }
-  /** Leader only: hand over to `to`, or to the most advanced voter if it is NO_NODE. */
-  | { readonly kind: 'transferLeadership'; readonly to: NodeId }
+  | TransferRequest
   /** Leader only; see `changeRefused`. */
   | { readonly kind: 'changeMembers'; readonly change: MemberChange }
   /** A snapshot of this node's own state up to `index` is durable. */
@@ -329,6 +328,24 @@ export type Input =
   /** It is durable that an uninitialized directory belongs to a cluster, or that a recovering one is normal. */
   | { readonly kind: 'lifecycle'; readonly lifecycle: 'recovering' | 'normal'; readonly directoryId: number }
   | { readonly kind: 'diskFull'; readonly full: boolean };
+
+/** Leader only. Ignored during another transfer, or if the target cannot take over. */
+export interface TransferRequest {
+  readonly kind: 'transferLeadership';
+  /** NO_NODE for the most advanced voter. */
+  readonly to: NodeId;
+  readonly reason: TransferReason;
+  /** The target campaigns with the log that it has, because the leader's disk cannot supply the missing entries. */
+  readonly force?: boolean;
+}
+
+/** A label for the node's log. The core only passes it on, in `transferStarted`. */
+export type TransferReason = 'slowDisk' | 'fullDisk' | 'writes' | 'shutdown' | 'removed' | 'requested';
+
+export interface StartedTransfer {
+  readonly to: NodeId;
+  readonly reason: TransferReason;
+}
 
 interface ReadState {
   readonly id: number;
@@ -367,8 +384,8 @@ export interface Effects {
   install: Install | null;
   /** The log of this node differs from that of a leader. */
   difference: LogDifference | null;
-  /** The node to which leadership is being handed because this node's disk hangs or is slower; NO_NODE if it is not. */
-  leavesSlowDisk: NodeId;
+  /** The leadership transfer that this step has started. */
+  transferStarted: StartedTransfer | null;
   /** Once in an incarnation: a committed configuration names this directory. Answer with `lifecycle` when durable. */
   recovered: boolean;
 }

@@ -1,6 +1,7 @@
 import { Applier } from '../applying/applier.ts';
 import type { Events } from '../component.ts';
 import { HealthReporter } from '../health/health-reporter.ts';
+import { LeaderTransfers } from '../leader-transfers.ts';
 import { Persister } from '../log/persister.ts';
 import { Bootstrap } from '../membership/bootstrap.ts';
 import { Membership } from '../membership/membership.ts';
@@ -25,7 +26,6 @@ import { Snapshotter } from '../snapshots/snapshotter.ts';
 import { StoreView } from '../store-view.ts';
 import { ClusterClock } from '../time/cluster-clock.ts';
 import { Expiry } from '../time/expiry.ts';
-import { LeaderBalancer } from '../writes/leader-balancer.ts';
 import { ProposalQueue } from '../writes/proposal-queue.ts';
 import { Proposer } from '../writes/proposer.ts';
 import { WritePath } from '../writes/write-path.ts';
@@ -41,8 +41,8 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
   const sender = new Sender(parts, loop, () => view.isFollowed, clusterClock);
   const expiry = new Expiry(parts, loop, clusterClock);
   const readGate = new ReadGate(parts, loop, expiry);
-  const balancer = new LeaderBalancer(parts, loop);
-  const proposals = new ProposalQueue(parts, loop, clusterClock, balancer);
+  const transfers = new LeaderTransfers(parts, loop);
+  const proposals = new ProposalQueue(parts, loop, clusterClock, transfers.placement);
   const writes = new WritePath(parts, loop);
   const proposer = new Proposer(parts, loop, writes.batches, proposals);
   const stateCheck = new StateCheck(parts, loop, (reason) => leaveService(parts, loop, reason));
@@ -79,7 +79,7 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
     levels: new LevelKeeper(parts, loop),
     stateCheck,
     backups: new Backups(parts, loop, snapshotter),
-    balancer,
+    transfers,
     health: new HealthReporter(parts, loop, bootstrap, neighbours),
     monitor: new PeerMonitor(parts, loop),
   };

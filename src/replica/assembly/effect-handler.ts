@@ -47,14 +47,14 @@ export class EffectHandler implements LoopHandler {
   }
 
   notify(effects: Effects): void {
-    const { reads, membership, fetcher, health } = this.#components;
+    const { reads, membership, fetcher, health, transfers } = this.#components;
     if (effects.install !== null) for (const component of this.#all) component.snapshotInstalled?.();
     reads.answered(effects);
     if (effects.configuration !== null) membership.configurationChanged();
     if (effects.recovered) membership.recovered();
     if (effects.wantSnapshot !== null) fetcher.want(effects.wantSnapshot);
     if (effects.difference !== null) health.report();
-    if (effects.leavesSlowDisk !== NO_NODE) health.warnOfSlowDisk(effects.leavesSlowDisk);
+    transfers.afterStep(effects);
     this.#noticeLeader();
   }
 

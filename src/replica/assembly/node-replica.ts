@@ -170,11 +170,11 @@ export class NodeReplica implements Replica {
     this.#loop.end({ kind: 'failed' });
   }
 
-  /** Transfers leadership to another node if this one leads. Resolves when it has, or when no node could take it. */
+  /** Transfers leadership before a shutdown. Resolves once another node leads, or if none can take over. */
   async handOver(): Promise<void> {
     const { core, outcomes } = this.#loop;
     if (core.leading === null || core.configurations.current.voters.length === 1) return;
-    this.#loop.run(() => this.#loop.step({ kind: 'transferLeadership', to: NO_NODE }));
+    this.#loop.run(() => this.#loop.step({ kind: 'transferLeadership', to: NO_NODE, reason: 'shutdown' }));
     await outcomes.wait({
       find: () => (core.leader !== NO_NODE && core.leader !== core.id) || undefined,
       timeoutMs: this.#parts.timing.electionTimeoutMs,

@@ -1,5 +1,3 @@
-import { RaftkvError } from '../../base/errors.ts';
-import { createRateLimitedLog } from '../../base/logger.ts';
 import { isMember } from '../../raft/state/configuration.ts';
 import { NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
@@ -23,12 +21,6 @@ const OTHER_LOG_REMEDY =
   'the others fill it. If the others do not serve, keep this data directory: it may be right. See "Replicas that differ" in ' +
   'docs/operations.md.';
 
-const DISK_SLOW = new RaftkvError(
-  'DISK_SLOW',
-  'the disk of this node is slower than that of another node, to which it hands leadership over',
-  'If this repeats, look for what else uses the disk, and check its health.',
-);
-
 /** A node of another history that still runs asks for a link every second. After this long without, it is gone. */
 const FOREIGN_REMEMBERED_MS = 10_000;
 
@@ -36,7 +28,6 @@ const FOREIGN_REMEMBERED_MS = 10_000;
 export class HealthReporter extends Component {
   readonly #bootstrap: Bootstrap;
   readonly #neighbours: Neighbours;
-  readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
   /** Which other nodes belong to another history, with the text that names both, and when they showed it last. */
   readonly #foreignPeers = new Map<NodeId, { readonly text: string; readonly atMs: number }>();
   /** By remedy: the problem that was logged last. */
@@ -76,11 +67,6 @@ export class HealthReporter extends Component {
   /** This node has moved, and the cluster was not told: nodes with a higher id dial it where it was. */
   get #misplacement(): string {
     return misplacementOf(this.core, this.parts.initial);
-  }
-
-  /** Leadership goes to node `to`, because this node's disk hangs or is slower. */
-  warnOfSlowDisk(to: NodeId): void {
-    this.#rateLimitedLog.warn('disk', DISK_SLOW, { to, waitingBytes: this.core.log.unpersistedBytes });
   }
 
   override timePassed(nowMs: number): void {

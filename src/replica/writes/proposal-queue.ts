@@ -1,4 +1,5 @@
 import { REGISTRATION_SEQUENCE, readBatchHeader, stampBatchTime } from '../../kv/operations/batch.ts';
+import type { LeaderPlacement } from '../../placement/leader-placement.ts';
 import { acceptsProposals, proposalRoomBytes } from '../../raft/own-log.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { entryCost } from '../../raft/state/log.ts';
@@ -8,7 +9,6 @@ import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import type { Proposal } from '../peers/messages.ts';
 import type { ClusterClock } from '../time/cluster-clock.ts';
-import type { LeaderBalancer } from './leader-balancer.ts';
 
 /**
  * The batches that a leader has received, from its own proposer and those of the others, until it appends them to its
@@ -25,7 +25,7 @@ import type { LeaderBalancer } from './leader-balancer.ts';
  */
 export class ProposalQueue extends Component {
   readonly #clusterClock: Pick<ClusterClock, 'advance'>;
-  readonly #balancer: Pick<LeaderBalancer, 'count'>;
+  readonly #placement: Pick<LeaderPlacement, 'countBatch'>;
   /** Oldest first. */
   #batches: Buffer[] = [];
   /** Entries of this leader's log up to here may hold copies of what is sent again. */
@@ -37,11 +37,11 @@ export class ProposalQueue extends Component {
     parts: Parts,
     loop: Loop,
     clusterClock: Pick<ClusterClock, 'advance'>,
-    balancer: Pick<LeaderBalancer, 'count'>,
+    placement: Pick<LeaderPlacement, 'countBatch'>,
   ) {
     super(parts, loop);
     this.#clusterClock = clusterClock;
-    this.#balancer = balancer;
+    this.#placement = placement;
   }
 
   override leaderChanged(): void {
@@ -72,7 +72,7 @@ export class ProposalQueue extends Component {
     this.#copiesUpTo = Math.max(this.#copiesUpTo, this.#linkedAt.get(from) ?? 0);
     this.#linkedAt.delete(from);
     this.#batches.push(bytes);
-    this.#balancer.count(from);
+    this.#placement.countBatch(from);
   }
 
   /**

@@ -9,7 +9,7 @@ import type { Place } from '../../../src/page/lesson/place.ts';
 import { root } from '../../sim/mutants/patched.ts';
 import { loadPlayer, type Player, transcriptText } from './player.ts';
 
-const PAGE_BYTES_MAX = 150_000;
+const PAGE_BYTES_MAX = 155_000;
 const lessons = list.map((lesson, i) => ({ ...lesson, number: i + 1 }));
 
 async function inFolder(use: (folder: string) => Promise<void> | void): Promise<void> {

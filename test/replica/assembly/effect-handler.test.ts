@@ -22,6 +22,7 @@ describe('the effects of a step', () => {
       persister: { persist: says('persist') },
       reads: { answered: says('answer reads') },
       applier: { applyCommitted: says('apply') },
+      transfers: { afterStep() {} },
       early: { deadlineMs: () => 5 },
       late: { deadlineMs: () => 7 },
       other: { snapshotInstalled: says('installed'), entriesApplied: says('applied'), leaderChanged: says('leader') },

@@ -19,7 +19,7 @@ describe('proposals to a leader', () => {
   let rows: Map<number, SessionProgress>;
   let timeMs: number | null;
   let appended: Buffer[];
-  /** The proposers of the batches that the balancer was told of. */
+  /** The proposers of the batches that were counted for leader placement. */
   let counted: number[];
   let queue: ProposalQueue;
   let stateMachine: Pick<StateMachine, 'session'> & { appliedIndex: number };
@@ -38,7 +38,7 @@ describe('proposals to a leader', () => {
       partsOf({ stateMachine }),
       loop,
       { advance: () => timeMs },
-      { count: (from) => counted.push(from) },
+      { countBatch: (from) => counted.push(from) },
     );
   });
 

@@ -1,7 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { type Standing, shouldLeave } from '../../src/raft/fitness.ts';
-import { BusyDisks } from './busy-disks.ts';
+import { type DiskHealth, shouldLeave } from '../../src/placement/leader-placement.ts';
 import {
   coreOf,
   crash,
@@ -11,64 +10,65 @@ import {
   stabilize,
   tick,
   votersOf,
-} from './small-cluster.ts';
+} from '../raft/small-cluster.ts';
+import { BusyDisks } from './busy-disks.ts';
 
 const T = ELECTION_TIMEOUT_TICKS;
-/** The disk has stood still since it was given an entry, which the others had at once. */
-const stillFor = (ticks: number, differing: Partial<Standing> = {}): Standing => ({
+/** The disk has been stalled since it was given an entry, which the others had at once. */
+const stalledFor = (ticks: number, differing: Partial<DiskHealth> = {}): DiskHealth => ({
   isFull: false,
-  lacks: 1,
-  quorumLacks: 0,
-  stillTicks: ticks,
-  stepTicks: 0,
+  backlog: 1,
+  quorumBacklog: 0,
+  stalledTicks: ticks,
+  lastWriteTicks: 0,
   behindTicks: ticks,
-  isCrowded: false,
+  isBacklogged: false,
   slowTicks: 0,
   hasLeft: false,
   ...differing,
 });
 /** Entries wait for the disk, which completes one after the other. */
-const slowFor = (ticks: number, differing: Partial<Standing> = {}): Standing =>
-  stillFor(ticks, { lacks: 20, quorumLacks: 2, stillTicks: 1, isCrowded: true, ...differing });
+const slowFor = (ticks: number, differing: Partial<DiskHealth> = {}): DiskHealth =>
+  stalledFor(ticks, { backlog: 20, quorumBacklog: 2, stalledTicks: 1, isBacklogged: true, ...differing });
 
-const standings = fc.record({
+const healths = fc.record({
   isFull: fc.constant(false),
-  lacks: fc.nat(100),
-  quorumLacks: fc.nat(100),
-  stillTicks: fc.nat(20 * T),
-  stepTicks: fc.nat(20 * T),
+  backlog: fc.nat(100),
+  quorumBacklog: fc.nat(100),
+  stalledTicks: fc.nat(20 * T),
+  lastWriteTicks: fc.nat(20 * T),
   behindTicks: fc.nat(20 * T),
-  isCrowded: fc.boolean(),
+  isBacklogged: fc.boolean(),
   slowTicks: fc.nat(20 * T),
   hasLeft: fc.boolean(),
 });
 
 describe('a leader leaves its disk', () => {
   it('at once if that is full', () => {
-    expect(shouldLeave(stillFor(0, { isFull: true, lacks: 0 }), T)).toBe(true);
+    expect(shouldLeave(stalledFor(0, { isFull: true, backlog: 0 }), T)).toBe(true);
   });
 
-  it('when that has stood still for an election timeout', () => {
-    expect(shouldLeave(stillFor(T), T)).toBe(false);
-    expect(shouldLeave(stillFor(T + 1), T)).toBe(true);
+  it('when that has been stalled for an election timeout', () => {
+    expect(shouldLeave(stalledFor(T), T)).toBe(false);
+    expect(shouldLeave(stalledFor(T + 1), T)).toBe(true);
   });
 
   it('later if the others took long for the same entries', () => {
     const doneAfter = (othersTicks: number) => (ticks: number) =>
-      shouldLeave(stillFor(ticks, { behindTicks: ticks - othersTicks }), T);
+      shouldLeave(stalledFor(ticks, { behindTicks: ticks - othersTicks }), T);
     expect(doneAfter(2 * T)(5 * T)).toBe(false);
     expect(doneAfter(2 * T)(5 * T + 1)).toBe(true);
   });
 
   it('later if that took long for the last write, too', () => {
-    expect(shouldLeave(stillFor(3 * T, { stepTicks: T }), T)).toBe(false);
-    expect(shouldLeave(stillFor(3 * T + 1, { stepTicks: T }), T)).toBe(true);
+    expect(shouldLeave(stalledFor(3 * T, { lastWriteTicks: T }), T)).toBe(false);
+    expect(shouldLeave(stalledFor(3 * T + 1, { lastWriteTicks: T }), T)).toBe(true);
   });
 
   it('after ten election timeouts if that is slow, and as much waits for it as may', () => {
     expect(shouldLeave(slowFor(10 * T), T)).toBe(false);
     expect(shouldLeave(slowFor(10 * T + 1), T)).toBe(true);
-    expect(shouldLeave(slowFor(100 * T, { isCrowded: false }), T)).toBe(false);
+    expect(shouldLeave(slowFor(100 * T, { isBacklogged: false }), T)).toBe(false);
   });
 
   it('when the others have been idle beside it for ten election timeouts more than not', () => {
@@ -77,18 +77,18 @@ describe('a leader leaves its disk', () => {
   });
 
   it('after ten election timeouts if it has left it before', () => {
-    expect(shouldLeave(stillFor(10 * T, { hasLeft: true }), T)).toBe(false);
-    expect(shouldLeave(stillFor(10 * T + 1, { hasLeft: true }), T)).toBe(true);
+    expect(shouldLeave(stalledFor(10 * T, { hasLeft: true }), T)).toBe(false);
+    expect(shouldLeave(stalledFor(10 * T + 1, { hasLeft: true }), T)).toBe(true);
   });
 
   it('never if a quorum lacks half as much of the log, or more', () => {
-    const isWorse = standings.filter(({ lacks, quorumLacks }) => 2 * quorumLacks >= lacks);
-    fc.assert(fc.property(isWorse, (standing) => !shouldLeave(standing, T)));
+    const isWorse = healths.filter(({ backlog, quorumBacklog }) => 2 * quorumBacklog >= backlog);
+    fc.assert(fc.property(isWorse, (health) => !shouldLeave(health, T)));
   });
 
   it('never because of a moment: the others were ahead for at least half an election timeout', () => {
-    const isBrief = standings.filter(({ behindTicks, slowTicks }) => 2 * behindTicks <= T && slowTicks <= 10 * T);
-    fc.assert(fc.property(isBrief, (standing) => !shouldLeave(standing, T)));
+    const isBrief = healths.filter(({ behindTicks, slowTicks }) => 2 * behindTicks <= T && slowTicks <= 10 * T);
+    fc.assert(fc.property(isBrief, (health) => !shouldLeave(health, T)));
   });
 });
 
@@ -110,7 +110,7 @@ describe('a leader whose disk holds back writes', () => {
   it.each([
     ['between two bursts', false],
     ['and a tick comes before the next burst', true],
-  ])('leaves it though it is level %s', (_, ticksFirst) => {
+  ])('leaves it though it catches up %s', (_, ticksFirst) => {
     const disks = new BusyDisks({ ticksFirst });
     const timeouts = disks.write(100 * T, (id) => (id === 1 ? 8 : 1)) / T;
     expect(timeouts).toBeGreaterThan(10);

@@ -1,6 +1,6 @@
 import { proposalRoomBytes } from '../../src/raft/own-log.ts';
 import type { NodeId } from '../../src/raft/state/types.ts';
-import { coreOf, elect, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
+import { coreOf, elect, smallCluster, stabilize, tick, votersOf } from '../raft/small-cluster.ts';
 
 const IDS = [1, 2, 3];
 const ENTRY = 'x'.repeat(300);

@@ -1,0 +1,40 @@
+import { RaftkvError } from '../base/errors.ts';
+import { LeaderPlacement } from '../placement/leader-placement.ts';
+import type { Effects, StartedTransfer, TransferReason } from '../raft/state/types.ts';
+import { Component } from './component.ts';
+
+const DISK_SLOW = new RaftkvError(
+  'DISK_SLOW',
+  'the disk of this node is slower than that of another node',
+  'If this repeats, look for what else uses the disk, and check its health.',
+);
+
+const EXPLANATIONS: Record<TransferReason, string> = {
+  slowDisk: DISK_SLOW.message,
+  fullDisk: 'the disk of this node is full',
+  writes: 'that node receives nearly all writes',
+  shutdown: 'this node is shutting down',
+  removed: 'this node is being removed from the voters',
+  requested: 'an operator requested it',
+};
+
+/** Runs the leader placement rules on this node's core, and logs every leadership transfer, whatever started it. */
+export class LeaderTransfers extends Component {
+  readonly placement = new LeaderPlacement(this.core, this.parts.timing.tickMs, (request) => this.loop.step(request));
+
+  afterStep({ transferStarted }: Effects): void {
+    if (transferStarted !== null) this.#log(transferStarted);
+    this.placement.afterStep();
+  }
+
+  #log({ to, reason }: StartedTransfer): void {
+    const { logger } = this.parts;
+    const message = `transferring leadership to node ${to}: ${EXPLANATIONS[reason]}`;
+    if (reason === 'slowDisk') {
+      const { code, remedy } = DISK_SLOW;
+      logger.warn({ to, reason, waitingBytes: this.core.log.unpersistedBytes, code, remedy }, message);
+    } else {
+      logger.info({ to, reason }, message);
+    }
+  }
+}
