@@ -4,15 +4,15 @@ import { checkClient, checkKey, KEY_BYTES_MAX, type Rules, TEXT } from '../clien
 import type { Client, Item, WriteOptions } from '../client/main.ts';
 
 /**
- * The adapters for frameworks of Node.js: each file but this one is the store of one framework, and an export of the
- * package. All of them keep their items in a keyspace.
+ * The adapters for frameworks of Node.js: `keyv.ts`, `rate-limit.ts`, `session.ts` and `unstorage.ts` are exports of
+ * the package. All of them keep their items in a keyspace.
  */
 export interface KeyspaceOptions {
   /** What the keys of all items begin with. Two stores that share no items need two prefixes. */
   readonly prefix?: string;
 }
 
-/** Items whose names are any text, also what is no key of the store. */
+/** Items whose names are any text, even text that is not a valid key. Other values, such as numbers, are converted. */
 export interface Keyspace {
   keyOf(name: string): string;
   get(name: string): Promise<Item | null>;
@@ -22,7 +22,8 @@ export interface Keyspace {
   delete(name: string): Promise<boolean>;
   /** Yields the items whose names begin with `beginning`. */
   entries(beginning: string): AsyncGenerator<readonly [name: string, item: Item]>;
-  clear(beginning: string): Promise<void>;
+  /** Deletes the items whose names begin with `beginning` and, if there is a `filter`, pass it. */
+  clear(beginning: string, filter?: (name: string) => boolean): Promise<void>;
   /** Calls back for each change after this call has resolved, until `signal` is aborted. */
   follow(onChange: (name: string, isGone: boolean) => void, signal: AbortSignal): Promise<void>;
 }
@@ -38,14 +39,17 @@ const DIGEST = /%~[\w-]{43}$/;
  * Keeps items under keys that begin with `prefix`. Behind it is the name as it is, so that other clients find it, but
  * for what no key may contain. Of a name that is too long, the key has a digest, and the item has the name in front of
  * its value. The flags say how many bytes that is.
+ * @param section follows the user's prefix in all keys, unescaped
  * @throws RaftkvError REQUEST_INVALID
  */
-export function openKeyspace(client: Client, prefix: string): Keyspace {
+export function openKeyspace(client: Client, prefix: string, section = ''): Keyspace {
   checkClient(client);
   if (checkKey(prefix) !== startOf(prefix))
     throw new RaftkvError('REQUEST_INVALID', `a prefix has at most ${START_BYTES_MAX} bytes, unlike ${shown(prefix)}`);
-  const escaped = (name: string) => prefix + name.replace(/[% \r\n]/g, (character) => encodeURIComponent(character));
-  const keyOf = (name: string) => {
+  const base = prefix + section;
+  const escaped = (name: string) => base + name.replace(/[% \r\n]/g, (character) => encodeURIComponent(character));
+  const keyOf = (given: string) => {
+    const name = nameOf(given);
     const key = escaped(name);
     if (Buffer.byteLength(key) <= KEY_BYTES_MAX) return key;
     return `${startOf(key)}%~${createHash('sha256').update(name, 'utf16le').digest('base64url')}`;
@@ -53,16 +57,27 @@ export function openKeyspace(client: Client, prefix: string): Keyspace {
   const read = (key: string, item: Item): readonly [name: string, item: Item] => {
     const { value, flags } = item;
     if (DIGEST.test(key)) return [value.subarray(0, flags).toString(), { ...item, value: value.subarray(flags) }];
-    return [key.slice(prefix.length).replace(/%(20|25|0D|0A)/g, decodeURIComponent), item];
+    return [key.slice(base.length).replace(/%(20|25|0D|0A)/g, decodeURIComponent), item];
   };
   const written = (name: string, value: string | Uint8Array, options: WriteOptions): Parameters<Client['set']> => {
     const key = keyOf(name);
     if (!DIGEST.test(key)) return [key, value, options];
-    const head = Buffer.from(name);
+    const head = Buffer.from(nameOf(name));
     return [key, Buffer.concat([head, Buffer.from(value)]), { ...options, flags: head.length }];
   };
+  async function* pages(beginning: string) {
+    const start = startOf(escaped(beginning));
+    for (let page = await client.list(start); page.size > 0; ) {
+      const entries = Array.from(page, ([key, stored]) => {
+        const [name, item] = read(key, stored);
+        return { key, name, item };
+      });
+      yield entries.filter(({ name }) => name.startsWith(beginning));
+      page = await client.list(start, { after: entries.at(-1)?.key ?? '' });
+    }
+  }
 
-  const keyspace: Keyspace = {
+  return {
     keyOf,
     async get(name) {
       const key = keyOf(name);
@@ -79,22 +94,18 @@ export function openKeyspace(client: Client, prefix: string): Keyspace {
     },
     delete: async (name) => client.delete(keyOf(name)),
     async *entries(beginning) {
-      const start = startOf(escaped(beginning));
-      for (let page = await client.list(start), after = ''; page.size > 0; page = await client.list(start, { after })) {
-        for (const [key, item] of page) {
-          const entry = read(key, item);
-          if (entry[0].startsWith(beginning)) yield entry;
-          after = key;
-        }
+      for await (const page of pages(beginning)) for (const { name, item } of page) yield [name, item];
+    },
+    async clear(beginning, filter) {
+      const start = escaped(beginning);
+      if (filter === undefined && start === startOf(start)) return void (await client.deleteAll(start));
+      for await (const page of pages(beginning)) {
+        const matches = page.filter(({ name }) => filter?.(name) ?? true);
+        await Promise.all(matches.map(({ key, item }) => client.delete(key, item.unique)));
       }
     },
-    async clear(beginning) {
-      const start = escaped(beginning);
-      if (start === startOf(start)) await client.deleteAll(start);
-      else for await (const [name] of keyspace.entries(beginning)) await keyspace.delete(name);
-    },
     async follow(onChange, signal) {
-      const copy = await client.follow(prefix, { signal });
+      const copy = await client.follow(base, { signal });
       /** Of an item that is gone, only the key comes. */
       const names = new Map<string, string>();
       const tell = async () => {
@@ -112,7 +123,17 @@ export function openKeyspace(client: Client, prefix: string): Keyspace {
       void tell();
     },
   };
-  return keyspace;
+}
+
+/**
+ * Frameworks declare keys as strings, but pass on whatever the application gives them, such as a numeric user id.
+ * @throws RaftkvError REQUEST_INVALID for an object without a string form, since all of those would share one item
+ */
+export function nameOf(key: unknown): string {
+  const name = String(key);
+  if (typeof key === 'object' && name === '[object Object]')
+    throw new RaftkvError('REQUEST_INVALID', `a key must be a string or convertible to one, not ${shown(key)}`);
+  return name;
 }
 
 /** What the keys of all names that begin so have in common, without half a character at its end. */
@@ -123,7 +144,12 @@ function startOf(key: string): string {
     .replace(/\uFFFD$/, '');
 }
 
-/** A time to live in whole seconds, but never 0, which would be for ever. */
-export function lifetime(ms: number | undefined): WriteOptions {
-  return ms === undefined ? {} : { ttlSeconds: Math.max(1, Math.ceil(ms / 1000)) };
+/** Expires an item in `ms`, rounded up to whole seconds. A deadline that has passed gives the shortest TTL. */
+export function lifetime(ms: number): WriteOptions {
+  return ms === Number.POSITIVE_INFINITY ? {} : { ttlSeconds: Math.max(1, Math.ceil(ms / 1000)) };
+}
+
+/** The same for the `ttl` of a cache, where 0 means no expiry, as does a missing value. */
+export function cacheLifetime(ms: number | null | undefined): WriteOptions {
+  return ms === undefined || ms === null || ms === 0 ? {} : lifetime(ms);
 }

@@ -1,40 +1,90 @@
 import type { KeyvStoreAdapter } from 'keyv';
-import { checkOptions } from '../client/arguments.ts';
-import type { Client } from '../client/main.ts';
-import { KEYSPACE, type KeyspaceOptions, lifetime, openKeyspace } from './keyspace.ts';
+import { RaftkvError, shown } from '../base/errors.ts';
+import { checkOptions, type Rules, TEXT } from '../client/arguments.ts';
+import type { Client, Item } from '../client/main.ts';
+import { cacheLifetime, KEYSPACE, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
+import { fixedLayout, type Layout, layoutFromKeyv } from './keyv-layout.ts';
+
+export interface KeyvStoreOptions extends KeyspaceOptions {
+  /** For Keyv 6: binds the store to this namespace, so that `clear()` can delete in batches. Keys stay the same. */
+  readonly namespace?: string;
+}
+
+const OPTIONS: Rules<KeyvStoreOptions> = { ...KEYSPACE, namespace: TEXT };
 
 /**
  * Returns a store for one `Keyv`, whose namespaces are below `prefix`, `keyv:` by default.
  * @throws RaftkvError REQUEST_INVALID
  */
-export function keyvStore(client: Client, options: KeyspaceOptions = {}): KeyvStoreAdapter {
-  checkOptions(options, KEYSPACE);
-  const items = openKeyspace(client, options.prefix ?? 'keyv:');
-  const beginning = (namespace: string | undefined) => (namespace === undefined ? '' : `${namespace}:`);
+export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvStoreAdapter {
+  checkOptions(options, OPTIONS);
+  const { prefix = 'keyv:', namespace } = options;
+  let hasKeyv = false;
+  const earlierNamespaces = new Set<string | undefined>();
+  const isShared = () => [...earlierNamespaces].some((earlier) => earlier !== store.namespace);
+  const layout: Layout = namespace
+    ? fixedLayout(openKeyspace(client, prefix), namespace)
+    : layoutFromKeyv(client, prefix, () => ({ namespace: store.namespace, isShared: isShared() }));
+  const has = async (key: string) => isLive(await layout.get(key));
 
   const store: KeyvStoreAdapter = {
     // Keyv 5 offers `iterator` only if it knows the dialect of the store.
     opts: { dialect: 'etcd' },
-    // Each call says itself what it fails with.
-    on: () => store,
-    async get<Value>(key: string) {
-      const item = await items.get(key);
-      return item === null ? undefined : (item.value.toString() as Value);
+    // Each Keyv calls this once, before it assigns its namespace. Nothing is emitted: a call that fails rejects.
+    on() {
+      if (hasKeyv) earlierNamespaces.add(store.namespace);
+      hasKeyv = true;
+      return store;
     },
+    get: async <Value>(key: string) => (await layout.get(key))?.value.toString() as Value | undefined,
     getMany: async <Value>(keys: string[]) => Promise.all(keys.map((key) => store.get<Value>(key))),
     async set(key, value, ttl) {
-      await items.set(key, value, lifetime(ttl));
+      await layout.set(key, value, cacheLifetime(ttl));
       return true;
     },
-    has: async (key) => (await items.get(key)) !== null,
-    hasMany: async (keys) => Promise.all(keys.map(async (key) => (await items.get(key)) !== null)),
-    delete: items.delete,
-    deleteMany: async (keys) => (await Promise.all(keys.map(items.delete))).includes(true),
-    // Keyv 5 sets the namespace. Keyv 6 removes one namespace with `iterator` and `delete`.
-    clear: async () => items.clear(beginning(store.namespace)),
-    async *iterator<Value>(namespace?: string) {
-      for await (const [key, { value }] of items.entries(beginning(namespace))) yield [key, value.toString() as Value];
+    has,
+    hasMany: async (keys) => Promise.all(keys.map(has)),
+    delete: layout.delete,
+    async deleteMany(keys) {
+      const results = await Promise.all(keys.map(layout.delete));
+      // Keyv 5, which always assigns `namespace`, expects one result. Keyv 6 expects one per key.
+      return !namespace && 'namespace' in store ? results.includes(true) : (results as unknown as boolean);
+    },
+    clear: layout.clear,
+    async *iterator<Value>(wanted?: string) {
+      for await (const [key, { value }] of layout.entries(wanted)) yield [key, value.toString() as Value];
     },
   };
+  if (namespace) claimNamespace(store, namespace);
   return store;
+}
+
+/**
+ * Keyv 6 leaves the namespace to a store that has `setMany` and `namespace`. That cannot be the default: Keyv instances
+ * that share a store would then all use the namespace of the last one, and no longer find their items.
+ */
+function claimNamespace(store: KeyvStoreAdapter, namespace: string): void {
+  const setMany = async (entries: { key: string; value: string; ttl?: number }[]) =>
+    Promise.all(entries.map(({ key, value, ttl }) => store.set(key, value, ttl)));
+  const set = (assigned: string | undefined) => {
+    if (assigned === undefined || assigned === namespace) return;
+    throw new RaftkvError(
+      'REQUEST_INVALID',
+      `the store has the namespace ${shown(namespace)}, but its Keyv has ${shown(assigned)}`,
+      'Give each namespace its own store. With Keyv 5, set the namespace only on the Keyv.',
+    );
+  };
+  Object.defineProperties(store, { setMany: { value: setMany }, namespace: { get: () => namespace, set } });
+}
+
+/** An item's TTL is rounded up to seconds. Keyv stores the exact expiry in the value, but trusts a store's `has`. */
+function isLive(item: Item | null): boolean {
+  if (item === null) return false;
+  try {
+    const { expires } = JSON.parse(item.value.toString());
+    return typeof expires !== 'number' || Date.now() <= expires;
+  } catch {
+    // With a serializer that does not write JSON, only the TTL is known.
+    return true;
+  }
 }

@@ -1,14 +1,15 @@
+import { isAnyArrayBuffer } from 'node:util/types';
 import type { Driver } from 'unstorage';
 import { checkOptions } from '../client/arguments.ts';
 import { type Client, type ClientOptions, connect } from '../client/main.ts';
-import { type KeyspaceOptions, lifetime, openKeyspace } from './keyspace.ts';
+import { cacheLifetime, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
 
 /** Either `client`, or the options of `connect`, which fit into a configuration file. */
 export interface UnstorageOptions extends KeyspaceOptions, Partial<ClientOptions> {
   /** What `connect` returned. The program closes it. */
   readonly client?: Client;
-  /** The time to live of items that are stored without one, in seconds; by default they stay. */
-  readonly ttl?: number;
+  /** The time to live of items that are stored without one, in seconds. With 0, or by default, they never expire. */
+  readonly ttl?: number | null;
   /** Nitro gives the driver the whole entry of its configuration, in which this names the module. */
   readonly driver?: string;
 }
@@ -22,8 +23,8 @@ export default function raftkvDriver(options: UnstorageOptions): Driver<Unstorag
   if (given !== undefined) checkOptions(connection, {});
   const client = given ?? connect({ nodes: [], ...connection });
   const items = openKeyspace(client, prefix);
-  const store = async (key: string, value: string | Uint8Array, { ttl = ttlSeconds }: { readonly ttl?: number } = {}) =>
-    items.set(key, value, lifetime(ttl === undefined ? ttl : ttl * 1000));
+  const store = async (key: string, value: string | Uint8Array, write?: Pick<UnstorageOptions, 'ttl'>) =>
+    items.set(key, value, cacheLifetime((write?.ttl ?? ttlSeconds ?? 0) * 1000));
 
   return {
     name: 'raftkv',
@@ -33,8 +34,7 @@ export default function raftkvDriver(options: UnstorageOptions): Driver<Unstorag
     getItem: async (key) => (await items.get(key))?.value.toString() ?? null,
     getItemRaw: async (key) => (await items.get(key))?.value ?? null,
     setItem: store,
-    setItemRaw: async (key, value, set) =>
-      store(key, value instanceof ArrayBuffer ? new Uint8Array(value) : value, set),
+    setItemRaw: async (key, value, set) => store(key, isAnyArrayBuffer(value) ? new Uint8Array(value) : value, set),
     removeItem: async (key) => void (await items.delete(key)),
     async getMeta(key) {
       const item = await items.get(key);

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { type Keyspace, lifetime, openKeyspace } from '../../src/adapters/keyspace.ts';
+import { cacheLifetime, type Keyspace, lifetime, openKeyspace } from '../../src/adapters/keyspace.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 
 async function entriesOf(items: Keyspace, beginning = ''): Promise<Record<string, string>> {
@@ -51,9 +51,30 @@ it('refuses a prefix that is all keys, or leaves no room for names', async () =>
   for (const prefix of ['', 'a b', 'x'.repeat(201)]) expect(() => openKeyspace(client, prefix)).toThrow(invalid);
 });
 
-it('lets nothing live for ever that has a time to live', () => {
-  expect([undefined, -5, 0, 1, 1000, 1001].map(lifetime)).toEqual([
-    {},
-    ...[1, 1, 1, 1, 2].map((ttlSeconds) => ({ ttlSeconds })),
-  ]);
+it('converts keys that are not strings, and rejects objects without a string form', async () => {
+  const client = await newLibraryClient();
+  const items = openKeyspace(client, 'p:');
+  const long = new URL(`https://example.org/${'x'.repeat(300)}`);
+  const keys = [42, 7n, undefined, long] as unknown as string[];
+  for (const key of keys) await items.set(key, 'x', {});
+  expect(await entriesOf(items)).toEqual({ 42: 'x', 7: 'x', undefined: 'x', [long.href]: 'x' });
+  expect(await Promise.all(keys.map(items.delete))).toEqual([true, true, true, true]);
+  await expect(items.set({ id: 1 } as unknown as string, 'x', {})).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+});
+
+it('rounds a deadline up to whole seconds, and to at least one', () => {
+  expect([-5, 0, 0.5, 1000, 1001].map(lifetime)).toEqual([1, 1, 1, 1, 2].map((ttlSeconds) => ({ ttlSeconds })));
+});
+
+it('treats a cache TTL of zero, null or infinity as no expiry', () => {
+  expect([undefined, null, 0, Number.POSITIVE_INFINITY].map(cacheLifetime)).toEqual([{}, {}, {}, {}]);
+  expect([-5, 0.5, 1001].map(cacheLifetime)).toEqual([1, 1, 2].map((ttlSeconds) => ({ ttlSeconds })));
+});
+
+it('keeps an item whose TTL is a century or longer', async () => {
+  const items = openKeyspace(await newLibraryClient(), 'p:');
+  for (const ms of [100 * 365 * 86_400_000, Number.MAX_SAFE_INTEGER]) {
+    await items.set(`${ms}`, 'x', lifetime(ms));
+    expect((await items.get(`${ms}`))?.value.toString()).toBe('x');
+  }
 });

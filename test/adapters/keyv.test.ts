@@ -1,5 +1,5 @@
 import { Keyv } from 'keyv';
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { keyvStore } from '../../src/adapters/keyv.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 
@@ -7,6 +7,14 @@ async function newNamespaces() {
   const client = await newLibraryClient();
   const open = (namespace: string) => new Keyv({ store: keyvStore(client), namespace, throwOnErrors: true });
   return { client, users: open('users'), pages: open('pages') };
+}
+
+/** With `useKeyPrefix: false`, Keyv leaves the namespace to its store. */
+async function newUnprefixed() {
+  const client = await newLibraryClient();
+  const open = (namespace: string, store = keyvStore(client)) =>
+    new Keyv({ store, namespace, useKeyPrefix: false, throwOnErrors: true });
+  return { client, open, users: open('users'), orders: open('orders') };
 }
 
 async function entriesOf(keyv: Keyv): Promise<unknown> {
@@ -39,4 +47,68 @@ it('gives items the time to live of Keyv, also if it is below a second', async (
   await users.set('never', 1);
   const items = await client.list('keyv:users:');
   expect([...items.values()].map(({ ttlSeconds }) => ttlSeconds)).toEqual([60, null, 1]);
+});
+
+it('reports an item as missing as soon as it has expired', async () => {
+  const { users } = await newNamespaces();
+  await users.set('soon', 1, 60_100);
+  await users.set('never', 1, 0);
+  expect(await users.has('soon')).toBe(true);
+  vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 60_101);
+  expect(await users.has('soon')).toBe(false);
+  expect(await users.hasMany(['soon', 'never'])).toEqual([false, true]);
+});
+
+it('keeps namespaces apart with useKeyPrefix: false', async () => {
+  const { users, orders } = await newUnprefixed();
+  const entries = { 7: 'Ada', 'users:7': 'Bob', 'orders::7': 'Eve', ['x'.repeat(300)]: 'Long' };
+  await orders.set('7', 'tea');
+  expect(await users.get(['7', 'orders::7', '%/orders::7'])).toEqual([undefined, undefined, undefined]);
+  for (const [key, value] of Object.entries(entries)) await users.set(key, value);
+  expect(await entriesOf(users)).toEqual(entries);
+  expect([await users.delete('7'), await users.delete('7'), await users.has('7')]).toEqual([true, false, false]);
+  await users.clear();
+  expect(await entriesOf(users)).toEqual({});
+  expect(await entriesOf(orders)).toEqual({ 7: 'tea' });
+});
+
+it('reads, replaces and deletes what 0.2.0 stored with useKeyPrefix: false', async () => {
+  const { client, users } = await newUnprefixed();
+  for (const key of ['1', '2', 'a::b']) await client.setJson(`keyv:${key}`, { value: 'old' });
+  expect(await users.get(['1', '2', 'a::b'])).toEqual(['old', 'old', 'old']);
+  await users.set('1', 'new');
+  expect(await users.delete('2')).toBe(true);
+  expect(await users.get(['1', '2'])).toEqual(['new', undefined]);
+  await users.clear();
+  expect(await users.get(['1', 'a::b'])).toEqual([undefined, 'old']);
+});
+
+it('finds the same items after another Keyv with the same namespace starts using its store', async () => {
+  const { open, users } = await newUnprefixed();
+  await users.set('1', 'Ada');
+  expect(await open('users', users.store).get('1')).toBe('Ada');
+});
+
+it('does not move the items of Keyv instances that share a store', async () => {
+  const client = await newLibraryClient();
+  const store = keyvStore(client);
+  const keyvs = ['', 'users', 'pages'].map((namespace) => new Keyv({ store, namespace }));
+  for (const keyv of keyvs) await keyv.set('1', 'x');
+  expect([...(await client.list('keyv:')).keys()]).toEqual(['keyv:1', 'keyv:pages:1', 'keyv:users:1']);
+});
+
+it('leaves the namespaces that it can recognize when a Keyv without one is cleared', async () => {
+  const { client, open, users } = await newUnprefixed();
+  const cache = open('');
+  await users.set('1', 'Ada');
+  await client.setJson('keyv:pages::1', { value: 'from Keyv 6' });
+  await cache.set('a:1', 'x');
+  expect(await entriesOf(cache)).toEqual({ 'a:1': 'x' });
+  await cache.clear();
+  expect([...(await client.list('keyv:')).keys()]).toEqual(['keyv:%/users::1', 'keyv:pages::1']);
+});
+
+it('rejects a Keyv whose namespace differs from that of its store', async () => {
+  const store = keyvStore(await newLibraryClient(), { namespace: 'users' });
+  expect(() => new Keyv({ store })).toThrow(expect.objectContaining({ code: 'REQUEST_INVALID' }));
 });

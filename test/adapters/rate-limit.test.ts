@@ -55,3 +55,14 @@ it('lets each count end, also if its window is shorter than a second', async () 
   await store.decrement('b');
   expect([...(await client.list('login:')).values()].map(({ ttlSeconds }) => ttlSeconds)).toEqual([1, 1]);
 });
+
+it('counts a numeric key like its string form', async () => {
+  const { client, store } = await newStore(60_000);
+  const id = 42 as unknown as string;
+  await store.increment(id);
+  expect((await store.increment('42')).totalHits).toBe(2);
+  await store.decrement(id);
+  expect((await store.get?.(id))?.totalHits).toBe(1);
+  await store.resetKey(id);
+  expect(await client.get('login:42')).toBeNull();
+});

@@ -73,3 +73,22 @@ it('leaves a client open that the program has opened, and takes no options of co
   const invalid = expect.objectContaining({ code: 'REQUEST_INVALID' });
   expect(() => raftkvDriver({ client, nodes: ['127.0.0.1'] })).toThrow(invalid);
 });
+
+it.each([
+  { driver: undefined, item: 0, expected: null },
+  { driver: undefined, item: null, expected: null },
+  { driver: 0, item: undefined, expected: null },
+  { driver: null, item: undefined, expected: null },
+  { driver: 60, item: 0, expected: null },
+  { driver: 60, item: null, expected: 60 },
+  { driver: 0, item: 1.5, expected: 2 },
+  { driver: 60, item: -1, expected: 1 },
+])('stores a TTL of $expected for a driver ttl of $driver and an item ttl of $item', async (ttl) => {
+  const client = await newLibraryClient();
+  const driver = raftkvDriver({ client, ...(ttl.driver !== undefined && { ttl: ttl.driver }) });
+  const storage = createStorage({ driver });
+  await storage.setItem('text', 1, { ttl: ttl.item });
+  await storage.setItemRaw('raw', Buffer.from('1'), { ttl: ttl.item });
+  const items = await client.list('unstorage:');
+  expect([...items.values()].map(({ ttlSeconds }) => ttlSeconds)).toEqual([ttl.expected, ttl.expected]);
+});

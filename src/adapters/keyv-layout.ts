@@ -1,0 +1,88 @@
+import type { Client, Item } from '../client/main.ts';
+import { type Keyspace, nameOf, openKeyspace } from './keyspace.ts';
+
+/**
+ * Maps the keys that Keyv passes to its store to item names. Stored data depends on these:
+ *
+ *   users:42      Keyv 5, which adds the namespace itself
+ *   users::42     Keyv 6, which does the same unless the store has claimed the namespace
+ *   42            either version without a namespace
+ *   %/users::42   Keyv 5 with `useKeyPrefix: false`, which leaves the namespace to the store
+ */
+export interface Layout extends Pick<Keyspace, 'get' | 'set' | 'delete'> {
+  entries(namespace: string | undefined): AsyncGenerator<readonly [key: string, item: Item]>;
+  clear(): Promise<void>;
+}
+
+/** What a store knows about the Keyv instances that use it. */
+interface Usage {
+  /** Only Keyv 5 reports it. */
+  readonly namespace: string | undefined;
+  /** Whether they have different namespaces. */
+  readonly isShared: boolean;
+}
+
+const SEPARATOR = '::';
+/** A keyspace escapes `%` in names, so no key that Keyv passes can address an item below this. */
+const STORE_MANAGED = '%/';
+
+/** Keeps all items in `namespace`, under the names that Keyv 6 would give them. */
+export function fixedLayout(items: Keyspace, namespace: string): Layout {
+  const start = namespace + SEPARATOR;
+  return {
+    get: async (key) => items.get(start + nameOf(key)),
+    set: async (key, value, options) => items.set(start + nameOf(key), value, options),
+    delete: async (key) => items.delete(start + nameOf(key)),
+    async *entries() {
+      for await (const [name, item] of items.entries(start)) yield [name.slice(start.length), item];
+    },
+    clear: async () => items.clear(start),
+  };
+}
+
+/**
+ * Stores keys as Keyv passes them, unless Keyv has a namespace and did not add it. Version 0.2.0 stored those keys
+ * without the namespace. Such an item stays readable until its key is written or deleted; `clear` leaves it, because it
+ * may belong to any namespace.
+ * @throws RaftkvError REQUEST_INVALID
+ */
+export function layoutFromKeyv(client: Client, prefix: string, usage: () => Usage): Layout {
+  const items = openKeyspace(client, prefix);
+  const managed = openKeyspace(client, prefix, STORE_MANAGED);
+  /** Null if `key` is the complete name. A shared store cannot tell which Keyv calls, so it never adds a namespace. */
+  const managedLayoutOf = (key: string): Layout | null => {
+    const { namespace, isShared } = usage();
+    return !namespace || isShared || nameOf(key).startsWith(`${namespace}:`) ? null : fixedLayout(managed, namespace);
+  };
+  // The same rule as in Keyv's Redis store.
+  const hasNoNamespace = (name: string) => !name.includes(SEPARATOR);
+
+  return {
+    async get(key) {
+      const [plain, own] = await Promise.all([items.get(key), managedLayoutOf(key)?.get(key)]);
+      return own ?? plain;
+    },
+    async set(key, value, options) {
+      const own = managedLayoutOf(key);
+      if (own === null) return items.set(key, value, options);
+      const [old] = await Promise.all([items.get(key), own.set(key, value, options)]);
+      // The old item would reappear when the new one expires.
+      if (old !== null) await items.delete(key);
+    },
+    delete: async (key) => (await Promise.all([items.delete(key), managedLayoutOf(key)?.delete(key)])).includes(true),
+    async *entries(namespace) {
+      if (!namespace) {
+        for await (const entry of items.entries('')) if (hasNoNamespace(entry[0])) yield entry;
+        return;
+      }
+      yield* items.entries(`${namespace}:`);
+      yield* fixedLayout(managed, namespace).entries(namespace);
+    },
+    // Keyv 6 calls this only without a namespace. It clears a namespace with `entries` and `delete`.
+    async clear() {
+      const { namespace } = usage();
+      if (!namespace) return items.clear('', hasNoNamespace);
+      await Promise.all([items.clear(`${namespace}:`), fixedLayout(managed, namespace).clear()]);
+    },
+  };
+}

@@ -1,0 +1,118 @@
+import { createHash } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { KeyvStoreAdapter } from 'keyv';
+import { afterAll, beforeAll, beforeEach, expect, it, vi } from 'vitest';
+import { keyvStore } from '../../src/adapters/keyv.ts';
+import type { Client } from '../../src/client/main.ts';
+import { newLibraryClient } from '../support/client-port.ts';
+import { installPackages } from '../support/install-packages.ts';
+
+/** Keyv 6 declares that it needs Node.js 22, so it is installed here and is not a dev dependency. */
+interface Keyv6 {
+  get(key: string | number): Promise<unknown>;
+  set(key: string | number, value: unknown, ttl?: number | null): Promise<boolean>;
+  setMany(entries: { key: string; value: unknown; ttl?: number }[]): Promise<boolean[]>;
+  has(key: string): Promise<boolean>;
+  deleteMany(keys: string[]): Promise<boolean[]>;
+  clear(): Promise<void>;
+  iterator(): AsyncGenerator<[string, unknown]>;
+}
+
+let folder: string;
+let isInstalled = false;
+let Keyv: new (options: { store: KeyvStoreAdapter; namespace?: string; checkExpired?: boolean }) => Keyv6;
+
+beforeAll(async () => {
+  folder = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
+  isInstalled = await installPackages(folder, ['keyv@6']);
+  if (isInstalled) ({ Keyv } = createRequire(join(folder, 'package.json'))('keyv'));
+});
+afterAll(() => rmSync(folder, { recursive: true, force: true }));
+beforeEach(({ skip }) => skip(!isInstalled, 'npm cannot install Keyv 6 here'));
+
+async function entriesOf(keyv: Keyv6): Promise<unknown> {
+  const entries: [string, unknown][] = [];
+  for await (const entry of keyv.iterator()) entries.push(entry);
+  return Object.fromEntries(entries);
+}
+
+const keysOf = async (client: Client) => [...(await client.list('keyv:')).keys()];
+
+/** The ways to configure the namespace `users`. */
+const USERS = [
+  { place: 'the Keyv', open: (client: Client) => new Keyv({ store: keyvStore(client), namespace: 'users' }) },
+  { place: 'the store', open: (client: Client) => new Keyv({ store: keyvStore(client, { namespace: 'users' }) }) },
+  {
+    place: 'both',
+    open: (client: Client) => new Keyv({ store: keyvStore(client, { namespace: 'users' }), namespace: 'users' }),
+  },
+];
+
+it('neither lists nor clears other namespaces for a Keyv without one', async () => {
+  const client = await newLibraryClient();
+  const users = new Keyv({ store: keyvStore(client), namespace: 'users' });
+  const cache = new Keyv({ store: keyvStore(client) });
+  await users.set('1', 'Ada');
+  await cache.set(7, 'x');
+  await cache.set('page:1', 'y');
+  expect(await entriesOf(cache)).toEqual({ 7: 'x', 'page:1': 'y' });
+  await cache.clear();
+  expect(await keysOf(client)).toEqual(['keyv:users::1']);
+});
+
+it.for(USERS)('uses the keys of 0.2.0 with the namespace set on $place', async ({ open }) => {
+  const client = await newLibraryClient();
+  const long = 'x'.repeat(300);
+  // As 0.2.0 stored them: the key of a long name ends with a digest, and its value starts with the name.
+  const digest = createHash('sha256').update(`users::${long}`, 'utf16le').digest('base64url');
+  await client.set(`keyv:users::${'x'.repeat(188)}%~${digest}`, `users::${long}{"value":3}`, { flags: 307 });
+  await client.setJson('keyv:users::1', { value: 1 });
+  await client.setJson('keyv:users::users::1', { value: 2 });
+  await client.setJson('keyv:pages::1', { value: 0 });
+  const users = open(client);
+  expect(await Promise.all([1, 'users::1', long].map((key) => users.get(key)))).toEqual([1, 2, 3]);
+  expect(await entriesOf(users)).toEqual({ 1: 1, 'users::1': 2, [long]: 3 });
+  await users.clear();
+  await users.set('2', 'new');
+  expect(await keysOf(client)).toEqual(['keyv:pages::1', 'keyv:users::2']);
+});
+
+it.for(USERS)('reports a result per key with the namespace set on $place', async ({ open }) => {
+  const client = await newLibraryClient();
+  const users = open(client);
+  const entries = [0, -1, 60_500].map((ttl, i) => ({ key: `${i}`, value: i, ttl }));
+  expect(await users.setMany(entries)).toEqual([true, true, true]);
+  const items = await client.list('keyv:');
+  expect([...items.values()].map(({ ttlSeconds }) => ttlSeconds !== null)).toEqual([false, false, true]);
+  expect(await users.deleteMany(['0', 'missing', '1'])).toEqual([true, false, true]);
+});
+
+it('clears in batches if the store has the namespace', async () => {
+  const client = await newLibraryClient();
+  const users = new Keyv({ store: keyvStore(client, { namespace: 'users' }) });
+  await users.setMany(Array.from({ length: 2000 }, (_, i) => ({ key: `${i}`, value: i })));
+  const deleteOne = vi.spyOn(client, 'delete');
+  await users.clear();
+  expect(deleteOne).not.toHaveBeenCalled();
+  expect(await keysOf(client)).toEqual([]);
+});
+
+it('keeps apart the namespaces of Keyv instances that share a store', async () => {
+  const client = await newLibraryClient();
+  const store = keyvStore(client);
+  const keyvs = ['users', 'pages', 'orders'].map((namespace) => new Keyv({ store, namespace }));
+  for (const keyv of keyvs) await keyv.set('1', 'x');
+  await keyvs[2]?.clear();
+  expect(await keysOf(client)).toEqual(['keyv:pages::1', 'keyv:users::1']);
+});
+
+it('reports an expired item as missing if Keyv leaves that to the store', async () => {
+  const cache = new Keyv({ store: keyvStore(await newLibraryClient()), checkExpired: false });
+  await cache.set('a', 1, 60_100);
+  expect(await cache.has('a')).toBe(true);
+  vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 60_102);
+  expect(await cache.has('a')).toBe(false);
+});

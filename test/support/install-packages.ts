@@ -1,0 +1,14 @@
+import { execFile } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+
+/** Makes `folder` a project with packages that are not dev dependencies. Returns false if npm cannot install them. */
+export function installPackages(folder: string, packages: readonly string[]): Promise<boolean> {
+  writeFileSync(join(folder, 'package.json'), '{}');
+  const argv = ['install', '--ignore-scripts', '--no-audit', '--no-fund', ...packages];
+  return promisify(execFile)('npm', argv, { cwd: folder }).then(
+    () => true,
+    () => false,
+  );
+}
