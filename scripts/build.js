@@ -32,7 +32,7 @@ const SOURCES = [
   'tsconfig.types.json',
 ];
 /** The other files are only loaded by these, and by those in `adapters/`. */
-const ENTRIES = ['main.js', 'node-main.cjs', 'child-main.cjs', 'library.js'];
+const ENTRIES = ['main.js', 'node-main.cjs', 'child-main.cjs', 'library.js', 'library.cjs'];
 
 const isClean = process.argv.includes('--clean');
 const commit = readCommit();

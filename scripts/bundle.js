@@ -23,6 +23,35 @@ function licensesOf(inputs) {
   });
 }
 
+/**
+ * Writes a `.cjs` file next to each of `entries` and each chunk that they load, for loaders that cannot `require` an ES
+ * module, such as Jest. Node.js and bundlers get the ES modules for `require` too (the conditions `module-sync` and
+ * `module` in package.json), so that an application has one copy of each class.
+ *
+ * esbuild splits only ES modules into chunks. Converting those one by one keeps the entries sharing their classes, and
+ * the server unloaded until it is needed.
+ */
+async function convertToCommonJs(entries) {
+  const files = new Set(entries);
+  for (const file of files)
+    for (const { path, external } of metafile.outputs[file].imports) if (!external) files.add(path);
+  const keepImports = ({ kind, path }) =>
+    kind === 'entry-point' ? undefined : { path: path.replace(/^(\..*)\.js$/, '$1.cjs'), external: true };
+  await build({
+    ...options,
+    entryPoints: [...files],
+    outbase: OUT,
+    outExtension: { '.js': '.cjs' },
+    splitting: false,
+    format: 'cjs',
+    banner: {},
+    define: { 'import.meta.url': '__filename' },
+    // Jest has no `import()` without a flag.
+    supported: { 'dynamic-import': false },
+    plugins: [{ name: 'keep-imports', setup: ({ onResolve }) => onResolve({ filter: /./ }, keepImports) }],
+  });
+}
+
 const options = {
   outdir: OUT,
   bundle: true,
@@ -33,8 +62,9 @@ const options = {
   format: 'esm',
   target: 'node20.19',
   define: { RAFTKV_VERSION: JSON.stringify(version), RAFTKV_COMMIT: JSON.stringify(process.env.RAFTKV_COMMIT ?? '') },
-  // Packages that are CommonJS load the modules of Node.js with it.
-  banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
+  // Bundled CommonJS packages load built-in modules with it, so any base path will do. `import.meta.url` would be
+  // undefined after an application has bundled these files as CommonJS.
+  banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(process.execPath);" },
   metafile: true,
   // Node.js reads these only with --enable-source-maps.
   sourcemap: 'linked',
@@ -50,6 +80,7 @@ const { metafile } = await build({
     ...Object.fromEntries(adapters.map((name) => [name, `build/${name}.js`])),
   },
 });
+await convertToCommonJs(['library', ...adapters].map((name) => `${OUT}/${name}.js`));
 const commonJs = {
   ...options,
   splitting: false,

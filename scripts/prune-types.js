@@ -1,13 +1,13 @@
-import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 
 /**
  * Removes from a folder of types what the exports of the package do not need. The compiler writes the types of all
- * modules that the library loads, which are nearly all of the program.
+ * modules that the library loads, which are nearly all of the program. Then copies the rest for the CommonJS build.
  */
 const [, , FOLDER] = process.argv;
 const { exports } = JSON.parse(readFileSync('package.json', 'utf8'));
-const published = Object.values(exports).flatMap(({ types }) => types ?? []);
+const published = Object.values(exports).flatMap(({ types }) => types?.default ?? []);
 
 const needed = new Set();
 const open = published.map((file) => join(FOLDER, relative('dist/types', file)));
@@ -29,3 +29,7 @@ function prune(folder) {
   return kept.length === 0;
 }
 prune(FOLDER);
+
+// TypeScript takes the module format of a declaration file from the nearest package.json.
+cpSync(FOLDER, `${FOLDER}-cjs`, { recursive: true });
+writeFileSync(`${FOLDER}-cjs/package.json`, '{ "type": "commonjs" }\n');

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
+import { RaftkvError } from './errors.ts';
 
 /**
  * The version of the program, and the commit that it was built from. `scripts/bundle.js` defines them; code that runs
@@ -12,9 +13,20 @@ declare const RAFTKV_COMMIT: string | undefined;
 /**
  * The path of a file of this package. The package finds itself by its
  * name, because `src`, `build` and `dist` differ in depth.
+ * @throws RaftkvError FILE_MISSING if this code was bundled into an application that runs without the package
  */
 export function packageFile(name: string): string {
-  return join(dirname(createRequire(import.meta.url).resolve('raftkv/package.json')), name);
+  try {
+    // `import.meta` is empty in an application's CommonJS bundle.
+    return join(dirname(createRequire(import.meta.url ?? __filename).resolve('raftkv/package.json')), name);
+  } catch (error) {
+    throw new RaftkvError(
+      'FILE_MISSING',
+      `cannot find ${name} of the raftkv package, which an application bundle does not include`,
+      'Install raftkv where the bundle runs, and exclude it from the bundle (for esbuild: --external:raftkv).',
+      error,
+    );
+  }
 }
 
 /** Without a bundle: the version in package.json, once it was asked for. */

@@ -25,9 +25,10 @@ const OWN_VARIABLES = ['NODE_OPTIONS', 'NODE_V8_COVERAGE'];
  */
 export function startChildNode(id: number, folder: string, onChange: () => void): ChildNode {
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !OWN_VARIABLES.includes(name)));
+  const program = packageFile('dist/child-main.cjs');
   const log = openSync(logFile(folder, id), 'a');
   const stdio = ['ignore', log, log, 'ipc'] as const;
-  const child = fork(packageFile('dist/child-main.cjs'), [`${id}`, folder], { env, execArgv: [], stdio: [...stdio] });
+  const child = fork(program, [`${id}`, folder], { env, execArgv: [], stdio: [...stdio] });
   closeSync(log);
   const node = { end: null as string | null, news: NO_NEWS };
   const end = (how: string) => {

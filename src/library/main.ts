@@ -37,7 +37,7 @@ export async function startNode(options: NodeOptions): Promise<LocalNode> {
 /**
  * Starts a cluster of processes on this machine, on free ports and with temporary data, for tests. Resolves when every
  * node serves. The nodes end with this process, however it ends.
- * @throws RaftkvError CONFIG_INVALID, PORT_UNAVAILABLE, NODE_ENDED
+ * @throws RaftkvError CONFIG_INVALID, PORT_UNAVAILABLE, NODE_ENDED; FILE_MISSING in a bundle without the package
  */
 export async function startCluster(options: ClusterOptions = {}): Promise<LocalCluster> {
   checkOptions(options, CLUSTER, 'CONFIG_INVALID');

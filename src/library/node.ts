@@ -1,3 +1,4 @@
+import { isNativeError } from 'node:util/types';
 import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { explainFileError } from '../base/file-errors.ts';
@@ -96,7 +97,8 @@ function readConfig(config: NodeOptions['config']) {
 
 function explain(thrown: unknown, directory: string): Error {
   const error = explainFileError(thrown, directory) ?? thrown;
-  return error instanceof Error ? error : new Error(String(error));
+  // Under Jest, errors from Node.js belong to another realm.
+  return error instanceof Error || isNativeError(error) ? error : new Error(String(error));
 }
 
 /** Resolves when `work` has ended, however it ended, and at the latest after `ms`. */

@@ -12,7 +12,10 @@ import {
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { build } from 'esbuild';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { installPackages } from '../support/install-packages.ts';
+import { EXPECTED, programUsing } from './every-export.ts';
 
 /** The packed package in a project outside of this repository: its files, its types, and what they promise. */
 
@@ -123,4 +126,64 @@ it.each(['module', 'commonjs'])('has a typed store for each framework, as a %s',
   await run(process.execPath, [...COMPILER, ...options, `${folder}/main.ts`], { cwd: project });
   const { stdout } = await run(process.execPath, [`${folder}/main.js`], { cwd: project });
   expect(stdout).toBe(`Ada Hello function function ${type === 'commonjs' ? 'function' : 'undefined'}\n`);
+});
+
+/** Writes `files` into a new folder of the project. */
+function addFolder(name: string, files: Record<string, string>): string {
+  const folder = join(project, name);
+  mkdirSync(folder);
+  for (const [file, text] of Object.entries(files)) writeFileSync(join(folder, file), text);
+  return folder;
+}
+
+const PRINT = 'useEveryExport().then((result) => console.log(JSON.stringify(result)));';
+
+it.each([
+  { loader: 'require', file: 'main.cjs', flags: [] },
+  { loader: 'require', file: 'main.cjs', flags: ['--no-experimental-require-module'] },
+  { loader: 'mixed', file: 'main.mjs', flags: [] },
+] as const)('works in Node.js with $loader loading and the flags $flags', async ({ loader, file, flags }) => {
+  const prelude =
+    loader === 'mixed' ? "const require = process.getBuiltinModule('module').createRequire(import.meta.url);" : '';
+  const cwd = addFolder(`node-${loader}-${flags.length}`, { [file]: prelude + programUsing(loader) + PRINT });
+  const { stdout, stderr } = await run(process.execPath, [...flags, file], { cwd });
+  expect({ result: JSON.parse(stdout), stderr }).toEqual({ result: EXPECTED, stderr: '' });
+});
+
+it.each([
+  { loader: 'import', format: 'cjs' },
+  { loader: 'require', format: 'cjs' },
+  { loader: 'mixed', format: 'cjs' },
+  { loader: 'import', format: 'esm' },
+] as const)('works in an esbuild $format bundle of a program with $loader loading', async ({ loader, format }) => {
+  const cwd = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
+  onTestFinished(() => rmSync(cwd, { recursive: true }));
+  const install = (name: string) => symlinkSync(join(project, 'node_modules', name), join(cwd, 'node_modules', name));
+  mkdirSync(join(cwd, 'node_modules'));
+  // express-session itself cannot run from an ES module bundle, because it requires built-in modules.
+  const external = format === 'esm' ? ['express-session'] : [];
+  external.forEach(install);
+  const outfile = join(cwd, format === 'esm' ? 'bundle.mjs' : 'bundle.cjs');
+  const stdin = { contents: programUsing(loader) + PRINT, resolveDir: project };
+  const { warnings } = await build({ stdin, outfile, bundle: true, platform: 'node', format, external });
+  expect(warnings).toEqual([]);
+  // NODE_PATH could lead to the package.
+  const { NODE_PATH: _, ...env } = process.env;
+  const runBundle = async () => JSON.parse((await run(process.execPath, [outfile], { cwd, env })).stdout);
+
+  expect(await runBundle()).toEqual({
+    ...EXPECTED,
+    cluster: expect.stringMatching(/^FILE_MISSING .*--external:raftkv/),
+  });
+  install('raftkv');
+  expect(await runBundle()).toEqual(EXPECTED);
+});
+
+it.for([29, 30])('works under Jest %i with its default configuration', async (version, { skip }) => {
+  const test = `it('works', async () => expect(await useEveryExport()).toEqual(${JSON.stringify(EXPECTED)}), 120000);`;
+  const cwd = addFolder(`jest-${version}`, { 'main.test.js': programUsing('require') + test });
+  skip(!(await installPackages(cwd, [`jest@${version}`])), 'npm cannot install Jest here');
+  const argv = ['node_modules/jest/bin/jest.js', '--cacheDirectory', join(cwd, 'cache')];
+  const { stderr } = await run(process.execPath, argv, { cwd });
+  expect(stderr).toMatch(/Tests: .*1 passed/);
 });
