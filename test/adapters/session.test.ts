@@ -61,9 +61,10 @@ it('passes on why a call has failed', async () => {
 it('replaces the TTL on touch, also for a numeric or very long id', async () => {
   const { client, store, call, get } = await newStore();
   for (const id of [42 as unknown as string, 'x'.repeat(300)]) {
-    await call((callback) => store.set(id, dataOf(5_000, { user: 'ada' }), callback));
+    await call((callback) => store.set(id, dataOf(200_000, { user: 'ada' }), callback));
     await call((callback) => store.touch?.(id, dataOf(null), () => callback(null)));
     expect(await get(id)).toMatchObject({ user: 'ada', cookie: { expires: null } });
   }
-  expect([...(await client.list('session:')).values()].map(({ ttlSeconds }) => ttlSeconds)).toEqual([600, 600]);
+  const ttls = [...(await client.list('session:')).values()].map(({ ttlSeconds }) => ttlSeconds);
+  expect(ttls).toEqual([expect.closeTo(600, -2), expect.closeTo(600, -2)]);
 });

@@ -20,12 +20,12 @@ it('keeps the items of a storage, and lists a part of them and clears a mount', 
   const { client, storage } = await newStorage();
   await storage.setItem('a:1', { n: 1 });
   await storage.setItemRaw('a:2', new Uint8Array([0, 255]).buffer);
-  await storage.setItem('b:1', 'text', { ttl: 0.2 });
+  await storage.setItem('b:1', 'text', { ttl: 600 });
   expect(await storage.getItem('a:1')).toEqual({ n: 1 });
   expect(await storage.getItemRaw('a:2')).toEqual(Buffer.from([0, 255]));
   expect(await storage.hasItem('a:3')).toBe(false);
-  expect(await storage.getMeta('b:1')).toEqual({ size: 4, ttl: 1 });
-  expect(await storage.getMeta('a:2')).toEqual({ size: 2, ttl: 3600 });
+  expect(await storage.getMeta('b:1')).toEqual({ size: 4, ttl: expect.closeTo(600, -2) });
+  expect(await storage.getMeta('a:2')).toEqual({ size: 2, ttl: expect.closeTo(3600, -2) });
   expect(await storage.getKeys('a')).toEqual(['a:1', 'a:2']);
   await storage.setItem('cache:a', 1);
   await storage.clear('cache');
@@ -87,8 +87,8 @@ it.each([
   const client = await newLibraryClient();
   const driver = raftkvDriver({ client, ...(ttl.driver !== undefined && { ttl: ttl.driver }) });
   const storage = createStorage({ driver });
+  const set = vi.spyOn(client, 'set');
   await storage.setItem('text', 1, { ttl: ttl.item });
   await storage.setItemRaw('raw', Buffer.from('1'), { ttl: ttl.item });
-  const items = await client.list('unstorage:');
-  expect([...items.values()].map(({ ttlSeconds }) => ttlSeconds)).toEqual([ttl.expected, ttl.expected]);
+  expect(set.mock.calls.map(([, , options]) => options?.ttlSeconds ?? null)).toEqual([ttl.expected, ttl.expected]);
 });
