@@ -66,7 +66,7 @@ export class FollowedItems {
 
   /** Yields all items, and then what has changed, however long that took: for each key the newest item. */
   loop(): AsyncGenerator<Changes, undefined> {
-    const loop: Loop = { changes: new Map(this.items), isLeft: false, wake() {} };
+    const loop: Loop = { changes: null, isLeft: false, wake() {} };
     const steps = this.#stepsOf(loop);
     const leave = steps.return.bind(steps);
     // A generator ends only after the step that it is in, which may wait for a change for ever.
@@ -79,6 +79,9 @@ export class FollowedItems {
   }
 
   async *#stepsOf(loop: Loop): AsyncGenerator<Changes, undefined> {
+    // Both happen at the first `next()`. An earlier snapshot would miss the changes in between, and an earlier
+    // registration would collect changes forever for an iterator that is never started.
+    loop.changes = new Map(this.items);
     this.#loops.add(loop);
     try {
       while (!this.#hasEnded && !loop.isLeft) {

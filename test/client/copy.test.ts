@@ -56,6 +56,18 @@ describe('a copy', () => {
     expect([copy.items.get('a')?.value.toString(), copy.items.get('b')?.flags]).toEqual(['new', 7]);
   });
 
+  it('loses no change between the creation of an iterator and its first next()', async () => {
+    const copy = newCopy('a', 'gone');
+    const loop = copy.loop();
+    copy.change('a', item('2'));
+    copy.change('gone', null);
+    copy.complete('p2');
+    expect(plain((await loop.next()).value)).toBe('a2');
+    copy.change('b', item('3'));
+    copy.complete('p3');
+    expect(plain((await loop.next()).value)).toBe('b3');
+  });
+
   it('lets a program leave a loop that waits for a change', async () => {
     const loop = newCopy('a').loop();
     await loop.next();
