@@ -14,7 +14,7 @@ export interface NodeAddress {
 export interface ClientSettings {
   readonly nodes: readonly NodeAddress[];
   readonly tls: ConnectionOptions | null;
-  /** `user password`, or null if the nodes require no login. */
+  /** `user password`, or null for none. It is sent only to nodes that require a login. */
   readonly login: string | null;
   /** A node that sends nothing for this time, although it owes a reply, is taken for dead. */
   readonly silenceMsMax: number;
@@ -71,9 +71,14 @@ const ANSWERED_KEPT_MAX = 1024;
 /** Asks the node to say when it stops, and which cluster it belongs to. Older nodes answer it, too. */
 const GREETING = 'mn notice\r\n';
 const GREETED = /^MN(?: ([0-9a-f]+))?$/;
+/**
+ * The reply to the greeting from a node that requires a login. The password is sent only after this reply: a login is
+ * a `set`, so any other node would store the password as an item.
+ */
+const LOGIN_REQUIRED = 'CLIENT_ERROR unauthenticated';
 
 /**
- * Opens a connection to one node. Before it is ready, the node has answered a login or a no-op: a node with too many
+ * Opens a connection to one node. Before it is ready, the node has answered the greeting: a node with too many
  * connections accepts a connection and closes it, and a request that was sent blindly would have an unknown outcome.
  */
 export function openConnection<Request>(
@@ -87,6 +92,7 @@ export function openConnection<Request>(
   /** Requests without a reply, oldest first, from `firstUnanswered` on. */
   let requests: Request[] = [];
   let firstUnanswered = 0;
+  let hasSentLogin = false;
   let isReady = false;
   let isFinishing = false;
   let why = 'the node closed the connection';
@@ -118,7 +124,12 @@ export function openConnection<Request>(
     }
   };
   const greet = ({ line }: Reply) => {
-    if (line === 'STORED' && login !== null) return;
+    if (line === LOGIN_REQUIRED && login !== null && !hasSentLogin) {
+      hasSentLogin = true;
+      socket.write(`set login 0 0 ${Buffer.byteLength(login)}\r\n${login}\r\n${GREETING}`);
+      return;
+    }
+    if (line === 'STORED' && hasSentLogin) return;
     const greeted = GREETED.exec(line);
     if (greeted === null) {
       if (line.startsWith('CLIENT_ERROR')) refusal = line;
@@ -174,7 +185,6 @@ export function openConnection<Request>(
     events.onClosed(`${place}: ${why}`, refusal);
   });
   // The socket keeps this until it is connected.
-  if (login !== null) socket.write(`set login 0 0 ${Buffer.byteLength(login)}\r\n${login}\r\n`);
   socket.write(GREETING);
   watchSilence();
 
