@@ -3,6 +3,7 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { FIRST_LEVEL, highestLevel } from '../../src/base/versions.ts';
+import type { Client, Transaction } from '../../src/client/api.ts';
 import { createClient } from '../../src/client/client.ts';
 import { newClient, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
@@ -17,7 +18,7 @@ async function newNode(replica: FakeReplica) {
   const seen: string[] = [];
   let session = '';
   let isFrozen = false;
-  let losesReplies = false;
+  let lostReplies: RegExp | null = null;
   const relay = createServer((client) => {
     const link = { client, server: connect(port, '127.0.0.1'), held: [] as Buffer[] };
     links.add(link);
@@ -30,7 +31,7 @@ async function newNode(replica: FakeReplica) {
     });
     link.server.on('data', (chunk) => {
       session = /^OK (\S+) \d+\r$/m.exec(chunk.toString())?.[1] ?? session;
-      if (!losesReplies) client.write(chunk);
+      if (!lostReplies?.test(chunk.toString())) client.write(chunk);
       else signal.changed();
     });
     link.server.on('close', () => client.destroy());
@@ -58,12 +59,12 @@ async function newNode(replica: FakeReplica) {
       isFrozen = false;
       for (const { server, held } of links) for (const chunk of held.splice(0)) server.write(chunk);
     },
-    /** From now on it executes requests, and its replies are lost. */
-    loseReplies() {
-      losesReplies = true;
+    /** From now on it executes requests, and its replies are lost: all, or those that match `pattern`. */
+    loseReplies(pattern = /^/) {
+      lostReplies = pattern;
     },
     findReplies() {
-      losesReplies = false;
+      lostReplies = null;
     },
     hangUp() {
       for (const { client } of links) client.destroy();
@@ -83,6 +84,10 @@ async function newCluster(clock: Clock = systemClock, replica = new FakeReplica(
 async function ask(client: TextClient, request: string): Promise<string> {
   client.send(request);
   return client.reply('\r\n');
+}
+
+async function setTwoKeys(transaction: Transaction): Promise<void> {
+  for (const key of ['a', 'b']) transaction.set(key, 'x');
 }
 
 describe('writes whose node dies before it has answered', () => {
@@ -149,6 +154,34 @@ describe('writes whose node dies before it has answered', () => {
   });
 });
 
+// After a restore or a recovery, the client gets the same `session ended` reply.
+describe.each(['expiry', 'session end'] as const)('a session that ends through %s', (cause) => {
+  it.each([
+    ['set', (client: Client) => client.set('t', 'A')],
+    ['setJson', (client: Client) => client.setJson('t', 'A')],
+    ['delete', (client: Client) => client.delete('t')],
+    ['touch', (client: Client) => client.touch('t', 100_000)],
+    ['deleteAll', (client: Client) => client.deleteAll('t')],
+  ])('does not repeat a %s whose reply was lost', async (_, write) => {
+    const time = createManualClock();
+    const { replica, nodes, client } = await newCluster(systemClock, new FakeReplica({ clock: time.clock }));
+    await client.set('t', 'first');
+    const state = () => `${replica.get('t')?.cas} ${replica.get('t')?.expiresAtMs}`;
+    const before = state();
+    nodes[0].loseReplies(/^(STORED|DELETED|TOUCHED|HD)\r\n$/);
+    const outcome = write(client).catch((error) => error.code);
+    while (state() === before) await turn();
+    const other = await newClient(nodes[1].port);
+    await ask(other, 'set t 0 0 1\r\nB\r\n');
+    if (cause === 'expiry') time.advance(3_600_000);
+    else for (const request of [`${nodes[0].session()} 1`, 'end']) await ask(other, `session ${request}\r\n`);
+    nodes[0].hangUp();
+    expect(await outcome).toBe('OUTCOME_UNKNOWN');
+    expect(await client.getItem('t')).toMatchObject({ value: Buffer.from('B'), ttlSeconds: null });
+    expect(await client.incr('n')).toBe(1n);
+  });
+});
+
 describe('a node that wakes up with old writes', () => {
   it('undoes nothing', async () => {
     const time = createManualClock();
@@ -190,6 +223,27 @@ describe('a session', () => {
     expect(
       await Promise.all([refused, client.set('a', 'x'), client.get('a'), client.incr('n'), client.get('n')]),
     ).toEqual(['REQUEST_REFUSED', undefined, 'x', 1n, '1']);
+  });
+
+  it.each([
+    ['a refused incr', (client: Client) => client.incr('text')],
+    ['a set that is too large', (client: Client) => client.set('large', 'x'.repeat(2 * 1024 * 1024))],
+    ['the first transaction', (client: Client) => client.transact(setTwoKeys)],
+  ])('lets no read see a later write when it is resumed because of %s', async (_, cause) => {
+    const { client } = await newCluster();
+    await client.set('text', 'abc');
+    const settled = cause(client).catch(() => {});
+    const [, read] = await Promise.all([client.set('k', '1'), client.get('k'), client.set('k', '2'), settled]);
+    expect([read, await client.get('k')]).toEqual(['1', '2']);
+  });
+
+  it('is resumed again after a late resume request of an earlier connection has moved it', async () => {
+    const { nodes, client } = await newCluster();
+    expect(await client.incr('n')).toBe(1n);
+    const earlier = await newClient(nodes[1].port);
+    expect(await ask(earlier, `session ${nodes[0].session()} 1\r\n`)).toMatch(/^OK /);
+    expect(await Promise.all([client.incr('n'), client.get('n'), client.incr('n')])).toEqual([2n, '2', 3n]);
+    expect(nodes[0].sent().match(/^session.*/gm)).toEqual(['session', `session ${nodes[0].session()} 2`]);
   });
 
   it('keeps the old value of a set that is too large, also after an earlier write is rejected', async () => {

@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import type { Clock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
-import { createSender, type Sender } from '../../src/client/nodes/failover.ts';
+import { createSender, type Effect, type Sender } from '../../src/client/nodes/failover.ts';
 import type { Reply } from '../../src/client/nodes/reply-reader.ts';
 import {
   type MemcachedInput,
@@ -37,6 +37,10 @@ export class LibraryClient {
   readonly #keepsSessions: boolean;
   /** From then on, no write is without an outcome. A new cluster has no sessions for a moment. */
   #hasSession = false;
+  /** Whether some requests to resume the session are made to fail, as they do after a restore or a recovery. */
+  readonly #losesSessions: boolean;
+  /** How many connections the library has opened. It needs a new one to fail over. */
+  #dials = 0;
   #finishing = false;
   #names = 0;
   readonly #uniques = new Map<string, number>();
@@ -53,6 +57,7 @@ export class LibraryClient {
     this.#habits = { keys: plan.keys, flushes: false, keyNamed: (place) => history.keyNamed(place) };
     const endsSessions = plan.faults.some((kind) => kind === 'diskFull' || kind === 'wallJump');
     this.#keepsSessions = plan.upgrade === null && !endsSessions;
+    this.#losesSessions = random.chance(0.3);
     this.#sender = createSender({
       nodes: nodes.map((node) => ({ host: 'simulated', port: node.id })),
       tls: null,
@@ -64,7 +69,8 @@ export class LibraryClient {
       hasSession: true,
       dial: ({ port }) => {
         const node = nodes.find(({ id }) => id === port) ?? null;
-        const socket = new ProgramSocket(world, random, node);
+        this.#dials++;
+        const socket = new ProgramSocket(world, random, node, (bytes) => this.#maybeLoseSession(bytes));
         socket.prependListener('data', (bytes: Buffer) => this.#notice(bytes.toString('latin1')));
         return socket as unknown as Socket;
       },
@@ -98,12 +104,20 @@ export class LibraryClient {
     this.#takeNewOwnKey();
   }
 
+  /** Redirects a request to resume the session to a session that does not exist. */
+  #maybeLoseSession(request: Buffer): Buffer {
+    const [, cluster] = /^session ([0-9a-f]+)-\d+ \d+\r\n$/.exec(request.toString('latin1')) ?? [];
+    if (cluster === undefined || !this.#losesSessions || !this.#random.chance(0.5)) return request;
+    return Buffer.from(`session ${cluster}-${Number.MAX_SAFE_INTEGER} 1\r\n`);
+  }
+
   async #work(): Promise<void> {
     if (this.#finishing || this.#history.length >= this.#plan.operationsMax) return;
     const isOwn = this.#random.chance(0.4);
     const requests = Array.from({ length: 1 + this.#random.below(8) }, () => this.#draw(isOwn));
+    const dials = this.#dials;
     const outputs = await Promise.all(requests.map((request) => this.#call(request)));
-    if (isOwn) this.#checkOwn(requests, outputs);
+    if (isOwn) this.#checkOwn(requests, outputs, this.#dials > dials);
     this.begin();
   }
 
@@ -131,7 +145,10 @@ export class LibraryClient {
     const isTransaction = STORES.test(line) && call % 4 === 0;
     const request = Buffer.from(isTransaction ? `begin\r\n${line}commit\r\n` : line, 'latin1');
     const shape = isTransaction ? { lastLine: COMMITTED, numberAt: request.length - 'commit\r\n'.length } : {};
-    const output = await this.#sender.send([key], request, isRead ? 'read' : 'once', shape).then(
+    // Without a session, a repeatable write is allowed to take effect twice, which the history could not explain.
+    const isRepeatable = isInSession && !isTransaction && REPEATABLE.test(line);
+    const writeEffect: Effect = isRepeatable ? 'repeatable' : 'once';
+    const output = await this.#sender.send([key], request, isRead ? 'read' : writeEffect, shape).then(
       (reply) => (isTransaction ? committedOf(reply) : outputOf(input, reply)),
       (error: unknown) => this.#failed(error, isInSession),
     );
@@ -148,16 +165,18 @@ export class LibraryClient {
     if (code === 'NOT_DONE') return 'nothing';
     const [, answer] = /^the node answered "(.*)"$/.exec(message) ?? [];
     if (code === 'REQUEST_REFUSED' && answer !== undefined) return { kind: 'reply', text: answer };
-    const isExpected = code === 'OUTCOME_UNKNOWN' && (!isInSession || /no answer within|was closed/.test(message));
+    const hasCause =
+      /no answer within|was closed/.test(message) || (this.#losesSessions && /session ended/.test(message));
+    const isExpected = code === 'OUTCOME_UNKNOWN' && (!isInSession || hasCause);
     if (!isExpected) this.#world.fail('a session has an answer for each write', `client ${this.#id}: ${message}`);
     return undefined;
   }
 
   /**
-   * No other client uses this key, so its writes have certain answers. A read that was sent again may see those that
-   * were made after it, too.
+   * No other client uses this key, so every reply is predictable. Only after a failover may a read also see writes
+   * that were issued after it.
    */
-  #checkOwn(requests: readonly Request[], outputs: readonly Outcome[]): void {
+  #checkOwn(requests: readonly Request[], outputs: readonly Outcome[], mayHaveFailedOver: boolean): void {
     const reads: { readonly value: string | null; readonly from: number }[] = [];
     const values = [this.#ownState.value];
     for (const [i, { input }] of requests.entries()) {
@@ -176,8 +195,9 @@ export class LibraryClient {
       this.#ownState = after;
       values.push(after.value);
     }
-    const wrong = reads.find(({ value, from }) => !values.slice(from).includes(value));
-    if (wrong !== undefined) this.#failOrder(`read ${wrong.value} where there were ${values.slice(wrong.from)}`);
+    const allowed = (from: number) => values.slice(from, mayHaveFailedOver ? undefined : from + 1);
+    const wrong = reads.find(({ value, from }) => !allowed(from).includes(value));
+    if (wrong !== undefined) this.#failOrder(`read ${wrong.value} where there were ${allowed(wrong.from)}`);
   }
 
   #failOrder(what: string): void {
@@ -193,6 +213,7 @@ export class LibraryClient {
 }
 
 const STORES = /^(set|add|replace|cas) /;
+const REPEATABLE = /^(set|delete|touch) /;
 const COMMITTED = /^(COMMITTED|NOT_COMMITTED|ERROR|CLIENT_ERROR|SERVER_ERROR)/;
 
 /** What the only command of a transaction has got. One that is refused for its size changes nothing, unlike a `set`. */
@@ -238,11 +259,13 @@ class ProgramSocket extends EventEmitter {
   writableCorked = 0;
   readonly #world: World;
   readonly #random: Random;
+  readonly #rewrite: (bytes: Buffer) => Buffer;
   #connection: NodeSocket | null = null;
   #unsent: Buffer[] = [];
 
-  constructor(world: World, random: Random, node: SimNode | null) {
+  constructor(world: World, random: Random, node: SimNode | null, rewrite: (bytes: Buffer) => Buffer) {
     super();
+    this.#rewrite = rewrite;
     this.#world = world;
     this.#random = random;
     callBack(world, 0, () => {
@@ -267,7 +290,7 @@ class ProgramSocket extends EventEmitter {
   setKeepAlive(): void {}
 
   write(bytes: Buffer | string): void {
-    this.#unsent.push(Buffer.from(bytes));
+    this.#unsent.push(this.#rewrite(Buffer.from(bytes)));
     this.#flush();
   }
 

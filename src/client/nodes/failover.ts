@@ -17,8 +17,8 @@ import type { Reply } from './reply-reader.ts';
 import { createClusterCheck } from './same-cluster.ts';
 
 /**
- * What a request does to the store, and so whether it may be sent again when its outcome is unknown: `read` always;
- * `repeatable` because twice has the effect of once; `once` never.
+ * What a request does to the store, and so whether it may be resent without a session when its outcome is unknown:
+ * `read` always; `repeatable` because twice in a row has the effect of once; `once` never.
  */
 export type Effect = 'read' | 'repeatable' | 'once';
 
@@ -205,14 +205,16 @@ export function createSender(settings: SenderSettings, check = createClusterChec
       refuseAll(fault);
     },
   });
-  /** Reads behind writes that are sent again are sent again, too. Before, they would not see these writes. */
+  /**
+   * Discards the pending replies of reads that follow a write that must be resent: they would miss that write. Any
+   * other reply must be kept, because a repeated read would see the later writes that have been applied meanwhile.
+   */
   const repeatReads = () => {
     for (const call of open.values()) if (call.isRead) call.at = null;
   };
   /** Nothing may follow before the answers: a server without transactions or sessions would execute it. */
   const prepare = (lane: Lane<Call>) => {
     lane.isReady = false;
-    repeatReads();
     if (!lane.hasTransactions && transactions().length > 0) lane.connection.send('begin', Buffer.from('begin\r\n'));
     else askForSession(lane);
   };
@@ -252,10 +254,11 @@ export function createSender(settings: SenderSettings, check = createClusterChec
         if (lanes.writes === lane && lane.connection.isOpen) prepare(lane);
       });
     } else if (open.session !== '' && (session === '' || isUsedByOthers(Number(last)))) {
-      // What became of the open writes is unknown, and so is the order of those that are sent again.
+      // A write that may have been applied is never resent, not even a repeatable one: a new session would apply it
+      // again, over the writes of other clients.
       writeWay++;
       lane.held.clear();
-      for (const call of open.end()) if (isInDoubt(call)) repeatOrFail(call, what);
+      for (const call of open.end()) if (isInDoubt(call)) failCall(call, what);
       prepare(lane);
     } else {
       open.session = session;
@@ -313,6 +316,7 @@ export function createSender(settings: SenderSettings, check = createClusterChec
     };
     if (OUT_OF_TURN.includes(line)) {
       call.at = null;
+      repeatReads();
       goOn();
       transmit(call);
     } else if (OUTCOME_UNKNOWN.test(line)) {

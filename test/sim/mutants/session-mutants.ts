@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts';
 
-/** The sessions of clients (`kv/sessions.ts`): how a write of a client could take effect twice, or never. */
+/** The sessions of clients (`kv/sessions.ts`, `client/nodes/failover.ts`): how a write of a client could take effect twice, or never. */
 const test = 'test/kv/client-sessions.test.ts';
 
 export const sessionMutants: readonly Mutant[] = [
@@ -74,5 +74,21 @@ export const sessionMutants: readonly Mutant[] = [
     find: 'if (isWrite && !this.#reads.propose(this.#queue, replica, this.hasRoom)) return false;',
     replace: 'if (isWrite) setImmediate(() => this.#reads.propose(this.#queue, replica, this.hasRoom));',
     test: 'test/server/clients/order.test.ts',
+  },
+  {
+    name: 'read-repeated-after-later-write',
+    fault: 'discards the valid reply of a read when the session is resumed, and repeats the read after a later write',
+    file: 'client/nodes/failover.ts',
+    within: 'prepare',
+    find: 'lane.isReady = false;',
+    replace: 'lane.isReady = false; repeatReads();',
+  },
+  {
+    name: 'write-repeated-in-new-session',
+    fault: 'resends a repeatable write in a new session, although the old session may have applied it',
+    file: 'client/nodes/failover.ts',
+    within: 'sessionAnswered',
+    find: 'if (isInDoubt(call)) failCall(call, what);',
+    replace: 'if (isInDoubt(call)) repeatOrFail(call, what);',
   },
 ];
