@@ -1,6 +1,7 @@
 import { type Clock, repeat } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import type { Client } from './api.ts';
+import { watchHeldItem } from './held-items.ts';
 import { changeOwn, type LockOptions, renewalMsOf } from './lock.ts';
 import { ClientClosed } from './nodes/outcomes.ts';
 
@@ -14,9 +15,12 @@ export interface Hold {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
+/** Watching reads the value several times per second, so a larger value is checked only when it is renewed. */
+const WATCHED_VALUE_BYTES_MAX = 4096;
+
 /**
- * Stores an item that expires unless it is renewed, and renews it. If it has expired all the same, because the program
- * was paused or cut off, it comes back with the next renewal.
+ * Stores an item that expires unless it is renewed, and renews it. If the item is deleted, or expires because the
+ * application was paused or partitioned, it is stored again.
  */
 export async function holdItem(
   client: Client,
@@ -27,11 +31,17 @@ export async function holdItem(
 ): Promise<Hold> {
   await client.set(key, value, { ttlSeconds });
   const lost = new AbortController();
+  /** The renewal in flight. There is at most one, so that `release` can wait for it. */
+  let renewal: Promise<void> | null = null;
+  const end = async () => {
+    stopWatching();
+    await Promise.all([endRenewals(), renewal]);
+  };
   const lose = (why: string) => {
-    void endRenewals();
+    void end();
     lost.abort(new RaftkvError('LOCK_LOST', `the item ${key} is no longer held: ${why}`, 'Hold it again.'));
   };
-  const renew = async () => {
+  const storeAgain = async () => {
     try {
       const isOwn = await client.transact(async (transaction) => {
         const text = await transaction.get(key);
@@ -45,9 +55,17 @@ export async function holdItem(
       if (error instanceof ClientClosed) lose('the client is closed');
     }
   };
+  const renew = () => {
+    renewal ??= storeAgain().finally(() => {
+      renewal = null;
+    });
+    return renewal;
+  };
   const endRenewals = repeat(clock, renewalMsOf(ttlSeconds), renew);
+  const isWatched = Buffer.byteLength(value) <= WATCHED_VALUE_BYTES_MAX;
+  const stopWatching = isWatched ? watchHeldItem(client, { key, value, onChanged: renew }, clock) : () => {};
   const release = async () => {
-    await endRenewals();
+    await end();
     await changeOwn(client, key, value);
   };
   return { signal: lost.signal, release, [Symbol.asyncDispose]: release };

@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { type Clock, repeat } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import type { Client, Item } from './api.ts';
+import { watchHeldItem } from './held-items.ts';
 import { pause } from './pause.ts';
 
 /** A lock that this program holds. It is renewed until it is released or lost. */
@@ -12,7 +13,10 @@ export interface Lock {
    * write after it lost the lock.
    */
   readonly token: bigint;
-  /** Aborted when the lock is lost. Then stop what the lock protects: soon another program may hold it. */
+  /**
+   * Aborted when the lock is lost: before it expires if it cannot be renewed, or about 200 ms after its key was
+   * deleted, overwritten or flushed. Stop the work that the lock protects, because another application may hold it.
+   */
   readonly signal: AbortSignal;
   /**
    * Frees the lock. If other programs wait for it, resolves when one has taken it, after half a second at most.
@@ -133,6 +137,7 @@ export async function takeLock(
   const end = () => {
     isOver = true;
     cancelDeadline();
+    stopWatching();
     return endRenewals();
   };
   const lose = (why: string) => {
@@ -140,6 +145,7 @@ export async function takeLock(
     void end();
     lost.abort(new RaftkvError('LOCK_LOST', `the lock ${key} is lost: ${why}`, 'Take it again.', failure));
   };
+  const onChanged = () => lose('its item was removed, replaced or has expired');
   /** The item was written after `writtenMs`, so it expires after that moment plus its time to live. */
   const extend = (writtenMs: number) => {
     cancelDeadline();
@@ -149,7 +155,7 @@ export async function takeLock(
   const renew = async () => {
     const renewedMs = clock.monotonicMs();
     try {
-      if (!(await changeOwn(client, key, holder, ttlSeconds))) lose('its item was removed, replaced or has expired');
+      if (!(await changeOwn(client, key, holder, ttlSeconds))) onChanged();
       else if (!isOver) extend(renewedMs);
     } catch (error) {
       // The next attempt may succeed. If none does, the deadline ends the lock, with this as the cause.
@@ -176,6 +182,7 @@ export async function takeLock(
 
   extend(startMs);
   const endRenewals = repeat(clock, renewalMsOf(ttlSeconds), renew);
+  const stopWatching = watchHeldItem(client, { key, value: holder, onChanged }, clock);
   return {
     token: BigInt(taken.unique),
     signal: lost.signal,

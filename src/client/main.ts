@@ -12,8 +12,8 @@ import { type Lock, type LockOptions, takeLock } from './lock.ts';
  * The client of a cluster, and what is built on it. In `nodes/`, read `line-reader.ts`, `reply-reader.ts`,
  * `connection.ts` (one node), `same-cluster.ts`, `lanes.ts` (the node in use), `key-order.ts`, `open-calls.ts`,
  * `failover.ts` (what is sent again), and `follower.ts`. Then read `api.ts` (what programs call), `listing.ts`,
- * `copy.ts`, `follow.ts`, `transaction.ts`, `client.ts` (calls and results), `lock.ts`, `election.ts`, `hold.ts`,
- * `counter.ts`.
+ * `copy.ts`, `follow.ts`, `transaction.ts`, `client.ts` (calls and results), `held-items.ts`, `lock.ts`,
+ * `election.ts`, `hold.ts`, `counter.ts`.
  */
 export type * from './api.ts';
 export {

@@ -16,10 +16,11 @@ async function newHold() {
     ...{ store, held, time },
     /** Resolves when the next renewal has ended. */
     async renew() {
-      const renewals = time.scheduled.length;
+      const renewals = () => time.scheduled.filter((delayMs) => delayMs === RENEWAL_MS).length;
+      const before = renewals();
       const lost = new Promise((resolve) => held.signal.addEventListener('abort', resolve));
       time.advance(RENEWAL_MS);
-      await Promise.race([lost, time.until(() => time.scheduled.length > renewals)]);
+      await Promise.race([lost, time.until(() => renewals() > before)]);
     },
   };
 }
@@ -46,8 +47,9 @@ describe('an item that is held', () => {
     await renew();
     expect(held.signal.reason).toMatchObject({ code: 'LOCK_LOST' });
     await held.release();
-    expect([await store.get('service'), time.pending()]).toEqual(['there', 0]);
+    expect(await store.get('service')).toBe('there');
     await other.release();
+    expect(time.pending()).toBe(0);
   });
 
   it('is no longer renewed when its client is closed', async () => {

@@ -1,0 +1,155 @@
+import { once } from 'node:events';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import type { Client } from '../../src/client/api.ts';
+import { elect } from '../../src/client/election.ts';
+import { holdItem } from '../../src/client/hold.ts';
+import { takeLock } from '../../src/client/lock.ts';
+import { connect } from '../../src/client/main.ts';
+import { newClient, serveStore } from '../support/client-port.ts';
+import { createManualClock } from '../support/manual-clock.ts';
+import { turn } from '../support/text-client.ts';
+
+const TTL = { ttlSeconds: 100 };
+const POLL_MS = 200;
+const DELETE = 'delete job\r\n';
+const OVERWRITE = 'set job 0 0 5\r\nother\r\n';
+const FLUSH = 'flush_all\r\n';
+
+/** A client whose locks run on a manual clock, which these tests never advance as far as a renewal. */
+async function newHolder() {
+  const { port } = await serveStore();
+  const store = connect({ nodes: [`127.0.0.1:${port}`] });
+  onTestFinished(() => store.close());
+  const other = await newClient(port);
+  const time = createManualClock();
+  const polls = () => time.scheduled.filter((delayMs) => delayMs === POLL_MS).length;
+  return {
+    store,
+    time,
+    /** Sends a request as another application. */
+    send(request: string, lastLine = '\r\n') {
+      other.send(request);
+      return other.reply(lastLine);
+    },
+    /** Runs one poll, and resolves when the next one is scheduled. */
+    async poll() {
+      const before = polls();
+      time.advance(POLL_MS);
+      await time.until(() => polls() > before);
+    },
+  };
+}
+
+async function aborted(signal: AbortSignal | undefined): Promise<unknown> {
+  if (signal?.aborted === false) await once(signal, 'abort');
+  return signal?.reason;
+}
+
+describe.each([
+  ['deleted', DELETE],
+  ['overwritten', OVERWRITE],
+  ['flushed', FLUSH],
+])('a key that is %s', (_, request) => {
+  it('aborts the signal of its lock at the next poll', async () => {
+    const { store, time, send, poll } = await newHolder();
+    const lock = await takeLock(store, 'job', TTL, time.clock);
+    await poll();
+    expect(lock?.signal.aborted).toBe(false);
+    await send(request);
+    time.advance(POLL_MS);
+    expect(await aborted(lock?.signal)).toMatchObject({ code: 'LOCK_LOST' });
+    await lock?.release();
+    expect([await store.get('job'), time.pending()]).toEqual([request === OVERWRITE ? 'other' : null, 0]);
+  });
+
+  it('aborts the signal of its leader at the next poll', async () => {
+    const { store, time, send } = await newHolder();
+    const stop = new AbortController();
+    let reason: unknown;
+    const lead = async ({ signal }: { signal: AbortSignal }) => {
+      await send(request);
+      time.advance(POLL_MS);
+      reason = await aborted(signal);
+      stop.abort();
+    };
+    await elect(store, 'job', { ...TTL, signal: stop.signal }, lead, time.clock);
+    expect(reason).toMatchObject({ code: 'LOCK_LOST' });
+  });
+});
+
+describe('the locks of a client', () => {
+  it('share one read per poll and open no connection, and only the changed one is lost', async () => {
+    const { store, time, send, poll } = await newHolder();
+    const getMany = vi.spyOn(store, 'getMany');
+    const keys = ['job', ...Array.from({ length: 300 }, (_, i) => `job:${i}`)];
+    const locks = await Promise.all(keys.map((key) => takeLock(store, key, TTL, time.clock)));
+    await send(DELETE);
+    await poll();
+    expect(keys.filter((_, i) => locks[i]?.signal.aborted)).toEqual(['job']);
+    expect(getMany).toHaveBeenCalledTimes(1);
+    // The client's connections for reads and writes, and the one that asks.
+    expect(await send('stats\r\n', 'END\r\n')).toContain('STAT total_connections 3\r\n');
+    await Promise.all(locks.map((lock) => lock?.release()));
+    expect(time.pending()).toBe(0);
+  });
+
+  it('ignore a poll that started before they were taken or ended after they were released', async () => {
+    const { store, time } = await newHolder();
+    let respond = (_: Map<string, string>) => {};
+    const slow: Client = { ...store, getMany: () => new Promise((resolve) => (respond = resolve)) };
+    const released = await takeLock(slow, 'a', TTL, time.clock);
+    time.advance(POLL_MS);
+    const taken = await takeLock(slow, 'b', TTL, time.clock);
+    await released?.release();
+    respond(new Map());
+    await turn();
+    expect([released?.signal.aborted, taken?.signal.aborted]).toEqual([false, false]);
+    await taken?.release();
+  });
+
+  it('survive a poll that fails', async () => {
+    const { store, time, poll } = await newHolder();
+    const lock = await takeLock(store, 'job', TTL, time.clock);
+    vi.spyOn(store, 'getMany').mockRejectedValueOnce(new Error('no node'));
+    await poll();
+    expect(lock?.signal.aborted).toBe(false);
+    await lock?.release();
+  });
+});
+
+describe('the item of a hold', () => {
+  it('aborts the signal at the next poll if it is overwritten', async () => {
+    const { store, time, send } = await newHolder();
+    const held = await holdItem(store, 'job', 'mine', TTL, time.clock);
+    await send(OVERWRITE);
+    time.advance(POLL_MS);
+    expect(await aborted(held.signal)).toMatchObject({ code: 'LOCK_LOST' });
+    expect([await store.get('job'), time.pending()]).toEqual(['other', 0]);
+  });
+
+  it.each([DELETE, FLUSH])('is stored again at the next poll after %j', async (request) => {
+    const { store, time, send, poll } = await newHolder();
+    const held = await holdItem(store, 'job', 'mine', TTL, time.clock);
+    await send(request);
+    await poll();
+    await vi.waitUntil(async () => (await store.get('job')) === 'mine', { timeout: 60_000 });
+    expect(held.signal.aborted).toBe(false);
+    await held.release();
+  });
+
+  it('stays deleted if it is released while it is being stored again', async () => {
+    const { store, time, send, poll } = await newHolder();
+    const held = await holdItem(store, 'job', 'mine', TTL, time.clock);
+    await send(DELETE);
+    await poll();
+    await held.release();
+    expect([await store.get('job'), time.pending()]).toEqual([null, 0]);
+  });
+
+  it('is not polled if its value is large', async () => {
+    const { store, time } = await newHolder();
+    const held = await holdItem(store, 'job', 'x'.repeat(4097), TTL, time.clock);
+    expect(time.scheduled).not.toContain(POLL_MS);
+    await held.release();
+  });
+});
