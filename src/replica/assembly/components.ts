@@ -1,19 +1,17 @@
 import { Applier } from '../applying/applier.ts';
 import type { Events } from '../component.ts';
-import { HealthReporter } from '../health/health-reporter.ts';
+import { HealthReporter } from '../health/health.ts';
 import { LeaderTransfers } from '../leader-transfers.ts';
 import { Persister } from '../log/persister.ts';
 import { Bootstrap } from '../membership/bootstrap.ts';
-import { Membership } from '../membership/membership.ts';
-import { MetaWriter } from '../membership/meta-writer.ts';
-import { Neighbours } from '../membership/neighbours.ts';
+import { Membership, MetaWriter } from '../membership/membership.ts';
+import { Neighbors } from '../membership/neighbors.ts';
 import { PeerSelection } from '../membership/peer-selection.ts';
 import { Removal } from '../membership/removal.ts';
 import type { Loop } from '../node-loop.ts';
-import { leaveService } from '../operators/leave-service.ts';
 import { LevelKeeper } from '../operators/level-keeper.ts';
 import { MemberRequests } from '../operators/member-requests.ts';
-import { StateCheck } from '../operators/state-check.ts';
+import { leaveService, StateCheck } from '../operators/state-check.ts';
 import type { AllParts } from '../parts.ts';
 import { PeerMonitor } from '../peers/peer-monitor.ts';
 import { Sender } from '../peers/sender.ts';
@@ -48,9 +46,9 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
   const stateCheck = new StateCheck(parts, loop, (reason) => leaveService(parts, loop, reason));
   const applier = new Applier(parts, loop, proposer, stateCheck);
   const snapshotter = new Snapshotter(parts, loop, applier, bytesSinceSnapshot);
-  const neighbours = new Neighbours(parts, loop);
+  const neighbors = new Neighbors(parts, loop);
   const peers = new PeerSelection(parts, loop);
-  const bootstrap = new Bootstrap(parts, loop.core, peers, neighbours);
+  const bootstrap = new Bootstrap(parts, loop.core, peers, neighbors);
   const metaWriter = new MetaWriter(parts, loop);
   return {
     // What the Raft paper has: disk, network, writes, reads and snapshots.
@@ -70,17 +68,17 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
     readGate,
     view,
     // What it takes to operate a cluster.
-    neighbours,
+    neighbors,
     peers,
     metaWriter,
-    membership: new Membership(parts, loop, { neighbours, peers, bootstrap, metaWriter }),
+    membership: new Membership(parts, loop, { neighbors, peers, bootstrap, metaWriter }),
     removal: new Removal(parts, loop),
     memberRequests: new MemberRequests(parts, loop),
     levels: new LevelKeeper(parts, loop),
     stateCheck,
     backups: new Backups(parts, loop, snapshotter),
     transfers,
-    health: new HealthReporter(parts, loop, bootstrap, neighbours),
+    health: new HealthReporter(parts, loop, bootstrap, neighbors),
     monitor: new PeerMonitor(parts, loop),
   };
 }

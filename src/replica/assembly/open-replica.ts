@@ -18,7 +18,7 @@ import { DEFAULT_LIMITS, type GivenLimits } from '../limits.ts';
 import { LogRecovery, type Recovered, type RecoveryBase } from '../log/recovery.ts';
 import { newDirectoryId, newIncarnation } from '../membership/new-ids.ts';
 import { ReplicaMetrics } from '../metrics.ts';
-import { DIVERGED_REMEDY } from '../operators/leave-service.ts';
+import { DIVERGED_REMEDY } from '../operators/state-check.ts';
 import type { AllParts, Parts, ReplicaTiming } from '../parts.ts';
 import { StateLoader } from '../snapshots/state-loader.ts';
 import { NodeReplica } from './node-replica.ts';

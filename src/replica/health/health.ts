@@ -1,8 +1,103 @@
 import { listed } from '../../base/node-names.ts';
-import { detailOf } from '../../raft/state/configuration.ts';
+import { detailOf, isMember } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
-import type { InitialCluster } from '../parts.ts';
+import { Component } from '../component.ts';
+import type { Bootstrap } from '../membership/bootstrap.ts';
+import type { Neighbors } from '../membership/neighbors.ts';
+import type { Loop } from '../node-loop.ts';
+import type { InitialCluster, Parts } from '../parts.ts';
+
+const QUORUM_LOST_REMEDY =
+  'Bring back the disks of these nodes, as they were when they last stopped; an older copy of one must not come back. ' +
+  '`raftkv recover --force-new-cluster` goes on with what is left, `raftkv snapshot restore` with a backup.';
+
+const NODES_DIFFER_REMEDY =
+  'List all nodes of the cluster in the configuration file, on each node the same, and start this node again. The first ' +
+  'nodes of a new cluster start without --join.';
+
+const OTHER_LOG_REMEDY =
+  'Start all voters. If the others serve, a majority has another log than this node: restart it, because its disk may still hold the ' +
+  'right one. If it then says the same again, check its memory and disk, move its data directory away, for analysis, and start it: ' +
+  'the others fill it. If the others do not serve, keep this data directory: it may be right. See "Replicas that differ" in ' +
+  'docs/operations.md.';
+
+/** A node of another history that still runs asks for a link every second. After this long without, it is gone. */
+const FOREIGN_REMEMBERED_MS = 10_000;
+
+/** Reports what keeps the cluster from serving, and warnings about this node: in the log, and to those who ask. */
+export class HealthReporter extends Component {
+  readonly #bootstrap: Bootstrap;
+  readonly #neighbors: Neighbors;
+  /** Which other nodes belong to another history, with the text that names both, and when they showed it last. */
+  readonly #foreignPeers = new Map<NodeId, { readonly text: string; readonly atMs: number }>();
+  /** By remedy: the problem that was logged last. */
+  readonly #reported = new Map<string, string>();
+
+  constructor(parts: Parts, loop: Loop, bootstrap: Bootstrap, neighbors: Neighbors) {
+    super(parts, loop);
+    this.#bootstrap = bootstrap;
+    this.#neighbors = neighbors;
+  }
+
+  foreignPeer(peer: NodeId, text: string): void {
+    this.#foreignPeers.set(peer, { text, atMs: this.parts.clock.monotonicMs() });
+  }
+
+  override linkUp(peer: NodeId): void {
+    this.#foreignPeers.delete(peer);
+  }
+
+  /** Why the cluster can't serve, or take writes; empty if it can. */
+  get problem(): string {
+    const { contradiction, waitingFor } = this.#bootstrap;
+    const [foreign] = this.#foreignPeers.values();
+    const apart = contradiction === '' ? foreign?.text || waitingFor : `${contradiction}. ${NODES_DIFFER_REMEDY}`;
+    const problem = healthProblemOf(this.core, this.#neighbors.lostData(), apart);
+    return problem || (this.core.leader === NO_NODE && this.#misplacement) || this.#logDifference;
+  }
+
+  /** Where the log differs from a leader's, as the core has found; empty if it does not. */
+  get #logDifference(): string {
+    const { id, difference } = this.core;
+    if (difference === null) return '';
+    const { leader, index } = difference;
+    return `the log of node ${id} differs before entry ${index} from that of node ${leader}; if the others serve, node ${id} is wrong`;
+  }
+
+  /** This node has moved, and the cluster was not told: nodes with a higher id dial it where it was. */
+  get #misplacement(): string {
+    return misplacementOf(this.core, this.parts.initial);
+  }
+
+  override timePassed(nowMs: number): void {
+    // A member of another history is reported until it has a link, however long it is silent.
+    for (const [peer, { atMs }] of this.#foreignPeers) {
+      const isGone = nowMs - atMs > FOREIGN_REMEMBERED_MS && !isMember(this.core.configurations.current, peer);
+      if (isGone) this.#foreignPeers.delete(peer);
+    }
+    this.report();
+  }
+
+  /** Logs the problems that are new. */
+  report(): void {
+    const core = this.core;
+    const lost = core.leader === NO_NODE ? lostQuorum(core, this.#neighbors.lostData()) : '';
+    this.#report('error', { code: 'QUORUM_LOST', remedy: QUORUM_LOST_REMEDY }, lost);
+    this.#report('error', { code: 'CONFIG_INVALID', remedy: NODES_DIFFER_REMEDY }, this.#bootstrap.contradiction);
+    // Each new link shows the difference again, so it is not forgotten in between.
+    const difference = this.#logDifference;
+    if (difference !== '') this.#report('error', { code: 'DIVERGED', remedy: OTHER_LOG_REMEDY }, difference);
+    this.#report('warn', { remedy: `raftkv member update ${core.id}` }, this.#misplacement);
+  }
+
+  /** Logs a problem once for as long as it stays the same; an empty text is none. */
+  #report(level: 'error' | 'warn', fields: { readonly code?: string; readonly remedy: string }, text: string): void {
+    const isNews = text !== '' && text !== this.#reported.get(fields.remedy);
+    this.#reported.set(fields.remedy, text);
+    if (isNews) this.parts.logger[level](fields, text);
+  }
+}
 
 /**
  * Why the cluster, as this node sees it, can't serve or can't take writes; empty if it can. `lost` are the nodes

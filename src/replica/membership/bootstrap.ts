@@ -4,10 +4,9 @@ import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { notConnected } from '../../transport/link-problems.ts';
 import type { InitialMember, Parts } from '../parts.ts';
-import type { Neighbours } from './neighbours.ts';
+import type { Neighbors } from './neighbors.ts';
 import { newClusterId } from './new-ids.ts';
 import type { PeerSelection } from './peer-selection.ts';
-import { UnknownPeers } from './unknown-peers.ts';
 
 /**
  * How a cluster begins, and how a node with an empty data directory finds out whether to begin one
@@ -49,16 +48,16 @@ export class Bootstrap {
   readonly #initialMembers: readonly InitialMember[] | null;
   readonly #listenMs: number;
   #listensUntilMs = Number.POSITIVE_INFINITY;
-  readonly #neighbours: Neighbours;
+  readonly #neighbors: Neighbors;
   readonly #unknownPeers: UnknownPeers;
 
-  constructor(parts: Parts, core: CoreView, peers: Pick<PeerSelection, 'isLost'>, neighbours: Neighbours) {
+  constructor(parts: Parts, core: CoreView, peers: Pick<PeerSelection, 'isLost'>, neighbors: Neighbors) {
     const { initial, timing } = parts;
     this.#unknownPeers = new UnknownPeers(timing.electionTimeoutMs);
     this.#parts = parts;
     this.#core = core;
     this.#peers = peers;
-    this.#neighbours = neighbours;
+    this.#neighbors = neighbors;
     this.#initialMembers = initial.kind === 'join' ? null : initial.nodes;
     const isAlone = this.#initialMembers?.length === 1;
     const electionTimeouts = isAlone ? ALONE_ELECTION_TIMEOUTS : LISTEN_ELECTION_TIMEOUTS;
@@ -96,7 +95,7 @@ export class Bootstrap {
   /** The first configuration by which an uninitialized node is to begin a cluster, or to come in; null if none yet. */
   decide(): Configuration | null {
     const initialMembers = this.#initialMembers;
-    for (const { first } of this.#neighbours.heard.values()) if (first !== null && this.#isNamedBy(first)) return first;
+    for (const { first } of this.#neighbors.heard.values()) if (first !== null && this.#isNamedBy(first)) return first;
     return initialMembers !== null && this.#mayBootstrap(initialMembers) ? this.#draw(initialMembers) : null;
   }
 
@@ -109,14 +108,14 @@ export class Bootstrap {
     const core = this.#core;
     if (this.isListening || this.#findContradiction() !== '') return false;
     return initialMembers.every(
-      ({ id }) => id === core.id || (id > core.id && this.#neighbours.heard.get(id)?.lifecycle === 'uninitialized'),
+      ({ id }) => id === core.id || (id > core.id && this.#neighbors.heard.get(id)?.lifecycle === 'uninitialized'),
     );
   }
 
   /** The first configuration: all initial members are voters, from the directories that they have told. */
   #draw(initialMembers: readonly InitialMember[]): Configuration {
     const details = initialMembers.map(({ id, address }) => {
-      const directoryId = this.#neighbours.heard.get(id)?.directoryId ?? this.#core.rights.directoryId;
+      const directoryId = this.#neighbors.heard.get(id)?.directoryId ?? this.#core.rights.directoryId;
       return { id, address, directoryId, joins: false, replaces: NO_NODE };
     });
     const ids = initialMembers.map(({ id }) => id);
@@ -130,7 +129,7 @@ export class Bootstrap {
       return `${listed(unknown)} of this cluster ${unknown.length > 1 ? 'are' : 'is'} not in the configuration file`;
     if (this.#core.rights.lifecycle !== 'uninitialized' || this.#initialMembers === null) return '';
     const own = this.knownNodes;
-    for (const [peer, { lifecycle, nodes }] of this.#neighbours.heard) {
+    for (const [peer, { lifecycle, nodes }] of this.#neighbors.heard) {
       if (lifecycle !== 'uninitialized' || isSame(nodes, own)) continue;
       if (nodes.length === 0) return `node ${peer} was started with --join: it waits for a cluster that exists`;
       return `the configuration files differ: node ${peer} knows of ${listed(nodes)}, this node of ${listed(own)}`;
@@ -146,7 +145,7 @@ export class Bootstrap {
   /** For what this node waits, in words; empty if it is not uninitialized. */
   get waitingFor(): string {
     const { id: self, rights } = this.#core;
-    const { links, heard } = this.#neighbours;
+    const { links, heard } = this.#neighbors;
     if (rights.lifecycle !== 'uninitialized') return '';
     if (this.#initialMembers === null)
       return `this node is not a member of a cluster yet; to add it: raftkv member add ${self}`;
@@ -167,4 +166,57 @@ export class Bootstrap {
 
 function isSame(a: readonly NodeId[], b: readonly NodeId[]): boolean {
   return a.length === b.length && a.every((id, i) => id === b[i]);
+}
+
+/**
+ * An unknown node that has asked for a link keeps a cluster from being bootstrapped until it has not asked for this
+ * long. A refused member asks again within 800 ms, so a single hello of an unknown node costs a moment.
+ */
+const REMEMBERED_MS = 1_200;
+/**
+ * The same for a node that has asked several times, as a member does. Much longer than the network is usually cut,
+ * because members that are only cut off would be forgotten.
+ */
+const INSISTENT_ELECTION_TIMEOUTS = 100;
+const INSISTENT_ASKS = 3;
+/** Bounds the memory. One unknown node blocks the bootstrap; the others are only named in the message. */
+const REMEMBERED_MAX = 16;
+
+/** How often an unknown node asked for a link, and when last. */
+interface Asked {
+  readonly times: number;
+  readonly lastMs: number;
+}
+
+/** The nodes of this cluster's name that this node does not know and that asked for a link lately. */
+class UnknownPeers {
+  readonly #insistentMs: number;
+  readonly #asked = new Map<NodeId, Asked>();
+
+  constructor(electionTimeoutMs: number) {
+    this.#insistentMs = INSISTENT_ELECTION_TIMEOUTS * electionTimeoutMs;
+  }
+
+  /** Ascending. */
+  get ids(): NodeId[] {
+    return [...this.#asked.keys()].sort((a, b) => a - b);
+  }
+
+  /** Returns whether that is news. */
+  add(id: NodeId, nowMs: number): boolean {
+    const known = this.#asked.get(id);
+    if (known === undefined && this.#asked.size >= REMEMBERED_MAX) return false;
+    this.#asked.set(id, { times: (known?.times ?? 0) + 1, lastMs: nowMs });
+    return known === undefined;
+  }
+
+  /** Forgets those that have given up, or all. Returns whether there were any. */
+  forget(nowMs: number, isAll: boolean): boolean {
+    const before = this.#asked.size;
+    for (const [id, { times, lastMs }] of this.#asked) {
+      const rememberedMs = times < INSISTENT_ASKS ? REMEMBERED_MS : this.#insistentMs;
+      if (isAll || nowMs - lastMs > rememberedMs) this.#asked.delete(id);
+    }
+    return this.#asked.size < before;
+  }
 }

@@ -1,19 +1,20 @@
+import { createRateLimitedLog } from '../../base/logger.ts';
 import { comesFromLeader } from '../../raft/messages.ts';
 import { type ClusterId, type Input, type Message, NO_CLUSTER, NO_NODE, type NodeId } from '../../raft/state/types.ts';
+import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { MetaState } from '../../storage/meta.ts';
-import { Component } from '../component.ts';
+import { Component, NEVER } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Mutating } from '../parts.ts';
 import type { LifecycleMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { Bootstrap } from './bootstrap.ts';
-import type { MetaWriter } from './meta-writer.ts';
-import type { Neighbours } from './neighbours.ts';
+import type { Neighbors } from './neighbors.ts';
 import { newDirectoryId } from './new-ids.ts';
 import type { PeerSelection } from './peer-selection.ts';
 
 interface Collaborators {
-  readonly neighbours: Neighbours;
+  readonly neighbors: Neighbors;
   readonly peers: PeerSelection;
   readonly bootstrap: Bootstrap;
   readonly metaWriter: MetaWriter;
@@ -27,7 +28,7 @@ interface Collaborators {
  *        └── heard the leader of an existing cluster ──▶ recovering ── named by a committed configuration ──▶ normal
  */
 export class Membership extends Component<Mutating<'transport'>> {
-  readonly #neighbours: Neighbours;
+  readonly #neighbors: Neighbors;
   readonly #peers: PeerSelection;
   readonly #bootstrap: Bootstrap;
   readonly #meta: MetaWriter;
@@ -37,9 +38,9 @@ export class Membership extends Component<Mutating<'transport'>> {
   #onlyVoter = this.parts.meta.onlyVoter;
   #announcedAtMs = 0;
 
-  constructor(parts: Mutating<'transport'>, loop: Loop, { neighbours, peers, bootstrap, metaWriter }: Collaborators) {
+  constructor(parts: Mutating<'transport'>, loop: Loop, { neighbors, peers, bootstrap, metaWriter }: Collaborators) {
     super(parts, loop);
-    this.#neighbours = neighbours;
+    this.#neighbors = neighbors;
     this.#peers = peers;
     this.#bootstrap = bootstrap;
     this.#meta = metaWriter;
@@ -61,7 +62,7 @@ export class Membership extends Component<Mutating<'transport'>> {
   }
 
   receive(peer: NodeId, message: LifecycleMessage): void {
-    this.#neighbours.receive(peer, message);
+    this.#neighbors.receive(peer, message);
     this.#beginIfDecided();
     this.#peers.tellMembers(peer);
   }
@@ -75,7 +76,7 @@ export class Membership extends Component<Mutating<'transport'>> {
 
   #announce(): void {
     this.#announcedAtMs = this.parts.clock.monotonicMs();
-    this.#tell(this.#neighbours.links.keys());
+    this.#tell(this.#neighbors.links.keys());
   }
 
   /**
@@ -100,7 +101,7 @@ export class Membership extends Component<Mutating<'transport'>> {
    */
   admit(message: Message): boolean {
     if (this.parts.meta.clusterId !== NO_CLUSTER) return true;
-    const clusterId = this.#neighbours.clusterIdOf(message.from);
+    const clusterId = this.#neighbors.clusterIdOf(message.from);
     if (clusterId !== NO_CLUSTER && comesFromLeader(message) && !this.#isEntering) this.#adopt(clusterId);
     return false;
   }
@@ -169,5 +170,56 @@ export class Membership extends Component<Mutating<'transport'>> {
     if (onlyVoter === this.#onlyVoter) return;
     this.#onlyVoter = onlyVoter;
     this.#meta.write({ onlyVoter });
+  }
+}
+
+const WAITS = new Error('disk full: this node cannot record its place in the cluster until space is freed');
+
+/** Writes changes of `meta`. One that finds the disk full is tried again, and later ones wait for it. */
+export class MetaWriter extends Component<Mutating<'meta'>> {
+  readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
+  /** Oldest first. That one is being written, or waits for `#retryAtMs`. */
+  readonly #changes: { readonly change: Partial<MetaState>; readonly onDurable: () => void }[] = [];
+  #retryAtMs = NEVER;
+
+  /** `onDurable` runs as an action. */
+  write(change: Partial<MetaState>, onDurable = () => {}): void {
+    this.#changes.push({ change, onDurable });
+    if (this.#changes.length === 1) this.#writeOldest();
+  }
+
+  override deadlineMs(): number {
+    return this.#retryAtMs;
+  }
+
+  override timePassed(nowMs: number): void {
+    if (nowMs >= this.#retryAtMs) this.#writeOldest();
+  }
+
+  #writeOldest(): void {
+    this.#retryAtMs = NEVER;
+    const [oldest] = this.#changes;
+    if (oldest === undefined) return;
+    this.loop.background(this.#persist(oldest.change), (isDurable) => {
+      if (!isDurable) {
+        this.#rateLimitedLog.warn('meta', WAITS, {});
+        this.#retryAtMs = this.parts.clock.monotonicMs() + this.parts.timing.electionTimeoutMs;
+        return;
+      }
+      this.#changes.shift();
+      this.#writeOldest();
+      oldest.onDurable();
+    });
+  }
+
+  /** Resolves with false if the disk is full. Any other failure is final. */
+  async #persist(change: Partial<MetaState>): Promise<boolean> {
+    try {
+      await this.parts.meta.persist(change);
+      return true;
+    } catch (error) {
+      if (isDiskFull(error)) return false;
+      throw error;
+    }
   }
 }

@@ -1,5 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
-import { highestLevel, thisProgram } from '../../base/versions.ts';
+import { listed } from '../../base/node-names.ts';
+import { highestLevel, levelFor, thisProgram } from '../../base/versions.ts';
 import { acceptsProposals } from '../../raft/own-log.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import { Component, type PeerHello } from '../component.ts';
@@ -8,7 +9,6 @@ import type { Loop } from '../node-loop.ts';
 import type { Mutating } from '../parts.ts';
 import type { NextLevel } from '../replica.ts';
 import { askLeader, mustLead } from './leader-requests.ts';
-import { type Prospect, prospectOf } from './next-level.ts';
 
 /** What the last hello of a member has said. */
 interface Program {
@@ -126,4 +126,43 @@ function refused(text: string): RaftkvError {
     text,
     'Upgrade, start or remove the nodes that are in the way, and try again; `raftkv status` shows all nodes.',
   );
+}
+
+/** The program of a member, as far as this node knows it. */
+interface MemberProgram {
+  readonly id: NodeId;
+  readonly isLinked: boolean;
+  /** 0 if the member has never said. */
+  readonly newestSpoken: number;
+}
+
+/** What can become of the level of a cluster. */
+interface Prospect {
+  /** The highest level that all members know, or the present one if that is as high. */
+  readonly to: number;
+  /** Why the level can't rise, although some member knows a higher one; null if nothing is in the way. */
+  readonly obstacle: string | null;
+}
+
+/** @param members all of them, this node included */
+function prospectOf(level: number, members: readonly MemberProgram[]): Prospect {
+  const spoken = members.map(({ newestSpoken }) => newestSpoken);
+  const to = Math.max(level, levelFor(Math.min(...spoken)));
+  const newest = Math.max(...spoken);
+  // Which levels a newer program knows, this one can't tell.
+  const isAnyNewer = newest > thisProgram.newestSpoken;
+  if (level >= highestLevel() && !isAnyNewer) return { to, obstacle: null };
+
+  const away = idsOf(members.filter(({ isLinked }) => !isLinked));
+  if (away.length > 0) return { to, obstacle: `${listed(away)} ${away.length > 1 ? 'are' : 'is'} not connected` };
+
+  const isOlder = ({ newestSpoken }: MemberProgram) =>
+    isAnyNewer ? newestSpoken < newest : levelFor(newestSpoken) < highestLevel();
+  const older = idsOf(members.filter(isOlder));
+  if (to > level || older.length === 0) return { to, obstacle: null };
+  return { to, obstacle: `${listed(older)} ${older.length > 1 ? 'run' : 'runs'} an older program` };
+}
+
+function idsOf(members: readonly MemberProgram[]): NodeId[] {
+  return members.map(({ id }) => id).sort((a, b) => a - b);
 }

@@ -2,18 +2,18 @@ import { checkpointBatch } from '../../kv/operations/batch.ts';
 import type { StateDigest } from '../../kv/state-digest.ts';
 import { acceptsProposals } from '../../raft/own-log.ts';
 import { members } from '../../raft/state/configuration.ts';
+import { isQuorumOf } from '../../raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
-import type { NodeId } from '../../raft/state/types.ts';
+import type { Configuration, NodeId } from '../../raft/state/types.ts';
+import { isDiskFull } from '../../storage/disk/disk.ts';
 import { Component } from '../component.ts';
 import { LeaderEntry } from '../leader-entry.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Mutating } from '../parts.ts';
+import type { AllParts, Mutating } from '../parts.ts';
 import type { StateDigestMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { CheckOutcome } from '../replica.ts';
-import { type Comparison, compareDigests, Digests, UNKNOWN } from './digests.ts';
 import { askLeader, mustLead, RefusedError } from './leader-requests.ts';
-import { DIVERGED_REMEDY } from './leave-service.ts';
 
 /**
  * Compares the states of the replicas (docs/why/storage.md, "Replicas compare their states"): each computes the digest
@@ -222,4 +222,93 @@ export class StateCheck extends Component<Mutating<'stateMachine'>> {
     });
     return { index: this.#index, digest, nodes };
   }
+}
+
+/** In the place of a digest: there is none. */
+const UNKNOWN = '';
+
+/** What each replica has said last of its state, this one included. Some may be at a later checkpoint than others. */
+class Digests {
+  readonly #told = new Map<NodeId, StateDigestMessage>();
+
+  /**
+   * If a replica tells two digests in a row for one checkpoint, two processes run under its id, and neither counts.
+   * This guards against accidents; only TLS keeps a stranger out (docs/security.md).
+   */
+  add(from: NodeId, message: StateDigestMessage): void {
+    const before = this.#told.get(from);
+    const isContradiction = before?.index === message.index && before.digest !== message.digest;
+    this.#told.set(from, isContradiction ? { ...message, digest: UNKNOWN } : message);
+  }
+
+  lastOf(id: NodeId): StateDigestMessage | undefined {
+    return this.#told.get(id);
+  }
+
+  /** Whether a member has passed the checkpoint at `index` without a digest, and so will never tell one. */
+  isMissedByAny(configuration: Configuration, index: number): boolean {
+    return members(configuration).some((id) => {
+      const told = this.#told.get(id);
+      return told !== undefined && told.index >= index && told.digest === UNKNOWN;
+    });
+  }
+
+  /** The digests of the members that have told one for the checkpoint at `index`. */
+  at(configuration: Configuration, index: number): Map<NodeId, string> {
+    const digests = new Map<NodeId, string>();
+    for (const id of members(configuration)) {
+      const told = this.#told.get(id);
+      if (told?.index === index && told.digest !== UNKNOWN) digests.set(id, told.digest);
+    }
+    return digests;
+  }
+}
+
+/** What the digests of one checkpoint say. */
+interface Comparison {
+  /** The digest that a majority of the voters has. `UNKNOWN` if there is none. */
+  readonly digest: string;
+  /** The nodes that have another digest; if no digest has a majority, all nodes, provided that their digests differ. */
+  readonly differing: readonly NodeId[];
+}
+
+/**
+ * Compares the digests of replicas at one entry. Only a majority of the voters can say which state is right: with two
+ * digests of two voters, both are named and no one is right.
+ */
+export function compareDigests(configuration: Configuration, digests: ReadonlyMap<NodeId, string>): Comparison {
+  const distinct = new Set(digests.values());
+  for (const digest of distinct) {
+    if (!isQuorumOf(configuration, (id) => digests.get(id) === digest)) continue;
+    const differing = [...digests].filter(([, other]) => other !== digest).map(([id]) => id);
+    return { digest, differing: differing.sort(byId) };
+  }
+  return { digest: UNKNOWN, differing: distinct.size > 1 ? [...digests.keys()].sort(byId) : [] };
+}
+
+function byId(one: NodeId, other: NodeId): number {
+  return one - other;
+}
+
+export const DIVERGED_REMEDY =
+  'A bug, other versions or faulty memory made this replica differ. Check its memory and disk, move its data directory away, for ' +
+  'analysis, and start it: the others fill it.';
+
+/**
+ * Takes this node out of service for good: its state is not that of the others. It takes no input any more, so it
+ * neither votes, acknowledges nor serves, and closes its links, so that the others replace it at once if it leads.
+ */
+export function leaveService({ logger, transport, meta, onFatal }: AllParts, loop: Loop, reason: string): void {
+  logger.error({ code: 'DIVERGED', remedy: DIVERGED_REMEDY }, reason);
+  loop.end({ kind: 'outOfService', reason });
+  // Not through `MetaWriter`, because that needs the loop.
+  const remembered = meta.persist({ divergence: reason }).catch((error: unknown) => {
+    // The process goes on: after its end, the next one would serve, because it would not know.
+    if (!isDiskFull(error)) throw error;
+    logger.error(
+      { err: error },
+      'the disk is full, so this node will not know after a restart that it is out of service',
+    );
+  });
+  Promise.all([remembered, transport.stop()]).catch(onFatal);
 }

@@ -1,8 +1,9 @@
-import type { Heartbeat, Message, NodeId } from '../../raft/state/types.ts';
+import { readBatchHeader } from '../../kv/operations/batch.ts';
+import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
+import type { Append, Commit, Entry, Heartbeat, Message, NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
-import { CommitNews } from './commit-news.ts';
 import type { ClockedReply } from './messages.ts';
 import { sendMessage } from './wire.ts';
 
@@ -68,4 +69,62 @@ export class Sender extends Component {
     const message = this.#commitNews.take(peer);
     if (message !== undefined) sendMessage(this.parts, peer, message);
   }
+}
+
+/**
+ * Which followers must hear at once how far the log is committed. The others learn it from the next append or heartbeat
+ * (docs/why/raft.md, "A commit is told at once to those who wait"). A follower waits if it has proposed an entry,
+ * because its clients wait for the result; for every entry that is no data, because it may change what the follower is
+ * allowed to do; and for every entry at all if it asks for that, because its clients watch for changes.
+ *
+ * Safety does not depend on this: a message that is dropped here only makes a follower wait longer.
+ */
+class CommitNews {
+  /** By follower: the newest message that was not sent. A later append, which says as much, replaces it. */
+  readonly #held = new Map<NodeId, Commit>();
+  /** By follower: the last entry that it waits for. Absent once it was told that this entry is committed. */
+  readonly #awaited = new Map<NodeId, number>();
+  /** The followers that have asked to be told of each commit. */
+  readonly #wantAll = new Set<NodeId>();
+
+  /** Keeps a message until `take`. */
+  hold(message: Commit): void {
+    this.#held.set(message.to, message);
+  }
+
+  /** An append is being sent, which says how far the log is committed. */
+  appended({ to, commitIndex, entries }: Append): void {
+    this.#held.delete(to);
+    this.#told(to, commitIndex);
+    const awaitsAll = this.#wantAll.has(to);
+    for (const entry of entries) if (awaitsAll || isAwaited(entry, to)) this.#awaited.set(to, entry.index);
+  }
+
+  /** `peer` says in each reply to a heartbeat whether it wants to be told of each commit. */
+  setWantsAll(peer: NodeId, wantsAll: boolean): void {
+    if (wantsAll) this.#wantAll.add(peer);
+    else this.#wantAll.delete(peer);
+  }
+
+  /** Removes and returns the message for `peer`, if there is one that it does not know yet. */
+  take(peer: NodeId): Commit | undefined {
+    const message = this.#held.get(peer);
+    if (message === undefined) return undefined;
+    this.#held.delete(peer);
+    this.#told(peer, message.commitIndex);
+    return message;
+  }
+
+  /** The followers that wait for news. `take` may be called while they are visited. */
+  get waiting(): IterableIterator<NodeId> {
+    return this.#awaited.keys();
+  }
+
+  #told(peer: NodeId, commitIndex: number): void {
+    if ((this.#awaited.get(peer) ?? 0) <= commitIndex) this.#awaited.delete(peer);
+  }
+}
+
+function isAwaited({ kind, bytes }: Entry, follower: NodeId): boolean {
+  return kind !== 'data' || readBatchHeader(bytes, ENTRY_HEADER_BYTES).proposer === follower;
 }

@@ -5,8 +5,7 @@ import { BatchDelay } from '../batch-delay.ts';
 import { Component, NEVER } from '../component.ts';
 import type { Failure } from '../failure.ts';
 import type { WriteCompletion } from '../replica.ts';
-import { OwnBatch } from './own-batch.ts';
-import { SessionQueue } from './session-queue.ts';
+import { OwnBatch, SessionQueue } from './proposer.ts';
 
 /** So long a batch stays open while a client connects in each turn: time for about sixteen of them. */
 export const CONNECTING_MS_MAX = 2;
@@ -15,9 +14,9 @@ export const CONNECTING_MS_MAX = 2;
  * Gathers the writes of this node's clients in batches, fails those that take too long, and pushes back if too many
  * wait.
  *
- *   client ─▶ write-path.ts ─▶ session-queue.ts ─▶ proposer.ts ─▶ leader: proposal-queue.ts ─▶ log ─▶ applier.ts
- *     ▲                                                                                                  │
- *     └──────────────────────────────────── results, through own-batch.ts ◀──────────────────────────────┘
+ *   client ─▶ write-path.ts ─▶ proposer.ts ─▶ leader: proposal-queue.ts ─▶ log ─▶ applier.ts
+ *     ▲                                                                              │
+ *     └───────────────────────── results, through `OwnBatch` ◀───────────────────────┘
  */
 export class WritePath extends Component {
   /** The closed batches that are not applied. */

@@ -4,11 +4,10 @@ import { configurationOf, EMPTY_CONFIGURATION, enterJoint } from '../../../src/r
 import { ConfigurationTracker } from '../../../src/raft/state/configuration-tracker.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
 import type { Configuration, Input, LifecycleStatus, Message, NodeAddress } from '../../../src/raft/state/types.ts';
-import { HealthReporter } from '../../../src/replica/health/health-reporter.ts';
+import { HealthReporter } from '../../../src/replica/health/health.ts';
 import { Bootstrap } from '../../../src/replica/membership/bootstrap.ts';
-import { Membership } from '../../../src/replica/membership/membership.ts';
-import { MetaWriter } from '../../../src/replica/membership/meta-writer.ts';
-import { Neighbours } from '../../../src/replica/membership/neighbours.ts';
+import { Membership, MetaWriter } from '../../../src/replica/membership/membership.ts';
+import { Neighbors } from '../../../src/replica/membership/neighbors.ts';
 import { newDirectoryId } from '../../../src/replica/membership/new-ids.ts';
 import { PeerSelection } from '../../../src/replica/membership/peer-selection.ts';
 import { Removal } from '../../../src/replica/membership/removal.ts';
@@ -81,7 +80,7 @@ describe('the membership of a node', () => {
   let leavings: boolean[];
   /** What is to become durable waits here. */
   let disk: { resolve: () => void; reject: (error: Error) => void }[];
-  let neighbours: Neighbours;
+  let neighbors: Neighbors;
   let peers: PeerSelection;
   let membership: Membership;
   let metaWriter: MetaWriter;
@@ -180,13 +179,13 @@ describe('the membership of a node', () => {
       },
       fail: (error: unknown) => fatal.push(error),
     });
-    neighbours = new Neighbours(parts, loop);
+    neighbors = new Neighbors(parts, loop);
     peers = new PeerSelection(parts, loop);
-    const bootstrap = new Bootstrap(parts, core, peers, neighbours);
+    const bootstrap = new Bootstrap(parts, core, peers, neighbors);
     metaWriter = new MetaWriter(parts, loop);
-    membership = new Membership(parts, loop, { neighbours, peers, bootstrap, metaWriter });
+    membership = new Membership(parts, loop, { neighbors, peers, bootstrap, metaWriter });
     removal = new Removal(parts, loop);
-    health = new HealthReporter(parts, loop, bootstrap, neighbours);
+    health = new HealthReporter(parts, loop, bootstrap, neighbors);
     membership.listen();
   }
 
@@ -201,7 +200,7 @@ describe('the membership of a node', () => {
   function linkUp(peer: number, clusterId: string): void {
     health.linkUp(peer);
     removal.linkUp(peer);
-    neighbours.linkUp(peer, { clusterId, newestSpoken: 5 });
+    neighbors.linkUp(peer, { clusterId, newestSpoken: 5 });
     membership.linkUp(peer);
   }
 
@@ -346,7 +345,7 @@ describe('the membership of a node', () => {
       expect(
         membership.admit({ kind: 'vote', from: 1, to: SELF, term: 9, transfer: false, lastIndex: 1, lastTerm: 1 }),
       ).toBe(false);
-      neighbours.linkLost(1);
+      neighbors.linkLost(1);
       expect(membership.admit(fromLeader('heartbeat'))).toBe(false);
       expect(persisted).toEqual([]);
     });
@@ -433,7 +432,7 @@ describe('the membership of a node', () => {
       begin('uninitialized', { initialMembers: LIST });
       listen();
       linkAll(3);
-      neighbours.linkLost(3);
+      neighbors.linkLost(3);
       linkAll(4);
       expect(persisted).toEqual([]);
     });
@@ -677,7 +676,7 @@ describe('the membership of a node', () => {
     expect(health.problem).toBe('');
     membership.receive(3, news('recovering', [1, SELF, 3]));
     expect(health.problem).toContain('nodes 1 and 3 lost data');
-    neighbours.linkLost(1);
+    neighbors.linkLost(1);
     expect(health.problem).toBe('');
     membership.receive(1, news('recovering', [1, SELF, 3]));
     membership.receive(3, news('normal', [1, SELF, 3]));

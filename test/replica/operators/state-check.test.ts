@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
 import { configurationOf } from '../../../src/raft/state/configuration.ts';
-import { compareDigests } from '../../../src/replica/operators/digests.ts';
 import { NotLeaderError } from '../../../src/replica/operators/leader-requests.ts';
+import { compareDigests } from '../../../src/replica/operators/state-check.ts';
 import { decodeMessage, encodeMessage } from '../../../src/replica/peers/wire.ts';
 import type { CheckOutcome } from '../../../src/replica/replica.ts';
 import { flipBitOfValue } from '../../support/corrupted-item.ts';

@@ -1,7 +1,7 @@
 import { beforeEach, expect, it } from 'vitest';
 import { readBatchHeader } from '../../../src/kv/operations/batch.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
-import { OwnBatch } from '../../../src/replica/writes/own-batch.ts';
+import { OwnBatch } from '../../../src/replica/writes/proposer.ts';
 import { batchOf } from '../support.ts';
 
 let batch: OwnBatch;

@@ -367,7 +367,7 @@ rights.lifecycle = 'normal';`,
   {
     name: 'bootstrapped-before-durable',
     fault: 'belongs to a cluster before its directory remembers that',
-    file: 'replica/membership/meta-writer.ts',
+    file: 'replica/membership/membership.ts',
     within: '#persist',
     find: 'await this.parts.meta.persist(change);',
     replace: 'await Promise.race([this.parts.meta.persist(change), ...(change.clusterId ? [null] : [])]);',

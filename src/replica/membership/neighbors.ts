@@ -4,7 +4,7 @@ import { Component, type PeerHello } from '../component.ts';
 import type { LifecycleMessage } from '../peers/messages.ts';
 
 /** The linked nodes, and what each has said of its data directory. */
-export class Neighbours extends Component {
+export class Neighbors extends Component {
   /** By linked node: the cluster id of the directory at the other end. */
   readonly links = new Map<NodeId, ClusterId>();
   /** The last lifecycle message of each linked node. */
