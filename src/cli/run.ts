@@ -1,6 +1,7 @@
 import { CommanderError, Help, type Option } from 'commander';
 import { describeVersion } from '../base/package.ts';
 import { refuseWindows } from '../base/platform.ts';
+import { equivalentOf } from './help/suggestions.ts';
 import { Command } from './terminal/command.ts';
 import { describeError, EXIT_OK, EXIT_USAGE, exitCodeOf, printError } from './terminal/output.ts';
 
@@ -40,6 +41,10 @@ export function runs<Args extends unknown[]>(load: () => Promise<(...args: Args)
 export async function runCommandLine(program: Command, args: readonly string[]): Promise<number | null> {
   try {
     refuseWindows(process.platform);
+    const [name = ''] = args;
+    const equivalent = equivalentOf(name);
+    if (equivalent !== undefined)
+      program.error(`error: unknown command '${name}'\n(Did you mean \`raftkv ${equivalent}\`?)`);
     await program.parseAsync(args, { from: 'user' });
     return null;
   } catch (error) {

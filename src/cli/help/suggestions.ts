@@ -1,0 +1,40 @@
+/** Commands that users of other stores try first, and their equivalents here. */
+
+const ITEM_COMMANDS = [
+  'get',
+  'set',
+  'add',
+  'cas',
+  'delete',
+  'incr',
+  'decr',
+  'touch',
+  'keys',
+  'list',
+  'follow',
+  'watch',
+];
+
+const EQUIVALENTS: readonly (readonly [guesses: readonly string[], command: string])[] = [
+  ...ITEM_COMMANDS.map((name) => [[name], `cli ${name}`] as const),
+  [['put'], 'cli set'],
+  [['del', 'rm'], 'cli delete'],
+  [['ls', 'scan'], 'cli keys'],
+  [['shell', 'repl', 'begin', 'txn'], 'cli'],
+  [['backup', 'save', 'dump', 'export'], 'snapshot save'],
+  [['restore', 'import', 'load'], 'snapshot restore'],
+  [['inspect', 'verify'], 'snapshot inspect'],
+  [['start', 'run', 'serve', 'server', 'up'], 'spawn'],
+  [['health', 'info', 'ping'], 'status'],
+  [['members', 'nodes'], 'member list'],
+  [['join'], 'member add'],
+  [['migrate'], 'copy'],
+  [['benchmark'], 'bench'],
+  [['version'], '--version'],
+  [['help'], '--help'],
+];
+
+/** The arguments that do what `raftkv <guess>` was probably meant to do. */
+export function equivalentOf(guess: string): string | undefined {
+  return EQUIVALENTS.find(([guesses]) => guesses.includes(guess))?.[1];
+}
