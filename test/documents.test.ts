@@ -155,6 +155,24 @@ describe('documents', () => {
   });
 });
 
+/** The name is not published, so these commands would fail or fetch somebody else's package. */
+const INSTALLS_BY_NAME =
+  /\b(?:npm|pnpm|yarn|bun|deno)(?: +-\S+| +global)* +(?:i|install|add|update|exec|dlx|x)(?: +[\w@:=-]+)*? +(?:npm:)?raftkv(?:@\S+)?(?![\w/-]|\.\w)|\bbunx +raftkv|\bnpx +(?:-y|--yes) +raftkv|\bnpx +raftkv@/;
+
+describe('the unpublished package name', () => {
+  const paths = [...documents, ...['deploy', 'examples', 'bin', 'src'].flatMap(filesUnder)];
+
+  it('is never installed by a document, a deployment file or a message', () => {
+    expect(paths.filter((path) => INSTALLS_BY_NAME.test(readText(path)))).toEqual([]);
+  });
+
+  it('is searched for in the commands of package managers', () => {
+    const byName = ['sudo npm install --global raftkv', '`npm i express raftkv`', 'yarn add raftkv@1', 'npx -y raftkv'];
+    const others = ['npm install ./raftkv-0.3.0.tgz', 'npm install raftkv-0.3.0.tgz', 'npm i a && raftkv spawn'];
+    expect([...byName, ...others].filter((line) => INSTALLS_BY_NAME.test(line))).toEqual(byName);
+  });
+});
+
 /** Words of a diary. A page says what is, and git what was. */
 const DIARY = /\b\d{4}-\d\d-\d\d\b|\b(?:superseded|until now|up to now|as of today|when this was|recently|formerly)\b/i;
 
