@@ -142,13 +142,13 @@ async function lockIfWritable(directory: string): Promise<DataDirLock | null> {
  */
 const NO_DATA = [LOCK_FOLDER, 'lost+found'];
 
-/** @throws RaftkvError BACKUP_INVALID if it contains any data */
+/** @throws RaftkvError DATA_DIR_NOT_EMPTY if it contains any data */
 export function refuseNonEmpty(directory: string): void {
   if (!existsSync(directory)) return;
   const names = readdirSync(directory).filter((name) => !NO_DATA.includes(name) && name !== UNFINISHED);
   if (names.length === 0) return;
   throw new RaftkvError(
-    'BACKUP_INVALID',
+    'DATA_DIR_NOT_EMPTY',
     `${directory} is not empty: it contains ${names.slice(0, 3).join(', ')}${names.length > 3 ? ', …' : ''}; nothing was written`,
     'Restore into a new cluster, or move the old data away first. Nothing is overwritten.',
   );

@@ -160,6 +160,25 @@ export function isBody<Body extends object>(value: unknown, ...fields: (keyof Bo
   return typeof value === 'object' && value !== null && fields.every((field) => field in value);
 }
 
+/** Describes the sender of a response if it belongs to another cluster; otherwise null. */
+export function otherCluster(body: unknown, cluster: string): string | null {
+  if (!isBody<MembersBody>(body, 'cluster', 'nodeId') || body.cluster === cluster) return null;
+  return `the server is node ${body.nodeId} of cluster ${body.cluster}`;
+}
+
+/**
+ * As `otherCluster`, for use before a request that changes something or transfers data: the response to that request
+ * would name the cluster too late. Rejects as `askAdmin`.
+ */
+export async function askOtherCluster(
+  access: OperatorAccess,
+  node: AdminAddress,
+  msMax: number,
+): Promise<string | null> {
+  const { body } = await askAdmin(access, node, { path: '/status', msMax });
+  return otherCluster(body, access.cluster);
+}
+
 export const isFailureBody = (value: unknown): value is FailureBody => isBody<FailureBody>(value, 'error');
 
 /** Why a node could not be asked, for a person. */
@@ -323,16 +342,20 @@ export function tookPlace({ members }: Pick<MembersBody, 'members'>, change: Mem
 }
 
 async function ask(access: OperatorAccess, node: AdminAddress, question: Question): Promise<Attempt> {
+  let msMax = VIEW_MS_MAX;
   let answer: Awaited<ReturnType<typeof askAdmin>>;
   try {
+    const other = question.post === undefined ? null : await askOtherCluster(access, node, msMax);
+    if (other !== null) return { kind: 'down', why: other };
+    msMax = question.msMax;
     answer = await askAdmin(access, node, question);
   } catch (error) {
     const isDown = error instanceof Error && 'code' in error && error.code === 'ECONNREFUSED';
-    return { kind: isDown ? 'down' : 'away', why: explainFailure(error, question.msMax) };
+    return { kind: isDown ? 'down' : 'away', why: explainFailure(error, msMax) };
   }
   const { status, body } = answer;
-  if (isBody<MembersBody>(body, 'cluster', 'nodeId') && body.cluster !== access.cluster)
-    return { kind: 'down', why: `the server is node ${body.nodeId} of cluster ${body.cluster}` };
+  const other = otherCluster(body, access.cluster);
+  if (other !== null) return { kind: 'down', why: other };
   if (status === 200) return { kind: 'answered', body };
   if (isBody<NotLeaderBody>(body, 'error', 'leader') && body.leader !== null)
     return { kind: 'notLeader', why: body.error, leader: body.leader };

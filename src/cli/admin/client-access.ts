@@ -1,23 +1,21 @@
-import type { ConnectionOptions } from 'node:tls';
 import { hostAndPort } from '../../base/addresses.ts';
 import type { ClientOptions } from '../../client/api.ts';
-import type { NodeAddress } from '../../client/nodes/connection.ts';
 import type { Config } from '../../config/schema.ts';
+import type { ServerAccess } from '../copy/text-server.ts';
 import { identityCheck, readOwnLogin } from './admin-client.ts';
-
-/** How a client port is reached. */
-export interface ServerAccess {
-  readonly address: NodeAddress;
-  readonly tls: ConnectionOptions | null;
-  /** `user password`, or null if the server requires no login. */
-  readonly login: string | null;
-}
+import { createVerifiers } from './cluster-check.ts';
 
 /** As `clientAccess`, for commands that speak the protocol themselves. */
 export async function accessNodes(config: Config, nodes = config.nodes): Promise<ServerAccess[]> {
   const { user, password, tls = null } = await clientAccess(config);
   const login = user === undefined ? null : `${user} ${password}`;
-  return nodes.map(({ host, clientPort: port }) => ({ address: { host, port }, tls, login }));
+  const verifierOf = createVerifiers(config);
+  return nodes.map((node) => ({
+    address: { host: node.host, port: node.clientPort },
+    tls,
+    login,
+    verify: verifierOf(node),
+  }));
 }
 
 /**

@@ -5,6 +5,7 @@ import { bytesText } from '../../page/model/text.ts';
 import { terminalLine } from '../terminal/progress-line.ts';
 import {
   type AdminAddress,
+  askOtherCluster,
   explainFailure,
   failureAt,
   isFailureBody,
@@ -40,6 +41,8 @@ async function requestDownload(
     });
   }, LIVE_CHECK_MS);
   try {
+    const other = await askOtherCluster(access, node, SILENT_MS_MAX);
+    if (other !== null) throw new Error(other);
     const response = await requestAdmin(access, node, { path, signal: silence.signal });
     if (response.statusCode === 200) return piecesOf(response, silence);
     const refusal = await refusalOf(response);

@@ -10,6 +10,7 @@ import {
   isBody,
   isFailureBody,
   type OperatorAccess,
+  otherCluster,
   readJson,
   requestAdmin,
 } from './admin-client.ts';
@@ -54,6 +55,8 @@ export async function* followFeed(
       const response = await requestAdmin(access, node, { path: '/events', signal: ends });
       await checkAnswer(response, node);
       for await (const view of readViews(response)) {
+        const other = otherCluster({ cluster: view.cluster, nodeId: view.seenBy }, access.cluster);
+        if (other !== null) throw new Error(other);
         silence.heard();
         failures = 0;
         yield { kind: 'view', view };
@@ -95,7 +98,7 @@ async function* readViews(response: IncomingMessage): AsyncGenerator<ClusterView
       if (data === undefined) continue;
       const view: unknown = JSON.parse(data);
       if (!isBody<ClusterView>(view, 'seenBy', 'nodes')) throw new Error('the server is not a raftkv node');
-      // A node of 06fd9c8 says nothing of upgrades.
+      // Version 0.1.0 says nothing of upgrades.
       yield { ...view, upgrade: view.upgrade ?? '' };
     }
   }

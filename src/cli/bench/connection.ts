@@ -1,6 +1,7 @@
 import { connect as connectTcp, type Socket, type TcpNetConnectOpts } from 'node:net';
 import { connect as connectTls } from 'node:tls';
-import type { ServerAccess } from '../admin/client-access.ts';
+import { holdUntilVerified } from '../admin/cluster-check.ts';
+import { LOGIN_REQUIRED, loginRequest, type ServerAccess } from '../copy/text-server.ts';
 import { createReplyScanner, type Outcome } from './reply-scanner.ts';
 
 /** What a connection reports: at most once `onReady`, then replies, at last once `onClosed`. */
@@ -35,7 +36,9 @@ const input = Buffer.allocUnsafe(256 * 1024);
  * Opens a connection for many small requests. The client library's connection does more for each of them than a load
  * generator may cost, such as copying the values.
  */
-export function openLoadConnection({ address, tls, login }: ServerAccess, events: ConnectionEvents): LoadConnection {
+export function openLoadConnection(access: ServerAccess, events: ConnectionEvents): LoadConnection {
+  const { address, tls, login } = access;
+  let hasSentLogin = false;
   let isReady = false;
   let isRefused = false;
   let why = 'the server closed the connection';
@@ -44,8 +47,14 @@ export function openLoadConnection({ address, tls, login }: ServerAccess, events
       events.onReply(outcome, line);
       return;
     }
-    // An error of `version` is an answer, too: a server without this command may have the others.
-    isReady = login === null || outcome === 'done';
+    const needsLogin = line.startsWith(LOGIN_REQUIRED);
+    if (needsLogin && login !== null && !hasSentLogin) {
+      hasSentLogin = true;
+      socket.write(loginRequest(login), 'latin1');
+      return;
+    }
+    // Any other error of `version` is an answer, too: a server without this command may have the others.
+    isReady = hasSentLogin ? outcome === 'done' : !needsLogin;
     if (isReady) return;
     isRefused = true;
     why = line;
@@ -67,6 +76,7 @@ export function openLoadConnection({ address, tls, login }: ServerAccess, events
   };
   const options: TcpNetConnectOpts = { ...address, noDelay: true, onread: { buffer: input, callback: read } };
   const socket: Socket = tls === null ? connectTcp(options) : connectTls({ ...tls, ...options });
+  holdUntilVerified(socket, access);
   socket.on('error', (error) => {
     why = error.message;
   });
@@ -77,7 +87,7 @@ export function openLoadConnection({ address, tls, login }: ServerAccess, events
     socket.destroy();
   });
   // A server with too many connections accepts one and closes it. Its answer shows that this one is served.
-  socket.write(login === null ? 'version\r\n' : `set login 0 0 ${Buffer.byteLength(login)}\r\n${login}\r\n`);
+  socket.write('version\r\n');
   return {
     send: (text) => socket.write(text, 'latin1'),
     destroy: () => socket.destroy(),

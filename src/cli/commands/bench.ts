@@ -1,10 +1,12 @@
 import { parseAddress } from '../../client/arguments.ts';
-import { accessNodes, type ServerAccess } from '../admin/client-access.ts';
+import { accessNodes } from '../admin/client-access.ts';
+import { refuseWrongCluster } from '../admin/cluster-check.ts';
 import { usedConfig } from '../admin/used-config.ts';
 import { createGenerator, placeOf } from '../bench/generator.ts';
 import { describeProgress, describeResult, summarize } from '../bench/report.ts';
 import { runBenchmark } from '../bench/run.ts';
 import { createWorkload, type Share } from '../bench/workload.ts';
+import type { ServerAccess } from '../copy/text-server.ts';
 import { nodesToAsk } from '../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, print } from '../terminal/output.ts';
 import { terminalLine } from '../terminal/progress-line.ts';
@@ -73,7 +75,9 @@ export async function benchCommand(options: BenchOptions): Promise<number> {
 async function serversOf({ config: file, node, server }: BenchOptions): Promise<ServerAccess[]> {
   if (server !== undefined) return server.map((each) => ({ address: parseAddress(each), tls: null, login: null }));
   const config = usedConfig(file);
-  return accessNodes(config, nodesToAsk(config, node));
+  const nodes = await accessNodes(config, nodesToAsk(config, node));
+  await refuseWrongCluster(nodes);
+  return nodes;
 }
 
 function describeSetup(servers: readonly ServerAccess[], seconds: number, options: BenchOptions): string {

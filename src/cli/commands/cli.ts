@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { connect } from '../../client/main.ts';
 import { accessNodes, clientAccess } from '../admin/client-access.ts';
+import { refuseWrongCluster } from '../admin/cluster-check.ts';
 import { usedConfig } from '../admin/used-config.ts';
 import { listKeys } from '../shell/keys.ts';
 import { runLines, runShell } from '../shell/shell.ts';
@@ -25,6 +26,7 @@ export interface CliOptions {
   readonly config: string;
   readonly json: boolean;
   readonly ttl?: number;
+  readonly keepTtl?: boolean;
   readonly file?: string;
 }
 
@@ -40,19 +42,25 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
     return EXIT_OK;
   }
   const config = usedConfig(options.config);
+  const nodes = await accessNodes(config);
+  await refuseWrongCluster(nodes);
   const client = connect({ ...(await clientAccess(config)), timeoutMs: TIMEOUT_MS });
-  const keys = async (prefix: string, countMax?: number) => listKeys(await accessNodes(config), prefix, countMax);
+  const keys = (prefix: string, countMax?: number) => listKeys(nodes, prefix, countMax);
   const typed = new TypedTransaction(client);
   const runWith = (valueEnd: string) => (request: StoreRequest, signal: AbortSignal) =>
     runAndPrint({ client, keys, typed, signal }, request, options.json, valueEnd);
+  const onFailure = async (line: string) => {
+    if (await typed.lineFailed(line))
+      printError('the transaction is aborted: commands are skipped until `commit` or `abort`');
+  };
   const run = async () => {
     if (words.length > 0) return runWith('')(withValue(words, options), new AbortController().signal);
-    const context = { cluster: config.cluster, keys, run: runWith('\n') };
+    const context = { cluster: config.cluster, keys, onFailure, run: runWith('\n') };
     return process.stdin.isTTY ? runShell(context) : runLines(process.stdin, context);
   };
   try {
     const exitCode = await run();
-    if (typed.items === null) return exitCode;
+    if (typed.items === null && !typed.hasFailed) return exitCode;
     await typed.abort();
     printError('nothing was changed, because the transaction ended without `commit`');
     return EXIT_FAILURE;
@@ -62,11 +70,11 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
 }
 
 /** `-` in place of a value, or as `--file`, is the standard input. */
-function withValue(words: readonly string[], { ttl, file }: CliOptions): StoreRequest {
+function withValue(words: readonly string[], { ttl, keepTtl, file }: CliOptions): StoreRequest {
   const isFromInput = file === undefined && words.at(-1) === '-' && takesValue(words);
-  if (file === undefined && !isFromInput) return { words, ttlSeconds: ttl };
+  if (file === undefined && !isFromInput) return { words, ttlSeconds: ttl, keepTtl };
   const fileValue = readFileSync(file === undefined || file === '-' ? STANDARD_INPUT : file);
-  return { words: isFromInput ? words.slice(0, -1) : words, ttlSeconds: ttl, fileValue };
+  return { words: isFromInput ? words.slice(0, -1) : words, ttlSeconds: ttl, keepTtl, fileValue };
 }
 
 /** `valueEnd` follows a value that does not go to a terminal. */

@@ -1,14 +1,16 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { bytesText } from '../../page/model/text.ts';
-import { accessNodes, type ServerAccess } from '../admin/client-access.ts';
+import { accessNodes } from '../admin/client-access.ts';
+import { refuseWrongCluster } from '../admin/cluster-check.ts';
 import { usedConfig } from '../admin/used-config.ts';
 import { accessSource, connectNodes, readLimits, type SourceOptions } from '../copy/access.ts';
 import { openItemReader } from '../copy/item-reader.ts';
 import { LineFile } from '../copy/line-file.ts';
 import { type CopyWork, listItems } from '../copy/listing.ts';
 import { describeProgress, describeRun, isComplete, jsonOf, type Run } from '../copy/report.ts';
-import { copyItems, newCounts } from '../copy/run.ts';
+import { copyItems, type Logins, newCounts } from '../copy/run.ts';
 import { createTarget, type Target } from '../copy/target.ts';
+import type { ServerAccess } from '../copy/text-server.ts';
 import { EXIT_FAILURE, EXIT_OK, print, UsageError } from '../terminal/output.ts';
 import { createProgressLine } from '../terminal/progress-line.ts';
 
@@ -30,6 +32,7 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
   const config = usedConfig(options.config);
   const source = await accessSource(options, config);
   const nodes = await accessNodes(config);
+  await refuseWrongCluster(nodes);
   const sender = connectNodes(nodes);
   const file = new LineFile();
   const stop = new AbortController();
@@ -41,7 +44,8 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
     const { itemBytesMax, storeBytesMax } = await readLimits(nodes);
     if (!options.dryRun)
       await refuseOwnStore(source, target, `${options.from} belongs to cluster ${config.cluster} itself`);
-    const work = { source, file, itemBytesMax, signal: stop.signal };
+    const logins = [source, ...nodes].flatMap(({ login }) => login ?? []);
+    const work = { source, file, itemBytesMax, logins, signal: stop.signal };
     const run = await copy(work, target, storeBytesMax, options, config.cluster);
     return isComplete(run) ? EXIT_OK : EXIT_FAILURE;
   } finally {
@@ -52,7 +56,7 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
 }
 
 async function copy(
-  work: CopyWork,
+  work: CopyWork & Logins,
   target: Target,
   storeBytesMax: number,
   { from, dryRun: isDryRun, json }: CopyOptions,

@@ -31,7 +31,7 @@ export interface RecoverOptions {
   readonly yes: boolean;
 }
 
-/** @throws RaftkvError DATA_DIR_LOCKED, DATA_DIR_FOREIGN, BACKUP_INVALID if there is nothing to recover. */
+/** @throws RaftkvError DATA_DIR_LOCKED, DATA_DIR_FOREIGN, FILE_MISSING, BACKUP_INVALID if there is nothing to recover. */
 export async function recoverCommand(options: RecoverOptions): Promise<void> {
   const { config } = loadConfig({ file: options.config, environment: process.env, flags: options });
   const { id } = options;
@@ -44,7 +44,7 @@ export async function recoverCommand(options: RecoverOptions): Promise<void> {
   const directory = nodeDirectory(config, id);
   if (!existsSync(directory)) {
     throw new RaftkvError(
-      'BACKUP_INVALID',
+      'FILE_MISSING',
       `${directory} does not exist`,
       'Pass the data directory of the nodes with --data-dir.',
     );

@@ -64,7 +64,7 @@ const PART_NAME_BYTES = 8;
 /** A backup holds all data. */
 const BACKUP_MODE = 0o600;
 
-/** @throws RaftkvError BACKUP_INVALID, PEER_UNREACHABLE, SNAPSHOT_DAMAGED; UsageError */
+/** @throws RaftkvError FILE_EXISTS, OUTPUT_CLOSED, WRONG_CLUSTER, PEER_UNREACHABLE, SNAPSHOT_DAMAGED; UsageError */
 export async function snapshotSaveCommand(file: string, options: SnapshotSaveOptions): Promise<void> {
   const isStream = file === STANDARD_STREAM;
   if (isStream && process.stdout.isTTY)
@@ -77,7 +77,7 @@ export async function snapshotSaveCommand(file: string, options: SnapshotSaveOpt
   const nodes = options.stale ? await newestFirst(access, listed) : listed;
   if (!isStream && existsSync(file)) {
     const remedy = 'Name another file, or `-` for the standard output.';
-    throw new RaftkvError('BACKUP_INVALID', `${printable(file)} already exists; nothing was written`, remedy);
+    throw new RaftkvError('FILE_EXISTS', `${printable(file)} already exists; nothing was written`, remedy);
   }
   const source = { access, nodes, path: options.stale ? '/snapshot?stale' : '/snapshot' };
   if (isStream) await saveToOutput(source);
@@ -153,12 +153,12 @@ function writeOut(bytes: Buffer): Promise<void> {
 function outputError(error: NodeJS.ErrnoException): Error {
   if (error.code !== 'EPIPE') return explainFileError(error, 'the output') ?? error;
   const remedy = 'See what the program behind the pipe says. What it has received is no complete backup.';
-  return new RaftkvError('BACKUP_INVALID', 'the program that reads the backup has ended', remedy, error);
+  return new RaftkvError('OUTPUT_CLOSED', 'the program that reads the backup has ended', remedy, error);
 }
 
 function refuseOtherCluster({ clusterName }: SnapshotFileHead, node: NodeConfig, { cluster }: OperatorAccess): void {
   if (clusterName === cluster) return;
-  throw new RaftkvError('BACKUP_INVALID', `node ${node.id} sent a snapshot of cluster "${clusterName}"`);
+  throw new RaftkvError('WRONG_CLUSTER', `node ${node.id} sent a snapshot of cluster "${clusterName}"`);
 }
 
 /**
@@ -189,7 +189,7 @@ export interface SnapshotRestoreOptions {
   readonly id?: number;
 }
 
-/** @throws RaftkvError BACKUP_INVALID, SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED, DATA_DIR_LOCKED. */
+/** @throws RaftkvError BACKUP_INVALID, SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED, DATA_DIR_LOCKED, DATA_DIR_NOT_EMPTY. */
 export async function snapshotRestoreCommand(file: string, options: SnapshotRestoreOptions): Promise<void> {
   const { config } = loadConfig({ file: options.config, environment: process.env, flags: options });
   const { id } = listedNode(config, options.id ?? Math.min(...config.nodes.map((node) => node.id)));

@@ -6,9 +6,9 @@ import type { NodeAddress } from '../../client/nodes/connection.ts';
 import { createSender, type Sender } from '../../client/nodes/failover.ts';
 import type { Config } from '../../config/schema.ts';
 import { identityCheck, readLogin } from '../admin/admin-client.ts';
-import type { ServerAccess } from '../admin/client-access.ts';
+import { verifyingDial } from '../admin/cluster-check.ts';
 import { UsageError } from '../terminal/output.ts';
-import { connectServer, readStats } from './text-server.ts';
+import { connectServer, readStats, type ServerAccess } from './text-server.ts';
 
 /** How `raftkv copy` reaches the source and the target. */
 
@@ -69,6 +69,7 @@ export function connectNodes(nodes: readonly ServerAccess[]): Sender {
     clock: systemClock,
     random: systemRandom,
     hasSession: false,
+    dial: verifyingDial(nodes),
   });
 }
 

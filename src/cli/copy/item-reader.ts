@@ -1,7 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
-import type { ServerAccess } from '../admin/client-access.ts';
 import type { ListedItem } from './listing.ts';
-import { connectServer, readStats, type TextServer } from './text-server.ts';
+import { answerTo, connectServer, readStats, type ServerAccess, type TextServer } from './text-server.ts';
 
 /** A key as a request has it: the word, and the flag that says that it is encoded. */
 export interface KeyName {
@@ -75,8 +74,11 @@ function metaReader(server: TextServer, decodesKeys: boolean): ItemReader {
         const [, , flags = '', ttl = '', unique = '', ...marks] = line.split(' ');
         const ttlSeconds = ttl === 't-1' ? null : Number(ttl.slice(1));
         const isStale = marks.includes('X');
+        // `mg … N` creates an empty placeholder while a client computes the value. A copy would be an ordinary hit.
+        const isPlaceholder = value.length === 0 && marks.includes('Z') && !isStale;
         // With 0, it would be stored for ever.
-        if (ttlSeconds !== 0) found.push({ ...item, value, flags: Number(flags.slice(1)), ttlSeconds, isStale });
+        if (ttlSeconds !== 0 && !isPlaceholder)
+          found.push({ ...item, value, flags: Number(flags.slice(1)), ttlSeconds, isStale });
         if (marks.includes('W')) tasks.push(`md ${item.name.word}${item.name.flag} I C${unique.slice(1)}\r\n`);
         return next === items.length;
       });
@@ -110,16 +112,6 @@ function classicReader(server: TextServer, aheadSeconds: number): ItemReader {
     },
     close: () => server.close(),
   };
-}
-
-/** Returns the only line of the answer. */
-async function answerTo(server: TextServer, request: string): Promise<string> {
-  let answer = '';
-  await server.ask(`${request}\r\n`, (line) => {
-    answer = line;
-    return true;
-  });
-  return answer;
 }
 
 function encoded(key: string): string {

@@ -2,9 +2,8 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { RaftkvError } from '../../base/errors.ts';
 import { STORE_OVERHEAD_BYTES } from '../../kv/items/store.ts';
 import { ITEM_OVERHEAD_BYTES } from '../../memcached/request.ts';
-import type { ServerAccess } from '../admin/client-access.ts';
 import type { LineFile } from './line-file.ts';
-import { connectServer } from './text-server.ts';
+import { answerTo, connectServer, type ServerAccess } from './text-server.ts';
 
 /** What a listing tells of an item. */
 export interface ListedItem {
@@ -24,6 +23,7 @@ export const LISTED_EXTRA_BYTES_MAX = 24;
  * miss those that clients are using.
  */
 const SCOPES = ['hash', 'all'] as const;
+const HASH_VERSION_MIN = '1.6.9';
 /** The server is about to list its items for somebody else, to remove expired ones, or to enlarge its hash table. */
 const BUSY = /^(BUSY|ERROR locked)/;
 const BUSY_RETRY_MS = 1_000;
@@ -57,17 +57,18 @@ export interface CopyWork {
  */
 export async function listItems(work: CopyWork, onProgress: (what: string) => void): Promise<number> {
   const { file, signal } = work;
+  const scopes = await scopesOf(work.source);
   let scope = 0;
   let waitedMs = 0;
   while (!signal.aborted) {
     file.clear();
-    const { end, storeBytes } = await listOnce(work, SCOPES[scope] ?? 'all', onProgress);
+    const { end, storeBytes } = await listOnce(work, scopes[scope] ?? 'all', onProgress);
     if (end === 'END' || end.startsWith('NOTSTARTED')) return storeBytes;
     if (BUSY.test(end) && waitedMs < BUSY_MS_MAX) {
       onProgress(`waiting for the source, which answers "${end}"`);
       await pause(BUSY_RETRY_MS);
       waitedMs += BUSY_RETRY_MS;
-    } else if (scope + 1 < SCOPES.length) {
+    } else if (scope + 1 < scopes.length) {
       scope++;
     } else if (!signal.aborted) {
       const [, remedy = REMEDY] = REMEDIES.find(([pattern]) => pattern.test(end)) ?? [];
@@ -75,6 +76,17 @@ export async function listItems(work: CopyWork, onProgress: (what: string) => vo
     }
   }
   return 0;
+}
+
+/** memcached up to 1.6.8 must not be asked for `hash`: in rejecting it, it unlocks a mutex that it does not hold. */
+async function scopesOf(source: ServerAccess): Promise<readonly string[]> {
+  const server = await connectServer(source);
+  try {
+    const [, version = '0'] = /^VERSION (\d+\.\d+\.\d+)/.exec(await answerTo(server, 'version')) ?? [];
+    return version.localeCompare(HASH_VERSION_MIN, 'en', { numeric: true }) >= 0 ? SCOPES : ['all'];
+  } finally {
+    server.close();
+  }
 }
 
 /** `end` is the last line of the answer, which tells whether the listing is complete. */

@@ -17,8 +17,8 @@ export interface Run {
 
 /** The items of which it is known what became of them. */
 function settledItems(counts: Counts): number {
-  const { added, replaced, unchanged, kept, gone, tooLarge, unreadable } = counts;
-  return added + replaced + unchanged + kept + gone + tooLarge + unreadable;
+  const { added, replaced, unchanged, kept, gone, tooLarge, unreadable, passwords } = counts;
+  return added + replaced + unchanged + kept + gone + tooLarge + unreadable + passwords;
 }
 
 /** Whether the target has all that it should have now. */
@@ -44,9 +44,10 @@ export function describeRun(run: Run): string {
     [replaced, 'of them in place of an older copy'],
     [unchanged, 'already there'],
     [kept, 'kept as clients of the cluster have written them (--overwrite replaces them)'],
-    [gone, 'expired or removed at the source meanwhile'],
+    [gone, 'expired or removed at the source meanwhile, or placeholders without a value'],
     [tooLarge, 'too large for the cluster (limits.itemBytesMax)'],
     [unreadable, 'with keys that the text protocol cannot name'],
+    [counts.passwords, 'left out: the item `login` holds a password; delete it at the source and change the password'],
     [listed - settledItems(counts), 'not copied yet: run the command again'],
   ];
   const shown = rows.filter(([count]) => count > 0).map(([count, what]) => `${countText(count).padStart(11)}  ${what}`);

@@ -2,15 +2,23 @@ import { ITEM_OVERHEAD_BYTES } from '../../memcached/request.ts';
 import { type ItemReader, type NamedItem, openItemReader, type SourceItem } from './item-reader.ts';
 import { type CopyWork, LISTED_EXTRA_BYTES_MAX, parseListed } from './listing.ts';
 import type { Outcome, Target } from './target.ts';
+import { LOGIN_KEY } from './text-server.ts';
+
+export interface Logins {
+  /** Each `user password` that the command knows. Clients of versions 0.1.0 and 0.2.0 may have stored it as an item. */
+  readonly logins: readonly string[];
+}
 
 /** What became of the items of a listing. */
 export interface Counts extends Record<Outcome, number> {
-  /** They have expired, or were evicted or removed, since they were listed. */
+  /** They have expired, or were evicted or removed, since they were listed, or are placeholders without a value. */
   gone: number;
   /** The target does not accept items of this size. */
   tooLarge: number;
   /** No request of the text protocol can contain their keys. */
   unreadable: number;
+  /** Stored logins, which are not copied. */
+  passwords: number;
   /** Keys and values that were stored. */
   bytes: number;
   /** Some of the keys that are too large or unreadable, one character per byte. */
@@ -26,12 +34,12 @@ const LEFT_OUT_SHOWN = 10;
 
 export function newCounts(): Counts {
   const outcomes = { added: 0, replaced: 0, unchanged: 0, kept: 0 };
-  return { ...outcomes, gone: 0, tooLarge: 0, unreadable: 0, bytes: 0, leftOut: [] };
+  return { ...outcomes, gone: 0, tooLarge: 0, unreadable: 0, passwords: 0, bytes: 0, leftOut: [] };
 }
 
 /** Copies all listed items. @throws what reading or storing throws, when all else that was under way has ended */
 export async function copyItems(
-  { source, file, itemBytesMax, signal }: CopyWork,
+  { source, file, itemBytesMax, logins, signal }: CopyWork & Logins,
   target: Target,
   counts: Counts,
   onProgress: () => void,
@@ -40,6 +48,10 @@ export async function copyItems(
   let isOver = false;
   const storeItem = async (item: SourceItem) => {
     const { key, value } = item;
+    if (key === LOGIN_KEY && logins.includes(value.toString())) {
+      counts.passwords++;
+      return;
+    }
     if (key.length + value.length + ITEM_OVERHEAD_BYTES > itemBytesMax) {
       leaveOut(counts, 'tooLarge', key);
       return;

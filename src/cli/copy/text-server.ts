@@ -1,9 +1,22 @@
 import { connect as connectTcp, type Socket } from 'node:net';
-import { connect as connectTls } from 'node:tls';
+import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
+import type { NodeAddress } from '../../client/nodes/connection.ts';
 import { createLineReader } from '../../client/nodes/line-reader.ts';
-import type { ServerAccess } from '../admin/client-access.ts';
+
+/** How a client port is reached. */
+export interface ServerAccess {
+  readonly address: NodeAddress;
+  readonly tls: ConnectionOptions | null;
+  /** `user password`, for a server that requires a login. */
+  readonly login: string | null;
+  /**
+   * Checks that the server belongs to the cluster in the configuration. Absent for a server named on the command line.
+   * @throws RaftkvError WRONG_CLUSTER, and as `TextServer.ask`
+   */
+  readonly verify?: (server: TextServer) => Promise<void>;
+}
 
 /**
  * Gets each line of a reply, without its line break and with one character per byte, and the value that follows it.
@@ -30,23 +43,62 @@ const PROTOCOL_REMEDY =
   'It must be a memcached or a raftkv that speaks the text protocol, so none with SASL (-S). ' +
   'If it uses TLS, pass --from-tls, and the file of its authority.';
 
-/** Connects, and logs in if the server requires it. @throws RaftkvError as `ask` */
-export async function connectServer(access: ServerAccess): Promise<TextServer> {
+/**
+ * Connects, logs in if the server requires it, and verifies the server if it is a node of the configuration.
+ * @param signal closes the connection
+ * @throws RaftkvError WRONG_CLUSTER, and as `ask`
+ */
+export async function connectServer(access: ServerAccess, signal?: AbortSignal): Promise<TextServer> {
   const server = openServer(access);
-  const { login } = access;
-  if (login === null) return server;
+  signal?.addEventListener('abort', server.close);
+  try {
+    await logInIfRequired(server, access);
+    await access.verify?.(server);
+    return server;
+  } catch (error) {
+    server.close();
+    throw error;
+  }
+}
+
+/**
+ * A login has the form of a `set`, which a server without authentication would execute, storing the password as an
+ * item. So it is sent only after the server has rejected a harmless request with this response.
+ */
+export const LOGIN_REQUIRED = 'CLIENT_ERROR unauthenticated';
+export const LOGIN_KEY = 'login';
+
+/** One character per byte. */
+export function loginRequest(login: string): string {
   const token = Buffer.from(login).toString('latin1');
-  await server.ask(`set login 0 0 ${token.length}\r\n${token}\r\n`, (line) => {
+  return `set ${LOGIN_KEY} 0 0 ${token.length}\r\n${token}\r\n`;
+}
+
+async function logInIfRequired(server: TextServer, { address, login }: ServerAccess): Promise<void> {
+  if (!(await answerTo(server, 'version')).startsWith(LOGIN_REQUIRED)) return;
+  const place = hostAndPort(address.host, address.port);
+  if (login === null) throw refused(`${place} requires a login`);
+  await server.ask(loginRequest(login), (line) => {
     if (line === 'STORED') return true;
-    throw refused(`${hostAndPort(access.address.host, access.address.port)} refused the login: ${line}`);
+    throw refused(`${place} refused the login: ${line}`);
   });
-  return server;
+}
+
+/** Returns the only line of the response. @throws RaftkvError as `ask` */
+export async function answerTo(server: TextServer, request: string): Promise<string> {
+  let answer = '';
+  await server.ask(`${request}\r\n`, (line) => {
+    answer = line;
+    return true;
+  });
+  return answer;
 }
 
 /** Returns what a `stats` command tells, by name. @throws RaftkvError as `ask` */
 export async function readStats(server: TextServer, command: string): Promise<ReadonlyMap<string, string>> {
   const stats = new Map<string, string>();
   await server.ask(`${command}\r\n`, (line) => {
+    if (line.startsWith('SERVER_ERROR')) throw new RaftkvError('PEER_UNREACHABLE', `the server responded "${line}"`);
     const [, name, value] = /^STAT ([^ ]+) (.*)$/.exec(line) ?? [];
     if (name === undefined || value === undefined) return true;
     stats.set(name, value);
@@ -67,7 +119,6 @@ function openServer({ address, tls }: ServerAccess): TextServer {
   };
   const read = createLineReader('latin1', (line, value) => {
     if (asked === null) throw unexpected(`${place} sent a line that was not asked for: "${line}"`);
-    if (line.startsWith('CLIENT_ERROR unauthenticated')) throw refused(`${place} requires a login`);
     if (!asked.onLine(line, value)) return;
     const { resolve } = asked;
     asked = null;

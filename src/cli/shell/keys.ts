@@ -1,9 +1,8 @@
 import { isUtf8 } from 'node:buffer';
 import { RaftkvError } from '../../base/errors.ts';
 import { prefixWord } from '../../client/listing.ts';
-import type { ServerAccess } from '../admin/client-access.ts';
 import { decodedKey } from '../copy/listing.ts';
-import { connectServer, type TextServer } from '../copy/text-server.ts';
+import { connectServer, type ServerAccess, type TextServer } from '../copy/text-server.ts';
 import { quoted } from './words.ts';
 
 /**
@@ -39,7 +38,7 @@ async function listAt(node: ServerAccess, prefix: string, countMax: number): Pro
   }
 }
 
-/** Null if the server does not know `list`: a memcached, or a node that is still to be upgraded. */
+/** Null if the server does not know `list`: a node that is still to be upgraded. */
 async function listPages(server: TextServer, prefix: string, countMax: number): Promise<string[] | null> {
   const keys: string[] = [];
   for (let last = 'EN m', behind = ''; last === 'EN m' && keys.length <= countMax; ) {

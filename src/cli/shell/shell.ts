@@ -9,6 +9,8 @@ export interface ShellContext {
   readonly cluster: string;
   /** Returns the exit code. */
   run(request: StoreRequest, signal: AbortSignal): Promise<number>;
+  /** Called after the error of a line has been printed. */
+  onFailure?(line: string): Promise<void>;
   /** The keys that begin with this, as they can be typed: all, or some more than `countMax`. */
   keys(prefix: string, countMax?: number): Promise<string[]>;
 }
@@ -87,12 +89,13 @@ export async function runShell(
   return EXIT_OK;
 }
 
-async function runText(text: string, { run }: ShellContext, signal: AbortSignal): Promise<number> {
+async function runText(text: string, { run, onFailure }: ShellContext, signal: AbortSignal): Promise<number> {
   try {
     const request = parseRequest(text);
     return request.words.length === 0 ? EXIT_OK : await run(request, signal);
   } catch (error) {
     printError(describeError(error));
+    await onFailure?.(text);
     return EXIT_FAILURE;
   }
 }

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { didYouMean, shown } from '../../base/errors.ts';
-import type { Client, Item, WriteOptions } from '../../client/api.ts';
+import type { Client, Item, SetOptions, WriteOptions } from '../../client/api.ts';
 import { counted, UsageError } from '../terminal/output.ts';
 import type { ItemCalls, TypedTransaction } from './typed-transaction.ts';
 import { quoted, type StoreRequest } from './words.ts';
@@ -32,7 +32,7 @@ export interface StoreContext {
 }
 
 interface StoreCommand {
-  /** Says also how many arguments there may be, and whether `--ttl` and `--file` are possible. */
+  /** Says also how many arguments there may be, and which options are possible. */
   readonly usage: string;
   readonly summary: string;
   readonly example: string;
@@ -41,11 +41,11 @@ interface StoreCommand {
   run(
     context: StoreContext & { readonly items: ItemCalls },
     args: readonly (string | Buffer)[],
-    write: WriteOptions,
+    write: SetOptions,
   ): Promise<StoreResult>;
 }
 
-const TTL_USAGE = ' [--ttl <seconds>]';
+const OPTION_USAGE = / \[--.*/;
 const textOf = (arg: string | Buffer | undefined) => (arg ?? '').toString();
 
 const COMMANDS: Readonly<Record<string, StoreCommand>> = {
@@ -67,7 +67,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     },
   },
   set: {
-    usage: 'set <key> <value> [--ttl <seconds>]',
+    usage: 'set <key> <value> [--ttl <seconds> | --keep-ttl]',
     summary: 'store a value',
     example: 'set a "hello world" --ttl 60',
     isForItems: true,
@@ -85,7 +85,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       outcome(await items.add(textOf(key), value, write), 'stored', 'not stored: the key has a value'),
   },
   cas: {
-    usage: 'cas <key> <unique> <value> [--ttl <seconds>]',
+    usage: 'cas <key> <unique> <value> [--ttl <seconds> | --keep-ttl]',
     summary: 'store a value if the item has not changed since `get` showed its cas unique',
     example: 'cas a 1234 hello',
     run: async ({ client }, [key, unique, value = ''], write) =>
@@ -210,26 +210,35 @@ export const COMMAND_NAMES: readonly string[] = [...Object.keys(COMMANDS), 'help
 
 /** Runs one command. @throws UsageError, and RaftkvError as the client does */
 export async function runStoreCommand(request: StoreRequest, context: StoreContext): Promise<StoreResult> {
-  const { words, ttlSeconds, fileValue } = request;
+  const { words, ttlSeconds, keepTtl = false, fileValue } = request;
   const [name = '', ...rest] = words;
   if (name === 'help') return outcome(true, describeCommands(rest[0]), '');
   const command = findCommand(name);
   const args = fileValue === undefined ? rest : [...rest, fileValue];
-  const { min, max, takesTtl, takesFile } = limitsOf(command);
-  const hasWrongOption = (ttlSeconds !== undefined && !takesTtl) || (fileValue !== undefined && !takesFile);
+  const { min, max, takesTtl, takesKeepTtl, takesFile } = limitsOf(command);
+  const hasWrongOption =
+    (ttlSeconds !== undefined && !takesTtl) ||
+    (keepTtl && (!takesKeepTtl || ttlSeconds !== undefined)) ||
+    (fileValue !== undefined && !takesFile);
   if (args.length < min || args.length > max || hasWrongOption) throw new UsageError(`usage: ${command.usage}`);
   const { typed, client } = context;
+  if (typed.hasFailed && name !== 'commit' && name !== 'abort')
+    throw new UsageError(`${name} was skipped, because the transaction is aborted; end it with \`abort\``);
   if (typed.items !== null && !command.isForItems) throw new UsageError(`${name} is not possible before \`commit\``);
   const items = typed.items ?? client;
-  return command.run({ ...context, items }, args, ttlSeconds === undefined ? {} : { ttlSeconds });
+  return command.run({ ...context, items }, args, {
+    ...(ttlSeconds !== undefined && { ttlSeconds }),
+    ...(keepTtl && { keepTtl }),
+  });
 }
 
 function limitsOf({ usage }: StoreCommand) {
-  const [, ...words] = usage.replace(TTL_USAGE, '').split(' ');
+  const [, ...words] = usage.replace(OPTION_USAGE, '').split(' ');
   return {
     min: words.filter((word) => word.startsWith('<')).length,
     max: usage.endsWith('...') ? Number.POSITIVE_INFINITY : words.length,
-    takesTtl: usage.endsWith(TTL_USAGE),
+    takesTtl: usage.includes('--ttl'),
+    takesKeepTtl: usage.includes('--keep-ttl'),
     takesFile: words.includes('<value>'),
   };
 }

@@ -16,15 +16,28 @@ interface OpenTransaction {
 /** A transaction whose function is a person: what is typed between `begin` and `commit`. */
 export class TypedTransaction {
   readonly #client: Client;
-  #open: OpenTransaction | null = null;
+  /** `failed` lasts until `commit` or `abort`, so that the remaining lines do not run outside the transaction. */
+  #state: OpenTransaction | 'failed' | 'none' = 'none';
 
   constructor(client: Client) {
     this.#client = client;
   }
 
-  /** Null without a transaction. */
+  /** Null unless a transaction is open and has not failed. */
   get items(): ItemCalls | null {
-    return this.#open?.items ?? null;
+    return typeof this.#state === 'object' ? this.#state.items : null;
+  }
+
+  get hasFailed(): boolean {
+    return this.#state === 'failed';
+  }
+
+  /** Aborts the transaction that a failed line was part of, or was meant to begin. Returns whether there was one. */
+  async lineFailed(line: string): Promise<boolean> {
+    if (this.items !== null) await this.abort();
+    else if (this.hasFailed || !/^\s*begin\b/.test(line)) return false;
+    this.#state = 'failed';
+    return true;
   }
 
   /** @throws RaftkvError as `Client.transact` */
@@ -48,27 +61,29 @@ export class TypedTransaction {
     };
     const outcome = this.#client.transact(work, { signal: stop.signal });
     const items = await Promise.race([begun, outcome.then(() => null)]);
-    if (items !== null) this.#open = { items, commit, stop, outcome };
+    if (items !== null) this.#state = { items, commit, stop, outcome };
   }
 
   /** Returns false if something that was read has changed. @throws UsageError; RaftkvError as `Client.transact` */
   commit(): Promise<boolean> {
-    const { commit, outcome } = this.#end();
-    commit();
-    return outcome;
+    const open = this.#end();
+    if (open === 'failed') throw new UsageError('nothing was changed, because a line of the transaction failed');
+    open.commit();
+    return open.outcome;
   }
 
   /** @throws UsageError */
   async abort(): Promise<void> {
-    const { stop, outcome } = this.#end();
-    stop.abort();
-    await outcome.catch(() => {});
+    const open = this.#end();
+    if (open === 'failed') return;
+    open.stop.abort();
+    await open.outcome.catch(() => {});
   }
 
-  #end(): OpenTransaction {
-    const open = this.#open;
-    if (open === null) throw new UsageError('there is no transaction; `begin` begins one');
-    this.#open = null;
+  #end(): OpenTransaction | 'failed' {
+    const open = this.#state;
+    if (open === 'none') throw new UsageError('there is no transaction; `begin` begins one');
+    this.#state = 'none';
     return open;
   }
 }

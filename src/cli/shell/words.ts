@@ -9,6 +9,8 @@ export interface StoreRequest {
   readonly words: readonly string[];
   /** `--ttl`. */
   readonly ttlSeconds?: number | undefined;
+  /** `--keep-ttl`. */
+  readonly keepTtl?: boolean | undefined;
   /** `--file`: the content of the file takes the place of the value. */
   readonly fileValue?: Buffer | undefined;
 }
@@ -81,12 +83,12 @@ export function parseRequest(text: string): StoreRequest {
   const words = readWords(text);
   if (words === null) throw new UsageError('a quote is not closed');
   try {
-    const options = { ttl: { type: 'string' }, file: { type: 'string' } } as const;
+    const options = { ttl: { type: 'string' }, file: { type: 'string' }, 'keep-ttl': { type: 'boolean' } } as const;
     const { values, positionals } = parseArgs({ args: words, options, allowPositionals: true });
     const ttlSeconds = values.ttl === undefined ? undefined : parseId(values.ttl);
     // No `-` as on the command line: the commands themselves come from there.
     const fileValue = values.file === undefined ? undefined : readFileSync(values.file);
-    return { words: positionals, ttlSeconds, fileValue };
+    return { words: positionals, ttlSeconds, keepTtl: values['keep-ttl'], fileValue };
   } catch (error) {
     if (error instanceof InvalidArgumentError) throw new UsageError(`--ttl: ${error.message}`);
     if (error instanceof TypeError) throw new UsageError(error.message);

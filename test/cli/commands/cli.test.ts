@@ -1,33 +1,35 @@
-import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { Readable } from 'node:stream';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { cliCommand } from '../../../src/cli/commands/cli.ts';
 import { serveStore } from '../../support/client-port.ts';
+import { closedPort } from '../../support/closed-port.ts';
 import { runCommandInProcess } from '../../support/command-in-process.ts';
+import { serveScript } from '../copy/scripted-server.ts';
+import { createFakeAdmin } from './fake-admin.ts';
 
 /** The file of a cluster whose only node serves clients at this port. */
-function writeConfig(clientPort: number): string {
+async function writeConfig(clientPort: number): Promise<string> {
+  const admin = await createFakeAdmin(() => ({ status: 200, body: { cluster: 'demo', nodeId: 1, replica: null } }));
+  onTestFinished(admin.close);
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-cli-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const config = join(folder, 'cluster.json');
-  const node = { id: 1, host: '127.0.0.1', clientPort, peerPort: 1, adminPort: 2 };
+  const node = { id: 1, host: '127.0.0.1', clientPort, peerPort: closedPort(), adminPort: admin.port };
   writeFileSync(config, JSON.stringify({ cluster: 'demo', nodes: [node] }));
   return config;
 }
 
 describe('raftkv cli', () => {
   it('says which command tells why nothing was done', async () => {
-    const server = createServer((socket) => {
-      socket.on('data', (chunk) => {
-        socket.write(String(chunk).startsWith('mn') ? 'MN\r\n' : 'SERVER_ERROR disk full: nothing was changed\r\n');
-      });
-    }).listen(0, '127.0.0.1');
-    await once(server, 'listening');
-    onTestFinished(() => void server.close());
-    const config = writeConfig((server.address() as AddressInfo).port);
+    const port = await serveScript((line) => {
+      if (line.startsWith('stats')) return 'STAT node_id 1\r\nEND\r\n';
+      if (line === 'x') return '';
+      return line.startsWith('mn') ? 'MN\r\n' : 'SERVER_ERROR disk full: nothing was changed\r\n';
+    });
+    const config = await writeConfig(port);
     await expect(cliCommand(['set', 'a', 'x'], { config, json: false })).rejects.toMatchObject({
       code: 'NOT_DONE',
       remedy: '`raftkv status` shows what is wrong.',
@@ -35,8 +37,51 @@ describe('raftkv cli', () => {
   });
 
   it('fails if a transaction ends without its `commit`', async () => {
-    const config = writeConfig((await serveStore()).port);
+    const config = await writeConfig((await serveStore()).port);
     const { code, stderr } = await runCommandInProcess(['cli', '--config', config, 'begin']);
     expect([code, stderr]).toEqual([1, 'nothing was changed, because the transaction ended without `commit`\n']);
+  });
+});
+
+describe('a transaction of raftkv cli', () => {
+  /** Runs the lines as the standard input, and returns the keys that the store has afterwards. */
+  async function run(...lines: string[]) {
+    const { port, replica } = await serveStore();
+    const input = Readable.from([Buffer.from(lines.join('\n'))]);
+    vi.spyOn(process, 'stdin', 'get').mockReturnValue(input as typeof process.stdin);
+    const result = await runCommandInProcess(['cli', '--config', await writeConfig(port)]);
+    return { ...result, keys: [...replica.view.entries()].map(([key]) => key).sort() };
+  }
+
+  it.each([
+    'set b Spring sale',
+    'sett b 1',
+    'set b 1 --ttl soon',
+    'set b 1 --unknown',
+    'set b --file /nonexistent/file',
+    'set "a key" 1',
+    'get "a key"',
+    'incr a',
+    'touch a',
+    'begin',
+    'commit now',
+  ])('is aborted by the failed line `%s`, and skips the lines up to `commit`', async (line) => {
+    const { code, stdout, stderr, keys } = await run('begin', 'set a x', line, 'set c 1', 'commit', 'set after 1');
+    expect([code, keys]).toEqual([1, ['after']]);
+    expect(stdout).not.toContain('committed');
+    expect(stderr).toContain('nothing was changed, because a line of the transaction failed');
+  });
+
+  it('is aborted by a quote that is not closed', async () => {
+    expect(await run('begin', 'set a 1', 'set b "x', 'set c 1', 'commit')).toMatchObject({ code: 1, keys: [] });
+  });
+
+  it.each(['begin now', 'begin --unknown'])('skips its lines if `%s` fails', async (line) => {
+    expect(await run(line, 'set a 1', 'commit')).toMatchObject({ code: 1, keys: [] });
+  });
+
+  it('does not affect the next transaction, and survives a read that finds nothing', async () => {
+    const { keys } = await run('begin', 'oops', 'set a 1', 'abort', 'begin', 'get none', 'set b 1', 'commit');
+    expect(keys).toEqual(['b']);
   });
 });

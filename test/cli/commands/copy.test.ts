@@ -1,12 +1,14 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { createCredentials } from '../../../src/server/access/credentials.ts';
 import { newClient, type ServedStore, serveStore } from '../../support/client-port.ts';
+import { closedPort } from '../../support/closed-port.ts';
 import { runCommandInProcess } from '../../support/command-in-process.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { serveScript } from '../copy/scripted-server.ts';
+import { createFakeAdmin } from './fake-admin.ts';
 
 let folder: string;
 beforeAll(() => {
@@ -18,8 +20,10 @@ const HOST = '127.0.0.1';
 
 /** `raftkv copy --json`; the cluster is one node with this client port. */
 async function copy(from: number, target: ServedStore, ...flags: string[]) {
+  const admin = await createFakeAdmin(() => ({ status: 200, body: { cluster: 'shop', nodeId: 1, replica: null } }));
+  onTestFinished(admin.close);
   const config = join(folder, `${target.port}.json`);
-  const node = { id: 1, host: HOST, clientPort: target.port, peerPort: 1, adminPort: 2 };
+  const node = { id: 1, host: HOST, clientPort: target.port, peerPort: closedPort(), adminPort: admin.port };
   writeFileSync(config, JSON.stringify({ cluster: 'shop', nodes: [node] }));
   const args = ['copy', '--config', config, '--from', `${HOST}:${from}`, '--json', ...flags];
   const { code, stdout, stderr } = await runCommandInProcess(args);
@@ -77,6 +81,27 @@ describe('raftkv copy', () => {
     // The times left differ by the time that the test takes, which changes their last three digits at most.
     const timeless = (text: string) => text.replace(/ t(\d*)\d{3}/g, ' t$1…');
     expect(timeless(await talk(target, ...READS))).toBe(timeless(replies));
+  });
+
+  it('leaves out the placeholder of a value that a client is computing', async () => {
+    const [source, target] = [await serveStore(), await serveStore()];
+    await talk(source, 'mg pending N100 v', 'ms stale 0\r\n', 'md stale I', 'mg stale v');
+    expect((await copy(source.port, target)).result).toMatchObject({ added: 1, gone: 1, complete: true });
+    expect(await talk(target, 'mg pending v')).toBe('EN\r\n');
+  });
+
+  it('neither stores its password at a source without logins, nor copies it from there', async () => {
+    const [source, target] = [await serveStore(), await serveStore()];
+    const authFile = join(folder, 'source-login');
+    writeFileSync(authFile, 'ada:lovelace\n', { mode: 0o600 });
+    const run = async () => (await copy(source.port, target, '--from-auth-file', authFile)).result;
+    await run();
+    expect(await talk(source, 'mg login v')).toBe('EN\r\n');
+    await talk(source, 'set login 0 0 12\r\nada lovelace');
+    expect(await run()).toMatchObject({ added: 0, passwords: 1, complete: true });
+    expect(await talk(target, 'mg login v')).toBe('EN\r\n');
+    await talk(source, 'set login 0 0 4\r\npage');
+    expect(await run()).toMatchObject({ added: 1, passwords: 0 });
   });
 
   it('brings what has changed at the source, and keeps what clients of the target have written', async () => {

@@ -46,6 +46,17 @@ export async function createFakeAdmin(answer: (asked: string | object) => AdminA
   };
 }
 
+/** As `createFakeAdmin`, but answers the check of the cluster's name by itself, and does not count it. */
+export async function createFakeNode(answer: (asked: string | object) => AdminAnswer): Promise<FakeAdmin> {
+  let checks = 0;
+  const admin = await createFakeAdmin((asked) => {
+    if (asked !== '/status') return answer(asked);
+    checks++;
+    return { status: 200, body: { cluster: 'demo', nodeId: 1 } };
+  });
+  return { ...admin, asked: () => admin.asked() - checks };
+}
+
 export function memberView(id: number, changes: Partial<MemberView> = {}): MemberView {
   const address = { host: '127.0.0.1', clientPort: id, peerPort: 100 + id, adminPort: 200 + id };
   return {

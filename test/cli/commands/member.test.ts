@@ -15,7 +15,7 @@ import {
 import { UsageError } from '../../../src/cli/terminal/output.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import type { MembersBody } from '../../../src/server/admin/members.ts';
-import { type AdminAnswer, createFakeAdmin, type FakeAdmin, membersBody, memberView } from './fake-admin.ts';
+import { type AdminAnswer, createFakeNode, type FakeAdmin, membersBody, memberView } from './fake-admin.ts';
 
 let folder: string;
 let config: string;
@@ -54,7 +54,7 @@ function skipPauses(): void {
 
 /** A cluster file whose nodes 1, 2, … answer so; node 9 is listed and not there. */
 async function cluster(...answers: ((asked: string | object) => AdminAnswer)[]): Promise<FakeAdmin[]> {
-  admins = await Promise.all(answers.map(createFakeAdmin));
+  admins = await Promise.all(answers.map(createFakeNode));
   const nodes = admins.map(({ port }, i) => ({
     id: i + 1,
     host: '127.0.0.1',

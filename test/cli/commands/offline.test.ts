@@ -57,7 +57,7 @@ import { openWal } from '../../../src/storage/wal/wal.ts';
 import { closedPort } from '../../support/closed-port.ts';
 import { mountMemory, unmountAll, whyNoMounts } from '../../support/mounts.ts';
 import { commandOf } from '../../support/write-command.ts';
-import { createFakeAdmin, type FakeAdmin } from './fake-admin.ts';
+import { createFakeAdmin, createFakeNode, type FakeAdmin } from './fake-admin.ts';
 
 /** Tools on real files of small nodes, each of which a snapshot and a log behind it make up. */
 
@@ -508,19 +508,21 @@ describe('raftkv snapshot', () => {
     await makeBackup();
     mkdirSync(nodeFolder(3), { recursive: true });
     writeFileSync(join(nodeFolder(3), 'meta'), 'mine');
-    await expect(snapshotRestoreCommand(backupFile(), { config })).rejects.toMatchObject({ code: 'BACKUP_INVALID' });
+    await expect(snapshotRestoreCommand(backupFile(), { config })).rejects.toMatchObject({
+      code: 'DATA_DIR_NOT_EMPTY',
+    });
     expect(readdirSync(join(folder, 'data'))).toEqual(['node-3']);
   });
 
   it('save fetches a backup from the first node that gives one, and verifies it', async () => {
     const bytes = await makeBackup();
-    admin = await createFakeAdmin(() => ({ status: 200, body: bytes }));
+    admin = await createFakeNode(() => ({ status: 200, body: bytes }));
     const file = join(folder, 'saved.snapshot');
     writeConfig('demo', [2, 1], admin.port);
     await snapshotSaveCommand(file, { config, stale: false });
     expect(readFileSync(file).equals(bytes)).toBe(true);
     expect(output).toContain('Saved 2 items, up to entry 10, from node 1');
-    await expect(snapshotSaveCommand(file, { config, stale: false })).rejects.toMatchObject({ code: 'BACKUP_INVALID' });
+    await expect(snapshotSaveCommand(file, { config, stale: false })).rejects.toMatchObject({ code: 'FILE_EXISTS' });
   });
 
   it('save --stale asks the node that has applied most, and each command says what may be missing', async () => {
@@ -557,7 +559,7 @@ describe('raftkv snapshot', () => {
     const file = join(folder, 'saved.snapshot');
     writeFileSync(victim, 'mine');
     symlinkSync(victim, `${file}.part`);
-    admin = await createFakeAdmin(() => ({ status: 200, body }));
+    admin = await createFakeNode(() => ({ status: 200, body }));
     writeConfig('demo', [1], admin.port);
     await snapshotSaveCommand(file, { config, stale: false });
     expect(readFileSync(victim, 'utf8')).toBe('mine');
@@ -568,7 +570,8 @@ describe('raftkv snapshot', () => {
   it('save leaves nothing behind if Ctrl-C ends it', async () => {
     const bytes = await makeBackup();
     const kill = vi.spyOn(process, 'kill').mockReturnValue(true);
-    const server = createServer((_, response) => {
+    const server = createServer((request, response) => {
+      if (request.url === '/status') return void response.end('{}');
       response.writeHead(200, { 'content-length': bytes.length });
       response.write(bytes.subarray(0, 100));
     }).listen(0, '127.0.0.1');
@@ -588,7 +591,7 @@ describe('raftkv snapshot', () => {
 
   it('save names a folder that does not exist, and asks no other node', async () => {
     const body = await makeBackup();
-    admin = await createFakeAdmin(() => ({ status: 200, body }));
+    admin = await createFakeNode(() => ({ status: 200, body }));
     writeConfig('demo', [1, 2], admin.port);
     await expect(snapshotSaveCommand(join(folder, 'none', 'a'), { config, stale: false })).rejects.toMatchObject({
       code: 'FILE_MISSING',
@@ -599,7 +602,7 @@ describe('raftkv snapshot', () => {
   it('save keeps nothing of what does not verify, is truncated, or is of another cluster', async () => {
     const bytes = await makeBackup();
     let body = bytes.subarray(0, bytes.length - 10);
-    admin = await createFakeAdmin(() => ({ status: 200, body }));
+    admin = await createFakeNode(() => ({ status: 200, body }));
     writeConfig('demo', [1], admin.port);
     const file = join(folder, 'saved.snapshot');
     await expect(snapshotSaveCommand(file, { config, stale: false })).rejects.toMatchObject({
@@ -607,7 +610,7 @@ describe('raftkv snapshot', () => {
     });
     body = bytes;
     writeConfig('other', [1], admin.port);
-    await expect(snapshotSaveCommand(file, { config, stale: false })).rejects.toMatchObject({ code: 'BACKUP_INVALID' });
+    await expect(snapshotSaveCommand(file, { config, stale: false })).rejects.toThrow('node 1 of cluster demo');
     expect(readdirSync(folder).filter((name) => name.startsWith('saved'))).toEqual([]);
   });
 
@@ -669,7 +672,7 @@ describe('raftkv recover --force-new-cluster', () => {
     await expect(recoverCommand(options({ forceNewCluster: false }))).rejects.toThrow(UsageError);
     await expect(recoverCommand(options({ yes: false }))).rejects.toThrow(UsageError);
     await expect(recoverCommand(options({ id: 9 }))).rejects.toThrow(UsageError);
-    await expect(recoverCommand(options({ id: 2 }))).rejects.toMatchObject({ code: 'BACKUP_INVALID' });
+    await expect(recoverCommand(options({ id: 2 }))).rejects.toMatchObject({ code: 'FILE_MISSING' });
     const lock = await lockForTool(directory);
     await expect(recoverCommand(options())).rejects.toMatchObject({ code: 'DATA_DIR_LOCKED' });
     await lock.release();

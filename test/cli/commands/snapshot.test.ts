@@ -49,7 +49,9 @@ afterEach(() => {
 async function nodes(...answers: RequestListener[]): Promise<void> {
   const ports: number[] = [];
   for (const answer of answers) {
-    const server = createServer(answer).listen(0, '127.0.0.1');
+    const server = createServer((request, response) =>
+      request.url === '/status' ? response.end('{"cluster":"demo","nodeId":1}') : answer(request, response),
+    ).listen(0, '127.0.0.1');
     onTestFinished(() => void server.close());
     await once(server, 'listening');
     ports.push((server.address() as AddressInfo).port);

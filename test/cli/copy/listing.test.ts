@@ -6,11 +6,12 @@ import { type Script, serveScript } from './scripted-server.ts';
 const ITEM = 'key=a%2Fb%20%00 exp=1800498738 la=1797906738 cas=48 fetch=no cls=1 size=84 flags=5 \n';
 const OTHER = 'key=c exp=-1 la=1797906738 cas=48 fetch=no cls=1 size=2000000\n';
 
-async function list(script: Script) {
+async function list(script: Script, version = '1.6.9') {
   const file = new LineFile();
   onTestFinished(() => file.close());
   const asked: string[] = [];
   const port = await serveScript((line, socket) => {
+    if (line === 'version') return `VERSION ${version}\r\n`;
     asked.push(line.replace('lru_crawler metadump ', ''));
     return script(line, socket);
   });
@@ -50,6 +51,16 @@ describe('the listing of a server', () => {
       line.endsWith('hash') ? 'BADCLASS invalid class id\r\n' : `OK\r\n${ITEM}END\r\n`,
     );
     expect([asked, items.length]).toEqual([['hash', 'all'], 1]);
+  });
+
+  it.each([
+    ['1.5.22', 'all'],
+    ['1.6.8', 'all'],
+    ['unknown', 'all'],
+    ['1.6.10', 'hash'],
+    ['1.6.18 (Ubuntu)', 'hash'],
+  ])('is requested from version %s with the scope %s', async (version, scope) => {
+    expect((await list(() => 'END\r\n', version)).asked).toEqual([scope]);
   });
 
   it('is asked for again while the server is busy, also if that ends a listing', async () => {

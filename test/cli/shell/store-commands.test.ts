@@ -105,6 +105,7 @@ describe('the commands of raftkv cli', () => {
     const dump =
       'key=b%2F1 exp=-1 la=0 cas=1 fetch=no cls=1 size=60 \nkey=a exp=-1 la=0 cas=1 fetch=no cls=1 size=60 \n';
     const port = await serveScript((request) => {
+      if (request === 'version') return 'VERSION 1.6.45\r\n';
       asked.push(request);
       return request.startsWith('list') ? 'ERROR\r\n' : `OK\r\n${dump}END\r\n`;
     });
@@ -160,6 +161,19 @@ describe('the commands of raftkv cli', () => {
     for (const line of ['begin', 'set stock 0', 'abort']) await run(line);
     expect(await client.get('stock')).toBe('9');
     await expect(run('commit')).rejects.toThrow('there is no transaction');
+  });
+
+  it('keep the TTL of an item with --keep-ttl, also in a transaction', async () => {
+    const { run, client } = await newStore();
+    await run('set a 1 --ttl 1000');
+    await run('set a 2 --keep-ttl');
+    await run(`cas a ${(await client.getItem('a'))?.unique} 3 --keep-ttl`);
+    for (const line of ['begin', 'incr a', 'set a 5 --keep-ttl', 'commit']) await run(line);
+    const item = await client.getItem('a');
+    expect(String(item?.value)).toBe('5');
+    expect(item?.ttlSeconds).toBeGreaterThan(0);
+    await expect(run('set a 1 --ttl 5 --keep-ttl')).rejects.toThrow(UsageError);
+    await expect(run('add b 1 --keep-ttl')).rejects.toThrow(UsageError);
   });
 
   it('refuse wrong usage with the right one', async () => {

@@ -1,0 +1,148 @@
+import { connect as connectTcp, type Socket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
+import { hostAndPort } from '../../base/addresses.ts';
+import { RaftkvError } from '../../base/errors.ts';
+import type { Config, NodeConfig } from '../../config/schema.ts';
+import type { StatusBody } from '../../server/admin/admin-port.ts';
+import { answerTo, connectServer, readStats, type ServerAccess, type TextServer } from '../copy/text-server.ts';
+import { printError } from '../terminal/output.ts';
+import { askAdmin, explainFailure, isBody, isFailureBody, operatorAccess, otherCluster } from './admin-client.ts';
+
+/**
+ * Verifies that a client port belongs to the cluster named in the configuration.
+ *
+ * A node reports the name in `stats raftkv`. Versions 0.1.0 and 0.2.0 report it only on the admin port, which users of
+ * the client port may be unable to reach. In that case the command prints a warning and continues.
+ */
+
+/** Below the 3 s after which the client library gives up on a new connection, which waits for this check. */
+const ADMIN_MS_MAX = 2_000;
+/** How long an unresponsive node may delay the start of a command. */
+const START_MS_MAX = 3_000;
+/** The same, once another node has been verified. */
+const STRAGGLER_MS_MAX = 250;
+
+/** Returns the check of each node. They share a single warning. */
+export function createVerifiers(config: Config): (node: NodeConfig) => (server: TextServer) => Promise<void> {
+  let hasWarned = false;
+  const warn = (why: string) => {
+    if (!hasWarned) printError(`raftkv: warning: cannot verify that this is cluster ${config.cluster}: ${why}`);
+    hasWarned = true;
+  };
+  return (node) => {
+    /** The admin port is asked once per server process, because each attempt may have to time out. */
+    let last = { process: '', verdict: Promise.resolve() };
+    return async (server) => {
+      const stats = await readStats(server, 'stats raftkv');
+      if (!stats.has('node_id')) throw wrongCluster(config, node, 'the server is not a raftkv node');
+      const cluster = stats.get('cluster');
+      if (cluster === config.cluster) return;
+      if (cluster !== undefined)
+        throw wrongCluster(config, node, `the server is node ${stats.get('node_id')} of cluster ${cluster}`);
+      const general = await readStats(server, 'stats');
+      const [, clusterId = ''] = (await answerTo(server, 'mn notice')).split(' ');
+      const process = `${general.get('pid')} ${Number(general.get('time')) - Number(general.get('uptime'))} ${clusterId}`;
+      if (process !== last.process) last = { process, verdict: verifyAtAdminPort(config, node, clusterId, warn) };
+      await last.verdict;
+    };
+  };
+}
+
+/** @param clusterId the first digits, as the client port reports them; empty for version 0.1.0 */
+async function verifyAtAdminPort(config: Config, node: NodeConfig, clusterId: string, warn: (why: string) => void) {
+  const status = await readStatus(config, node).catch((error: unknown) => explainFailure(error, ADMIN_MS_MAX));
+  if (typeof status === 'string') {
+    const place = hostAndPort(node.host, node.adminPort);
+    warn(`node ${node.id} runs an older version, which reports the name only on its admin port (${place}: ${status})`);
+    return;
+  }
+  const other = otherCluster(status, config.cluster);
+  if (other !== null) throw wrongCluster(config, node, other);
+  const expected = status.replica?.clusterId ?? '';
+  if (expected !== '' && !expected.startsWith(clusterId))
+    throw wrongCluster(config, node, `the server has cluster id ${clusterId}, but the admin port reports ${expected}`);
+}
+
+/** Sends the password only if the admin port requires one. */
+async function readStatus(config: Config, node: NodeConfig): Promise<StatusBody> {
+  const access = await operatorAccess(config);
+  const question = { path: '/status', msMax: ADMIN_MS_MAX };
+  const anonymous = await askAdmin({ ...access, login: null }, node, question);
+  const { body } = anonymous.status === 401 ? await askAdmin(access, node, question) : anonymous;
+  if (isBody<StatusBody>(body, 'cluster', 'nodeId')) return body;
+  throw new Error(isFailureBody(body) ? body.error : 'the server is not a raftkv node');
+}
+
+function wrongCluster({ cluster }: Config, { host, clientPort }: NodeConfig, why: string): RaftkvError {
+  return new RaftkvError(
+    'WRONG_CLUSTER',
+    `${hostAndPort(host, clientPort)} does not belong to cluster ${cluster}: ${why}`,
+    'Pass the configuration of the running cluster with --config, or give the two clusters different ports.',
+  );
+}
+
+/**
+ * Checks all nodes before a command starts. Nodes that cannot be checked now are left to the command, which knows how
+ * to retry and checks each connection that it opens.
+ * @throws RaftkvError WRONG_CLUSTER
+ */
+export async function refuseWrongCluster(nodes: readonly ServerAccess[]): Promise<void> {
+  const stop = new AbortController();
+  const stopAfter = (ms: number) => setTimeout(() => stop.abort(), ms).unref();
+  stopAfter(START_MS_MAX);
+  const check = async (node: ServerAccess) => {
+    try {
+      (await connectServer(node, stop.signal)).close();
+      stopAfter(STRAGGLER_MS_MAX);
+    } catch (error) {
+      if (!(error instanceof RaftkvError) || error.code === 'WRONG_CLUSTER') throw error;
+    }
+  };
+  await Promise.all(nodes.map(check)).finally(() => stop.abort());
+}
+
+/**
+ * Holds back everything written to a new socket until its server has been verified over a second connection, and
+ * destroys the socket with the reason otherwise. If the server is replaced in between, the first connection breaks.
+ */
+export function holdUntilVerified(socket: Socket, access: ServerAccess): Socket {
+  if (access.verify === undefined) return socket;
+  socket.cork();
+  socket.once('connect', () => {
+    const waiting = heldSockets.get(access);
+    if (waiting === undefined) void releaseSockets(access, [socket]);
+    else waiting.push(socket);
+  });
+  return socket;
+}
+
+/** Sockets that connect during a check share the next one: `raftkv bench` opens thousands at once. */
+const heldSockets = new WeakMap<ServerAccess, Socket[]>();
+
+async function releaseSockets(access: ServerAccess, waiting: Socket[]): Promise<void> {
+  heldSockets.set(access, waiting);
+  while (waiting.some((socket) => !socket.destroyed)) {
+    const sockets = waiting.splice(0);
+    const stop = new AbortController();
+    for (const socket of sockets) socket.once('close', () => sockets.every((each) => each.destroyed) && stop.abort());
+    const failure = await connectServer(access, stop.signal).then(
+      (server) => void server.close(),
+      // A rejected login is left to the owner of the socket, which is about to get the same response.
+      (error: RaftkvError) => (error.code === 'ACCESS_REFUSED' ? undefined : error),
+    );
+    for (const socket of sockets) {
+      if (failure === undefined) socket.uncork();
+      else socket.destroy(failure);
+    }
+  }
+  heldSockets.delete(access);
+}
+
+/** Opens the connections of the client library, so that it cannot fail over to a node of another cluster. */
+export function verifyingDial(nodes: readonly ServerAccess[]): (address: ServerAccess['address']) => Socket {
+  return (address) => {
+    const node = nodes.find((each) => each.address.host === address.host && each.address.port === address.port);
+    if (node === undefined) throw new RaftkvError('INVARIANT_BROKEN', `${address.host} is not a configured node`);
+    return holdUntilVerified(node.tls === null ? connectTcp(address) : connectTls({ ...node.tls, ...address }), node);
+  };
+}

@@ -1,0 +1,173 @@
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { accessNodes } from '../../../src/cli/admin/client-access.ts';
+import { createGenerator } from '../../../src/cli/bench/generator.ts';
+import { connectNodes } from '../../../src/cli/copy/access.ts';
+import { createProgram } from '../../../src/cli/program.ts';
+import type { Command } from '../../../src/cli/terminal/command.ts';
+import { loadConfig } from '../../../src/config/load.ts';
+import { serveStore } from '../../support/client-port.ts';
+import { closedPort } from '../../support/closed-port.ts';
+import { type Cluster, startCluster, untilHighestLevel } from '../../support/cluster.ts';
+import { runCommandInProcess } from '../../support/command-in-process.ts';
+import { serveScript } from '../copy/scripted-server.ts';
+import { createFakeAdmin } from './fake-admin.ts';
+
+const HOST = '127.0.0.1';
+const folder = mkdtempSync(join(tmpdir(), 'raftkv-wrong-cluster-'));
+const backup = join(folder, 'backup');
+afterAll(() => rmSync(folder, { recursive: true }));
+
+function writeConfig(settings: object): string {
+  const file = join(folder, 'check.json');
+  writeFileSync(file, JSON.stringify({ ...settings, cluster: 'check' }));
+  return file;
+}
+
+const ADDRESS = `--host ${HOST} --client-port ${closedPort(1)} --peer-port ${closedPort(2)} --admin-port ${closedPort(3)}`;
+const COMMAND_LINES = [
+  'status',
+  'top --once',
+  'cli set probe x',
+  'cli get probe',
+  'cli keys',
+  'cli watch',
+  'copy --from SOURCE',
+  'copy --from SOURCE --dry-run',
+  'bench --seconds 1 --warmup 0 --keys 1 --connections 1',
+  'check',
+  'member list',
+  `member add 2 --no-wait ${ADDRESS}`,
+  `member replace 1 2 --no-wait ${ADDRESS}`,
+  `member update 1 ${ADDRESS}`,
+  'member promote 1',
+  'member remove 1',
+  'upgrade finish',
+  'snapshot save BACKUP',
+  'snapshot save --stale BACKUP',
+  'snapshot save -',
+];
+/** These read a configuration, but send no requests to a running cluster. */
+const LOCAL_COMMANDS = ['spawn', 'node', 'certs', 'snapshot restore', 'recover'];
+
+describe('a command whose configuration has the ports of another cluster', () => {
+  let cluster: Cluster;
+  beforeAll(async () => {
+    cluster = await startCluster({ nodes: 1, inProcess: true });
+    await untilHighestLevel(cluster);
+  });
+  afterAll(() => cluster.stop());
+
+  it('is tested for every command that takes a configuration', () => {
+    const namesUnder = (command: Command, path: string): string[] => [
+      ...(command.options.some(({ long }) => long === '--config') ? [path.trim()] : []),
+      ...command.commands.flatMap((each) => namesUnder(each, `${path} ${each.name()}`)),
+    ];
+    const isTested = (name: string) => COMMAND_LINES.some((line) => `${line} `.startsWith(`${name} `));
+    const untested = namesUnder(createProgram(), '').filter((name) => !isTested(name));
+    expect(untested.sort()).toEqual([...LOCAL_COMMANDS].sort());
+  });
+
+  it.each(COMMAND_LINES)('fails without reading or changing anything: %s', async (line) => {
+    const config = writeConfig(JSON.parse(readFileSync(cluster.operatorFile, 'utf8')));
+    const places: Record<string, string> = { SOURCE: `${HOST}:${(await serveStore()).port}`, BACKUP: backup };
+    const before = await cluster.status(1);
+    const args = line.split(' ').map((word) => places[word] ?? word);
+    const { code, stdout, stderr } = await runCommandInProcess([...args, '--config', config]);
+    expect(stdout + stderr).toContain('the server is node 1 of cluster test');
+    expect(code).toBe(1);
+    if (line !== 'status') expect(stdout).toBe('');
+    expect(existsSync(backup)).toBe(false);
+    expect((await cluster.status(1))?.lastLogIndex).toBe(before?.lastLogIndex);
+  });
+});
+
+const configOf = (clientPorts: readonly number[], adminPort = closedPort()) =>
+  writeConfig({
+    nodes: clientPorts.map((clientPort, i) => {
+      return { id: i + 1, host: HOST, clientPort, peerPort: closedPort(10 + i), adminPort: adminPort + i };
+    }),
+  });
+
+/**
+ * A port that reports these clusters in turn, and then the last one for good. `requests` gets the cluster that received
+ * each request after the handshake.
+ */
+async function serveNode(...clusters: string[]) {
+  const requests: string[] = [];
+  let cluster = 'unchecked';
+  const port = await serveScript((line) => {
+    if (line === 'version') return 'VERSION 1.6.45\r\n';
+    if (line.startsWith('mn')) return 'MN\r\n';
+    if (line === 'stats raftkv') {
+      cluster = clusters.shift() ?? cluster;
+      return `STAT cluster ${cluster}\r\nSTAT node_id 1\r\nEND\r\n`;
+    }
+    requests.push(cluster);
+    return 'VA 5 f0 t-1 c1\r\nhello\r\n';
+  });
+  return { port, requests };
+}
+
+describe('the check of a client port', () => {
+  const get = (config: string) => runCommandInProcess(['cli', 'get', 'a', '--config', config]);
+
+  it('needs no admin port if the node reports its cluster', async () => {
+    const { port } = await serveNode('check');
+    expect(await get(configOf([port]))).toEqual({ code: 0, stdout: 'hello', stderr: '' });
+  });
+
+  it('refuses a configuration in which only one node belongs to another cluster', async () => {
+    const [right, wrong] = [await serveNode('check'), await serveNode('shop')];
+    expect((await get(configOf([wrong.port, right.port]))).stderr).toContain('(WRONG_CLUSTER)');
+    expect([...right.requests, ...wrong.requests]).toEqual([]);
+  });
+
+  it('refuses a memcached', async () => {
+    const port = await serveScript((line) => (line === 'version' ? 'VERSION 1.6.18\r\n' : 'ERROR\r\n'));
+    expect((await get(configOf([port]))).stderr).toMatch(/is not a raftkv node\n.*\n\(WRONG_CLUSTER\)/);
+  });
+
+  it.each([
+    ['check', 'abcd', 0, /^$/],
+    ['shop', 'abcd', 1, /node 1 of cluster shop/],
+    ['check', '1234', 1, /cluster id abcd, but the admin port reports 1234ef/],
+  ])('asks the admin port of an older node (cluster %s, id %s)', async (cluster, id, code, stderr) => {
+    const port = await serveScript((line) => {
+      if (line.startsWith('stats')) return 'STAT node_id 1\r\nEND\r\n';
+      return line.startsWith('mn') ? 'MN abcd\r\n' : line === 'version' ? 'VERSION 1.6.45\r\n' : 'EN\r\n';
+    });
+    const body = { cluster, nodeId: 1, replica: { clusterId: `${id}ef` } };
+    const admin = await createFakeAdmin(() => ({ status: 200, body }));
+    onTestFinished(admin.close);
+    const result = await runCommandInProcess(['cli', 'keys', '--config', configOf([port], admin.port)]);
+    expect(result).toMatchObject({ code, stderr: expect.stringMatching(stderr) });
+  });
+
+  it('warns once and continues if the admin port of an older node is unreachable', async () => {
+    const { port } = await serveStore();
+    const { code, stderr } = await runCommandInProcess(['cli', 'keys', '--config', configOf([port])]);
+    expect(stderr).toMatch(/^raftkv: warning: cannot verify that this is cluster check: .*connection refused\)\n$/);
+    expect(code).toBe(0);
+  });
+});
+
+describe('a command that reconnects', () => {
+  const nodesAt = (...ports: number[]) => accessNodes(loadConfig({ file: configOf(ports), environment: {} }).config);
+
+  it('sends nothing to a node of another cluster: copy', async () => {
+    const { port, requests } = await serveNode('shop', 'check');
+    const sender = connectNodes(await nodesAt(port));
+    onTestFinished(() => sender.close());
+    await sender.send(['a'], Buffer.from('mg a v\r\n'), 'read');
+    expect(requests).toEqual(['check']);
+  });
+
+  it('sends nothing to a node of another cluster: bench', async () => {
+    const nodes = await nodesAt((await serveNode('shop')).port, (await serveNode('check')).port);
+    await expect(createGenerator(nodes.slice(0, 1), 20)).rejects.toThrow('node 1 of cluster shop');
+    (await createGenerator(nodes, 20)).close();
+  });
+});

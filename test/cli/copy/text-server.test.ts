@@ -1,0 +1,32 @@
+import { describe, expect, it } from 'vitest';
+import { createGenerator } from '../../../src/cli/bench/generator.ts';
+import { connectServer, type ServerAccess } from '../../../src/cli/copy/text-server.ts';
+import { serveScript } from './scripted-server.ts';
+
+describe.each([
+  ['copy', (access: ServerAccess) => connectServer(access)],
+  ['bench', (access: ServerAccess) => createGenerator([access], 1)],
+])('the login of %s', (_, open) => {
+  /** Returns the lines that a server with this response to `version` receives. */
+  async function received(response: string, login: string | null = 'ada lovelace') {
+    const lines: string[] = [];
+    const port = await serveScript((line) => {
+      lines.push(line);
+      return line === 'version' ? `${response}\r\n` : line.startsWith('set ') ? '' : 'STORED\r\n';
+    });
+    (await open({ address: { host: '127.0.0.1', port }, tls: null, login })).close();
+    return lines;
+  }
+
+  it.each(['VERSION 1.6.45', 'ERROR', 'CLIENT_ERROR bad command'])('is not sent after "%s"', async (response) => {
+    expect(await received(response)).toEqual(['version']);
+  });
+
+  it('is sent once the server has asked for it', async () => {
+    expect(await received('CLIENT_ERROR unauthenticated')).toEqual(['version', 'set login 0 0 12', 'ada lovelace']);
+  });
+
+  it('is reported as missing if the server requires one', async () => {
+    await expect(received('CLIENT_ERROR unauthenticated', null)).rejects.toMatchObject({ code: 'ACCESS_REFUSED' });
+  });
+});
