@@ -8,6 +8,7 @@ import {
   addUpgradeCommands,
   withMemberOptions,
 } from './command-groups.ts';
+import type { InitOptions } from './commands/init.ts';
 import { completionScript, SHELLS, type Shell } from './help/completion.ts';
 import { withNodeCommand } from './node-usage.ts';
 import { newProgram, runs } from './run.ts';
@@ -118,6 +119,7 @@ It asks one node, which knows the others, and the next one if that node dies.`)
     )
     .option('--json', 'print JSON for a program', false)
     .option('--ttl <seconds>', 'when the item expires; by default never', parseId)
+    .option('--keep-ttl', 'for set and cas: keep the expiration time of the existing item', false)
     .option('--file <path>', 'store the content of a file, or with - of the standard input')
     .examples(`
   $ raftkv cli                                     a shell
@@ -192,7 +194,8 @@ function addSetupCommands(program: Command): void {
     .command('init')
     .summary('create a cluster.json')
     .description(
-      'Creates the configuration of a new cluster, with the settings that are often changed. Editors complete and explain the others.',
+      'Creates the configuration of a new cluster, with the settings that are often changed. For a cluster on this ' +
+        'machine, it picks other ports and another data directory if the defaults are taken.',
     )
     .addOption(
       new Option('--nodes <number>', 'number of nodes, all on this machine (default: 3)')
@@ -202,11 +205,12 @@ function addSetupCommands(program: Command): void {
     .option('--hosts <names>', 'one node on each of these hosts, as in a,b,c', parseHosts)
     .option('--cluster <name>', 'name of the cluster; its nodes refuse those of another name', CLUSTER_NAME)
     .option('--tls', 'encrypt every port and require certificates', false)
+    .option('--http', 'give each node a port for HTTP clients', false)
     .option('-o, --out <file>', 'output file; it must not exist', CONFIG_FILE)
     .examples(`
   $ raftkv init --nodes 5 && raftkv spawn
   $ raftkv init --cluster shop --hosts db-1,db-2,db-3 --tls     one node per machine`)
-    .action(runs(async () => (await import('./commands/init.ts')).initCommand));
+    .action(async (options: InitOptions) => (await import('./commands/init.ts')).initCommand(options));
 
   withConfigOption(program.command('certs'))
     .summary('make certificates for development')

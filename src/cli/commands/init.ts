@@ -1,12 +1,12 @@
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { dirname, join, relative, resolve } from 'node:path';
+import { basename, dirname, join, relative, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { RaftkvError, shellWord } from '../../base/errors.ts';
 import { packageFile } from '../../base/package.ts';
 import { loadConfig } from '../../config/load.ts';
-import type { NodeConfig } from '../../config/schema.ts';
-import { CLUSTER_NAME } from '../terminal/options.ts';
+import type { Config, NodeConfig } from '../../config/schema.ts';
+import { CLUSTER_NAME, LOCAL_CONFIG_FILE } from '../terminal/options.ts';
 import { formatTable, print, printError } from '../terminal/output.ts';
 
 /** `raftkv init`: creates cluster.json, and what `raftkv spawn` uses in a folder without one. */
@@ -16,8 +16,14 @@ const LOOPBACK = '127.0.0.1';
 const NODES_DEFAULT = 3;
 /** Of node 1; 11211 is memcached's port. The others have the next ones. */
 const FIRST_PORTS = { clientPort: 11_211, peerPort: 12_211, adminPort: 13_211 };
+const FIRST_HTTP_PORT = 15_211;
 /** With more, the ports for clients would reach those for peers. */
 const PORTS_TRIED_MAX = 300;
+const DATA_DIR = 'raftkv-data';
+
+type Ports = Omit<NodeConfig, 'id' | 'host'>;
+const PORT_KINDS = ['clientPort', 'peerPort', 'adminPort', 'httpPort'] as const;
+const portsOf = (node: Ports) => PORT_KINDS.flatMap((kind) => node[kind] ?? []);
 
 /**
  * Creates the configuration of a new cluster on this machine, whose
@@ -25,25 +31,50 @@ const PORTS_TRIED_MAX = 300;
  * @throws RaftkvError PORT_UNAVAILABLE, and errors of the file system
  */
 export async function createLocalCluster(file: string, firstPorts = FIRST_PORTS): Promise<void> {
-  const nodes: NodeConfig[] = [];
-  let { clientPort, peerPort, adminPort } = firstPorts;
-  for (let id = 1; id <= NODES_DEFAULT; id++) {
-    clientPort = await freePort(clientPort);
-    peerPort = await freePort(peerPort);
-    adminPort = await freePort(adminPort);
-    nodes.push({ id, host: LOOPBACK, clientPort: clientPort++, peerPort: peerPort++, adminPort: adminPort++ });
-  }
+  const nodes = await localNodes(NODES_DEFAULT, firstPorts, []);
   mkdirSync(dirname(resolve(file)), { recursive: true, mode: 0o700 });
-  writeFileSync(file, formatConfig(file, { cluster: CLUSTER_NAME, dataDir: '.' }, nodes), { flag: 'wx' });
+  // This file stays on this machine, so an absolute path will do.
+  const $schema = relativeSchema(file) ?? pathToFileURL(packageFile(SCHEMA_FILE)).href;
+  writeFileSync(file, formatConfig({ $schema, cluster: CLUSTER_NAME, dataDir: '.' }, nodes), { flag: 'wx' });
+}
+
+/** Keeps a data directory that raftkv has named out of git. One that the user has named may hold other files too. */
+export function ignoreInGit(dataDir: string): void {
+  if (basename(dataDir).replace(/-\d+$/, '') !== DATA_DIR) return;
+  try {
+    mkdirSync(dataDir, { recursive: true, mode: 0o700 });
+    writeFileSync(join(dataDir, '.gitignore'), '*\n', { flag: 'wx' });
+  } catch {
+    // Either the file exists, or the nodes are about to report what is wrong with the directory.
+  }
+}
+
+/** Nodes on this machine, with the first ports that are neither in use nor `reserved`. */
+async function localNodes(count: number, firstPorts: Ports, reserved: readonly number[]): Promise<NodeConfig[]> {
+  const taken = new Set(reserved);
+  const nodes: NodeConfig[] = [];
+  for (let id = 1; id <= count; id++) {
+    const node = { id, host: LOOPBACK, ...firstPorts };
+    for (const kind of PORT_KINDS) {
+      const first = node[kind];
+      if (first === undefined) continue;
+      const port = await freePort(first, taken);
+      node[kind] = port;
+      taken.add(port);
+    }
+    nodes.push(node);
+  }
+  return nodes;
 }
 
 /** The first port from `first` on at which this machine can listen. */
-async function freePort(first: number): Promise<number> {
-  for (let port = first; port < first + PORTS_TRIED_MAX; port++) if (await isFree(port)) return port;
+async function freePort(first: number, taken: ReadonlySet<number>): Promise<number> {
+  for (let port = first; port < first + PORTS_TRIED_MAX; port++)
+    if (!taken.has(port) && (await isFree(port))) return port;
   throw new RaftkvError(
     'PORT_UNAVAILABLE',
     `no port from ${first} to ${first + PORTS_TRIED_MAX - 1} is free on ${LOOPBACK}`,
-    'Create a cluster.json with `raftkv init`, and choose other ports in it.',
+    'Write a cluster.json with other ports; docs/configuration.md has an example.',
   );
 }
 
@@ -56,19 +87,44 @@ function isFree(port: number): Promise<boolean> {
 }
 
 /** JSON with one node per line. */
-function formatConfig(file: string, settings: object, nodes: readonly NodeConfig[]): string {
+function formatConfig(settings: object, nodes: readonly NodeConfig[]): string {
   const lines = nodes.map((node) => `    ${JSON.stringify(node, null, 1).replaceAll(/\n\s*/g, ' ')}`);
-  const start = JSON.stringify({ $schema: schemaFor(file), ...settings }, null, 2).replace(/\n}$/, '');
+  const start = JSON.stringify(settings, null, 2).replace(/\n}$/, '');
   return `${start},\n  "nodes": [\n${lines.join(',\n')}\n  ]\n}\n`;
 }
 
+const SCHEMA_FILE = 'cluster.schema.json';
+
 /**
- * Where an editor finds the schema. The path is relative if the package is below the folder of `file`, as in a project.
+ * Where an editor finds the schema if the package is below the folder of `file`, as in a project. Any other path would
+ * be valid on this machine only.
  */
-function schemaFor(file: string): string {
-  const schema = packageFile('cluster.schema.json');
-  const path = relative(dirname(resolve(file)), schema);
-  return path.startsWith('..') ? pathToFileURL(schema).href : `./${path}`;
+function relativeSchema(file: string): string | undefined {
+  const path = relative(dirname(resolve(file)), packageFile(SCHEMA_FILE));
+  return path.startsWith('..') ? undefined : `./${path}`;
+}
+
+/** The configurations in a folder. Their clusters own their ports and data directories even while they are stopped. */
+function configsIn(folder: string): Config[] {
+  const entries = existsSync(folder) ? readdirSync(folder, { withFileTypes: true }) : [];
+  const names = entries.filter((entry) => entry.isFile() && entry.name.endsWith('.json')).map(({ name }) => name);
+  return [...names, LOCAL_CONFIG_FILE].flatMap((name) => {
+    try {
+      return loadConfig({ file: join(folder, name), environment: {} }).config;
+    } catch {
+      return [];
+    }
+  });
+}
+
+/** The name of a data directory in `folder` that holds no data and belongs to none of the `others`. */
+function unusedDataDir(folder: string, others: readonly Config[]): string {
+  for (let number = 1; ; number++) {
+    const name = number === 1 ? DATA_DIR : `${DATA_DIR}-${number}`;
+    const path = join(folder, name);
+    const hasData = existsSync(path) && readdirSync(path).some((entry) => entry.startsWith('node-'));
+    if (!hasData && !others.some(({ dataDir }) => dataDir === path)) return name;
+  }
 }
 
 export interface InitOptions {
@@ -78,6 +134,8 @@ export interface InitOptions {
   /** One node on each. Otherwise all nodes are on this machine. */
   readonly hosts?: readonly string[];
   readonly tls: boolean;
+  /** Give each node an `httpPort`. */
+  readonly http?: boolean;
 }
 
 /** Settings that are often changed, with their defaults, as an example. */
@@ -96,20 +154,25 @@ export const tlsIn = (folder: string) => ({
   clientKey: join(folder, 'admin.key'),
 });
 
-/** @throws RaftkvError CONFIG_INVALID if the options make no valid configuration; errors of the file system */
-export function initCommand({ out, cluster, nodes: count = NODES_DEFAULT, hosts, tls }: InitOptions): void {
-  const { clientPort, peerPort, adminPort } = FIRST_PORTS;
+/** @throws RaftkvError CONFIG_INVALID if the options make no valid configuration; as `createLocalCluster` */
+export async function initCommand(options: InitOptions, defaultPorts: Ports = FIRST_PORTS): Promise<void> {
+  const { out, cluster, nodes: count = NODES_DEFAULT, hosts, tls, http } = options;
+  const firstPorts = http === true ? { ...defaultPorts, httpPort: FIRST_HTTP_PORT } : defaultPorts;
+  const folder = dirname(resolve(out));
+  const others = configsIn(folder);
+  const reserved = others.flatMap(({ nodes }) => nodes.filter(({ host }) => host === LOOPBACK).flatMap(portsOf));
+  // What is in use here says nothing about other machines.
   const nodes =
-    hosts?.map((host, i) => ({ id: i + 1, host, ...FIRST_PORTS })) ??
-    Array.from({ length: count }, (_, i) => ({
-      id: i + 1,
-      host: LOOPBACK,
-      clientPort: clientPort + i,
-      peerPort: peerPort + i,
-      adminPort: adminPort + i,
-    }));
-  const settings = { cluster, dataDir: './raftkv-data', ...EXAMPLE_SETTINGS, ...(tls && { tls: tlsIn('certs') }) };
-  writeFileSync(out, formatConfig(out, settings, nodes), { flag: 'wx' });
+    hosts?.map((host, i) => ({ id: i + 1, host, ...firstPorts })) ?? (await localNodes(count, firstPorts, reserved));
+  const dataDir = hosts === undefined ? unusedDataDir(folder, others) : DATA_DIR;
+  const settings = {
+    $schema: relativeSchema(out),
+    cluster,
+    dataDir: `./${dataDir}`,
+    ...EXAMPLE_SETTINGS,
+    ...(tls && { tls: tlsIn('certs') }),
+  };
+  writeFileSync(out, formatConfig(settings, nodes), { flag: 'wx' });
   try {
     const { warnings } = loadConfig({ file: out, environment: {} });
     for (const warning of warnings) printError(warning);
@@ -117,7 +180,19 @@ export function initCommand({ out, cluster, nodes: count = NODES_DEFAULT, hosts,
     rmSync(out);
     throw error;
   }
+  if (hosts === undefined) print(describeMovedPorts(nodes, firstPorts));
+  if (dataDir !== DATA_DIR) print(`The data directory ${DATA_DIR} is taken; using ${dataDir}.\n`);
   print(describe(out, nodes, { isLocal: hosts === undefined, tls }));
+}
+
+/** Empty if all nodes have their default ports. */
+function describeMovedPorts(nodes: readonly NodeConfig[], firstPorts: Ports): string {
+  const moved = PORT_KINDS.filter((kind) => {
+    const first = firstPorts[kind];
+    return first !== undefined && nodes.some((node, i) => node[kind] !== first + i);
+  });
+  const lists = moved.map((kind) => `${kind} ${nodes.map((node) => node[kind]).join(', ')}`);
+  return moved.length === 0 ? '' : `Some default ports are taken; using ${lists.join('; ')}.\n`;
 }
 
 function describe(

@@ -12,7 +12,7 @@ import { followSignals } from '../terminal/hang-up.ts';
 import { createLogger, createOutput, createPretty, reloadLogLevel, wantsColours } from '../terminal/log.ts';
 import { type CommonOptions, LOCAL_CONFIG_FILE, nodeArguments } from '../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK } from '../terminal/output.ts';
-import { createLocalCluster } from './init.ts';
+import { createLocalCluster, ignoreInGit } from './init.ts';
 
 /** `raftkv spawn`: a whole cluster on this machine, until Ctrl-C or SIGTERM. */
 
@@ -41,6 +41,7 @@ export async function spawnCommand(given: CommonOptions, script: string, isDefau
     logger.info({}, `no cluster.json here: ${what} ${LOCAL_CONFIG_FILE}; data in ${config.dataDir}`);
   }
   await refuseSecondStart(config, systemClock, logger);
+  ignoreInGit(config.dataDir);
 
   const spawner = startSpawner({
     config,

@@ -1,10 +1,10 @@
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { certsCommand } from '../../../src/cli/commands/certs.ts';
-import { createLocalCluster, type InitOptions, initCommand } from '../../../src/cli/commands/init.ts';
+import { createLocalCluster, type InitOptions, ignoreInGit, initCommand } from '../../../src/cli/commands/init.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import { type PortBlock, reservePorts } from '../../../src/library/ports.ts';
 
@@ -19,47 +19,83 @@ afterEach(() => {
   rmSync(folder, { recursive: true });
 });
 
+const firstPorts = () => {
+  const [clientPort = 0, , , , peerPort = 0, , , , adminPort = 0] = block.ports;
+  return { clientPort, peerPort, adminPort };
+};
+
 describe('raftkv init', () => {
   let printed = '';
-  const init = (options: Partial<InitOptions>) => {
+  const init = async (options: Partial<InitOptions>) => {
     printed = '';
     vi.spyOn(process.stdout, 'write').mockImplementation((text) => {
       printed += text;
       return true;
     });
-    const out = join(folder, 'cluster.json');
-    initCommand({ out, cluster: 'demo', tls: false, ...options });
+    const out = join(folder, options.out ?? 'cluster.json');
+    await initCommand({ cluster: 'demo', tls: false, ...options, out }, firstPorts());
     return loadConfig({ file: out, environment: {} }).config;
   };
 
-  it('shows the settings that are often changed, with their defaults', () => {
-    const config = init({});
+  it('shows the settings that are often changed, with their defaults', async () => {
+    const config = await init({});
     const { cluster, nodes } = config;
     const minimal = join(folder, 'minimal.json');
     writeFileSync(minimal, JSON.stringify({ cluster, nodes, dataDir: config.dataDir }));
     expect(config).toEqual(loadConfig({ file: minimal, environment: {} }).config);
     expect(nodes.map(({ id, clientPort }) => [id, clientPort])).toEqual([
-      [1, 11211],
-      [2, 11212],
-      [3, 11213],
+      [1, firstPorts().clientPort],
+      [2, firstPorts().clientPort + 1],
+      [3, firstPorts().clientPort + 2],
     ]);
+    expect(printed).not.toContain('taken');
   });
 
-  it('names the schema, so that editors can check the file', () => {
-    init({});
-    const { $schema } = JSON.parse(readFileSync(join(folder, 'cluster.json'), 'utf8'));
-    expect(JSON.parse(readFileSync(new URL($schema), 'utf8')).properties).toHaveProperty('electionTimeoutMs');
+  it('writes no path that is valid on this machine only', async () => {
+    await init({});
+    expect(JSON.parse(readFileSync(join(folder, 'cluster.json'), 'utf8'))).not.toHaveProperty('$schema');
   });
 
-  it('puts one node on each host, and says what to run where', () => {
-    const { cluster, nodes } = init({ cluster: 'shop', hosts: ['db-1', 'db-2', 'db-3'] });
+  it('picks other ports and another data directory if the defaults are taken, and says so', async () => {
+    const { clientPort } = firstPorts();
+    const other = createServer();
+    await new Promise<void>((resolve) => other.listen(clientPort, '127.0.0.1', resolve));
+    onTestFinished(() => void other.close());
+    mkdirSync(join(folder, 'raftkv-data', 'node-1'), { recursive: true });
+    const { nodes, dataDir } = await init({ nodes: 1 });
+    expect([nodes, dataDir]).toMatchObject([
+      [{ ...firstPorts(), clientPort: clientPort + 1 }],
+      join(folder, 'raftkv-data-2'),
+    ]);
+    expect(printed).toContain(`taken; using clientPort ${clientPort + 1}.`);
+    expect(printed).toContain('taken; using raftkv-data-2.');
+    const remote = await init({ hosts: ['db-1'], out: 'remote.json' });
+    expect(remote).toMatchObject({ nodes: [firstPorts()], dataDir: join(folder, 'raftkv-data') });
+  });
+
+  it('avoids the ports and the data directory of a stopped cluster in the same folder', async () => {
+    writeFileSync(join(folder, 'package.json'), '{}');
+    await init({ nodes: 1 });
+    const { nodes, dataDir } = await init({ nodes: 1, cluster: 'check', out: 'check.json' });
+    const { clientPort, peerPort, adminPort } = firstPorts();
+    expect(nodes).toMatchObject([{ clientPort: clientPort + 1, peerPort: peerPort + 1, adminPort: adminPort + 1 }]);
+    expect(dataDir).toBe(join(folder, 'raftkv-data-2'));
+  });
+
+  it('adds an HTTP port only with --http', async () => {
+    expect((await init({ hosts: ['db-1'] })).nodes[0]?.httpPort).toBeUndefined();
+    expect((await init({ hosts: ['db-1'], http: true, out: 'http.json' })).nodes[0]?.httpPort).toBe(15211);
+  });
+
+  it('puts one node on each host, and says what to run where', async () => {
+    const { cluster, nodes } = await init({ cluster: 'shop', hosts: ['db-1', 'db-2', 'db-3'] });
     expect(cluster).toBe('shop');
     expect(nodes.map(({ host }) => host)).toEqual(['db-1', 'db-2', 'db-3']);
     expect(printed).toMatch(/raftkv node --id 2 --config .*cluster\.json +on db-2\n/);
   });
 
   it('uses with --tls the certificates that `raftkv certs` makes', async () => {
-    const { tls } = init({ tls: true });
+    const { tls } = await init({ tls: true });
     const [, certsFolder = ''] = /raftkv certs --config \S+ --out (\S+)/.exec(printed) ?? [];
     printed = '';
     await certsCommand({ config: join(folder, 'cluster.json'), out: certsFolder, days: 1 });
@@ -69,18 +105,13 @@ describe('raftkv init', () => {
     expect(printed).not.toContain('Put this into');
   });
 
-  it('leaves no file that would be refused', () => {
-    expect(() => init({ hosts: ['a b'] })).toThrow('nodes[0].host: must be a host name');
+  it('leaves no file that would be refused', async () => {
+    await expect(init({ hosts: ['a b'] })).rejects.toThrow('nodes[0].host: must be a host name');
     expect(readdirSync(folder)).toEqual([]);
   });
 });
 
 describe('the configuration of a local cluster', () => {
-  const firstPorts = () => {
-    const [clientPort = 0, , , , peerPort = 0, , , , adminPort = 0] = block.ports;
-    return { clientPort, peerPort, adminPort };
-  };
-
   it('has three nodes with the first ports that are free, and its data beside it', async () => {
     const { clientPort, peerPort, adminPort } = firstPorts();
     const other = createServer();
@@ -102,5 +133,21 @@ describe('the configuration of a local cluster', () => {
     const file = join(folder, 'cluster.json');
     writeFileSync(file, '');
     await expect(createLocalCluster(file, firstPorts())).rejects.toMatchObject({ code: 'EEXIST' });
+  });
+});
+
+describe('the .gitignore of a data directory', () => {
+  it('is created in raftkv-data, and never replaced', () => {
+    const file = join(folder, 'raftkv-data', '.gitignore');
+    ignoreInGit(join(folder, 'raftkv-data'));
+    expect(readFileSync(file, 'utf8')).toBe('*\n');
+    writeFileSync(file, 'mine');
+    ignoreInGit(join(folder, 'raftkv-data'));
+    expect(readFileSync(file, 'utf8')).toBe('mine');
+  });
+
+  it('is not created in a directory that the user has named', () => {
+    ignoreInGit(folder);
+    expect(readdirSync(folder)).toEqual([]);
   });
 });
