@@ -5,9 +5,10 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { serveStore } from '../support/client-port.ts';
 import { runCommandInProcess } from '../support/command-in-process.ts';
+import { createFakeAdmin } from './commands/fake-admin.ts';
 
 /**
  * The program as users start it: the built one. `npm test` builds first.
@@ -104,7 +105,9 @@ describe('the help', () => {
 describe('a command whose output is not read to its end', () => {
   it('ends without an error', async () => {
     const { port: clientPort } = await serveStore();
-    const node = { id: 1, host: '127.0.0.1', clientPort, peerPort: 1, adminPort: 2 };
+    const admin = await createFakeAdmin(() => ({ status: 200, body: { cluster: 'demo', nodeId: 1 } }));
+    onTestFinished(admin.close);
+    const node = { id: 1, host: '127.0.0.1', clientPort, peerPort: 1, adminPort: admin.port };
     const file = join(folder, 'unread.json');
     writeFileSync(file, JSON.stringify({ cluster: 'demo', nodes: [node] }));
     const child = spawn(process.execPath, [BIN, 'cli', '--config', file]);
@@ -176,10 +179,10 @@ describe.concurrent('raftkv', () => {
     expect(await raftkv(['--version'])).toMatchObject({ code: 0, stdout });
   });
 
-  it('creates a configuration whose schema an editor finds', async () => {
+  it('creates a configuration without a path that is valid on this machine only', async () => {
     expect(await raftkv(['init', '--out', 'new.json'])).toMatchObject({ code: 0 });
     const { $schema } = JSON.parse(readFileSync(join(folder, 'new.json'), 'utf8'));
-    expect(existsSync(new URL($schema)), $schema).toBe(true);
+    expect($schema).toBeUndefined();
   });
 
   it('says on Windows that it needs WSL', async () => {

@@ -1,9 +1,9 @@
 import { hostAndPort } from '../../base/addresses.ts';
 import type { ClientOptions } from '../../client/api.ts';
 import type { Config } from '../../config/schema.ts';
-import type { ServerAccess } from '../copy/text-server.ts';
 import { identityCheck, readOwnLogin } from './admin-client.ts';
 import { createVerifiers } from './cluster-check.ts';
+import type { ServerAccess } from './text-server.ts';
 
 /** As `clientAccess`, for commands that speak the protocol themselves. */
 export async function accessNodes(config: Config, nodes = config.nodes): Promise<ServerAccess[]> {

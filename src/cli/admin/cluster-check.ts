@@ -4,9 +4,9 @@ import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
-import { answerTo, connectServer, readStats, type ServerAccess, type TextServer } from '../copy/text-server.ts';
 import { printError } from '../terminal/output.ts';
 import { askAdmin, explainFailure, isBody, isFailureBody, operatorAccess, otherCluster } from './admin-client.ts';
+import { answerTo, connectServer, readStats, type ServerAccess, type TextServer } from './text-server.ts';
 
 /**
  * Verifies that a client port belongs to the cluster named in the configuration.

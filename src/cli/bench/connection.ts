@@ -1,7 +1,7 @@
 import { connect as connectTcp, type Socket, type TcpNetConnectOpts } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { holdUntilVerified } from '../admin/cluster-check.ts';
-import { LOGIN_REQUIRED, loginRequest, type ServerAccess } from '../copy/text-server.ts';
+import { LOGIN_REQUIRED, loginRequest, type ServerAccess } from '../admin/text-server.ts';
 import { createReplyScanner, type Outcome } from './reply-scanner.ts';
 
 /** What a connection reports: at most once `onReady`, then replies, at last once `onClosed`. */

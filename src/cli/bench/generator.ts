@@ -1,6 +1,6 @@
 import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
-import type { ServerAccess } from '../copy/text-server.ts';
+import type { ServerAccess } from '../admin/text-server.ts';
 import { type LoadConnection, openLoadConnection } from './connection.ts';
 import type { Outcome } from './reply-scanner.ts';
 import type { Request } from './workload.ts';

@@ -1,12 +1,12 @@
 import { parseAddress } from '../../client/arguments.ts';
 import { accessNodes } from '../admin/client-access.ts';
 import { refuseWrongCluster } from '../admin/cluster-check.ts';
+import type { ServerAccess } from '../admin/text-server.ts';
 import { usedConfig } from '../admin/used-config.ts';
 import { createGenerator, placeOf } from '../bench/generator.ts';
 import { describeProgress, describeResult, summarize } from '../bench/report.ts';
 import { runBenchmark } from '../bench/run.ts';
 import { createWorkload, type Share } from '../bench/workload.ts';
-import type { ServerAccess } from '../copy/text-server.ts';
 import { nodesToAsk } from '../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, print } from '../terminal/output.ts';
 import { terminalLine } from '../terminal/progress-line.ts';

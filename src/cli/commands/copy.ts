@@ -2,6 +2,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import { bytesText } from '../../page/model/text.ts';
 import { accessNodes } from '../admin/client-access.ts';
 import { refuseWrongCluster } from '../admin/cluster-check.ts';
+import type { ServerAccess } from '../admin/text-server.ts';
 import { usedConfig } from '../admin/used-config.ts';
 import { accessSource, connectNodes, readLimits, type SourceOptions } from '../copy/access.ts';
 import { openItemReader } from '../copy/item-reader.ts';
@@ -10,7 +11,6 @@ import { type CopyWork, listItems } from '../copy/listing.ts';
 import { describeProgress, describeRun, isComplete, jsonOf, type Run } from '../copy/report.ts';
 import { copyItems, type Logins, newCounts } from '../copy/run.ts';
 import { createTarget, type Target } from '../copy/target.ts';
-import type { ServerAccess } from '../copy/text-server.ts';
 import { EXIT_FAILURE, EXIT_OK, print, UsageError } from '../terminal/output.ts';
 import { createProgressLine } from '../terminal/progress-line.ts';
 

@@ -31,7 +31,7 @@ export interface RecoverOptions {
   readonly yes: boolean;
 }
 
-/** @throws RaftkvError DATA_DIR_LOCKED, DATA_DIR_FOREIGN, FILE_MISSING, BACKUP_INVALID if there is nothing to recover. */
+/** @throws RaftkvError DATA_DIR_LOCKED, DATA_DIR_FOREIGN, FILE_MISSING; BACKUP_INVALID if nothing is intact */
 export async function recoverCommand(options: RecoverOptions): Promise<void> {
   const { config } = loadConfig({ file: options.config, environment: process.env, flags: options });
   const { id } = options;

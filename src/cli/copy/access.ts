@@ -7,8 +7,8 @@ import { createSender, type Sender } from '../../client/nodes/failover.ts';
 import type { Config } from '../../config/schema.ts';
 import { identityCheck, readLogin } from '../admin/admin-client.ts';
 import { verifyingDial } from '../admin/cluster-check.ts';
+import { connectServer, readStats, type ServerAccess } from '../admin/text-server.ts';
 import { UsageError } from '../terminal/output.ts';
-import { connectServer, readStats, type ServerAccess } from './text-server.ts';
 
 /** How `raftkv copy` reaches the source and the target. */
 

@@ -1,6 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
+import { answerTo, connectServer, readStats, type ServerAccess, type TextServer } from '../admin/text-server.ts';
 import type { ListedItem } from './listing.ts';
-import { answerTo, connectServer, readStats, type ServerAccess, type TextServer } from './text-server.ts';
 
 /** A key as a request has it: the word, and the flag that says that it is encoded. */
 export interface KeyName {

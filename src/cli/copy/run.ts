@@ -1,8 +1,8 @@
 import { ITEM_OVERHEAD_BYTES } from '../../memcached/request.ts';
+import { LOGIN_KEY } from '../admin/text-server.ts';
 import { type ItemReader, type NamedItem, openItemReader, type SourceItem } from './item-reader.ts';
 import { type CopyWork, LISTED_EXTRA_BYTES_MAX, parseListed } from './listing.ts';
 import type { Outcome, Target } from './target.ts';
-import { LOGIN_KEY } from './text-server.ts';
 
 export interface Logins {
   /** Each `user password` that the command knows. Clients of versions 0.1.0 and 0.2.0 may have stored it as an item. */

@@ -1,8 +1,8 @@
 import { isUtf8 } from 'node:buffer';
 import { RaftkvError } from '../../base/errors.ts';
 import { prefixWord } from '../../client/listing.ts';
+import { connectServer, type ServerAccess, type TextServer } from '../admin/text-server.ts';
 import { decodedKey } from '../copy/listing.ts';
-import { connectServer, type ServerAccess, type TextServer } from '../copy/text-server.ts';
 import { quoted } from './words.ts';
 
 /**

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
+import { connectServer, type ServerAccess } from '../../../src/cli/admin/text-server.ts';
 import { createGenerator } from '../../../src/cli/bench/generator.ts';
-import { connectServer, type ServerAccess } from '../../../src/cli/copy/text-server.ts';
-import { serveScript } from './scripted-server.ts';
+import { serveScript } from '../copy/scripted-server.ts';
 
 describe.each([
   ['copy', (access: ServerAccess) => connectServer(access)],
