@@ -18,10 +18,22 @@ export async function buildCommit(commit: string, folder: string): Promise<void>
   // `--shared` copies no history, and leaves nothing behind in this repository, as a worktree would.
   await run('git', ['clone', '--quiet', '--shared', '--no-checkout', root, folder]);
   await run('git', ['checkout', '--quiet', '--detach', commit], within);
-  const lockOf = (project: string) => readFileSync(join(project, 'package-lock.json'), 'utf8');
-  if (lockOf(folder) === lockOf(root)) symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'));
+  if (hasDependenciesOf(folder)) symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'));
   else await run('npm', ['ci', '--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund'], within);
   await run('npm', ['run', 'build'], within);
+}
+
+/** Whether this repository has every package that `project` locks, in the same version, so `npm ci` can be skipped. */
+function hasDependenciesOf(project: string): boolean {
+  const installed = lockedPackages(root);
+  // The empty path is the project itself, whose version changes with each release.
+  return Object.entries(lockedPackages(project)).every(
+    ([path, { version }]) => path === '' || installed[path]?.version === version,
+  );
+}
+
+function lockedPackages(project: string): Record<string, { readonly version: string }> {
+  return JSON.parse(readFileSync(join(project, 'package-lock.json'), 'utf8')).packages;
 }
 
 if (process.argv[1] === import.meta.filename) {
