@@ -1,4 +1,7 @@
+import { serveStore } from '../support/client-port.ts';
 import { type Cluster, until } from '../support/cluster.ts';
+import { converse } from '../support/text-client.ts';
+import { namesOfHttp } from './http-names.ts';
 import { namesInJson } from './json-names.ts';
 import type { Names } from './names.ts';
 import { Session } from './session.ts';
@@ -20,8 +23,11 @@ export async function namesOfCluster(cluster: Cluster): Promise<Names> {
   ]);
   await examineStopped(session, follower);
   await useClient(session);
+  await copyItems(session);
+  const { host, httpPort } = cluster.node(await cluster.leader());
+  const http = await namesOfHttp(`http://${host}:${httpPort}`);
   await loseMajority(session);
-  return session.names;
+  return { ...session.names, ...http };
 }
 
 /** One of each kind of write, for `raftkv log dump`. */
@@ -42,6 +48,8 @@ const WRITES = [
   'mg b N30\r\n',
   'md a\r\n',
   'flush_all 1000\r\n',
+  'begin\r\ncheck none 0\r\nset c 0 0 1\r\n1\r\ncommit\r\n',
+  'session\r\n1 incr c 1\r\nsession end\r\n',
 ];
 
 async function write(cluster: Cluster, id: number): Promise<void> {
@@ -57,6 +65,7 @@ const ADDRESS_FLAGS = '--host 127.0.0.1 --client-port 1 --peer-port 2 --admin-po
 async function useRoutes(session: Session, follower: number): Promise<void> {
   const leader = await session.cluster.leader();
   await session.get('/', leader);
+  await session.get('/learn', leader);
   await session.get('/livez', leader);
   await session.get('/readyz', leader);
   await session.get('/status', leader);
@@ -68,6 +77,8 @@ async function useRoutes(session: Session, follower: number): Promise<void> {
   await session.metrics(leader);
   await session.post('/check', {}, leader);
   await session.post('/check', {}, follower, ' of a follower');
+  await session.post('/upgrade', {}, leader);
+  await session.post('/upgrade', {}, follower, ' of a follower');
   await session.post('/status', {}, leader);
   await session.post('/members', { op: 'add', id: 4, address: ADDRESS, joins: false, replaces: 0 }, leader);
   await session.post('/members', { op: 'update', id: 4, address: { ...ADDRESS, adminPort: 4 } }, leader);
@@ -82,6 +93,7 @@ async function useCommands(session: Session): Promise<void> {
   await session.exitCode('status --strict');
   await session.exitCode('status --nonsense');
   await session.run('check --json');
+  await session.run('upgrade finish --json');
   await session.exitCode(`member add 4 --learner --no-wait --json ${ADDRESS_FLAGS}`);
   await session.run('member list --json');
   await session.exitCode('member promote 4');
@@ -116,11 +128,23 @@ async function useClient(session: Session): Promise<void> {
   await session.run('cli --json add a 1');
   await session.run('cli --json cas a 9 1');
   await session.run('cli --json incr a 2');
+  await session.run('cli --json keys a');
+  await session.run('cli --json list a');
+  // These run until they are interrupted, or only in the shell.
+  for (const name of ['follow', 'watch', 'begin', 'commit', 'abort']) await session.exitCode(`cli help ${name}`);
   await session.exitCode('cli decr a');
   await session.exitCode('cli touch a');
   await session.exitCode('cli touch none');
   await session.exitCode('cli delete a');
   await session.exitCode('cli nonsense');
+}
+
+async function copyItems(session: Session): Promise<void> {
+  const { port } = await serveStore();
+  await converse(port, 'set copied 0 0 1\r\n1\r\n');
+  const paths = { '<source>': `127.0.0.1:${port}` };
+  await session.run('copy --from <source> --dry-run --json', paths);
+  await session.run('copy --from <source> --json', paths);
 }
 
 async function loseMajority(session: Session): Promise<void> {

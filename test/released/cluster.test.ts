@@ -2,8 +2,9 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
+import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
 import { namesOfCluster } from './cluster-names.ts';
+import { HTTP_ORIGIN } from './http-names.ts';
 import { lostSinceReleases, releases } from './releases.ts';
 
 /** As `names.test.ts`: what operators see of a cluster, and what programs import from the built package. */
@@ -15,7 +16,8 @@ const OPTIONS = '--ignoreConfig --noEmit --strict --target es2023 --module noden
 let cluster: Cluster;
 showLogOfFailure(() => cluster);
 beforeAll(async () => {
-  cluster = await startCluster({ inProcess: true });
+  cluster = await startCluster({ inProcess: true, httpOrigins: [HTTP_ORIGIN] });
+  await untilHighestLevel(cluster);
 });
 afterAll(() => cluster?.stop());
 
@@ -27,7 +29,8 @@ it.each(releases)('a program that uses all that the package exported at %s compi
   const program = join(import.meta.dirname, release, 'program.ts');
   const { stdout } = spawnSync(COMPILER, [...OPTIONS, program], { cwd: root, encoding: 'utf8' });
   const lines = readFileSync(program, 'utf8').split('\n');
-  const errors = stdout.matchAll(/^\S+\((\d+),\d+\): error TS\d+: (.*)$/gm);
+  // The declarations of other packages may have errors of their own: unstorage's import its optional dependencies.
+  const errors = stdout.matchAll(/^(?!\S*node_modules\/)\S+\((\d+),\d+\): error TS\d+: (.*)$/gm);
   const sentences = Array.from(
     errors,
     ([, line, why]) => `\`${lines[Number(line) - 1]?.trim()}\` no longer compiles: ${why}`,

@@ -1,14 +1,14 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { buildCommit } from '../support/build-commit.ts';
 import { FOLDER_VARIABLE } from './releases.ts';
 
 /**
  * Lists what programs can rely on from a released commit on, in a folder with the name of the commit:
  *
- *   npx tsx test/released/freeze.ts 06fd9c8
+ *   npx tsx test/released/freeze.ts COMMIT
  *
  * The tests beside this file run on the source of that commit, and write down what they find. `program.ts` is written
  * by hand: copy that of the release before, and add what this says is missing.
@@ -41,15 +41,32 @@ function unusedNames(types: string, program: string): string[] {
   const read = (file: string) => readFileSync(join(types, file), 'utf8');
   const files = readdirSync(types, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.d.ts'));
   const text = files.map(read).join('\n');
-  const entries = read('library/main.d.ts') + read('client/main.d.ts');
+  const { exports }: { exports: Record<string, { types?: string }> } = JSON.parse(read('../../package.json'));
+  const entryFiles = Object.values(exports).flatMap((entry) => (entry.types ? [join('../..', entry.types)] : []));
+  const entries = entryFiles.map((file) => withReexports(types, file)).join('\n');
   const lists = Array.from(entries.matchAll(/^export (?:type )?\{([^}]*)\}/gm), ([, list = '']) => list);
-  const exported = lists.flatMap((list) => list.replaceAll(/\btype\b/g, '').match(/\w+/g) ?? []);
-  const functions = Array.from(entries.matchAll(/^export declare function (\w+)/gm), ([, name = '']) => name);
+  const declarations = entries.matchAll(
+    /^export (?:declare |default )?(?:function|interface|class|type|const) (\w+)/gm,
+  );
+  const exported = [
+    ...lists.flatMap((list) => list.replaceAll(/\btype\b/g, '').match(/\w+/g) ?? []),
+    ...Array.from(declarations, ([, name = '']) => name),
+  ];
   const members = exported.flatMap((name) => {
     const [, body = ''] =
       new RegExp(`^export (?:declare class|interface) ${name}\\b[^{]*\\{\\n(.*?)^\\}`, 'ms').exec(text) ?? [];
-    return Array.from(body.matchAll(/^ +(?:readonly )?(?!constructor)(\w+)\??[:(]/gm), ([, member = '']) => member);
+    return Array.from(body.matchAll(/^ +(?:readonly )?(?!constructor)(\w+)\??[:(<]/gm), ([, member = '']) => member);
   });
-  const all = new Set([...exported, ...functions, ...members]);
+  const all = new Set([...exported, ...members]);
   return [...all].filter((name) => !new RegExp(`\\b${name}\\b`).test(program));
+}
+
+/** The text of a declaration file, followed by that of the files it re-exports with `export *`. */
+function withReexports(types: string, file: string): string {
+  const text = readFileSync(join(types, file), 'utf8');
+  const sources = Array.from(
+    text.matchAll(/^export (?:type )?\* from ['"](.+)\.[jt]s['"]/gm),
+    ([, path]) => `${path}.d.ts`,
+  );
+  return [text, ...sources.map((source) => withReexports(types, join(dirname(file), source)))].join('\n');
 }

@@ -7,7 +7,14 @@ import { FakeReplica } from '../support/fake-replica.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { converse } from '../support/text-client.ts';
 import type { Facts, Names } from './names.ts';
-import { BINARY_LOGINS, BINARY_REQUESTS, type BinaryRequest, TEXT_LOGINS, TEXT_REQUESTS } from './protocol-requests.ts';
+import {
+  BINARY_LOGINS,
+  BINARY_REQUESTS,
+  type BinaryRequest,
+  EXTENSION_REQUESTS,
+  TEXT_LOGINS,
+  TEXT_REQUESTS,
+} from './protocol-requests.ts';
 
 const ITEM_BYTES_MAX = 1000;
 const CREDENTIALS = [{ user: 'ada', password: 'secret' }];
@@ -24,6 +31,7 @@ export async function namesOfProtocol(): Promise<Names> {
   return {
     'text protocol': await textReplies(await serve(), TEXT_REQUESTS),
     'text protocol with authFile': await textReplies(await serve({ credentials }), TEXT_LOGINS),
+    'extensions of the text protocol': await textReplies(await serve(), EXTENSION_REQUESTS),
     // Some are hard to provoke.
     'errors of the text protocol': Object.fromEntries(errorLines().map((line) => [line, []])),
     'binary protocol': await binaryReplies(await serve(), BINARY_REQUESTS),
@@ -42,12 +50,16 @@ async function serve(options: Partial<ClientPortOptions> = {}): Promise<number> 
 
 async function textReplies(port: number, requests: readonly string[]): Promise<Facts> {
   const facts: Record<string, string[]> = {};
-  for (const request of requests) facts[shorten(request)] = [withoutVersion(await converse(port, `${request}\r\n`))];
+  for (const request of requests)
+    facts[shorten(request)] = [withoutIds(withoutVersion(await converse(port, `${request}\r\n`)))];
   return facts;
 }
 
 /** memcached's version, which rises with what the node knows. */
 const withoutVersion = (reply: string) => reply.trimEnd().replace(constantReplies.PROTOCOL_VERSION, '…');
+
+/** Session ids, stream positions and the CAS values of transactions are opaque to clients. */
+const withoutIds = (reply: string) => reply.replace(/^(OK|COMMITTED|EN) \d\S*/gm, '$1 …');
 
 const shorten = (text: string) => text.replace(/(.)\1{99,}/g, (run, letter) => `${letter} × ${run.length}`);
 

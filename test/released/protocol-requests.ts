@@ -140,6 +140,42 @@ export const TEXT_REQUESTS: readonly string[] = [
   'ma n v v',
 ];
 
+/** Listings, subscriptions, sessions and transactions, on a store of their own. */
+export const EXTENSION_REQUESTS: readonly string[] = [
+  'ms lamp:red 2 E10 F5\r\n10',
+  'ms lamp:green 3 E11 T60\r\n200',
+  'list lamp:',
+  'list lamp: v',
+  'list lamp: f s t',
+  'list lamp: Alamp:green',
+  'list lamp:red o',
+  'list bGFtcDo= b',
+  'list *',
+  'list nothing:',
+  'list',
+  'list lamp: !',
+  'follow lamp: v',
+  'follow lamp:red o f s t',
+  'follow lamp: P0',
+  'follow',
+
+  'session\r\n1 set n 0 0 1\r\n5\r\n2 incr n 1\r\n2 incr n 1\r\n4 incr n 1\r\nsession end',
+  'session\r\nbegin\r\nincr n 1\r\n1 commit',
+  'session\r\n1 get n',
+  'session nonsense',
+  '1 incr n 1',
+
+  'begin\r\ncheck lamp:red 10\r\ncheck none 0\r\nset a 0 0 1\r\n1\r\nadd b 0 0 1\r\n1\r\nincr n 1\r\ncommit',
+  'begin\r\nreplace a 0 0 1\r\n2\r\ncas lamp:red 0 0 1 10\r\n2\r\ndecr n 1\r\ntouch b 0\r\ncommit',
+  'begin\r\ndelete b\r\ndelete none\r\ncommit',
+  'begin\r\ncheck lamp:green 1\r\ncommit',
+  'begin\r\ndelete a\r\nreplace none 0 0 1\r\n1\r\ncommit',
+  'begin\r\ndelete a\r\ndelete a\r\ncommit',
+  'begin\r\nappend a 0 0 1\r\n1\r\ncommit',
+  'begin\r\ndelete a\r\nabort\r\nget a',
+  'commit',
+];
+
 /** To a node with an `authFile` in which `ada` has the password `secret`. */
 export const TEXT_LOGINS: readonly string[] = [
   'version',

@@ -89,9 +89,9 @@ function parseLines(text: string): unknown {
 
 const JSON_HEADERS = { 'content-type': 'application/json' };
 /** What programs read; the others are for browsers and for HTTP itself. */
-const HEADERS = /^(location|allow|content-type|content-disposition|x-raftkv-.+)$/;
+const HEADERS = /^(location|allow|content-type|content-disposition|etag|access-control-.+|x-raftkv-.+)$/;
 
-async function namesInResponse(response: Response): Promise<Facts> {
+export async function namesInResponse(response: Response): Promise<Facts> {
   const text = await response.text();
   const type = response.headers.get('content-type') ?? '';
   return {
@@ -100,7 +100,7 @@ async function namesInResponse(response: Response): Promise<Facts> {
       [...response.headers.keys()].filter((name) => HEADERS.test(name)).map((name) => [`header ${name}`, []]),
     ),
     'header content-type': [type],
-    ...(type.startsWith('application/json') && namesInJson(JSON.parse(text))),
+    ...(type.startsWith('application/json') && text !== '' && namesInJson(JSON.parse(text))),
   };
 }
 
