@@ -2,8 +2,10 @@ import { createHash } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import { highestLevel } from '../../src/base/versions.ts';
+import type { connect } from '../../src/client/main.ts';
 import { buildNextRelease, NEXT_VERSION } from '../releases/next.ts';
 import { describeWriters, startWriters, type Writers } from '../releases/writers.ts';
 import { buildCommit } from '../support/build-commit.ts';
@@ -12,14 +14,22 @@ import { runCommand } from '../support/node-process.ts';
 import { filesBelow } from '../support/stored-data.ts';
 
 /**
- * Upgrades with real programs, as docs/deployment.md describes them: the first release, this one, and the next one.
+ * Upgrades with real programs, as docs/deployment.md describes them: the first release, the previous one, this
+ * one, and the next one.
  *
  * `RAFTKV_RUNS=10` repeats those that programs notice, each time with a new cluster, for the pauses that they see.
  */
 const runs = Array.from({ length: Number(process.env['RAFTKV_RUNS'] ?? 1) }, (_, i) => i + 1);
 const ALL = [1, 2, 3];
+/** Three builds take minutes on a busy machine. */
+const BUILDS_MS_MAX = 600_000;
 
-type Release = 'first' | 'this' | 'next';
+/** 0.1.0. */
+const FIRST_COMMIT = '06fd9c8';
+/** 0.2.0, and the highest cluster level that it supports. */
+const PREVIOUS = { commit: '8078beaf', level: 5 };
+
+type Release = 'first' | 'previous' | 'this' | 'next';
 
 let folder: string;
 let cluster: Cluster;
@@ -30,8 +40,12 @@ const releases = new Map<number, Release>();
 showLogOfFailure(() => cluster);
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'raftkv-releases-'));
-  await Promise.all([buildCommit('06fd9c8', join(folder, 'first')), buildNextRelease(join(folder, 'next'))]);
-});
+  await Promise.all([
+    buildCommit(FIRST_COMMIT, join(folder, 'first')),
+    buildCommit(PREVIOUS.commit, join(folder, 'previous')),
+    buildNextRelease(join(folder, 'next')),
+  ]);
+}, BUILDS_MS_MAX);
 afterEach(async () => {
   await writers?.stop().catch(() => {});
   await cluster?.stop();
@@ -102,6 +116,53 @@ async function upgrade(release: Release, ids = ALL): Promise<void> {
   }
 }
 
+async function untilLevel(level: number): Promise<void> {
+  for (const id of ALL) {
+    await until(
+      `node ${id} to be at level ${level}`,
+      async () => (await cluster.status(id))?.level === level || undefined,
+    );
+  }
+}
+
+/** Stops the writers, and checks that each acknowledged write took effect exactly once. */
+async function expectEveryWriteOnce(running: Writers): Promise<void> {
+  await running.progress();
+  await running.stop();
+  console.log(`longest pauses: ${describeWriters(running)}`);
+  expect(await running.lost()).toEqual([]);
+  // A plain connection that was silent for the last 50 ms of a node may lose the request that it sends then.
+  const ofLibrary = running.all.filter(({ name }) => name.startsWith('library'));
+  expect(ofLibrary.flatMap(({ unknown }) => unknown)).toEqual([]);
+}
+
+it.each(runs)(
+  'a cluster of the previous release is upgraded node by node, rolled back, and upgraded for good (run %i)',
+  async () => {
+    await startAll('previous');
+    await untilLevel(PREVIOUS.level);
+    const library = pathToFileURL(join(folder, 'previous/dist/library.js')).href;
+    const released: { connect: typeof connect } = await import(library);
+    writers = await startWriters(cluster, { connectReleased: released.connect, withTransactions: true });
+    await upgrade('this');
+    await upgrade('previous');
+    await untilLevel(PREVIOUS.level);
+    await upgrade('this');
+    expect(await cluster.command('upgrade', 'finish')).toMatchObject({ code: 0 });
+    await untilLevel(highestLevel());
+    await expectEveryWriteOnce(writers);
+    await allWell();
+    // A release that adds no level can always be rolled back.
+    if (highestLevel() === PREVIOUS.level) return;
+    await cluster.kill(3, 'SIGTERM');
+    await expectRefusal(
+      3,
+      'previous',
+      `is of level ${highestLevel()}; this program knows levels up to ${PREVIOUS.level}`,
+    );
+  },
+);
+
 it.each(runs)(
   'nodes go to the next release one after the other, and back until the upgrade is finished (run %i)',
   async () => {
@@ -114,13 +175,7 @@ it.each(runs)(
     expect(early).toMatchObject({ code: 1, stderr: expect.stringContaining('node 3 runs an older program') });
     await upgrade('next', [3]);
     expect(await cluster.command('upgrade', 'finish')).toMatchObject({ code: 0 });
-    await writers.progress();
-    await writers.stop();
-    console.log(`longest pauses: ${describeWriters(writers)}`);
-    expect(await writers.lost()).toEqual([]);
-    // A plain connection that was silent for the last 50 ms of a node may lose the request that it sends then.
-    const ofLibrary = writers.all.filter(({ name }) => name.startsWith('library'));
-    expect(ofLibrary.flatMap(({ unknown }) => unknown)).toEqual([]);
+    await expectEveryWriteOnce(writers);
     await expectNewOperation(3);
     await expectNoWayBack(3);
     expect(await writers.lost()).toEqual([]);
@@ -187,7 +242,7 @@ it('a node of the first release that is left running is refused, and harms nothi
   await change([1, 2], 'this');
   await Promise.all([1, 2].map((id) => cluster.serving(id)));
   const { term } = (await cluster.status(1)) ?? {};
-  for (const id of ALL) await logged(id, from, 'PEER_REFUSED', 'version 5, but node 3 speaks only version 4');
+  for (const id of ALL) await logged(id, from, 'PEER_REFUSED', 'but node 3 speaks only version 4');
   for (const id of [1, 2]) {
     const client = await cluster.connect(id);
     expect(await client.set(`by${id}`, 'x')).toBe('STORED');

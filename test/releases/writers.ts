@@ -1,4 +1,4 @@
-import { type Client, connect as connectLibrary, RaftkvError } from '../../src/client/main.ts';
+import { type Client, connect as connectLibrary } from '../../src/client/main.ts';
 import { type Cluster, until } from '../support/cluster.ts';
 import { connect, type MemcachedClient, NodeStops, OutcomeUnknown } from '../support/memcached-client.ts';
 import { differencesAt } from '../support/stored-data.ts';
@@ -29,24 +29,37 @@ interface Writer {
 /** What both kinds of clients can do. */
 type Store = Pick<Client, 'incr' | 'add' | 'getItem' | 'cas'>;
 
-/** The writers that count how often they have written, each in an item of its name. */
-const COUNTERS = ['plain.incr', 'plain.cas', 'library.incr', 'library.cas'];
+interface WriterOptions {
+  /** The `connect` of a released client library, which then writes alongside the present one. */
+  readonly connectReleased?: typeof connectLibrary;
+  /** The libraries also write with `update`, which needs a cluster that has transactions. */
+  readonly withTransactions?: boolean;
+}
+
+/** Receives the name of the writer and the number of the attempt. */
+type Write = (name: string, round: number) => Promise<unknown>;
+
+/** All writers but those that `add` count their writes, each in the item with its name. */
+const isCounter = (name: string) => !name.endsWith('.add');
 const WRITES_BETWEEN = 20;
 /** The writers are there to notice faults, not to load the machine. */
 const PAUSE_MS = 2;
 /** Longer than a busy machine takes to restart all nodes. */
 const CALL_MS_MAX = 60_000;
 
-export async function startWriters(cluster: Cluster): Promise<Writers> {
-  const library = connectLibrary({ nodes: cluster.addresses, timeoutMs: CALL_MS_MAX });
+export async function startWriters(cluster: Cluster, options: WriterOptions = {}): Promise<Writers> {
+  const { connectReleased, withTransactions = false } = options;
+  const clientOptions = { nodes: cluster.addresses, timeoutMs: CALL_MS_MAX };
+  const library = connectLibrary(clientOptions);
+  const libraries = new Map([['library', library]]);
+  if (connectReleased !== undefined) libraries.set('library.released', connectReleased(clientOptions));
   const connections = cluster.nodes.map((_, i) => openPlainStore(cluster, i));
   const all: Writer[] = [];
   const added = new Map<string, string>();
   let isOver = false;
   let failure: unknown = null;
 
-  /** `write` gets the name, which is the key of those that count, and the number of the attempt. */
-  const run = async (name: string, write: (name: string, round: number) => Promise<void>) => {
+  const run = async (name: string, write: Write) => {
     const writer: Writer = { name, acknowledged: 0, longestPauseMs: 0, unknown: [] };
     all.push(writer);
     let lastMs = performance.now();
@@ -72,16 +85,20 @@ export async function startWriters(cluster: Cluster): Promise<Writers> {
     if (!(await store.add(key, 'x'))) throw new Error(`${key} was there already`);
     added.set(key, 'x');
   };
-  for (const name of COUNTERS) await library.set(name, '0');
   const [one = library, two = library, three = library] = connections;
-  const running = Promise.all([
-    run('plain.incr', async (key) => void (await one.incr(key))),
-    run('plain.add', (name, round) => add(two, `${name}.${round}`)),
-    run('plain.cas', (key) => replace(three, key)),
-    run('library.incr', async (key) => void (await library.incr(key))),
-    run('library.add', (name, round) => add(library, `${name}.${round}`)),
-    run('library.cas', (key) => replace(library, key)),
-  ]).catch((error) => {
+  const writes = new Map<string, Write>([
+    ['plain.incr', (key) => one.incr(key)],
+    ['plain.add', (name, round) => add(two, `${name}.${round}`)],
+    ['plain.cas', (key) => replace(three, key)],
+  ]);
+  for (const [prefix, client] of libraries) {
+    writes.set(`${prefix}.incr`, (key) => client.incr(key));
+    writes.set(`${prefix}.add`, (name, round) => add(client, `${name}.${round}`));
+    writes.set(`${prefix}.cas`, (key) => replace(client, key));
+    if (withTransactions) writes.set(`${prefix}.update`, (key) => client.update(key, (text) => `${Number(text) + 1}`));
+  }
+  for (const name of [...writes.keys()].filter(isCounter)) await library.set(name, '0');
+  const running = Promise.all(Array.from(writes, ([name, write]) => run(name, write))).catch((error) => {
     failure = error;
   });
 
@@ -97,15 +114,14 @@ export async function startWriters(cluster: Cluster): Promise<Writers> {
     async stop() {
       isOver = true;
       await running;
-      library.close();
-      for (const connection of connections) connection.close();
+      for (const client of [...libraries.values(), ...connections]) client.close();
       if (failure !== null) throw failure;
     },
     async lost() {
       const [id = 0] = cluster.running();
       const reader = await cluster.connect(id);
       const wrong: string[] = [];
-      for (const { name, acknowledged, unknown } of all.filter((writer) => COUNTERS.includes(writer.name))) {
+      for (const { name, acknowledged, unknown } of all.filter((writer) => isCounter(writer.name))) {
         const value = Number(await reader.get(name));
         const isRight = value >= acknowledged && value <= acknowledged + unknown.length;
         if (!isRight) wrong.push(`${name} is ${value} after ${acknowledged} writes and ${unknown.length} unknown ones`);
@@ -172,7 +188,9 @@ function openPlainStore(cluster: Cluster, firstNode: number): Store & { close():
 }
 
 function isUnknown(error: unknown): boolean {
-  return error instanceof OutcomeUnknown || (error instanceof RaftkvError && error.code === 'OUTCOME_UNKNOWN');
+  if (error instanceof OutcomeUnknown) return true;
+  // A released library has its own `RaftkvError` class.
+  return error instanceof Error && 'code' in error && error.code === 'OUTCOME_UNKNOWN';
 }
 
 function sleep(delayMs: number): Promise<void> {
