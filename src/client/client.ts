@@ -38,6 +38,7 @@ import {
 import { followItems } from './follow.ts';
 import { exptimeOf, itemOf, linesOf, parseJson, storeCommand, wordsOf, writeOf } from './items.ts';
 import { deleteItems, LIST_END, type ListedItem, listItems, textOf } from './listing.ts';
+import type { ClientSettings } from './nodes/connection.ts';
 import { createSender, type Effect } from './nodes/failover.ts';
 import { ClientClosed } from './nodes/outcomes.ts';
 import type { Reply } from './nodes/reply-reader.ts';
@@ -78,7 +79,12 @@ const COUNT: Rules<Pick<WriteOptions, 'ttlSeconds'>> = { ttlSeconds: SECONDS };
  * Turns calls into requests, and replies into results. `random` chooses the first node.
  * @throws RaftkvError CONFIG_INVALID
  */
-export function createClient(options: ClientOptions, clock: Clock, random: () => number): Client {
+export function createClient(
+  options: ClientOptions,
+  clock: Clock,
+  random: () => number,
+  network: Pick<ClientSettings, 'dial'> = {},
+): Client {
   checkOptions(options, CONNECT, 'CONFIG_INVALID');
   const { user, password, tls = null, timeoutMs = TIMEOUT_MS, nodeTimeoutMs = NODE_TIMEOUT_MS } = options;
   if (tls !== null) checkTls(tls);
@@ -86,7 +92,8 @@ export function createClient(options: ClientOptions, clock: Clock, random: () =>
   if (nodes.length === 0)
     throw new RaftkvError('CONFIG_INVALID', 'the client has no nodes', "List them, as in nodes: ['10.0.0.1:11211'].");
   const login = user === undefined ? null : `${user} ${password ?? ''}`;
-  const settings = { nodes, tls, login, timeoutMs, silenceMsMax: nodeTimeoutMs, clock, random, hasSession: true };
+  const timing = { timeoutMs, silenceMsMax: nodeTimeoutMs, clock };
+  const settings = { nodes, tls, login, random, hasSession: true, ...timing, ...network };
   const check = createClusterCheck(settings);
   const sender = createSender(settings, check);
   /** A node may have to put its keys in order first. Other reads of the same connection would wait for that. */

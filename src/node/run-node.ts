@@ -229,6 +229,7 @@ async function openClients(assembly: Assembly, replica: NodeReplica) {
     version,
     storeBytesMax: config.limits.storeBytesMax,
     flushEnabled: config.flushEnabled,
+    cluster: config.cluster,
     credentials: secrets.credentials,
     tls: secrets.tls.clients,
     http: node.httpPort === undefined ? null : httpOf(config, node, node.httpPort),

@@ -1,7 +1,8 @@
 import { readFileSync } from 'node:fs';
-import { connect } from '../../client/main.ts';
+import { systemClock, systemRandom } from '../../base/clock.ts';
+import { createClient } from '../../client/client.ts';
 import { accessNodes, clientAccess } from '../admin/client-access.ts';
-import { refuseWrongCluster } from '../admin/cluster-check.ts';
+import { refuseWrongCluster, verifyingDial } from '../admin/cluster-check.ts';
 import { usedConfig } from '../admin/used-config.ts';
 import { listKeys } from '../shell/keys.ts';
 import { runLines, runShell } from '../shell/shell.ts';
@@ -44,7 +45,8 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
   const config = usedConfig(options.config);
   const nodes = await accessNodes(config);
   await refuseWrongCluster(nodes);
-  const client = connect({ ...(await clientAccess(config)), timeoutMs: TIMEOUT_MS });
+  const settings = { ...(await clientAccess(config)), timeoutMs: TIMEOUT_MS };
+  const client = createClient(settings, systemClock, systemRandom, { dial: verifyingDial(nodes) });
   const keys = (prefix: string, countMax?: number) => listKeys(nodes, prefix, countMax);
   const typed = new TypedTransaction(client);
   const runWith = (valueEnd: string) => (request: StoreRequest, signal: AbortSignal) =>

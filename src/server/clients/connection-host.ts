@@ -27,6 +27,8 @@ import { Watchers } from './watchers.ts';
 
 export interface ClientPortOptions extends Omit<ListenerOptions, 'portName' | 'setting' | 'backlog'> {
   readonly replica: Replica;
+  /** The name of the cluster, for `stats raftkv`. The CLI compares it with its configuration. */
+  readonly cluster?: string;
   /** The program's own version, for stats. */
   readonly version: string;
   /** The capacity of the store, for stats. */

@@ -9,6 +9,7 @@ import type { ConnectionHost } from './connection-host.ts';
 
 /** The sources of the answers to `stats`. */
 interface StatsSources extends ConnectionHost<unknown> {
+  readonly cluster?: string;
   readonly startedAtMs: number;
   /** The program's own version. */
   readonly version: string;
@@ -147,8 +148,9 @@ function generalStats({
 /**
  * The part of this node in the cluster. Dashboards expect numbers in the general statistics, so the role is only here.
  */
-function raftStats({ version, replica }: StatsSources): Stat[] {
-  return [['raftkv_version', version], ['role', replica.status().role], ...raftNumbers(replica)];
+function raftStats({ version, cluster, replica }: StatsSources): Stat[] {
+  const name: Stat[] = cluster === undefined ? [] : [['cluster', cluster]];
+  return [['raftkv_version', version], ['role', replica.status().role], ...raftNumbers(replica), ...name];
 }
 
 function raftNumbers(replica: Replica): Stat[] {

@@ -70,6 +70,12 @@ describe('a command whose configuration has the ports of another cluster', () =>
     expect(untested.sort()).toEqual([...LOCAL_COMMANDS].sort());
   });
 
+  it('is recognized without the admin port', async () => {
+    const config = configOf([cluster.node(1).clientPort]);
+    const { stderr } = await runCommandInProcess(['cli', 'get', 'a', '--config', config]);
+    expect(stderr).toContain('node 1 of cluster test');
+  });
+
   it.each(COMMAND_LINES)('fails without reading or changing anything: %s', async (line) => {
     const config = writeConfig(JSON.parse(readFileSync(cluster.operatorFile, 'utf8')));
     const places: Record<string, string> = { SOURCE: `${HOST}:${(await serveStore()).port}`, BACKUP: backup };
@@ -156,6 +162,13 @@ describe('the check of a client port', () => {
 
 describe('a command that reconnects', () => {
   const nodesAt = (...ports: number[]) => accessNodes(loadConfig({ file: configOf(ports), environment: {} }).config);
+
+  it('sends nothing to a node of another cluster: cli', async () => {
+    const { port, requests } = await serveNode('check', 'shop');
+    const config = configOf([port]);
+    expect((await runCommandInProcess(['cli', 'get', 'a', '--config', config])).stderr).toContain('of cluster shop');
+    expect(requests).toEqual([]);
+  });
 
   it('sends nothing to a node of another cluster: copy', async () => {
     const { port, requests } = await serveNode('shop', 'check');
