@@ -1,4 +1,4 @@
-// A program that uses a cluster: `npx raftkv spawn`, then `node examples/client.js`.
+// A program that uses a cluster: `npm start`, then `node examples/client.js`.
 import { connect, RaftkvError, tryLock } from 'raftkv';
 
 // Other nodes than those of `raftkv spawn` are arguments: node examples/client.js 10.0.0.1:11211 10.0.0.2:11211

@@ -1,5 +1,5 @@
 // A web shop whose programs share sessions, limits and stock. Start as many as you like, on different ports:
-// `npx raftkv spawn`, then `npm install express express-session express-rate-limit` and `node examples/shop.js 8080`.
+// `npm start`, then `npm install express express-session express-rate-limit` and `node examples/shop.js 8080`.
 import { randomUUID } from 'node:crypto';
 import express from 'express';
 import { rateLimit } from 'express-rate-limit';
