@@ -78,7 +78,8 @@ export interface Copy extends AsyncIterable<ReadonlyMap<string, Item | null>> {
    */
   readonly items: ReadonlyMap<string, Item>;
   /**
-   * Resolves when the copy has every write that was acknowledged before this call.
+   * Resolves when the copy has every write that was acknowledged before this call. An expired item stays in the
+   * copy until the cluster removes it, which can take up to a minute if very many items expire together.
    * @throws RaftkvError NOT_DONE
    */
   current(): Promise<void>;
@@ -136,7 +137,7 @@ export interface Client {
   getJson<Type = unknown>(key: string): Promise<Type | null>;
   /** Returns the value as bytes, with what is needed for `cas`, or null if there is none. */
   getItem(key: string): Promise<Item | null>;
-  /** Returns the values that exist. They are read one after the other, not at one moment. */
+  /** Returns the values that exist. The read is atomic for up to 100 keys whose values total at most 64 KiB. */
   getMany(keys: Iterable<string>): Promise<Map<string, string>>;
   set(key: string, value: string | Uint8Array, options?: SetOptions): Promise<void>;
   /** Stores data as JSON: an object, an array, text, a number, `true`, `false` or null. */
@@ -171,7 +172,8 @@ export interface Client {
   follow(prefix: string, options?: FollowOptions): Promise<Copy>;
   /**
    * Runs `work` and then writes all that it asked for at once, or nothing if it throws. If something that it has read
-   * has changed, it runs again, so it should do nothing but read and write through `transaction`.
+   * has changed, it runs again, so it should do nothing but read and write through `transaction`. A run that is
+   * discarded may have read a state that never existed.
    */
   transact<Result>(work: (transaction: Transaction) => Promise<Result>, options?: TransactionOptions): Promise<Result>;
   /**
