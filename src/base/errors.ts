@@ -53,6 +53,9 @@ export type ErrorCode =
   | 'NODE_ENDED'
   | 'INVARIANT_BROKEN';
 
+/** Marks the errors of every copy of the package in a process, such as its ES module and CommonJS builds. */
+const BRAND = Symbol.for('raftkv.RaftkvError');
+
 /** An error that raftkv raises on purpose. The message says what happened and where. */
 export class RaftkvError extends Error {
   readonly code: ErrorCode;
@@ -65,6 +68,20 @@ export class RaftkvError extends Error {
     this.code = code;
     this.remedy = remedy;
   }
+
+  static {
+    Object.defineProperty(RaftkvError.prototype, BRAND, { value: true });
+  }
+
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    // biome-ignore lint/complexity/noThisInStatic: subclasses inherit this method, and keep the ordinary check
+    return this === RaftkvError ? BRAND in Object(value) : Function.prototype[Symbol.hasInstance].call(this, value);
+  }
+}
+
+/** Also true for an error from another realm: under Jest, Node.js's own errors are not instances of `Error`. */
+export function isError(value: unknown): value is Error {
+  return value instanceof Error || Object.prototype.toString.call(value) === '[object Error]';
 }
 
 const SHOWN_CHARACTERS_MAX = 60;

@@ -1,6 +1,6 @@
 import { accessSync, constants, lstatSync, type Stats, statSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { RaftkvError, shellWord } from './errors.ts';
+import { isError, RaftkvError, shellWord } from './errors.ts';
 
 /**
  * Turns an error of the file system into one that an operator can act on. Node's own error names a system call; this
@@ -28,7 +28,7 @@ interface Failure {
  * @param folder a folder whose files all belong to one user, such as a data directory: the remedy is then for all of it
  */
 export function explainFileError(cause: unknown, folder = ''): RaftkvError | null {
-  if (!(cause instanceof Error) || cause instanceof RaftkvError || !('code' in cause)) return null;
+  if (!isError(cause) || cause instanceof RaftkvError || !('code' in cause)) return null;
   const code = String(cause.code);
   const path = 'path' in cause ? String(cause.path) : '';
   const syscall = 'syscall' in cause ? String(cause.syscall) : 'use';
@@ -70,7 +70,7 @@ export function explainFileError(cause: unknown, folder = ''): RaftkvError | nul
 export function messageOf(error: unknown, path: string): string {
   const explained = explainFileError(error);
   if (explained !== null) return explained.message.replaceAll(path, 'it');
-  return error instanceof Error ? error.message : String(error);
+  return isError(error) ? error.message : String(error);
 }
 
 /**

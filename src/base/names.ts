@@ -2,6 +2,7 @@ import { promises as dns, type LookupAddress, lookup as lookupBySystem, type Res
 import { readFileSync } from 'node:fs';
 import { isIP, type LookupFunction } from 'node:net';
 import { type Clock, systemClock } from './clock.ts';
+import { isError } from './errors.ts';
 
 /**
  * Looks host names up without the thread pool. The system's own function occupies a thread until the name servers
@@ -146,7 +147,7 @@ async function ask(resolver: dns.Resolver, name: string): Promise<LookupAddress[
 
 /** Whether no name server has answered in time. */
 function isSilence(error: unknown): boolean {
-  return error instanceof Error && 'code' in error && error.code === 'ETIMEOUT';
+  return isError(error) && 'code' in error && error.code === 'ETIMEOUT';
 }
 
 /**

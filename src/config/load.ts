@@ -1,6 +1,6 @@
 import { dirname, join, resolve } from 'node:path';
 import * as z from 'zod/mini';
-import { nearest, RaftkvError } from '../base/errors.ts';
+import { isError, nearest, RaftkvError } from '../base/errors.ts';
 import { messageOf } from '../base/file-errors.ts';
 import type { ClusterConfig } from './cluster-config.ts';
 import { parseJson } from './json.ts';
@@ -119,7 +119,7 @@ function readConfigFile(path: string, shown: string): string {
   try {
     return readTextFile(path);
   } catch (cause) {
-    const code = cause instanceof Error && 'code' in cause ? cause.code : undefined;
+    const code = isError(cause) && 'code' in cause ? cause.code : undefined;
     if (code === 'ENOENT' || code === 'ENOTDIR') {
       throw new RaftkvError(
         'CONFIG_NOT_FOUND',

@@ -1,4 +1,5 @@
 import { closeSync, openSync, readSync } from 'node:fs';
+import { isError } from '../base/errors.ts';
 
 /**
  * The one way to read a file that a person has written: the configuration, passwords, certificates. Editors and shells
@@ -47,7 +48,7 @@ function readBounded(path: string): Buffer {
     return bytes.subarray(0, length);
   } catch (error) {
     // The error of a folder does not say which one.
-    throw error instanceof Error && 'code' in error ? Object.assign(error, { path }) : error;
+    throw isError(error) && 'code' in error ? Object.assign(error, { path }) : error;
   } finally {
     closeSync(file);
   }

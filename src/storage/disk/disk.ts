@@ -3,7 +3,7 @@ import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import type { Clock } from '../../base/clock.ts';
-import { RaftkvError } from '../../base/errors.ts';
+import { isError, RaftkvError } from '../../base/errors.ts';
 import { createRateLimitedLog, type Logger } from '../../base/logger.ts';
 import { type Platform, thisPlatform } from '../../base/platform.ts';
 
@@ -265,7 +265,7 @@ class OpenFile implements DiskFile {
 
 /** Whether there is no room left: on the disk, or within the quota of this user. A node outlives both. */
 export function isDiskFull(error: unknown): boolean {
-  return error instanceof Error && 'code' in error && (error.code === 'ENOSPC' || error.code === 'EDQUOT');
+  return isError(error) && 'code' in error && (error.code === 'ENOSPC' || error.code === 'EDQUOT');
 }
 
 /** The pause between attempts: connections close at any moment, and an attempt costs little. */
@@ -300,5 +300,5 @@ export function patientDisk(disk: Disk, clock: Clock, logger: Logger): Disk {
 }
 
 export function isOutOfDescriptors(error: unknown): error is Error {
-  return error instanceof Error && 'code' in error && (error.code === 'EMFILE' || error.code === 'ENFILE');
+  return isError(error) && 'code' in error && (error.code === 'EMFILE' || error.code === 'ENFILE');
 }

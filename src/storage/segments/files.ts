@@ -1,5 +1,5 @@
 import { basename, join } from 'node:path';
-import { RaftkvError } from '../../base/errors.ts';
+import { isError, RaftkvError } from '../../base/errors.ts';
 import { printable } from '../../base/logger.ts';
 import { faultOfVersion } from '../../base/versions.ts';
 import { type Disk, type DiskFile, isDiskFull, writeFully } from '../disk/disk.ts';
@@ -239,7 +239,7 @@ async function readOfDisk(
 }
 
 function isUnreadable(error: unknown): error is Error {
-  return error instanceof Error && 'code' in error && error.code === 'EIO';
+  return isError(error) && 'code' in error && error.code === 'EIO';
 }
 
 /** Reads the header of a file that is to be segment `number` of this cluster. */

@@ -1,4 +1,4 @@
-import { RaftkvError } from '../../base/errors.ts';
+import { isError, RaftkvError } from '../../base/errors.ts';
 import { FILE_SIZE_REMEDY } from '../../base/file-errors.ts';
 import { isDiskFull } from '../disk/disk.ts';
 import type { Segment } from '../segments/files.ts';
@@ -77,14 +77,14 @@ export function bytesOfNext(write: WalWrite, stepsTaken: number): number {
 
 /** Returns the error of a failed write, after which the log accepts no writes. */
 export function writeFailed(doing: string, cause: unknown): RaftkvError {
-  const reason = cause instanceof Error ? cause.message : String(cause);
+  const reason = isError(cause) ? cause.message : String(cause);
   return new RaftkvError('WAL_WRITE_FAILED', `${doing} failed: ${reason}`, remedyOf(cause), cause);
 }
 
 function remedyOf(cause: unknown): string {
   const rest = 'then restart the node. No acknowledged write is lost.';
   if (isDiskFull(cause)) return `Free space on the disk of the data directory, ${rest}`;
-  const isTooLarge = cause instanceof Error && 'code' in cause && cause.code === 'EFBIG';
+  const isTooLarge = isError(cause) && 'code' in cause && cause.code === 'EFBIG';
   return isTooLarge ? `${FILE_SIZE_REMEDY} No acknowledged write is lost.` : `Check the disk, ${rest}`;
 }
 
