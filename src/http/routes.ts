@@ -67,7 +67,7 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
         204: 'Stored on a majority of the nodes. The ETag is that of the new value.',
         412: CONDITION_FAILED,
         413: 'The item is too large. Nothing was changed.',
-        507: 'The store is full. Without a condition, the old value is gone.',
+        507: 'The store is full. Nothing was changed, once the upgrade to 0.3.0 is finished.',
       },
     },
     DELETE: {

@@ -128,7 +128,7 @@ export interface ListingRequest {
   /** The beginning of the keys, or the only key. */
   readonly key: Buffer;
   readonly isExact: boolean;
-  /** The letters of the flags that say what the lines show. */
+  /** The letters of the flags that say what the lines show. For events: `CHUNKED` (`http/events.ts`) or empty. */
   readonly shown: string;
   /** Only the items from this key on; empty for all. */
   readonly from: Buffer;

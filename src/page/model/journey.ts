@@ -80,7 +80,7 @@ function writeJourney(leader: number, write: Write, followers: Followers, voters
 }
 
 /**
- * Those of which it is known. A leader of 06fd9c8 does not say to whom it sent a write: then those that it reaches now.
+ * Those of which it is known. A leader of 0.1.0 does not say to whom it sent a write: then those that it reaches now.
  */
 function receiversOf({ sentTo, steps }: Write, followers: Followers): number[] {
   const sent = sentTo ?? followers.flatMap(({ id, roundTripMs }) => (roundTripMs === null ? [] : [id]));

@@ -16,7 +16,7 @@ export function showSummary(view: ClusterView): void {
   elementOf('others').hidden = true;
   const changes = [
     ...(view.memberChange === '' ? [] : [sentenceOf(view.memberChange)]),
-    // A node of 06fd9c8 may have taken over from the one that served this page, and says nothing of upgrades.
+    // A node of 0.1.0 may have taken over from the one that served this page, and says nothing of upgrades.
     ...(view.upgrade ? [sentenceOf(view.upgrade)] : []),
   ];
   showProblems([...view.healthProblems, ...view.warnings], changes);

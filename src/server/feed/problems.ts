@@ -34,7 +34,7 @@ export function problemsOfNode(
   const { id, reason, reported, isRecovering, appliedIndex, certificateExpiryMs } = report;
   const problems: string[] = [];
   if (reason !== '' && !reported.includes(reason)) problems.push(`node ${id} is not ready: ${reason}`);
-  // Such a node of 06fd9c8 says that it is ready.
+  // Such a node of 0.1.0 says that it is ready.
   if (isRecovering && reason === '') problems.push(`node ${id} has no vote until it has received all data`);
   const lag = appliedIndex === null ? 0 : commitIndex - appliedIndex;
   if (lag > lagMax) problems.push(`node ${id} is ${lag} log entries behind`);
@@ -53,7 +53,7 @@ export function problemsOfStore(storeBytes: number, storeBytesMax: number): stri
 interface Linked {
   readonly id: number;
   readonly peersConnected: readonly number[];
-  /** Nodes of 06fd9c8 do not report this. */
+  /** Nodes of 0.1.0 do not report this. */
   readonly peersMissing?: readonly MissingPeer[] | undefined;
 }
 

@@ -53,7 +53,7 @@ const point = z.object({
  */
 export const nodeSampleSchema = z.object({
   version: text,
-  /** As `raftkv --version` prints it. Nodes of 06fd9c8 lack this, and all other fields that may be absent. */
+  /** As `raftkv --version` prints it. Nodes of 0.1.0 lack this, and all other fields that may be absent. */
   build: z.optional(text),
   /**
    * The level of the cluster as of the last applied entry (docs/versions.md), and as the leader sees it, the next one.
@@ -223,7 +223,7 @@ export interface ClusterView {
   readonly seenBy: number;
   readonly voters: readonly number[];
   readonly learners: readonly number[];
-  /** Members that get a vote, maybe again, as soon as they have received all data. Nodes of 06fd9c8 do not say this. */
+  /** Members that get a vote, maybe again, as soon as they have received all data. Nodes of 0.1.0 do not say this. */
   readonly joining?: readonly number[] | undefined;
   /** Null if it knows none. */
   readonly leader: number | null;

@@ -6,7 +6,7 @@ import type { NextLevel } from '../../replica/replica.ts';
 interface UpgradeReport {
   readonly id: number;
   readonly version: string;
-  /** Nodes of 06fd9c8 report none of these. */
+  /** Nodes of 0.1.0 report none of these. */
   readonly build?: string | undefined;
   readonly level?: number | undefined;
   /** Only the leader has one. */

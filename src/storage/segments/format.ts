@@ -5,7 +5,8 @@ import type { FormatVersions } from '../../base/versions.ts';
 
 /**
  * The byte layout of a log segment. All integers are little-endian; a *sector* is 512 bytes, the largest piece that a
- * disk is trusted to write wholly or not at all.
+ * disk is trusted to write wholly or not at all. The system may rewrite neighboring sectors with the bytes they already
+ * have; see docs/why/storage.md, "The log assumes powersafe overwrite".
  *
  * ```
  * sector 0     segment header
