@@ -1,6 +1,6 @@
-import { RaftkvError } from '../../base/errors.ts';
+import type { RaftkvError } from '../../base/errors.ts';
 import { type ClientSettings, type Connection, openConnection } from './connection.ts';
-import { REFUSED } from './outcomes.ts';
+import { accessRefused, REFUSED } from './outcomes.ts';
 import type { Reply } from './reply-reader.ts';
 import type { ClusterCheck } from './same-cluster.ts';
 
@@ -79,7 +79,7 @@ export function openFollower(settings: ClientSettings, check: ClusterCheck, even
           isFollowing = false;
           if (isClosed) return;
           const what = fault?.message ?? why;
-          if (login !== null) fault = new RaftkvError('ACCESS_REFUSED', what, 'Check the user and the password.');
+          if (login !== null) fault = accessRefused(what);
           events.onInterrupted(what, fault);
           // The caller may have closed this follower.
           if (isClosed) return;

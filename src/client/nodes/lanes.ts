@@ -3,148 +3,166 @@ import { type ClientSettings, type Connection, type NodeAddress, openConnection 
 import type { Reply } from './reply-reader.ts';
 import type { ClusterCheck } from './same-cluster.ts';
 
-/** Stands for a request of the client itself: one that begins its session or goes on with it, or tries `begin`. */
-type Question = 'session' | 'begin' | 'abort';
+/** A request that the client sends on its own behalf, to manage its session or to probe for transactions. */
+export type HandshakeRequest = 'session' | 'begin' | 'abort';
 
-/** One of the two connections to the node in use. */
+/** The overview in `failover.ts` has the transitions. */
+type LaneState =
+  /** Connecting, logging in, or checking the node's cluster id. */
+  | 'dialing'
+  /** Waiting for the response to `begin`, which shows whether the node supports transactions. */
+  | 'probing'
+  /** Waiting for the response to `session`, which opens or resumes the session. */
+  | 'resuming'
+  /** Waiting to retry `session`, because the disks are full. */
+  | 'awaiting-space'
+  /** Calls may be sent. */
+  | 'ready';
+
+/** One of the two connections to the current node. */
 export interface Lane<Call> {
   readonly name: 'reads' | 'writes';
-  readonly connection: Connection<Call | Question>;
-  isReady: boolean;
-  /** The node has answered a `begin` with `OK`. Otherwise it might execute each command of a transaction by itself. */
+  readonly connection: Connection<Call | HandshakeRequest>;
+  state: LaneState;
+  /** Whether the node has accepted a `begin`. Otherwise it might execute a transaction's commands one by one. */
   hasTransactions: boolean;
-  /** When to ask for a session again, because there was none. */
-  askAtMs: number;
-  /** Calls that wait until fewer writes are open, or behind such a call. */
-  readonly held: Set<Call>;
+  /** When to request a session again, if none was available. */
+  sessionRetryAtMs: number;
+  /** Writes that wait for capacity in the session, and the calls after them. */
+  readonly queue: Set<Call>;
 }
 
 interface LaneEvents<Call> {
-  /** The node answers, and belongs to the cluster of the others. */
+  /** The node responds, and belongs to the same cluster as the others. */
   onConnected(lane: Lane<Call>): void;
-  onReply(lane: Lane<Call>, request: Call | Question, reply: Reply): void;
-  /** Whether the reply goes on behind this line. `onReply` gets all of it. */
-  goesOn(request: Call | Question, line: string): boolean;
-  onSilent(lane: Lane<Call>, why: string): void;
-  /** `isRefused` says that the node did not accept the login. */
-  onClosed(lane: Lane<Call>, why: string, isRefused: boolean): void;
-  /** `dial` has done nothing since all nodes had failed, and now may. */
+  onReply(lane: Lane<Call>, request: Call | HandshakeRequest, reply: Reply): void;
+  /** Whether the response continues after this line. `onReply` receives the whole response. */
+  hasMoreLines(request: Call | HandshakeRequest, line: string): boolean;
+  /** A response is overdue. The connection stays open, because it may still arrive. */
+  onUnresponsive(lane: Lane<Call>, reason: string): void;
+  onClosed(lane: Lane<Call>, reason: string, isLoginRefused: boolean): void;
+  /** The backoff, during which `dial` does nothing, is over. */
   onRetry(): void;
   /** The nodes belong to different clusters. */
-  onFault(fault: RaftkvError): void;
+  onClusterMismatch(error: RaftkvError): void;
 }
 
-/** The connections to the node in use, and the choice of that node. */
-export interface Lanes<Call> {
-  /** Each is null until it is needed, and after `leave`. Only this object changes them. */
-  reads: Lane<Call> | null;
-  writes: Lane<Call> | null;
-  lastFailure: string;
-  dial(name: Lane<Call>['name']): void;
-  /** The node has served a call. */
-  succeeded(): void;
-  /** Forgets a connection that its node has closed because it was idle. */
-  forget(lane: Lane<Call>): void;
-  /**
-   * The next `dial` goes to the next node. The connections in `carriers` stay open for a while, because replies may
-   * still come. Without a failure, the node is not counted among those that have failed in turn.
-   */
-  leave(why: string, isFailure: boolean, carriers: ReadonlySet<unknown>, replyMsMax: number): void;
-  /** Closes all connections but `last`. */
-  close(last: Lane<Call>['connection'] | null): void;
-}
-
-/** The pause after all nodes have failed in turn. */
+/** The backoff after all nodes have failed in a row. */
 const RETRY_DELAY_MS = 100;
 
-export function createLanes<Call>(
-  settings: ClientSettings,
-  check: ClusterCheck,
-  events: LaneEvents<Call>,
-): Lanes<Call> {
-  const { nodes, clock } = settings;
-  const connections = new Set<Lane<Call>['connection']>();
-  // Clients that start together should not all choose the same node.
-  let nodeIndex = Math.floor(settings.random() * nodes.length);
-  let failuresInTurn = 0;
-  let cancelRetry: (() => void) | null = null;
-  const leaveCheck = check.join(events.onFault);
+/** Chooses the current node and owns the connections to it. */
+export class Lanes<Call> {
+  /** Each lane is null until it is needed, and after `switchNode`. Only this class assigns them. */
+  reads: Lane<Call> | null = null;
+  writes: Lane<Call> | null = null;
+  lastFailure = 'no node has answered yet';
+  readonly #settings: ClientSettings;
+  readonly #check: ClusterCheck;
+  readonly #events: LaneEvents<Call>;
+  readonly #leaveCheck: () => void;
+  /** Includes connections to earlier nodes that have not closed yet. */
+  readonly #connections = new Set<Lane<Call>['connection']>();
+  #nodeIndex: number;
+  #consecutiveFailures = 0;
+  #cancelBackoff: (() => void) | null = null;
 
-  const open = (name: Lane<Call>['name'], address: NodeAddress) => {
-    /** The lines of a reply whose last one is still to come. */
+  constructor(settings: ClientSettings, check: ClusterCheck, events: LaneEvents<Call>) {
+    this.#settings = settings;
+    this.#check = check;
+    this.#events = events;
+    // Clients that start together should not all choose the same node.
+    this.#nodeIndex = Math.floor(settings.random() * settings.nodes.length);
+    this.#leaveCheck = check.join(events.onClusterMismatch);
+  }
+
+  /** Connects to the current node, or backs off if all nodes have failed in a row. */
+  dial(name: Lane<Call>['name']): void {
+    const { nodes, clock } = this.#settings;
+    if (this.#cancelBackoff !== null) return;
+    if (this.#consecutiveFailures >= nodes.length) {
+      this.#consecutiveFailures = 0;
+      this.#cancelBackoff = clock.after(RETRY_DELAY_MS, () => {
+        this.#cancelBackoff = null;
+        this.#events.onRetry();
+      });
+      return;
+    }
+    const address = nodes[this.#nodeIndex % nodes.length];
+    if (address !== undefined) this.#open(name, address);
+  }
+
+  recordSuccess(): void {
+    this.#consecutiveFailures = 0;
+  }
+
+  /** Forgets a connection that the node closed for being idle. */
+  forget(lane: Lane<Call>): void {
+    if (this[lane.name] === lane) this[lane.name] = null;
+  }
+
+  /**
+   * Makes the next node the current one. The `busy` connections stay open for up to one call timeout, because responses
+   * may still arrive. Only a failure counts toward the backoff.
+   */
+  switchNode(reason: string, isFailure: boolean, busy: ReadonlySet<unknown>): void {
+    const retired = [this.reads, this.writes];
+    this.lastFailure = reason;
+    this.#nodeIndex++;
+    if (isFailure) this.#consecutiveFailures++;
+    this.reads = null;
+    this.writes = null;
+    for (const lane of retired) {
+      if (lane === null || !this.#connections.has(lane.connection)) continue;
+      if (busy.has(lane.connection)) lane.connection.finish(this.#settings.timeoutMs);
+      else lane.connection.destroy();
+    }
+  }
+
+  /** Closes all connections except `kept`. */
+  close(kept: Lane<Call>['connection'] | null): void {
+    this.#cancelBackoff?.();
+    this.#leaveCheck();
+    // Retire both lanes, so that late events from their connections have no effect.
+    this.reads = null;
+    this.writes = null;
+    for (const connection of this.#connections) if (connection !== kept) connection.destroy();
+  }
+
+  #open(name: Lane<Call>['name'], address: NodeAddress): void {
+    const events = this.#events;
+    /** The lines received so far of a multi-line response. */
     let before: Reply[] = [];
-    const connection = openConnection<Call | Question>(address, settings, {
-      onReady(cluster) {
-        check.enter(address, cluster, () => {
-          if (lanes[name] === lane && connection.isOpen) events.onConnected(lane);
+    const connection = openConnection<Call | HandshakeRequest>(address, this.#settings, {
+      onReady: (cluster) => {
+        this.#check.enter(address, cluster, () => {
+          if (this[name] === lane && connection.isOpen) events.onConnected(lane);
         });
       },
-      goesOn(request, reply) {
-        const goesOn = events.goesOn(request, reply.line);
-        if (goesOn) before.push(reply);
-        return goesOn;
+      goesOn: (request, reply) => {
+        const hasMoreLines = events.hasMoreLines(request, reply.line);
+        if (hasMoreLines) before.push(reply);
+        return hasMoreLines;
       },
-      onReply(request, reply) {
+      onReply: (request, reply) => {
         const whole = before.length === 0 ? reply : { ...reply, before };
         before = [];
         events.onReply(lane, request, whole);
       },
-      onSilent: (why) => events.onSilent(lane, why),
-      onClosed(why, refusal) {
-        connections.delete(connection);
-        events.onClosed(lane, why, refusal !== null);
+      onSilent: (reason) => events.onUnresponsive(lane, reason),
+      onClosed: (reason, refusal) => {
+        this.#connections.delete(connection);
+        events.onClosed(lane, reason, refusal !== null);
       },
     });
-    const state = { isReady: false, hasTransactions: false, askAtMs: Number.POSITIVE_INFINITY };
-    const lane: Lane<Call> = { name, connection, ...state, held: new Set() };
-    connections.add(connection);
-    lanes[name] = lane;
-  };
-
-  const lanes: Lanes<Call> = {
-    reads: null,
-    writes: null,
-    lastFailure: 'no node has answered yet',
-    dial(name) {
-      if (cancelRetry !== null) return;
-      if (failuresInTurn >= nodes.length) {
-        failuresInTurn = 0;
-        cancelRetry = clock.after(RETRY_DELAY_MS, () => {
-          cancelRetry = null;
-          events.onRetry();
-        });
-        return;
-      }
-      const address = nodes[nodeIndex % nodes.length];
-      if (address !== undefined) open(name, address);
-    },
-    succeeded() {
-      failuresInTurn = 0;
-    },
-    forget(lane) {
-      if (lanes[lane.name] === lane) lanes[lane.name] = null;
-    },
-    leave(why, isFailure, carriers, replyMsMax) {
-      const left = [lanes.reads, lanes.writes];
-      lanes.lastFailure = why;
-      nodeIndex++;
-      if (isFailure) failuresInTurn++;
-      lanes.reads = null;
-      lanes.writes = null;
-      for (const each of left) {
-        if (each === null || !connections.has(each.connection)) continue;
-        if (carriers.has(each.connection)) each.connection.finish(replyMsMax);
-        else each.connection.destroy();
-      }
-    },
-    close(last) {
-      cancelRetry?.();
-      leaveCheck();
-      // What the connections still report changes nothing.
-      lanes.reads = null;
-      lanes.writes = null;
-      for (const connection of connections) if (connection !== last) connection.destroy();
-    },
-  };
-  return lanes;
+    const lane: Lane<Call> = {
+      name,
+      connection,
+      state: 'dialing',
+      hasTransactions: false,
+      sessionRetryAtMs: Number.POSITIVE_INFINITY,
+      queue: new Set(),
+    };
+    this.#connections.add(connection);
+    this[name] = lane;
+  }
 }

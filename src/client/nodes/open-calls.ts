@@ -1,48 +1,49 @@
-/** A call that has a place in a session. Only `OpenCalls` changes the number. */
+/** A call that can be part of a session. Only `OpenCalls` changes its number. */
 export interface Numbered {
   readonly isRead: boolean;
-  /** Of a write, from 1; 0 for none. */
+  /** The sequence number of a write, starting at 1; 0 if the call has none. */
   number: number;
 }
 
-/** So many answers of a session does the cluster remember, so no more writes may follow the oldest open one. */
-const ANSWERS_MAX = 256;
+/** The cluster caches this many responses per session, which limits the window that starts at the oldest open write. */
+const CACHED_RESPONSES_MAX = 256;
 
 /**
- * The calls of a session that have no answer yet, in the order in which they were sent (docs/protocol.md, Sessions).
- * After a failure all of them are sent again, in this order. So a write that the program has given up stays here while
- * an older one is open: the cluster would not accept those behind a gap.
+ * The calls of a session that have no response yet, in the order in which they were sent (docs/protocol.md, Sessions).
+ * After a failure they are all resent in this order. A write that the application has abandoned therefore stays here
+ * while an older write is open: the cluster would reject the writes after a gap in the sequence.
  */
 export class OpenCalls<Call extends Numbered> {
-  /** The name of the session; empty if there is none. */
+  /** The session id; empty if there is none. */
   session = '';
-  /** The number of the newest write; 0 if there was none. */
+  /** The sequence number of the newest write; 0 if there was none. */
   last = 0;
   readonly #calls = new Set<Call>();
-  /** All writes up to this number are settled, and these behind it. */
+  /** All writes up to this number are settled. */
   #settled = 0;
+  /** The numbers above `#settled` that were settled out of order. */
   readonly #settledAhead = new Set<number>();
 
   /** Whether one more write may be open. */
-  get hasRoom(): boolean {
-    return this.last - this.#settled < ANSWERS_MAX;
+  get hasCapacity(): boolean {
+    return this.last - this.#settled < CACHED_RESPONSES_MAX;
   }
 
-  /** Adds a call that is sent now. A write gets the next number. */
+  /** Adds a call that is about to be sent. A write gets the next sequence number. */
   add(call: Call): void {
     this.#calls.add(call);
     if (call.isRead) return;
     call.number = ++this.last;
   }
 
-  /** The call has its answer. */
+  /** Removes a call that will not be resent. */
   settle(call: Call): void {
     if (!this.#calls.delete(call) || call.isRead) return;
     this.#settledAhead.add(call.number);
     while (this.#settledAhead.delete(this.#settled + 1)) this.#settled++;
   }
 
-  /** Forgets the oldest writes that nobody waits for. Returns the number from which on the client asks again. */
+  /** Drops the oldest writes that are no longer wanted. Returns the sequence number to resume from. */
   next(isWanted: (call: Call) => boolean): number {
     for (const call of this.#calls) {
       if (call.isRead) continue;
@@ -52,7 +53,7 @@ export class OpenCalls<Call extends Numbered> {
     return this.last + 1;
   }
 
-  /** Whether the call would be sent again after a failure. */
+  /** Whether the call would be resent after a failure. */
   has(call: Call): boolean {
     return this.#calls.has(call);
   }
@@ -61,8 +62,8 @@ export class OpenCalls<Call extends Numbered> {
     return this.#calls.values();
   }
 
-  /** The session has ended. Returns its open calls, which have no number any more. */
-  end(): Call[] {
+  /** Forgets the session. Returns its open calls, with their sequence numbers cleared. */
+  reset(): Call[] {
     const calls = [...this.#calls];
     for (const call of calls) call.number = 0;
     this.#calls.clear();

@@ -17,6 +17,10 @@ export function outcomeUnknown(what: string): RaftkvError {
   return new RaftkvError('OUTCOME_UNKNOWN', `the outcome of the write is unknown: ${what}`, remedy);
 }
 
+export function accessRefused(what: string): RaftkvError {
+  return new RaftkvError('ACCESS_REFUSED', what, 'Check the user and the password.');
+}
+
 /** Unlike after other errors with this code, another attempt is of no use. */
 export class ClientClosed extends RaftkvError {
   constructor() {
@@ -27,19 +31,30 @@ export class ClientClosed extends RaftkvError {
 /** The last words of a node that stops: it has done nothing of what it had not answered before. */
 export const HAS_STOPPED = 'SERVER_ERROR node has stopped';
 /** The node did nothing, and another one may do it. */
-export const NOT_DONE_HERE = [
+const NOT_DONE_HERE = [
   'SERVER_ERROR no quorum',
   'SERVER_ERROR node is stopping',
   HAS_STOPPED,
   'SERVER_ERROR node is out of service',
 ];
 /** No node can do it now. */
-export const NOT_DONE = 'SERVER_ERROR disk full: nothing was changed';
-export const OUTCOME_UNKNOWN = /^SERVER_ERROR .*: outcome unknown$/;
+const DISK_FULL = 'SERVER_ERROR disk full: nothing was changed';
+const OUTCOME_UNKNOWN = /^SERVER_ERROR .*: outcome unknown$/;
 export const REFUSED = /^(ERROR|CLIENT_ERROR|SERVER_ERROR)/;
 /** The write has changed nothing, but will be accepted once the session goes on over this connection. */
-export const OUT_OF_TURN = [
+const OUT_OF_TURN = [
   'SERVER_ERROR session ended: nothing was changed',
   'SERVER_ERROR out of order: nothing was changed',
   'SERVER_ERROR session moved: nothing was changed',
 ];
+
+type ReplyKind = 'success' | 'out-of-turn' | 'outcome-unknown' | 'unavailable' | 'disk-full' | 'refused';
+
+/** Classifies a response by its last line. `success` is anything but an error, so it includes `NOT_FOUND`. */
+export function classifyReply(line: string): ReplyKind {
+  if (!REFUSED.test(line)) return 'success';
+  if (OUT_OF_TURN.includes(line)) return 'out-of-turn';
+  if (OUTCOME_UNKNOWN.test(line)) return 'outcome-unknown';
+  if (NOT_DONE_HERE.includes(line)) return 'unavailable';
+  return line === DISK_FULL ? 'disk-full' : 'refused';
+}

@@ -8,9 +8,9 @@ interface Call extends Ordered<Call> {
 
 const [WRITES, OTHER_WRITES] = [READS + 1, READS + 2];
 
-function enter(order: KeyOrder<Call>, kind: 'read' | 'write', keys: readonly string[], writeWay = WRITES): Call {
-  const call: Call = { keys, isRead: kind === 'read', way: READS, groups: [], keysAwaited: 0 };
-  order.enter(call, keys, writeWay);
+function enter(order: KeyOrder<Call>, kind: 'read' | 'write', keys: readonly string[], writeEpoch = WRITES): Call {
+  const call: Call = { keys, isRead: kind === 'read', epoch: READS, groups: [], keysAwaited: 0 };
+  order.enter(call, keys, writeEpoch);
   return call;
 }
 
@@ -19,27 +19,27 @@ describe('the order of calls on one key', () => {
     const order = new KeyOrder<Call>();
     const reads = [enter(order, 'read', ['a']), enter(order, 'read', ['a'])];
     const mixed = (['write', 'read', 'write'] as const).map((kind) => enter(order, kind, ['a']));
-    expect([...reads, ...mixed].map(({ way }) => way)).toEqual([READS, READS, WRITES, WRITES, WRITES]);
+    expect([...reads, ...mixed].map(({ epoch }) => epoch)).toEqual([READS, READS, WRITES, WRITES, WRITES]);
     expect([...reads, ...mixed].map(({ keysAwaited }) => keysAwaited)).toEqual([0, 0, 1, 1, 1]);
     expect(reads.map((read) => order.leave(read))).toEqual([[], mixed]);
-    expect(enter(order, 'read', ['b']).way).toBe(READS);
+    expect(enter(order, 'read', ['b']).epoch).toBe(READS);
   });
 
-  it('has a read of many keys follow the write of one of them, and wait for those of another way', () => {
+  it('has a read of many keys follow the write of one of them, and wait for those of another epoch', () => {
     const order = new KeyOrder<Call>();
     const old = enter(order, 'write', ['b']);
     enter(order, 'write', ['a'], OTHER_WRITES);
     const read = enter(order, 'read', ['a', 'b', 'c'], OTHER_WRITES);
-    expect([read.way, read.keysAwaited]).toEqual([OTHER_WRITES, 1]);
+    expect([read.epoch, read.keysAwaited]).toEqual([OTHER_WRITES, 1]);
     expect(order.leave(old)).toEqual([read]);
   });
 
-  it('lets reads go their own way again when the writes are over', () => {
+  it('returns reads to the read connection when the writes have finished', () => {
     const order = new KeyOrder<Call>();
     const write = enter(order, 'write', ['a']);
     const [late, read] = [enter(order, 'read', ['a']), () => enter(order, 'read', ['a'])];
     order.leave(write);
-    expect([late.way, read().way]).toEqual([WRITES, READS]);
+    expect([late.epoch, read().epoch]).toEqual([WRITES, READS]);
   });
 
   it('goes on when a call that waits has given up', () => {
@@ -61,11 +61,11 @@ describe('the order of calls on one key', () => {
     expect(order.leave(read)).toEqual([both, ...behind]);
   });
 
-  it('never lets a write cross a call that is not sent or went another way, and never gets stuck', () => {
+  it('never lets a write cross a call that is not sent or is in another epoch, and never gets stuck', () => {
     const keys = fc.uniqueArray(fc.constantFrom('a', 'b', 'c'), { minLength: 1 });
     const kind = fc.constantFrom('read' as const, 'write' as const);
     const step = fc.oneof(
-      fc.record({ keys, kind, writeWay: fc.constantFrom(WRITES, OTHER_WRITES) }),
+      fc.record({ keys, kind, writeEpoch: fc.constantFrom(WRITES, OTHER_WRITES) }),
       fc.record({ leaves: fc.nat() }),
     );
     fc.assert(
@@ -79,11 +79,11 @@ describe('the order of calls on one key', () => {
           const ready = order.leave(call);
           expect(new Set(ready)).toEqual(new Set(waited.filter(({ keysAwaited }) => keysAwaited === 0)));
         };
-        const canOvertake = (call: Call, earlier: Call) => call.way !== earlier.way || earlier.keysAwaited > 0;
+        const canOvertake = (call: Call, earlier: Call) => call.epoch !== earlier.epoch || earlier.keysAwaited > 0;
         const conflicts = (one: Call, other: Call) =>
           !(one.isRead && other.isRead) && one.keys.some((key) => other.keys.includes(key));
         for (const each of steps) {
-          if ('kind' in each) open.push(enter(order, each.kind, each.keys, each.writeWay));
+          if ('kind' in each) open.push(enter(order, each.kind, each.keys, each.writeEpoch));
           else leave(open[each.leaves % open.length]);
           const sent = open.filter(({ keysAwaited }) => keysAwaited === 0);
           const crossing = sent.filter((call) =>
