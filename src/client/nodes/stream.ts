@@ -1,11 +1,12 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { type ClientSettings, openConnection } from './connection.ts';
-import { notDone } from './outcomes.ts';
+import { accessRefused, notDone } from './outcomes.ts';
 
 /**
  * Sends a request that begins a stream, to one node after the other until one answers `OK`, and calls back for each
  * line. Resolves when `signal` is aborted.
- * @throws RaftkvError NOT_DONE if no node begins the stream; WATCH_ENDED if it ends
+ * @throws RaftkvError if no node starts the stream: ACCESS_REFUSED if any of them refused the login, otherwise
+ * NOT_DONE; WATCH_ENDED if the stream ends
  */
 export async function followStream(
   settings: ClientSettings,
@@ -14,6 +15,7 @@ export async function followStream(
   signal: AbortSignal,
 ): Promise<void> {
   let why = '';
+  let loginError: RaftkvError | null = null;
   for (const address of settings.nodes) {
     if (signal.aborted) return;
     let hasBegun = false;
@@ -32,7 +34,8 @@ export async function followStream(
         },
         // Nothing may change for a while.
         onSilent: () => hasBegun || connection.destroy(),
-        onClosed(reason) {
+        onClosed(reason, refusal) {
+          if (refusal !== null) loginError = accessRefused(reason);
           signal.removeEventListener('abort', connection.destroy);
           resolve(reason);
         },
@@ -42,5 +45,5 @@ export async function followStream(
     if (signal.aborted) return;
     if (hasBegun) throw new RaftkvError('WATCH_ENDED', `the stream of changes ended: ${why}`, 'Watch again.');
   }
-  throw notDone(why);
+  throw loginError ?? notDone(why);
 }

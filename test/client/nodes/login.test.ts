@@ -4,6 +4,7 @@ import { connect } from '../../../src/client/main.ts';
 import { createCredentials } from '../../../src/server/access/credentials.ts';
 import { newClient, type ServedStore, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
+import { dies, fakeNode } from '../fake-node.ts';
 
 const LOGIN = { user: 'shop', password: 's3cret' };
 
@@ -61,5 +62,26 @@ describe('a node that requires a login', () => {
     const refusal = { code: 'ACCESS_REFUSED', message: expect.stringContaining(reply) };
     await expect(client.get('a')).rejects.toMatchObject(refusal);
     await expect(client.follow('a')).rejects.toMatchObject(refusal);
+    await expect(client.watch(() => {}, new AbortController().signal)).rejects.toMatchObject(refusal);
+  });
+
+  it('is reported by `watch` even if a later node fails for another reason', async () => {
+    const nodes = [`127.0.0.1:${(await serveWithAuthFile()).port}`, (await fakeNode(dies)).address];
+    const client = connect({ nodes, ...LOGIN, password: 'wrong' });
+    onTestFinished(() => client.close());
+    const watching = client.watch(() => {}, new AbortController().signal);
+    await expect(watching).rejects.toMatchObject({ code: 'ACCESS_REFUSED' });
+  });
+
+  it('is skipped by `watch` if a later node accepts the client', async () => {
+    const replica = new FakeReplica();
+    const open = await serveStore({}, replica);
+    const stop = new AbortController();
+    const watching = clientOf([await serveWithAuthFile(replica), open], {}).watch(() => stop.abort(), stop.signal);
+    const writer = clientOf([open], {});
+    const write = async () => {
+      while (!stop.signal.aborted) await writer.set('a', 'x');
+    };
+    await expect(Promise.all([watching, write()])).resolves.toEqual([undefined, undefined]);
   });
 });
