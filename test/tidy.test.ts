@@ -11,26 +11,27 @@ const FLOORS: Record<string, number> = {
   base: -1,
   raft: 0,
   kv: 0,
-  memcached: 0,
-  storage: 1,
-  transport: 1,
-  client: 1,
-  http: 1,
-  placement: 1,
-  scenario: 2,
-  replica: 2,
-  adapters: 2,
-  server: 3,
-  config: 3,
-  offline: 3,
-  node: 4,
-  page: 4,
-  cli: 5,
-  library: 5,
+  requests: 1,
+  memcached: 2,
+  storage: 3,
+  transport: 3,
+  client: 3,
+  http: 3,
+  placement: 3,
+  scenario: 4,
+  replica: 4,
+  adapters: 4,
+  server: 5,
+  config: 5,
+  offline: 5,
+  node: 6,
+  page: 6,
+  cli: 7,
+  library: 7,
 };
 
 /** Above floor 0, but as pure. */
-const PURE_ROOMS = ['placement', 'scenario', 'http'];
+const PURE_ROOMS = ['requests', 'memcached', 'placement', 'scenario', 'http'];
 /** Pure rooms may import nothing of Node's but these, which neither do I/O nor read a clock. */
 const PURE_NODE_MODULES = ['node:buffer', 'node:zlib'];
 const IMPURE = /\b(Date\.|new Date|performance\.|setTimeout|setInterval|setImmediate|Math\.random|process\.|console\.)/;

@@ -1,4 +1,4 @@
-import type { ListingRequest } from '../memcached/request.ts';
+import type { ListingRequest } from '../requests/request.ts';
 
 /** Content negotiation and framing for the stream of server-sent events. */
 

@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
-import { NOTHING } from '../memcached/replies.ts';
-import { Command, type HttpForm, ITEM_OVERHEAD_BYTES, type ParserLimits, Request } from '../memcached/request.ts';
+import { Command } from '../requests/commands.ts';
+import { type HttpForm, ITEM_OVERHEAD_BYTES, NOTHING, type ParserLimits, Request } from '../requests/request.ts';
 import { countData, FRAMING_BYTES_MAX, findEnd, joinChunks } from './chunks.ts';
 import { CHUNKED, prefersEvents } from './events.ts';
 import { canBegin, type Head, lengthOf, readHead } from './head.ts';
@@ -232,7 +232,7 @@ export class HttpParser extends Request {
         ? this.complete(Command.add, consumed)
         : this.answer(BAD_CONDITION, consumed);
     }
-    if (ifMatch === '') return this.complete(Command.set, consumed);
+    if (ifMatch === '') return this.complete(Command.put, consumed);
     if (ifMatch === '*') return this.complete(Command.replace, consumed);
     const refusal = this.#readUnique();
     return refusal === null ? this.complete(Command.cas, consumed) : this.answer(refusal, consumed);

@@ -4,7 +4,7 @@ import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { CommandList, fitsTransaction } from '../kv/operations/command-list.ts';
 import { Op, WriteCommand } from '../kv/operations/operations.ts';
 import { decodeKey } from '../memcached/meta-flags.ts';
-import { Command } from '../memcached/request.ts';
+import { Command } from '../requests/commands.ts';
 import { readTimeToLive, readUint64 } from './values.ts';
 
 /** The body of `POST /transactions`: operations as those of the text protocol, as JSON. */

@@ -53,7 +53,8 @@ export function changeOf(
   return { timeMs, key, verb, code, expiresAtMs, valueBytes };
 }
 
-const VERBS: Readonly<Partial<Record<Op, ChangeVerb>>> = {
+/** Null for an operation that is not reported. */
+const VERBS: Readonly<Record<Op, ChangeVerb | 'byFlags' | null>> = {
   [Op.set]: 'set',
   [Op.add]: 'add',
   [Op.replace]: 'replace',
@@ -67,15 +68,30 @@ const VERBS: Readonly<Partial<Record<Op, ChangeVerb>>> = {
   [Op.decr]: 'decr',
   [Op.delete]: 'delete',
   [Op.metaDelete]: 'delete',
+  [Op.metaSet]: 'byFlags',
+  [Op.metaArithmetic]: 'byFlags',
+  [Op.touch]: null,
+  [Op.getAndTouch]: null,
+  [Op.flushAll]: null,
+  [Op.metaGet]: null,
+  [Op.get]: null,
+  [Op.beginSession]: null,
+  [Op.resumeSession]: null,
+  [Op.endSession]: null,
+  [Op.inSession]: null,
+  [Op.transaction]: null,
+  [Op.check]: null,
+  [Op.part]: null,
 };
 
 const VERBS_BY_MODE: Readonly<Record<MetaMode, ChangeVerb>> = ['set', 'add', 'replace', 'append', 'prepend'];
 
 /** @param isThere whether the store has an item of this key after the command */
 function verbOf(op: Op, block: MetaBlock, code: ResultCode, isThere: boolean): ChangeVerb | null {
-  const verb = op === Op.metaSet || op === Op.metaArithmetic ? metaVerbOf(op, block) : VERBS[op];
+  const listed = VERBS[op];
+  const verb = listed === 'byFlags' ? metaVerbOf(op, block) : listed;
   switch (verb) {
-    case undefined:
+    case null:
       return null;
     case 'incr':
     case 'decr':
@@ -83,7 +99,12 @@ function verbOf(op: Op, block: MetaBlock, code: ResultCode, isThere: boolean): C
     case 'delete':
       // A delete that only marks its item as stale, or empties it, leaves the item in the store.
       return code === 'deleted' && !isThere ? verb : null;
-    default:
+    case 'set':
+    case 'add':
+    case 'replace':
+    case 'append':
+    case 'prepend':
+    case 'cas':
       return verb;
   }
 }

@@ -1,7 +1,7 @@
+import { Command } from '../requests/commands.ts';
 import type { Stat } from './items.ts';
 import type { Output, ShownItem } from './output.ts';
 import { PROTOCOL_VERSION } from './replies.ts';
-import { Command } from './request.ts';
 
 /**
  * The packets of memcached's binary protocol. A request and a response have the same header, big-endian:
@@ -62,9 +62,27 @@ export const Opcode = {
   getAndTouchKQ: 0x24,
 } as const;
 
+/** The commands that have an opcode. */
+type BinaryCommand = (typeof Command)[
+  | 'get'
+  | 'gat'
+  | 'set'
+  | 'add'
+  | 'replace'
+  | 'append'
+  | 'prepend'
+  | 'delete'
+  | 'incr'
+  | 'decr'
+  | 'flushAll'
+  | 'stats'
+  | 'reply'
+  | 'lastReply'
+  | 'quit'];
+
 export interface OpcodeTraits {
   /** What it asks for, if the request has neither a cas unique nor an initial value. */
-  readonly command: Command;
+  readonly command: BinaryCommand;
   readonly extrasBytes: number;
   readonly hasKey: boolean;
   readonly hasValue: boolean;
@@ -74,7 +92,7 @@ export interface OpcodeTraits {
   readonly showsKey: boolean;
 }
 
-const traits = (command: Command, extrasBytes: number, more: Partial<OpcodeTraits> = {}): OpcodeTraits => ({
+const traits = (command: BinaryCommand, extrasBytes: number, more: Partial<OpcodeTraits> = {}): OpcodeTraits => ({
   command,
   extrasBytes,
   hasKey: true,

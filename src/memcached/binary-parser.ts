@@ -1,3 +1,6 @@
+import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
+import { Command } from '../requests/commands.ts';
+import { Request } from '../requests/request.ts';
 import {
   DONE,
   INVALID,
@@ -11,7 +14,7 @@ import {
   UNKNOWN_COMMAND,
   VERSION_TEXT,
 } from './binary-packets.ts';
-import { Command, KEY_BYTES_MAX, Request, VALUE_LENGTH_MAX } from './request.ts';
+import { VALUE_LENGTH_MAX } from './text-request.ts';
 
 /** An increment with this expiration time does not create a missing counter. */
 const NO_INITIAL_VALUE = 0xffff_ffff;
@@ -146,7 +149,9 @@ export class BinaryParser extends Request {
       case Command.stats:
         this.subject = buffer.toString('latin1', this.keyStart, this.keyEnd);
         return this.complete(command, consumed);
-      default:
+      case Command.reply:
+      case Command.lastReply:
+      case Command.quit:
         this.reply = this.opcode === Opcode.version ? VERSION_TEXT : DONE;
         return this.complete(command, consumed);
     }

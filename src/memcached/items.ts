@@ -1,6 +1,6 @@
+import { ITEM_OVERHEAD_BYTES, NOTHING } from '../requests/request.ts';
 import type { Output, ShownItem } from './output.ts';
-import { END, META_END, NOTHING, OK } from './replies.ts';
-import { ITEM_OVERHEAD_BYTES } from './request.ts';
+import { END, META_END, OK } from './replies.ts';
 
 const VALUE = Buffer.from('VALUE ', 'latin1');
 const LINE_END = Buffer.from('\r\n', 'latin1');

@@ -1,8 +1,10 @@
+import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
+import type { Command } from '../requests/commands.ts';
 import { encodedKey, writeTimeToLive } from './items.ts';
 import { decodeKey } from './meta-flags.ts';
 import type { Output, ShownItem } from './output.ts';
 import { BAD_KEY_ENCODING, BAD_LINE, DUPLICATE_FLAG, INVALID_FLAG } from './replies.ts';
-import { type Command, KEY_BYTES_MAX, type Request } from './request.ts';
+import type { TextRequest } from './text-request.ts';
 
 /** The commands `list` and `follow`, which memcached does not have, and the lines of their replies. */
 
@@ -16,7 +18,7 @@ const ZERO = Buffer.alloc(1);
  * Reads `<command> <prefix> <flags>*`. One flag has an argument: `argument`. Returns what `RequestParser.parse` does.
  */
 export function readListing(
-  request: Request,
+  request: TextRequest,
   command: Command,
   argument: 'A' | 'P',
   buffer: Buffer,

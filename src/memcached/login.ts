@@ -1,3 +1,7 @@
+import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
+import { Command } from '../requests/commands.ts';
+import type { Request } from '../requests/request.ts';
+import { NOTHING } from '../requests/request.ts';
 import {
   AUTHENTICATED,
   AUTHENTICATION_CONTINUES,
@@ -11,15 +15,7 @@ import {
 } from './binary-packets.ts';
 import type { BinaryParser } from './binary-parser.ts';
 import { LINE_BYTES_MAX, type RequestParser } from './parser.ts';
-import {
-  AUTHENTICATION_FAILURE,
-  BAD_TERMINATION,
-  BAD_TOKEN_FORMAT,
-  NOTHING,
-  STORED,
-  UNAUTHENTICATED,
-} from './replies.ts';
-import { Command, KEY_BYTES_MAX, type Request } from './request.ts';
+import { AUTHENTICATION_FAILURE, BAD_TERMINATION, BAD_TOKEN_FORMAT, STORED, UNAUTHENTICATED } from './replies.ts';
 import { readUint32, skipPlus, startsWith } from './tokens.ts';
 
 /** The limits on the entries of the file of users. With them, the length of a token is bounded. */

@@ -1,4 +1,6 @@
-import { decodeKey } from './meta-flags.ts';
+import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
+import { Command } from '../requests/commands.ts';
+import { decodeKey, readMetaFlags } from './meta-flags.ts';
 import {
   BAD_ARITHMETIC_MODE,
   BAD_KEY_ENCODING,
@@ -8,18 +10,18 @@ import {
   OBJECT_TOO_LARGE,
   OPAQUE_TOO_LONG,
 } from './replies.ts';
-import { Command, KEY_BYTES_MAX, type Request, VALUE_LENGTH_MAX } from './request.ts';
+import { type TextRequest, VALUE_LENGTH_MAX } from './text-request.ts';
 import { readUint32 } from './tokens.ts';
 
 /** The parsers of the lines of meta commands. Each returns what `RequestParser.parse` returns. */
 
-export function readMetaGet(request: Request, buffer: Buffer, consumed: number): number {
+export function readMetaGet(request: TextRequest, buffer: Buffer, consumed: number): number {
   const error = readKeyAndFlags(request, buffer, 2);
   if (error !== null) return request.answer(error, consumed);
   return request.complete(request.meta.has('T') ? Command.metaTouch : Command.metaGet, consumed);
 }
 
-export function readMetaSet(request: Request, buffer: Buffer, start: number, next: number, end: number): number {
+export function readMetaSet(request: TextRequest, buffer: Buffer, start: number, next: number, end: number): number {
   const { tokens } = request;
   const consumed = next - start;
   const bytes = tokens.count < 3 ? -1 : readUint32(buffer, tokens.start(2), tokens.end(2));
@@ -36,7 +38,7 @@ export function readMetaSet(request: Request, buffer: Buffer, start: number, nex
   return request.swallow(Command.metaSetTooLarge, bytes, consumed);
 }
 
-export function readMetaDelete(request: Request, buffer: Buffer, consumed: number): number {
+export function readMetaDelete(request: TextRequest, buffer: Buffer, consumed: number): number {
   const error = readKeyAndFlags(request, buffer, 2);
   return error === null ? request.complete(Command.metaDelete, consumed) : request.answer(error, consumed);
 }
@@ -44,7 +46,7 @@ export function readMetaDelete(request: Request, buffer: Buffer, consumed: numbe
 /**
  * As in memcached, all mistakes but two have one text, and a wrong mode is reported rather than a long opaque token.
  */
-export function readMetaArithmetic(request: Request, buffer: Buffer, consumed: number): number {
+export function readMetaArithmetic(request: TextRequest, buffer: Buffer, consumed: number): number {
   if (request.tokens.count < 2) return request.answer(BAD_LINE, consumed);
   const error = readKeyAndFlags(request, buffer, 2);
   if (error !== null && error !== OPAQUE_TOO_LONG) return request.answer(INVALID_OR_DUPLICATE_FLAG, consumed);
@@ -52,7 +54,7 @@ export function readMetaArithmetic(request: Request, buffer: Buffer, consumed: n
   return error === null ? request.complete(Command.metaArithmetic, consumed) : request.answer(error, consumed);
 }
 
-export function readMetaDebug(request: Request, buffer: Buffer, consumed: number): number {
+export function readMetaDebug(request: TextRequest, buffer: Buffer, consumed: number): number {
   const { tokens } = request;
   if (tokens.count < 2) return request.answer(BAD_LINE, consumed);
   const isShort = request.readKey();
@@ -64,17 +66,17 @@ export function readMetaDebug(request: Request, buffer: Buffer, consumed: number
 /**
  * Reads the key, and the flags, which begin at field `firstFlag`. Returns the error reply, or null if all are valid.
  */
-function readKeyAndFlags(request: Request, buffer: Buffer, firstFlag: number): Buffer | null {
+function readKeyAndFlags(request: TextRequest, buffer: Buffer, firstFlag: number): Buffer | null {
   if (request.tokens.count < 2) return BAD_LINE;
   const isShort = request.readKey();
-  const error = request.meta.read(request.tokens, buffer, firstFlag);
+  const error = readMetaFlags(request.meta, request.tokens, buffer, firstFlag);
   const isEncoded = (error === null || error === OPAQUE_TOO_LONG) && request.meta.has('b');
   if (isEncoded ? decodeKeyOf(request, buffer) : isShort) return error;
   return isShort ? BAD_KEY_ENCODING : BAD_LINE;
 }
 
 /** A longer text may stand for a key that is not too long. */
-function decodeKeyOf(request: Request, buffer: Buffer): boolean {
+function decodeKeyOf(request: TextRequest, buffer: Buffer): boolean {
   request.decodedKey = decodeKey(buffer.toString('latin1', request.keyStart, request.keyEnd));
   if (request.decodedKey === null || request.decodedKey.length > KEY_BYTES_MAX) return false;
   request.keyStart = 0;

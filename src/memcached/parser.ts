@@ -1,3 +1,5 @@
+import { Command, specOf } from '../requests/commands.ts';
+import type { Request } from '../requests/request.ts';
 import { readListing } from './listings.ts';
 import { readMetaArithmetic, readMetaDebug, readMetaDelete, readMetaGet, readMetaSet } from './meta-lines.ts';
 import {
@@ -19,7 +21,7 @@ import {
   SHUTDOWN_REFUSED,
   VERSION,
 } from './replies.ts';
-import { Command, Request, VALUE_LENGTH_MAX } from './request.ts';
+import { TextRequest, VALUE_LENGTH_MAX } from './text-request.ts';
 import { hasNewline, readCount, readSeconds, readUint32, skipPlus, skipSpaces, startsWith } from './tokens.ts';
 
 /**
@@ -63,7 +65,7 @@ const ONE = 0x31;
 const NINE = 0x39;
 
 /** The parser of the text protocol. */
-export class RequestParser extends Request {
+export class RequestParser extends TextRequest {
   parse(buffer: Buffer, start: number, end: number, scanned: number): number {
     this.needBytes = 0;
     this.scannedBytes = 0;
@@ -202,42 +204,44 @@ export class RequestParser extends Request {
     this.readNoreply(buffer);
     const bytes = readUint32(buffer, tokens.start(4), tokens.end(4));
     if (bytes < 0 || bytes > VALUE_LENGTH_MAX) return this.answer(BAD_LINE, next - start);
-    if (!this.#readStorageFields(command, buffer)) return this.refuseBlock(BAD_LINE, bytes, next - start);
+    const variant = this.#readStorageFields(command, buffer);
+    if (variant === null) return this.refuseBlock(BAD_LINE, bytes, next - start);
     if (this.itemBytes(bytes) > this.limits.itemBytesMax) {
-      const dropsOldValue = command === Command.set && this.keep === 'nothing';
+      const dropsOldValue = variant === Command.set;
       if (!dropsOldValue) return this.refuseBlock(OBJECT_TOO_LARGE, bytes, next - start);
       return this.swallow(Command.setTooLarge, bytes, next - start);
     }
-    return this.readBlock(command, bytes, buffer, start, next, end);
+    return this.readBlock(variant, bytes, buffer, start, next, end);
   }
 
-  #readStorageFields(command: Command, buffer: Buffer): boolean {
+  /** Returns the command, or the variant of it that the line selects; null if a field is invalid. */
+  #readStorageFields(command: Command, buffer: Buffer): Command | null {
     const tokens = this.tokens;
-    if (!this.readKey()) return false;
+    if (!this.readKey()) return null;
     this.flags = readUint32(buffer, skipPlus(buffer, tokens.start(2)), tokens.end(2));
     this.exptimeSeconds = readSeconds(buffer, skipPlus(buffer, tokens.start(3)), tokens.end(3));
-    this.keep = 'nothing';
-    if (command === Command.set) this.#readKeep(buffer, 5);
-    else if (command === Command.cas) this.#readKeep(buffer, 6);
-    if (this.flags < 0 || Number.isNaN(this.exptimeSeconds)) return false;
-    if (command === Command.cas) return tokens.count > 5 && this.readArg(buffer, 5);
-    return true;
+    const variant = command === Command.set || command === Command.cas ? this.#readKeep(command, buffer) : command;
+    if (this.flags < 0 || Number.isNaN(this.exptimeSeconds)) return null;
+    if (command === Command.cas && !(tokens.count > 5 && this.readArg(buffer, 5))) return null;
+    return variant;
   }
 
   /**
    * The position of each keyword decides what older nodes do: they ignore an option after the last field, and they
    * reject `keep` as an exptime and skip the value.
-   * @param option the index of the token after the last field
    */
-  #readKeep(buffer: Buffer, option: number): void {
+  #readKeep(command: typeof Command.set | typeof Command.cas, buffer: Buffer): Command {
     const tokens = this.tokens;
+    const isSet = command === Command.set;
     if (Number.isNaN(this.exptimeSeconds) && tokens.is(3, buffer, 'keep')) {
-      this.keep = 'ttlOrFail';
       this.exptimeSeconds = 0;
-    } else if (tokens.count > option) {
-      if (tokens.is(option, buffer, 'keepold')) this.keep = 'oldValue';
-      else if (tokens.is(option, buffer, 'keepttl')) this.keep = 'ttl';
+      return isSet ? Command.putKeepTtlOrFail : Command.casKeepTtlOrFail;
     }
+    const option = isSet ? 5 : 6;
+    if (tokens.count <= option) return command;
+    if (tokens.is(option, buffer, 'keepttl')) return isSet ? Command.putKeepTtl : Command.casKeepTtl;
+    // A rejected `cas` keeps the old value anyway.
+    return isSet && tokens.is(option, buffer, 'keepold') ? Command.put : command;
   }
 
   /** `delete key [time] [noreply]`. Old clients send a time, which has no effect. */
@@ -375,27 +379,7 @@ export class RequestParser extends Request {
 
 /** A write in a session must have a reply, which is made of nothing but its result: it may come a second time. */
 function canBeNumbered({ command, noreply, meta }: Request): boolean {
-  switch (command) {
-    case Command.set:
-    case Command.setTooLarge:
-    case Command.add:
-    case Command.replace:
-    case Command.append:
-    case Command.prepend:
-    case Command.cas:
-    case Command.delete:
-    case Command.incr:
-    case Command.decr:
-    case Command.touch:
-    case Command.flushAll:
-    case Command.commit:
-      return !noreply;
-    case Command.metaSet:
-    case Command.metaSetTooLarge:
-    case Command.metaDelete:
-    case Command.metaArithmetic:
-      return !['q', 'c', 'f', 's', 't', 'h', 'l'].some((flag) => meta.has(flag));
-    default:
-      return false;
-  }
+  const spec = specOf(command);
+  if (!spec.canBeNumbered) return false;
+  return spec.isMeta ? !['q', 'c', 'f', 's', 't', 'h', 'l'].some((flag) => meta.has(flag)) : !noreply;
 }

@@ -26,7 +26,6 @@ export const META_NOOP = line('MN');
  * The reply to `mn notice`, by which a client asks to be told if the node stops. The name of the cluster is missing.
  */
 export const NOTICE_PROMISED = line('MN');
-export const NOTHING = Buffer.alloc(0);
 
 export const ERROR = line('ERROR');
 export const BAD_LINE = line('CLIENT_ERROR bad command line format');

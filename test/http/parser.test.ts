@@ -12,18 +12,18 @@ const TRANSACTION = '{"operations":[{"op":"decr","key":"stock","by":2},{"op":"se
 const REQUESTS: readonly (readonly [sent: string, read: string])[] = [
   [`GET /items/a HTTP/1.1\r\n${HOST}\r\n`, 'gets a'],
   [`HEAD /items/a%20%C3%bc/b HTTP/1.1\r\n${HOST}\r\n`, 'gets a \u00c3\u00bc/b'],
-  [`PUT /items/a HTTP/1.1\r\n${HOST}Content-Length: 6\r\n\r\n1\r\n\r\n2`, 'set a 0 0:0 1\r\n\r\n2'],
-  [`PUT /items/%61?ttl=60 HTTP/1.1\r\n${HOST}content-length:\t2 \r\n\r\nhi`, 'set a 60 0:0 hi'],
-  [`\r\nPUT /items/a?ttl=2592001 HTTP/1.1\r\n${HOST}\r\n`, 'set a 2593001 0:0 '],
+  [`PUT /items/a HTTP/1.1\r\n${HOST}Content-Length: 6\r\n\r\n1\r\n\r\n2`, 'put a 0 0:0 1\r\n\r\n2'],
+  [`PUT /items/%61?ttl=60 HTTP/1.1\r\n${HOST}content-length:\t2 \r\n\r\nhi`, 'put a 60 0:0 hi'],
+  [`\r\nPUT /items/a?ttl=2592001 HTTP/1.1\r\n${HOST}\r\n`, 'put a 2593001 0:0 '],
   [`PUT /items/a HTTP/1.1\r\n${HOST}If-None-Match: *\r\nContent-Length: 1\r\n\r\n1`, 'add a 0 0:0 1'],
   [`PUT /items/a HTTP/1.1\r\n${HOST}If-Match: *\r\nContent-Length: 1\r\n\r\n1`, 'replace a 0 0:0 1'],
   [`PUT /items/a HTTP/1.1\r\n${HOST}If-Match: "4294967298"\r\nContent-Length: 1\r\n\r\n1`, 'cas a 0 1:2 1'],
   [`PUT /items/a HTTP/1.1\r\n${HOST}If-Match: W/"7"\r\nContent-Length: 1\r\n\r\n1`, '412'],
   [
     `PUT /items/b HTTP/1.1\r\n${HOST}Transfer-Encoding: Chunked\r\n\r\n3\r\nab\n\r\n0a ; x=y\r\n0123456789\r\n00\r\n\r\n`,
-    'set b 0 0:0 ab\n0123456789',
+    'put b 0 0:0 ab\n0123456789',
   ],
-  [`${CHUNKED_PUT}1\r\n1\r\n0\r\nDigest: sha-256=x\r\nIf-Match: "7"\r\n\r\n`, 'set a 0 0:0 1'],
+  [`${CHUNKED_PUT}1\r\n1\r\n0\r\nDigest: sha-256=x\r\nIf-Match: "7"\r\n\r\n`, 'put a 0 0:0 1'],
   [`PUT /items/a HTTP/1.1\r\n${HOST}If-Match: \r\nContent-Length: 1\r\n\r\n1`, '400'],
   [`DELETE /items/a HTTP/1.1\r\n${HOST}If-Match:\r\n\r\n`, '400'],
   [`DELETE /items/a HTTP/1.1\r\n${HOST}\r\n`, 'delete a'],
@@ -145,8 +145,8 @@ describe('the parser of HTTP', () => {
         Buffer.from(`PUT /items/a HTTP/${version}\r\n${HOST}Expect: 100-continue\r\nContent-Length: 1\r\n\r\n`),
         Buffer.from('1'),
       ]);
-    expect(send('1.1')).toEqual(['100', 'set a 0 0:0 1']);
-    expect(send('1.0')).toEqual(['set a 0 0:0 1 last']);
+    expect(send('1.1')).toEqual(['100', 'put a 0 0:0 1']);
+    expect(send('1.0')).toEqual(['put a 0 0:0 1 last']);
   });
 
   for (const [what, request] of Object.entries(REFUSED)) {

@@ -1,7 +1,7 @@
 import type { Clock } from '../../src/base/clock.ts';
 import { HttpParser } from '../../src/http/parser.ts';
-import { NOTHING } from '../../src/memcached/replies.ts';
-import { Command } from '../../src/memcached/request.ts';
+import { Command } from '../../src/requests/commands.ts';
+import { NOTHING } from '../../src/requests/request.ts';
 import { RequestReader } from '../../src/server/clients/request-reader.ts';
 import { HTTP_FAILURES } from '../../src/server/requests/failures.ts';
 import { DEFAULT_CLIENT_LIMITS } from '../../src/server/sharing/limits.ts';

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { Opcode, opcodeTraits, PACKET_HEADER_BYTES, UNKNOWN } from '../../src/memcached/binary-packets.ts';
 import { BinaryParser } from '../../src/memcached/binary-parser.ts';
-import { Command } from '../../src/memcached/request.ts';
+import { Command } from '../../src/requests/commands.ts';
 import { arithmetic, NOOP, numbers, packet, storage } from '../support/binary-packets.ts';
 import { requestsOfStream } from '../support/request-stream.ts';
 

@@ -1,9 +1,10 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { LINE_BYTES_MAX, RequestParser } from '../../src/memcached/parser.ts';
-import { BAD_LINE, ERROR, NOTHING } from '../../src/memcached/replies.ts';
-import { ANY_LINE_END, Command } from '../../src/memcached/request.ts';
-import type { KeyList } from '../../src/memcached/tokens.ts';
+import { BAD_LINE, ERROR } from '../../src/memcached/replies.ts';
+import { Command } from '../../src/requests/commands.ts';
+import type { KeyList } from '../../src/requests/key-list.ts';
+import { ANY_LINE_END, NOTHING } from '../../src/requests/request.ts';
 import { requestsOfStream } from '../support/request-stream.ts';
 import { sampleOf } from '../support/sweep.ts';
 

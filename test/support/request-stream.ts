@@ -1,4 +1,6 @@
-import { Command, type Request, SwallowedBlock } from '../../src/memcached/request.ts';
+import { Command } from '../../src/requests/commands.ts';
+import type { Request } from '../../src/requests/request.ts';
+import { SwallowedBlock } from '../../src/requests/swallowed-block.ts';
 
 export interface StreamOptions<Parser extends Request> {
   readonly parser: Parser;

@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { RaftkvError } from '../../base/errors.ts';
 import { STORE_OVERHEAD_BYTES } from '../../kv/items/store.ts';
-import { ITEM_OVERHEAD_BYTES } from '../../memcached/request.ts';
+import { ITEM_OVERHEAD_BYTES } from '../../requests/request.ts';
 import { answerTo, connectServer, type ServerAccess } from '../admin/text-server.ts';
 import type { LineFile } from './line-file.ts';
 

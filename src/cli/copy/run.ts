@@ -1,4 +1,4 @@
-import { ITEM_OVERHEAD_BYTES } from '../../memcached/request.ts';
+import { ITEM_OVERHEAD_BYTES } from '../../requests/request.ts';
 import { LOGIN_KEY } from '../admin/text-server.ts';
 import { type ItemReader, type NamedItem, openItemReader, type SourceItem } from './item-reader.ts';
 import { type CopyWork, LISTED_EXTRA_BYTES_MAX, parseListed } from './listing.ts';

@@ -125,7 +125,7 @@ export function isMetaOp(op: Op): op is MetaOp {
 }
 
 export function isSessionOp(op: Op): op is SessionOp {
-  return op >= Op.beginSession && op <= Op.endSession;
+  return op === Op.beginSession || op === Op.resumeSession || op === Op.endSession;
 }
 
 /** Undefined for an unknown number, which a peer or a file may contain. */

@@ -4,10 +4,11 @@ import type { Item } from '../../kv/operations/operations.ts';
 import { beginsBinary } from '../../memcached/binary-parser.ts';
 import type { Stat } from '../../memcached/items.ts';
 import type { Output } from '../../memcached/output.ts';
-import { HAS_STOPPED, NOTHING, NOTICE_PROMISED, OK, TOO_MANY_WATCHERS } from '../../memcached/replies.ts';
-import { Command, type Request } from '../../memcached/request.ts';
+import { HAS_STOPPED, NOTICE_PROMISED, OK, TOO_MANY_WATCHERS } from '../../memcached/replies.ts';
 import type { Replica } from '../../replica/replica.ts';
-import { kindOf } from '../requests/requests.ts';
+import { Command, kindOf } from '../../requests/commands.ts';
+import type { Request } from '../../requests/request.ts';
+import { NOTHING } from '../../requests/request.ts';
 import { noticePromised } from '../requests/session-answers.ts';
 import type { AnswerContext } from '../requests/slots.ts';
 import type { Holder } from '../sharing/memory.ts';
@@ -299,6 +300,7 @@ export class Connection implements AnswerContext, Holder {
       return true;
     }
     const slot = this.#requests.add(parser.command, parser);
+    if (!this.#requests.admit(slot, this.#reader.dialect)) return true;
     slot.reply = parser.command === Command.watch ? this.#beginWatch(parser.subject) : parser.reply;
     slot.text = parser.subject;
     if (parser.command === Command.reply && parser.reply === NOTICE_PROMISED) {

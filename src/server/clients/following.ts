@@ -1,5 +1,7 @@
-import { FOLLOWS, META_NOOP, NOTHING } from '../../memcached/replies.ts';
-import { Command, type ListingRequest, type Request } from '../../memcached/request.ts';
+import { FOLLOWS, META_NOOP } from '../../memcached/replies.ts';
+import { Command } from '../../requests/commands.ts';
+import type { ListingRequest, Request } from '../../requests/request.ts';
+import { NOTHING } from '../../requests/request.ts';
 import type { Follower } from '../followers/follower.ts';
 import type { Followers } from '../followers/followers.ts';
 import type { ConnectionHost } from './connection-host.ts';

@@ -1,7 +1,7 @@
-import type { Request } from '../../memcached/request.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { ReadCompletion, Replica } from '../../replica/replica.ts';
-import { lacksLevel } from '../requests/requests.ts';
+import type { Request } from '../../requests/request.ts';
+import { lacksLevel } from '../access/admission.ts';
 
 /**
  * A node that has just started may not have applied the cluster's latest level entry yet. It would then propose a
@@ -25,7 +25,7 @@ export class LevelCheck implements ReadCompletion {
   mustWait(parser: Request): boolean {
     if (this.#state === 'pending') return true;
     if (this.#state === 'checked' || this.#failure !== null) return false;
-    if (parser.number > 0 || !lacksLevel(parser, this.#replica)) return false;
+    if (parser.number > 0 || !lacksLevel(parser.command, this.#replica)) return false;
     this.#state = 'pending';
     this.#replica.read(this);
     return true;

@@ -1,7 +1,8 @@
 import { Op } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
-import { kindOf, proposeRead } from '../requests/requests.ts';
+import { kindOf } from '../../requests/commands.ts';
+import { proposeRead } from '../requests/requests.ts';
 import type { Slot, SlotQueue } from '../requests/slots.ts';
 
 /**

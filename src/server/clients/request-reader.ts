@@ -1,6 +1,7 @@
 import type { LoginParser } from '../../memcached/login.ts';
-import { NOTHING } from '../../memcached/replies.ts';
-import { type Request, SwallowedBlock } from '../../memcached/request.ts';
+import type { Request } from '../../requests/request.ts';
+import { NOTHING } from '../../requests/request.ts';
+import { SwallowedBlock } from '../../requests/swallowed-block.ts';
 import type { FailureReplies } from '../requests/failures.ts';
 import type { AnswerContext, Slot } from '../requests/slots.ts';
 import type { PortMemory } from '../sharing/memory.ts';

@@ -1,9 +1,11 @@
 import type { Job } from '../../base/long-work.ts';
-import { Op } from '../../kv/operations/operations.ts';
-import { NOTHING } from '../../memcached/replies.ts';
-import { Command, type Request } from '../../memcached/request.ts';
+import { KEEP_TTL_NOT_READY, NO_SESSION, SESSIONS_NOT_READY } from '../../memcached/replies.ts';
+import { Command, kindOf } from '../../requests/commands.ts';
+import type { Request } from '../../requests/request.ts';
+import { NOTHING } from '../../requests/request.ts';
+import { admit } from '../access/admission.ts';
 import { giveUp } from '../requests/failures.ts';
-import { copyArguments, kindOf, propose } from '../requests/requests.ts';
+import { copyArguments, propose } from '../requests/requests.ts';
 import { type AnswerContext, type Slot, type SlotOwner, SlotQueue } from '../requests/slots.ts';
 import type { ConnectionHost } from './connection-host.ts';
 import { LevelCheck } from './level-check.ts';
@@ -34,7 +36,7 @@ export class RequestRow<Connection extends Job & { readonly remoteAddress: strin
     this.#connection = connection;
     this.#host = host;
     this.session = new ConnectionSession(host.replica, host.longCommands);
-    this.transaction = new ConnectionTransaction(host);
+    this.transaction = new ConnectionTransaction(connection, host);
     this.#levelCheck = new LevelCheck(host.replica, () => host.serveSoon(connection));
   }
 
@@ -89,7 +91,8 @@ export class RequestRow<Connection extends Job & { readonly remoteAddress: strin
   }
 
   /** Takes the read or write that the parser holds, and has it executed. False if it may not be taken yet. */
-  place({ parser, failures }: Dialect, input: Buffer, requestBytes: number): boolean {
+  place(dialect: Dialect, input: Buffer, requestBytes: number): boolean {
+    const { parser } = dialect;
     const { limits, longCommands, longWrites, replica } = this.#host;
     const isWrite = kindOf(parser.command) === 'write';
     if (isWrite && this.#levelCheck.mustWait(parser)) return false;
@@ -100,6 +103,7 @@ export class RequestRow<Connection extends Job & { readonly remoteAddress: strin
     if (isWrite && !this.#reads.propose(this.#queue, replica, this.hasRoom)) return false;
     const slot = this.add(parser.command, parser);
     if (!isWrite) {
+      if (!this.admit(slot, dialect)) return true;
       copyArguments(slot, parser, input);
       this.#reads.place(slot, replica);
       return true;
@@ -107,19 +111,8 @@ export class RequestRow<Connection extends Job & { readonly remoteAddress: strin
     slot.noreply = parser.noreply;
     slot.failure = this.#levelCheck.takeFailure();
     if (slot.failure !== null) return true;
-    if (parser.command === Command.flushAll && !this.#host.flushGuard.admit(this.#connection, parser.argLow)) {
-      slot.command = Command.reply;
-      slot.reply = parser.noreply ? NOTHING : failures.flushDisabled;
-      return true;
-    }
     if (this.#host.prefixes.isCounting) this.#host.prefixes.countWrite(parser, input);
-    if (parser.command === Command.begin) {
-      // It asks whether the cluster has transactions.
-      slot.awaited = 1;
-      replica.read(slot);
-    } else if (parser.command === Command.transact && !replica.mayPropose(Op.transaction)) slot.code = 'ok';
-    else if (parser.command === Command.commit) this.#propose(slot, parser, this.transaction.close(slot, parser));
-    else this.#propose(slot, parser, input);
+    if (this.admit(slot, dialect)) this.#propose(slot, parser, input);
     if (isLong && slot.awaited > 0) {
       slot.longBytes = bytes;
       longWrites.began(bytes);
@@ -130,9 +123,38 @@ export class RequestRow<Connection extends Job & { readonly remoteAddress: strin
     return true;
   }
 
+  /** Whether the request that the parser holds may run. If not, its slot is set up to reply with the reason. */
+  admit(slot: Slot, { parser, failures }: Dialect): boolean {
+    switch (admit(parser, this.#connection, this.#host)) {
+      case 'admitted':
+        slot.command = parser.command;
+        return true;
+      case 'flushDisabled':
+        refuse(slot, failures.flushDisabled);
+        return false;
+      case 'reject':
+        // A missing session is reported first.
+        refuse(slot, parser.number > 0 && !this.session.isOpen ? NO_SESSION : KEEP_TTL_NOT_READY);
+        return false;
+      case 'unavailable':
+        slot.code = 'ok';
+        return false;
+      case 'catchUp':
+        // A node that has just started may not know the cluster level yet. It does after a linearizable read.
+        slot.code = 'ok';
+        if (parser.command === Command.session) slot.reply = SESSIONS_NOT_READY;
+        slot.awaited = 1;
+        this.#host.replica.read(slot);
+        return false;
+    }
+  }
+
   #propose(slot: Slot, parser: Request, input: Buffer): void {
-    if (parser.number > 0 || parser.command === Command.session) this.session.place(slot, parser, input);
-    else propose(slot, parser, input, this.#host.longCommands, this.#host.replica);
+    const { command } = parser;
+    if (command === Command.transact) slot.commands = parser.subject;
+    const source = command === Command.commit ? this.transaction.close(slot, parser) : input;
+    if (parser.number > 0 || command === Command.session) this.session.place(slot, parser, source);
+    else propose(slot, parser, source, this.#host.longCommands);
   }
 
   /** Writes the replies that are ready, from the front, as far as the client has room for them. */
@@ -169,4 +191,9 @@ export class RequestRow<Connection extends Job & { readonly remoteAddress: strin
       else this.#host.slots.give(slot);
     }
   }
+}
+
+function refuse(slot: Slot, reply: Buffer): void {
+  slot.command = Command.reply;
+  slot.reply = slot.noreply ? NOTHING : reply;
 }

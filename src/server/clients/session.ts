@@ -1,7 +1,8 @@
 import { Op, type SessionPlace, WriteCommand } from '../../kv/operations/operations.ts';
-import { BAD_LINE, NO_SESSION, SESSION_ENDED, SESSIONS_NOT_READY } from '../../memcached/replies.ts';
-import { Command, type Request } from '../../memcached/request.ts';
+import { BAD_LINE, NO_SESSION, SESSION_ENDED } from '../../memcached/replies.ts';
 import type { Replica, WriteCompletion } from '../../replica/replica.ts';
+import { Command } from '../../requests/commands.ts';
+import type { Request } from '../../requests/request.ts';
 import { type Proposer, propose } from '../requests/requests.ts';
 import { historyOf } from '../requests/session-answers.ts';
 import type { Slot } from '../requests/slots.ts';
@@ -24,6 +25,10 @@ export class ConnectionSession {
     this.#writes = writes;
   }
 
+  get isOpen(): boolean {
+    return this.#place !== null;
+  }
+
   goOn(sessionId: number, way: number): void {
     this.#place = { sessionId, way, number: 0 };
   }
@@ -36,7 +41,7 @@ export class ConnectionSession {
   place(slot: Slot, parser: Request, input: Buffer): void {
     if (parser.command !== Command.session && this.#place !== null) {
       this.#place.number = parser.number;
-      propose(slot, parser, input, this, this.#replica);
+      propose(slot, parser, input, this);
       // Its reply is the same if the write was applied before.
       slot.found = null;
       return;
@@ -57,7 +62,6 @@ export class ConnectionSession {
    * nothing to propose.
    */
   #change(slot: Slot, words: string): Buffer | null {
-    if (!this.#replica.mayPropose(Op.beginSession)) return this.#askWhetherReady(slot);
     if (words === '') return this.#propose(slot, Op.beginSession, null);
     if (words === 'end') return this.#place === null ? SESSION_ENDED : this.#propose(slot, Op.endSession, this.#place);
     const [, history, id = '', next] = /^([0-9a-f]+)-([1-9]\d{0,15}) ([1-9]\d{0,15})$/.exec(words) ?? [];
@@ -65,18 +69,6 @@ export class ConnectionSession {
     if (history !== historyOf(this.#replica.status().clusterId)) return SESSION_ENDED;
     slot.key = id;
     return this.#propose(slot, Op.resumeSession, { sessionId: Number(id), way: 0, number: Number(next) });
-  }
-
-  /**
-   * A node that has just started, or is new, may not know yet that the cluster has sessions. It does when a read would
-   * be answered.
-   */
-  #askWhetherReady(slot: Slot): null {
-    slot.code = 'ok';
-    slot.reply = SESSIONS_NOT_READY;
-    slot.awaited = 1;
-    this.#replica.read(slot);
-    return null;
   }
 
   #propose(slot: Slot, op: Op, place: SessionPlace | null): null {

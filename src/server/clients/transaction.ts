@@ -4,14 +4,16 @@ import {
   KEEP_TTL_NOT_READY,
   NO_TRANSACTION,
   NOT_IN_TRANSACTION,
-  NOTHING,
   OBJECT_TOO_LARGE,
   OK,
   TRANSACTION_TOO_LARGE,
   TRANSACTIONS_NOT_READY,
 } from '../../memcached/replies.ts';
-import { Command, isOfTransaction, type Request } from '../../memcached/request.ts';
-import { needsUpgrade, writeOf } from '../requests/requests.ts';
+import { Command, specOf } from '../../requests/commands.ts';
+import type { Request } from '../../requests/request.ts';
+import { NOTHING } from '../../requests/request.ts';
+import { admit, type Client } from '../access/admission.ts';
+import { writeOf } from '../requests/requests.ts';
 import type { Slot } from '../requests/slots.ts';
 import { notCommitted } from '../requests/transaction-answers.ts';
 import type { ConnectionHost } from './connection-host.ts';
@@ -19,7 +21,7 @@ import type { ConnectionHost } from './connection-host.ts';
 /** Room for a few short commands. */
 const ROOM_BYTES_INITIAL = 256;
 
-type TransactionHost = Pick<ConnectionHost<unknown>, 'limits' | 'memory' | 'prefixes' | 'replica'>;
+type TransactionHost = Pick<ConnectionHost<unknown>, 'flushGuard' | 'limits' | 'memory' | 'prefixes' | 'replica'>;
 
 /**
  * The transaction of the client of one connection (docs/protocol.md). Its commands have no replies and no slots: they
@@ -27,6 +29,7 @@ type TransactionHost = Pick<ConnectionHost<unknown>, 'limits' | 'memory' | 'pref
  * there, too, because a client may send all lines at once and expects one answer.
  */
 export class ConnectionTransaction {
+  readonly #client: Client;
   readonly #host: TransactionHost;
   /** Null while no transaction is open. */
   #commands: CommandList | null = null;
@@ -37,7 +40,8 @@ export class ConnectionTransaction {
   /** What `commit` will answer; empty while all is well. */
   #refusal: Buffer = NOTHING;
 
-  constructor(host: TransactionHost) {
+  constructor(client: Client, host: TransactionHost) {
+    this.#client = client;
     this.#host = host;
   }
 
@@ -62,8 +66,8 @@ export class ConnectionTransaction {
   take(parser: Request, input: Buffer): Buffer | null {
     const { command } = parser;
     if (this.#commands === null) {
-      if (!isOfTransaction(command)) return null;
-      if (command !== Command.begin) return NO_TRANSACTION;
+      if (command === Command.commit || command === Command.abort || command === Command.check) return NO_TRANSACTION;
+      if (command !== Command.begin) return null;
       this.#isReady ||= this.#host.replica.mayPropose(Op.transaction);
       return this.#isReady ? this.#begin() : null;
     }
@@ -86,7 +90,7 @@ export class ConnectionTransaction {
    * knows the level of the cluster.
    */
   confirm(): Buffer {
-    this.#isReady = this.#host.replica.status().level >= opTraits(Op.transaction).level;
+    this.#isReady = this.#host.replica.status().level >= specOf(Command.begin).level.min;
     return this.#isReady ? this.#begin() : TRANSACTIONS_NOT_READY;
   }
 
@@ -132,10 +136,13 @@ export class ConnectionTransaction {
   }
 
   #append(commands: CommandList, parser: Request, input: Buffer): Buffer | null {
-    const { limits, memory, prefixes, replica } = this.#host;
-    if (needsUpgrade(parser, replica)) return KEEP_TTL_NOT_READY;
-    const write = writeOf(parser, input, replica);
-    if (write === null || !opTraits(write.op).isInTransaction) return NOT_IN_TRANSACTION;
+    const { limits, memory, prefixes } = this.#host;
+    if (transactionOpOf(parser.command) === null) return NOT_IN_TRANSACTION;
+    // Only the cluster level can refuse a command that is allowed in a transaction. It may also replace the command.
+    if (admit(parser, this.#client, this.#host) !== 'admitted') return KEEP_TTL_NOT_READY;
+    const op = transactionOpOf(parser.command);
+    if (op === null) return NOT_IN_TRANSACTION;
+    const write = writeOf(op, parser, input);
     if (!fitsTransaction(commands, write, limits.itemBytesMax)) return TRANSACTION_TOO_LARGE;
     const heldBytes = this.heldBytes;
     commands.add(write);
@@ -143,4 +150,10 @@ export class ConnectionTransaction {
     if (prefixes.isCounting) prefixes.countWrite(parser, input);
     return null;
   }
+}
+
+/** Returns null if the command is not allowed in a transaction. */
+function transactionOpOf(command: Command): Op | null {
+  const { op, isMeta } = specOf(command);
+  return op !== null && !isMeta && opTraits(op).isInTransaction ? op : null;
 }

@@ -1,7 +1,7 @@
 import type { Copy } from '../../kv/items/copy.ts';
 import type { ChangeOffset } from '../../kv/items/recent-changes.ts';
-import type { ListingRequest } from '../../memcached/request.ts';
 import type { Replica } from '../../replica/replica.ts';
+import type { ListingRequest } from '../../requests/request.ts';
 import { keptBytes, type Part, partBytes } from '../requests/page.ts';
 import { terminatorOf } from '../requests/pages.ts';
 import type { AnswerContext } from '../requests/slots.ts';

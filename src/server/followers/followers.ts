@@ -1,8 +1,8 @@
 import { type Clock, endOfCallback } from '../../base/clock.ts';
 import { Copy, type Selection } from '../../kv/items/copy.ts';
 import type { ChangeOffset } from '../../kv/items/recent-changes.ts';
-import type { ListingRequest } from '../../memcached/request.ts';
 import type { Replica } from '../../replica/replica.ts';
+import type { ListingRequest } from '../../requests/request.ts';
 import { PAGE_BYTES_MAX } from '../requests/page.ts';
 import { newPage } from '../requests/pages.ts';
 import { historyOf } from '../requests/session-answers.ts';

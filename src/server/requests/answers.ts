@@ -8,13 +8,13 @@ import {
 } from '../../memcached/items.ts';
 import type { Output } from '../../memcached/output.ts';
 import { END, META_NOOP, OBJECT_TOO_LARGE } from '../../memcached/replies.ts';
-import { Command } from '../../memcached/request.ts';
+import { specOf } from '../../requests/commands.ts';
 import { writeMetaAnswer } from './meta-answers.ts';
 import { writePage } from './pages.ts';
 import { SESSION_REFUSALS, writeSession } from './session-answers.ts';
 import { type AnswerContext, countGet, recordFetch, type Slot } from './slots.ts';
 import { writeCommit } from './transaction-answers.ts';
-import { countTouch, countWrite, REPLIES } from './write-results.ts';
+import { countWrite, REPLIES } from './write-results.ts';
 
 /**
  * A `get` of at most so many keys, whose values have at most so many bytes, shows one moment: its reply is written
@@ -29,79 +29,58 @@ const LINE_END = Buffer.from('\r\n', 'latin1');
 
 /** Writes the reply of an answered slot and counts it. False if it has stopped in the middle of it. */
 export function writeAnswer(slot: Slot, context: AnswerContext): boolean {
-  switch (slot.command) {
-    case Command.reply:
-    case Command.watch:
+  const shape = specOf(slot.command).reply;
+  switch (shape) {
+    case 'values':
+    case 'valuesWithCas':
+      return slot.found === null
+        ? writeRead(slot, shape === 'valuesWithCas', context)
+        : writeFoundItems(slot, shape === 'valuesWithCas', context);
+    case 'status':
+    case 'tooLarge':
+      countWrite(slot.command, slot.code, context.counters);
+      if (!slot.noreply) writeResult(slot, shape === 'tooLarge', context.output);
+      return true;
+    case 'fixed':
       if (slot.reply === OBJECT_TOO_LARGE) context.counters.store_too_large++;
       context.output.bytes(slot.reply);
       return true;
-    case Command.stats:
+    case 'metaItem':
+    case 'metaStored':
+    case 'metaTooLarge':
+    case 'metaDeleted':
+    case 'metaNumber':
+    case 'metaDebug':
+      return writeMetaAnswer(slot, shape, context);
+    case 'stats':
       writeStatsReply(slot, context);
       return true;
-    case Command.begin:
+    case 'begin':
       context.output.bytes(context.transaction.confirm());
       return true;
-    case Command.commit:
+    case 'transaction':
       writeCommit(slot, context);
       return true;
-    case Command.session:
+    case 'session':
       if (slot.code === 'number' || slot.code === 'ok') writeSession(slot, context);
       else context.output.bytes(REPLIES[slot.code]);
       return true;
-    case Command.get:
-    case Command.gets:
-      return writeRead(slot, context);
-    case Command.listKeys:
+    case 'keyDump':
       return writeListing(slot, KEY_LISTING, context);
-    case Command.listMetaGets:
+    case 'mgDump':
       return writeListing(slot, META_GET_LISTING, context);
-    case Command.listSizes:
+    case 'sizeDump':
       return writeListing(slot, SIZE_LISTING, context);
-    case Command.list:
+    case 'page':
       return writePage(slot, context);
-    case Command.follow:
+    case 'subscription':
       if (slot.asked !== null) context.following?.begin(slot.asked);
       return true;
-    case Command.current:
+    case 'sync':
       context.output.bytes(META_NOOP);
       context.following?.oweEnd();
       return true;
-    case Command.gat:
-    case Command.gats:
-      return writeFoundItems(slot, context);
-    case Command.metaGet:
-    case Command.metaDebug:
-    case Command.metaTouch:
-    case Command.metaSet:
-    case Command.metaDelete:
-    case Command.metaArithmetic:
-    case Command.metaSetTooLarge:
-      return writeMetaAnswer(slot, context);
-    case Command.set:
-    case Command.setTooLarge:
-    case Command.add:
-    case Command.replace:
-    case Command.append:
-    case Command.prepend:
-    case Command.cas:
-    case Command.delete:
-    case Command.incr:
-    case Command.decr:
-    case Command.touch:
-    case Command.flushAll:
-      countWrite(slot.command, slot.code, context.counters);
-      if (!slot.noreply) writeResult(slot, context.output);
-      return true;
-    // The commands of a transaction have no slots, and what needs no store is answered at once.
-    case Command.abort:
-    case Command.check:
-    // Only HTTP has it (`writeHttpAnswer`).
-    case Command.transact:
-      return true;
-    // Only the binary protocol replies to a request that ends the connection (`writeBinaryAnswer`).
-    case Command.quit:
-    case Command.hangUp:
-    case Command.lastReply:
+    case 'none':
       return true;
   }
 }
@@ -112,10 +91,8 @@ function writeStatsReply(slot: Slot, context: AnswerContext): void {
   else writeStats(context.output, reply);
 }
 
-function writeRead(slot: Slot, context: AnswerContext): boolean {
+function writeRead(slot: Slot, withCas: boolean, context: AnswerContext): boolean {
   const { output, replica } = context;
-  if (slot.found !== null) return writeFoundItems(slot, context);
-  const withCas = slot.command === Command.gets;
   const { keys } = slot;
   const accessedAtSeconds = Math.trunc(context.nowMs / 1000);
   const isLong = keys !== null && keys.bytes.length >= LONG_KEYS_BYTES;
@@ -146,11 +123,9 @@ function writeRead(slot: Slot, context: AnswerContext): boolean {
 }
 
 /** What each key had when the request was applied. */
-function writeFoundItems(slot: Slot, context: AnswerContext): boolean {
+function writeFoundItems(slot: Slot, withCas: boolean, context: AnswerContext): boolean {
   const { output } = context;
   const { found, command } = slot;
-  const touches = command === Command.gat || command === Command.gats;
-  const withCas = command === Command.gets || command === Command.gats;
   const keyCount = found === null ? 0 : found.length;
   while (slot.keysAnswered < keyCount) {
     const item = found?.[slot.keysAnswered] ?? null;
@@ -158,7 +133,7 @@ function writeFoundItems(slot: Slot, context: AnswerContext): boolean {
     const key = slot.keys === null ? slot.key : slot.keys.next();
     slot.keysAnswered++;
     countGet(key, item, context);
-    if (touches) countTouch(item !== null, context.counters);
+    countWrite(command, item === null ? 'notFound' : 'value', context.counters);
     if (item !== null) {
       writeValue(output, key, item, withCas);
       recordFetch(key, item, context);
@@ -188,8 +163,8 @@ function writeListing(slot: Slot, listing: Listing, context: AnswerContext): boo
   return true;
 }
 
-function writeResult(slot: Slot, output: Output): void {
-  if (slot.command === Command.setTooLarge && !(slot.code in SESSION_REFUSALS)) {
+function writeResult(slot: Slot, isTooLarge: boolean, output: Output): void {
+  if (isTooLarge && !(slot.code in SESSION_REFUSALS)) {
     output.bytes(OBJECT_TOO_LARGE);
   } else if (slot.code === 'number') {
     output.latin1(slot.text);

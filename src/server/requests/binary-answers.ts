@@ -18,30 +18,35 @@ import {
   writeWritten,
 } from '../../memcached/binary-packets.ts';
 import { BAD_STATS_DETAIL, ERROR, OK, RESET } from '../../memcached/replies.ts';
-import { Command } from '../../memcached/request.ts';
+import { Command, specOf } from '../../requests/commands.ts';
 import { type AnswerContext, countGet, foundBy, recordFetch, type Slot } from './slots.ts';
-import { countTouch, countWrite } from './write-results.ts';
+import { countWrite } from './write-results.ts';
 
 /**
  * Writes the response of the binary protocol to an answered slot, and counts it. False if it has to wait for its turn.
  */
 export function writeBinaryAnswer(slot: Slot, context: AnswerContext): boolean {
   const traits = opcodeTraits(slot.opcode);
-  switch (slot.command) {
-    case Command.get:
-    case Command.gat:
+  const shape = specOf(slot.command).reply;
+  switch (shape) {
+    case 'values':
       return writeRead(slot, traits, context);
-    case Command.stats:
+    case 'stats':
       writeStatsReply(slot, context);
       return true;
-    case Command.reply:
-    case Command.lastReply:
+    case 'fixed':
       if (slot.reply === TOO_LARGE) context.counters.store_too_large++;
       writeResponse(context.output, slot, slot.reply);
       return true;
-    default:
+    case 'status':
+    case 'tooLarge':
+    case 'metaStored':
+    case 'metaDeleted':
+    case 'metaNumber':
       writeResult(slot, traits, context);
       return true;
+    default:
+      throw new Error(`the binary protocol has no reply of shape ${shape}`);
   }
 }
 
@@ -50,7 +55,7 @@ function writeRead(slot: Slot, traits: OpcodeTraits, context: AnswerContext): bo
   const item = foundBy(slot, context.replica);
   const isShown = slot.opcode !== Opcode.touch;
   if (isShown && item !== null && !context.mayWriteValue(item.valueLength)) return false;
-  if (slot.command === Command.gat) countTouch(item !== null, counters);
+  countWrite(slot.command, item === null ? 'notFound' : 'value', counters);
   if (isShown) countGet(slot.key, item, context);
   if (item === null) {
     writeMiss(slot, traits, context);
@@ -78,9 +83,10 @@ function writeStatsReply(slot: Slot, context: AnswerContext): void {
 
 function writeResult(slot: Slot, traits: OpcodeTraits, { output, counters }: AnswerContext): void {
   const { command, code, cas } = slot;
+  const { isMeta, reply } = specOf(command);
   // A meta command counts as what the client asked for.
-  countWrite(command <= Command.cas || command === Command.setTooLarge ? command : traits.command, code, counters);
-  const refusal = command === Command.setTooLarge ? TOO_LARGE : refusalOf(code, traits.command);
+  countWrite(isMeta ? traits.command : command, code, counters);
+  const refusal = reply === 'tooLarge' ? TOO_LARGE : refusalOf(code, traits.command);
   if (refusal !== null) writeResponse(output, slot, refusal);
   else if (traits.isQuiet) return;
   // Behind the number, a `metaText` has more.

@@ -3,7 +3,6 @@ import { AUTHENTICATION_ERROR, temporaryFailure } from '../../memcached/binary-p
 import { asksFor } from '../../memcached/items.ts';
 import {
   FLUSH_NOT_ALLOWED,
-  NOTHING,
   READ_OUT_OF_SERVICE,
   READ_STOPPED,
   READ_TIMED_OUT,
@@ -13,9 +12,9 @@ import {
   WRITE_STOPPED,
   WRITE_TIMED_OUT,
 } from '../../memcached/replies.ts';
-import { Command } from '../../memcached/request.ts';
 import type { Failure } from '../../replica/failure.ts';
-import { kindOf } from './requests.ts';
+import { Command, kindOf } from '../../requests/commands.ts';
+import { NOTHING } from '../../requests/request.ts';
 import type { Counters, Slot } from './slots.ts';
 
 /** What each protocol says of a request that the cluster has not done, as far as this node knows. */

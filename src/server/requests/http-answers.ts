@@ -3,7 +3,7 @@ import { isChunkedStream } from '../../http/events.ts';
 import { CONDITION_FAILED, CONTINUE, JSON_FIELDS, jsonReply, NO_ITEM, notDone, problem } from '../../http/replies.ts';
 import { isMatch } from '../../http/values.ts';
 import type { ResultCode } from '../../kv/operations/operations.ts';
-import { Command } from '../../memcached/request.ts';
+import { specOf } from '../../requests/commands.ts';
 import { partBytes } from './page.ts';
 import { gatherPage, sendPage } from './pages.ts';
 import { type AnswerContext, countGet, type FoundItem, foundBy, recordFetch, type Slot } from './slots.ts';
@@ -12,25 +12,29 @@ import { countWrite } from './write-results.ts';
 
 /** Writes the response to an answered slot, and counts it. False if it has to wait for its turn, or to go on later. */
 export function writeHttpAnswer(slot: Slot, context: AnswerContext): boolean {
-  switch (slot.command) {
-    case Command.reply:
+  const shape = specOf(slot.command).reply;
+  switch (shape) {
+    case 'fixed':
       if (slot.reply !== CONTINUE) writeReply(slot, slot.reply, context);
       // A request that is pipelined after a stream is ignored, and its interim response would corrupt the stream.
       else if (context.following === null) context.output.bytes(slot.reply);
       return true;
-    case Command.gets:
+    case 'valuesWithCas':
       return writeRead(slot, context);
-    case Command.list:
+    case 'page':
       return writeListing(slot, context);
-    case Command.follow:
+    case 'subscription':
       writeBeginning(slot, context);
       return true;
-    case Command.transact:
+    case 'transaction':
       writeTransaction(slot, context);
       return true;
-    default:
+    case 'status':
+    case 'metaDeleted':
       writeResult(slot, context);
       return true;
+    default:
+      throw new Error(`HTTP has no reply of shape ${shape}`);
   }
 }
 
@@ -137,7 +141,7 @@ const TOO_LARGE = problem({ status: 413, error: 'the item is too large', remedy:
 
 function writeResult(slot: Slot, context: AnswerContext): void {
   const { command, code, cas } = slot;
-  countWrite(command === Command.metaDelete ? Command.delete : command, code, context.counters);
+  countWrite(command, code, context.counters);
   const refusal = refusalOf(slot, code);
   if (refusal !== null) {
     writeReply(slot, refusal, context);

@@ -3,7 +3,7 @@ import { CHUNK_END, chunkHeader } from '../../http/chunks.ts';
 import { isChunkedStream } from '../../http/events.ts';
 import { itemsTarget } from '../../http/uri.ts';
 import type { StoredItem } from '../../kv/items/stored-item.ts';
-import type { ListingRequest } from '../../memcached/request.ts';
+import type { ListingRequest } from '../../requests/request.ts';
 import { Page, type Part, partBytes } from './page.ts';
 
 /** JSON takes several times as long as the lines of `list`, so a page has less. */

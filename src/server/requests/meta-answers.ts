@@ -10,42 +10,42 @@ import {
   writeMetaStatus,
 } from '../../memcached/items.ts';
 import { OBJECT_TOO_LARGE } from '../../memcached/replies.ts';
-import { Command } from '../../memcached/request.ts';
+import { Command, type ReplyShape, specOf } from '../../requests/commands.ts';
 import { proposeMetaRead, reread } from './meta-requests.ts';
 import { SESSION_REFUSALS } from './session-answers.ts';
 import { type AnswerContext, countGet, type FoundItem, recordFetch, type Slot } from './slots.ts';
 import { countRefusal, countTouch, countWrite, REPLIES } from './write-results.ts';
 
+type MetaShape = Extract<ReplyShape, `meta${string}`>;
+
 /**
  * Writes the reply of a meta command that has not failed. False if it has to wait, for a write of its own or for its
  * turn.
  */
-export function writeMetaAnswer(slot: Slot, context: AnswerContext): boolean {
-  const isWritten = write(slot, context);
+export function writeMetaAnswer(slot: Slot, shape: MetaShape, context: AnswerContext): boolean {
+  const isWritten = write(slot, shape, context);
   if (isWritten) context.counters.cmd_meta++;
   return isWritten;
 }
 
-function write(slot: Slot, context: AnswerContext): boolean {
-  switch (slot.command) {
-    case Command.metaGet:
+function write(slot: Slot, shape: MetaShape, context: AnswerContext): boolean {
+  switch (shape) {
+    case 'metaItem':
       return slot.found === null ? writeRead(slot, context) : writeFetched(slot, context);
-    case Command.metaTouch:
-      return writeFetched(slot, context);
-    case Command.metaDebug:
+    case 'metaDebug':
       return writeDebug(slot, context);
-    case Command.metaSet:
+    case 'metaStored':
       writeStored(slot, context);
       return true;
-    case Command.metaArithmetic:
+    case 'metaNumber':
       writeCounted(slot, context);
       return true;
-    case Command.metaSetTooLarge:
+    case 'metaTooLarge':
       if (writeRefusal(slot.code, context)) return true;
       context.counters.store_too_large++;
       context.output.bytes(OBJECT_TOO_LARGE);
       return true;
-    default:
+    case 'metaDeleted':
       writeDeleted(slot, context);
       return true;
   }
@@ -103,7 +103,7 @@ function writeFetched(slot: Slot, context: AnswerContext): boolean {
 
 /** As in memcached, an mg with T counts as a touch, not as a get. */
 function countFetch(slot: Slot, item: FoundItem | null, context: AnswerContext): void {
-  if (slot.command !== Command.metaTouch) {
+  if (specOf(slot.command).counters !== 'touch') {
     countGet(slot.key, item, context);
     return;
   }

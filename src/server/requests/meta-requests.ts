@@ -1,9 +1,11 @@
 import { META_BLOCK_BYTES, MetaBlock, MetaFlag, MetaMode } from '../../kv/operations/meta.ts';
-import { Op, WriteCommand } from '../../kv/operations/operations.ts';
-import { MetaFlags } from '../../memcached/meta-flags.ts';
-import { Command, type Request } from '../../memcached/request.ts';
+import { isMetaOp, Op, WriteCommand } from '../../kv/operations/operations.ts';
+import { readMetaFlags } from '../../memcached/meta-flags.ts';
 import { Tokens } from '../../memcached/tokens.ts';
 import type { Replica } from '../../replica/replica.ts';
+import { Command } from '../../requests/commands.ts';
+import { MetaFlags } from '../../requests/meta-flags.ts';
+import type { Request } from '../../requests/request.ts';
 import type { Slot } from './slots.ts';
 
 /** Proposals that need a block are put together here: the block, the value, the key. */
@@ -27,7 +29,7 @@ const CLASSIC_OPS: Readonly<Record<MetaMode, Op>> = [Op.set, Op.add, Op.replace,
 
 /** Keeps key and flags of a meta command beyond the life of their bytes. */
 export function keepMeta(slot: Slot, parser: Request, input: Buffer): void {
-  slot.key = (parser.decodedKey ?? input).toString('latin1', parser.keyStart, parser.keyEnd);
+  slot.key = parser.key(input);
   slot.metaFlags = parser.command === Command.metaDebug ? '' : parser.meta.text(input);
   if (parser.command === Command.metaDebug && parser.decodedKey !== null) slot.metaFlags = 'b';
   slot.quiet = parser.command !== Command.metaDebug && parser.meta.has('q');
@@ -35,13 +37,19 @@ export function keepMeta(slot: Slot, parser: Request, input: Buffer): void {
 }
 
 /** Proposes the meta write that the parser holds. */
-export function proposeMeta(slot: Slot, parser: Request, input: Buffer, replica: Pick<Replica, 'propose'>): void {
+export function proposeMeta(
+  slot: Slot,
+  op: Op,
+  parser: Request,
+  input: Buffer,
+  replica: Pick<Replica, 'propose'>,
+): void {
   keepMeta(slot, parser, input);
   slot.awaited = 1;
   const { meta, command } = parser;
   const keySource = parser.decodedKey ?? input;
-  if (command === Command.metaSetTooLarge) {
-    replica.propose(write.begin(Op.delete, keySource, parser.keyStart, parser.keyEnd), slot);
+  if (!isMetaOp(op)) {
+    replica.propose(write.begin(op, keySource, parser.keyStart, parser.keyEnd), slot);
     return;
   }
   if (command === Command.metaSet) slot.valueBytes = parser.valueEnd - parser.valueStart;
@@ -55,7 +63,7 @@ export function proposeMeta(slot: Slot, parser: Request, input: Buffer, replica:
   fillBlock(meta, command);
   const key = keySource.subarray(parser.keyStart, parser.keyEnd);
   const value = command === Command.metaSet ? input.subarray(parser.valueStart, parser.valueEnd) : NO_BYTES;
-  proposeWithBlock(slot, metaOpOf(command), meta, key, value, replica);
+  proposeWithBlock(slot, op, meta, key, value, replica);
 }
 
 const rereadFlags = new MetaFlags();
@@ -65,7 +73,7 @@ const rereadTokens = new Tokens();
 export function reread(slot: Slot): MetaFlags {
   const bytes = Buffer.from(`${slot.metaFlags}\n`, 'latin1');
   rereadTokens.split(bytes, 0, bytes.length);
-  rereadFlags.read(rereadTokens, bytes, 0);
+  readMetaFlags(rereadFlags, rereadTokens, bytes, 0);
   return rereadFlags;
 }
 
@@ -145,12 +153,6 @@ function fillBlock(meta: MetaFlags, command: Command): void {
   block.initialLow = meta.initial.low;
   block.deltaHigh = meta.delta.high;
   block.deltaLow = meta.delta.low;
-}
-
-function metaOpOf(command: Command): Op {
-  if (command === Command.metaSet) return Op.metaSet;
-  if (command === Command.metaDelete) return Op.metaDelete;
-  return command === Command.metaArithmetic ? Op.metaArithmetic : Op.metaGet;
 }
 
 function modeOf(meta: MetaFlags): MetaMode {

@@ -1,7 +1,7 @@
 import { LAST_CHUNK } from '../../http/chunks.ts';
 import { isChunkedStream } from '../../http/events.ts';
 import { goOnBehind, isOrdered, writeItems } from '../../kv/items/copy.ts';
-import type { ListingRequest } from '../../memcached/request.ts';
+import type { ListingRequest } from '../../requests/request.ts';
 import { EventPage, JsonPage } from './json-pages.ts';
 import { LinePage } from './line-page.ts';
 import { type Page, partBytes } from './page.ts';

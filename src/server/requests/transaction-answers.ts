@@ -1,5 +1,5 @@
 import type { ResultCode } from '../../kv/operations/operations.ts';
-import type { Command } from '../../memcached/request.ts';
+import type { Command } from '../../requests/commands.ts';
 import type { AnswerContext, Counters, Slot } from './slots.ts';
 import { countWrite, REPLIES } from './write-results.ts';
 

@@ -6,7 +6,6 @@ import {
   NON_NUMERIC,
   NOT_FOUND,
   NOT_STORED,
-  NOTHING,
   OBJECT_TOO_LARGE,
   OK,
   OUT_OF_MEMORY,
@@ -14,7 +13,8 @@ import {
   TOUCHED,
   WRITTEN_TWICE,
 } from '../../memcached/replies.ts';
-import { Command } from '../../memcached/request.ts';
+import { type Command, specOf } from '../../requests/commands.ts';
+import { NOTHING } from '../../requests/request.ts';
 import { SESSION_REFUSALS } from './session-answers.ts';
 import type { Counters } from './slots.ts';
 
@@ -38,40 +38,48 @@ export const REPLIES: Readonly<Record<ResultCode, Buffer>> = {
   ...SESSION_REFUSALS,
 };
 
-/** Counts a write with this result. For a meta command, `command` is the classic one that does the same. */
+/** Counts a write with this result. If the counters depend on meta flags, pass the equivalent classic command. */
 export function countWrite(command: Command, code: ResultCode, counters: Counters): void {
   const hit = code !== 'notFound';
-  if (command === Command.setTooLarge) counters.store_too_large++;
   countRefusal(code, counters);
-  switch (command) {
-    case Command.delete:
+  const group = specOf(command).counters;
+  switch (group) {
+    case 'set':
+      counters.cmd_set++;
+      return;
+    case 'oversizedSet':
+      counters.cmd_set++;
+      counters.store_too_large++;
+      return;
+    case 'delete':
       if (hit) counters.delete_hits++;
       else counters.delete_misses++;
       return;
-    case Command.incr:
+    case 'incr':
       if (hit) counters.incr_hits++;
       else counters.incr_misses++;
       return;
-    case Command.decr:
+    case 'decr':
       if (hit) counters.decr_hits++;
       else counters.decr_misses++;
       return;
-    case Command.touch:
+    case 'touch':
       countTouch(hit, counters);
       return;
-    case Command.flushAll:
+    case 'flush':
       counters.cmd_flush++;
       return;
-    case Command.check:
-      return;
-    case Command.cas:
+    case 'cas':
       counters.cmd_set++;
       if (code === 'stored') counters.cas_hits++;
       else if (code === 'exists') counters.cas_badval++;
       else if (!hit) counters.cas_misses++;
       return;
+    case 'byFlags':
+    case 'none':
+      return;
     default:
-      counters.cmd_set++;
+      group satisfies never;
   }
 }
 

@@ -1,4 +1,5 @@
-import { Command, type Request } from '../../memcached/request.ts';
+import { specOf } from '../../requests/commands.ts';
+import type { Request } from '../../requests/request.ts';
 
 /** The prefix of a key ends before the first of these, as in memcached. */
 export const PREFIX_DELIMITER = ':';
@@ -35,11 +36,11 @@ export class PrefixCounts {
   }
 
   /** Counts a write that stores or deletes, whatever it comes to. `input` has its key. */
-  countWrite({ command, keyStart, keyEnd, decodedKey }: Request, input: Buffer): void {
-    const field = fieldOf(command);
-    if (field === null) return;
-    const count = this.#countOf((decodedKey ?? input).toString('latin1', keyStart, keyEnd));
-    if (count !== null) count[field]++;
+  countWrite(request: Request, input: Buffer): void {
+    const { keys, prefixCounter } = specOf(request.command);
+    if (keys !== 'one' || prefixCounter === null) return;
+    const count = this.#countOf(request.key(input));
+    if (count !== null) count[prefixCounter]++;
   }
 
   clear(): void {
@@ -69,25 +70,5 @@ export class PrefixCounts {
     this.#counts.set(prefix, count);
     this.#characters += prefix.length;
     return count;
-  }
-}
-
-function fieldOf(command: Command): 'sets' | 'deletes' | null {
-  switch (command) {
-    case Command.set:
-    case Command.add:
-    case Command.replace:
-    case Command.append:
-    case Command.prepend:
-    case Command.cas:
-    case Command.setTooLarge:
-    case Command.metaSet:
-    case Command.metaSetTooLarge:
-      return 'sets';
-    case Command.delete:
-    case Command.metaDelete:
-      return 'deletes';
-    default:
-      return null;
   }
 }

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import type { Clock } from '../../../src/base/clock.ts';
 import { RequestParser } from '../../../src/memcached/parser.ts';
-import { Command } from '../../../src/memcached/request.ts';
+import { Command } from '../../../src/requests/commands.ts';
 import { Input } from '../../../src/server/clients/input.ts';
 import { SlotPool } from '../../../src/server/requests/slots.ts';
 import { DEFAULT_CLIENT_LIMITS } from '../../../src/server/sharing/limits.ts';

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import type { Clock } from '../../../src/base/clock.ts';
 import { RequestParser } from '../../../src/memcached/parser.ts';
-import { NOTHING } from '../../../src/memcached/replies.ts';
+import { NOTHING } from '../../../src/requests/request.ts';
 import { RequestReader } from '../../../src/server/clients/request-reader.ts';
 import { TEXT_FAILURES } from '../../../src/server/requests/failures.ts';
 import { DEFAULT_CLIENT_LIMITS } from '../../../src/server/sharing/limits.ts';

@@ -23,8 +23,8 @@ export const keepMutants: readonly Mutant[] = [
   {
     name: 'put-before-level',
     fault: 'proposes a put before the cluster has reached its level',
-    file: 'server/requests/requests.ts',
-    within: 'hasPut',
+    file: 'server/access/admission.ts',
+    within: 'hasLevel',
     body: 'return cluster.status().level > 0;',
     test: 'test/server/clients/keep.test.ts',
   },

@@ -1,0 +1,91 @@
+import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
+import { Command } from '../requests/commands.ts';
+import { ANY_LINE_END, NOTHING, Request } from '../requests/request.ts';
+import { BAD_DATA_CHUNK } from './replies.ts';
+import { fieldsFit, readSeconds, Tokens, Uint64Field } from './tokens.ts';
+
+/**
+ * The largest value length that memcached accepts in a command line: with its line end it fits a signed 32-bit number.
+ */
+export const VALUE_LENGTH_MAX = 2_147_483_645;
+const NEWLINE = 0x0a;
+const RETURN = 0x0d;
+
+/**
+ * A request of the text protocol, with the parsing steps that several commands share. A step that completes the request
+ * returns its length in bytes.
+ */
+export abstract class TextRequest extends Request {
+  readonly tokens = new Tokens();
+  readonly #arg = new Uint64Field();
+
+  /** Reads the keys that begin at field `first`. False if one of them is too long. */
+  readKeys(buffer: Buffer, first: number): boolean {
+    const { tokens } = this;
+    this.keyStart = tokens.start(first);
+    this.keyEnd = tokens.end(first);
+    this.keysEnd = tokens.lastEnd;
+    this.hasMoreKeys = tokens.count > first + 1;
+    return fieldsFit(buffer, this.keyStart - 1, tokens.lastEnd, KEY_BYTES_MAX);
+  }
+
+  readKey(): boolean {
+    this.keyStart = this.tokens.start(1);
+    this.keyEnd = this.tokens.end(1);
+    return this.keyEnd - this.keyStart <= KEY_BYTES_MAX;
+  }
+
+  readExptime(buffer: Buffer, index: number): boolean {
+    this.exptimeSeconds = readSeconds(buffer, this.tokens.start(index), this.tokens.end(index));
+    return !Number.isNaN(this.exptimeSeconds);
+  }
+
+  readArg(buffer: Buffer, index: number): boolean {
+    const valid = this.#arg.read(buffer, this.tokens.start(index), this.tokens.end(index));
+    this.argHigh = this.#arg.high;
+    this.argLow = this.#arg.low;
+    return valid;
+  }
+
+  readNoreply(buffer: Buffer): void {
+    this.noreply = this.tokens.is(this.tokens.count - 1, buffer, 'noreply');
+  }
+
+  /**
+   * Reads the data block of a request. It ends in `\r\n`, or in a bare `\n` if the command line did.
+   * @param bytes the length of the value
+   * @param start where the request begins
+   * @param next where the block begins
+   * @param end where the received bytes end
+   * @returns the length of the request, or 0 if it is incomplete
+   */
+  readBlock(command: Command, bytes: number, buffer: Buffer, start: number, next: number, end: number): number {
+    const bare = !this.tokens.endsInReturn;
+    const valueEnd = next + bytes;
+    const shortEnd = bare && buffer[valueEnd] === NEWLINE && valueEnd < end;
+    const blockEnd = valueEnd + (shortEnd ? 1 : 2);
+    if (blockEnd > end) {
+      this.needBytes = (bare && valueEnd >= end ? valueEnd + 1 : blockEnd) - start;
+      return 0;
+    }
+    if (!shortEnd && (buffer[valueEnd] !== RETURN || buffer[valueEnd + 1] !== NEWLINE)) {
+      return this.answer(BAD_DATA_CHUNK, blockEnd - start);
+    }
+    this.valueStart = next;
+    this.valueEnd = valueEnd;
+    return this.complete(command, blockEnd - start);
+  }
+
+  /** Ends a request whose data block of `bytes` must be skipped. */
+  swallow(command: Command, bytes: number, consumed: number): number {
+    this.swallowBytes = bytes;
+    this.swallowEndBytes = this.tokens.endsInReturn ? 2 : ANY_LINE_END;
+    return this.complete(command, consumed);
+  }
+
+  /** Ends a request with an error reply; its data block of `bytes` must be skipped. */
+  refuseBlock(reply: Buffer, bytes: number, consumed: number): number {
+    this.reply = this.noreply ? NOTHING : reply;
+    return this.swallow(Command.reply, bytes, consumed);
+  }
+}

@@ -1,0 +1,715 @@
+import { FIRST_LEVEL } from '../base/versions.ts';
+import { Op } from '../kv/operations/operations.ts';
+
+/**
+ * The commands of all client protocols, and the table that describes them. The server looks up how to order, admit,
+ * propose, count and reply to a request here. See docs/architecture.md, "To add a command".
+ */
+
+/** The kind of a request, after the parser has decided everything that depends on its bytes alone. */
+export const Command = {
+  /** The request needs no store: `Request.reply` is the whole reply (errors, VERSION, MN, …). */
+  reply: 0,
+  set: 1,
+  add: 2,
+  replace: 3,
+  append: 4,
+  prepend: 5,
+  cas: 6,
+  delete: 7,
+  incr: 8,
+  decr: 9,
+  touch: 10,
+  gat: 11,
+  gats: 12,
+  flushAll: 13,
+  get: 14,
+  gets: 15,
+  /**
+   * A `set` of an item that is too large: as in memcached, the old item must be deleted, and the reply is
+   * OBJECT_TOO_LARGE.
+   */
+  setTooLarge: 16,
+  /** `Request.subject` says which statistics. */
+  stats: 17,
+  /** `lru_crawler metadump` */
+  listKeys: 18,
+  /** Close the connection after the earlier replies. */
+  quit: 19,
+  /** The client doesn't speak this protocol: close the connection without a reply to this request. */
+  hangUp: 20,
+  /**
+   * mg without T. It may still have to write, for example to make an item. `Request.meta` has the flags of meta
+   * commands.
+   */
+  metaGet: 21,
+  /** mg with T. */
+  metaTouch: 22,
+  metaSet: 23,
+  metaDelete: 24,
+  metaArithmetic: 25,
+  /** me. */
+  metaDebug: 26,
+  /** An ms of an item that is too large; like setTooLarge. */
+  metaSetTooLarge: 27,
+  /**
+   * From now on the connection receives the changes that the node applies, and its requests are not read any more.
+   * `Request.subject` names the streams.
+   */
+  watch: 28,
+  /** Like `reply`; the connection is closed after it. */
+  lastReply: 29,
+  /** `lru_crawler mgdump` */
+  listMetaGets: 30,
+  /** `stats cachedump`. `Request.subject` is the largest number of items, or 0 for all. */
+  listSizes: 31,
+  /** On the session of the client. `Request.subject` is the rest of the line. */
+  session: 32,
+  /** Items in the order of their keys. `Request.listing` says which. */
+  list: 33,
+  /** A transaction begins: the commands that follow wait for `commit`. */
+  begin: 34,
+  commit: 35,
+  abort: 36,
+  /** Within a transaction: compares a cas unique. */
+  check: 37,
+  /** From now on the connection receives the items that `Request.listing` names, and each change of them. */
+  follow: 38,
+  /** A client that follows wants to know when it has all that was written before. */
+  current: 39,
+  /**
+   * A whole transaction in one request. `Request.subject` has the `Command` of each of its writes, one character.
+   */
+  transact: 40,
+  /**
+   * A `set` that leaves the existing item in place if it is rejected; memcached's own `set` removes it
+   * (docs/protocol.md, "Keeping the old value or the TTL").
+   */
+  put: 41,
+  /** Like `put` and `cas`, but an existing item keeps its expiration time. */
+  putKeepTtl: 42,
+  casKeepTtl: 43,
+  /** The same, without an exptime to fall back to. */
+  putKeepTtlOrFail: 44,
+  casKeepTtlOrFail: 45,
+} as const;
+export type Command = (typeof Command)[keyof typeof Command];
+
+/** One row of the command table. No property is optional, so the compiler reports an omission. */
+export interface CommandSpec {
+  /**
+   * How the request is ordered within its connection. A `local` request does not involve the cluster, and `end` closes
+   * the connection. A `read` may still go through the log: see `op`.
+   */
+  readonly kind: 'local' | 'read' | 'write' | 'end';
+  /**
+   * The operation in the log; null if the command is never proposed. A read is proposed when a write is pipelined after
+   * it, and `mg` also when it has to change the item. A meta command whose flags allow it uses a classic operation.
+   */
+  readonly op: Op | null;
+  /**
+   * The keys that the request touches.
+   *
+   * - `one`: `Request.key`.
+   * - `many`: the same, or `Request.keyList` if `Request.hasMoreKeys` is set.
+   * - `prefix`: those that `Request.listing` selects.
+   * - `nested`: those of the commands in the transaction.
+   */
+  readonly keys: 'none' | 'one' | 'many' | 'prefix' | 'nested' | 'all';
+  readonly level: LevelRule;
+  /**
+   * The `stats` counters that the result updates, in addition to the get counters of a reply that returns items.
+   * `byFlags`: the reply writer chooses them, because they depend on the meta flags.
+   */
+  readonly counters:
+    | 'none'
+    | 'set'
+    | 'oversizedSet'
+    | 'cas'
+    | 'delete'
+    | 'incr'
+    | 'decr'
+    | 'touch'
+    | 'flush'
+    | 'byFlags';
+  /** The `stats detail` counter of the key's prefix, in addition to the get counters. */
+  readonly prefixCounter: 'sets' | 'deletes' | null;
+  /** Whether the arguments are in `Request.meta`. */
+  readonly isMeta: boolean;
+  /**
+   * Whether the write may have a sequence number in a session. A retry gets the remembered result, which has no item,
+   * so the reply must not depend on one.
+   */
+  readonly canBeNumbered: boolean;
+  readonly reply: ReplyShape;
+}
+
+/**
+ * The cluster level that a command needs (docs/versions.md). Every node skips a batch that contains an operation above
+ * the cluster level, including the writes of other clients, so such an operation must never be proposed.
+ */
+interface LevelRule {
+  readonly min: number;
+  /**
+   * What happens to the request below that level.
+   *
+   * - a `Command`: that command runs instead.
+   * - `reject`: the request fails with an error that asks for an upgrade.
+   * - `unavailable`: the request fails with a temporary error.
+   * - `catchUp`: the node performs a linearizable read instead, and the reply depends on the level that it then has.
+   * - `admit`: nothing is checked, because every cluster has the level, or because `begin` has checked it.
+   *
+   * The first two apply only once the node has caught up, and so knows the level. `unavailable` and `catchUp` also
+   * apply while the disks are full.
+   */
+  readonly below: Command | 'reject' | 'unavailable' | 'catchUp' | 'admit';
+}
+
+/** What a reply contains. Each protocol has one writer for each shape that its commands use. */
+export type ReplyShape =
+  /** The result code of a write, or the new number. */
+  | 'status'
+  | 'values'
+  | 'valuesWithCas'
+  /** Bytes that were chosen when the request was parsed or refused. */
+  | 'fixed'
+  | 'tooLarge'
+  | 'metaItem'
+  | 'metaStored'
+  | 'metaTooLarge'
+  | 'metaDeleted'
+  | 'metaNumber'
+  | 'metaDebug'
+  | 'page'
+  | 'subscription'
+  | 'sync'
+  | 'keyDump'
+  | 'mgDump'
+  | 'sizeDump'
+  | 'stats'
+  | 'session'
+  | 'begin'
+  | 'transaction'
+  /** The request never gets a slot of its own in the reply queue. */
+  | 'none';
+
+const ANY_LEVEL: LevelRule = { min: FIRST_LEVEL, below: 'admit' };
+
+/** Rows are written out in full, so that a new property has to be decided for every command. */
+const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
+  [Command.reply]: {
+    kind: 'local',
+    op: null,
+    keys: 'none',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'fixed',
+  },
+  [Command.set]: {
+    kind: 'write',
+    op: Op.set,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'set',
+    prefixCounter: 'sets',
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  [Command.add]: {
+    kind: 'write',
+    op: Op.add,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'set',
+    prefixCounter: 'sets',
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  [Command.replace]: {
+    kind: 'write',
+    op: Op.replace,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'set',
+    prefixCounter: 'sets',
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  [Command.append]: {
+    kind: 'write',
+    op: Op.append,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'set',
+    prefixCounter: 'sets',
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  [Command.prepend]: {
+    kind: 'write',
+    op: Op.prepend,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'set',
+    prefixCounter: 'sets',
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  [Command.cas]: {
+    kind: 'write',
+    op: Op.cas,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'cas',
+    prefixCounter: 'sets',
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  [Command.put]: {
+    kind: 'write',
+    op: Op.put,
+    keys: 'one',
+    level: { min: 6, below: Command.set },
+    counters: 'set',
+    prefixCounter: 'sets',
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  [Command.putKeepTtl]: {
+    kind: 'write',
+    op: Op.putKeepTtl,
+    keys: 'one',
+    level: { min: 6, below: Command.set },
+    counters: 'set',
+    prefixCounter: 'sets',
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  [Command.putKeepTtlOrFail]: {
+    kind: 'write',
+    op: Op.putKeepTtl,
+    keys: 'one',
+    level: { min: 6, below: 'reject' },
+    counters: 'set',
+    prefixCounter: 'sets',
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  [Command.casKeepTtl]: {
+    kind: 'write',
+    op: Op.casKeepTtl,
+    keys: 'one',
+    level: { min: 6, below: Command.cas },
+    counters: 'cas',
+    prefixCounter: 'sets',
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  [Command.casKeepTtlOrFail]: {
+    kind: 'write',
+    op: Op.casKeepTtl,
+    keys: 'one',
+    level: { min: 6, below: 'reject' },
+    counters: 'cas',
+    prefixCounter: 'sets',
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  // A `set` that fails must not leave the old value behind.
+  [Command.setTooLarge]: {
+    kind: 'write',
+    op: Op.delete,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'oversizedSet',
+    prefixCounter: 'sets',
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'tooLarge',
+  },
+  [Command.delete]: {
+    kind: 'write',
+    op: Op.delete,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'delete',
+    prefixCounter: 'deletes',
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  [Command.incr]: {
+    kind: 'write',
+    op: Op.incr,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'incr',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  [Command.decr]: {
+    kind: 'write',
+    op: Op.decr,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'decr',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  [Command.touch]: {
+    kind: 'write',
+    op: Op.touch,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'touch',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  [Command.gat]: {
+    kind: 'write',
+    op: Op.getAndTouch,
+    keys: 'many',
+    level: ANY_LEVEL,
+    counters: 'touch',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'values',
+  },
+  [Command.gats]: {
+    kind: 'write',
+    op: Op.getAndTouch,
+    keys: 'many',
+    level: ANY_LEVEL,
+    counters: 'touch',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'valuesWithCas',
+  },
+  [Command.flushAll]: {
+    kind: 'write',
+    op: Op.flushAll,
+    keys: 'all',
+    level: ANY_LEVEL,
+    counters: 'flush',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'status',
+  },
+  [Command.get]: {
+    kind: 'read',
+    op: Op.get,
+    keys: 'many',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'values',
+  },
+  [Command.gets]: {
+    kind: 'read',
+    op: Op.get,
+    keys: 'many',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'valuesWithCas',
+  },
+  [Command.metaGet]: {
+    kind: 'read',
+    op: Op.metaGet,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: true,
+    canBeNumbered: false,
+    reply: 'metaItem',
+  },
+  [Command.metaTouch]: {
+    kind: 'write',
+    op: Op.metaGet,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'touch',
+    prefixCounter: null,
+    isMeta: true,
+    canBeNumbered: false,
+    reply: 'metaItem',
+  },
+  [Command.metaSet]: {
+    kind: 'write',
+    op: Op.metaSet,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'byFlags',
+    prefixCounter: 'sets',
+    isMeta: true,
+    canBeNumbered: true,
+    reply: 'metaStored',
+  },
+  [Command.metaSetTooLarge]: {
+    kind: 'write',
+    op: Op.delete,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'byFlags',
+    prefixCounter: 'sets',
+    isMeta: true,
+    canBeNumbered: true,
+    reply: 'metaTooLarge',
+  },
+  [Command.metaDelete]: {
+    kind: 'write',
+    op: Op.metaDelete,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'delete',
+    prefixCounter: 'deletes',
+    isMeta: true,
+    canBeNumbered: true,
+    reply: 'metaDeleted',
+  },
+  [Command.metaArithmetic]: {
+    kind: 'write',
+    op: Op.metaArithmetic,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'byFlags',
+    prefixCounter: null,
+    isMeta: true,
+    canBeNumbered: true,
+    reply: 'metaNumber',
+  },
+  [Command.metaDebug]: {
+    kind: 'read',
+    op: null,
+    keys: 'one',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: true,
+    canBeNumbered: false,
+    reply: 'metaDebug',
+  },
+  [Command.list]: {
+    kind: 'read',
+    op: null,
+    keys: 'prefix',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'page',
+  },
+  [Command.follow]: {
+    kind: 'read',
+    op: null,
+    keys: 'prefix',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'subscription',
+  },
+  [Command.current]: {
+    kind: 'read',
+    op: null,
+    keys: 'none',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'sync',
+  },
+  [Command.listKeys]: {
+    kind: 'read',
+    op: null,
+    keys: 'all',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'keyDump',
+  },
+  [Command.listMetaGets]: {
+    kind: 'read',
+    op: null,
+    keys: 'all',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'mgDump',
+  },
+  [Command.listSizes]: {
+    kind: 'read',
+    op: null,
+    keys: 'all',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'sizeDump',
+  },
+  [Command.watch]: {
+    kind: 'local',
+    op: null,
+    keys: 'all',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'fixed',
+  },
+  [Command.stats]: {
+    kind: 'local',
+    op: null,
+    keys: 'none',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'stats',
+  },
+  [Command.session]: {
+    kind: 'write',
+    op: Op.beginSession,
+    keys: 'none',
+    level: { min: 5, below: 'catchUp' },
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'session',
+  },
+  [Command.begin]: {
+    kind: 'write',
+    op: Op.transaction,
+    keys: 'none',
+    level: { min: 5, below: 'catchUp' },
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'begin',
+  },
+  [Command.check]: {
+    kind: 'write',
+    op: Op.check,
+    keys: 'one',
+    level: { min: 5, below: 'admit' },
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'none',
+  },
+  [Command.commit]: {
+    kind: 'write',
+    op: Op.transaction,
+    keys: 'nested',
+    level: { min: 5, below: 'admit' },
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: true,
+    reply: 'transaction',
+  },
+  [Command.abort]: {
+    kind: 'local',
+    op: null,
+    keys: 'none',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'none',
+  },
+  [Command.transact]: {
+    kind: 'write',
+    op: Op.transaction,
+    keys: 'nested',
+    level: { min: 5, below: 'unavailable' },
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'transaction',
+  },
+  [Command.lastReply]: {
+    kind: 'local',
+    op: null,
+    keys: 'none',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'fixed',
+  },
+  [Command.quit]: {
+    kind: 'end',
+    op: null,
+    keys: 'none',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'none',
+  },
+  [Command.hangUp]: {
+    kind: 'end',
+    op: null,
+    keys: 'none',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'none',
+  },
+};
+
+export function specOf(command: Command): CommandSpec {
+  return COMMANDS[command];
+}
+
+export function kindOf(command: Command): CommandSpec['kind'] {
+  return COMMANDS[command].kind;
+}

@@ -1,0 +1,86 @@
+const UPPER_A = 0x41;
+const LOWER_A = 0x61;
+
+/** An unsigned 64-bit number as two halves, because a double can't represent all of them. */
+export interface Uint64 {
+  high: number;
+  low: number;
+}
+
+/**
+ * The flags of a meta command: one letter each, some of them directly followed by an argument. As in memcached, every
+ * command accepts all letters, and ignores those that have no meaning for it.
+ */
+export class MetaFlags {
+  /** T */
+  exptimeSeconds = 0;
+  /** N */
+  vivifySeconds = 0;
+  /** R */
+  recacheSeconds = 0;
+  /** F */
+  clientFlags = 0;
+  /** C */
+  readonly cas: Uint64 = { high: 0, low: 0 };
+  /** E */
+  readonly newCas: Uint64 = { high: 0, low: 0 };
+  /** J */
+  readonly initial: Uint64 = { high: 0, low: 0 };
+  /** D; 1 by default. */
+  readonly delta: Uint64 = { high: 0, low: 0 };
+  /** The letter after M; empty without M, and ` ` if nothing follows M. */
+  mode = '';
+  /** True if R comes before T. */
+  recacheFirst = false;
+  /** True if N comes after T. */
+  vivifyLast = false;
+  #lower = 0;
+  #upper = 0;
+  #end = 0;
+  #first = 0;
+
+  has(letter: string): boolean {
+    return this.hasCode(letter.charCodeAt(0));
+  }
+
+  hasCode(code: number): boolean {
+    return code >= LOWER_A
+      ? (this.#lower & (1 << (code - LOWER_A))) !== 0
+      : (this.#upper & (1 << (code - UPPER_A))) !== 0;
+  }
+
+  /** Returns the flags as they are in the line, one character per byte; empty if there are none. */
+  text(buffer: Buffer): string {
+    return this.#first === this.#end ? '' : buffer.toString('latin1', this.#first, this.#end);
+  }
+
+  /** Begins the flags of a request that has no text for them: these letters, whose arguments the caller sets. */
+  begin(letters: string): void {
+    this.reset(0, 0);
+    for (let i = 0; i < letters.length; i++) this.add(letters.charCodeAt(i));
+  }
+
+  add(code: number): void {
+    if (code >= LOWER_A) this.#lower |= 1 << (code - LOWER_A);
+    else this.#upper |= 1 << (code - UPPER_A);
+  }
+
+  /** Clears all flags. The text of the next ones is in the input from `first` to `end`. */
+  reset(first: number, end: number): void {
+    this.#first = first;
+    this.#end = end;
+    this.#lower = 0;
+    this.#upper = 0;
+    this.recacheFirst = false;
+    this.vivifyLast = false;
+    this.exptimeSeconds = 0;
+    this.vivifySeconds = 0;
+    this.recacheSeconds = 0;
+    this.clientFlags = 0;
+    this.mode = '';
+    this.delta.high = 0;
+    this.delta.low = 1;
+    this.initial.high = 0;
+    this.initial.low = 0;
+  }
+}

@@ -1,0 +1,46 @@
+import type { Replica } from '../../replica/replica.ts';
+import { type Command, specOf } from '../../requests/commands.ts';
+import type { Request } from '../../requests/request.ts';
+import type { FlushGuard } from './flush-guard.ts';
+
+/** `admitted`, or why a request must not run. The last three are explained with the command table's level rule. */
+type Verdict = 'admitted' | 'flushDisabled' | 'reject' | 'unavailable' | 'catchUp';
+
+export interface Client {
+  readonly remoteAddress: string;
+}
+
+type LevelSource = Pick<Replica, 'mayPropose' | 'status'>;
+
+interface AdmissionHost {
+  readonly replica: LevelSource;
+  readonly flushGuard: Pick<FlushGuard, 'admit'>;
+}
+
+/**
+ * Decides whether a request may run. Call it once per request, before anything is read or proposed. If the cluster
+ * level is too low for a command that has a fallback, the fallback replaces `request.command`.
+ */
+export function admit(request: Request, client: Client, { replica, flushGuard }: AdmissionHost): Verdict {
+  const { kind, keys, op, level } = specOf(request.command);
+  if (kind === 'write' && keys === 'all' && !flushGuard.admit(client, request.argLow)) return 'flushDisabled';
+  const { below } = level;
+  if (below === 'admit') return 'admitted';
+  if (below === 'unavailable' || below === 'catchUp') return op !== null && replica.mayPropose(op) ? 'admitted' : below;
+  if (hasLevel(request.command, replica)) return 'admitted';
+  if (below === 'reject') return below;
+  request.command = below;
+  return 'admitted';
+}
+
+/** Whether `admit` would reject or downgrade the command because of the cluster level that this node has applied. */
+export function lacksLevel(command: Command, cluster: LevelSource): boolean {
+  const { below } = specOf(command).level;
+  return (below === 'reject' || typeof below === 'number') && !hasLevel(command, cluster);
+}
+
+/** `mayPropose` is cheaper than `status`, but it is also false while the disks are full. */
+function hasLevel(command: Command, cluster: LevelSource): boolean {
+  const { op, level } = specOf(command);
+  return (op !== null && cluster.mayPropose(op)) || cluster.status().level >= level.min;
+}

@@ -1,0 +1,41 @@
+import { describe, expect, it } from 'vitest';
+import { FIRST_LEVEL } from '../../src/base/versions.ts';
+import { opTraits } from '../../src/kv/operations/operations.ts';
+import { Command, specOf } from '../../src/requests/commands.ts';
+
+const rows = Object.entries(Command).map(([name, command]) => ({ name, ...specOf(command) }));
+const namesWhere = (matches: (row: (typeof rows)[number]) => boolean) => rows.filter(matches).map(({ name }) => name);
+
+describe('the command table', () => {
+  it('gives each command its own number', () => {
+    expect(new Set(Object.values(Command)).size).toBe(rows.length);
+  });
+
+  it('gives each write an operation, and the cluster level of that operation', () => {
+    expect(
+      namesWhere(({ kind, op, level }) => kind === 'write' && (op === null || opTraits(op).level !== level.min)),
+    ).toEqual([]);
+  });
+
+  it('skips the level check only for commands that follow an admitted begin', () => {
+    expect(namesWhere(({ level }) => level.min > FIRST_LEVEL && level.below === 'admit')).toEqual(['commit', 'check']);
+  });
+
+  it('falls back only to a command that every cluster has, with the same keys and reply', () => {
+    for (const { name, level, kind, keys, reply } of rows) {
+      if (typeof level.below !== 'number') continue;
+      expect(specOf(level.below), name).toMatchObject({ kind, keys, reply, level: { min: FIRST_LEVEL } });
+    }
+  });
+
+  it('counts a write by prefix only if it has exactly one key', () => {
+    expect(namesWhere(({ prefixCounter, keys }) => prefixCounter !== null && keys !== 'one')).toEqual([]);
+  });
+
+  it('allows a sequence number only on writes whose reply contains no item', () => {
+    const withItems = ['values', 'valuesWithCas', 'metaItem'];
+    expect(namesWhere((row) => row.canBeNumbered && (row.kind !== 'write' || withItems.includes(row.reply)))).toEqual(
+      [],
+    );
+  });
+});
