@@ -14,8 +14,11 @@ import {
   isSessionOp,
   type MetaOp,
   Op,
+  type Result,
   type ResultCode,
+  type ResultDetail,
 } from './operations/operations.ts';
+import { recalledResult, rememberedText } from './remembered-results.ts';
 import type { Answer } from './sessions.ts';
 import { Transactions } from './transactions.ts';
 
@@ -26,6 +29,7 @@ export class CommandExecutor {
   /** The results of the last command besides its code. */
   item: Item | null = null;
   text = '';
+  detail: ResultDetail | null = null;
   readonly #state: MachineState;
   readonly #observed: { readonly observer: ChangeObserver | null };
   readonly #command = new CommandReader();
@@ -66,17 +70,16 @@ export class CommandExecutor {
     const { clients, timeMs } = this.#state;
     this.item = null;
     this.text = '';
+    this.detail = null;
     if (op === Op.part) return this.#gather(payload, limits);
-    if (isSessionOp(op)) return this.#answer(clients.execute(op, sessionId, number, nextCas(this.#state), timeMs));
+    if (isSessionOp(op)) return this.#report(clients.execute(op, sessionId, number, nextCas(this.#state), timeMs));
     const answer = sessionId === 0 ? null : clients.answerTo(sessionId, way, number, timeMs);
     if (answer !== null) return this.#answer(answer);
-    if (op === Op.transaction) {
-      const { code, text, answers } = this.#transactions.execute(payload, limits);
-      if (sessionId > 0) clients.remember(sessionId, code, text);
-      return this.#answer({ code, text: text + answers });
-    }
-    const code = op === Op.flushAll ? this.#flushAll() : this.#executeOnItem(op, payload, limits, prefetched);
-    if (sessionId > 0) clients.remember(sessionId, code, this.text);
+    let code: ResultCode;
+    if (op === Op.transaction) code = this.#report(this.#transactions.execute(payload, limits));
+    else if (op === Op.flushAll) code = this.#flushAll();
+    else code = this.#executeOnItem(op, payload, limits, prefetched);
+    if (sessionId > 0) clients.remember(sessionId, code, rememberedText(this.text, this.detail));
     return code;
   }
 
@@ -93,8 +96,14 @@ export class CommandExecutor {
     return this.execute(whole, limits, 0);
   }
 
-  #answer({ code, text }: Answer): ResultCode {
+  /** Reports what a session has answered instead of executing the command. */
+  #answer(answer: Answer): ResultCode {
+    return this.#report(recalledResult(answer));
+  }
+
+  #report({ code, text, detail }: Result): ResultCode {
     this.text = text;
+    this.detail = detail;
     return code;
   }
 
@@ -109,6 +118,7 @@ export class CommandExecutor {
       : this.#classic.execute(op, item, payload, limits);
     this.item = commands.item;
     this.text = commands.text;
+    this.detail = commands.detail;
     commands.item = null;
     this.#tell(payload, code, bytesBefore);
     return code;

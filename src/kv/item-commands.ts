@@ -5,13 +5,14 @@ import type { StoredItem } from './items/stored-item.ts';
 import type { MachineState } from './machine-state.ts';
 import type { BatchHeader } from './operations/batch.ts';
 import type { CommandReader } from './operations/command-reader.ts';
-import type { Cas, Item, ResultCode } from './operations/operations.ts';
+import type { Cas, Item, MetaDetail, ResultCode } from './operations/operations.ts';
 
 /** What classic and meta commands on one item share. Contains no replicated state. */
 export abstract class ItemCommands {
-  /** The results of the last command besides its code: the item that it wrote, touched or read, and a text. */
+  /** The results of the last command besides its code: the item that it wrote, touched or read; see `Result`. */
   item: Item | null = null;
   text = '';
+  detail: MetaDetail | null = null;
   protected readonly state: MachineState;
   protected readonly store: Store;
   protected readonly command: CommandReader;

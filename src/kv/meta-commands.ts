@@ -5,9 +5,9 @@ import type { StoredItem } from './items/stored-item.ts';
 import { nextCas } from './machine-state.ts';
 import type { BatchHeader } from './operations/batch.ts';
 import { casOf, META_BLOCK_BYTES, MetaBlock, MetaFlag, MetaMode, STALE, WON } from './operations/meta.ts';
-import { type Cas, expiryOf, type MetaOp, metaText, Op, type ResultCode } from './operations/operations.ts';
+import { type Cas, expiryOf, type MetaOp, Op, type ResultCode } from './operations/operations.ts';
 
-/** Executes meta commands. The text of a metaGet or metaArithmetic is a `metaText`. */
+/** Executes meta commands. */
 export class MetaCommands extends ItemCommands {
   /** The arguments of the last command that was executed. */
   readonly block = new MetaBlock();
@@ -15,6 +15,7 @@ export class MetaCommands extends ItemCommands {
   execute(op: MetaOp, item: StoredItem | undefined, payload: Buffer, limits: BatchHeader): ResultCode {
     this.item = null;
     this.text = '';
+    this.detail = null;
     this.nowMs = this.state.timeMs;
     this.block.read(payload, this.command.valueStart);
     switch (op) {
@@ -46,10 +47,12 @@ export class MetaCommands extends ItemCommands {
     return 'value';
   }
 
-  /** Sets the time at which the item expires as T and N say, and the results; see `metaText`. */
+  /** Sets the time at which the item expires as T and N say, and the results. */
   #finish(item: StoredItem, isMade: boolean, number: string, won: boolean): void {
     const expiresAtMs = this.#expiryAfter(item, isMade);
-    this.text = metaText(number, won, item.expiresAtMs, this.#expiryBetween(item, isMade, expiresAtMs));
+    const betweenMs = this.#expiryBetween(item, isMade, expiresAtMs);
+    this.text = number;
+    this.detail = { kind: 'meta', won, beforeMs: item.expiresAtMs, betweenMs };
     this.#expire(item, expiresAtMs);
     this.item = item;
   }

@@ -1,5 +1,5 @@
 import { COUNT_MAX, readUint64, writeUint64 } from '../base/uint64.ts';
-import { Op, type ResultCode, type SessionOp } from './operations/operations.ts';
+import { Op, type Result, type ResultCode, type SessionOp } from './operations/operations.ts';
 
 /** A row of the session table. */
 export interface SessionProgress {
@@ -141,7 +141,7 @@ const IDLE_ENDS_MS = 60 * 60 * 1000;
 /** The answers to so many writes of a session are remembered, so that many may be open. */
 export const ANSWERS_MAX = 256;
 
-/** What a write of a session has answered: all that its reply is made of. */
+/** What a write of a session has answered: all that its reply is made of (remembered-results.ts). */
 export interface Answer {
   readonly code: ResultCode;
   readonly text: string;
@@ -184,12 +184,12 @@ export class ClientSessions {
    * with the last write that was applied or given up before. `unique` was never used before. A client that resumes will
    * not ask again for writes before `next`, so those that were not applied never will be.
    */
-  execute(op: SessionOp, id: number, next: number, unique: number, nowMs: number): Answer {
+  execute(op: SessionOp, id: number, next: number, unique: number, nowMs: number): Result {
     switch (op) {
       case Op.beginSession:
         if (this.#sessions.size >= CLIENT_SESSIONS_MAX && !this.#makeRoom(nowMs)) return TOO_MANY_SESSIONS;
         this.#sessions.set(unique, { id: unique, way: unique, last: 0, usedMs: nowMs, answers: [] });
-        return { code: 'number', text: `${unique} 0` };
+        return opened(unique, unique, 0);
       case Op.resumeSession: {
         const session = this.#find(id, nowMs);
         if (session === undefined) return SESSION_ENDED;
@@ -201,11 +201,11 @@ export class ClientSessions {
         session.last = Math.max(last, next - 1);
         for (let n = Math.max(last, session.last - ANSWERS_MAX) + 1; n <= session.last; n++)
           answers[n % ANSWERS_MAX] = undefined;
-        return { code: 'number', text: `${unique} ${last}` };
+        return opened(id, unique, last);
       }
       case Op.endSession:
         this.#sessions.delete(id);
-        return { code: 'ok', text: '' };
+        return { code: 'ok', text: '', detail: null };
     }
   }
 
@@ -255,10 +255,14 @@ export class ClientSessions {
   }
 }
 
-const SESSION_ENDED: Answer = { code: 'sessionEnded', text: '' };
-const SESSION_MOVED: Answer = { code: 'sessionMoved', text: '' };
-const OUT_OF_ORDER: Answer = { code: 'outOfOrder', text: '' };
-const TOO_MANY_SESSIONS: Answer = { code: 'tooManySessions', text: '' };
+function opened(sessionId: number, epoch: number, last: number): Result {
+  return { code: 'number', text: `${sessionId}`, detail: { kind: 'session', sessionId, epoch, last } };
+}
+
+const SESSION_ENDED: Result = { code: 'sessionEnded', text: '', detail: null };
+const SESSION_MOVED: Result = { code: 'sessionMoved', text: '', detail: null };
+const OUT_OF_ORDER: Result = { code: 'outOfOrder', text: '', detail: null };
+const TOO_MANY_SESSIONS: Result = { code: 'tooManySessions', text: '', detail: null };
 
 /** The place of a code is its number in snapshots, so it never changes. */
 const ANSWER_CODES: readonly (ResultCode | undefined)[] = [

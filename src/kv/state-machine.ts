@@ -203,7 +203,7 @@ export class StateMachine {
       }
       at = executor.read(payload, at);
       const code = executor.execute(payload, header, position - prefetchedFrom);
-      if (sink !== null) sink.result(position, code, executor.item, executor.text);
+      if (sink !== null) sink.result(position, code, executor.item, executor.text, executor.detail);
     }
     executor.item = null;
     return 'applied';

@@ -2,13 +2,7 @@ import type { ClassicCommands } from './classic-commands.ts';
 import { type MachineState, nextCas, tidyStore, unexpired } from './machine-state.ts';
 import type { BatchHeader } from './operations/batch.ts';
 import type { CommandReader } from './operations/command-reader.ts';
-import { type ClassicOp, Op, type ResultCode } from './operations/operations.ts';
-import type { Answer } from './sessions.ts';
-
-interface TransactionAnswer extends Answer {
-  /** The answers of its commands, one word each. A session does not remember them, because they have no bound. */
-  readonly answers: string;
-}
+import { type ClassicOp, Op, type RefusalDetail, type Result, type ResultCode } from './operations/operations.ts';
 
 /**
  * Transactions: several commands of which all take effect, or none. Contains no replicated state.
@@ -40,19 +34,19 @@ export class Transactions {
     this.#tell = tell;
   }
 
-  execute(payload: Buffer, limits: BatchHeader): TransactionAnswer {
+  execute(payload: Buffer, limits: BatchHeader): Result {
     const { valueStart: start, valueLength } = this.#command;
     const end = start + valueLength;
     const refusal = this.#refuse(payload, start, end, limits);
-    if (refusal !== null) return { code: 'notCommitted', text: refusal, answers: '' };
+    if (refusal !== null) return { code: 'notCommitted', text: '', detail: refusal };
     const { casCounter } = this.#state;
-    const answers = this.#perform(payload, start, end, limits);
+    const results = this.#perform(payload, start, end, limits);
     this.#state.casCounter = casCounter;
-    return { code: 'committed', text: `${nextCas(this.#state)}`, answers };
+    return { code: 'committed', text: '', detail: { kind: 'commit', cas: nextCas(this.#state), results } };
   }
 
   /** Returns the first command that can't be done, counted from 1, and why; null if all can. */
-  #refuse(payload: Buffer, start: number, end: number, limits: BatchHeader): string | null {
+  #refuse(payload: Buffer, start: number, end: number, limits: BatchHeader): RefusalDetail | null {
     const { store, timeMs } = this.#state;
     const written = new Set<string>();
     let growth = 0;
@@ -62,11 +56,12 @@ export class Transactions {
       at = this.#command.read(payload, at);
       position++;
       const refusal = this.#refuseOne(payload, limits, written);
-      if (refusal !== null) return `${position} ${refusal}`;
+      if (refusal !== null) return { kind: 'refusal', position, reason: refusal };
       growth += this.#classic.growth;
       if (this.#classic.growth > 0) lastThatGrows = position;
     }
-    return store.lacksRoom(growth, limits.storeBytesMax, timeMs) ? `${lastThatGrows} outOfMemory` : null;
+    if (!store.lacksRoom(growth, limits.storeBytesMax, timeMs)) return null;
+    return { kind: 'refusal', position: lastThatGrows, reason: 'outOfMemory' };
   }
 
   /** @param written the keys of the commands before this one that write */
@@ -81,10 +76,10 @@ export class Transactions {
     return op === Op.delete && refusal === 'notFound' ? null : refusal;
   }
 
-  #perform(payload: Buffer, start: number, end: number, limits: BatchHeader): string {
+  #perform(payload: Buffer, start: number, end: number, limits: BatchHeader): Result[] {
     const state = this.#state;
     const { casCounter } = state;
-    let answers = '';
+    const results: Result[] = [];
     for (let at = start; at < end; ) {
       tidyStore(state);
       at = this.#command.read(payload, at);
@@ -95,11 +90,11 @@ export class Transactions {
       state.casCounter = casCounter;
       this.#classic.refuse(op, item, limits);
       const code = this.#classic.perform(op, item, payload);
-      answers += ` ${code === 'number' ? this.#classic.text : code}`;
+      results.push({ code, text: code === 'number' ? this.#classic.text : '', detail: null });
       this.#tell(payload, code, bytesBefore);
     }
     this.#classic.item = null;
-    return answers;
+    return results;
   }
 
   #find(payload: Buffer): ReturnType<typeof unexpired> {

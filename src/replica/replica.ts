@@ -1,5 +1,5 @@
 import type { LongWork } from '../base/long-work.ts';
-import type { Item, Op, ResultCode, WriteCommand } from '../kv/operations/operations.ts';
+import type { Item, Op, ResultCode, ResultDetail, WriteCommand } from '../kv/operations/operations.ts';
 import type {
   ClusterId,
   Configuration,
@@ -21,7 +21,7 @@ import type { StoreView } from './store-view.ts';
 export interface WriteCompletion {
   /** The same for all writes of a client. Its writes wait for nobody while it writes alone. */
   readonly owner?: unknown;
-  written(code: ResultCode, item: Item | null, text: string): void;
+  written(code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void;
   writeFailed(failure: Failure): void;
 }
 

@@ -8,7 +8,7 @@ import { Op, type SessionPlace } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { sampleOf } from '../support/sweep.ts';
 import { commandOf } from '../support/write-command.ts';
-import { START_MS, transactionOf } from './harness.ts';
+import { describeResult, START_MS, transactionOf } from './harness.ts';
 import { drain, load } from './snapshot-harness.ts';
 
 const MINUTE_MS = 60_000;
@@ -33,7 +33,9 @@ class Store {
     const bytes = builder.seal(1, 1, ++this.#sequence, 1024, 1e9);
     stampBatchTime(bytes, 0, this.timeMs);
     let said = '';
-    this.machine.apply(bytes, 0, this.#sequence, { result: (_, code, __, text) => (said = `${code} ${text}`.trim()) });
+    this.machine.apply(bytes, 0, this.#sequence, {
+      result: (_, code, __, text, detail) => (said = `${code} ${describeResult(text, detail)}`.trim()),
+    });
     return said;
   }
 

@@ -7,9 +7,11 @@ import {
   Op,
   type Pace,
   type ResultCode,
+  type ResultDetail,
   type ResultSink,
   type Item as StoredItem,
 } from '../../src/kv/operations/operations.ts';
+import { rememberedText } from '../../src/kv/remembered-results.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { commandOf } from '../support/write-command.ts';
 
@@ -103,9 +105,9 @@ export function applyTo(
   }
   const results: Result[] = [];
   const sink: ResultSink = {
-    result(position, code, item, text) {
+    result(position, code, item, text, detail) {
       if (position !== results.length) throw new Error(`result ${position} came out of order`);
-      results.push({ code, item: item && plain(item), text });
+      results.push({ code, item: item && plain(item), text: describeResult(text, detail) });
     },
   };
   let outcome = machine.apply(bytes, HEADROOM_BYTES, sessionId + sequence, sink, pace);
@@ -114,6 +116,13 @@ export function applyTo(
     outcome = machine.resume(pace);
   }
   return { outcome, results };
+}
+
+/** The number and the detail of a result as one string, which is easier to compare. */
+export function describeResult(text: string, detail: ResultDetail | null): string {
+  if (detail?.kind === 'session') return `${detail.epoch} ${detail.last}`;
+  if (detail?.kind !== 'commit') return rememberedText(text, detail);
+  return [detail.cas, ...detail.results.map((result) => result.text || result.code)].join(' ');
 }
 
 export function plain({ value, flags, expiresAtMs, cas }: Item): Item {

@@ -4,7 +4,14 @@ import { LongWork } from '../../src/base/long-work.ts';
 import { highestLevel } from '../../src/base/versions.ts';
 import { registrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder } from '../../src/kv/operations/batch-builder.ts';
-import { type Item, Op, opTraits, type ResultCode, type WriteCommand } from '../../src/kv/operations/operations.ts';
+import {
+  type Item,
+  Op,
+  opTraits,
+  type ResultCode,
+  type ResultDetail,
+  type WriteCommand,
+} from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import type { Failure } from '../../src/replica/failure.ts';
 import type {
@@ -140,8 +147,8 @@ export class FakeReplica implements Replica {
     );
     stampBatchTime(payload, 0, this.#options.clock.wallMs());
     this.machine.apply(payload, 0, this.#sequence, {
-      result(position: number, code: ResultCode, item: Item | null, text: string) {
-        completions[position]?.written(code, item, text);
+      result(position: number, code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null) {
+        completions[position]?.written(code, item, text, detail);
       },
     });
     this.view.onApplied?.();

@@ -143,23 +143,18 @@ export type ResultCode =
   | 'touched'
   /** Also of a part that did not complete its command. */
   | 'ok'
-  /** `item` is the item, and `text` is the new number; for metaArithmetic a `metaText`. */
+  /** `item` is the item, and `text` is the new number. Also of a session that was opened or resumed. */
   | 'number'
   | 'nonNumeric'
   /** getAndTouch, metaGet, get: `item` is the item. */
   | 'value'
   | 'tooLarge'
   | 'outOfMemory'
-  /**
-   * Of a transaction. `text`: the new cas unique of all that it wrote, and then for each command its code or the new
-   * number, as in `1102 stored 7 deleted`. A session remembers the unique alone.
-   */
+  /** Of a transaction; see `CommitDetail`. */
   | 'committed'
-  /**
-   * Nothing was changed. `text`: the first command that was refused, counted from 1, and its code, as in `2 exists`.
-   */
+  /** Of a transaction that changed nothing; see `RefusalDetail`. */
   | 'notCommitted'
-  /** Only in the text of `notCommitted`: an earlier command of the transaction writes the same item. */
+  /** Only as the reason for `notCommitted`: an earlier command of the transaction writes the same item. */
   | 'writtenTwice'
   /** Of a write in the session of a client, or of an operation on the session itself. Nothing was changed. */
   | SessionRefusal;
@@ -209,15 +204,51 @@ export interface Item {
   accessedAtSeconds: number;
 }
 
-/**
- * The `text` of the results of metaGet and metaArithmetic.
- * @param number the new number; empty for metaGet
- * @param won whether this command won the token, or made the item
- * @param beforeMs when the item would have expired, before the command changed that
- * @param betweenMs when the item would have expired after the first of the flags N and T, if the command has both
- */
-export function metaText(number: string, won: boolean, beforeMs: number, betweenMs: number): string {
-  return `${number},${won ? 'W' : ''},${beforeMs},${betweenMs}`;
+/** The part of a result that only some operations have. */
+export type ResultDetail = MetaDetail | SessionDetail | CommitDetail | RefusalDetail;
+
+/** Of a metaGet or metaArithmetic that found or created its item. */
+export interface MetaDetail {
+  readonly kind: 'meta';
+  /** Whether this command won the token, or created the item. */
+  readonly won: boolean;
+  /** When the item would have expired, before the command changed that. */
+  readonly beforeMs: number;
+  /** When the item would have expired after the first of the flags N and T, if the command has both. */
+  readonly betweenMs: number;
+}
+
+/** Of a session that was opened or resumed. The result's `text` is the session id. */
+interface SessionDetail {
+  readonly kind: 'session';
+  readonly sessionId: number;
+  /** Identifies the only connection that may write from now on. */
+  readonly epoch: number;
+  /** The last write that was applied or abandoned before. */
+  readonly last: number;
+}
+
+interface CommitDetail {
+  readonly kind: 'commit';
+  /** The new cas unique of every item that the transaction wrote. */
+  readonly cas: number;
+  /** One per command. Empty for a retry in a session, which does not remember them because their size is unbounded. */
+  readonly results: readonly Result[];
+}
+
+export interface RefusalDetail {
+  readonly kind: 'refusal';
+  /** The first command of the transaction that was refused, counted from 1. */
+  readonly position: number;
+  readonly reason: ResultCode;
+}
+
+/** A result without its item. Writes to one item pass these fields as arguments instead, to avoid an allocation. */
+export interface Result {
+  readonly code: ResultCode;
+  /** The decimal digits of a `number` result, which may need 64 bits; otherwise empty. */
+  readonly text: string;
+  readonly detail: ResultDetail | null;
 }
 
 /**
@@ -225,7 +256,7 @@ export function metaText(number: string, won: boolean, beforeMs: number, between
  * change `item`, so use it before `result` returns.
  */
 export interface ResultSink {
-  result(position: number, code: ResultCode, item: Item | null, text: string): void;
+  result(position: number, code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void;
 }
 
 /**

@@ -1,7 +1,7 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { createRateLimitedLog } from '../../base/logger.ts';
 import { readBatchHeader, registrationBatch, setBatchSession } from '../../kv/operations/batch.ts';
-import type { ApplyOutcome, Item, ResultCode, ResultSink } from '../../kv/operations/operations.ts';
+import type { ApplyOutcome, Item, ResultCode, ResultDetail, ResultSink } from '../../kv/operations/operations.ts';
 import type { SessionProgress } from '../../kv/sessions.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { Queue } from '../../raft/state/queue.ts';
@@ -315,9 +315,9 @@ export class OwnBatch implements ResultSink {
     return this.#isShared;
   }
 
-  result(position: number, code: ResultCode, item: Item | null, text: string): void {
+  result(position: number, code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void {
     this.answered = position + 1;
-    this.completions[position]?.written(code, item, text);
+    this.completions[position]?.written(code, item, text, detail);
   }
 
   /** Returns their number. Nobody is told anything afterwards. */

@@ -67,7 +67,6 @@ export class ConnectionSession {
     const [, history, id = '', next] = /^([0-9a-f]+)-([1-9]\d{0,15}) ([1-9]\d{0,15})$/.exec(words) ?? [];
     if (next === undefined) return BAD_LINE;
     if (history !== historyOf(this.#replica.status().clusterId)) return SESSION_ENDED;
-    slot.key = id;
     return this.#propose(slot, Op.resumeSession, { sessionId: Number(id), way: 0, number: Number(next) });
   }
 

@@ -89,8 +89,7 @@ function writeResult(slot: Slot, traits: OpcodeTraits, { output, counters }: Ans
   const refusal = reply === 'tooLarge' ? TOO_LARGE : refusalOf(code, traits.command);
   if (refusal !== null) writeResponse(output, slot, refusal);
   else if (traits.isQuiet) return;
-  // Behind the number, a `metaText` has more.
-  else if (code === 'number') writeNumber(output, slot, slot.text.split(',', 1)[0] ?? '', cas);
+  else if (code === 'number') writeNumber(output, slot, slot.text, cas);
   else writeWritten(output, slot, cas);
 }
 

@@ -171,11 +171,12 @@ function refusalOf({ http }: Slot, code: ResultCode): Buffer | null {
 const NO_TRANSACTIONS = notDone('this node has just started, the disks are full, or an upgrade is not finished');
 
 function writeTransaction(slot: Slot, context: AnswerContext): void {
-  const { code, text } = slot;
-  const [first = '', ...results] = text.split(' ');
+  const { detail } = slot;
   countCommit(slot, context.counters);
-  if (code === 'committed') writeReply(slot, jsonReply(200, { cas: first, results }), context);
-  else if (code === 'notCommitted') writeReply(slot, notCommitted(Number(first), results[0] ?? ''), context);
+  if (detail?.kind === 'commit') {
+    const results = detail.results.map(({ code, text }) => (code === 'number' ? text : code));
+    writeReply(slot, jsonReply(200, { cas: `${detail.cas}`, results }), context);
+  } else if (detail?.kind === 'refusal') writeReply(slot, notCommitted(detail.position, detail.reason), context);
   else writeReply(slot, NO_TRANSACTIONS, context);
 }
 

@@ -1,5 +1,5 @@
 import { casOf, STALE, WON } from '../../kv/operations/meta.ts';
-import type { Item, ResultCode } from '../../kv/operations/operations.ts';
+import type { Item, ResultCode, ResultDetail } from '../../kv/operations/operations.ts';
 import {
   asksFor,
   encodedKey,
@@ -95,7 +95,7 @@ function writeFetched(slot: Slot, context: AnswerContext): boolean {
   }
   if (!context.mayWriteValue(found.valueLength)) return false;
   countFetch(slot, found, context);
-  const result = resultOf(found, slot.text, isKnown(slot, found));
+  const result = resultOf(found, slot.detail, isKnown(slot, found));
   writeMetaHit(context.output, slot.metaFlags, slot.key, found, result, freshNowMs(context));
   if (slot.fetches) recordFetch(slot.key, found, context);
   return true;
@@ -154,10 +154,10 @@ function writeCounted(slot: Slot, context: AnswerContext): void {
     return;
   }
   if (quiet) return;
-  const [number = ''] = slot.text.split(',', 1);
+  const number = slot.text;
   const found = slot.found?.[0] ?? NO_ITEM;
   const item: FoundItem = { ...found, lastingValue: number, valueLength: number.length, tokens: 0 };
-  const result = { ...resultOf(item, slot.text, false), won: false };
+  const result = { ...resultOf(item, slot.detail, false), won: false };
   writeMetaHit(output, withoutReadFlags(metaFlags), key, item, result, freshNowMs(context));
 }
 
@@ -199,15 +199,13 @@ function isKnown(slot: Slot, { cas }: FoundItem): boolean {
   return casOf(high, low) === cas;
 }
 
-const NO_PARTS: readonly string[] = [];
-
-/** @param text the `metaText` of a command that went through the log; null for a read that did not */
-function resultOf({ expiresAtMs, tokens }: FoundItem, text: string | null, isKnown: boolean): MetaResult {
-  const parts = text === null ? NO_PARTS : text.split(',');
-  const won = parts[1] === 'W';
+/** @param detail null unless a meta operation went through the log */
+function resultOf({ expiresAtMs, tokens }: FoundItem, detail: ResultDetail | null, isKnown: boolean): MetaResult {
+  const meta = detail?.kind === 'meta' ? detail : null;
+  const won = meta?.won ?? false;
   return {
-    expiredAtMs: Number(parts[2] ?? expiresAtMs),
-    expiredBetweenMs: Number(parts[3] ?? expiresAtMs),
+    expiredAtMs: meta?.beforeMs ?? expiresAtMs,
+    expiredBetweenMs: meta?.betweenMs ?? expiresAtMs,
     isStale: (tokens & STALE) !== 0,
     isWon: (tokens & WON) !== 0 && !won,
     won,

@@ -43,13 +43,12 @@ export function writeSession(slot: Slot, context: AnswerContext): void {
     output.bytes(replica.mayPropose(Op.beginSession) ? READ_TIMED_OUT : slot.reply);
     return;
   }
-  if (slot.code !== 'number') {
+  if (slot.detail?.kind !== 'session') {
     context.session.end();
     output.bytes(OK);
     return;
   }
-  const [way = '', last = ''] = slot.text.split(' ');
-  const id = slot.key === '' ? way : slot.key;
-  context.session.goOn(Number(id), Number(way));
-  output.latin1(`OK ${historyOf(replica.status().clusterId)}-${id} ${last}\r\n`);
+  const { sessionId, epoch, last } = slot.detail;
+  context.session.goOn(sessionId, epoch);
+  output.latin1(`OK ${historyOf(replica.status().clusterId)}-${sessionId} ${last}\r\n`);
 }

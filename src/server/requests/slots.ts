@@ -1,6 +1,6 @@
 import type { Passed } from '../../kv/items/copy.ts';
 import type { Store } from '../../kv/items/store.ts';
-import type { Cas, Item, ResultCode } from '../../kv/operations/operations.ts';
+import type { Cas, Item, ResultCode, ResultDetail } from '../../kv/operations/operations.ts';
 import { PREFETCHED_MAX } from '../../kv/records/prefetcher.ts';
 import type { Stat } from '../../memcached/items.ts';
 import type { Output } from '../../memcached/output.ts';
@@ -51,6 +51,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
   code: ResultCode = 'ok';
   /** The number of incr and decr; the subject of stats. */
   text = '';
+  detail: ResultDetail | null = null;
   /** The cas unique of the item after the write; 0 if there is none. */
   cas: Cas = 0;
   /** For Command.reply. */
@@ -135,9 +136,10 @@ export class Slot implements WriteCompletion, ReadCompletion {
     this.hold(SLOT_BYTES - this.heldBytes);
   }
 
-  written(code: ResultCode, item: Item | null, text: string): void {
+  written(code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void {
     this.code = code;
     this.text = text;
+    this.detail = detail;
     this.cas = item === null ? 0 : item.cas;
     if (this.found !== null) {
       this.found.push(item === null ? null : copyOf(item));
@@ -227,6 +229,7 @@ export class SlotPool {
     slot.confirms = false;
     slot.failure = null;
     slot.text = '';
+    slot.detail = null;
     slot.reply = NOTHING;
     slot.key = '';
     slot.keys = null;

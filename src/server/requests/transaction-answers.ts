@@ -1,44 +1,37 @@
-import type { ResultCode } from '../../kv/operations/operations.ts';
-import type { Command } from '../../requests/commands.ts';
+import type { Result } from '../../kv/operations/operations.ts';
+import { Command } from '../../requests/commands.ts';
 import type { AnswerContext, Counters, Slot } from './slots.ts';
 import { countWrite, REPLIES } from './write-results.ts';
 
 /** Writes the reply to a `commit`, and counts its commands like any others. */
 export function writeCommit(slot: Slot, context: AnswerContext): void {
-  const { code, text } = slot;
+  const { detail } = slot;
+  const { output } = context;
   countCommit(slot, context.counters);
-  const [first = '', ...others] = text.split(' ');
-  if (code === 'committed') {
-    writeAnswers(slot, others, context);
-    context.output.latin1(`COMMITTED ${first}\r\n`);
-  } else if (code === 'notCommitted') {
-    const [reason = ''] = others;
-    context.output.bytes(notCommitted(Number(first), REPLIES[reason as ResultCode]));
-  } else context.output.bytes(REPLIES[code]);
+  if (detail?.kind === 'commit') {
+    if (!slot.quiet) writeResults(detail.results, context);
+    output.latin1(`COMMITTED ${detail.cas}\r\n`);
+  } else if (detail?.kind === 'refusal') output.bytes(notCommitted(detail.position, REPLIES[detail.reason]));
+  else output.bytes(REPLIES[slot.code]);
 }
 
-/** Writes one line per command. A copy of a write in a session has no answers. */
-function writeAnswers(slot: Slot, answers: readonly string[], context: AnswerContext): void {
-  if (slot.quiet) return;
-  for (const answer of answers) {
-    if (isNumber(answer)) context.output.latin1(`${answer}\r\n`);
-    else context.output.bytes(REPLIES[answer as ResultCode]);
+/** Writes one line per command. */
+function writeResults(results: readonly Result[], { output }: AnswerContext): void {
+  for (const { code, text } of results) {
+    if (code === 'number') output.latin1(`${text}\r\n`);
+    else output.bytes(REPLIES[code]);
   }
 }
 
-function isNumber(answer: string): boolean {
-  return /^\d/.test(answer);
-}
-
 /** Counts the commands of a transaction like any others; of one that was refused, the command that was not possible. */
-export function countCommit({ code, text, commands }: Slot, counters: Counters): void {
-  const [first, ...answers] = text.split(' ');
-  const count = (position: number, answer: string) => {
-    const result = isNumber(answer) ? 'number' : (answer as ResultCode);
-    countWrite(commands.charCodeAt(position) as Command, result, counters);
-  };
-  if (code === 'committed') for (const [position, answer] of answers.entries()) count(position, answer);
-  else if (code === 'notCommitted') count(Number(first) - 1, answers[0] ?? '');
+export function countCommit({ detail, commands }: Slot, counters: Counters): void {
+  // A retry in a session gets the remembered refusal even if it has fewer commands. A missing one counts as a `set`.
+  const commandAt = (index: number) => (commands.charCodeAt(index) || Command.set) as Command;
+  if (detail?.kind === 'commit') {
+    for (const [index, { code }] of detail.results.entries()) countWrite(commandAt(index), code, counters);
+  } else if (detail?.kind === 'refusal') {
+    countWrite(commandAt(detail.position - 1), detail.reason, counters);
+  }
 }
 
 /** @param position of the command that was refused, counted from 1 */

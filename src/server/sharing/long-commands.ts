@@ -1,5 +1,5 @@
 import { CommandList } from '../../kv/operations/command-list.ts';
-import { type Item, Op, type ResultCode, WriteCommand } from '../../kv/operations/operations.ts';
+import { type Item, Op, type ResultCode, type ResultDetail, WriteCommand } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { Replica, WriteCompletion } from '../../replica/replica.ts';
 import type { ClientLimits } from './limits.ts';
@@ -64,7 +64,7 @@ export class LongCommands implements WriteCompletion {
   };
 
   /** A part has its answer. */
-  written(code: ResultCode, item: Item | null, text: string): void {
+  written(code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void {
     this.#underWay--;
     const completion = this.#completion;
     if (completion === null) return;
@@ -76,7 +76,7 @@ export class LongCommands implements WriteCompletion {
     this.#completion = null;
     // The last part has the result of the command, unless another process has ended the session of this node meanwhile.
     if (code === 'ok') completion.writeFailed('overtaken');
-    else completion.written(code, item, text);
+    else completion.written(code, item, text, detail);
   }
 
   /** The others are not sent, so the command takes no effect, unless the last one is under way, too. */

@@ -77,7 +77,7 @@ function endTurn(): string[] {
 function apply(sessionId: number, sequence: number, nodeId = SELF): boolean {
   const entry = sealEntry(batchOf('k', 'v', { proposer: nodeId, sessionId, sequence }), 'data', 1, 1);
   const own = proposer.beginApplying(entry);
-  own?.result(0, 'stored', null, '');
+  own?.result(0, 'stored', null, '', null);
   proposer.endApplying(entry, own, 'applied');
   return own !== null;
 }

@@ -42,7 +42,7 @@ describe('the writes of a node', () => {
 
   /** Completes the oldest batch, whose command is `stored`. */
   function completeOldest(): void {
-    writes.batches.at(0)?.result(0, 'stored', null, '');
+    writes.batches.at(0)?.result(0, 'stored', null, '', null);
     writes.batches.endApplying();
   }
 
@@ -174,8 +174,8 @@ describe('the writes of a node', () => {
     const requests = [add(), add()];
     writes.closeTurn(0);
     const later = addBatch();
-    writes.batches.at(0)?.result(0, 'stored', null, '');
-    writes.batches.at(0)?.result(1, 'number', null, '42');
+    writes.batches.at(0)?.result(0, 'stored', null, '', null);
+    writes.batches.at(0)?.result(1, 'number', null, '42', null);
     writes.batches.endApplying();
     expect(requests.map(({ outcomes }) => outcomes)).toEqual([['stored'], ['42']]);
     expect(later.outcomes).toEqual([]);

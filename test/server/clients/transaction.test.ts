@@ -290,6 +290,8 @@ describe('a transaction in a session', () => {
     for (const _ of ['once', 'twice']) expect(await ask(...add, '1 commit')).toEqual(['OK', 'COMMITTED 2']);
     for (const _ of ['once', 'twice'])
       expect(await ask(...add, '2 commit')).toEqual(['OK', 'NOT_COMMITTED 1 NOT_STORED']);
+    // The remembered refusal names a command that this retry does not have.
+    expect(await ask('begin', '2 commit')).toEqual(['OK', 'NOT_COMMITTED 1 NOT_STORED']);
     expect(await ask(...add, '4 commit')).toEqual(['OK', 'SERVER_ERROR out of order: nothing was changed']);
     expect(await ask('3 delete a')).toEqual(['DELETED']);
     expect(await talk(port, 'begin', '1 commit')).toEqual([

@@ -1,0 +1,37 @@
+import type { Result, ResultCode, ResultDetail } from './operations/operations.ts';
+import type { Answer } from './sessions.ts';
+
+/**
+ * Converts between results and the text in which a session remembers them. That text is part of snapshots and state
+ * digests, so its format must never change.
+ */
+
+export function rememberedText(text: string, detail: ResultDetail | null): string {
+  if (detail === null) return text;
+  switch (detail.kind) {
+    case 'meta':
+      return `${text},${detail.won ? 'W' : ''},${detail.beforeMs},${detail.betweenMs}`;
+    case 'commit':
+      return `${detail.cas}`;
+    case 'refusal':
+      return `${detail.position} ${detail.reason}`;
+    // Operations on the session itself are not remembered.
+    case 'session':
+      return text;
+  }
+}
+
+export function recalledResult({ code, text }: Answer): Result {
+  if (code === 'committed') return { code, text: '', detail: { kind: 'commit', cas: Number(text), results: [] } };
+  if (code === 'notCommitted') {
+    const [position, reason] = text.split(' ');
+    return { code, text: '', detail: { kind: 'refusal', position: Number(position), reason: reason as ResultCode } };
+  }
+  if (!text.includes(',')) return { code, text, detail: null };
+  const [number = '', won, beforeMs, betweenMs] = text.split(',');
+  return {
+    code,
+    text: number,
+    detail: { kind: 'meta', won: won === 'W', beforeMs: Number(beforeMs), betweenMs: Number(betweenMs) },
+  };
+}

@@ -1,0 +1,20 @@
+import { expect, it } from 'vitest';
+import type { Result } from '../../src/kv/operations/operations.ts';
+import { recalledResult, rememberedText } from '../../src/kv/remembered-results.ts';
+
+const NEVER = Number.POSITIVE_INFINITY;
+
+it.each<[string, Result]>([
+  ['', { code: 'stored', text: '', detail: null }],
+  ['18446744073709551615', { code: 'number', text: '18446744073709551615', detail: null }],
+  [
+    '7,W,Infinity,30000',
+    { code: 'number', text: '7', detail: { kind: 'meta', won: true, beforeMs: NEVER, betweenMs: 30_000 } },
+  ],
+  ['7,,5,6', { code: 'number', text: '7', detail: { kind: 'meta', won: false, beforeMs: 5, betweenMs: 6 } }],
+  ['1102', { code: 'committed', text: '', detail: { kind: 'commit', cas: 1102, results: [] } }],
+  ['2 exists', { code: 'notCommitted', text: '', detail: { kind: 'refusal', position: 2, reason: 'exists' } }],
+])('remembers a result in the released format "%s", and recalls it', (text, result) => {
+  expect(rememberedText(result.text, result.detail)).toBe(text);
+  expect(recalledResult({ code: result.code, text })).toEqual(result);
+});
