@@ -73,7 +73,6 @@ export const OUT_OF_ORDER = line('SERVER_ERROR out of order: nothing was changed
 export const TOO_MANY_SESSIONS = line('SERVER_ERROR too many sessions');
 export const NO_TRANSACTION = line('CLIENT_ERROR begin a transaction first: nothing was changed');
 export const TRANSACTIONS_NOT_READY = line('SERVER_ERROR no transactions now: an upgrade is not finished');
-export const KEEP_TTL_NOT_READY = line('SERVER_ERROR cannot keep the TTL: an upgrade is not finished');
 export const NOT_IN_TRANSACTION = line('CLIENT_ERROR this command can not be in a transaction');
 export const TRANSACTION_TOO_LARGE = line('CLIENT_ERROR the transaction is too large');
 export const WRITTEN_TWICE = line('CLIENT_ERROR the transaction writes this item twice');
@@ -92,3 +91,8 @@ export const WRITE_OUT_OF_SERVICE = line('SERVER_ERROR node is out of service: o
 /** The node installed a snapshot in place of the entries that tell what became of the write. */
 export const WRITE_OVERTAKEN = line('SERVER_ERROR node was behind: outcome unknown');
 export const WRITE_REFUSED_DISK_FULL = line('SERVER_ERROR disk full: nothing was changed');
+
+/** The reply to a command that needs a higher cluster level. */
+export function needsUpgrade(action: string): Buffer {
+  return line(`SERVER_ERROR cannot ${action}: an upgrade is not finished`);
+}

@@ -154,7 +154,7 @@ interface LevelRule {
    * What happens to the request below that level.
    *
    * - a `Command`: that command runs instead.
-   * - `reject`: the request fails with an error that asks for an upgrade.
+   * - a `Rejection`: the request fails with an error that asks for an upgrade.
    * - `unavailable`: the request fails with a temporary error.
    * - `catchUp`: the node performs a linearizable read instead, and the reply depends on the level that it then has.
    * - `admit`: nothing is checked, because every cluster has the level, or because `begin` has checked it.
@@ -162,7 +162,12 @@ interface LevelRule {
    * The first two apply only once the node has caught up, and so knows the level. `unavailable` and `catchUp` also
    * apply while the disks are full.
    */
-  readonly below: Command | 'reject' | 'unavailable' | 'catchUp' | 'admit';
+  readonly below: Command | Rejection | 'unavailable' | 'catchUp' | 'admit';
+}
+
+export interface Rejection {
+  /** Completes the error message "cannot …". */
+  readonly action: string;
 }
 
 /** What a reply contains. Each protocol has one writer for each shape that its commands use. */
@@ -194,6 +199,7 @@ export type ReplyShape =
   | 'none';
 
 const ANY_LEVEL: LevelRule = { min: FIRST_LEVEL, below: 'admit' };
+const KEEP_TTL: Rejection = { action: 'keep the TTL' };
 
 /** Rows are written out in full, so that a new property has to be decided for every command. */
 const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
@@ -300,7 +306,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     kind: 'write',
     op: Op.putKeepTtl,
     keys: 'one',
-    level: { min: 6, below: 'reject' },
+    level: { min: 6, below: KEEP_TTL },
     counters: 'set',
     prefixCounter: 'sets',
     isMeta: false,
@@ -322,7 +328,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     kind: 'write',
     op: Op.casKeepTtl,
     keys: 'one',
-    level: { min: 6, below: 'reject' },
+    level: { min: 6, below: KEEP_TTL },
     counters: 'cas',
     prefixCounter: 'sets',
     isMeta: false,

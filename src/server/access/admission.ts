@@ -1,10 +1,10 @@
 import type { Replica } from '../../replica/replica.ts';
-import { type Command, specOf } from '../../requests/commands.ts';
+import { type Command, type Rejection, specOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
 import type { FlushGuard } from './flush-guard.ts';
 
 /** `admitted`, or why a request must not run. The last three are explained with the command table's level rule. */
-type Verdict = 'admitted' | 'flushDisabled' | 'reject' | 'unavailable' | 'catchUp';
+type Verdict = 'admitted' | 'flushDisabled' | Rejection | 'unavailable' | 'catchUp';
 
 export interface Client {
   readonly remoteAddress: string;
@@ -28,7 +28,7 @@ export function admit(request: Request, client: Client, { replica, flushGuard }:
   if (below === 'admit') return 'admitted';
   if (below === 'unavailable' || below === 'catchUp') return op !== null && replica.mayPropose(op) ? 'admitted' : below;
   if (hasLevel(request.command, replica)) return 'admitted';
-  if (below === 'reject') return below;
+  if (typeof below === 'object') return below;
   request.command = below;
   return 'admitted';
 }
@@ -36,7 +36,7 @@ export function admit(request: Request, client: Client, { replica, flushGuard }:
 /** Whether `admit` would reject or downgrade the command because of the cluster level that this node has applied. */
 export function lacksLevel(command: Command, cluster: LevelSource): boolean {
   const { below } = specOf(command).level;
-  return (below === 'reject' || typeof below === 'number') && !hasLevel(command, cluster);
+  return typeof below !== 'string' && !hasLevel(command, cluster);
 }
 
 /** `mayPropose` is cheaper than `status`, but it is also false while the disks are full. */

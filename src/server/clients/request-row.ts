@@ -1,5 +1,5 @@
 import type { Job } from '../../base/long-work.ts';
-import { KEEP_TTL_NOT_READY, NO_SESSION, SESSIONS_NOT_READY } from '../../memcached/replies.ts';
+import { NO_SESSION, needsUpgrade, SESSIONS_NOT_READY } from '../../memcached/replies.ts';
 import { Command, kindOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
 import { NOTHING } from '../../requests/request.ts';
@@ -125,16 +125,18 @@ export class RequestRow<Connection extends Job & { readonly remoteAddress: strin
 
   /** Whether the request that the parser holds may run. If not, its slot is set up to reply with the reason. */
   admit(slot: Slot, { parser, failures }: Dialect): boolean {
-    switch (admit(parser, this.#connection, this.#host)) {
+    const verdict = admit(parser, this.#connection, this.#host);
+    if (typeof verdict === 'object') {
+      // A missing session is reported first.
+      refuse(slot, parser.number > 0 && !this.session.isOpen ? NO_SESSION : needsUpgrade(verdict.action));
+      return false;
+    }
+    switch (verdict) {
       case 'admitted':
         slot.command = parser.command;
         return true;
       case 'flushDisabled':
         refuse(slot, failures.flushDisabled);
-        return false;
-      case 'reject':
-        // A missing session is reported first.
-        refuse(slot, parser.number > 0 && !this.session.isOpen ? NO_SESSION : KEEP_TTL_NOT_READY);
         return false;
       case 'unavailable':
         slot.code = 'ok';

@@ -1,9 +1,9 @@
 import { CommandList, fitsTransaction } from '../../kv/operations/command-list.ts';
 import { Op, opTraits } from '../../kv/operations/operations.ts';
 import {
-  KEEP_TTL_NOT_READY,
   NO_TRANSACTION,
   NOT_IN_TRANSACTION,
+  needsUpgrade,
   OBJECT_TOO_LARGE,
   OK,
   TRANSACTION_TOO_LARGE,
@@ -138,8 +138,9 @@ export class ConnectionTransaction {
   #append(commands: CommandList, parser: Request, input: Buffer): Buffer | null {
     const { limits, memory, prefixes } = this.#host;
     if (transactionOpOf(parser.command) === null) return NOT_IN_TRANSACTION;
-    // Only the cluster level can refuse a command that is allowed in a transaction. It may also replace the command.
-    if (admit(parser, this.#client, this.#host) !== 'admitted') return KEEP_TTL_NOT_READY;
+    const verdict = admit(parser, this.#client, this.#host);
+    if (verdict !== 'admitted') return typeof verdict === 'object' ? needsUpgrade(verdict.action) : NOT_IN_TRANSACTION;
+    // Admission may have replaced the command with its fallback.
     const op = transactionOpOf(parser.command);
     if (op === null) return NOT_IN_TRANSACTION;
     const write = writeOf(op, parser, input);
