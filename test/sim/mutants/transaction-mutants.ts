@@ -9,7 +9,7 @@ export const transactionMutants: readonly Mutant[] = [
     within: 'execute',
     find: 'const refusal = this.#refuse(payload, start, end, limits);',
     replace: `const refusal = this.#refuse(payload, start, end, limits);
-      if (refusal !== null && !refusal.startsWith('1 '))
+      if (refusal !== null && refusal.position !== 1)
         this.#perform(payload, start, this.#command.read(payload, start), limits);`,
   },
   {
