@@ -1,4 +1,5 @@
 import { nextRelease } from '../../releases/next.ts';
+import { clientMutants } from './client-mutants.ts';
 import { followerMutants } from './follower-mutants.ts';
 import { keepMutants } from './keep-mutants.ts';
 import { levelMutants } from './level-mutants.ts';
@@ -8,6 +9,7 @@ import { nodeMutants } from './node-mutants.ts';
 import { partMutants } from './part-mutants.ts';
 import { changed } from './patched.ts';
 import { raftMutants } from './raft-mutants.ts';
+import { serverMutants } from './server-mutants.ts';
 import { sessionMutants } from './session-mutants.ts';
 import { snapshotMutants } from './snapshot-mutants.ts';
 import { storageMutants } from './storage-mutants.ts';
@@ -25,6 +27,8 @@ export const allMutants: readonly Mutant[] = [
   ...partMutants,
   ...levelMutants,
   ...followerMutants,
+  ...serverMutants,
+  ...clientMutants,
 ];
 
 export function changesOf(mutant: Mutant): readonly Change[] {

@@ -39,14 +39,6 @@ export const followerMutants: readonly Mutant[] = [
     replace: 'this.#stateMachine.appliedIndex',
   },
   {
-    name: 'copy-without-leader',
-    fault: 'tells a client how far its copy is without asking the leader',
-    file: 'server/clients/request-row.ts',
-    within: 'place',
-    find: 'this.#reads.place(slot, replica);',
-    replace: 'if (slot.asked === null) this.#reads.place(slot, replica);',
-  },
-  {
     name: 'forgotten-change-known',
     fault: 'goes on from an entry whose first changes were overwritten',
     file: 'kv/items/recent-changes.ts',

@@ -21,14 +21,6 @@ export const keepMutants: readonly Mutant[] = [
     test: 'test/client/keep.test.ts',
   },
   {
-    name: 'put-before-level',
-    fault: 'proposes a put before the cluster has reached its level',
-    file: 'server/access/admission.ts',
-    within: 'hasLevel',
-    body: 'return cluster.status().level > 0;',
-    test: 'test/server/clients/keep.test.ts',
-  },
-  {
     name: 'level-of-transaction-commands-ignored',
     fault: 'applies a transaction with a command whose level the cluster has not reached',
     file: 'kv/operations/batch-validation.ts',

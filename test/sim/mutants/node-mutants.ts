@@ -273,67 +273,6 @@ item.snapshotNumber = this.#snapshotNumber;`,
     replace: 'const id = this.#nextId;',
   },
   {
-    name: 'read-unconfirmed',
-    fault: 'serves what it has applied without asking anybody',
-    file: 'server/clients/read-row.ts',
-    within: 'place',
-    find: `slot.awaited = 1;
-replica.read(slot);`,
-    replace: 'slot.awaited = 0;',
-  },
-  {
-    name: 'read-goes-by-old-confirmation',
-    fault: 'lets reads go by a confirmation that was asked for before they came',
-    file: 'server/clients/read-row.ts',
-    within: 'begin',
-    find: 'this.#isAsked = false;',
-    replace: '',
-  },
-  {
-    name: 'write-overtakes-read',
-    fault: 'proposes a write before the reads in front of it are executed',
-    file: 'server/clients/request-row.ts',
-    within: 'place',
-    find: 'if (isWrite && !this.#reads.propose(this.#queue, replica, this.hasRoom)) return false;',
-    replace: '',
-  },
-  {
-    name: 'refused-and-done',
-    fault: 'says that it stops and has not done a write, and does it all the same',
-    file: 'server/clients/connection.ts',
-    within: '#place',
-    find: `if (!parser.noreply) this.#say(this.#reader.dialect.failures.reads.stopping);
-return true;`,
-    replace: `if (!parser.noreply) this.#say(this.#reader.dialect.failures.reads.stopping);
-if (kindOf(parser.command) !== 'write') return true;
-parser.noreply = true;`,
-  },
-  {
-    name: 'reply-to-another-request',
-    fault: 'frees a slot whose answer is still to come, for another request to get it',
-    file: 'server/clients/request-row.ts',
-    within: 'abandon',
-    find: `if (slot.awaited > 0) slot.abandon();
-else this.#host.slots.give(slot);`,
-    replace: 'this.#host.slots.give(slot);',
-  },
-  {
-    name: 'timeout-says-stored',
-    fault: 'says that a write is done which only timed out',
-    file: 'server/requests/failures.ts',
-    within: 'WRITE_FAILURES',
-    find: 'timeout: WRITE_TIMED_OUT',
-    replace: "timeout: Buffer.from('STORED\\r\\n')",
-  },
-  {
-    name: 'stop-says-stored',
-    fault: 'says that a write is done which the stop of the node interrupted',
-    file: 'server/requests/failures.ts',
-    within: 'WRITE_FAILURES',
-    find: 'stopping: WRITE_STOPPED',
-    replace: "stopping: Buffer.from('STORED\\r\\n')",
-  },
-  {
     name: 'fetched-unchecked',
     fault: 'sends entries read back from disk though the log was truncated meanwhile',
     file: 'raft/replication.ts',

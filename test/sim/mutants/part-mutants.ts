@@ -13,14 +13,6 @@ export const partMutants: readonly Mutant[] = [
     replace: 'this.#unfinished = [];',
   },
   {
-    name: 'parts-passed',
-    fault: 'proposes a request before all parts of the write in front of it',
-    file: 'server/clients/request-row.ts',
-    within: 'place',
-    find: '|| longCommands.isInParts(slot)',
-    replace: '',
-  },
-  {
     name: 'parts-survive-session',
     fault: 'completes a command with a part of another session',
     file: 'kv/sessions.ts',

@@ -1,0 +1,21 @@
+import type { Mutant } from './mutant.ts';
+
+/** Bugs in the client library. */
+export const clientMutants: readonly Mutant[] = [
+  {
+    name: 'read-repeated-after-later-write',
+    fault: 'discards the valid reply of a read when the session is resumed, and repeats the read after a later write',
+    file: 'client/nodes/failover.ts',
+    within: '#startHandshake',
+    find: 'const needsProbe =',
+    replace: 'this.#discardReadAttempts(); const needsProbe =',
+  },
+  {
+    name: 'write-repeated-in-new-session',
+    fault: 'resends a repeatable write in a new session, although the old session may have applied it',
+    file: 'client/nodes/failover.ts',
+    within: '#replaceSession',
+    find: 'if (this.#isInDoubt(call)) this.#fail(call, reason);',
+    replace: 'if (this.#isInDoubt(call)) this.#retryOrFail(call, reason);',
+  },
+];
