@@ -1,4 +1,5 @@
 import type { Clock } from '../base/clock.ts';
+import { RaftkvError } from '../base/errors.ts';
 import type { Copy } from './api.ts';
 import { FollowedItems } from './copy.ts';
 import { itemOf } from './items.ts';
@@ -6,9 +7,20 @@ import { listedIn, prefixWord, textOf } from './listing.ts';
 import type { ClientSettings } from './nodes/connection.ts';
 import { openFollower } from './nodes/follower.ts';
 import { notDone } from './nodes/outcomes.ts';
+import type { NodePool } from './nodes/pool.ts';
 import type { Reply } from './nodes/reply-reader.ts';
 import type { ClusterCheck } from './nodes/same-cluster.ts';
 import { shared } from './pause.ts';
+
+interface Subscription extends Copy {
+  readonly status: 'connected' | 'reconnecting' | 'denied';
+  readonly lastError: RaftkvError | null;
+}
+
+/** Subscribes to the items under `prefix`, until one of `signals` is aborted. */
+export function subscribe(pool: NodePool, prefix: string, isExact: boolean, signals: readonly AbortSignal[]) {
+  return followItems(pool.settings, pool, prefix, isExact, signals);
+}
 
 /**
  * Returns a copy when it is complete. It lasts until one of `ends` is aborted.
@@ -27,7 +39,8 @@ export function followItems(
   const request = `follow ${prefixWord(prefix)} v f t b${isExact ? ' o' : ''}`;
   let lastFailure = 'no node has answered yet';
 
-  return new Promise<Copy>((resolve, reject) => {
+  return new Promise<Subscription>((resolve, reject) => {
+    let lastError: RaftkvError | null = null;
     let heardMs = clock.monotonicMs();
     /** The next `EN` answers a question. One that was on its way may lack writes. */
     let isAnswer = false;
@@ -48,12 +61,20 @@ export function followItems(
         else end(notDone(`no answer within ${timeoutMs} ms; ${lastFailure}`));
       });
     };
-    const copy: Copy = {
+    const copy: Subscription = {
+      get status() {
+        if (lastError === null) return 'connected';
+        return lastError.code === 'ACCESS_REFUSED' ? 'denied' : 'reconnecting';
+      },
+      get lastError() {
+        return lastError;
+      },
       items: followed.items,
       current: () => questions.ask(),
       [Symbol.asyncIterator]: () => followed.loop(),
     };
     const complete = (position: string) => {
+      lastError = null;
       followed.complete(position);
       cancelTimeout();
       if (isAnswer) questions.answer();
@@ -78,6 +99,7 @@ export function followItems(
       onLine: hear,
       onInterrupted(why, fault) {
         lastFailure = why;
+        lastError = fault ?? new RaftkvError('PEER_UNREACHABLE', why);
         followed.interrupt();
         isAnswer = false;
         // A copy that was complete goes on when the fault is mended.

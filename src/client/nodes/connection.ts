@@ -2,12 +2,23 @@ import { connect as connectTcp, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { hostAndPort } from '../../base/addresses.ts';
 import type { Clock } from '../../base/clock.ts';
+import type { RaftkvError } from '../../base/errors.ts';
 import { HAS_STOPPED } from './outcomes.ts';
 import { createReplyReader, type Reply } from './reply-reader.ts';
 
 export interface NodeAddress {
   readonly host: string;
   readonly port: number;
+}
+
+/** Receives a client's connection events. Nodes are given as `host:port`. */
+export interface ClientObserver {
+  /** The client has connected to a node to which it had no connection. */
+  onConnect(node: string): void;
+  /** The client has connected to `to` after losing `from`. */
+  onFailover(from: string, to: string, reason: string): void;
+  /** A node is unreachable, refuses the login, or belongs to another cluster. The client keeps retrying. */
+  onError(error: RaftkvError): void;
 }
 
 /** How a client reaches the nodes of its cluster. */
@@ -23,6 +34,7 @@ export interface ClientSettings {
   readonly clock: Clock;
   /** In [0, 1). Chooses the first node. */
   readonly random: () => number;
+  readonly observer?: ClientObserver;
   /** The network of a simulation; that of the system by default. */
   readonly dial?: (address: NodeAddress) => Socket;
 }

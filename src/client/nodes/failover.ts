@@ -89,6 +89,17 @@ export interface Sender {
   close(): void;
 }
 
+/** A sender that supports graceful shutdown. */
+export interface GracefulSender extends Sender {
+  /** Resolves when the calls that are pending now have settled. Never rejects. */
+  drain(): Promise<void>;
+  /**
+   * Rejects the pending calls immediately. Resolves when the session has ended and the sockets are closed, or after
+   * `CLOSE_TIMEOUT_MS`. Never rejects.
+   */
+  close(): Promise<void>;
+}
+
 interface Call extends Ordered<Call>, Numbered {
   readonly bytes: Buffer;
   readonly effect: Effect;
@@ -103,7 +114,7 @@ interface Call extends Ordered<Call>, Numbered {
 }
 
 /** How long `close` waits for the session to end. Otherwise the session expires within an hour. */
-const CLOSE_MS_MAX = 1000;
+const CLOSE_TIMEOUT_MS = 1000;
 /**
  * How often a writing client retries a session request. Sessions become available shortly after a new cluster starts
  * serving, when an upgrade finishes, or when the disks have free space again.
@@ -118,11 +129,11 @@ const mayHaveArrived = (call: Call) => call.sentOn !== null || call.hasLostAttem
 const canResend = (call: Call) => call.effect !== 'once' || call.number > 0;
 const describeReply = (line: string) => `the node answered "${line}"`;
 
-export function createSender(settings: SenderSettings, check = createClusterCheck(settings)): Sender {
+export function createSender(settings: SenderSettings, check = createClusterCheck(settings)): GracefulSender {
   return new FailoverSender(settings, check);
 }
 
-class FailoverSender implements Sender {
+class FailoverSender implements GracefulSender {
   readonly #settings: SenderSettings;
   readonly #lanes: Lanes<Call>;
   /** The calls that the application is waiting for, in the order of `send`. */
@@ -131,7 +142,10 @@ class FailoverSender implements Sender {
   readonly #open = new OpenCalls<Call>();
   /** Advances whenever new writes could overtake earlier ones: on a new session, or on a failover without one. */
   #writeEpoch = READS + 1;
-  #isClosed = false;
+  /** Callers of `drain`, each with the calls that it still waits for. */
+  readonly #drains = new Map<() => void, Set<Call>>();
+  /** The result of `close`; null while the sender is open. */
+  #closing: Promise<void> | null = null;
   #cancelSessionRetry = () => {};
 
   constructor(settings: SenderSettings, check: ClusterCheck) {
@@ -150,7 +164,7 @@ class FailoverSender implements Sender {
 
   send(keys: readonly string[], bytes: Buffer, effect: Effect, shape = ONE_LINE): Promise<Reply> {
     return new Promise((resolve, reject) => {
-      if (this.#isClosed) {
+      if (this.#closing !== null) {
         reject(notDone('the client is closed'));
         return;
       }
@@ -176,16 +190,26 @@ class FailoverSender implements Sender {
     });
   }
 
-  close(): void {
-    this.#isClosed = true;
+  drain(): Promise<void> {
+    if (this.#pending.size === 0) return Promise.resolve();
+    return new Promise((resolve) => this.#drains.set(resolve, new Set(this.#pending)));
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#shutDown();
+    return this.#closing;
+  }
+
+  #shutDown(): Promise<void> {
     this.#cancelSessionRetry();
     this.#failAll('the client was closed');
     const lane = this.#lanes.writes;
     const canEndSession = lane?.state === 'ready' && this.#open.session !== '' && lane.connection.isOpen;
     const connection = canEndSession ? lane.connection : null;
-    this.#lanes.close(connection);
+    const closed = this.#lanes.close(connection);
     connection?.send('session', Buffer.from('session end\r\n'));
-    connection?.finish(CLOSE_MS_MAX);
+    connection?.finish(CLOSE_TIMEOUT_MS);
+    return closed;
   }
 
   // Sending
@@ -527,6 +551,17 @@ class FailoverSender implements Sender {
     this.#lanes.writes?.queue.delete(call);
     if (call.isRead) this.#open.settle(call);
     this.#releaseKeys(call);
+    if (this.#drains.size > 0) this.#updateDrains(call);
+  }
+
+  #updateDrains(finished: Call): void {
+    for (const [resolve, calls] of this.#drains) {
+      calls.delete(finished);
+      if (calls.size > 0) continue;
+      this.#drains.delete(resolve);
+      // The caller of `#finish` has yet to settle the call.
+      queueMicrotask(resolve);
+    }
   }
 
   /** Sends the later calls that were waiting only for `call`. */

@@ -64,6 +64,7 @@ export class Lanes<Call> {
   readonly #connections = new Set<Lane<Call>['connection']>();
   #nodeIndex: number;
   #consecutiveFailures = 0;
+  #onAllClosed = () => {};
   #cancelBackoff: (() => void) | null = null;
 
   constructor(settings: ClientSettings, check: ClusterCheck, events: LaneEvents<Call>) {
@@ -118,14 +119,18 @@ export class Lanes<Call> {
     }
   }
 
-  /** Closes all connections except `kept`. */
-  close(kept: Lane<Call>['connection'] | null): void {
+  /** Closes all connections except `kept`. Resolves when that one is closed too. */
+  close(kept: Lane<Call>['connection'] | null): Promise<void> {
     this.#cancelBackoff?.();
     this.#leaveCheck();
     // Retire both lanes, so that late events from their connections have no effect.
     this.reads = null;
     this.writes = null;
     for (const connection of this.#connections) if (connection !== kept) connection.destroy();
+    if (this.#connections.size === 0) return Promise.resolve();
+    return new Promise((resolve) => {
+      this.#onAllClosed = resolve;
+    });
   }
 
   #open(name: Lane<Call>['name'], address: NodeAddress): void {
@@ -152,6 +157,7 @@ export class Lanes<Call> {
       onClosed: (reason, refusal) => {
         this.#connections.delete(connection);
         events.onClosed(lane, reason, refusal !== null);
+        if (this.#connections.size === 0) this.#onAllClosed();
       },
     });
     const lane: Lane<Call> = {

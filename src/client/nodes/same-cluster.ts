@@ -20,7 +20,7 @@ export interface ClusterCheck {
  * each, and hold the same lock. When the client meets a cluster, this asks all other nodes for theirs, and reports a
  * difference to all who have joined, even if they have begun meanwhile.
  */
-export function createClusterCheck(settings: ClientSettings): ClusterCheck {
+export function createClusterCheck(settings: ClientSettings): ClusterCheck & { readonly settings: ClientSettings } {
   const members = new Set<(fault: RaftkvError) => void>();
   /** Changes when the cluster is restored or recovered. */
   let known = '';
@@ -64,6 +64,7 @@ export function createClusterCheck(settings: ClientSettings): ClusterCheck {
   };
 
   return {
+    settings,
     join(onFault) {
       members.add(onFault);
       return () => {

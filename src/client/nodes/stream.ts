@@ -1,6 +1,17 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { type ClientSettings, openConnection } from './connection.ts';
 import { accessRefused, notDone } from './outcomes.ts';
+import type { NodePool } from './pool.ts';
+
+/** Like `followStream`, but resolves when any of `signals` is aborted. */
+export async function watchStream(
+  pool: NodePool,
+  request: Buffer,
+  onLine: (line: string) => void,
+  signals: readonly AbortSignal[],
+): Promise<void> {
+  await followStream(pool.settings, request, onLine, AbortSignal.any([...signals]));
+}
 
 /**
  * Sends a request that begins a stream, to one node after the other until one answers `OK`, and calls back for each
