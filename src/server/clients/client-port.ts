@@ -1,8 +1,6 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../../base/clock.ts';
 import type { TlsIdentity } from '../../base/tls.ts';
-import type { Store } from '../../kv/items/store.ts';
-import type { Replica } from '../../replica/replica.ts';
 import type { Counters } from '../requests/slots.ts';
 import { type ClientLimits, DEFAULT_CLIENT_LIMITS } from '../sharing/limits.ts';
 import { Clients } from './clients.ts';
@@ -99,7 +97,7 @@ export function createHost(
   const startedAtMs = options.clock.monotonicMs();
   return {
     ...createSharedState(options, limits, clients),
-    serveSoon: createServing(options.replica),
+    serveSoon: createServing(),
     stats(subject) {
       return statsReply(subject, { ...options, ...this, startedAtMs, connections: clients.connections });
     },
@@ -112,13 +110,12 @@ export function createHost(
  * Serves each connection once per burst of results. A microtask runs when the call that brought the burst has come to
  * its end, yet before the loop turns to the next event: the replies wait for nothing.
  */
-function createServing(replica: Replica): (connection: Connection) => void {
+function createServing(): (connection: Connection) => void {
   let listed: Connection[] = [];
   const serveAll = () => {
     while (listed.length > 0) {
       const current = listed;
       listed = [];
-      if (current.length > 1) expectGets(current, replica.view.store);
       for (const connection of current) {
         connection.listed = false;
         connection.serve();
@@ -131,12 +128,6 @@ function createServing(replica: Replica): (connection: Connection) => void {
     listed.push(connection);
     if (listed.length === 1) queueMicrotask(serveAll);
   };
-}
-
-/** See docs/why/speed.md, "Items are read before they are needed". */
-function expectGets(connections: readonly Connection[], store: Store): void {
-  for (const { nextKey } of connections) if (nextKey !== '') store.expectGet(nextKey);
-  store.prefetch();
 }
 
 /**

@@ -1,5 +1,4 @@
 import type { Socket } from 'node:net';
-import { receiveDirectly } from '../../base/sockets/receive.ts';
 import type { Item } from '../../kv/operations/operations.ts';
 import { beginsBinary } from '../../memcached/binary-parser.ts';
 import type { Stat } from '../../memcached/items.ts';
@@ -56,8 +55,6 @@ export class Connection implements AnswerContext, Holder {
   #blocked = false;
   #paused = false;
   #hasClientEnded = false;
-  /** Nothing reaches the client any more: the connection is closed when there is time for it. */
-  #isBroken = false;
   /** The client has ended, or is not heard any more: only requests that have arrived are answered. */
   #inputOver = false;
   /** While the node stops, it executes what has come, then refuses what still comes, then ends. */
@@ -93,10 +90,10 @@ export class Connection implements AnswerContext, Holder {
     this.session = this.#requests.session;
     this.transaction = this.#requests.transaction;
     socket.setNoDelay(true);
-    receiveDirectly(socket, this.#reader.input, this.#received, (error) => {
+    socket.on('data', this.#received);
+    socket.on('end', () => {
       this.#hasClientEnded = true;
-      this.#isBroken = error !== null;
-      if (this.#ended && !this.#isBroken) this.#outgoing.end(true);
+      if (this.#ended) this.#outgoing.end(true);
       else this.#endInput();
     });
     // A client that resets its connection is everyday; 'close' follows and says all there is to do.
@@ -114,11 +111,6 @@ export class Connection implements AnswerContext, Holder {
     if (this.#reader.isSwallowing) return 'conn_swallow';
     if (this.#socket.writableLength > 0) return 'conn_mwrite';
     return this.#requests.length > 0 ? 'conn_io_pending' : 'conn_read';
-  }
-
-  /** The key that its next reply shows; empty if that is none, or several. */
-  get nextKey(): string {
-    return this.#requests.head?.key ?? '';
   }
 
   /** What has come is answered, and then the connection is closed. Thousands may end at once. */
@@ -174,7 +166,6 @@ export class Connection implements AnswerContext, Holder {
   /** Writes what can be answered, takes what could not be taken before, sends it all as one. */
   serve(): void {
     const isPostponed = this.#host.longWork.isPostponed(this);
-    if (this.#isBroken && !isPostponed) this.makeRoom();
     if (this.#gone || isPostponed) return;
     this.movedAt = this.#host.memory.chunks;
     this.nowMs = this.#host.clock.wallMs();

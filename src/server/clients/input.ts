@@ -1,4 +1,3 @@
-import { type Assembly, isInPlace, ROOM_BYTES_MIN } from '../../base/sockets/receive.ts';
 import type { PortMemory } from '../sharing/memory.ts';
 
 /** With so much of a request there, its length may be trusted; before, it is only a claim. */
@@ -32,8 +31,7 @@ function takeMemory(capacity: number): Buffer {
  * before. Many clients may never finish theirs, and new memory costs time (docs/why/speed.md, "A long request stays in
  * pieces until it is complete").
  */
-export class Input implements Assembly {
-  readonly keepsChunks = false;
+export class Input {
   /** Null while nothing is left over, which is most of the time and always in a silent connection. */
   buffer: Buffer | null = null;
   start = 0;
@@ -44,8 +42,6 @@ export class Input implements Assembly {
   scanned = 0;
   /** The buffer is ours: nobody else uses it, and it may hold room behind `end`. Otherwise it is a chunk as it came. */
   #owned = false;
-  /** The next chunk is read to the buffer. */
-  #isLent = false;
   /** The chunks of the unfinished request that came after those in `buffer`. */
   #later: Buffer[] = [];
   #laterBytes = 0;
@@ -66,13 +62,8 @@ export class Input implements Assembly {
 
   append(chunk: Buffer): void {
     const { buffer } = this;
-    this.#isLent = false;
     if (buffer === null) {
       this.#set(chunk, chunk.length, false);
-      return;
-    }
-    if (isInPlace(chunk, buffer, this.end)) {
-      this.end += chunk.length;
       return;
     }
     const wanted = this.length + chunk.length;
@@ -91,15 +82,6 @@ export class Input implements Assembly {
     }
     chunk.copy(this.buffer ?? buffer, this.end);
     this.end += chunk.length;
-  }
-
-  /** Where a long request goes on, if there is memory for all of it: a chunk that is read to there needs no copy. */
-  room(): Buffer | null {
-    const { buffer, start, end, needBytes } = this;
-    const requestEnd = start + needBytes;
-    if (!this.#owned || buffer === null || requestEnd - end < ROOM_BYTES_MIN || requestEnd > buffer.length) return null;
-    this.#isLent = true;
-    return buffer.subarray(end, requestEnd);
   }
 
   /** Takes bytes off the front. */
@@ -128,8 +110,7 @@ export class Input implements Assembly {
   /** Keeps an unfinished request without the rest of the chunk it came in, and in no more memory than it needs. */
   shrink(): void {
     const { buffer } = this;
-    // The socket keeps what it reads to.
-    if (buffer === null || this.#laterBytes > 0 || this.#isLent) return;
+    if (buffer === null || this.#laterBytes > 0) return;
     if (this.needBytes > 0 && this.length >= Math.max(KEPT_CHUNK_BYTES, buffer.length / 2)) return;
     const capacity = this.#capacityFor(this.length);
     if (!this.#owned || buffer.length > 2 * capacity) this.#move(buffer, capacity);
@@ -167,7 +148,7 @@ export class Input implements Assembly {
   }
 
   #letGo(): void {
-    if (!this.#owned || this.#isLent || this.buffer === null || this.buffer.length < REUSED_BYTES_MIN) return;
+    if (!this.#owned || this.buffer === null || this.buffer.length < REUSED_BYTES_MIN) return;
     free = this.buffer;
   }
 

@@ -2,7 +2,6 @@ import { createServer, type Socket } from 'node:net';
 import { type ListenOptions, listen } from '../../base/addresses.ts';
 import type { Clock } from '../../base/clock.ts';
 import { createRateLimitedLog, type Logger } from '../../base/logger.ts';
-import { acceptDirectly } from '../../base/sockets/receive.ts';
 import {
   CLIENT_TLS_VERSION_MIN,
   type HandshakeGuard,
@@ -12,7 +11,7 @@ import {
   secure,
 } from '../../base/tls.ts';
 
-export type ListenerOptions = Omit<ListenOptions, 'clock' | 'logger' | 'onListening'> & {
+export type ListenerOptions = Omit<ListenOptions, 'clock' | 'logger'> & {
   readonly clock: Clock;
   readonly logger: Logger;
   /** Null or absent: the port is plain. */
@@ -41,7 +40,7 @@ export async function openListener(options: ListenerOptions, accept: (socket: So
     socket.setKeepAlive(true, PROBE_AFTER_MS);
     accept(socket);
   });
-  const port = await listen(server, { ...options, onListening: options.tls ? undefined : acceptDirectly });
+  const port = await listen(server, options);
   server.on('error', (error) => rateLimitedLog.warn('accept', error, { port }));
   return {
     port,

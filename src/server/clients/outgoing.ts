@@ -1,6 +1,5 @@
 import type { Socket } from 'node:net';
 import type { Job } from '../../base/long-work.ts';
-import { sendAtOnce } from '../../base/sockets/send.ts';
 import type { LargeValue } from '../../memcached/output.ts';
 import type { ConnectionHost } from './connection-host.ts';
 
@@ -117,8 +116,7 @@ export class Outgoing {
       this.count();
       return;
     }
-    const sent = sendAtOnce(socket, output.memory, output.length);
-    if (sent < output.length) socket.write(output.gathered().subarray(sent), this.#written);
+    socket.write(output.gathered(), this.#written);
     if (socket.writableLength === 0) {
       // The system has a copy of all, so the memory may be used again.
       output.clear();

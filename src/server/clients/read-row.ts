@@ -21,10 +21,6 @@ export class ReadRow {
   /** Why the last read could not be confirmed; null if it was. */
   #failure: Failure | null = null;
 
-  get isEmpty(): boolean {
-    return this.#first === null;
-  }
-
   /** A pass over the input begins. */
   begin(): void {
     this.#isAsked = false;

@@ -161,13 +161,10 @@ export class RequestRow<Connection extends Job & { readonly remoteAddress: strin
 
   /** Writes the replies that are ready, from the front, as far as the client has room for them. */
   answer(dialect: Dialect, context: AnswerContext, outgoing: Outgoing): void {
-    const { replica, slots, longWork } = this.#host;
-    let expected = 0;
+    const { slots, longWork } = this.#host;
     for (let slot = this.#queue.head; slot !== null && slot.awaited === 0; slot = this.#queue.head) {
       // A short reply is written to its end, whatever that takes, and the next one waits.
       if (!outgoing.hasRoom() || longWork.isPostponed(this.#connection)) return;
-      if (expected === 0 && !this.#reads.isEmpty) expected = this.#queue.expectGets(replica.view.store);
-      expected--;
       if (kindOf(slot.command) === 'read') this.#reads.confirm(slot);
       if (slot.failure !== null) {
         // With HTTP, nothing behind it is executed.

@@ -1,7 +1,5 @@
 import type { Passed } from '../../kv/items/copy.ts';
-import type { Store } from '../../kv/items/store.ts';
 import type { Cas, Item, ResultCode, ResultDetail } from '../../kv/operations/operations.ts';
-import { PREFETCHED_MAX } from '../../kv/records/prefetcher.ts';
 import type { Stat } from '../../memcached/items.ts';
 import type { Output } from '../../memcached/output.ts';
 import type { Failure } from '../../replica/failure.ts';
@@ -267,21 +265,6 @@ export class SlotQueue {
     let bytes = 0;
     for (let slot = this.head; slot !== null; slot = slot.next) bytes += slot.ownBytes();
     return bytes;
-  }
-
-  /**
-   * Prepares the store for the reads among the next slots, so that it waits for the memory of many items at once. See
-   * docs/why/speed.md, "Items are read before they are needed". Returns the number of these slots.
-   */
-  expectGets(store: Store): number {
-    if (this.length === 1) return 1;
-    let count = 0;
-    for (let slot = this.head; slot !== null && count < PREFETCHED_MAX; slot = slot.next) {
-      if (slot.key !== '') store.expectGet(slot.key);
-      count++;
-    }
-    store.prefetch();
-    return count;
   }
 
   /** Takes the head out of the row. */

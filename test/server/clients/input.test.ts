@@ -75,19 +75,3 @@ it('does not write to the bytes of a long line after it was taken, though it use
   expect(next.equals(Buffer.alloc(250_000, 'c'))).toBe(true);
   expect(value.buffer).toBe(next.buffer);
 });
-
-it('counts the memory to which a socket reads until the next chunk has come', () => {
-  const memory = new PortMemory(1e9, {} as Clock, [], () => {});
-  const input = new Input(memory);
-  input.append(Buffer.alloc(60_000));
-  input.consume(40_000);
-  input.needBytes = 900_000;
-  input.shrink();
-  expect(input.room()).not.toBeNull();
-  memory.add(1e9);
-  input.shrink();
-  expect(input.heldBytes).toBe(900_000);
-  input.append(Buffer.alloc(10));
-  input.shrink();
-  expect(input.heldBytes).toBeLessThan(100_000);
-});

@@ -1,9 +1,8 @@
 import { once } from 'node:events';
-import { type AddressInfo, createServer, type Socket } from 'node:net';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { expect, it } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import type { LongWork } from '../../../src/base/long-work.ts';
-import { connectDirectly } from '../../../src/base/sockets/receive.ts';
 import { Output } from '../../../src/memcached/output.ts';
 import { Outgoing } from '../../../src/server/clients/outgoing.ts';
 import { newCounters } from '../../../src/server/requests/slots.ts';
@@ -85,7 +84,7 @@ it('gives each client its own replies, whatever their lengths and however slowly
 it('goes on with a large value when the client has read, however little of a piece had to wait', async () => {
   const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
-  const socket = connectDirectly({ host: '127.0.0.1', port: (server.address() as AddressInfo).port }, () => {});
+  const socket = connect({ host: '127.0.0.1', port: (server.address() as AddressInfo).port });
   const [[client]] = await Promise.all([once(server, 'connection'), once(socket, 'connect')]);
   const output = new Output();
   const memory = new PortMemory(1e9, systemClock, [], () => {});
