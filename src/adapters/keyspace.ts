@@ -21,19 +21,19 @@ export interface Keyspace {
   update(name: string, change: (text: string) => string, options: WriteOptions): Promise<void>;
   delete(name: string): Promise<boolean>;
   /** Yields the items whose names begin with `beginning`. */
-  entries(beginning: string): AsyncGenerator<readonly [name: string, item: Item]>;
+  entries(namePrefix: string): AsyncGenerator<readonly [name: string, item: Item]>;
   /** Deletes the items whose names begin with `beginning` and, if there is a `filter`, pass it. */
-  clear(beginning: string, filter?: (name: string) => boolean): Promise<void>;
+  clear(namePrefix: string, filter?: (name: string) => boolean): Promise<void>;
   /** Calls back for each change after this call has resolved, until `signal` is aborted. */
-  follow(onChange: (name: string, isGone: boolean) => void, signal: AbortSignal): Promise<void>;
+  follow(onChange: (name: string, isRemoved: boolean) => void, signal: AbortSignal): Promise<void>;
 }
 
-export const KEYSPACE: Rules<KeyspaceOptions> = { prefix: TEXT };
+export const KEYSPACE_RULES: Rules<KeyspaceOptions> = { prefix: TEXT };
 
 /** The key of a long name has its first bytes, so that listings find it. The rest is room for the digest. */
-const START_BYTES_MAX = 200;
+const KEY_HEAD_BYTES_MAX = 200;
 /** The end of such a key. In other keys, a digit follows each `%`. */
-const DIGEST = /%~[\w-]{43}$/;
+const DIGEST_SUFFIX = /%~[\w-]{43}$/;
 
 /**
  * Keeps items under keys that begin with `prefix`. Behind it is the name as it is, so that other clients find it, but
@@ -44,36 +44,40 @@ const DIGEST = /%~[\w-]{43}$/;
  */
 export function openKeyspace(client: Client, prefix: string, section = ''): Keyspace {
   checkClient(client);
-  if (checkKey(prefix) !== startOf(prefix))
-    throw new RaftkvError('REQUEST_INVALID', `a prefix has at most ${START_BYTES_MAX} bytes, unlike ${shown(prefix)}`);
+  if (checkKey(prefix) !== keyHead(prefix))
+    throw new RaftkvError(
+      'REQUEST_INVALID',
+      `a prefix has at most ${KEY_HEAD_BYTES_MAX} bytes, unlike ${shown(prefix)}`,
+    );
   const base = prefix + section;
-  const escaped = (name: string) => base + name.replace(/[% \r\n]/g, (character) => encodeURIComponent(character));
+  const escapeName = (name: string) => base + name.replace(/[% \r\n]/g, (character) => encodeURIComponent(character));
   const keyOf = (given: string) => {
-    const name = nameOf(given);
-    const key = escaped(name);
+    const name = toName(given);
+    const key = escapeName(name);
     if (Buffer.byteLength(key) <= KEY_BYTES_MAX) return key;
-    return `${startOf(key)}%~${createHash('sha256').update(name, 'utf16le').digest('base64url')}`;
+    return `${keyHead(key)}%~${createHash('sha256').update(name, 'utf16le').digest('base64url')}`;
   };
-  const read = (key: string, item: Item): readonly [name: string, item: Item] => {
+  const decode = (key: string, item: Item): readonly [name: string, item: Item] => {
     const { value, flags } = item;
-    if (DIGEST.test(key)) return [value.subarray(0, flags).toString(), { ...item, value: value.subarray(flags) }];
+    if (DIGEST_SUFFIX.test(key))
+      return [value.subarray(0, flags).toString(), { ...item, value: value.subarray(flags) }];
     return [key.slice(base.length).replace(/%(20|25|0D|0A)/g, decodeURIComponent), item];
   };
-  const written = (name: string, value: string | Uint8Array, options: WriteOptions): Parameters<Client['set']> => {
+  const encode = (name: string, value: string | Uint8Array, options: WriteOptions): Parameters<Client['set']> => {
     const key = keyOf(name);
-    if (!DIGEST.test(key)) return [key, value, options];
-    const head = Buffer.from(nameOf(name));
+    if (!DIGEST_SUFFIX.test(key)) return [key, value, options];
+    const head = Buffer.from(toName(name));
     return [key, Buffer.concat([head, Buffer.from(value)]), { ...options, flags: head.length }];
   };
-  async function* pages(beginning: string) {
-    const start = startOf(escaped(beginning));
-    for (let page = await client.list(start); page.size > 0; ) {
+  async function* pages(namePrefix: string) {
+    const keyStart = keyHead(escapeName(namePrefix));
+    for (let page = await client.list(keyStart); page.size > 0; ) {
       const entries = Array.from(page, ([key, stored]) => {
-        const [name, item] = read(key, stored);
+        const [name, item] = decode(key, stored);
         return { key, name, item };
       });
-      yield entries.filter(({ name }) => name.startsWith(beginning));
-      page = await client.list(start, { after: entries.at(-1)?.key ?? '' });
+      yield entries.filter(({ name }) => name.startsWith(namePrefix));
+      page = await client.list(keyStart, { after: entries.at(-1)?.key ?? '' });
     }
   }
 
@@ -82,45 +86,45 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
     async get(name) {
       const key = keyOf(name);
       const item = await client.getItem(key);
-      return item && read(key, item)[1];
+      return item && decode(key, item)[1];
     },
-    set: async (name, value, options) => client.set(...written(name, value, options)),
+    set: async (name, value, options) => client.set(...encode(name, value, options)),
     async update(name, change, options) {
       const key = keyOf(name);
       await client.transact(async (transaction) => {
         const item = await transaction.getItem(key);
-        if (item !== null) transaction.set(...written(name, change(read(key, item)[1].value.toString()), options));
+        if (item !== null) transaction.set(...encode(name, change(decode(key, item)[1].value.toString()), options));
       });
     },
     delete: async (name) => client.delete(keyOf(name)),
-    async *entries(beginning) {
-      for await (const page of pages(beginning)) for (const { name, item } of page) yield [name, item];
+    async *entries(namePrefix) {
+      for await (const page of pages(namePrefix)) for (const { name, item } of page) yield [name, item];
     },
-    async clear(beginning, filter) {
-      const start = escaped(beginning);
-      if (filter === undefined && start === startOf(start)) return void (await client.deleteAll(start));
-      for await (const page of pages(beginning)) {
+    async clear(namePrefix, filter) {
+      const keyStart = escapeName(namePrefix);
+      if (filter === undefined && keyStart === keyHead(keyStart)) return void (await client.deleteAll(keyStart));
+      for await (const page of pages(namePrefix)) {
         const matches = page.filter(({ name }) => filter?.(name) ?? true);
         await Promise.all(matches.map(({ key, item }) => client.delete(key, item.unique)));
       }
     },
     async follow(onChange, signal) {
-      const copy = await client.follow(base, { signal });
+      const subscription = await client.follow(base, { signal });
       /** Of an item that is gone, only the key comes. */
       const names = new Map<string, string>();
-      const tell = async () => {
-        let isNews = false;
-        for await (const changes of copy) {
+      const dispatch = async () => {
+        let hasSnapshot = false;
+        for await (const changes of subscription) {
           for (const [key, item] of changes) {
-            const name = item === null ? names.get(key) : read(key, item)[0];
+            const name = item === null ? names.get(key) : decode(key, item)[0];
             if (item === null) names.delete(key);
             else if (name !== undefined) names.set(key, name);
-            if (isNews && name !== undefined) onChange(name, item === null);
+            if (hasSnapshot && name !== undefined) onChange(name, item === null);
           }
-          isNews = true;
+          hasSnapshot = true;
         }
       };
-      void tell();
+      void dispatch();
     },
   };
 }
@@ -129,7 +133,7 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
  * Frameworks declare keys as strings, but pass on whatever the application gives them, such as a numeric user id.
  * @throws RaftkvError REQUEST_INVALID for an object without a string form, since all of those would share one item
  */
-export function nameOf(key: unknown): string {
+export function toName(key: unknown): string {
   const name = String(key);
   if (typeof key === 'object' && name === '[object Object]')
     throw new RaftkvError('REQUEST_INVALID', `a key must be a string or convertible to one, not ${shown(key)}`);
@@ -137,19 +141,19 @@ export function nameOf(key: unknown): string {
 }
 
 /** What the keys of all names that begin so have in common, without half a character at its end. */
-function startOf(key: string): string {
+function keyHead(key: string): string {
   return Buffer.from(key)
-    .subarray(0, START_BYTES_MAX)
+    .subarray(0, KEY_HEAD_BYTES_MAX)
     .toString()
     .replace(/\uFFFD$/, '');
 }
 
 /** Expires an item in `ms`, rounded up to whole seconds. A deadline that has passed gives the shortest TTL. */
-export function lifetime(ms: number): WriteOptions {
+export function ttlOptions(ms: number): WriteOptions {
   return ms === Number.POSITIVE_INFINITY ? {} : { ttlSeconds: Math.max(1, Math.ceil(ms / 1000)) };
 }
 
 /** The same for the `ttl` of a cache, where 0 means no expiry, as does a missing value. */
-export function cacheLifetime(ms: number | null | undefined): WriteOptions {
-  return ms === undefined || ms === null || ms === 0 ? {} : lifetime(ms);
+export function cacheTtlOptions(ms: number | null | undefined): WriteOptions {
+  return ms === undefined || ms === null || ms === 0 ? {} : ttlOptions(ms);
 }

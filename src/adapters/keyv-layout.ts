@@ -1,5 +1,5 @@
 import type { Client, Item } from '../client/main.ts';
-import { type Keyspace, nameOf, openKeyspace } from './keyspace.ts';
+import { type Keyspace, openKeyspace, toName } from './keyspace.ts';
 
 /**
  * Maps the keys that Keyv passes to its store to item names. Stored data depends on these:
@@ -28,15 +28,15 @@ const STORE_MANAGED = '%/';
 
 /** Keeps all items in `namespace`, under the names that Keyv 6 would give them. */
 export function fixedLayout(items: Keyspace, namespace: string): Layout {
-  const start = namespace + SEPARATOR;
+  const namePrefix = namespace + SEPARATOR;
   return {
-    get: async (key) => items.get(start + nameOf(key)),
-    set: async (key, value, options) => items.set(start + nameOf(key), value, options),
-    delete: async (key) => items.delete(start + nameOf(key)),
+    get: async (key) => items.get(namePrefix + toName(key)),
+    set: async (key, value, options) => items.set(namePrefix + toName(key), value, options),
+    delete: async (key) => items.delete(namePrefix + toName(key)),
     async *entries() {
-      for await (const [name, item] of items.entries(start)) yield [name.slice(start.length), item];
+      for await (const [name, item] of items.entries(namePrefix)) yield [name.slice(namePrefix.length), item];
     },
-    clear: async () => items.clear(start),
+    clear: async () => items.clear(namePrefix),
   };
 }
 
@@ -52,7 +52,7 @@ export function layoutFromKeyv(client: Client, prefix: string, usage: () => Usag
   /** Null if `key` is the complete name. A shared store cannot tell which Keyv calls, so it never adds a namespace. */
   const managedLayoutOf = (key: string): Layout | null => {
     const { namespace, isShared } = usage();
-    return !namespace || isShared || nameOf(key).startsWith(`${namespace}:`) ? null : fixedLayout(managed, namespace);
+    return !namespace || isShared || toName(key).startsWith(`${namespace}:`) ? null : fixedLayout(managed, namespace);
   };
   // The same rule as in Keyv's Redis store.
   const hasNoNamespace = (name: string) => !name.includes(SEPARATOR);

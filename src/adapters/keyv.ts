@@ -2,7 +2,7 @@ import type { KeyvStoreAdapter } from 'keyv';
 import { RaftkvError, shown } from '../base/errors.ts';
 import { checkOptions, type Rules, TEXT } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
-import { cacheLifetime, KEYSPACE, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
+import { cacheTtlOptions, KEYSPACE_RULES, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
 import { fixedLayout, type Layout, layoutFromKeyv } from './keyv-layout.ts';
 
 export interface KeyvStoreOptions extends KeyspaceOptions {
@@ -10,14 +10,14 @@ export interface KeyvStoreOptions extends KeyspaceOptions {
   readonly namespace?: string;
 }
 
-const OPTIONS: Rules<KeyvStoreOptions> = { ...KEYSPACE, namespace: TEXT };
+const OPTION_RULES: Rules<KeyvStoreOptions> = { ...KEYSPACE_RULES, namespace: TEXT };
 
 /**
  * Returns a store for one `Keyv`, whose namespaces are below `prefix`, `keyv:` by default.
  * @throws RaftkvError REQUEST_INVALID
  */
 export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvStoreAdapter {
-  checkOptions(options, OPTIONS);
+  checkOptions(options, OPTION_RULES);
   const { prefix = 'keyv:', namespace } = options;
   let hasKeyv = false;
   const earlierNamespaces = new Set<string | undefined>();
@@ -39,7 +39,7 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
     get: async <Value>(key: string) => (await layout.get(key))?.value.toString() as Value | undefined,
     getMany: async <Value>(keys: string[]) => Promise.all(keys.map((key) => store.get<Value>(key))),
     async set(key, value, ttl) {
-      await layout.set(key, value, cacheLifetime(ttl));
+      await layout.set(key, value, cacheTtlOptions(ttl));
       return true;
     },
     has,

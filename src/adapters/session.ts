@@ -2,7 +2,7 @@ import { callbackify } from 'node:util';
 import session, { type SessionData } from 'express-session';
 import { checkOptions, type Rules, SECONDS } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
-import { KEYSPACE, type KeyspaceOptions, lifetime, openKeyspace } from './keyspace.ts';
+import { KEYSPACE_RULES, type KeyspaceOptions, openKeyspace, ttlOptions } from './keyspace.ts';
 
 export interface SessionStoreOptions extends KeyspaceOptions {
   /** How long an unused session lasts whose cookie ends with the browser; a day by default. */
@@ -11,7 +11,7 @@ export interface SessionStoreOptions extends KeyspaceOptions {
 
 type Callback<Result = unknown> = (error: unknown, result?: Result) => void;
 
-const OPTIONS: Rules<SessionStoreOptions> = { ...KEYSPACE, ttlSeconds: SECONDS };
+const OPTION_RULES: Rules<SessionStoreOptions> = { ...KEYSPACE_RULES, ttlSeconds: SECONDS };
 const DAY_SECONDS = 24 * 3600;
 
 /**
@@ -19,10 +19,10 @@ const DAY_SECONDS = 24 * 3600;
  * @throws RaftkvError REQUEST_INVALID
  */
 export function sessionStore(client: Client, options: SessionStoreOptions = {}): session.Store {
-  checkOptions(options, OPTIONS);
+  checkOptions(options, OPTION_RULES);
   const { prefix = 'session:', ttlSeconds = DAY_SECONDS } = options;
   const items = openKeyspace(client, prefix);
-  const lifetimeOf = (data: SessionData) => lifetime(msLeft(data) ?? ttlSeconds * 1000);
+  const ttlOptionsOf = (data: SessionData) => ttlOptions(cookieMsLeft(data) ?? ttlSeconds * 1000);
   const readAll = async () => {
     const sessions: Record<string, SessionData> = {};
     for await (const [id, item] of items.entries('')) {
@@ -34,45 +34,45 @@ export function sessionStore(client: Client, options: SessionStoreOptions = {}):
 
   return new (class extends session.Store {
     get(id: string, callback: Callback<SessionData | null>) {
-      answer(callback, async () => read(await items.get(id)));
+      settle(callback, async () => read(await items.get(id)));
     }
     set(id: string, data: SessionData, callback?: Callback) {
-      answer(callback, () => items.set(id, JSON.stringify(data), lifetimeOf(data)));
+      settle(callback, () => items.set(id, JSON.stringify(data), ttlOptionsOf(data)));
     }
     /** Changes only the cookie, because another request may have changed the rest. */
     override touch(id: string, data: SessionData, callback?: Callback) {
       const { cookie } = data;
-      answer(callback, () =>
-        items.update(id, (text) => JSON.stringify({ ...JSON.parse(text), cookie }), lifetimeOf(data)),
+      settle(callback, () =>
+        items.update(id, (text) => JSON.stringify({ ...JSON.parse(text), cookie }), ttlOptionsOf(data)),
       );
     }
     destroy(id: string, callback?: Callback) {
-      answer(callback, () => items.delete(id));
+      settle(callback, () => items.delete(id));
     }
     override all(callback: Callback<Record<string, SessionData>>) {
-      answer(callback, readAll);
+      settle(callback, readAll);
     }
     override length(callback: Callback<number>) {
-      answer(callback, async () => Object.keys(await readAll()).length);
+      settle(callback, async () => Object.keys(await readAll()).length);
     }
     override clear(callback?: Callback) {
-      answer(callback, () => items.clear(''));
+      settle(callback, () => items.clear(''));
     }
   })();
 }
 
-function answer<Result>(callback: Callback<Result> = () => {}, work: () => Promise<Result>): void {
+function settle<Result>(callback: Callback<Result> = () => {}, work: () => Promise<Result>): void {
   callbackify(work)(callback);
 }
 
 /** An item lives for whole seconds, and may outlive its session by a part of one. */
 function read(item: Item | null): SessionData | null {
   const data: SessionData | null = item && JSON.parse(item.value.toString());
-  return data === null || (msLeft(data) ?? 1) <= 0 ? null : data;
+  return data === null || (cookieMsLeft(data) ?? 1) <= 0 ? null : data;
 }
 
 /** Until the cookie expires; null if it ends with the browser or has no valid date. In stored data, it is text. */
-function msLeft({ cookie }: SessionData): number | null {
+function cookieMsLeft({ cookie }: SessionData): number | null {
   const expiresMs = cookie?.expires ? Number(new Date(cookie.expires)) : Number.NaN;
   return Number.isNaN(expiresMs) ? null : expiresMs - Date.now();
 }

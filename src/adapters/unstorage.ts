@@ -2,7 +2,7 @@ import { isAnyArrayBuffer } from 'node:util/types';
 import type { Driver } from 'unstorage';
 import { checkOptions } from '../client/arguments.ts';
 import { type Client, type ClientOptions, connect } from '../client/main.ts';
-import { cacheLifetime, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
+import { cacheTtlOptions, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
 
 /** Either `client`, or the options of `connect`, which fit into a configuration file. */
 export interface UnstorageOptions extends KeyspaceOptions, Partial<ClientOptions> {
@@ -19,12 +19,12 @@ export interface UnstorageOptions extends KeyspaceOptions, Partial<ClientOptions
  * @throws RaftkvError REQUEST_INVALID, CONFIG_INVALID
  */
 export default function raftkvDriver(options: UnstorageOptions): Driver<UnstorageOptions, Client> {
-  const { client: given, prefix = 'unstorage:', ttl: ttlSeconds, driver: _, ...connection } = options;
-  if (given !== undefined) checkOptions(connection, {});
-  const client = given ?? connect({ nodes: [], ...connection });
+  const { client: sharedClient, prefix = 'unstorage:', ttl: ttlSeconds, driver: _, ...connection } = options;
+  if (sharedClient !== undefined) checkOptions(connection, {});
+  const client = sharedClient ?? connect({ nodes: [], ...connection });
   const items = openKeyspace(client, prefix);
   const store = async (key: string, value: string | Uint8Array, write?: Pick<UnstorageOptions, 'ttl'>) =>
-    items.set(key, value, cacheLifetime((write?.ttl ?? ttlSeconds ?? 0) * 1000));
+    items.set(key, value, cacheTtlOptions((write?.ttl ?? ttlSeconds ?? 0) * 1000));
 
   return {
     name: 'raftkv',
@@ -48,11 +48,11 @@ export default function raftkvDriver(options: UnstorageOptions): Driver<Unstorag
     clear: async (base = '') => items.clear(base),
     async watch(callback) {
       const stop = new AbortController();
-      await items.follow((key, isGone) => callback(isGone ? 'remove' : 'update', key), stop.signal);
+      await items.follow((key, isRemoved) => callback(isRemoved ? 'remove' : 'update', key), stop.signal);
       return () => stop.abort();
     },
     dispose() {
-      if (given === undefined) client.close();
+      if (sharedClient === undefined) client.close();
     },
   };
 }

@@ -8,7 +8,7 @@ import { NO_NEWS, type NodeNews, withMessage } from '../node/messages.ts';
 /** The process of one node. */
 export interface ChildNode {
   /** How the process has ended; null while it runs. */
-  readonly end: string | null;
+  readonly exitReason: string | null;
   readonly news: NodeNews;
   /** To be called once. The node waits for it. */
   configure(config: Config): void;
@@ -16,7 +16,7 @@ export interface ChildNode {
 }
 
 /** Options of Node.js that are meant for this process: a debugger's port, a loader, the coverage of a test. */
-const OWN_VARIABLES = ['NODE_OPTIONS', 'NODE_V8_COVERAGE'];
+const PARENT_ONLY_VARIABLES = ['NODE_OPTIONS', 'NODE_V8_COVERAGE'];
 
 /**
  * Starts `child-main.ts` as a process.
@@ -24,15 +24,15 @@ const OWN_VARIABLES = ['NODE_OPTIONS', 'NODE_V8_COVERAGE'];
  * @param onChange is called after each change of the fields of `ChildNode`
  */
 export function startChildNode(id: number, folder: string, onChange: () => void): ChildNode {
-  const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !OWN_VARIABLES.includes(name)));
+  const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !PARENT_ONLY_VARIABLES.includes(name)));
   const program = packageFile('dist/child-main.cjs');
   const log = openSync(logFile(folder, id), 'a');
   const stdio = ['ignore', log, log, 'ipc'] as const;
   const child = fork(program, [`${id}`, folder], { env, execArgv: [], stdio: [...stdio] });
   closeSync(log);
-  const node = { end: null as string | null, news: NO_NEWS };
-  const end = (how: string) => {
-    node.end ??= node.news.fatal?.message ?? how;
+  const node = { exitReason: null as string | null, news: NO_NEWS };
+  const onExit = (reason: string) => {
+    node.exitReason ??= node.news.fatal?.message ?? reason;
     onChange();
   };
   child.on('message', (message) => {
@@ -40,8 +40,8 @@ export function startChildNode(id: number, folder: string, onChange: () => void)
     onChange();
   });
   // A process that could not be started has no exit. Any other error is a message to a process that has ended.
-  child.on('error', (error) => child.pid === undefined && end(error.message));
-  child.on('exit', (code, signal) => end(signal ?? `exit code ${code}`));
+  child.on('error', (error) => child.pid === undefined && onExit(error.message));
+  child.on('exit', (code, signal) => onExit(signal ?? `exit code ${code}`));
   return Object.assign(node, {
     configure: (config: Config) => void child.send(config, () => {}),
     kill: () => void child.kill('SIGKILL'),

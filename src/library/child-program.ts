@@ -17,11 +17,11 @@ export function runChild(): void {
   // Without a parent, the folder belongs to somebody else.
   if (process.send === undefined) throw new Error('this program is started by startCluster');
 
-  const leave = () => {
+  const cleanUpAndExit = () => {
     rmSync(folder, { recursive: true, force: true });
     process.exit(0);
   };
-  onceParentGone(leave);
+  onceParentGone(cleanUpAndExit);
   // Ctrl-C and a closed terminal reach all processes. The parent decides what they mean.
   for (const signal of ['SIGINT', 'SIGQUIT', 'SIGHUP'] as const) process.on(signal, () => {});
 

@@ -11,7 +11,7 @@ export interface Children {
    * Resolves when the node serves.
    * @throws RaftkvError NODE_ENDED if it ends before; NOT_DONE if it does not come to that
    */
-  serving(id: number): Promise<void>;
+  waitUntilServing(id: number): Promise<void>;
   /** Resolves with the node that leads, as soon as one does. @throws RaftkvError NOT_DONE */
   leader(): Promise<number>;
   /** Resolves when the process has ended. */
@@ -21,7 +21,7 @@ export interface Children {
 
 export function createChildren(folder: string): Children {
   const nodes = new Map<number, ChildNode>();
-  const changes = createChanges();
+  const waiter = createWaiter();
   const nodeOf = (id: number) => {
     const node = nodes.get(id);
     if (node === undefined) throw new RaftkvError('REQUEST_INVALID', `the cluster has no node ${id}`);
@@ -29,25 +29,25 @@ export function createChildren(folder: string): Children {
   };
   const kill = async (id: number) => {
     nodeOf(id).kill();
-    await changes.until(`node ${id} to end`, () => nodeOf(id).end);
+    await waiter.waitFor(`node ${id} to end`, () => nodeOf(id).exitReason);
   };
   return {
     start(id, config) {
-      const node = startChildNode(id, folder, changes.happened);
+      const node = startChildNode(id, folder, waiter.notify);
       nodes.set(id, node);
       if (config !== undefined) node.configure(config);
     },
     configure(config) {
       for (const node of nodes.values()) node.configure(config);
     },
-    async serving(id) {
-      await changes.until(`node ${id} to serve`, () => {
-        const { end, news } = nodeOf(id);
-        if (end === null) return news.isServing || null;
-        throw new RaftkvError('NODE_ENDED', `node ${id} ended before it served: ${end}\n${readLog(folder, id)}`);
+    async waitUntilServing(id) {
+      await waiter.waitFor(`node ${id} to serve`, () => {
+        const { exitReason, news } = nodeOf(id);
+        if (exitReason === null) return news.isServing || null;
+        throw new RaftkvError('NODE_ENDED', `node ${id} ended before it served: ${exitReason}\n${readLog(folder, id)}`);
       });
     },
-    leader: () => changes.until('a leader', () => leaderOf(nodes)),
+    leader: () => waiter.waitFor('a leader', () => leaderOf(nodes)),
     kill,
     async killAll() {
       await Promise.all([...nodes.keys()].map(kill));
@@ -57,44 +57,44 @@ export function createChildren(folder: string): Children {
 
 /** The running node that says that it leads in the newest term; null if there is none. */
 function leaderOf(nodes: ReadonlyMap<number, ChildNode>): number | null {
-  const running = [...nodes].filter(([, { end }]) => end === null);
+  const running = [...nodes].filter(([, { exitReason }]) => exitReason === null);
   const newestTerm = Math.max(...running.map(([, { news }]) => news.term));
-  const [leading] = running.find(([id, { news }]) => news.leader === id && news.term === newestTerm) ?? [];
-  return leading ?? null;
+  const [leader] = running.find(([id, { news }]) => news.leader === id && news.term === newestTerm) ?? [];
+  return leader ?? null;
 }
 
 /** Only what never comes takes so long, however busy the machine is. */
 const WAIT_MS_MAX = 60_000;
 
 /** Waits for conditions that can only become true when something happens. */
-function createChanges() {
-  const waiting = new Set<() => void>();
+function createWaiter() {
+  const checks = new Set<() => void>();
   return {
-    happened() {
-      for (const check of [...waiting]) check();
+    notify() {
+      for (const check of [...checks]) check();
     },
     /**
      * Resolves with the first answer of `ask` that is not null. Rejects with what it throws, or after `WAIT_MS_MAX`.
      */
-    until<T>(what: string, ask: () => T | null): Promise<T> {
+    waitFor<T>(what: string, poll: () => T | null): Promise<T> {
       return new Promise((resolve, reject) => {
-        const end = (settle: () => void) => {
+        const finish = (settle: () => void) => {
           clearTimeout(timer);
-          waiting.delete(check);
+          checks.delete(check);
           settle();
         };
         const check = () => {
           try {
-            const answer = ask();
-            if (answer !== null) end(() => resolve(answer));
+            const result = poll();
+            if (result !== null) finish(() => resolve(result));
           } catch (error) {
-            end(() => reject(error));
+            finish(() => reject(error));
           }
         };
         const message = `waited ${WAIT_MS_MAX} ms for ${what}`;
-        const late = () => reject(new RaftkvError('NOT_DONE', message, 'Is a majority of the nodes running?'));
-        const timer = setTimeout(end, WAIT_MS_MAX, late);
-        waiting.add(check);
+        const onTimeout = () => reject(new RaftkvError('NOT_DONE', message, 'Is a majority of the nodes running?'));
+        const timer = setTimeout(finish, WAIT_MS_MAX, onTimeout);
+        checks.add(check);
         check();
       });
     },

@@ -61,12 +61,12 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
     for (const { id } of nodes) children.start(id);
     // While the processes start, this one loads the schema and checks the settings.
     const { configOf } = await import('../config/load.ts');
-    const given = { cluster: 'local', dataDir: folder, walSegmentBytes: WAL_SEGMENT_BYTES, ...settings, nodes };
-    const { config } = configOf(given);
+    const fileConfig = { cluster: 'local', dataDir: folder, walSegmentBytes: WAL_SEGMENT_BYTES, ...settings, nodes };
+    const { config } = configOf(fileConfig);
     children.configure(config);
-    writeFileSync(configFile, JSON.stringify(given, null, 2));
-    await Promise.all(nodes.map(({ id }) => children.serving(id)));
-    await untilAllVote(nodes, children);
+    writeFileSync(configFile, JSON.stringify(fileConfig, null, 2));
+    await Promise.all(nodes.map(({ id }) => children.waitUntilServing(id)));
+    await waitForAllVoters(nodes, children);
     return {
       addresses,
       configFile,
@@ -80,7 +80,7 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
       async restart(id) {
         await children.kill(id);
         children.start(id, config);
-        await children.serving(id);
+        await children.waitUntilServing(id);
       },
       log: () => nodes.map(({ id }) => readLog(folder, id)).join('\n'),
       close,
@@ -92,18 +92,18 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
   }
 }
 
-const ASK_AGAIN_MS = 20;
+const POLL_INTERVAL_MS = 20;
 
 /**
  * Resolves when any minority of the nodes can be killed. The others may elect a leader before a node has heard of the
  * beginning of the cluster. That node then gets its vote a moment later, which no event tells.
  */
-async function untilAllVote(nodes: ClusterConfig['nodes'], children: Children): Promise<void> {
+async function waitForAllVoters(nodes: ClusterConfig['nodes'], children: Children): Promise<void> {
   for (;;) {
     const leader = await children.leader();
     const status = await readStatus(nodes.find(({ id }) => id === leader)?.adminPort ?? 0);
     if (status?.voters.length === nodes.length && status.commitIndex === status.lastLogIndex) return;
-    await setTimeout(ASK_AGAIN_MS);
+    await setTimeout(POLL_INTERVAL_MS);
   }
 }
 

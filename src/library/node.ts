@@ -25,8 +25,8 @@ export async function embedNode(options: NodeOptions, runNode: RunNode, clock: C
   const { config, warnings } = readConfig(options.config);
   for (const warning of [...warnings, ...resourceWarnings(config, readOpenFilesMax())]) logger.warn({}, warning);
 
-  const serving = createOutcome();
-  const ended = createOutcome();
+  const serving = createDeferred();
+  const ended = createDeferred();
   let leader = 0;
   let node: RunningNode | null = null;
   let failure: Error | null = null;
@@ -39,7 +39,7 @@ export async function embedNode(options: NodeOptions, runNode: RunNode, clock: C
     if (failure === null) ended.resolve();
     else ended.reject(failure);
   };
-  const abandon = (running: RunningNode) => finish(() => within(ABANDON_MS_MAX, running.abandon(), clock));
+  const abandon = (running: RunningNode) => finish(() => waitAtMost(ABANDON_MS_MAX, running.abandon(), clock));
   const close = () => {
     if (node !== null) closing ??= finish(node.stop);
     return closing ?? Promise.resolve();
@@ -62,7 +62,7 @@ export async function embedNode(options: NodeOptions, runNode: RunNode, clock: C
       case 'fatal': {
         // What fails after it is a consequence.
         if (failure !== null) return;
-        failure = explain(event.error, nodeDirectory(config, id));
+        failure = toError(event.error, nodeDirectory(config, id));
         logger.error({ err: failure }, `node ${id} has failed: ${failure.message}`);
         serving.reject(failure);
         if (node !== null) closing ??= abandon(node);
@@ -74,7 +74,7 @@ export async function embedNode(options: NodeOptions, runNode: RunNode, clock: C
     signal.throwIfAborted();
     node = await runNode(config, id, { join, logger, interrupted: signal, onEvent });
   } catch (error) {
-    throw error === signal.reason ? error : explain(failure ?? error, nodeDirectory(config, id));
+    throw error === signal.reason ? error : toError(failure ?? error, nodeDirectory(config, id));
   }
   if (failure !== null) await abandon(node);
   if (failure !== null) throw failure;
@@ -95,26 +95,26 @@ function readConfig(config: NodeOptions['config']) {
   return typeof config === 'string' ? loadConfig({ file: config, environment: {} }) : configOf(config);
 }
 
-function explain(thrown: unknown, directory: string): Error {
+function toError(thrown: unknown, directory: string): Error {
   const error = explainFileError(thrown, directory) ?? thrown;
   // Under Jest, errors from Node.js belong to another realm.
   return error instanceof Error || isNativeError(error) ? error : new Error(String(error));
 }
 
 /** Resolves when `work` has ended, however it ended, and at the latest after `ms`. */
-function within(ms: number, work: Promise<void>, clock: Clock): Promise<void> {
+function waitAtMost(ms: number, work: Promise<void>, clock: Clock): Promise<void> {
   return new Promise((resolve) => {
     const cancel = clock.after(ms, resolve);
-    const end = () => {
+    const done = () => {
       cancel();
       resolve();
     };
-    work.then(end, end);
+    work.then(done, done);
   });
 }
 
 /** A promise and its outcome, of which the first counts. */
-function createOutcome() {
+function createDeferred() {
   let resolve = () => {};
   let reject = (_: Error) => {};
   const promise = new Promise<void>((succeed, fail) => {

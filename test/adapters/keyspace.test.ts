@@ -1,11 +1,11 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { cacheLifetime, type Keyspace, lifetime, openKeyspace } from '../../src/adapters/keyspace.ts';
+import { cacheTtlOptions, type Keyspace, openKeyspace, ttlOptions } from '../../src/adapters/keyspace.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 
-async function entriesOf(items: Keyspace, beginning = ''): Promise<Record<string, string>> {
+async function entriesOf(items: Keyspace, namePrefix = ''): Promise<Record<string, string>> {
   const entries: Record<string, string> = {};
-  for await (const [name, { value }] of items.entries(beginning)) entries[name] = value.toString();
+  for await (const [name, { value }] of items.entries(namePrefix)) entries[name] = value.toString();
   return entries;
 }
 
@@ -14,20 +14,20 @@ it('keeps items under any text as a name, apart from those of other prefixes', a
   const part = fc.constantFrom('a', ':', ' ', '%', '%~', '%20', '\r\n', 'ö', '😀', 'x'.repeat(99), '漢'.repeat(66));
   const name = fc.array(part, { minLength: 1, maxLength: 5 }).map((parts) => parts.join(''));
   let runs = 0;
-  const check = fc.asyncProperty(fc.uniqueArray(name, { maxLength: 9 }), name, async (names, beginning) => {
+  const check = fc.asyncProperty(fc.uniqueArray(name, { maxLength: 9 }), name, async (names, namePrefix) => {
     const items = openKeyspace(client, `${++runs}:one:`);
     const others = openKeyspace(client, `${runs}:two:`);
     await Promise.all(names.map((text) => items.set(text, `value of ${text}`, {})));
-    await others.set(beginning, 'other', {});
+    await others.set(namePrefix, 'other', {});
     const expected = (kept: string[]) => Object.fromEntries(kept.map((text) => [text, `value of ${text}`]));
     expect(await entriesOf(items)).toEqual(expected(names));
-    expect(await entriesOf(items, beginning)).toEqual(expected(names.filter((text) => text.startsWith(beginning))));
+    expect(await entriesOf(items, namePrefix)).toEqual(expected(names.filter((text) => text.startsWith(namePrefix))));
     for (const text of names) expect((await items.get(text))?.value.toString()).toBe(`value of ${text}`);
-    await items.clear(beginning);
-    expect(await entriesOf(items)).toEqual(expected(names.filter((text) => !text.startsWith(beginning))));
+    await items.clear(namePrefix);
+    expect(await entriesOf(items)).toEqual(expected(names.filter((text) => !text.startsWith(namePrefix))));
     await items.clear('');
     expect(await entriesOf(items)).toEqual({});
-    expect(await entriesOf(others)).toEqual({ [beginning]: 'other' });
+    expect(await entriesOf(others)).toEqual({ [namePrefix]: 'other' });
   });
   await fc.assert(check, { numRuns: 50 });
 });
@@ -63,18 +63,18 @@ it('converts keys that are not strings, and rejects objects without a string for
 });
 
 it('rounds a deadline up to whole seconds, and to at least one', () => {
-  expect([-5, 0, 0.5, 1000, 1001].map(lifetime)).toEqual([1, 1, 1, 1, 2].map((ttlSeconds) => ({ ttlSeconds })));
+  expect([-5, 0, 0.5, 1000, 1001].map(ttlOptions)).toEqual([1, 1, 1, 1, 2].map((ttlSeconds) => ({ ttlSeconds })));
 });
 
 it('treats a cache TTL of zero, null or infinity as no expiry', () => {
-  expect([undefined, null, 0, Number.POSITIVE_INFINITY].map(cacheLifetime)).toEqual([{}, {}, {}, {}]);
-  expect([-5, 0.5, 1001].map(cacheLifetime)).toEqual([1, 1, 2].map((ttlSeconds) => ({ ttlSeconds })));
+  expect([undefined, null, 0, Number.POSITIVE_INFINITY].map(cacheTtlOptions)).toEqual([{}, {}, {}, {}]);
+  expect([-5, 0.5, 1001].map(cacheTtlOptions)).toEqual([1, 1, 2].map((ttlSeconds) => ({ ttlSeconds })));
 });
 
 it('keeps an item whose TTL is a century or longer', async () => {
   const items = openKeyspace(await newLibraryClient(), 'p:');
   for (const ms of [100 * 365 * 86_400_000, Number.MAX_SAFE_INTEGER]) {
-    await items.set(`${ms}`, 'x', lifetime(ms));
+    await items.set(`${ms}`, 'x', ttlOptions(ms));
     expect((await items.get(`${ms}`))?.value.toString()).toBe('x');
   }
 });

@@ -122,12 +122,12 @@ async function runSuites(): Promise<string> {
 }
 
 async function killLeadersDuring<Result>(work: Promise<Result>): Promise<Result> {
-  let isOver = false;
+  let isDone = false;
   const end = () => {
-    isOver = true;
+    isDone = true;
   };
   work.then(end, end);
-  while (!isOver) {
+  while (!isDone) {
     const leader = await cluster.leader();
     await cluster.kill(leader);
     await cluster.start(leader);
@@ -137,14 +137,14 @@ async function killLeadersDuring<Result>(work: Promise<Result>): Promise<Result>
   return work;
 }
 
-const WHY = 'npm can install nothing here';
+const SKIP_REASON = 'npm can install nothing here';
 
 it('passes the tests of the frameworks', async ({ skip }) => {
-  skip(!isInstalled, WHY);
+  skip(!isInstalled, SKIP_REASON);
   expect(await runSuites()).toMatch(/passed/);
 });
 
 it('passes them while one leader after the other dies', async ({ skip }) => {
-  skip(!isInstalled, WHY);
+  skip(!isInstalled, SKIP_REASON);
   expect(await killLeadersDuring(runSuites())).toMatch(/passed/);
 });

@@ -100,9 +100,9 @@ describe('what happens to a node', () => {
       return { reload() {}, stop: () => call('stop'), abandon: () => call('abandon', options.abandon?.()) };
     };
     const node = await embedNode({ id: 1, config: await newConfig() }, runNode, time.clock);
-    return { node, time, calls, tell: (event: Parameters<NodeContext['onEvent']>[0]) => context?.onEvent(event) };
+    return { node, time, calls, emit: (event: Parameters<NodeContext['onEvent']>[0]) => context?.onEvent(event) };
   }
-  const fault = new RaftkvError('WAL_WRITE_FAILED', 'the disk is broken');
+  const failure = new RaftkvError('WAL_WRITE_FAILED', 'the disk is broken');
 
   it('does not let it block the process, which is that of the program', async () => {
     const runNode: RunNode = async (_, __, { ownsProcess = false }) => {
@@ -113,36 +113,36 @@ describe('what happens to a node', () => {
   });
 
   it('ends it gracefully when the cluster has removed it', async () => {
-    const { node, calls, tell } = await fakeNode();
-    tell({ kind: 'removed' });
+    const { node, calls, emit } = await fakeNode();
+    emit({ kind: 'removed' });
     await node.ended;
     await node.close();
     expect(calls).toEqual(['stop']);
   });
 
   it('abandons it after a fatal fault, of which the first is reported', async () => {
-    const { node, calls, tell } = await fakeNode();
-    tell({ kind: 'fatal', error: fault });
-    tell({ kind: 'fatal', error: new Error('a consequence') });
-    await expect(node.ended).rejects.toBe(fault);
-    await expect(node.serving).rejects.toBe(fault);
+    const { node, calls, emit } = await fakeNode();
+    emit({ kind: 'fatal', error: failure });
+    emit({ kind: 'fatal', error: new Error('a consequence') });
+    await expect(node.ended).rejects.toBe(failure);
+    await expect(node.serving).rejects.toBe(failure);
     await node.close();
     expect(calls).toEqual(['abandon']);
   });
 
   it('reports the fault although the disk hangs', async () => {
-    const { node, time, tell } = await fakeNode({ abandon: () => new Promise(() => {}) });
-    tell({ kind: 'fatal', error: fault });
+    const { node, time, emit } = await fakeNode({ abandon: () => new Promise(() => {}) });
+    emit({ kind: 'fatal', error: failure });
     time.advance(5_000);
-    await expect(node.ended).rejects.toBe(fault);
+    await expect(node.ended).rejects.toBe(failure);
   });
 
   it('rejects the start if the fault comes before its end', async () => {
     const runNode: RunNode = async (_, __, { onEvent }) => {
-      onEvent({ kind: 'fatal', error: fault });
+      onEvent({ kind: 'fatal', error: failure });
       return { reload() {}, stop: async () => {}, abandon: async () => {} };
     };
-    await expect(embedNode({ id: 1, config: await newConfig() }, runNode, systemClock)).rejects.toBe(fault);
+    await expect(embedNode({ id: 1, config: await newConfig() }, runNode, systemClock)).rejects.toBe(failure);
     const stop = AbortSignal.abort(new Error('not needed any more'));
     const stopped = embedNode({ id: 1, config: await newConfig(), signal: stop }, runNode, systemClock);
     await expect(stopped).rejects.toBe(stop.reason);
