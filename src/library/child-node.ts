@@ -1,3 +1,4 @@
+/** The parent's handle on one node process of a local cluster: spawning, signals, reported state and log file. */
 import { fork } from 'node:child_process';
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -5,23 +6,22 @@ import { packageFile } from '../base/package.ts';
 import type { Config } from '../config/schema.ts';
 import { NO_NEWS, type NodeNews, withMessage } from '../node/messages.ts';
 
-/** The process of one node. */
 export interface ChildNode {
-  /** How the process has ended; null while it runs. */
+  /** Why the process exited, or null while it is alive. */
   readonly exitReason: string | null;
   readonly news: NodeNews;
-  /** To be called once. The node waits for it. */
+  /** Sends the configuration, which the node needs before it can start. Call it once. */
   configure(config: Config): void;
   kill(): void;
 }
 
-/** Options of Node.js that are meant for this process: a debugger's port, a loader, the coverage of a test. */
+/** Not inherited, because they configure the parent's debugger port, module loader or test coverage. */
 const PARENT_ONLY_VARIABLES = ['NODE_OPTIONS', 'NODE_V8_COVERAGE'];
 
 /**
- * Starts `child-main.ts` as a process.
- * @param folder of the cluster. The child removes it if this process ends first
- * @param onChange is called after each change of the fields of `ChildNode`
+ * Forks `child-main.ts`.
+ * @param folder the cluster's temporary directory, which the child removes if the parent exits first
+ * @param onChange called whenever a field of the returned object changes
  */
 export function startChildNode(id: number, folder: string, onChange: () => void): ChildNode {
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !PARENT_ONLY_VARIABLES.includes(name)));
@@ -39,7 +39,7 @@ export function startChildNode(id: number, folder: string, onChange: () => void)
     node.news = withMessage(node.news, message);
     onChange();
   });
-  // A process that could not be started has no exit. Any other error is a message to a process that has ended.
+  // A failed spawn emits no `exit` event. Other errors come from sending to a process that has already exited.
   child.on('error', (error) => child.pid === undefined && onExit(error.message));
   child.on('exit', (code, signal) => onExit(signal ?? `exit code ${code}`));
   return Object.assign(node, {
@@ -50,7 +50,7 @@ export function startChildNode(id: number, folder: string, onChange: () => void)
 
 const LOG_LINES_SHOWN = 50;
 
-/** The last lines that a node of this folder has logged. */
+/** Returns the tail of a node's log. */
 export function readLog(folder: string, id: number): string {
   const lines = readFileSync(logFile(folder, id), 'utf8').trimEnd().split('\n');
   return lines.slice(-LOG_LINES_SHOWN).join('\n');

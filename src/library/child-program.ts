@@ -1,3 +1,8 @@
+/**
+ * Runs one node of a local cluster, as `child-main.ts <id> <cluster directory>`. The node receives its configuration
+ * from the parent and reports events back over IPC. When the parent exits, for any reason, the node removes the
+ * cluster directory and exits too.
+ */
 import { rmSync, writeSync } from 'node:fs';
 import type { Logger } from '../base/logger.ts';
 import type { Config } from '../config/schema.ts';
@@ -6,23 +11,18 @@ import { collectGarbageRarely } from '../node/resources.ts';
 import { runNode } from '../node/run-node.ts';
 import type { NodeEvent } from '../node/types.ts';
 
-/**
- * Runs one node of a local cluster: `child-main.ts <id> <folder of the cluster>`.
- * The parent process sends it the configuration, and hears its events. If the parent has
- * ended, for whatever reason, the node removes the folder and ends, too.
- */
 export function runChild(): void {
   const [, , id = '', folder = ''] = process.argv;
 
-  // Without a parent, the folder belongs to somebody else.
-  if (process.send === undefined) throw new Error('this program is started by startCluster');
+  // If this was run by hand, the directory is not a temporary one and must not be removed.
+  if (process.send === undefined) throw new Error('this script can only be started by startCluster');
 
   const cleanUpAndExit = () => {
     rmSync(folder, { recursive: true, force: true });
     process.exit(0);
   };
   onceParentGone(cleanUpAndExit);
-  // Ctrl-C and a closed terminal reach all processes. The parent decides what they mean.
+  // The terminal sends these to the whole process group. Only the parent decides whether to shut down.
   for (const signal of ['SIGINT', 'SIGQUIT', 'SIGHUP'] as const) process.on(signal, () => {});
 
   collectGarbageRarely();
@@ -47,7 +47,7 @@ export function runChild(): void {
   process.once('message', (config) => {
     const interrupted = new AbortController().signal;
     const context = { join: false, isUnknown: true, ownsProcess: true, logger, interrupted, onEvent };
-    // It has come from `startLocalCluster`, which has checked it.
+    // `startLocalCluster` has already validated the configuration.
     runNode(config as Config, Number(id), context).catch(fail);
   });
 }

@@ -1,20 +1,20 @@
+/** Manages the node processes of a local cluster by node id, and waits for changes in their state. */
 import { RaftkvError } from '../base/errors.ts';
 import type { Config } from '../config/schema.ts';
 import { type ChildNode, readLog, startChildNode } from './child-node.ts';
 
-/** The processes of a local cluster, by the ids of their nodes. */
 export interface Children {
-  /** Without a configuration, the node waits for `configure`. */
+  /** Without `config`, the node waits until `configure` is called. */
   start(id: number, config?: Config): void;
   configure(config: Config): void;
   /**
-   * Resolves when the node serves.
-   * @throws RaftkvError NODE_ENDED if it ends before; NOT_DONE if it does not come to that
+   * Resolves when the node accepts requests.
+   * @throws RaftkvError NODE_ENDED if it exits first; NOT_DONE on timeout
    */
   waitUntilServing(id: number): Promise<void>;
-  /** Resolves with the node that leads, as soon as one does. @throws RaftkvError NOT_DONE */
+  /** Resolves with the leader's id once there is a leader. @throws RaftkvError NOT_DONE on timeout */
   leader(): Promise<number>;
-  /** Resolves when the process has ended. */
+  /** Resolves when the process has exited. */
   kill(id: number): Promise<void>;
   killAll(): Promise<void>;
 }
@@ -29,7 +29,7 @@ export function createChildren(folder: string): Children {
   };
   const kill = async (id: number) => {
     nodeOf(id).kill();
-    await waiter.waitFor(`node ${id} to end`, () => nodeOf(id).exitReason);
+    await waiter.waitFor(`node ${id} to exit`, () => nodeOf(id).exitReason);
   };
   return {
     start(id, config) {
@@ -41,10 +41,10 @@ export function createChildren(folder: string): Children {
       for (const node of nodes.values()) node.configure(config);
     },
     async waitUntilServing(id) {
-      await waiter.waitFor(`node ${id} to serve`, () => {
+      await waiter.waitFor(`node ${id} to become ready`, () => {
         const { exitReason, news } = nodeOf(id);
         if (exitReason === null) return news.isServing || null;
-        throw new RaftkvError('NODE_ENDED', `node ${id} ended before it served: ${exitReason}\n${readLog(folder, id)}`);
+        throw new RaftkvError('NODE_ENDED', `node ${id} exited before it was ready: ${exitReason}\n${readLog(folder, id)}`);
       });
     },
     leader: () => waiter.waitFor('a leader', () => leaderOf(nodes)),
@@ -55,7 +55,7 @@ export function createChildren(folder: string): Children {
   };
 }
 
-/** The running node that says that it leads in the newest term; null if there is none. */
+/** Returns the running node that claims leadership in the highest term, or null. */
 function leaderOf(nodes: ReadonlyMap<number, ChildNode>): number | null {
   const running = [...nodes].filter(([, { exitReason }]) => exitReason === null);
   const newestTerm = Math.max(...running.map(([, { news }]) => news.term));
@@ -63,19 +63,17 @@ function leaderOf(nodes: ReadonlyMap<number, ChildNode>): number | null {
   return leader ?? null;
 }
 
-/** Only what never comes takes so long, however busy the machine is. */
+/** Long enough that a slow machine never causes a timeout. */
 const WAIT_MS_MAX = 60_000;
 
-/** Waits for conditions that can only become true when something happens. */
+/** Waits for conditions, which are reevaluated on every `notify`. */
 function createWaiter() {
   const checks = new Set<() => void>();
   return {
     notify() {
       for (const check of [...checks]) check();
     },
-    /**
-     * Resolves with the first answer of `ask` that is not null. Rejects with what it throws, or after `WAIT_MS_MAX`.
-     */
+    /** Resolves with the first non-null result of `poll`. Rejects if it throws, or after `WAIT_MS_MAX`. */
     waitFor<T>(what: string, poll: () => T | null): Promise<T> {
       return new Promise((resolve, reject) => {
         const finish = (settle: () => void) => {
@@ -91,8 +89,8 @@ function createWaiter() {
             finish(() => reject(error));
           }
         };
-        const message = `waited ${WAIT_MS_MAX} ms for ${what}`;
-        const onTimeout = () => reject(new RaftkvError('NOT_DONE', message, 'Is a majority of the nodes running?'));
+        const message = `timed out after ${WAIT_MS_MAX} ms waiting for ${what}`;
+        const onTimeout = () => reject(new RaftkvError('NOT_DONE', message, 'Check that a majority of the nodes is running.'));
         const timer = setTimeout(finish, WAIT_MS_MAX, onTimeout);
         checks.add(check);
         check();

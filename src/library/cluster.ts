@@ -1,3 +1,10 @@
+/**
+ * Implements `startCluster`: a cluster of child processes with their data in a temporary directory.
+ *
+ *   cluster.ts ─▶ children.ts ─▶ child-node.ts ═ IPC channel ═ child-main.ts, one process per node
+ *
+ * The IPC channel closes when this process exits, even if it is killed. The nodes then remove the directory and exit.
+ */
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
@@ -16,25 +23,18 @@ import { type Children, createChildren } from './children.ts';
 import { reservePorts } from './ports.ts';
 import type { ClusterOptions, LocalCluster } from './types.ts';
 
-/** All ports of a cluster are in one block. */
+/** The ports of all nodes must fit into one block of `ports.ts`. */
 const NODES_MAX = 7;
 const PORTS_PER_NODE = 3;
 const HOST = '127.0.0.1';
-/** The smallest that is allowed, because a node writes a part of it when it starts. */
+/** The minimum segment size. A node preallocates part of a segment at startup, so this shortens the start. */
 const WAL_SEGMENT_BYTES = 32 * 1024 * 1024;
 
-/**
- * A cluster of child processes, in a temporary folder:
- *
- *   cluster.ts ─▶ children.ts ─▶ child-node.ts ═ IPC channel ═ child-main.ts, one process for each node
- *
- * The channel closes when this process ends, however it ends. The nodes then remove the folder and end, too.
- * @throws RaftkvError CONFIG_INVALID, PORT_UNAVAILABLE; NODE_ENDED if a node does not start
- */
+/** @throws RaftkvError PLATFORM_UNSUPPORTED, CONFIG_INVALID, PORT_UNAVAILABLE; NODE_ENDED if a node fails to start */
 export async function startLocalCluster({ nodes: count = 3, settings = {} }: ClusterOptions): Promise<LocalCluster> {
   refuseWindows(process.platform);
   if (!Number.isInteger(count) || count < 1 || count > NODES_MAX)
-    throw new RaftkvError('CONFIG_INVALID', `a local cluster has 1 to ${NODES_MAX} nodes, not ${count}`);
+    throw new RaftkvError('CONFIG_INVALID', `nodes must be an integer from 1 to ${NODES_MAX}, not ${count}`);
   const block = await reservePorts(count * PORTS_PER_NODE);
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-'));
   const children = createChildren(folder);
@@ -59,7 +59,7 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
   const configFile = join(folder, 'cluster.json');
   try {
     for (const { id } of nodes) children.start(id);
-    // While the processes start, this one loads the schema and checks the settings.
+    // Load the schema and validate the settings while the children are starting.
     const { configOf } = await import('../config/load.ts');
     const fileConfig = { cluster: 'local', dataDir: folder, walSegmentBytes: WAL_SEGMENT_BYTES, ...settings, nodes };
     const { config } = configOf(fileConfig);
@@ -95,8 +95,8 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
 const POLL_INTERVAL_MS = 20;
 
 /**
- * Resolves when any minority of the nodes can be killed. The others may elect a leader before a node has heard of the
- * beginning of the cluster. That node then gets its vote a moment later, which no event tells.
+ * Resolves when the cluster can survive the loss of any minority. A majority can elect a leader before the remaining
+ * nodes have joined the bootstrap. Those become voters shortly afterward, and no event reports that, so this polls.
  */
 async function waitForAllVoters(nodes: ClusterConfig['nodes'], children: Children): Promise<void> {
   for (;;) {
@@ -107,9 +107,9 @@ async function waitForAllVoters(nodes: ClusterConfig['nodes'], children: Childre
   }
 }
 
-/** Returns null if the node does not answer. */
+/** Returns null if the node does not respond. */
 async function readStatus(adminPort: number): Promise<StatusBody['replica']> {
-  // `fetch` takes 80 ms of CPU time when it is called first.
+  // Avoids `fetch`, whose first call is slow because it loads an HTTP client.
   const { get } = process.getBuiltinModule('node:http');
   try {
     const request = get({ host: HOST, port: adminPort, path: '/status', agent: false });

@@ -1,3 +1,7 @@
+/**
+ * Implements `startNode`: a node inside the application's process. Events on which `raftkv node` would exit, such as a
+ * fatal error or removal from the cluster, settle the `ended` promise instead.
+ */
 import { isNativeError } from 'node:util/types';
 import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
@@ -9,16 +13,9 @@ import { readOpenFilesMax, resourceWarnings } from '../node/resources.ts';
 import type { NodeEvent, RunNode, RunningNode } from '../node/types.ts';
 import type { LocalNode, NodeOptions } from './types.ts';
 
-/**
- * How long a failed node may take to close its files. A disk that hangs
- * may never answer, and the program should still learn of the failure.
- */
+/** How long a failed node may take to close its files. A hung disk must not keep the failure from being reported. */
 const ABANDON_MS_MAX = 5_000;
 
-/**
- * Runs a node without a process of its own. What `raftkv node` answers
- * by ending its process becomes the promise `ended` here.
- */
 export async function embedNode(options: NodeOptions, runNode: RunNode, clock: Clock): Promise<LocalNode> {
   refuseWindows(process.platform);
   const { id, join = false, logger = silentLogger, signal = new AbortController().signal } = options;
@@ -35,7 +32,7 @@ export async function embedNode(options: NodeOptions, runNode: RunNode, clock: C
 
   const finish = async (close: () => Promise<void>) => {
     await close();
-    serving.reject(new RaftkvError('NODE_ENDED', `node ${id} was closed before it served`));
+    serving.reject(new RaftkvError('NODE_ENDED', `node ${id} was closed before it was ready`));
     if (failure === null) ended.resolve();
     else ended.reject(failure);
   };
@@ -60,10 +57,10 @@ export async function embedNode(options: NodeOptions, runNode: RunNode, clock: C
         void close();
         return;
       case 'fatal': {
-        // What fails after it is a consequence.
+        // Report only the first error; later ones are its consequences.
         if (failure !== null) return;
         failure = toError(event.error, nodeDirectory(config, id));
-        logger.error({ err: failure }, `node ${id} has failed: ${failure.message}`);
+        logger.error({ err: failure }, `node ${id} failed: ${failure.message}`);
         serving.reject(failure);
         if (node !== null) closing ??= abandon(node);
       }
@@ -101,7 +98,7 @@ function toError(thrown: unknown, directory: string): Error {
   return error instanceof Error || isNativeError(error) ? error : new Error(String(error));
 }
 
-/** Resolves when `work` has ended, however it ended, and at the latest after `ms`. */
+/** Resolves when `work` settles or after `ms`, whichever comes first. Never rejects. */
 function waitAtMost(ms: number, work: Promise<void>, clock: Clock): Promise<void> {
   return new Promise((resolve) => {
     const cancel = clock.after(ms, resolve);
@@ -113,7 +110,6 @@ function waitAtMost(ms: number, work: Promise<void>, clock: Clock): Promise<void
   });
 }
 
-/** A promise and its outcome, of which the first counts. */
 function createDeferred() {
   let resolve = () => {};
   let reject = (_: Error) => {};
@@ -121,7 +117,7 @@ function createDeferred() {
     resolve = succeed;
     reject = fail;
   });
-  // A program that does not look at the promise must not end because of it.
+  // Applications may ignore the promise, which must not cause an unhandled rejection.
   promise.catch(() => {});
   return { promise, resolve, reject };
 }

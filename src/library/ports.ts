@@ -1,12 +1,13 @@
+/**
+ * Reserves ports for a temporary cluster. A free port chosen by the OS could be taken before the node binds it, so each
+ * cluster claims a block of ports instead, and keeps listening on the block's first port as a lock.
+ *
+ * The blocks lie below the default ephemeral port range. If that range is configured to start lower, an outgoing
+ * connection can take a reserved port, and the cluster fails to start with PORT_UNAVAILABLE.
+ */
 import { createServer, type Server } from 'node:net';
 import { RaftkvError } from '../base/errors.ts';
 
-/**
- * Ports for the nodes of a temporary cluster. A free port that the system names may be taken before a node listens
- * there. So a cluster owns a whole block: it holds the first port of the block open while it uses the others. The
- * blocks lie below the range from which systems take ports for outgoing connections by default. Where that is set to
- * begin lower, a connection may take one of them first, and the start of the cluster fails with PORT_UNAVAILABLE.
- */
 const BLOCK_PORTS = 25;
 const FIRST_PORT = 20_000;
 const BLOCKS = 480;
@@ -20,7 +21,7 @@ export interface PortBlock {
 /** @throws RaftkvError PORT_UNAVAILABLE if all blocks are in use */
 export async function reservePorts(count: number): Promise<PortBlock> {
   if (count >= BLOCK_PORTS) throw new RangeError(`a block has ${BLOCK_PORTS - 1} ports, not ${count}`);
-  // Processes that start together should not all try the same block.
+  // Spread concurrent processes over different blocks.
   const start = (process.pid * 7) % BLOCKS;
   for (let i = 0; i < BLOCKS; i++) {
     const base = FIRST_PORT + ((start + i) % BLOCKS) * BLOCK_PORTS;

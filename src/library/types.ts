@@ -1,73 +1,72 @@
+/**
+ * Public types of `startNode` and `startCluster`. They are separate from the implementation so that applications do not
+ * have to load the server's type declarations.
+ */
 import type { Logger } from '../base/logger.ts';
 import type { Client, ClientOptions } from '../client/api.ts';
 import type { ClusterConfig } from '../config/cluster-config.ts';
 
-/** What `startNode` and `startCluster` take and return. Apart from their code, whose types programs do not need. */
-
 export interface NodeOptions {
-  /** Which node of the configuration this is. */
+  /** The id of this node in the configuration. */
   readonly id: number;
-  /** The path of cluster.json, or its content as a value. The environment does not override it. */
+  /** The path of cluster.json, or its contents as an object. Environment variables do not override it. */
   readonly config: string | ClusterConfig;
-  /** This node waits to be added to the running cluster of the other nodes, and never begins one. */
+  /** Wait to be added to an existing cluster instead of bootstrapping a new one. */
   readonly join?: boolean;
-  /** Takes what the node logs; a logger of pino fits. By default nothing is logged. */
+  /** Receives the node's log messages. A pino logger works. By default, nothing is logged. */
   readonly logger?: Logger;
-  /** Ends the start: `startNode` rejects with its reason. */
+  /** Cancels startup; `startNode` then rejects with the signal's reason. */
   readonly signal?: AbortSignal;
 }
 
-/** A node in this process. */
+/** A node running in this process. */
 export interface LocalNode {
   readonly id: number;
-  /** The id of the leader that this node knows; null if it knows none. */
+  /** The id of the current leader as known to this node, or null. */
   readonly leader: number | null;
   /**
-   * Resolves when the node serves: a majority of the nodes is
-   * connected, and this one has caught up. Rejects if it ends before.
+   * Resolves when the node is ready: it is connected to a majority and has caught up. Rejects if it shuts down first.
    */
   readonly serving: Promise<void>;
   /**
-   * Resolves when the node has ended, by `close` or because the cluster has removed
-   * it. Rejects with a RaftkvError if it cannot go on, for example because a write
-   * to its disk failed. Its ports are closed then, and it can be started again.
+   * Resolves when the node has shut down, after `close` or after its removal from the cluster. Rejects with a
+   * RaftkvError on a fatal error, such as a failed disk write. Either way, its ports are closed and it can be started
+   * again.
    */
   readonly ended: Promise<void>;
   /**
-   * Hands over leadership, answers pending requests, and closes ports
-   * and files. Never rejects because the node has failed before.
+   * Transfers leadership, completes pending requests, and closes ports and files. Does not reject if the node has
+   * already failed.
    */
   close(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
 }
 
 export interface ClusterOptions {
-  /** How many, from 1 to 7; 3 by default. */
+  /** The number of nodes, from 1 to 7. Default: 3. */
   readonly nodes?: number;
-  /** Settings of all nodes, as in cluster.json. */
+  /** Settings for all nodes, as in cluster.json. */
   readonly settings?: Omit<ClusterConfig, 'cluster' | 'dataDir' | 'nodes' | 'tls' | 'authFile'>;
 }
 
-/** A cluster of processes on this machine whose data is temporary. For tests. */
+/** A cluster of local processes with temporary data, for tests. */
 export interface LocalCluster {
   /**
-   * The client ports of the nodes, as in `127.0.0.1:20001`, by id from
-   * 1. For `connect`, or for another memcached client.
+   * Each node's client address, such as `127.0.0.1:20001`, in order of node id, starting at 1. Pass them to `connect`
+   * or to any memcached client.
    */
   readonly addresses: readonly string[];
   /** The path of its cluster.json, for `raftkv` commands. */
   readonly configFile: string;
-  /** Returns a client, which is closed with the cluster. */
+  /** Returns a client that is closed together with the cluster. */
   connect(options?: Omit<ClientOptions, 'nodes'>): Client;
-  /** Returns the id of the node that leads, as soon as one does. */
+  /** Resolves with the leader's id once there is a leader. */
   leader(): Promise<number>;
-  /** Kills the process of a node, as `kill -9` does. Resolves when it has ended. Its data stays. */
+  /** Kills a node with SIGKILL and resolves when it has exited. Its data is kept. */
   kill(id: number): Promise<void>;
-  /**
-   * Starts a node again, and kills it before if it runs. Resolves when it serves, which takes a majority of the nodes.
-   */
+  /** Restarts a node, killing it first if necessary. Resolves when it is ready, which requires a majority. */
   restart(id: number): Promise<void>;
-  /** Returns the last lines that each node has logged. */
+  /** Returns the tail of each node's log. */
   log(): string;
   /** Kills all nodes and removes their data. */
   close(): Promise<void>;

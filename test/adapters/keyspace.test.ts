@@ -9,7 +9,7 @@ async function entriesOf(items: Keyspace, namePrefix = ''): Promise<Record<strin
   return entries;
 }
 
-it('keeps items under any text as a name, apart from those of other prefixes', async () => {
+it('accepts any string as a name and keeps prefixes separate', async () => {
   const client = await newLibraryClient();
   const part = fc.constantFrom('a', ':', ' ', '%', '%~', '%20', '\r\n', 'ö', '😀', 'x'.repeat(99), '漢'.repeat(66));
   const name = fc.array(part, { minLength: 1, maxLength: 5 }).map((parts) => parts.join(''));
@@ -32,20 +32,20 @@ it('keeps items under any text as a name, apart from those of other prefixes', a
   await fc.assert(check, { numRuns: 50 });
 });
 
-it('lists more items than a page has', async () => {
+it('lists items across several pages', async () => {
   const items = openKeyspace(await newLibraryClient(), 'many:');
   const names = Array.from({ length: 1100 }, (_, i) => `${i}`);
   await Promise.all(names.map((name) => items.set(name, '', {})));
   expect(Object.keys(await entriesOf(items))).toHaveLength(1100);
 });
 
-it('keeps ordinary names as they are, for other clients', async () => {
+it('stores ordinary names unescaped, so other clients can read them', async () => {
   const client = await newLibraryClient();
   await openKeyspace(client, 'session:').set('größe/1', 'text', {});
   expect(await client.get('session:größe/1')).toBe('text');
 });
 
-it('refuses a prefix that is all keys, or leaves no room for names', async () => {
+it('rejects an empty, invalid or overlong prefix', async () => {
   const client = await newLibraryClient();
   const invalid = expect.objectContaining({ code: 'REQUEST_INVALID' });
   for (const prefix of ['', 'a b', 'x'.repeat(201)]) expect(() => openKeyspace(client, prefix)).toThrow(invalid);

@@ -23,7 +23,7 @@ async function entriesOf(keyv: Keyv): Promise<unknown> {
   return Object.fromEntries(entries);
 }
 
-it('keeps the data of a Keyv, and clears only its namespace', async () => {
+it('stores values and clears only its own namespace', async () => {
   const { client, users, pages } = await newNamespaces();
   const url = `https://example.org/?q=${'long '.repeat(100)}`;
   expect(await users.set('1', { name: 'Ada' })).toBe(true);
@@ -40,7 +40,7 @@ it('keeps the data of a Keyv, and clears only its namespace', async () => {
   expect(await entriesOf(pages)).toEqual({ [url]: 'text' });
 });
 
-it('gives items the time to live of Keyv, also if it is below a second', async () => {
+it('applies the TTL of each entry, rounded up to whole seconds', async () => {
   const { client, users } = await newNamespaces();
   await users.set('soon', 1, 20);
   await users.set('later', 1, 60_000);
@@ -97,7 +97,7 @@ it('does not move the items of Keyv instances that share a store', async () => {
   expect([...(await client.list('keyv:')).keys()]).toEqual(['keyv:1', 'keyv:pages:1', 'keyv:users:1']);
 });
 
-it('leaves the namespaces that it can recognize when a Keyv without one is cleared', async () => {
+it('keeps recognizable namespaces when a Keyv without a namespace is cleared', async () => {
   const { client, open, users } = await newUnprefixed();
   const cache = open('');
   await users.set('1', 'Ada');

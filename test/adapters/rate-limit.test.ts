@@ -10,7 +10,7 @@ async function newStore(windowMs: number) {
   return { client, store };
 }
 
-it('counts hits, and says when the count begins again', async () => {
+it('counts hits and reports the reset time', async () => {
   const { client, store } = await newStore(60_000);
   const beforeMs = Date.now();
   expect(await store.get?.('ada')).toBeUndefined();
@@ -28,7 +28,7 @@ it('counts hits, and says when the count begins again', async () => {
   expect((await store.increment('ada')).totalHits).toBe(1);
 });
 
-it('asks once when a count ends, and again when that time is over', async () => {
+it('reads the reset time once per window', async () => {
   const { client, store } = await newStore(3_600_000);
   const getItem = vi.spyOn(client, 'getItem');
   for (let i = 0; i < 3; i++) await store.increment('a');
@@ -39,7 +39,7 @@ it('asks once when a count ends, and again when that time is over', async () => 
   expect(getItem).toHaveBeenCalledTimes(2);
 });
 
-it('forgets all counts of its own limiter, and no others', async () => {
+it('resets only the counters under its own prefix', async () => {
   const { client, store } = await newStore(60_000);
   await client.set('other', '7');
   const long = 'x'.repeat(1000);
@@ -49,7 +49,7 @@ it('forgets all counts of its own limiter, and no others', async () => {
   expect([...(await client.list('')).keys()]).toEqual(['other']);
 });
 
-it('lets each count end, also if its window is shorter than a second', async () => {
+it('expires every counter, even with a window below one second', async () => {
   const { client, store } = await newStore(50);
   await store.increment('a');
   await store.decrement('b');

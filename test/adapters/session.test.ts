@@ -18,7 +18,7 @@ const dataOf = (maxAge: number | null, more = {}): SessionData => {
   return { cookie, ...more };
 };
 
-it('keeps sessions as long as their cookies say', async () => {
+it('expires sessions with their cookies', async () => {
   const { client, store, call, get } = await newStore();
   await call((callback) => store.set('day', dataOf(86_400_000, { user: 'ada' }), callback));
   await call((callback) => store.set('browser', dataOf(null), callback));
@@ -42,7 +42,7 @@ it('keeps sessions as long as their cookies say', async () => {
   expect(await client.list('session:')).toEqual(new Map());
 });
 
-it('changes nothing but the cookie when a session is used, and creates none', async () => {
+it('updates only the cookie on touch, and never creates a session', async () => {
   const { client, store, call, get } = await newStore();
   await call((callback) => store.set('a', dataOf(5_000, { cart: ['tea'] }), callback));
   await call((callback) => store.touch?.('a', dataOf(60_000, { cart: [] }), () => callback(null)));
@@ -52,13 +52,13 @@ it('changes nothing but the cookie when a session is used, and creates none', as
   expect(await get('gone')).toBeNull();
 });
 
-it('passes on why a call has failed', async () => {
+it('passes errors to the callback', async () => {
   const { client, get } = await newStore();
   client.close();
   await expect(get('a')).rejects.toMatchObject({ code: 'NOT_DONE' });
 });
 
-it('replaces the TTL on touch, also for a numeric or very long id', async () => {
+it('replaces the TTL on touch, even for a numeric or very long id', async () => {
   const { client, store, call, get } = await newStore();
   for (const id of [42 as unknown as string, 'x'.repeat(300)]) {
     await call((callback) => store.set(id, dataOf(200_000, { user: 'ada' }), callback));

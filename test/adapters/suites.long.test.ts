@@ -7,9 +7,9 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, untilAllVote } from '../support/cluster.ts';
 
 /**
- * The frameworks' own tests of stores, with the packed package, against three nodes. Those of Keyv come from npm. Those
- * of unstorage and express-session are only in their repositories: `RAFTKV_SUITES` names a folder with the clones
- * `unstorage` and `session`.
+ * Runs the frameworks' own store test suites with the packed package against three nodes. Keyv's suite is on npm. The
+ * suites of unstorage and express-session exist only in their repositories: set `RAFTKV_SUITES` to a directory that
+ * contains clones named `unstorage` and `session`.
  */
 const SUITES = process.env['RAFTKV_SUITES'];
 const PACKAGES = [
@@ -20,7 +20,7 @@ const PACKAGES = [
   'express-session@1',
   'express-rate-limit@8',
 ];
-/** What the tests of express-session import. */
+/** Dependencies of express-session's test suite. */
 const MOCHA = ['mocha@10', 'supertest@6', 'cookie-parser@1', 'after@0.8'];
 
 const PREAMBLE = `
@@ -45,7 +45,7 @@ const RATE_LIMIT = `${PREAMBLE}
 import express from 'express';
 import { rateLimit } from 'express-rate-limit';
 import { rateLimitStore } from 'raftkv/rate-limit';
-test.it('refuses the fourth of four requests if three are allowed', async () => {
+test.it('rejects the fourth request with a limit of three', async () => {
   const app = express();
   app.use(rateLimit({ limit: 3, store: rateLimitStore(client, { prefix: process.pid + ':' }) }));
   app.get('/', (request, response) => response.send('served'));
@@ -57,7 +57,7 @@ test.it('refuses the fourth of four requests if three are allowed', async () => 
   test.expect(statuses).toEqual([200, 200, 200, 429]);
 });
 `;
-/** Takes the place of express-session, with our store for its own. */
+/** Replaces express-session in its own test suite, substituting the raftkv store for MemoryStore. */
 const SESSION = `
 const session = require('express-session');
 const { connect } = require('raftkv');
@@ -137,14 +137,14 @@ async function killLeadersDuring<Result>(work: Promise<Result>): Promise<Result>
   return work;
 }
 
-const SKIP_REASON = 'npm can install nothing here';
+const SKIP_REASON = 'npm cannot install packages here';
 
-it('passes the tests of the frameworks', async ({ skip }) => {
+it("passes the frameworks' own test suites", async ({ skip }) => {
   skip(!isInstalled, SKIP_REASON);
   expect(await runSuites()).toMatch(/passed/);
 });
 
-it('passes them while one leader after the other dies', async ({ skip }) => {
+it('passes the suites while leaders are killed repeatedly', async ({ skip }) => {
   skip(!isInstalled, SKIP_REASON);
   expect(await killLeadersDuring(runSuites())).toMatch(/passed/);
 });

@@ -16,7 +16,7 @@ async function newStorage() {
   return { client, storage };
 }
 
-it('keeps the items of a storage, and lists a part of them and clears a mount', async () => {
+it('stores items, lists keys by base, and clears a mount', async () => {
   const { client, storage } = await newStorage();
   await storage.setItem('a:1', { n: 1 });
   await storage.setItemRaw('a:2', new Uint8Array([0, 255]).buffer);
@@ -33,7 +33,7 @@ it('keeps the items of a storage, and lists a part of them and clears a mount', 
   expect(await client.get('unstorage:b:1')).toBe('text');
 });
 
-it('tells of the changes that any program makes, until it is told to stop', async () => {
+it('reports changes from any client until unwatched', async () => {
   const { client, storage } = await newStorage();
   const long = 'x'.repeat(300);
   await storage.setItem('old', 1);
@@ -56,7 +56,7 @@ it('tells of the changes that any program makes, until it is told to stop', asyn
   expect(events).toHaveLength(3);
 });
 
-it('keeps no copy of the items when nobody watches them any more', async () => {
+it('closes its subscription when unwatched', async () => {
   const client = await newLibraryClient();
   const follow = vi.spyOn(client, 'follow');
   const stop = await raftkvDriver({ client }).watch?.(() => {});
@@ -66,7 +66,7 @@ it('keeps no copy of the items when nobody watches them any more', async () => {
   await expect(copy?.current()).rejects.toMatchObject({ name: 'AbortError' });
 });
 
-it('leaves a client open that the program has opened, and takes no options of connect with it', async () => {
+it('leaves a shared client open, and rejects connection options alongside it', async () => {
   const { client } = await newStorage();
   await createStorage({ driver: raftkvDriver({ client, prefix: 'other:' }) }).dispose();
   expect(await client.get('a')).toBeNull();

@@ -10,7 +10,7 @@ import { until } from '../support/cluster.ts';
 
 const root = resolve(import.meta.dirname, '../..');
 
-it('a cluster serves, loses its leader, gets it back, and leaves nothing behind', async () => {
+it('survives a killed leader, restarts it, and cleans up on close', async () => {
   const cluster = await startCluster();
   const store = cluster.connect();
   const leader = await cluster.leader();
@@ -32,7 +32,7 @@ it('a cluster serves, loses its leader, gets it back, and leaves nothing behind'
   await expect(store.get('k0')).rejects.toMatchObject({ code: 'NOT_DONE' });
 });
 
-it('a cluster with a wrong setting does not start, and leaves nothing behind', async () => {
+it('rejects invalid settings and leaves no files behind', async () => {
   const temporary = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
   vi.stubEnv('TMPDIR', temporary);
   onTestFinished(() => {
@@ -45,7 +45,7 @@ it('a cluster with a wrong setting does not start, and leaves nothing behind', a
   expect(readdirSync(temporary)).toEqual([]);
 });
 
-it('the nodes end, and their data is removed, if the program is killed', async () => {
+it('stops the nodes and removes their data if the application is killed', async () => {
   const program = `
     import { startCluster } from 'raftkv';
     const { configFile, addresses } = await startCluster({ nodes: 1 });

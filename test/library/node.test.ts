@@ -13,7 +13,7 @@ import { reservePorts } from '../../src/library/ports.ts';
 import type { NodeContext, RunNode } from '../../src/node/types.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 
-/** The configuration of a single node, which begins soon, in a folder that is gone after the test. */
+/** A single-node configuration with a short election timeout. Its data directory is removed after the test. */
 async function newConfig(): Promise<ClusterConfig & { readonly dataDir: string }> {
   const { ports, release } = await reservePorts(3);
   const dataDir = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
@@ -26,14 +26,14 @@ async function newConfig(): Promise<ClusterConfig & { readonly dataDir: string }
   return { cluster: 'test', dataDir, nodes, electionTimeoutMs: 100, heartbeatIntervalMs: 20, walSegmentBytes: 2 ** 25 };
 }
 
-/** What `raftkv node` listens to, and a library must not. */
+/** Process events that `raftkv node` handles and an embedded node must not. */
 const processListeners = () =>
   ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'uncaughtException', 'unhandledRejection', 'exit'].map((event) =>
     process.listenerCount(event),
   );
 
-describe('a node in this process', () => {
-  it('serves, leaves the process alone, and can be started again after it was closed', async () => {
+describe('an embedded node', () => {
+  it('serves requests, installs no process listeners, and can be restarted after close', async () => {
     const config = await newConfig();
     const listeners = processListeners();
     const node = await startNode({ id: 1, config });
@@ -53,7 +53,7 @@ describe('a node in this process', () => {
     await again.close();
   });
 
-  it('reports a fatal fault, frees its ports and its data, and leaves the process running', async () => {
+  it('reports a fatal error and releases its ports without exiting the process', async () => {
     const config = await newConfig();
     const logged: string[] = [];
     const record = (_: object, message: string) => void logged.push(message);
@@ -66,14 +66,14 @@ describe('a node in this process', () => {
     // As if another process had taken the data directory.
     writeFileSync(join(config.dataDir, 'node-1', 'LOCK', '0000000099'), '');
     await expect(node.ended).rejects.toMatchObject({ code: 'DATA_DIR_LOST' });
-    expect(logged.at(-1)).toContain('node 1 has failed');
+    expect(logged.at(-1)).toContain('node 1 failed');
     await node.close();
     const server = createServer().listen({ host: '127.0.0.1', port: config.nodes[0]?.clientPort });
     await once(server, 'listening');
     server.close();
   });
 
-  it('says why it cannot start', async () => {
+  it('reports why it cannot start', async () => {
     const config = await newConfig();
     const wrong = { ...config, electionTimeoutMs: 1 };
     await expect(startNode({ id: 1, config: wrong })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
@@ -85,8 +85,8 @@ describe('a node in this process', () => {
   });
 });
 
-describe('what happens to a node', () => {
-  /** A node that does what the test says. */
+describe('the lifecycle of an embedded node', () => {
+  /** A fake node whose events the test emits. */
   async function fakeNode(options: { readonly abandon?: () => Promise<void> } = {}) {
     const time = createManualClock();
     const calls: string[] = [];
@@ -104,7 +104,7 @@ describe('what happens to a node', () => {
   }
   const failure = new RaftkvError('WAL_WRITE_FAILED', 'the disk is broken');
 
-  it('does not let it block the process, which is that of the program', async () => {
+  it('does not allow the node to block the application process', async () => {
     const runNode: RunNode = async (_, __, { ownsProcess = false }) => {
       throw new Error(`owns the process: ${ownsProcess}`);
     };
@@ -112,7 +112,7 @@ describe('what happens to a node', () => {
     await expect(embedded).rejects.toThrow('owns the process: false');
   });
 
-  it('ends it gracefully when the cluster has removed it', async () => {
+  it('shuts down gracefully after removal from the cluster', async () => {
     const { node, calls, emit } = await fakeNode();
     emit({ kind: 'removed' });
     await node.ended;
@@ -120,7 +120,7 @@ describe('what happens to a node', () => {
     expect(calls).toEqual(['stop']);
   });
 
-  it('abandons it after a fatal fault, of which the first is reported', async () => {
+  it('abandons the node after a fatal error and reports only the first error', async () => {
     const { node, calls, emit } = await fakeNode();
     emit({ kind: 'fatal', error: failure });
     emit({ kind: 'fatal', error: new Error('a consequence') });
@@ -130,14 +130,14 @@ describe('what happens to a node', () => {
     expect(calls).toEqual(['abandon']);
   });
 
-  it('reports the fault although the disk hangs', async () => {
+  it('reports the error even if the disk hangs', async () => {
     const { node, time, emit } = await fakeNode({ abandon: () => new Promise(() => {}) });
     emit({ kind: 'fatal', error: failure });
     time.advance(5_000);
     await expect(node.ended).rejects.toBe(failure);
   });
 
-  it('rejects the start if the fault comes before its end', async () => {
+  it('rejects if startup fails or is aborted', async () => {
     const runNode: RunNode = async (_, __, { onEvent }) => {
       onEvent({ kind: 'fatal', error: failure });
       return { reload() {}, stop: async () => {}, abandon: async () => {} };

@@ -1,9 +1,9 @@
 import { type Client, counter, type LocalCluster, type Lock, lock, startCluster } from 'raftkv';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-/** The tests of another project, which uses the package. `package.long.test.ts` runs them there. */
+/** Tests as a dependent project would write them. `package.long.test.ts` runs them against the packed package. */
 
-/** Another system, which refuses the writes of those who have lost the lock. */
+/** An external system that rejects writes with a stale fencing token. */
 function createFencedLog() {
   const entries: bigint[] = [];
   return {
@@ -15,7 +15,7 @@ function createFencedLog() {
   };
 }
 
-describe('a cluster of this project', () => {
+describe('a test cluster', () => {
   let cluster: LocalCluster;
   let store: Client;
   beforeAll(async () => {
@@ -26,7 +26,7 @@ describe('a cluster of this project', () => {
   }, 120_000);
   afterAll(() => cluster.close());
 
-  it('gives a lock to one program after the other while the leader dies', async () => {
+  it('grants a lock to one client at a time while the leader is killed', async () => {
     const log = createFencedLog();
     const work = async (held: Lock) => {
       log.write(held.token);
@@ -42,7 +42,7 @@ describe('a cluster of this project', () => {
     expect(() => log.write(log.entries[0] ?? 0n)).toThrow('old token');
   }, 120_000);
 
-  it('counts exactly once while leaders die', async () => {
+  it('counts exactly once while leaders are killed', async () => {
     for (const id of [1, 2, 3]) await cluster.restart(id);
     const programs = Array.from({ length: 3 }, async () => {
       const orders = counter(cluster.connect(), 'orders');

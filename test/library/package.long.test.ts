@@ -17,7 +17,7 @@ import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { installPackages } from '../support/install-packages.ts';
 import { EXPECTED, programUsing } from './every-export.ts';
 
-/** The packed package in a project outside of this repository: its files, its types, and what they promise. */
+/** Installs the packed package in a separate project and checks its files, types and behavior there. */
 
 const run = promisify(execFile);
 const root = resolve(import.meta.dirname, '../..');
@@ -76,7 +76,7 @@ beforeAll(async () => {
   project = mkdtempSync(join(tmpdir(), 'raftkv-test-'));
   const installed = join(project, 'node_modules');
   mkdirSync(join(installed, 'raftkv'), { recursive: true });
-  // The dependencies are those of this repository, so that no registry is needed.
+  // Link this repository's dependencies, so that no registry is needed.
   for (const name of readdirSync(join(root, 'node_modules')))
     if (!name.startsWith('.')) symlinkSync(join(root, 'node_modules', name), join(installed, name));
   const { stdout } = await run('npm', ['pack', '--ignore-scripts', '--silent', '--pack-destination', project], {
@@ -88,7 +88,7 @@ beforeAll(async () => {
 });
 afterAll(() => rmSync(project, { recursive: true, force: true }));
 
-it('serves the strict TypeScript tests of a project, whose clients outlive killed leaders', async () => {
+it('compiles and passes the strict TypeScript tests of a dependent project', async () => {
   copyFileSync(join(import.meta.dirname, 'outside.spec.ts'), join(project, 'outside.spec.ts'));
   await run(process.execPath, [...COMPILER, '--noEmit', '--skipLibCheck', '--module', 'nodenext', 'outside.spec.ts'], {
     cwd: project,
@@ -98,7 +98,7 @@ it('serves the strict TypeScript tests of a project, whose clients outlive kille
   expect(stdout).toMatch(/2 passed/);
 });
 
-it('is built again only if its source has changed, so that running nodes miss no file', async () => {
+it('is rebuilt only when the source changes, so that running nodes keep their files', async () => {
   const build = () => run(process.execPath, ['scripts/build.js'], { cwd: root });
   await build();
   const { ino } = statSync(join(root, 'dist/main.js'));
@@ -121,7 +121,7 @@ it.each(['module', 'commonjs'])('has a typed store for each framework, as a %s',
   mkdirSync(join(project, folder));
   writeFileSync(join(project, folder, 'package.json'), JSON.stringify({ type }));
   writeFileSync(join(project, folder, 'main.ts'), FRAMEWORKS_PROGRAM);
-  // Types of unstorage name packages that it does not bring along.
+  // unstorage's types refer to packages that it does not install.
   const options = ['--skipLibCheck', '--module', 'nodenext'];
   await run(process.execPath, [...COMPILER, ...options, `${folder}/main.ts`], { cwd: project });
   const { stdout } = await run(process.execPath, [`${folder}/main.js`], { cwd: project });
