@@ -5,14 +5,19 @@ import { join } from 'node:path';
 import { packageFile } from '../base/package.ts';
 import type { Config } from '../config/schema.ts';
 import { NO_NEWS, type NodeNews, withMessage } from '../node/messages.ts';
+import { type Pause, pauseProcess } from './pause-process.ts';
 
 export interface ChildNode {
   /** Why the process exited, or null while it is alive. */
   readonly exitReason: string | null;
   readonly news: NodeNews;
+  readonly isPaused: boolean;
   /** Sends the configuration, which the node needs before it can start. Call it once. */
   configure(config: Config): void;
   kill(): void;
+  pause(): Promise<void>;
+  /** Resolves when the pause has been cleaned up. Also safe to call on a node that is running or has exited. */
+  resume(): Promise<void>;
 }
 
 /** Not inherited, because they configure the parent's debugger port, module loader or test coverage. */
@@ -30,10 +35,19 @@ export function startChildNode(id: number, folder: string, onChange: () => void)
   const stdio = ['ignore', log, log, 'ipc'] as const;
   const child = fork(program, [`${id}`, folder], { env, execArgv: [], stdio: [...stdio] });
   closeSync(log);
-  const node = { exitReason: null as string | null, news: NO_NEWS };
+  let pause: Pause | null = null;
+  let resumed: Promise<unknown> = Promise.resolve();
+  const resume = async () => {
+    resumed = Promise.all([resumed, pause?.end()]);
+    pause = null;
+    node.isPaused = false;
+    onChange();
+    await resumed;
+  };
+  const node = { isPaused: false, exitReason: null as string | null, news: NO_NEWS };
   const onExit = (reason: string) => {
     node.exitReason ??= node.news.fatal?.message ?? reason;
-    onChange();
+    void resume();
   };
   child.on('message', (message) => {
     node.news = withMessage(node.news, message);
@@ -45,6 +59,18 @@ export function startChildNode(id: number, folder: string, onChange: () => void)
   return Object.assign(node, {
     configure: (config: Config) => void child.send(config, () => {}),
     kill: () => void child.kill('SIGKILL'),
+    async pause() {
+      pause ??= pauseProcess(child, env);
+      node.isPaused = true;
+      onChange();
+      try {
+        await pause.started;
+      } catch (error) {
+        await resume();
+        throw error;
+      }
+    },
+    resume,
   });
 }
 

@@ -16,6 +16,10 @@ export interface Children {
   leader(): Promise<number>;
   /** Resolves when the process has exited. */
   kill(id: number): Promise<void>;
+  /** @throws RaftkvError NODE_ENDED if the node has exited */
+  pause(id: number): Promise<void>;
+  /** @throws RaftkvError NODE_ENDED if the node has exited */
+  resume(id: number): Promise<void>;
   killAll(): Promise<void>;
 }
 
@@ -27,9 +31,18 @@ export function createChildren(folder: string): Children {
     if (node === undefined) throw new RaftkvError('REQUEST_INVALID', `the cluster has no node ${id}`);
     return node;
   };
+  const liveNodeOf = (id: number, action: string) => {
+    const node = nodeOf(id);
+    if (node.exitReason === null) return node;
+    const message = `cannot ${action} node ${id}, because it has exited: ${node.exitReason}`;
+    throw new RaftkvError('NODE_ENDED', message, `Call restart(${id}) first.`);
+  };
   const kill = async (id: number) => {
-    nodeOf(id).kill();
-    await waiter.waitFor(`node ${id} to exit`, () => nodeOf(id).exitReason);
+    const node = nodeOf(id);
+    node.kill();
+    await waiter.waitFor(`node ${id} to exit`, () => node.exitReason);
+    // If the node was paused, wait for its watchdog process too.
+    await node.resume();
   };
   return {
     start(id, config) {
@@ -44,20 +57,25 @@ export function createChildren(folder: string): Children {
       await waiter.waitFor(`node ${id} to become ready`, () => {
         const { exitReason, news } = nodeOf(id);
         if (exitReason === null) return news.isServing || null;
-        throw new RaftkvError('NODE_ENDED', `node ${id} exited before it was ready: ${exitReason}\n${readLog(folder, id)}`);
+        throw new RaftkvError(
+          'NODE_ENDED',
+          `node ${id} exited before it was ready: ${exitReason}\n${readLog(folder, id)}`,
+        );
       });
     },
     leader: () => waiter.waitFor('a leader', () => leaderOf(nodes)),
     kill,
+    pause: async (id) => liveNodeOf(id, 'pause').pause(),
+    resume: async (id) => liveNodeOf(id, 'resume').resume(),
     async killAll() {
       await Promise.all([...nodes.keys()].map(kill));
     },
   };
 }
 
-/** Returns the running node that claims leadership in the highest term, or null. */
+/** Returns the running node that claims leadership in the highest term, or null. Ignores paused nodes. */
 function leaderOf(nodes: ReadonlyMap<number, ChildNode>): number | null {
-  const running = [...nodes].filter(([, { exitReason }]) => exitReason === null);
+  const running = [...nodes].filter(([, { exitReason, isPaused }]) => exitReason === null && !isPaused);
   const newestTerm = Math.max(...running.map(([, { news }]) => news.term));
   const [leader] = running.find(([id, { news }]) => news.leader === id && news.term === newestTerm) ?? [];
   return leader ?? null;
@@ -90,7 +108,8 @@ function createWaiter() {
           }
         };
         const message = `timed out after ${WAIT_MS_MAX} ms waiting for ${what}`;
-        const onTimeout = () => reject(new RaftkvError('NOT_DONE', message, 'Check that a majority of the nodes is running.'));
+        const onTimeout = () =>
+          reject(new RaftkvError('NOT_DONE', message, 'Check that a majority of the nodes is running and not paused.'));
         const timer = setTimeout(finish, WAIT_MS_MAX, onTimeout);
         checks.add(check);
         check();

@@ -77,8 +77,12 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
       },
       leader: children.leader,
       kill: children.kill,
+      pause: children.pause,
+      resume: children.resume,
       async restart(id) {
         await children.kill(id);
+        // A node started during or after `close` would never be killed.
+        if (closed !== null) throw new RaftkvError('NODE_ENDED', `cannot restart node ${id}: the cluster is closed`);
         children.start(id, config);
         await children.waitUntilServing(id);
       },

@@ -60,10 +60,21 @@ export interface LocalCluster {
   readonly configFile: string;
   /** Returns a client that is closed together with the cluster. */
   connect(options?: Omit<ClientOptions, 'nodes'>): Client;
-  /** Resolves with the leader's id once there is a leader. */
+  /** Resolves with the leader's id once there is a leader. A paused node does not count. */
   leader(): Promise<number>;
   /** Kills a node with SIGKILL and resolves when it has exited. Its data is kept. */
   kill(id: number): Promise<void>;
+  /**
+   * Freezes a node with SIGSTOP, like a hung machine: its connections stay open, but it does not respond. A paused node
+   * can still be killed or restarted. Does nothing if the node is already paused.
+   * @throws RaftkvError NODE_ENDED if the node has exited
+   */
+  pause(id: number): Promise<void>;
+  /**
+   * Lets a paused node continue, without waiting for it to catch up. Does nothing if the node is not paused.
+   * @throws RaftkvError NODE_ENDED if the node has exited
+   */
+  resume(id: number): Promise<void>;
   /** Restarts a node, killing it first if necessary. Resolves when it is ready, which requires a majority. */
   restart(id: number): Promise<void>;
   /** Returns the tail of each node's log. */

@@ -1,4 +1,4 @@
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -45,17 +45,84 @@ it('rejects invalid settings and leaves no files behind', async () => {
   expect(readdirSync(temporary)).toEqual([]);
 });
 
-it('stops the nodes and removes their data if the application is killed', async () => {
+it.each([
+  { state: 'running', signal: 'SIGKILL', target: 'process' },
+  { state: 'paused', signal: 'SIGKILL', target: 'process' },
+  { state: 'paused', signal: 'SIGINT', target: 'process group' },
+])('cleans up a $state node after a $signal to the application $target', async ({ state, signal, target }) => {
   const program = `
     import { startCluster } from 'raftkv';
-    const { configFile, addresses } = await startCluster({ nodes: 1 });
+    const { configFile, addresses, pause } = await startCluster({ nodes: 1 });
+    if (${state === 'paused'}) await pause(1);
     console.log(JSON.stringify({ configFile, addresses }));`;
-  const parent = spawn(process.execPath, ['--input-type=module', '-e', program], { cwd: root });
+  const parent = spawn(process.execPath, ['--input-type=module', '-e', program], { cwd: root, detached: true });
   const [line] = await once(createInterface({ input: parent.stdout }), 'line');
   const { configFile, addresses } = JSON.parse(line);
-  parent.kill('SIGKILL');
+  process.kill(Number(parent.pid) * (target === 'process' ? 1 : -1), signal);
   await until('the folder to be removed', async () => !existsSync(dirname(configFile)) || undefined);
   const store = connect({ nodes: addresses, timeoutMs: 500 });
   await expect(store.get('a')).rejects.toMatchObject({ code: 'NOT_DONE' });
   store.close();
+});
+
+it('elects a new leader while the old one is paused, and lets it catch up after resume', async () => {
+  const cluster = await startCluster();
+  onTestFinished(cluster.close);
+  const paused = await cluster.leader();
+  const nodes = [cluster.addresses[paused - 1] ?? ''];
+  const [impatient, patient] = [connect({ nodes, timeoutMs: 300 }), connect({ nodes })];
+  onTestFinished(async () => void (await Promise.all([impatient.close(), patient.close()])));
+  await Promise.all([cluster.pause(paused), cluster.pause(paused)]);
+  expect(await cluster.leader()).not.toBe(paused);
+  await cluster.connect().set('a', 'written during the pause');
+  await expect(impatient.get('a')).rejects.toMatchObject({ code: 'NOT_DONE' });
+  await Promise.all([cluster.resume(paused), cluster.resume(paused)]);
+  expect(await patient.get('a')).toBe('written during the pause');
+});
+
+/** The ids of this process's children that run Node.js, including stopped ones. */
+function childPids(): string[] {
+  const lines = execFileSync('ps', ['-A', '-o', 'pid=,ppid=,args='], { encoding: 'utf8' }).split('\n');
+  const rows = lines.map((line) => line.trim().split(/\s+/));
+  return rows
+    .filter(([, ppid, path]) => ppid === `${process.pid}` && path === process.execPath)
+    .map(([pid = '']) => pid);
+}
+
+it('kills, restarts and closes paused nodes without leaving a process behind', async ({ skip }) => {
+  skip(spawnSync('ps').error !== undefined, 'ps is not installed');
+  const before = childPids();
+  const newPids = () => childPids().filter((pid) => !before.includes(pid));
+  const cluster = await startCluster({ nodes: 1 });
+  onTestFinished(cluster.close);
+  const store = cluster.connect();
+  await store.set('a', 'x');
+  await cluster.pause(1);
+  await cluster.restart(1);
+  expect(await store.get('a')).toBe('x');
+  expect(newPids()).toHaveLength(1);
+
+  await cluster.pause(1);
+  await cluster.kill(1);
+  expect(newPids()).toEqual([]);
+  await expect(cluster.pause(1)).rejects.toMatchObject({ code: 'NODE_ENDED' });
+  await expect(cluster.resume(1)).rejects.toMatchObject({ code: 'NODE_ENDED' });
+  await expect(cluster.pause(2)).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+
+  await cluster.restart(1);
+  await store.incr('n');
+  await cluster.pause(1);
+  await cluster.close();
+  expect(newPids()).toEqual([]);
+  expect(existsSync(dirname(cluster.configFile))).toBe(false);
+});
+
+it('does not restart a node while the cluster is closing', async () => {
+  const cluster = await startCluster({ nodes: 1 });
+  await Promise.all([expect(cluster.restart(1)).rejects.toThrow('the cluster is closed'), cluster.close()]);
+});
+
+it('rejects on Windows, which has no signals to pause or stop a node', async () => {
+  vi.spyOn(process, 'platform', 'get').mockReturnValue('win32');
+  await expect(startCluster()).rejects.toMatchObject({ code: 'PLATFORM_UNSUPPORTED' });
 });
