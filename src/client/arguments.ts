@@ -17,7 +17,7 @@ export type Rules<Options> = { readonly [Name in keyof Required<Options>]: Rule 
 
 const FLAGS_MAX = 2 ** 32 - 1;
 export const KEY_BYTES_MAX = 250;
-const CLIENT_PORT = 11211;
+const DEFAULT_PORT = 11211;
 const UINT64_MAX = 2n ** 64n - 1n;
 
 export const TEXT: Rule = { is: 'text', holds: (value) => typeof value === 'string' };
@@ -123,14 +123,14 @@ export function checkUnique(unique: string): string {
   return unique;
 }
 
-export function bytesOf(value: string | Uint8Array): Uint8Array {
+export function toBytes(value: string | Uint8Array): Uint8Array {
   if (typeof value === 'string') return Buffer.from(value);
   if (isUint8Array(value)) return value;
   throw invalid(`a value is text or a Uint8Array, not ${shown(value)}; for JSON there is setJson`);
 }
 
 /** @throws RaftkvError REQUEST_INVALID if nothing of the value would be stored */
-export function jsonOf(value: unknown): string {
+export function toJson(value: unknown): string {
   const type = Object(value).constructor?.name ?? 'Object';
   let why = `of type ${value === undefined ? 'undefined' : type}`;
   try {
@@ -164,7 +164,7 @@ export function checkTls(tls: ConnectionOptions): void {
 
 /** Reads `host`, `host:port`, `[IPv6]` or `[IPv6]:port`. @throws RaftkvError CONFIG_INVALID */
 export function parseAddress(text: string): NodeAddress {
-  const [, bracketed, plain, port = `${CLIENT_PORT}`] =
+  const [, bracketed, plain, port = `${DEFAULT_PORT}`] =
     /^(?:\[([^\]]+)\]|([^:[\]\s]+))(?::(\d{1,5}))?$/.exec(typeof text === 'string' ? text : '') ?? [];
   const host = bracketed ?? plain;
   if (host !== undefined && Number(port) > 0 && Number(port) < 65_536) return { host, port: Number(port) };

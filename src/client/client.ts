@@ -12,7 +12,6 @@ import type {
 } from './api.ts';
 import {
   BOOLEAN,
-  bytesOf,
   checkFunction,
   checkKey,
   checkKeys,
@@ -22,7 +21,6 @@ import {
   checkSetOptions,
   checkTls,
   checkUnique,
-  jsonOf,
   MILLISECONDS,
   OBJECT,
   parseAddress,
@@ -32,6 +30,8 @@ import {
   SIGNAL,
   stepOf,
   TEXT,
+  toBytes,
+  toJson,
   UPDATE,
   WRITE,
 } from './arguments.ts';
@@ -121,7 +121,7 @@ export function createClient(
   };
   const set = (key: string, value: string | Uint8Array, options: SetOptions, unique?: string) => {
     checkSetOptions(options);
-    return store(checkKey(key), writeOf(bytesOf(value), options), unique);
+    return store(checkKey(key), writeOf(toBytes(value), options), unique);
   };
 
   const remove = (effect: Effect, key: string, unique: string) =>
@@ -164,11 +164,11 @@ export function createClient(
       await set(key, value, options);
     },
     async setJson(key, value, options = {}) {
-      await set(key, jsonOf(value), options);
+      await set(key, toJson(value), options);
     },
     async add(key, value, options = {}) {
       checkOptions(options, WRITE);
-      return store(checkKey(key), writeOf(bytesOf(value), options), null);
+      return store(checkKey(key), writeOf(toBytes(value), options), null);
     },
     cas: async (key, value, unique, options = {}) => set(key, value, options, checkUnique(unique)),
     async delete(key, unique) {

@@ -1,10 +1,16 @@
-import { RaftkvError } from '../base/errors.ts';
+/**
+ * A signed counter on top of `incr`, stored in two's complement: -1 is 2^64 - 1.
+ *
+ * Version 0.1.0 stores counters as `<total> <suffix>`, and uses the suffix to find out whether its writes took effect.
+ * Such an item keeps that format, and each addition to it costs a read and a write.
+ */
+import { RaftkvError, shown } from '../base/errors.ts';
 import type { Client } from './api.ts';
 
-/** A counter that may fall below 0. */
+/** A counter that can go below 0. */
 export interface Counter {
   /**
-   * Adds `by`, which is 1 by default and may be negative, and returns a total that contains it.
+   * Adds `by`, which defaults to 1 and may be negative, and returns the new total.
    * @throws RaftkvError as `Client` does
    */
   add(by?: number | bigint): Promise<bigint>;
@@ -12,15 +18,9 @@ export interface Counter {
   total(): Promise<bigint>;
 }
 
-/** Marks a total that is too large for a number of 64 bits. */
-const LARGE = '-';
+/** The suffix of a total that is stored as text because it does not fit in 64 bits. */
+const OVERFLOW_SUFFIX = '-';
 
-/**
- * Keeps a counter in an item that is a number of 64 bits for `incr`, in which -1 is 2^64 - 1, as for a processor.
- *
- * An item `<total> <words>` is a counter that a program of the first release has begun. By the words, such programs
- * learn whether their writes took effect, so they stay, and each addition is a read and a write.
- */
 export function createCounter(client: Client, key: string): Counter {
   let isNumber = false;
   const count = async (by: bigint) => BigInt.asIntN(64, await client.incr(key, BigInt.asUintN(64, by)));
@@ -30,7 +30,7 @@ export function createCounter(client: Client, key: string): Counter {
       if (typeof by === 'number' && !Number.isSafeInteger(by))
         throw new RaftkvError('REQUEST_INVALID', `a counter cannot change by ${by}`);
       const step = BigInt(by);
-      if (isNumber && isOf64Bits(step)) {
+      if (isNumber && fitsIn64Bits(step)) {
         try {
           return await count(step);
         } catch (error) {
@@ -49,23 +49,23 @@ export function createCounter(client: Client, key: string): Counter {
   };
 }
 
-/** Returns the total, or null if the item is a number, or is to begin as one. */
+/** Returns the new total, or null if the caller should use `incr` because the item is a plain number or missing. */
 function addToText(client: Client, key: string, by: bigint): Promise<bigint | null> {
   return client.transact(async (transaction) => {
-    const { total, words } = parse(key, await transaction.get(key));
-    if (words === null && isOf64Bits(by)) return null;
-    transaction.set(key, `${total + by} ${words ?? LARGE}`);
+    const { total, suffix } = parse(key, await transaction.get(key));
+    if (suffix === null && fitsIn64Bits(by)) return null;
+    transaction.set(key, `${total + by} ${suffix ?? OVERFLOW_SUFFIX}`);
     return total + by;
   });
 }
 
-function parse(key: string, text: string | null): { readonly total: bigint; readonly words: string | null } {
-  const [, digits, words = null] = /^(-?\d+)(?: (.*))?$/.exec(text ?? '0') ?? [];
-  if (digits === undefined) throw new RaftkvError('REQUEST_REFUSED', `the item ${key} is no counter`);
+function parse(key: string, text: string | null): { readonly total: bigint; readonly suffix: string | null } {
+  const [, digits, suffix = null] = /^(-?\d+)(?: (.*))?$/.exec(text ?? '0') ?? [];
+  if (digits === undefined) throw new RaftkvError('REQUEST_REFUSED', `the item ${shown(key)} is not a counter`);
   const total = BigInt(digits);
-  return { total: words === null ? BigInt.asIntN(64, total) : total, words };
+  return { total: suffix === null ? BigInt.asIntN(64, total) : total, suffix };
 }
 
-function isOf64Bits(number: bigint): boolean {
+function fitsIn64Bits(number: bigint): boolean {
   return number === BigInt.asIntN(64, number);
 }

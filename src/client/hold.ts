@@ -2,7 +2,7 @@ import { type Clock, repeat } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import type { Client } from './api.ts';
 import { watchHeldItem } from './held-items.ts';
-import { changeOwn, type LockOptions, renewalMsOf } from './lock.ts';
+import { changeOwn, type LockOptions, renewalIntervalMs } from './lock.ts';
 import { ClientClosed } from './nodes/outcomes.ts';
 
 /** An item that exists as long as its program. */
@@ -61,7 +61,7 @@ export async function holdItem(
     });
     return renewal;
   };
-  const endRenewals = repeat(clock, renewalMsOf(ttlSeconds), renew);
+  const endRenewals = repeat(clock, renewalIntervalMs(ttlSeconds), renew);
   const isWatched = Buffer.byteLength(value) <= WATCHED_VALUE_BYTES_MAX;
   const stopWatching = isWatched ? watchHeldItem(client, { key, value, onChanged: renew }, clock) : () => {};
   const release = async () => {

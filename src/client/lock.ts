@@ -33,17 +33,17 @@ export interface LockOptions {
 }
 
 /** How often to renew an item that expires after `ttlSeconds`: there is time for several attempts. */
-export const renewalMsOf = (ttlSeconds: number) => (ttlSeconds * 1000) / 4;
+export const renewalIntervalMs = (ttlSeconds: number) => (ttlSeconds * 1000) / 4;
 /** So long does it count that a program waits for a lock. */
 const WAITING_SECONDS = 60;
 /**
  * The pauses after which a program that has released a lock looks whether another one has taken it. The first is about
  * as long as that takes.
  */
-const LET_GO_MS_MIN = 8;
-const LET_GO_MS_MAX = 256;
+const HANDOFF_POLL_MS_MIN = 8;
+const HANDOFF_POLL_MS_MAX = 256;
 /** The holder gives up before the item expires, because its clock and those of the nodes do not run equally. */
-const VALID_PART = 0.9;
+const SAFE_TTL_FRACTION = 0.9;
 
 /**
  * The item that says that programs wait for the lock. They do not write to the lock itself: that would set its expiry,
@@ -64,8 +64,8 @@ export async function announceWaiting(client: Client, key: string): Promise<void
  * Returns when a program has taken the lock, or after about half a second.
  * @param waiting the sign of those that wait, as it was when the lock was released
  */
-async function letOthersGoFirst(client: Client, key: string, waiting: Item, clock: Clock): Promise<void> {
-  for (let pauseMs = LET_GO_MS_MIN; pauseMs <= LET_GO_MS_MAX; pauseMs *= 2) {
+async function awaitHandoff(client: Client, key: string, waiting: Item, clock: Clock): Promise<void> {
+  for (let pauseMs = HANDOFF_POLL_MS_MIN; pauseMs <= HANDOFF_POLL_MS_MAX; pauseMs *= 2) {
     await pause(pauseMs, undefined, clock);
     const [taken, sign] = await Promise.all([client.getItem(key), client.getItem(waitingKey(key))]);
     if (taken !== null || sign?.unique !== waiting.unique) return;
@@ -125,7 +125,7 @@ export async function takeLock(
   const taken = await take(client, key, holder, options, hasWaited);
   if (taken === null) return null;
   const ttlMs = ttlSeconds * 1000;
-  if (clock.monotonicMs() - startMs >= ttlMs * VALID_PART) {
+  if (clock.monotonicMs() - startMs >= ttlMs * SAFE_TTL_FRACTION) {
     await changeOwn(client, key, holder);
     return null;
   }
@@ -149,7 +149,7 @@ export async function takeLock(
   /** The item was written after `writtenMs`, so it expires after that moment plus its time to live. */
   const extend = (writtenMs: number) => {
     cancelDeadline();
-    const leftMs = Math.max(0, writtenMs + ttlMs * VALID_PART - clock.monotonicMs());
+    const leftMs = Math.max(0, writtenMs + ttlMs * SAFE_TTL_FRACTION - clock.monotonicMs());
     cancelDeadline = clock.after(leftMs, () => lose(`it could not be renewed within ${ttlSeconds} s`));
   };
   const renew = async () => {
@@ -177,11 +177,11 @@ export async function takeLock(
     // A program that takes the lock again at once would always be before those that wait. If this fails, the lock is
     // free all the same.
     const waiting = await free();
-    if (waiting !== null) await letOthersGoFirst(client, key, waiting, clock).catch(() => {});
+    if (waiting !== null) await awaitHandoff(client, key, waiting, clock).catch(() => {});
   };
 
   extend(startMs);
-  const endRenewals = repeat(clock, renewalMsOf(ttlSeconds), renew);
+  const endRenewals = repeat(clock, renewalIntervalMs(ttlSeconds), renew);
   const stopWatching = watchHeldItem(client, { key, value: holder, onChanged }, clock);
   return {
     token: BigInt(taken.unique),

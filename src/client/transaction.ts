@@ -1,7 +1,7 @@
 import type { Clock } from '../base/clock.ts';
 import { RaftkvError, shown } from '../base/errors.ts';
 import type { Client, Item, SetOptions, Transaction, UpdateOptions } from './api.ts';
-import { bytesOf, checkKey, checkSetOptions, jsonOf } from './arguments.ts';
+import { checkKey, checkSetOptions, toBytes, toJson } from './arguments.ts';
 import { linesOf, parseJson, storeCommand, type Write, writeOf } from './items.ts';
 import type { Shape } from './nodes/failover.ts';
 import { notDone } from './nodes/outcomes.ts';
@@ -51,7 +51,7 @@ const KEEP_TTL_UNSUPPORTED = [
   'CLIENT_ERROR bad command line format',
 ];
 /** The longest pause after a lost attempt. With it, hundreds of programs can change one item. */
-const PAUSE_MS_MAX = 256;
+const BACKOFF_MS_MAX = 256;
 
 /**
  * Runs `work` until all that it has read is still the same when its writes take effect.
@@ -78,7 +78,7 @@ export function update<Text extends string | null>(
   const work = async (attempt: Attempt) => {
     const item = await transactionOf(context, attempt).getItem(key);
     const text = change(item?.value.toString() ?? null);
-    attempt.writes.set(key, text === null ? null : updated(item, bytesOf(text), options));
+    attempt.writes.set(key, text === null ? null : updated(item, toBytes(text), options));
     return text;
   };
   return retry(context, work, undefined);
@@ -102,7 +102,7 @@ async function retry<Result>(
 ): Promise<Result> {
   const { clock, random, timeoutMs } = context;
   let endMs = Number.POSITIVE_INFINITY;
-  for (let pauseMs = 2; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {
+  for (let pauseMs = 2; ; pauseMs = Math.min(2 * pauseMs, BACKOFF_MS_MAX)) {
     signal?.throwIfAborted();
     const attempt: Attempt = { seen: new Map(), writes: new Map(), failure: undefined, isOver: false };
     const outcome = await run(context, attempt, work, signal);
@@ -183,8 +183,8 @@ function transactionOf({ client }: TransactionContext, attempt: Attempt): Transa
     get: async (key) => (await getItem(key))?.value.toString() ?? null,
     getJson: async (key) => parseJson(key, (await getItem(key))?.value),
     // A copy, because the program may use its buffer again before the end.
-    set: (key, value, options = {}) => set(key, Buffer.from(bytesOf(value)), options),
-    setJson: (key, value, options = {}) => set(key, Buffer.from(jsonOf(value)), options),
+    set: (key, value, options = {}) => set(key, Buffer.from(toBytes(value)), options),
+    setJson: (key, value, options = {}) => set(key, Buffer.from(toJson(value)), options),
     delete: (key) => stage(key, null),
   };
 }
