@@ -1,30 +1,33 @@
+/** The public types of the client library. */
 import type { ConnectionOptions } from 'node:tls';
-
-/** What programs call, and what they get. */
+import type { ErrorCode, RaftkvError } from '../base/errors.ts';
 
 export interface ClientOptions {
-  /**
-   * The client ports of the nodes, as in `10.0.0.1:11211`. One is
-   * enough, but the client can use only nodes that it knows.
-   */
+  /** The client addresses of the nodes, such as `10.0.0.1:11211`. The client fails over only among these. */
   readonly nodes: readonly string[];
   /** For nodes with an `authFile`. */
   readonly user?: string;
   readonly password?: string;
-  /** For nodes with `tls`: `ca`, and `cert` and `key` if they require a certificate. */
+  /** For nodes with `tls`: `ca`, plus `cert` and `key` if they require a client certificate. */
   readonly tls?: ConnectionOptions;
-  /** How long a call may take, with all nodes that it tries. 15,000 by default. */
+  /** Prepended to every key and prefix, and removed from the keys that the client returns. */
+  readonly keyPrefix?: string;
+  /** The time limit of a call, including failovers. Defaults to 15,000. */
   readonly timeoutMs?: number;
-  /** How long a node may owe a reply and send nothing, until the client tries another one. 3,000 by default. */
+  /**
+   * The longest wait for a response before failing over. The client fails over sooner if another node is responding
+   * and this one is not. Defaults to 3,000.
+   */
   readonly nodeTimeoutMs?: number;
 }
 
+/** The options that can accompany a connection URL. `user` and `password` override those in the URL. */
+export type UrlOptions = Omit<ClientOptions, 'nodes'>;
+
 export interface WriteOptions {
-  /** The item expires after so many seconds; without it, never. */
+  /** The item expires after this many seconds. By default, it never expires. */
   readonly ttlSeconds?: number;
-  /**
-   * A number from 0 to 2^32 - 1 that is stored with the value. Some memcached clients keep the type of the value in it.
-   */
+  /** A number from 0 to 2^32 - 1 that is stored with the value. Some memcached clients use it for the value's type. */
   readonly flags?: number;
 }
 
@@ -36,6 +39,11 @@ export interface SetOptions extends WriteOptions {
   readonly keepTtl?: boolean;
 }
 
+export interface IncrOptions {
+  /** The TTL of the counter if this call creates it. An existing counter keeps its expiration time. */
+  readonly ttlSeconds?: number;
+}
+
 export interface UpdateOptions {
   /** The item expires after this many seconds; 0 removes its TTL. By default, it keeps its expiration time. */
   readonly ttlSeconds?: number;
@@ -45,51 +53,57 @@ export interface UpdateOptions {
 
 export interface Item {
   readonly value: Buffer;
-  /** Changes with every write of the item, and is the same on every node. For `cas`. */
+  /** The item's version, for conditional writes. It changes with every write but `touch`, and is cluster-wide. */
   readonly unique: string;
   readonly flags: number;
   /** The seconds until the item expires; null if it never does. */
   readonly ttlSeconds: number | null;
 }
 
-export interface ListOptions {
-  /** Begin behind this key: the last one of the page before. */
+export interface IterateOptions {
+  /** Starts after this key. */
   readonly after?: string;
-  /** So many items at most; 1,000 by default, which is the most that a page has. */
+}
+
+export interface ListOptions extends IterateOptions {
+  /** The maximum number of items, from 1 to 1,000. Defaults to 1,000. */
   readonly limit?: number;
 }
 
 export interface FollowOptions {
-  /** Ends the copy. */
+  /** Ends the subscription. */
   readonly signal?: AbortSignal;
-  /** Follow the item with exactly this key, and not all whose keys begin with it. */
+  /** Follows only the item with exactly this key instead of a prefix. */
   readonly exact?: boolean;
 }
 
 /**
- * A copy of some items that follows the store. A loop over it gets first all items, and then each time what has changed
- * since its last look; null stands for an item that is gone. The loop ends with the copy.
+ * A local mirror of some items, kept up to date by a subscription. Iterating over it yields all items first, and then
+ * the changes since the previous iteration, with null for a removed item. Iteration ends with the subscription.
  */
-export interface Copy extends AsyncIterable<ReadonlyMap<string, Item | null>> {
+export interface Copy<Value = Item> extends AsyncIterable<ReadonlyMap<string, Value | null>> {
   /**
-   * The items as of one moment, in no particular order. They change between two turns of the event loop, all that a
-   * transaction has written at once. `ttlSeconds` is what was left when the item was received, and `touch` does not
-   * change it.
+   * A consistent snapshot of the items, in no particular order. The writes of a transaction appear together. An item's
+   * `ttlSeconds` is as of when it was received, and `touch` does not update it.
    */
-  readonly items: ReadonlyMap<string, Item>;
+  readonly items: ReadonlyMap<string, Value>;
+  /** `reconnecting` and `denied` (the login is refused) mean that `items` may be stale. The client keeps retrying. */
+  readonly status: 'connected' | 'reconnecting' | 'denied';
+  /** Why the subscription is not connected; null while it is. */
+  readonly lastError: RaftkvError | null;
   /**
-   * Resolves when the copy has every write that was acknowledged before this call. An expired item stays in the
-   * copy until the cluster removes it, which can take up to a minute if very many items expire together.
-   * @throws RaftkvError NOT_DONE
+   * Resolves once the mirror has every write that was acknowledged before this call. An expired item stays in the
+   * mirror until the cluster removes it, which can take up to a minute if very many items expire together.
+   * @throws RaftkvError NOT_DONE, ACCESS_REFUSED
    */
   current(): Promise<void>;
 }
 
-/** A write that a node applied, whichever client asked for it. */
+/** A write that a node applied, from any client. */
 export interface Change {
-  /** The cluster's time of the write, in milliseconds since the Unix epoch. */
+  /** The cluster time of the write, in milliseconds since the Unix epoch. */
   readonly timeMs: number;
-  /** As the node shows it: bytes that are no letters, digits or `-._~` are written as in a URL. */
+  /** Percent-encoded, except for letters, digits and `-._~`. */
   readonly key: string;
   /** `set`, `add`, `replace`, `append`, `prepend`, `cas`, `incr`, `decr` or `delete`. */
   readonly command: string;
@@ -97,13 +111,13 @@ export interface Change {
    * `stored` or `deleted`, or why nothing was stored: `not_stored`, `exists`, `not_found`, `too_large`, `no_memory`.
    */
   readonly status: string;
-  /** The size of the value; for a delete, of the one that is gone. */
+  /** The size of the value that was written or deleted. */
   readonly valueBytes: number;
 }
 
 /**
- * What the function of a transaction works with. Reads remember what they saw, and later ones see the writes before
- * them. Writes wait until the function has returned.
+ * The argument of a transaction's function. Writes are buffered until the function returns, and reads see the buffered
+ * writes. `add` and `incr` also read their item, so they return the same results as the client's methods.
  */
 export interface Transaction {
   get(key: string): Promise<string | null>;
@@ -112,88 +126,137 @@ export interface Transaction {
   getItem(key: string): Promise<Item | null>;
   set(key: string, value: string | Uint8Array, options?: SetOptions): void;
   setJson(key: string, value: unknown, options?: SetOptions): void;
+  add(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<boolean>;
+  /** Fails the whole transaction with `REQUEST_REFUSED` if the item is not a number. */
+  incr(key: string, by?: number | bigint, options?: IncrOptions): Promise<bigint>;
   delete(key: string): void;
 }
 
 export interface TransactionOptions {
-  /** Ends the transaction before its writes are sent. */
+  /** Aborts the transaction, unless its commit has already been sent. */
   readonly signal?: AbortSignal;
 }
 
+export interface CloseOptions {
+  /** Lets pending calls finish first, for up to `timeoutMs`. New calls are rejected either way. */
+  readonly drain?: boolean;
+}
+
+/** The events of a client, and what their listeners receive. Nodes are identified as `host:port`. */
+export interface ClientEvents {
+  /** The client has connected to a node to which it had no connection. */
+  readonly connect: { readonly node: string };
+  /** The client has connected to another node after the previous one failed. */
+  readonly failover: { readonly from: string; readonly to: string; readonly reason: string };
+  /** A connection has failed. The client keeps retrying, and the event needs no listener. */
+  readonly error: RaftkvError;
+}
+
+/** The message of the tracing channel `raftkv:call`. It never contains values, results or credentials. */
+export interface CallTrace {
+  /** The name of the client's method, such as `get`. */
+  readonly operation: string;
+  /** The key or prefix, without `keyPrefix`. Undefined for `getMany`, `transact` and `watch`. */
+  readonly key: string | undefined;
+  readonly keyPrefix: string;
+  /** Set if the call failed. It has only the code of the original error, whose message may quote a value. */
+  readonly error?: Error & { readonly code: ErrorCode | undefined };
+}
+
 /**
- * A client of one cluster. Every call rejects with a `RaftkvError` if it fails. Its `code` says what is known:
+ * A client of one cluster. A failed call rejects with a `RaftkvError`, whose `code` is one of these:
  *
- * - `NOT_DONE`: nothing was changed, for example because no node can be reached. Try again.
+ * - `NOT_DONE`: nothing was changed, for example because no node is reachable. It is safe to retry.
  * - `OUTCOME_UNKNOWN`: the write may have taken effect, or may still do so.
- * - `REQUEST_REFUSED`: the store does not accept the request, for example because the value is too large. Nothing
- *   was changed.
- * - `REQUEST_INVALID`: the request was not sent, because an argument is wrong.
+ * - `REQUEST_REFUSED`: the cluster rejected the request, for example because the value is too large. Nothing was
+ *   changed.
+ * - `REQUEST_INVALID`: an argument is invalid, and nothing was sent.
  * - `ACCESS_REFUSED`: the nodes require a login, or the password is wrong.
  */
 export interface Client {
-  /** Returns the value as UTF-8 text, or null if there is none. */
+  /** The `keyPrefix` option; empty by default. */
+  readonly keyPrefix: string;
+  /** Returns the value as UTF-8 text, or null if the key does not exist. */
   get(key: string): Promise<string | null>;
-  /** Returns the data that is stored as JSON, or null if there is none. */
+  /** Returns the value parsed as JSON, or null if the key does not exist. */
   getJson<Type = unknown>(key: string): Promise<Type | null>;
-  /** Returns the value as bytes, with what is needed for `cas`, or null if there is none. */
+  /** Returns the value as bytes with its metadata, or null if the key does not exist. */
   getItem(key: string): Promise<Item | null>;
   /** Returns the values that exist. The read is atomic for up to 100 keys whose values total at most 64 KiB. */
   getMany(keys: Iterable<string>): Promise<Map<string, string>>;
   set(key: string, value: string | Uint8Array, options?: SetOptions): Promise<void>;
-  /** Stores data as JSON: an object, an array, text, a number, `true`, `false` or null. */
+  /** Stores the value as JSON. */
   setJson(key: string, value: unknown, options?: SetOptions): Promise<void>;
-  /** Stores the value if the key has none. Returns whether it did. */
+  /** Stores the value only if the key does not exist. Returns whether it was stored. */
   add(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<boolean>;
-  /** Stores the value if the item is still the one that `getItem` returned with `unique`. Returns whether it did. */
+  /** Stores the value only if the item still has this `unique`. Returns whether it was stored. */
   cas(key: string, value: string | Uint8Array, unique: string, options?: SetOptions): Promise<boolean>;
-  /**
-   * Removes the item; with `unique`, only if it is still the one that
-   * `getItem` returned with it. Returns whether it did.
-   */
+  /** Deletes the item; with `unique`, only if it still has that version. Returns whether it was deleted. */
   delete(key: string, unique?: string): Promise<boolean>;
+  /** Adds `by` to a counter and returns the result. A missing counter starts at 0, and a counter stops at 0. */
+  incr(key: string, by?: number | bigint, options?: IncrOptions): Promise<bigint>;
   /**
-   * Adds `by` to a counter and returns the result. A counter that is missing begins at 0, and `ttlSeconds` is for this
-   * case only. A negative `by` subtracts, down to 0.
+   * Sets the item's TTL, or removes it without `ttlSeconds`; with `unique`, only if the item still has that version.
+   * Returns whether it did. Subscribers are not notified. `unique` requires a cluster that supports transactions.
    */
-  incr(key: string, by?: number | bigint, options?: Pick<WriteOptions, 'ttlSeconds'>): Promise<bigint>;
-  /** Lets the item expire after `ttlSeconds` from now, or never. Returns whether there is one. */
-  touch(key: string, ttlSeconds?: number): Promise<boolean>;
+  touch(key: string, ttlSeconds?: number, unique?: string): Promise<boolean>;
   /**
-   * Returns the items whose keys begin with `prefix`, as of one moment and in the order of their keys: a page of at
-   * most 1,000 items and 1 MiB. The page behind the last one is empty.
-   */
-  list(prefix: string, options?: ListOptions): Promise<Map<string, Item>>;
-  /** Removes the items whose keys begin with `prefix`, and returns how many. What is changed meanwhile stays. */
-  deleteAll(prefix: string): Promise<number>;
-  /**
-   * Returns a copy of the items whose keys begin with `prefix`, as soon as it is complete. It follows the store through
-   * every failure until `signal` is aborted or the client is closed.
-   */
-  follow(prefix: string, options?: FollowOptions): Promise<Copy>;
-  /**
-   * Runs `work` and then writes all that it asked for at once, or nothing if it throws. If something that it has read
-   * has changed, it runs again, so it should do nothing but read and write through `transaction`. A run that is
-   * discarded may have read a state that never existed.
-   */
-  transact<Result>(work: (transaction: Transaction) => Promise<Result>, options?: TransactionOptions): Promise<Result>;
-  /**
-   * Replaces the text of an item with what `change` makes of it, and returns that. Null stands for no item. If another
-   * program changes the item meanwhile, `change` is called again. The item keeps its TTL and flags unless `options`
-   * sets them.
+   * Replaces the item's text with the result of `change`, and returns that result. Null stands for no item. `change` is
+   * called again if another client writes the item concurrently. The item keeps its TTL and flags unless `options` sets
+   * them. A client runs its updates of one key in order, one at a time.
    */
   update<Text extends string | null>(
     key: string,
     change: (text: string | null) => Text,
     options?: UpdateOptions,
   ): Promise<Text>;
+  /** Like `update`, for a JSON value. */
+  updateJson<Type = unknown, Result extends Type | null = Type>(
+    key: string,
+    change: (value: Type | null) => Result,
+    options?: UpdateOptions,
+  ): Promise<Result>;
   /**
-   * Calls back for each write that a node applies from now on, until `signal` is
-   * aborted. For people and tools: a watcher that is too slow misses writes.
-   * Rejects with `WATCH_ENDED` if the node dies, because writes would be missed.
+   * Runs `work` and then commits its writes atomically, or none of them if it throws. If an item that it read has
+   * changed, `work` runs again, so it should have no side effects. A discarded run may see inconsistent data.
+   */
+  transact<Result>(work: (transaction: Transaction) => Promise<Result>, options?: TransactionOptions): Promise<Result>;
+  /**
+   * Returns one page of the items whose keys start with `prefix`, in key order: a consistent snapshot of at most 1,000
+   * items and about 1 MiB. The page after the last one is empty.
+   */
+  list(prefix: string, options?: ListOptions): Promise<Map<string, Item>>;
+  /** Like `list`, but returns the values parsed as JSON. */
+  listJson<Type = unknown>(prefix: string, options?: ListOptions): Promise<Map<string, Type>>;
+  /** Iterates over all items whose keys start with `prefix`, in key order. Each page is a separate snapshot. */
+  entries(prefix: string, options?: IterateOptions): AsyncIterableIterator<[key: string, item: Item]>;
+  /** Like `entries`, but transfers only the keys. */
+  keys(prefix: string, options?: IterateOptions): AsyncIterableIterator<string>;
+  /** Deletes the items whose keys start with `prefix`, except those written concurrently. Returns how many. */
+  deleteAll(prefix: string): Promise<number>;
+  /**
+   * Subscribes to the items whose keys start with `prefix`, and resolves once the mirror is complete. The subscription
+   * survives node failures, and ends when `signal` is aborted or the client is closed.
+   */
+  follow(prefix: string, options?: FollowOptions): Promise<Copy>;
+  /** Like `follow`, but the mirror has the values parsed as JSON. Accessing a value that is not JSON throws. */
+  followJson<Type = unknown>(prefix: string, options?: FollowOptions): Promise<Copy<Type>>;
+  /**
+   * Calls `onChange` for each write that a node applies, until `signal` is aborted or the client is closed. It is meant
+   * for debugging: a slow watcher misses writes, and the call rejects with `WATCH_ENDED` if the node fails.
    */
   watch(onChange: (change: Change) => void, signal: AbortSignal): Promise<void>;
-  /** Closes the connections, but not that of `watch`. Calls without a result are rejected. */
-  close(): void;
-  /** As `close`, for `using`. */
+  /** Adds an event listener. */
+  on<Event extends keyof ClientEvents>(event: Event, listener: (details: ClientEvents[Event]) => void): void;
+  /** Removes an event listener. */
+  off<Event extends keyof ClientEvents>(event: Event, listener: (details: ClientEvents[Event]) => void): void;
+  /**
+   * Rejects pending calls, ends all subscriptions, locks, elections and holds, and closes the connections. Locks and
+   * holds are not released: their signals are aborted and their items expire. The promise never rejects.
+   */
+  close(options?: CloseOptions): Promise<void>;
+  /** Calls `close()`, for `using`. */
   [Symbol.dispose](): void;
+  /** Awaits `close({ drain: true })`, for `await using`. */
+  [Symbol.asyncDispose](): Promise<void>;
 }

@@ -1,24 +1,29 @@
-import { type ConnectionOptions, createSecureContext } from 'node:tls';
+/**
+ * Runtime validation of arguments and options, since JavaScript callers have no type checks. Unless stated otherwise,
+ * each function throws a RaftkvError with the code REQUEST_INVALID.
+ */
 import { isUint8Array } from 'node:util/types';
 import { didYouMean, type ErrorCode, RaftkvError, shown } from '../base/errors.ts';
-import type { SetOptions, UpdateOptions, WriteOptions } from './api.ts';
+import type { IncrOptions, SetOptions, UpdateOptions, WriteOptions } from './api.ts';
 import type { NodeAddress } from './nodes/connection.ts';
 
-/** What an option must be. */
+/** The constraint on one option. */
 interface Rule {
-  /** As in "must be a whole number from 1". */
+  /** Completes the sentence "ttlSeconds must be …". */
   readonly is: string;
   holds(value: unknown): boolean;
   readonly isRequired?: true;
+  /** Whether the value may contain credentials, so that errors show only its type. */
+  readonly isSecret?: true;
 }
 
-/** A rule for each option that a function takes, so that none can be forgotten. */
+/** Requires a rule for every option, so that none goes unchecked. */
 export type Rules<Options> = { readonly [Name in keyof Required<Options>]: Rule };
 
 const FLAGS_MAX = 2 ** 32 - 1;
 export const KEY_BYTES_MAX = 250;
 const DEFAULT_PORT = 11211;
-const UINT64_MAX = 2n ** 64n - 1n;
+export const UINT64_MAX = 2n ** 64n - 1n;
 
 export const TEXT: Rule = { is: 'text', holds: (value) => typeof value === 'string' };
 export const OBJECT: Rule = { is: 'an object', holds: (value) => typeof value === 'object' && value !== null };
@@ -42,28 +47,34 @@ export function required(rule: Rule): Rule {
   return { ...rule, isRequired: true };
 }
 
+export function secret(rule: Rule): Rule {
+  return { ...rule, isSecret: true };
+}
+
 export const WRITE: Rules<WriteOptions> = { ttlSeconds: SECONDS, flags: FLAGS };
 const SET: Rules<SetOptions> = { ...WRITE, keepTtl: BOOLEAN };
+export const INCR: Rules<IncrOptions> = { ttlSeconds: SECONDS };
 export const UPDATE: Rules<UpdateOptions> = {
   ttlSeconds: { is: 'a whole number from 1, or 0 for no TTL', holds: (value) => value === 0 || SECONDS.holds(value) },
   flags: FLAGS,
 };
 
-/** @throws RaftkvError REQUEST_INVALID */
 export function checkSetOptions(options: SetOptions): void {
   checkOptions(options, SET);
   if (options.keepTtl && options.ttlSeconds !== undefined)
     throw new RaftkvError('REQUEST_INVALID', 'keepTtl cannot be combined with ttlSeconds', 'Pass only one of them.');
 }
 
-/** Checks the options of a call, as they may come from a program without types. @throws RaftkvError `code` */
+/** @throws RaftkvError `code` if an option is unknown, missing or invalid */
 export function checkOptions(
   options: object | undefined,
   rules: Readonly<Record<string, Rule>>,
   code: ErrorCode = 'REQUEST_INVALID',
 ): void {
-  if (options !== undefined && (!OBJECT.holds(options) || Array.isArray(options)))
-    throw new RaftkvError(code, `options are an object as in { ${Object.keys(rules)[0]}: … }, not ${shown(options)}`);
+  if (options !== undefined && (!OBJECT.holds(options) || Array.isArray(options))) {
+    const actual = Object.values(rules).some(({ isSecret }) => isSecret) ? describeType(options) : shown(options);
+    throw new RaftkvError(code, `options must be an object such as { ${Object.keys(rules)[0]}: … }, not ${actual}`);
+  }
   for (const name in options) {
     if (!Object.hasOwn(rules, name))
       throw new RaftkvError(code, `the option ${shown(name)} is unknown${didYouMean(name, Object.keys(rules))}`);
@@ -71,50 +82,60 @@ export function checkOptions(
   for (const name in rules) {
     const rule = rules[name];
     const value: unknown = options === undefined ? undefined : Reflect.get(options, name);
-    if (rule !== undefined && (value === undefined ? rule.isRequired : !rule.holds(value)))
-      throw new RaftkvError(code, `${name} must be ${rule.is}, not ${shown(value)}`);
+    if (rule === undefined || (value === undefined ? !rule.isRequired : rule.holds(value))) continue;
+    throw new RaftkvError(
+      code,
+      `${name} must be ${rule.is}, not ${rule.isSecret ? describeType(value) : shown(value)}`,
+    );
   }
 }
 
-/** @throws RaftkvError REQUEST_INVALID */
+function describeType(value: unknown): string {
+  if (value === null || value === undefined) return `${value}`;
+  if (typeof value === 'object') return Array.isArray(value) ? 'an array' : 'an object';
+  return `a ${typeof value}`;
+}
+
 export function checkClient(client: unknown): void {
+  // The argument may be a connection URL or options with a password.
   if (typeof Object(client).getItem !== 'function')
-    throw invalid(`the first argument must be what connect returned, not ${shown(client)}`);
+    throw invalid(`the first argument must be what connect returned, not ${describeType(client)}`);
 }
 
-/** @throws RaftkvError REQUEST_INVALID */
-export function checkFunction(what: string, value: unknown): void {
-  if (typeof value !== 'function') throw invalid(`${what} must be a function, not ${shown(value)}`);
+export function checkFunction(name: string, value: unknown): void {
+  if (typeof value !== 'function') throw invalid(`${name} must be a function, not ${shown(value)}`);
 }
 
-/** Returns the key. @throws RaftkvError REQUEST_INVALID if it would not arrive as one word of a line */
-export function checkKey(key: string): string {
-  if (/[ \r\n]/.test(checkListedKey(key)))
-    throw invalid(`a key is text without spaces or line breaks, not ${shown(key)}`);
-  return key;
+/** Returns the key as it is stored. The text protocol separates keys by spaces and commands by line breaks. */
+export function checkKey(key: string, keyPrefix = ''): string {
+  const stored = checkListedKey(key, keyPrefix);
+  if (/[ \r\n]/.test(key)) throw invalid(`a key must not contain spaces or line breaks: ${shown(key)}`);
+  return stored;
 }
 
-/**
- * Returns a key that some other client may have stored, or the beginning of such keys: any text. It travels in base64.
- * @throws RaftkvError REQUEST_INVALID
- */
-export function checkListedKey(key: string): string {
-  // A lone surrogate has no bytes in UTF-8, and would become another key.
+/** Like `checkKey`, but allows any text: listings send keys in base64, and other clients may have stored such keys. */
+export function checkListedKey(key: string, keyPrefix = ''): string {
+  // A lone surrogate cannot be encoded in UTF-8, and would turn into a different key.
   if (typeof key !== 'string' || key === '' || /\p{Surrogate}/u.test(key))
-    throw invalid(`a key is text, not ${shown(key)}`);
-  if (Buffer.byteLength(key) > KEY_BYTES_MAX) throw invalid(`a key has at most ${KEY_BYTES_MAX} bytes: ${shown(key)}`);
-  return key;
+    throw invalid(`a key must be non-empty, well-formed text, not ${shown(key)}`);
+  const stored = keyPrefix + key;
+  if (Buffer.byteLength(stored) > KEY_BYTES_MAX)
+    throw invalid(
+      `a key must have at most ${KEY_BYTES_MAX} bytes${keyPrefix && ', including keyPrefix'}: ${shown(key)}`,
+    );
+  return stored;
 }
 
-/** The same; nothing stands for all keys. @throws RaftkvError REQUEST_INVALID */
-export function checkPrefix(prefix: string): string {
-  return prefix === '' ? '' : checkListedKey(prefix);
+/** Like `checkListedKey`, but also allows the empty prefix, which matches all keys. */
+export function checkPrefix(prefix: string, keyPrefix: string): string {
+  return prefix === '' ? keyPrefix : checkListedKey(prefix, keyPrefix);
 }
 
-export function checkKeys(keys: Iterable<string>): string[] {
+/** Like `checkKey` for each key, without duplicates. */
+export function checkKeys(keys: Iterable<string>, keyPrefix: string): string[] {
   if (typeof keys === 'string' || typeof Object(keys)[Symbol.iterator] !== 'function')
-    throw invalid(`keys are a list of text, not ${shown(keys)}`);
-  return [...new Set(keys)].map(checkKey);
+    throw invalid(`keys must be a list of strings, not ${shown(keys)}`);
+  return [...new Set(keys)].map((key) => checkKey(key, keyPrefix));
 }
 
 export function checkUnique(unique: string): string {
@@ -126,51 +147,41 @@ export function checkUnique(unique: string): string {
 export function toBytes(value: string | Uint8Array): Uint8Array {
   if (typeof value === 'string') return Buffer.from(value);
   if (isUint8Array(value)) return value;
-  throw invalid(`a value is text or a Uint8Array, not ${shown(value)}; for JSON there is setJson`);
+  throw invalid(`a value must be text or a Uint8Array, not ${shown(value)}; use setJson for JSON`);
 }
 
-/** @throws RaftkvError REQUEST_INVALID if nothing of the value would be stored */
+/** Like `JSON.stringify`, but rejects values whose content would be lost entirely. */
 export function toJson(value: unknown): string {
   const type = Object(value).constructor?.name ?? 'Object';
-  let why = `of type ${value === undefined ? 'undefined' : type}`;
+  let reason = `its type is ${value === undefined ? 'undefined' : type}`;
   try {
     const text = JSON.stringify(value);
-    // A promise that was not awaited, or a Map, becomes `{}`.
+    // A Map, or a promise that was not awaited, serializes to `{}`.
     if (text !== undefined && (text !== '{}' || type === 'Object')) return text;
   } catch (error) {
-    why = error instanceof Error ? error.message : String(error);
+    reason = error instanceof Error ? error.message : String(error);
   }
-  throw invalid(`the value can't be stored as JSON: ${why}`);
+  throw invalid(`the value can't be stored as JSON: ${reason}`);
 }
 
-/** Whether `by` counts up or down, and how much. */
-export function stepOf(by: number | bigint): ['I' | 'D', bigint] {
+/** Returns the signed amount of an `incr`. */
+export function checkDelta(by: number | bigint): bigint {
   if (typeof by !== 'bigint' && !Number.isSafeInteger(by)) throw invalid(`a counter cannot change by ${shown(by)}`);
-  const step = BigInt(by);
-  const delta = step < 0n ? -step : step;
-  if (delta > UINT64_MAX) throw invalid(`a counter has 64 bits, and cannot change by ${by}`);
-  return [step < 0n ? 'D' : 'I', delta];
+  if (by > UINT64_MAX || -by > UINT64_MAX) throw invalid(`a counter has 64 bits, and cannot change by ${by}`);
+  return BigInt(by);
 }
 
-/** Checks the certificates and the key. @throws RaftkvError CONFIG_INVALID */
-export function checkTls(tls: ConnectionOptions): void {
-  try {
-    if (tls.secureContext === undefined) createSecureContext(tls);
-  } catch (error) {
-    const why = error instanceof Error ? error.message : String(error);
-    throw new RaftkvError('CONFIG_INVALID', `tls can't be used: ${why}`, 'Check ca, cert and key.', error);
-  }
-}
-
-/** Reads `host`, `host:port`, `[IPv6]` or `[IPv6]:port`. @throws RaftkvError CONFIG_INVALID */
+/** Parses `host`, `host:port`, `[IPv6]` or `[IPv6]:port`. @throws RaftkvError CONFIG_INVALID */
 export function parseAddress(text: string): NodeAddress {
   const [, bracketed, plain, port = `${DEFAULT_PORT}`] =
-    /^(?:\[([^\]]+)\]|([^:[\]\s]+))(?::(\d{1,5}))?$/.exec(typeof text === 'string' ? text : '') ?? [];
+    /^(?:\[([^\]]+)\]|([^:[\]\s@]+))(?::(\d{1,5}))?$/.exec(typeof text === 'string' ? text : '') ?? [];
   const host = bracketed ?? plain;
   if (host !== undefined && Number(port) > 0 && Number(port) < 65_536) return { host, port: Number(port) };
-  throw new RaftkvError('CONFIG_INVALID', `${shown(text)} is no address of a node`, 'Write it as in 10.0.0.1:11211.');
+  // A URL that was passed as an address may contain a password.
+  const actual = typeof text === 'string' ? shown(text.replace(/^.*@|\/\/.*/s, '…')) : describeType(text);
+  throw new RaftkvError('CONFIG_INVALID', `${actual} is not a node address`, 'Use host:port, as in 10.0.0.1:11211.');
 }
 
-function invalid(what: string): RaftkvError {
-  return new RaftkvError('REQUEST_INVALID', what);
+function invalid(message: string): RaftkvError {
+  return new RaftkvError('REQUEST_INVALID', message);
 }

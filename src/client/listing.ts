@@ -1,77 +1,116 @@
+/** Listings by prefix. Keys are sent and received in base64, because other clients may store keys with any bytes. */
 import { isUtf8 } from 'node:buffer';
-import type { Item } from './api.ts';
-import { itemOf, wordsOf } from './items.ts';
+import type { Item, IterateOptions, ListOptions } from './api.ts';
+import { checkListedKey, checkOptions, checkPrefix, type Rules, TEXT } from './arguments.ts';
+import { itemOf, linesOf, wordsOf } from './items.ts';
+import type { Sender } from './nodes/failover.ts';
 import type { Reply } from './nodes/reply-reader.ts';
 
-/** The commands `list` and `follow`, in which keys travel in base64, because other clients may store any bytes. */
-
-/** Sends a request and returns the whole reply. */
-export type Ask = (line: string) => Promise<Reply>;
-
-/** How the node names an item. */
+/** An item in the response to `list` or `follow`. */
 export interface ListedItem {
-  /** In base64. */
+  /** In base64, including the key prefix. */
   readonly key: string;
   readonly words: ReadonlyMap<string, string>;
   readonly value: Buffer;
 }
 
-/** The last line of a reply to `list`. */
-export const LIST_END = /^EN/;
+/** Wraps each page request of an iterator, which has no single call that could be traced or drained. */
+type RunRequest = (request: () => Promise<Reply>) => Promise<Reply>;
 
-const encoded = (text: string) => Buffer.from(text).toString('base64');
-/** Null for a key of another client that is no text. */
-export const textOf = (key: string): string | null => {
+/** The node's own limit. */
+const PAGE_ITEMS_MAX = 1_000;
+const LIST_END = /^EN/;
+/** The flags that request the value, the client flags and the TTL, and base64 keys. */
+const WITH_VALUES = 'v f t b';
+const KEYS_ONLY = 'b';
+
+const ITERATE: Rules<IterateOptions> = { after: TEXT };
+const LIST: Rules<ListOptions> = {
+  ...ITERATE,
+  limit: {
+    is: `a whole number from 1 to ${PAGE_ITEMS_MAX}`,
+    holds: (value) => Number.isSafeInteger(value) && Number(value) >= 1 && Number(value) <= PAGE_ITEMS_MAX,
+  },
+};
+
+const toBase64 = (text: string) => Buffer.from(text).toString('base64');
+export const prefixWord = (prefix: string) => (prefix === '' ? '*' : toBase64(prefix));
+
+/** Decodes a listed key. Returns null if it is not valid UTF-8. */
+export function textOf(key: string): string | null {
   const bytes = Buffer.from(key, 'base64');
   return isUtf8(bytes) ? bytes.toString() : null;
-};
-export const prefixWord = (prefix: string) => (prefix === '' ? '*' : encoded(prefix));
+}
 
 export function listedIn({ line, values }: Reply): ListedItem {
   const words = wordsOf(line);
   return { key: words.get('k') ?? '', words, value: values.get('') ?? Buffer.alloc(0) };
 }
 
-/** Yields pages of items whose keys begin with `prefix`. @param flags what to show of each, as in `v f t` */
-async function* pagesOf(ask: Ask, prefix: string, flags: string, after?: string): AsyncGenerator<ListedItem[]> {
-  let behind = after === undefined ? '' : ` A${encoded(after)}`;
-  for (let hasMore = true; hasMore; ) {
-    const { line, before = [] } = await ask(`list ${prefixWord(prefix)} ${flags}b${behind}`);
-    const items = before.map(listedIn);
-    hasMore = line === 'EN m';
-    behind = ` A${items.at(-1)?.key}`;
-    yield items;
-  }
-}
+export class Listings {
+  readonly #sender: Sender;
+  readonly #keyPrefix: string;
 
-/** Returns the first page with text for keys. */
-export async function listItems(
-  ask: Ask,
-  prefix: string,
-  after: string | undefined,
-  limit: number,
-): Promise<Map<string, Item>> {
-  const items = new Map<string, Item>();
-  for await (const page of pagesOf(ask, prefix, 'v f t ', after)) {
-    for (const { key, words, value } of page) {
-      const text = textOf(key);
-      if (text !== null && items.size < limit) items.set(text, itemOf(words, value));
+  constructor(sender: Sender, keyPrefix: string) {
+    this.#sender = sender;
+    this.#keyPrefix = keyPrefix;
+  }
+
+  /** Skips pages that have only binary keys, since an empty result means the end of the listing. */
+  async list(prefix: string, options: ListOptions = {}): Promise<Map<string, Item>> {
+    checkOptions(options, LIST);
+    for await (const page of this.#pages(prefix, WITH_VALUES, options.after)) {
+      const entries = this.#decode(page);
+      if (entries.length > 0) return new Map(entries.slice(0, options.limit));
     }
-    if (items.size > 0) break;
+    return new Map();
   }
-  return items;
-}
 
-/** Asks for all of them to be removed, each only if it is still the one that was listed, and returns how many were. */
-export async function deleteItems(
-  ask: Ask,
-  remove: (item: ListedItem) => Promise<boolean>,
-  prefix: string,
-): Promise<number> {
-  let count = 0;
-  for await (const page of pagesOf(ask, prefix, '')) {
-    const removed = await Promise.all(page.map(remove));
-    count += removed.filter(Boolean).length;
+  async *entries(prefix: string, options: IterateOptions, run: RunRequest): AsyncGenerator<[string, Item]> {
+    checkOptions(options, ITERATE);
+    for await (const page of this.#pages(prefix, WITH_VALUES, options.after, run)) yield* this.#decode(page);
   }
-  return count;
+
+  async *keys(prefix: string, options: IterateOptions, run: RunRequest): AsyncGenerator<string> {
+    checkOptions(options, ITERATE);
+    for await (const page of this.#pages(prefix, KEYS_ONLY, options.after, run))
+      for (const [key] of this.#decode(page)) yield key;
+  }
+
+  /** Returns how many items were deleted. The prefix must not be empty, which guards against deleting everything. */
+  async deleteAll(prefix: string, deleteItem: (item: ListedItem) => Promise<boolean>): Promise<number> {
+    checkListedKey(prefix);
+    let count = 0;
+    for await (const page of this.#pages(prefix, KEYS_ONLY)) {
+      const results = await Promise.all(page.map(deleteItem));
+      count += results.filter(Boolean).length;
+    }
+    return count;
+  }
+
+  async *#pages(
+    prefix: string,
+    flags: string,
+    after?: string,
+    run: RunRequest = (request) => request(),
+  ): AsyncGenerator<ListedItem[]> {
+    const command = `list ${prefixWord(checkPrefix(prefix, this.#keyPrefix))} ${flags}`;
+    let cursor = after === undefined ? '' : ` A${toBase64(checkListedKey(after, this.#keyPrefix))}`;
+    for (let hasMore = true; hasMore; ) {
+      const request = linesOf([command + cursor]);
+      const { line, before = [] } = await run(() => this.#sender.send([], request, 'read', { lastLine: LIST_END }));
+      const page = before.map(listedIn);
+      hasMore = line === 'EN m';
+      cursor = ` A${page.at(-1)?.key}`;
+      yield page;
+    }
+  }
+
+  /** Omits binary keys, and a key that equals the key prefix, since the application could not address either. */
+  #decode(page: readonly ListedItem[]): [string, Item][] {
+    return page.flatMap(({ key, words, value }): [string, Item][] => {
+      const text = textOf(key)?.slice(this.#keyPrefix.length);
+      return text ? [[text, itemOf(words, value)]] : [];
+    });
+  }
 }

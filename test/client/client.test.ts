@@ -106,6 +106,17 @@ describe('the client', () => {
     expect(await store.touch('missing', 100)).toBe(false);
   });
 
+  it('touches an item only if it still has the given version, and keeps that version', async () => {
+    const store = await newStore();
+    await store.set('a', 'old');
+    const { unique = '' } = (await store.getItem('a')) ?? {};
+    expect(await store.touch('a', 100, unique)).toBe(true);
+    expect(await store.getItem('a')).toMatchObject({ unique, ttlSeconds: expect.any(Number) });
+    await store.set('a', 'new');
+    expect([await store.touch('a', 100, unique), await store.touch('missing', 100, unique)]).toEqual([false, false]);
+    expect(await store.getItem('a')).toMatchObject({ value: Buffer.from('new'), ttlSeconds: null });
+  });
+
   it('shows the writes of others until it is told to stop, or the node stops', async () => {
     const { port, server } = await serveStore();
     const [writer, watcher] = [clientOf(port), clientOf(port)];

@@ -2,6 +2,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { connect } from '../../src/client/main.ts';
 import { newClient, serveStore } from '../support/client-port.ts';
 import { answers, clientOf, fakeNode } from './fake-node.ts';
+import { collect } from './support.ts';
 
 async function newStore() {
   const { port } = await serveStore();
@@ -73,6 +74,34 @@ describe('a list of items', () => {
     expect(found).toEqual(keys);
     expect([...(await store.list('a b')).keys()]).toEqual(keys.slice(2, 4));
     expect((await store.follow('a b', { exact: true })).items.size).toBe(1);
+  });
+});
+
+describe('iterating over a prefix', () => {
+  it('yields the entries or keys of all pages, in order', async () => {
+    const { store, setBytes } = await newStore();
+    const keys = Array.from({ length: 2_100 }, (_, i) => `a:${`${i}`.padStart(4, '0')}`);
+    await Promise.all([...keys, 'b'].map((key) => store.set(key, key)));
+    await setBytes('a:\xff');
+    const entries = await collect(store.entries('a:'));
+    expect(entries.map(([key, { value }]) => [key, `${value}`])).toEqual(keys.map((key) => [key, key]));
+    expect(await collect(store.keys('a:'))).toEqual(keys);
+    expect(await collect(store.keys('a:', { after: 'a:2097' }))).toEqual(keys.slice(-2));
+  });
+
+  it('requests no values for keys, and no further page after a break', async () => {
+    const node = await fakeNode(answers('HD kYQ== c1 b\r\nEN m'));
+    for await (const key of clientOf([node]).keys('')) if (key === 'a') break;
+    expect(node.requests).toEqual(['list * b\r\n']);
+  });
+});
+
+describe('listJson', () => {
+  it('parses the values, and names the key of one that is not JSON', async () => {
+    const { store } = await newStore();
+    await Promise.all([store.setJson('a:1', { n: 1 }), store.set('b:1', '{')]);
+    expect(await store.listJson('a:')).toEqual(new Map([['a:1', { n: 1 }]]));
+    await expect(store.listJson('')).rejects.toThrow('the value of "b:1" is not valid JSON');
   });
 });
 

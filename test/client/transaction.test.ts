@@ -1,9 +1,12 @@
 import { getEventListeners } from 'node:events';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client, Transaction } from '../../src/client/api.ts';
 import { connect } from '../../src/client/main.ts';
 import { newLibraryClient, serveStore } from '../support/client-port.ts';
+import { createManualClock } from '../support/manual-clock.ts';
 import { clientOf, fakeNode, holds } from './fake-node.ts';
+import { newStore } from './support.ts';
 
 const setBoth = (store: Client) =>
   store.transact(async (transaction) => {
@@ -180,13 +183,105 @@ describe('a transaction', () => {
   });
 });
 
+describe('add and incr in a transaction', () => {
+  it('return their results, and commit with the other writes', async () => {
+    const { store } = await newStore();
+    await store.set('stock', '10', { ttlSeconds: 100, flags: 7 });
+    const results = await store.transact(async ({ add, incr, get }) => [
+      await incr('stock', -1),
+      await incr('orders', 5, { ttlSeconds: 60 }),
+      await incr('orders'),
+      await incr('floor', -1),
+      await add('order:1', 'paid'),
+      await add('order:1', 'again'),
+      await add('stock', 'x'),
+      await get('stock'),
+      await store.get('stock'),
+    ]);
+    expect(results).toEqual([9n, 5n, 6n, 0n, true, false, false, '9', '10']);
+    expect(await store.getItem('stock')).toMatchObject({ value: Buffer.from('9'), ttlSeconds: 100, flags: 7 });
+    expect(await store.getItem('orders')).toMatchObject({ value: Buffer.from('6'), ttlSeconds: 60 });
+    expect(await store.get('order:1')).toBe('paid');
+  });
+
+  it('take effect in order even if they are not awaited', async () => {
+    const { store } = await newStore();
+    await store.transact(async (transaction) => {
+      void transaction.incr('a');
+      void transaction.incr('a');
+      void transaction.add('b', 'x');
+      transaction.set('b', '10');
+      void transaction.incr('b');
+    });
+    expect([await store.get('a'), await store.get('b')]).toEqual(['2', '11']);
+  });
+
+  it('count exactly and add once under contention', async () => {
+    const { store } = await newStore();
+    const work = async ({ incr, add }: Transaction) => [await incr('n'), await add('first', 'x')];
+    const results = await Promise.all(Array.from({ length: 5 }, () => store.transact(work)));
+    expect(results.toSorted()).toEqual([1n, 2n, 3n, 4n, 5n].map((n) => [n, n === 1n]));
+  });
+
+  it.each(['text', '-1', '', `${2n ** 64n}`])('change nothing if the counter is %j', async (value) => {
+    const { store } = await newStore();
+    await store.set('n', value);
+    const failing = store.transact(async (transaction) => {
+      transaction.set('other', 'x');
+      void transaction.incr('n');
+    });
+    await expect(failing).rejects.toMatchObject({ code: 'REQUEST_REFUSED', message: expect.stringContaining('"n"') });
+    expect(await store.get('other')).toBeNull();
+  });
+});
+
 describe('update', () => {
-  it('changes an item again and again until no other program was faster', async () => {
-    const store = await newLibraryClient();
-    const add = (text: string | null) => `${Number(text) + 1}`;
-    const results = await Promise.all(Array.from({ length: 30 }, () => store.update('n', add)));
-    expect(results.map(Number).sort((a, b) => a - b)).toEqual(results.map((_, i) => i + 1));
+  const increment = (text: string | null) => `${Number(text) + 1}`;
+
+  it('runs 100 parallel calls for one key in order, with one attempt each', async () => {
+    const { store } = await newStore();
+    const change = vi.fn(increment);
+    const results = await Promise.all(Array.from({ length: 100 }, () => store.update('n', change)));
+    expect(results).toEqual(results.map((_, i) => `${i + 1}`));
+    expect(change).toHaveBeenCalledTimes(100);
     expect(await store.update('n', () => null)).toBeNull();
     expect(await store.getItem('n')).toBeNull();
+  });
+
+  it('retries when another client was faster', async () => {
+    const { store, newClient } = await newStore();
+    await Promise.all(Array.from({ length: 10 }, () => newClient().update('n', increment)));
+    expect(await store.get('n')).toBe('10');
+  });
+
+  it('continues with the queued calls after one has failed', async () => {
+    const { store } = await newStore();
+    const error = new RaftkvError('REQUEST_REFUSED', 'thrown by the application');
+    const failing = store.update('n', () => {
+      throw error;
+    });
+    const next = store.update('n', increment);
+    await expect(failing).rejects.toBe(error);
+    expect(await next).toBe('1');
+  });
+
+  it('limits the time that a call waits in the queue', async () => {
+    const node = await fakeNode(holds);
+    const time = createManualClock();
+    const client = clientOf([node], time.clock);
+    const updates = Promise.allSettled([1, 2, 3].map(() => client.update('n', increment)));
+    await node.received('mg n');
+    time.advance(15_000);
+    expect(await updates).toMatchObject([1, 2, 3].map(() => ({ reason: { code: 'NOT_DONE' } })));
+  });
+
+  it('has a JSON variant that keeps the TTL and deletes on null', async () => {
+    const { store } = await newStore();
+    const append = (list: number[] | null) => [...(list ?? []), 1];
+    expect(await store.updateJson<number[]>('k', append, { ttlSeconds: 60 })).toEqual([1]);
+    expect(await store.updateJson<number[]>('k', append)).toEqual([1, 1]);
+    expect(await store.getItem('k')).toMatchObject({ value: Buffer.from('[1,1]'), ttlSeconds: 60 });
+    await store.updateJson('k', () => null);
+    expect(await store.getItem('k')).toBeNull();
   });
 });

@@ -1,0 +1,198 @@
+/** One run of a transaction's function: the items that it read, the writes that it buffered, and their commit. */
+import type { Clock } from '../base/clock.ts';
+import { RaftkvError, shown } from '../base/errors.ts';
+import type { IncrOptions, Item, SetOptions, Transaction, UpdateOptions, WriteOptions } from './api.ts';
+import { checkDelta, checkOptions, checkSetOptions, INCR, toBytes, toJson, UINT64_MAX, WRITE } from './arguments.ts';
+import type { Command, Commands } from './commands.ts';
+import { parseJson, storeCommand, type Write, writeOf } from './items.ts';
+
+export class Attempt {
+  /** The error of a failed read, which distinguishes it from an error of the application. */
+  readError: unknown;
+  readonly #commands: Commands;
+  readonly #clock: Clock;
+  readonly #reads = new Map<string, Promise<Item | null>>();
+  /** The results of the completed reads; null for a missing item. */
+  readonly #seen = new Map<string, Item | null>();
+  /** Null deletes the item. */
+  readonly #writes = new Map<string, Write | null>();
+  /** The last operation on each key that has had an `add` or `incr`. Keeps their order even if none is awaited. */
+  readonly #lastOperations = new Map<string, Promise<unknown>>();
+  #hasEnded = false;
+
+  /** The application's view. Its methods do not use `this`, so they can be destructured. */
+  readonly transaction: Transaction = {
+    getItem: (key) => this.#getItem(key),
+    get: async (key) => (await this.#getItem(key))?.value.toString() ?? null,
+    getJson: async (key) => parseJson(key, (await this.#getItem(key))?.value),
+    set: (key, value, options = {}) => this.#set(key, value, options),
+    setJson: (key, value, options = {}) => this.#set(key, toJson(value), options),
+    add: (key, value, options = {}) => this.#add(key, value, options),
+    incr: (key, by = 1, options = {}) => this.#incr(key, by, options),
+    delete: (key) => this.write(key, () => null),
+  };
+
+  constructor(commands: Commands, clock: Clock) {
+    this.#commands = commands;
+    this.#clock = clock;
+  }
+
+  /** Buffers the write that `createWrite` returns, after the earlier operations on the key. */
+  write(key: string, createWrite: () => Write | null): void {
+    this.#checkWritable(key);
+    if (this.#lastOperations.has(key)) void this.#enqueue(key, async () => this.#writes.set(key, createWrite()));
+    else this.#writes.set(key, createWrite());
+  }
+
+  /** Rejects further writes. */
+  end(): void {
+    this.#hasEnded = true;
+  }
+
+  /** Waits for operations that the application did not await. Rejects if an `add` or `incr` failed. */
+  async settle(): Promise<void> {
+    await Promise.all(this.#lastOperations.values());
+  }
+
+  /** Applies all writes if no item that was read has changed. Otherwise applies none, and returns false. */
+  commit(): Promise<boolean> {
+    return this.#commit(this.#writes);
+  }
+
+  /** Returns whether the items that were read form a consistent snapshot. Writes nothing. */
+  validateReads(): Promise<boolean> {
+    return this.#commit(new Map());
+  }
+
+  async #commit(writes: ReadonlyMap<string, Write | null>): Promise<boolean> {
+    const keys = new Set([...this.#seen.keys(), ...writes.keys()]);
+    if (keys.size <= 1 && writes.size === 0) return true;
+    const [key = ''] = keys;
+    const item = this.#seen.get(key);
+    if (keys.size > 1 || item === undefined) return this.#commands.commit(this.#encode(writes));
+    // Reading and writing a single item needs only a conditional write, which works without transaction support.
+    const write = writes.get(key);
+    if (write) return this.#commands.store(key, write, item?.unique ?? null);
+    return item === null || this.#commands.delete(key, item.unique, 'once');
+  }
+
+  /** A stored value carries its own condition (`cas` or `add`). Every other item that was read needs a `check`. */
+  #encode(writes: ReadonlyMap<string, Write | null>): Command[] {
+    const checks = [...this.#seen]
+      .filter(([key]) => !writes.get(key))
+      .map(([key, item]) => ({ key, parts: [`check ${this.#commands.storedKey(key)} ${item?.unique ?? 0}`] }));
+    const changes = [...writes].map(([key, write]) => {
+      const stored = this.#commands.storedKey(key);
+      const item = this.#seen.get(key);
+      const unique = item === null ? null : item?.unique;
+      return { key, parts: write === null ? [`delete ${stored}`] : storeCommand(stored, write, unique, this.#clock) };
+    });
+    return [...checks, ...changes];
+  }
+
+  async #getItem(key: string): Promise<Item | null> {
+    if (this.#lastOperations.has(key)) await this.#lastOperations.get(key);
+    return this.#getCurrent(key);
+  }
+
+  /** Returns the item as of the buffered writes. */
+  async #getCurrent(key: string): Promise<Item | null> {
+    const write = this.#writes.get(key);
+    if (write === undefined) return this.#getStored(key);
+    if (write === null) return null;
+    const ttlSeconds = write.keepTtl === 'no' ? write.ttlSeconds || null : (await this.#getStored(key))?.ttlSeconds;
+    return { value: Buffer.from(write.value), unique: '', flags: write.flags, ttlSeconds: ttlSeconds ?? null };
+  }
+
+  /** Reads each key only once, so that reads are repeatable. */
+  #getStored(key: string): Promise<Item | null> {
+    const read = this.#reads.get(key) ?? this.#read(key);
+    this.#reads.set(key, read);
+    return read;
+  }
+
+  async #read(key: string): Promise<Item | null> {
+    try {
+      const item = await this.#commands.getItem(key);
+      this.#seen.set(key, item);
+      return item;
+    } catch (error) {
+      this.readError = error;
+      throw error;
+    }
+  }
+
+  #set(key: string, value: string | Uint8Array, options: SetOptions): void {
+    checkSetOptions(options);
+    // Copied, because the application may reuse its buffer before the commit.
+    const write = writeOf(Buffer.from(toBytes(value)), options);
+    this.write(key, () => {
+      const earlier = this.#writes.get(key);
+      // After an earlier write of the same key, the TTL to keep is the result of that write, not the stored one.
+      if (write.keepTtl === 'no' || earlier === undefined) return write;
+      return { ...write, ttlSeconds: earlier?.ttlSeconds ?? 0, keepTtl: earlier?.keepTtl ?? 'no' };
+    });
+  }
+
+  #add(key: string, value: string | Uint8Array, options: WriteOptions): Promise<boolean> {
+    checkOptions(options, WRITE);
+    this.#checkWritable(key);
+    const write = writeOf(Buffer.from(toBytes(value)), options);
+    return this.#enqueue(key, async () => {
+      if ((await this.#getCurrent(key)) !== null) return false;
+      this.#writes.set(key, write);
+      return true;
+    });
+  }
+
+  #incr(key: string, by: number | bigint, options: IncrOptions): Promise<bigint> {
+    checkOptions(options, INCR);
+    this.#checkWritable(key);
+    const delta = checkDelta(by);
+    return this.#enqueue(key, async () => {
+      const item = await this.#getCurrent(key);
+      const sum = parseCounter(key, item) + delta;
+      // As on the server, a counter stops at 0 and wraps around at 2^64.
+      const total = sum < 0n ? 0n : BigInt.asUintN(64, sum);
+      const value = Buffer.from(`${total}`);
+      const write = this.#writes.get(key) ?? rewriteOf(item, value, item === null ? options : {});
+      this.#writes.set(key, { ...write, value });
+      return total;
+    });
+  }
+
+  #enqueue<Result>(key: string, operation: () => Promise<Result>): Promise<Result> {
+    const result = this.#lastOperations.get(key)?.then(operation) ?? operation();
+    this.#lastOperations.set(key, result);
+    // `settle` reports the error if the application does not await the result.
+    result.catch(() => {});
+    return result;
+  }
+
+  #checkWritable(key: string): void {
+    this.#commands.storedKey(key);
+    if (!this.#hasEnded) return;
+    const remedy = "Await everything that the transaction's function starts.";
+    throw new RaftkvError('REQUEST_INVALID', `${shown(key)} is written after its transaction has ended`, remedy);
+  }
+}
+
+/**
+ * Returns a write that replaces the value of `item`, and keeps its flags and TTL unless the options set them.
+ *
+ * The flags cannot change without a new cas unique, so those that were read are current. The expiration time can
+ * (`touch`), and is read only in whole seconds, so it is just the fallback for clusters that cannot keep it.
+ */
+export function rewriteOf(item: Item | null, value: Uint8Array, options: UpdateOptions): Write {
+  const { flags = item?.flags ?? 0, ttlSeconds } = options;
+  if (item === null || ttlSeconds !== undefined) return { value, flags, ttlSeconds: ttlSeconds ?? 0, keepTtl: 'no' };
+  // An item in its last second may report 0, which as an exptime means no expiry.
+  const secondsLeft = item.ttlSeconds === null ? 0 : Math.max(1, item.ttlSeconds);
+  return { value, flags, ttlSeconds: secondsLeft, keepTtl: 'preferred' };
+}
+
+function parseCounter(key: string, item: Item | null): bigint {
+  const [, digits] = /^\s*\+?(\d{1,64})\s*$/.exec(item?.value.toString() ?? '0') ?? [];
+  if (digits !== undefined && BigInt(digits) <= UINT64_MAX) return BigInt(digits);
+  throw new RaftkvError('REQUEST_REFUSED', `incr ${shown(key)}: the value is not an unsigned 64-bit number`);
+}

@@ -1,0 +1,108 @@
+/** Validates the arguments of `connect`, and converts a connection URL into options. No error quotes a credential. */
+import { type ConnectionOptions, createSecureContext } from 'node:tls';
+import { RaftkvError } from '../base/errors.ts';
+import type { ClientOptions, UrlOptions } from './api.ts';
+import {
+  checkOptions,
+  KEY_BYTES_MAX,
+  MILLISECONDS,
+  OBJECT,
+  parseAddress,
+  type Rules,
+  required,
+  secret,
+  TEXT,
+} from './arguments.ts';
+import type { ClientSettings } from './nodes/connection.ts';
+
+/** Above the nodes' `requestTimeoutMs` (10 s), so that a node's own error arrives first. */
+const DEFAULT_TIMEOUT_MS = 15_000;
+/** Longer than an election, during which a healthy node holds requests. */
+const DEFAULT_NODE_TIMEOUT_MS = 3_000;
+
+const URL_OPTIONS: Rules<UrlOptions> = {
+  keyPrefix: {
+    is: `text of less than ${KEY_BYTES_MAX} bytes without spaces or line breaks`,
+    holds: (value) =>
+      typeof value === 'string' && !/[ \r\n\p{Surrogate}]/u.test(value) && Buffer.byteLength(value) < KEY_BYTES_MAX,
+  },
+  user: TEXT,
+  password: secret(TEXT),
+  tls: secret(OBJECT),
+  timeoutMs: MILLISECONDS,
+  nodeTimeoutMs: MILLISECONDS,
+};
+const CLIENT_OPTIONS: Rules<ClientOptions> = {
+  nodes: secret(required({ is: "a list of addresses, as in ['10.0.0.1:11211']", holds: Array.isArray })),
+  ...URL_OPTIONS,
+};
+
+/** `new URL` rejects a list of hosts. The credentials end at the last `@`, so a password may contain one. */
+const URL_PATTERN = /^raftkv(?<secure>s)?:\/\/(?:(?<user>[^:]*)(?::(?<password>.*))?@)?(?<hosts>[^@/?#]+)\/?$/is;
+
+/** @throws RaftkvError CONFIG_INVALID */
+export function resolveOptions(
+  options: ClientOptions,
+): Pick<ClientSettings, 'nodes' | 'tls' | 'login' | 'timeoutMs' | 'silenceMsMax'> {
+  checkOptions(options, CLIENT_OPTIONS, 'CONFIG_INVALID');
+  const { user, password = '', tls = null } = options;
+  if (tls !== null) checkTls(tls);
+  if (options.nodes.length === 0)
+    throw new RaftkvError('CONFIG_INVALID', 'the client has no nodes', "List them, as in nodes: ['10.0.0.1:11211'].");
+  return {
+    nodes: options.nodes.map(parseAddress),
+    tls,
+    login: user === undefined ? null : `${user} ${password}`,
+    timeoutMs: options.timeoutMs ?? DEFAULT_TIMEOUT_MS,
+    silenceMsMax: options.nodeTimeoutMs ?? DEFAULT_NODE_TIMEOUT_MS,
+  };
+}
+
+/** Parses `raftkv[s]://[user[:password]@]host[:port][,host[:port]]…`. @throws RaftkvError CONFIG_INVALID */
+export function parseUrl(url: string, options: UrlOptions = {}): ClientOptions {
+  checkOptions(options, URL_OPTIONS, 'CONFIG_INVALID');
+  const { secure, user, password, hosts } = URL_PATTERN.exec(url.trim())?.groups ?? {};
+  if (hosts === undefined) throw invalidUrl('it must start with raftkv:// or raftkvs:// and end with the hosts');
+  const nodes = hosts.split(',');
+  const invalidIndex = nodes.findIndex((node) => !isAddress(node));
+  if (invalidIndex >= 0) throw invalidUrl(`host number ${invalidIndex + 1} is not a valid host or host:port`);
+  return {
+    ...options,
+    nodes,
+    ...(user !== undefined && { user: options.user ?? decodeCredential(user) }),
+    ...(password !== undefined && { password: options.password ?? decodeCredential(password) }),
+    ...(secure !== undefined && { tls: options.tls ?? {} }),
+  };
+}
+
+function isAddress(text: string): boolean {
+  try {
+    parseAddress(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function decodeCredential(text: string): string {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    throw invalidUrl('the user or password is not correctly percent-encoded');
+  }
+}
+
+/** Quotes no part of the URL: if it is malformed, any part could be the password. */
+function invalidUrl(reason: string): RaftkvError {
+  const remedy = 'Use the form raftkv://user:password@host1:11211,host2:11211, and pass options as a second argument.';
+  return new RaftkvError('CONFIG_INVALID', `the connection URL is invalid: ${reason}`, remedy);
+}
+
+function checkTls(tls: ConnectionOptions): void {
+  try {
+    if (tls.secureContext === undefined) createSecureContext(tls);
+  } catch (error) {
+    const reason = error instanceof Error ? error.message : String(error);
+    throw new RaftkvError('CONFIG_INVALID', `tls can't be used: ${reason}`, 'Check ca, cert and key.', error);
+  }
+}

@@ -1,0 +1,80 @@
+/** The calls that stream changes over a connection of their own: `follow` and `watch`. */
+import type { Change, Copy, FollowOptions } from './api.ts';
+import {
+  BOOLEAN,
+  checkFunction,
+  checkListedKey,
+  checkOptions,
+  checkPrefix,
+  type Rules,
+  required,
+  SIGNAL,
+} from './arguments.ts';
+import { createJsonDecoder, viewCopy } from './copy-view.ts';
+import { subscribe } from './follow.ts';
+import type { NodePool } from './nodes/pool.ts';
+import { watchStream } from './nodes/stream.ts';
+
+const FOLLOW: Rules<FollowOptions> = { signal: SIGNAL, exact: BOOLEAN };
+const WATCH: Rules<{ signal: AbortSignal }> = { signal: required(SIGNAL) };
+
+export class Subscriptions {
+  readonly #pool: NodePool;
+  readonly #keyPrefix: string;
+  readonly #closing: AbortSignal;
+
+  constructor(pool: NodePool, keyPrefix: string, closing: AbortSignal) {
+    this.#pool = pool;
+    this.#keyPrefix = keyPrefix;
+    this.#closing = closing;
+  }
+
+  async follow(prefix: string, options?: FollowOptions): Promise<Copy> {
+    const copy = await this.#subscribe(prefix, options);
+    return this.#keyPrefix === '' ? copy : viewCopy(copy, this.#keyPrefix, (_, item) => item);
+  }
+
+  async followJson<Type>(prefix: string, options?: FollowOptions): Promise<Copy<Type>> {
+    return viewCopy(await this.#subscribe(prefix, options), this.#keyPrefix, createJsonDecoder<Type>());
+  }
+
+  watch(onChange: (change: Change) => void, signal: AbortSignal): Promise<void> {
+    checkFunction('onChange', onChange);
+    checkOptions({ signal }, WATCH);
+    const encodedPrefix = percentEncode(this.#keyPrefix);
+    const onLine = (line: string) => {
+      const change = parseChange(line, encodedPrefix);
+      if (change !== null) onChange(change);
+    };
+    return watchStream(this.#pool, Buffer.from('watch mutations\r\n'), onLine, [this.#closing, signal]);
+  }
+
+  #subscribe(prefix: string, options: FollowOptions = {}): Promise<Copy> {
+    checkOptions(options, FOLLOW);
+    const { signal, exact = false } = options;
+    const stored = exact ? checkListedKey(prefix, this.#keyPrefix) : checkPrefix(prefix, this.#keyPrefix);
+    const signals = signal === undefined ? [this.#closing] : [this.#closing, signal];
+    return subscribe(this.#pool, stored, exact, signals);
+  }
+}
+
+/** Encodes a key as the node does in a `watch` stream. */
+function percentEncode(key: string): string {
+  return encodeURIComponent(key).replace(/[!'()*]/g, (mark) => `%${mark.charCodeAt(0).toString(16).toUpperCase()}`);
+}
+
+/** Parses a line of `name=value` fields. Returns null for a key outside the prefix, and for a `skipped=` notice. */
+function parseChange(line: string, encodedPrefix: string): Change | null {
+  const fields = new Map(
+    line.split(' ').map((word) => [word.slice(0, word.indexOf('=')), word.slice(word.indexOf('=') + 1)]),
+  );
+  const key = fields.get('key');
+  if (key === undefined || key === encodedPrefix || !key.startsWith(encodedPrefix)) return null;
+  return {
+    timeMs: Math.round(Number(fields.get('ts')) * 1000),
+    key: key.slice(encodedPrefix.length),
+    command: fields.get('cmd') ?? '',
+    status: fields.get('status') ?? fields.get('type') ?? '',
+    valueBytes: Number(fields.get('size')),
+  };
+}

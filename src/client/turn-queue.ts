@@ -1,0 +1,48 @@
+/** A first-in, first-out mutex for the calls of one client that would otherwise compete in the cluster. */
+import { onAbort } from './pause.ts';
+
+export class TurnQueue {
+  /** The functions that start each waiter's turn, in order. */
+  readonly #waiters = new Set<() => void>();
+  readonly #onIdle: () => void;
+  #isTaken = false;
+
+  /** @param onIdle called when a turn ends and nobody is waiting */
+  constructor(onIdle: () => void) {
+    this.#onIdle = onIdle;
+  }
+
+  /** Takes the turn if it is free. The caller must then call `leave` exactly once. */
+  tryEnter(): boolean {
+    if (this.#isTaken) return false;
+    this.#isTaken = true;
+    return true;
+  }
+
+  /** Waits for the turn. If `signal` is aborted first, rejects with its reason, and the caller must not `leave`. */
+  enter(signal: AbortSignal): Promise<void> {
+    if (this.tryEnter()) return Promise.resolve();
+    return new Promise((resolve, reject) => {
+      const start = () => {
+        unsubscribe();
+        resolve();
+      };
+      this.#waiters.add(start);
+      const unsubscribe = onAbort(signal, () => {
+        this.#waiters.delete(start);
+        reject(signal.reason);
+      });
+    });
+  }
+
+  leave(): void {
+    const [next] = this.#waiters;
+    if (next === undefined) {
+      this.#isTaken = false;
+      this.#onIdle();
+    } else {
+      this.#waiters.delete(next);
+      next();
+    }
+  }
+}
