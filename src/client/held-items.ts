@@ -1,15 +1,23 @@
+/**
+ * Detects when the item of a lock or hold is deleted or overwritten.
+ *
+ * All items of a client are polled with one `getMany` on its existing connection. `follow` would react sooner, but
+ * needs a connection per key, which hundreds of locks cannot afford, and nodes of version 0.1.0 do not support it.
+ */
 import { type Clock, repeat } from '../base/clock.ts';
 import type { Client } from './api.ts';
+import { ClientClosed } from './nodes/outcomes.ts';
 
 /** Bounds how late a holder learns that its item was deleted or overwritten, at five reads per second and client. */
 const POLL_INTERVAL_MS = 200;
 
-/** The item of a lock or of a `hold`. */
 interface HeldItem {
   readonly key: string;
   readonly value: string;
   /** Called after each poll that finds the item missing or with another value. */
   readonly onChanged: () => void;
+  /** Called when a poll finds the client closed. This covers wrappers for which `closeSignalOf` has no signal. */
+  readonly onClosed: () => void;
 }
 
 interface Poller {
@@ -20,12 +28,7 @@ interface Poller {
 /** Has an entry only while the client holds at least one item. */
 const pollers = new WeakMap<Client, Poller>();
 
-/**
- * Watches an item that this client has stored, until the returned function is called.
- *
- * All items of a client are polled with one `getMany` on its existing connection. `follow` would react sooner, but
- * needs a connection per key, which hundreds of locks cannot afford, and nodes of version 0.1.0 do not support it.
- */
+/** Watches an item that this client has stored, until the returned function is called. */
 export function watchHeldItem(client: Client, item: HeldItem, clock: Clock): () => void {
   const poller = pollers.get(client) ?? startPoller(client, clock);
   pollers.set(client, poller);
@@ -42,10 +45,13 @@ function startPoller(client: Client, clock: Clock): Poller {
   const poll = async () => {
     // An item that is added during the read may have been stored after the read, so it waits for the next poll.
     const polled = [...items];
-    // An unreachable cluster is handled by the renewals, which then fail too.
-    const values = await client.getMany(polled.map(({ key }) => key)).catch(() => null);
-    if (values === null) return;
-    for (const item of polled) if (items.has(item) && values.get(item.key) !== item.value) item.onChanged();
+    try {
+      const values = await client.getMany(polled.map(({ key }) => key));
+      for (const item of polled) if (items.has(item) && values.get(item.key) !== item.value) item.onChanged();
+    } catch (error) {
+      // An unreachable cluster is handled by the renewals, which then fail too.
+      if (error instanceof ClientClosed) for (const item of items) item.onClosed();
+    }
   };
   return { items, stop: repeat(clock, POLL_INTERVAL_MS, poll) };
 }

@@ -1,27 +1,35 @@
+/**
+ * Ephemeral items, for service discovery: an item with a TTL that is renewed for as long as the application runs, and
+ * re-created if it is deleted or has expired.
+ *
+ * The item belongs to the holder that wrote it last, which is recognized by the cas unique. In a graceful reload, a new
+ * process holds the same key with the same value. The old process then keeps the item alive, but does not delete it.
+ */
 import { type Clock, repeat } from '../base/clock.ts';
-import { RaftkvError } from '../base/errors.ts';
-import type { Client } from './api.ts';
+import { RaftkvError, shown } from '../base/errors.ts';
+import type { Client, Item } from './api.ts';
 import { watchHeldItem } from './held-items.ts';
-import { changeOwn, type LockOptions, renewalIntervalMs } from './lock.ts';
+import { closeSignalOf } from './lifecycle.ts';
+import type { LockOptions } from './lock.ts';
 import { ClientClosed } from './nodes/outcomes.ts';
+import { onAbort } from './pause.ts';
+import { renewalIntervalMs, renewItem } from './renewal.ts';
 
-/** An item that exists as long as its program. */
+/** An item that exists for as long as its application runs. */
 export interface Hold {
-  /** Aborted when another program has stored another value in the item, or the client is closed. */
+  /** Aborted when the item is overwritten with a different value, or the client is closed. */
   readonly signal: AbortSignal;
-  /** Removes the item, unless it belongs to another program. @throws RaftkvError as `Client` does */
+  /** Deletes the item, unless someone else has written it since. @throws RaftkvError as `Client` does */
   release(): Promise<void>;
-  /** As `release`, for `await using`. */
+  /** Calls `release`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void>;
 }
 
 /** Watching reads the value several times per second, so a larger value is checked only when it is renewed. */
 const WATCHED_VALUE_BYTES_MAX = 4096;
+/** The delay after a failed renewal. It is short, so that an item that expired in an outage returns promptly. */
+const RETRY_DELAY_MS = 250;
 
-/**
- * Stores an item that expires unless it is renewed, and renews it. If the item is deleted, or expires because the
- * application was paused or partitioned, it is stored again.
- */
 export async function holdItem(
   client: Client,
   key: string,
@@ -29,44 +37,110 @@ export async function holdItem(
   { ttlSeconds }: LockOptions,
   clock: Clock,
 ): Promise<Hold> {
-  await client.set(key, value, { ttlSeconds });
-  const lost = new AbortController();
+  const lease = new HoldLease(client, key, Buffer.from(value), ttlSeconds, clock);
+  await lease.start();
+  const release = () => lease.release();
+  return { signal: lease.signal, release, [Symbol.asyncDispose]: release };
+}
+
+class HoldLease {
+  readonly #lost = new AbortController();
+  readonly signal: AbortSignal = this.#lost.signal;
+  readonly #client: Client;
+  readonly #key: string;
+  readonly #value: Buffer;
+  readonly #ttlSeconds: number;
+  readonly #clock: Clock;
+  /** The cas unique of this holder's last write; null if it is unknown. */
+  #unique: string | null = null;
+  /** The functions that stop the background work; null while it is not running. */
+  #cleanups: (() => unknown)[] | null = null;
   /** The renewal in flight. There is at most one, so that `release` can wait for it. */
-  let renewal: Promise<void> | null = null;
-  const end = async () => {
-    stopWatching();
-    await Promise.all([endRenewals(), renewal]);
-  };
-  const lose = (why: string) => {
-    void end();
-    lost.abort(new RaftkvError('LOCK_LOST', `the item ${key} is no longer held: ${why}`, 'Hold it again.'));
-  };
-  const storeAgain = async () => {
-    try {
-      const isOwn = await client.transact(async (transaction) => {
-        const text = await transaction.get(key);
-        if (text !== null && text !== value) return false;
-        transaction.set(key, value, { ttlSeconds });
-        return true;
+  #renewal: Promise<void> | null = null;
+  #cancelRetry = () => {};
+
+  constructor(client: Client, key: string, value: Buffer, ttlSeconds: number, clock: Clock) {
+    this.#client = client;
+    this.#key = key;
+    this.#value = value;
+    this.#ttlSeconds = ttlSeconds;
+    this.#clock = clock;
+  }
+
+  async start(): Promise<void> {
+    await this.#write('set');
+    const closing = closeSignalOf(this.#client);
+    if (closing?.aborted) throw new ClientClosed();
+    const renew = () => this.#renewOnce();
+    const onClosed = () => this.#lose('the client was closed');
+    this.#cleanups = [repeat(this.#clock, renewalIntervalMs(this.#ttlSeconds), renew), onAbort(closing, onClosed)];
+    if (this.#value.length > WATCHED_VALUE_BYTES_MAX) return;
+    const item = { key: this.#key, value: this.#value.toString(), onChanged: renew, onClosed };
+    this.#cleanups.push(watchHeldItem(this.#client, item, this.#clock));
+  }
+
+  async release(): Promise<void> {
+    this.#stop();
+    // A renewal in flight may be re-creating the item.
+    if (this.#renewal !== null) await this.#renewal;
+    if (this.#unique !== null) await this.#client.delete(this.#key, this.#unique);
+  }
+
+  /** Stores the value, and learns its cas unique from a pipelined read. */
+  async #write(command: 'set' | 'add'): Promise<void> {
+    const [result, item] = await Promise.all([
+      this.#client[command](this.#key, this.#value.toString(), { ttlSeconds: this.#ttlSeconds }),
+      this.#client.getItem(this.#key),
+    ]);
+    if (result !== false && item?.value.equals(this.#value)) this.#unique = item.unique;
+  }
+
+  #renewOnce(): Promise<void> {
+    this.#cancelRetry();
+    this.#renewal ??= this.#renew()
+      .catch((error: unknown) => this.#handleRenewalError(error))
+      .finally(() => {
+        this.#renewal = null;
       });
-      if (!isOwn) lose('another program has replaced it');
-    } catch (error) {
-      // Unless the client is closed, the next attempt may succeed.
-      if (error instanceof ClientClosed) lose('the client is closed');
+    return this.#renewal;
+  }
+
+  async #renew(): Promise<void> {
+    // Repeats if the item changes or expires between the read and the write.
+    while (this.#cleanups !== null) {
+      const item = await this.#client.getItem(this.#key);
+      if (this.#cleanups === null) return;
+      if (item === null) return this.#write('add');
+      if (!item.value.equals(this.#value)) return this.#lose('it was overwritten with a different value');
+      if (await this.#extend(item)) return;
     }
-  };
-  const renew = () => {
-    renewal ??= storeAgain().finally(() => {
-      renewal = null;
-    });
-    return renewal;
-  };
-  const endRenewals = repeat(clock, renewalIntervalMs(ttlSeconds), renew);
-  const isWatched = Buffer.byteLength(value) <= WATCHED_VALUE_BYTES_MAX;
-  const stopWatching = isWatched ? watchHeldItem(client, { key, value, onChanged: renew }, clock) : () => {};
-  const release = async () => {
-    await end();
-    await changeOwn(client, key, value);
-  };
-  return { signal: lost.signal, release, [Symbol.asyncDispose]: release };
+  }
+
+  /** Returns false if the item has changed since it was read. */
+  async #extend(item: Item): Promise<boolean> {
+    const isOwner = item.unique === this.#unique;
+    // Another holder may use a longer TTL, and would not renew in time if this one shortened it.
+    if (!isOwner && item.ttlSeconds !== null && item.ttlSeconds > this.#ttlSeconds) return true;
+    const unique = await renewItem(this.#client, this.#key, item, this.#ttlSeconds);
+    if (isOwner && unique !== null) this.#unique = unique;
+    return unique !== null;
+  }
+
+  #handleRenewalError(error: unknown): void {
+    if (error instanceof ClientClosed) this.#lose('the client was closed');
+    else if (this.#cleanups !== null) this.#cancelRetry = this.#clock.after(RETRY_DELAY_MS, () => this.#renewOnce());
+  }
+
+  #lose(reason: string): void {
+    if (this.#cleanups === null) return;
+    this.#stop();
+    const message = `the item ${shown(this.#key)} is no longer held: ${reason}`;
+    this.#lost.abort(new RaftkvError('LOCK_LOST', message, 'Hold it again.'));
+  }
+
+  #stop(): void {
+    this.#cancelRetry();
+    for (const cleanup of this.#cleanups ?? []) cleanup();
+    this.#cleanups = null;
+  }
 }

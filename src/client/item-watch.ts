@@ -1,56 +1,54 @@
+/** Waits for an item to disappear, using a subscription with polling as a fallback. */
 import type { Clock } from '../base/clock.ts';
-import type { Client } from './api.ts';
+import type { Client, Copy } from './api.ts';
+import { pause, withAnySignal } from './pause.ts';
 
-/** Tells when an item is gone. */
-export interface ItemWatch {
-  /**
-   * Resolves to true when there is no item. Resolves to false if there still seems to be one after a while: then it is
-   * time to ask.
-   */
-  gone(): Promise<boolean>;
-  stop(): void;
-}
+/** The poll interval with a subscription, which can miss an expiry for up to a minute if very many items expire. */
+const SUBSCRIBED_POLL_MS = 5_000;
+/** The poll interval without one, for example on nodes of version 0.1.0. */
+const UNSUBSCRIBED_POLL_MS = 250;
 
-/**
- * How often to ask while a node follows the item. An item that has expired may be there for up to a minute, if a
- * million others have expired with it.
- */
-const FOLLOWED_INTERVAL_MS = 5_000;
-/** How often to ask if no node does, such as one of an older version. */
-const ASK_INTERVAL_MS = 250;
+export class ItemWatch {
+  readonly #key: string;
+  readonly #clock: Clock;
+  readonly #stopped = new AbortController();
+  readonly #subscription: Promise<Copy>;
+  #pollMs = UNSUBSCRIBED_POLL_MS;
+  /** Whether `#watch` is running. It outlives a wait that ends by polling, and serves the next one. */
+  #isWatching = false;
+  #wake = () => {};
 
-export function watchItem(client: Pick<Client, 'follow'>, key: string, clock: Clock): ItemWatch {
-  const stop = new AbortController();
-  const following = client.follow(key, { exact: true, signal: stop.signal });
-  let intervalMs = ASK_INTERVAL_MS;
-  let cancelInterval = () => {};
-  let leaving: Promise<boolean> | null = null;
+  constructor(client: Client, key: string, clock: Clock) {
+    this.#key = key;
+    this.#clock = clock;
+    this.#subscription = client.follow(key, { exact: true, signal: this.#stopped.signal });
+  }
 
-  const leave = async (): Promise<boolean> => {
-    const copy = await following;
-    intervalMs = FOLLOWED_INTERVAL_MS;
-    // The copy may be older than what the caller knows, and lack an item that has come and gone since.
-    await copy.current();
-    for await (const _ of copy) if (!copy.items.has(key)) return true;
-    return false;
-  };
-  return {
-    gone() {
-      return new Promise((resolve) => {
-        cancelInterval = clock.after(intervalMs, () => resolve(false));
-        leaving ??= leave();
-        const end = (isGone: boolean) => {
-          leaving = null;
-          if (!isGone) return;
-          cancelInterval();
-          resolve(true);
-        };
-        leaving.then(end, () => end(false));
-      });
-    },
-    stop() {
-      cancelInterval();
-      stop.abort();
-    },
-  };
+  /** Resolves when the item is gone, a poll is due, or `signal` is aborted. The caller must read the item again. */
+  wait(signal: AbortSignal): Promise<void> {
+    const woken = new AbortController();
+    this.#wake = () => woken.abort();
+    if (!this.#isWatching) void this.#watch();
+    return withAnySignal([signal, woken.signal], (ended) => pause(this.#pollMs, ended, this.#clock));
+  }
+
+  stop(): void {
+    this.#stopped.abort();
+  }
+
+  async #watch(): Promise<void> {
+    this.#isWatching = true;
+    try {
+      const mirror = await this.#subscription;
+      this.#pollMs = SUBSCRIBED_POLL_MS;
+      // The mirror may lag behind the caller's read, and not have the item yet.
+      await mirror.current();
+      for await (const _ of mirror) if (!mirror.items.has(this.#key)) break;
+      this.#wake();
+    } catch {
+      // Polling continues without the subscription.
+    } finally {
+      this.#isWatching = false;
+    }
+  }
 }

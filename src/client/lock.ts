@@ -1,29 +1,37 @@
+/**
+ * A distributed lock: an item that is created with `add`, holds a random id of its holder, and expires unless it is
+ * renewed. Its cas unique at creation is the fencing token, because cas uniques increase with every write.
+ */
 import { randomUUID } from 'node:crypto';
 import { type Clock, repeat } from '../base/clock.ts';
-import { RaftkvError } from '../base/errors.ts';
+import { RaftkvError, shown } from '../base/errors.ts';
 import type { Client, Item } from './api.ts';
 import { watchHeldItem } from './held-items.ts';
-import { pause } from './pause.ts';
+import { closeSignalOf } from './lifecycle.ts';
+import { ClientClosed } from './nodes/outcomes.ts';
+import { onAbort } from './pause.ts';
+import { renewalIntervalMs, renewItem } from './renewal.ts';
+import { awaitHandoff, readQueueItem } from './tickets.ts';
 
-/** A lock that this program holds. It is renewed until it is released or lost. */
+/** A lock that this client holds. It is renewed until it is released or lost. */
 export interface Lock {
   /**
-   * The fencing token: larger than that of every earlier holder of this lock. Send it with each write to another
-   * system, which must refuse a token that is smaller than one it has seen. Otherwise a program that was paused could
-   * write after it lost the lock.
+   * The fencing token, which is larger than that of every earlier holder. Send it with each write to another system,
+   * which must reject a token smaller than one it has seen. Otherwise a paused process could write after losing the
+   * lock.
    */
   readonly token: bigint;
   /**
-   * Aborted when the lock is lost: before it expires if it cannot be renewed, or about 200 ms after its key was
-   * deleted, overwritten or flushed. Stop the work that the lock protects, because another application may hold it.
+   * Aborted when the lock is lost: before it expires if it cannot be renewed, about 200 ms after its key was deleted,
+   * overwritten or flushed, or when the client is closed. Stop the work that the lock protects.
    */
   readonly signal: AbortSignal;
   /**
-   * Frees the lock. If other programs wait for it, resolves when one has taken it, after half a second at most.
+   * Releases the lock. If other clients are waiting, resolves when one has taken it, or after half a second.
    * @throws RaftkvError as `Client` does
    */
   release(): Promise<void>;
-  /** As `release`, for `await using`. */
+  /** Calls `release`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void>;
 }
 
@@ -32,161 +40,136 @@ export interface LockOptions {
   readonly ttlSeconds: number;
 }
 
-/** How often to renew an item that expires after `ttlSeconds`: there is time for several attempts. */
-export const renewalIntervalMs = (ttlSeconds: number) => (ttlSeconds * 1000) / 4;
-/** So long does it count that a program waits for a lock. */
-const WAITING_SECONDS = 60;
-/**
- * The pauses after which a program that has released a lock looks whether another one has taken it. The first is about
- * as long as that takes.
- */
-const HANDOFF_POLL_MS_MIN = 8;
-const HANDOFF_POLL_MS_MAX = 256;
-/** The holder gives up before the item expires, because its clock and those of the nodes do not run equally. */
+/** What to store in a lock's item. */
+export interface LockRequest extends LockOptions {
+  /** Follows the holder's id, after a space. */
+  readonly value?: string;
+}
+
+/** The holder gives up after this fraction of the TTL, to allow for clock drift between it and the nodes. */
 const SAFE_TTL_FRACTION = 0.9;
 
-/**
- * The item that says that programs wait for the lock. They do not write to the lock itself: that would set its expiry,
- * which they can't know, because their node's clock may be wrong.
- *
- * Who takes the lock after waiting removes the item, and the others that wait write it again. So a holder that lets
- * others go first sees that one has had its turn, even if the lock is free again when it looks.
- */
-const waitingKey = (key: string) => `${key}.waiting`;
-
-/** Tells the holder of a lock that this program waits for it. */
-export async function announceWaiting(client: Client, key: string): Promise<void> {
-  if ((await client.get(waitingKey(key))) === null)
-    await client.set(waitingKey(key), '', { ttlSeconds: WAITING_SECONDS });
-}
-
-/**
- * Returns when a program has taken the lock, or after about half a second.
- * @param waiting the sign of those that wait, as it was when the lock was released
- */
-async function awaitHandoff(client: Client, key: string, waiting: Item, clock: Clock): Promise<void> {
-  for (let pauseMs = HANDOFF_POLL_MS_MIN; pauseMs <= HANDOFF_POLL_MS_MAX; pauseMs *= 2) {
-    await pause(pauseMs, undefined, clock);
-    const [taken, sign] = await Promise.all([client.getItem(key), client.getItem(waitingKey(key))]);
-    if (taken !== null || sign?.unique !== waiting.unique) return;
-  }
-  // Those that waited have given up.
-  await client.delete(waitingKey(key), waiting.unique);
-}
-
-/** Removes the item if it has this value, or with `ttlSeconds` renews it. Returns whether it had. */
-export function changeOwn(client: Client, key: string, value: string, ttlSeconds?: number): Promise<boolean> {
-  return client.transact(async (transaction) => {
-    if ((await transaction.get(key)) !== value) return false;
-    if (ttlSeconds === undefined) transaction.delete(key);
-    else transaction.set(key, value, { ttlSeconds });
-    return true;
-  });
-}
-
-/** Returns the item of the lock if `holder` has taken it. `hasWaited`: see `takeLock`. */
-async function take(
-  client: Client,
-  key: string,
-  holder: string,
-  { ttlSeconds }: LockOptions,
-  hasWaited: boolean,
-): Promise<Item | null> {
-  // All is sent together, because others may wait for the lock. If it is taken, this program says again that it waits.
-  const [added, , read] = await Promise.allSettled([
-    client.add(key, holder, { ttlSeconds }),
-    hasWaited ? client.delete(waitingKey(key)) : null,
-    client.getItem(key),
-  ]);
-  const failure = added.status === 'rejected' ? added.reason : null;
-  const isUnknown = failure instanceof RaftkvError && failure.code === 'OUTCOME_UNKNOWN';
-  if (failure !== null && !isUnknown) throw failure;
-  if (added.status === 'fulfilled' && !added.value) return null;
-  // If the item appears only after this read, the lock has no holder until the item expires.
-  const item = isUnknown || read.status === 'rejected' ? await client.getItem(key) : read.value;
-  return item?.value.toString() === holder ? item : null;
-}
-
-/**
- * Takes a lock: an item with a random value of its holder, which expires unless it is renewed. The cas unique of the
- * item is the fencing token, because it rises with every write. Returns null if another program holds the lock.
- * @param hasWaited this program has announced that it waits for the lock
- */
-export async function takeLock(
-  client: Client,
-  key: string,
-  options: LockOptions,
-  clock: Clock,
-  hasWaited = false,
-): Promise<Lock | null> {
-  const { ttlSeconds } = options;
-  const holder = randomUUID();
+/** Returns null if the lock is held by someone else. */
+export async function takeLock(client: Client, key: string, request: LockRequest, clock: Clock): Promise<Lock | null> {
+  const { ttlSeconds, value } = request;
   const startMs = clock.monotonicMs();
-  const taken = await take(client, key, holder, options, hasWaited);
-  if (taken === null) return null;
-  const ttlMs = ttlSeconds * 1000;
-  if (clock.monotonicMs() - startMs >= ttlMs * SAFE_TTL_FRACTION) {
-    await changeOwn(client, key, holder);
+  const item = await addLockItem(client, key, value ? `${randomUUID()} ${value}` : randomUUID(), ttlSeconds);
+  if (item === null) return null;
+  if (clock.monotonicMs() - startMs >= ttlSeconds * 1000 * SAFE_TTL_FRACTION) {
+    await deleteLockItem(client, key, item);
     return null;
   }
-  const lost = new AbortController();
-  let isOver = false;
-  let failure: unknown;
-  let cancelDeadline = () => {};
+  if (closeSignalOf(client)?.aborted) throw new ClientClosed();
+  const lease = new LockLease(client, key, item, ttlSeconds, startMs, clock);
+  const release = () => lease.release();
+  return { token: BigInt(item.unique), signal: lease.signal, release, [Symbol.asyncDispose]: release };
+}
 
-  const end = () => {
-    isOver = true;
-    cancelDeadline();
-    stopWatching();
-    return endRenewals();
-  };
-  const lose = (why: string) => {
-    if (isOver) return;
-    void end();
-    lost.abort(new RaftkvError('LOCK_LOST', `the lock ${key} is lost: ${why}`, 'Take it again.', failure));
-  };
-  const onChanged = () => lose('its item was removed, replaced or has expired');
-  /** The item was written after `writtenMs`, so it expires after that moment plus its time to live. */
-  const extend = (writtenMs: number) => {
-    cancelDeadline();
-    const leftMs = Math.max(0, writtenMs + ttlMs * SAFE_TTL_FRACTION - clock.monotonicMs());
-    cancelDeadline = clock.after(leftMs, () => lose(`it could not be renewed within ${ttlSeconds} s`));
-  };
-  const renew = async () => {
-    const renewedMs = clock.monotonicMs();
-    try {
-      if (!(await changeOwn(client, key, holder, ttlSeconds))) onChanged();
-      else if (!isOver) extend(renewedMs);
-    } catch (error) {
-      // The next attempt may succeed. If none does, the deadline ends the lock, with this as the cause.
-      failure = error;
-    }
-  };
+/** Returns the `value` of the request with which the lock was taken; empty if it had none. */
+export function lockValueOf(itemText: string): string {
+  const space = itemText.indexOf(' ');
+  return space < 0 ? '' : itemText.slice(space + 1);
+}
 
-  /** Removes the item of the lock, if it still is that, and returns the sign of others that wait for it. */
-  const free = async () => {
-    const [isFree, waiting] = await Promise.all([
-      client.delete(key, taken.unique),
-      client.getItem(waitingKey(key)).catch(() => null),
+async function addLockItem(client: Client, key: string, text: string, ttlSeconds: number): Promise<Item | null> {
+  // The read is pipelined after the write, which saves a round trip.
+  const [added, read] = await Promise.allSettled([client.add(key, text, { ttlSeconds }), client.getItem(key)]);
+  if (added.status === 'fulfilled' && !added.value) return null;
+  if (added.status === 'rejected' && !(added.reason instanceof RaftkvError && added.reason.code === 'OUTCOME_UNKNOWN'))
+    throw added.reason;
+  // If an `add` with an unknown outcome takes effect only after this read, the lock has no holder until it expires.
+  const item = added.status === 'fulfilled' && read.status === 'fulfilled' ? read.value : await client.getItem(key);
+  return item?.value.equals(Buffer.from(text)) ? item : null;
+}
+
+/** Returns whether the lock still belonged to the holder that created `item`. */
+async function deleteLockItem(client: Client, key: string, item: Item): Promise<boolean> {
+  if (await client.delete(key, item.unique)) return true;
+  // The cas unique changes if a renewal has to rewrite the item.
+  for (let current = await client.getItem(key); current?.value.equals(item.value); current = await client.getItem(key))
+    if (await client.delete(key, current.unique)) return true;
+  return false;
+}
+
+/** Renews and watches a lock from when it is taken until it is released or lost. */
+class LockLease {
+  readonly #lost = new AbortController();
+  readonly signal: AbortSignal = this.#lost.signal;
+  readonly #client: Client;
+  readonly #key: string;
+  readonly #item: Item;
+  readonly #ttlSeconds: number;
+  readonly #clock: Clock;
+  /** The functions that stop the background work; null once it is stopped. */
+  #cleanups: (() => unknown)[] | null;
+  #cancelDeadline = () => {};
+  #renewalError: unknown;
+
+  constructor(client: Client, key: string, item: Item, ttlSeconds: number, takenMs: number, clock: Clock) {
+    this.#client = client;
+    this.#key = key;
+    this.#item = item;
+    this.#ttlSeconds = ttlSeconds;
+    this.#clock = clock;
+    const onChanged = () => this.#handleChanged();
+    const onClosed = () => this.#lose('the client was closed');
+    this.#setDeadline(takenMs);
+    this.#cleanups = [
+      repeat(clock, renewalIntervalMs(ttlSeconds), () => this.#renew()),
+      watchHeldItem(client, { key, value: item.value.toString(), onChanged, onClosed }, clock),
+      onAbort(closeSignalOf(client), onClosed),
+    ];
+  }
+
+  /** Need not wait for a renewal in flight, which is conditional and so cannot bring the item back. */
+  async release(): Promise<void> {
+    this.#stop();
+    const [wasHeld, queueItem] = await Promise.all([
+      deleteLockItem(this.#client, this.#key, this.#item),
+      readQueueItem(this.#client, this.#key),
     ]);
-    // A renewal has changed the cas unique of the item.
-    return isFree || (await changeOwn(client, key, holder)) ? waiting : null;
-  };
-  const release = async () => {
-    await end();
-    // A program that takes the lock again at once would always be before those that wait. If this fails, the lock is
-    // free all the same.
-    const waiting = await free();
-    if (waiting !== null) await awaitHandoff(client, key, waiting, clock).catch(() => {});
-  };
+    // The lock is free even if the handoff fails.
+    if (wasHeld && queueItem !== null)
+      await awaitHandoff(this.#client, this.#key, queueItem, this.#clock).catch(() => {});
+  }
 
-  extend(startMs);
-  const endRenewals = repeat(clock, renewalIntervalMs(ttlSeconds), renew);
-  const stopWatching = watchHeldItem(client, { key, value: holder, onChanged }, clock);
-  return {
-    token: BigInt(taken.unique),
-    signal: lost.signal,
-    release,
-    [Symbol.asyncDispose]: release,
-  };
+  async #renew(): Promise<void> {
+    const startMs = this.#clock.monotonicMs();
+    try {
+      const current = await this.#client.getItem(this.#key);
+      if (!current?.value.equals(this.#item.value)) return this.#handleChanged();
+      if (this.#cleanups === null) return;
+      const unique = await renewItem(this.#client, this.#key, current, this.#ttlSeconds);
+      if (unique !== null && this.#cleanups !== null) this.#setDeadline(startMs);
+    } catch (error) {
+      // The next renewal may succeed. If none does, this error is the cause of the loss.
+      this.#renewalError = error;
+    }
+  }
+
+  /** The write was sent after `sentMs`, so the item cannot expire before `sentMs` plus its TTL. */
+  #setDeadline(sentMs: number): void {
+    this.#cancelDeadline();
+    const remainingMs = sentMs + this.#ttlSeconds * 1000 * SAFE_TTL_FRACTION - this.#clock.monotonicMs();
+    this.#cancelDeadline = this.#clock.after(Math.max(0, remainingMs), () =>
+      this.#lose(`it could not be renewed within ${this.#ttlSeconds} s`),
+    );
+  }
+
+  #handleChanged(): void {
+    this.#lose('its item was deleted, overwritten or has expired');
+  }
+
+  #lose(reason: string): void {
+    if (this.#cleanups === null) return;
+    this.#stop();
+    const message = `the lock ${shown(this.#key)} is lost: ${reason}`;
+    this.#lost.abort(new RaftkvError('LOCK_LOST', message, 'Take it again.', this.#renewalError));
+  }
+
+  #stop(): void {
+    this.#cancelDeadline();
+    for (const cleanup of this.#cleanups ?? []) cleanup();
+    this.#cleanups = null;
+  }
 }

@@ -1,41 +1,62 @@
+/**
+ * The client library's entry point. It has three layers:
+ *
+ * 1. `nodes/` is the network: connections, sessions and failover. `nodes/failover.ts` has an overview.
+ * 2. `client.ts` assembles the `Client` of `api.ts` from `commands.ts`, `transaction.ts`, `listing.ts` and
+ *    `subscriptions.ts`. Every call passes through `calls.ts`, and `lifecycle.ts` handles shutdown.
+ * 3. `lock.ts`, `lock-waiter.ts`, `election.ts`, `hold.ts` and `counter.ts` are built on the public `Client` methods.
+ */
 import { systemClock, systemRandom } from '../base/clock.ts';
 import { type ErrorCode, RaftkvError, shown } from '../base/errors.ts';
-import type { Client, ClientOptions } from './api.ts';
+import type { Client, ClientOptions, UrlOptions } from './api.ts';
 import { checkClient, checkFunction, checkOptions, type Rules, required, SECONDS, SIGNAL, TEXT } from './arguments.ts';
 import { createClient } from './client.ts';
 import { type Counter, createCounter } from './counter.ts';
-import { elect, type Leadership, type WaitOptions, waitForLock } from './election.ts';
+import { elect, type Leadership, type LeadOptions } from './election.ts';
 import { type Hold, holdItem } from './hold.ts';
-import { type Lock, type LockOptions, takeLock } from './lock.ts';
+import { type Lock, type LockOptions, lockValueOf, takeLock } from './lock.ts';
+import { type WaitOptions, waitForLock } from './lock-waiter.ts';
+import { parseUrl } from './options.ts';
 
-/**
- * The client of a cluster, and what is built on it. In `nodes/`, read `line-reader.ts`, `reply-reader.ts`,
- * `connection.ts` (one node), `same-cluster.ts`, `lanes.ts` (the node in use), `key-order.ts`, `open-calls.ts`,
- * `failover.ts` (what is sent again), and `follower.ts`. Then read `api.ts` (what programs call), `listing.ts`,
- * `copy.ts`, `follow.ts`, `transaction.ts`, `client.ts` (calls and results), `held-items.ts`, `lock.ts`,
- * `election.ts`, `hold.ts`, `counter.ts`.
- */
 export type * from './api.ts';
 export {
   type Counter,
   type ErrorCode,
   type Hold,
   type Leadership,
+  type LeadOptions,
   type Lock,
   type LockOptions,
   RaftkvError,
   type WaitOptions,
 };
 
-/** Returns a client of a cluster. It connects with its first call. @throws RaftkvError CONFIG_INVALID */
-export function connect(options: ClientOptions): Client {
-  return createClient(options, systemClock, systemRandom);
-}
+/** The leader reads its own value several times per second. */
+const LEADER_VALUE_BYTES_MAX = 1024;
 
 const HOLD: Rules<LockOptions> = { ttlSeconds: required(SECONDS) };
-const WAIT: Rules<WaitOptions> = { ttlSeconds: required(SECONDS), signal: SIGNAL };
+const WAIT: Rules<WaitOptions> = { ...HOLD, signal: SIGNAL };
+const LEAD: Rules<LeadOptions> = {
+  ...WAIT,
+  value: {
+    is: `text of at most ${LEADER_VALUE_BYTES_MAX} bytes`,
+    holds: (value) => typeof value === 'string' && Buffer.byteLength(value) <= LEADER_VALUE_BYTES_MAX,
+  },
+};
 
-/** Takes the lock `key` and keeps it until it is released. Returns null if another program holds it. */
+/**
+ * Returns a client, which connects on its first call. The URL has the form
+ * `raftkv://user:password@host1:11211,host2:11211`, or `raftkvs://…` for TLS.
+ * @throws RaftkvError CONFIG_INVALID
+ */
+export function connect(url: string, options?: UrlOptions): Client;
+/** Returns a client, which connects on its first call. @throws RaftkvError CONFIG_INVALID */
+export function connect(options: ClientOptions): Client;
+export function connect(target: string | ClientOptions, options?: UrlOptions): Client {
+  return createClient(typeof target === 'string' ? parseUrl(target, options) : target, systemClock, systemRandom);
+}
+
+/** Takes the lock `key` and keeps it until it is released. Returns null if someone else holds it. */
 export async function tryLock(client: Client, key: string, options: LockOptions): Promise<Lock | null> {
   checkClient(client);
   checkOptions(options, WAIT);
@@ -43,8 +64,8 @@ export async function tryLock(client: Client, key: string, options: LockOptions)
 }
 
 /**
- * Waits until it gets the lock `key`, or until `signal` is aborted.
- * Use `tryLock` if another program's work makes this one needless.
+ * Waits for the lock `key`, and keeps it until it is released.
+ * @throws RaftkvError as `Client` does; the reason of `signal` if it is aborted first
  */
 export async function lock(client: Client, key: string, options: WaitOptions): Promise<Lock> {
   checkClient(client);
@@ -53,27 +74,31 @@ export async function lock(client: Client, key: string, options: WaitOptions): P
 }
 
 /**
- * Calls `work` whenever this program is elected among all that lead `key`. Resolves when `work` has returned,
- * `signal` is aborted or the client is closed. If the leadership is lost, the signal that `work` has received is
- * aborted, and this program stands for election again when `work` has ended.
+ * Calls `work` whenever this candidate wins the election `key`. If it loses the leadership, the signal passed to `work`
+ * is aborted, and it becomes a candidate again once `work` has ended. Resolves when `work` returns while still leading,
+ * `signal` is aborted, or the client is closed. Keeps retrying while no node is reachable.
  * @throws what `work` throws while it leads; RaftkvError REQUEST_INVALID, ACCESS_REFUSED
  */
 export async function lead(
   client: Client,
   key: string,
-  options: WaitOptions,
+  options: LeadOptions,
   work: (leadership: Leadership) => Promise<void>,
 ): Promise<void> {
   checkClient(client);
-  checkOptions(options, WAIT);
-  checkFunction('what the leader does', work);
+  checkOptions(options, LEAD);
+  checkFunction('work', work);
   return elect(client, key, options, work, systemClock);
 }
 
-/**
- * Stores an item and keeps it as long as this program lives, so that others can find it. If the program dies, the item
- * expires after `ttlSeconds`.
- */
+/** Returns the `value` that the leader of the election `key` passed to `lead`: '' for none, null if nobody leads. */
+export async function currentLeader(client: Client, key: string): Promise<string | null> {
+  checkClient(client);
+  const text = await client.get(key);
+  return text === null ? null : lockValueOf(text);
+}
+
+/** Stores an ephemeral item, and renews it until it is released. If the process dies, it expires after `ttlSeconds`. */
 export async function hold(client: Client, key: string, value: string, options: LockOptions): Promise<Hold> {
   checkClient(client);
   checkOptions(options, HOLD);
@@ -81,7 +106,7 @@ export async function hold(client: Client, key: string, value: string, options: 
   return holdItem(client, key, value, options, systemClock);
 }
 
-/** Returns the counter `key`, which counts as `Client.incr` does, but may fall below 0. */
+/** Returns the counter `key`, which works like `Client.incr` but can go below 0. */
 export function counter(client: Client, key: string): Counter {
   checkClient(client);
   return createCounter(client, key);

@@ -3,13 +3,14 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import type {
   ClientOptions,
   FollowOptions,
+  IterateOptions,
   ListOptions,
   TransactionOptions,
   UpdateOptions,
   WriteOptions,
 } from '../../src/client/api.ts';
-import type { WaitOptions } from '../../src/client/election.ts';
 import type { LockOptions } from '../../src/client/lock.ts';
+import type { WaitOptions } from '../../src/client/lock-waiter.ts';
 import * as library from '../../src/library/main.ts';
 import type { ClusterOptions, NodeOptions } from '../../src/library/types.ts';
 import { serveStore } from '../support/client-port.ts';
@@ -62,6 +63,11 @@ const WAIT = [
   { ttl: 10 },
   ...options<WaitOptions>({ ttlSeconds: SECONDS, signal: [null, 5, {}] }, { ttlSeconds: 1 }),
 ];
+const AFTER = LISTED.filter((key) => key !== undefined);
+const LIST = options<ListOptions>({ after: AFTER, limit: [0, 1001, 0.5, '5', null] });
+const FOLLOW = options<FollowOptions>({ signal: [null, 5, {}], exact: ['a', null] });
+const FUNCTIONS = [undefined, null, 5, {}];
+const EVENTS = ['connected', undefined, 5];
 const signal = AbortSignal.abort();
 const work = async () => {};
 
@@ -86,24 +92,20 @@ const CALLS: ArgumentsOf<library.Client> = {
       options<Pick<WriteOptions, 'ttlSeconds'>>({ ttlSeconds: SECONDS }),
     ],
   },
-  touch: { right: ['a', 1], wrong: [KEYS, SECONDS] },
-  list: {
-    right: ['a', {}],
-    wrong: [
-      PREFIXES,
-      options<ListOptions>({ after: LISTED.filter((key) => key !== undefined), limit: [0, 1001, 0.5, '5', null] }),
-    ],
-  },
+  touch: { right: ['a', 1, '1'], wrong: [KEYS, SECONDS, UNIQUES] },
+  list: { right: ['a', {}], wrong: [PREFIXES, LIST] },
+  listJson: { right: ['a', {}], wrong: [PREFIXES, LIST] },
+  entries: { right: ['a', {}], wrong: [PREFIXES, options<IterateOptions>({ after: AFTER })] },
+  keys: { right: ['a', {}], wrong: [PREFIXES, options<IterateOptions>({ after: AFTER })] },
   deleteAll: { right: ['a'], wrong: [LISTED] },
-  follow: {
-    right: ['a', {}],
-    wrong: [PREFIXES, options<FollowOptions>({ signal: [null, 5, {}], exact: ['a', null] })],
-  },
+  follow: { right: ['a', {}], wrong: [PREFIXES, FOLLOW] },
+  followJson: { right: ['a', {}], wrong: [PREFIXES, FOLLOW] },
   transact: {
     right: [work, {}],
     wrong: [[undefined, null, 5, {}], options<TransactionOptions>({ signal: [null, 5, {}] })],
   },
   update: { right: ['a', () => 'x', {}], wrong: [KEYS, [undefined, null, 5, {}, () => 5, () => undefined], UPDATE] },
+  updateJson: { right: ['a', () => 1, {}], wrong: [KEYS, [...FUNCTIONS, () => 5n, () => undefined], UPDATE] },
   watch: {
     right: [work, signal],
     wrong: [
@@ -111,7 +113,11 @@ const CALLS: ArgumentsOf<library.Client> = {
       [undefined, null, 5, {}],
     ],
   },
-  close: { right: [], wrong: [] },
+  on: { right: ['error', work], wrong: [EVENTS, FUNCTIONS] },
+  off: { right: ['error', work], wrong: [EVENTS, FUNCTIONS] },
+  // It never fails.
+  close: { right: [{}], wrong: [[]] },
+  [Symbol.asyncDispose]: { right: [], wrong: [] },
   [Symbol.dispose]: { right: [], wrong: [] },
 };
 
@@ -127,6 +133,7 @@ const functionsFor = (client: library.Client): ArgumentsOf<typeof library> => {
           ...options<ClientOptions>(
             {
               nodes: ['127.0.0.1', 5, null, [], [5], ['a:b:c'], ['a:0'], ['a b']],
+              keyPrefix: [5, null, 'a b', 'a\n', '\ud800', 'x'.repeat(250)],
               user: [5, null],
               password: [5, null],
               tls: [true, 'x', null, { cert: 'x' }, { ca: 5 }],
@@ -140,7 +147,11 @@ const functionsFor = (client: library.Client): ArgumentsOf<typeof library> => {
     },
     tryLock: { right: [client, 'a', { ttlSeconds: 1 }], wrong: [clients, KEYS, WAIT] },
     lock: { right: [client, 'a', { ttlSeconds: 1 }], wrong: [clients, KEYS, WAIT] },
-    lead: { right: [client, 'a', { ttlSeconds: 1 }, work], wrong: [clients, KEYS, WAIT, [undefined, null, 5, {}]] },
+    lead: {
+      right: [client, 'a', { ttlSeconds: 1 }, work],
+      wrong: [clients, KEYS, [...WAIT, ...[5, 'x'.repeat(1025)].map((value) => ({ ttlSeconds: 1, value }))], FUNCTIONS],
+    },
+    currentLeader: { right: [client, 'a'], wrong: [clients, KEYS] },
     hold: {
       right: [client, 'a', 'x', { ttlSeconds: 1 }],
       wrong: [clients, KEYS, VALUES, [undefined, {}, ...options<LockOptions>({ ttlSeconds: SECONDS })]],
@@ -177,7 +188,11 @@ async function codesOf(functions: object, all: Readonly<Record<string, Arguments
     for (const [place, values] of wrong.entries()) {
       for (const value of values) {
         const given = right.map((argument, i) => (i === place ? value : argument));
-        const call = async () => Reflect.get(functions, name).apply(functions, given);
+        const call = async () => {
+          const result = Reflect.get(functions, name).apply(functions, given);
+          // An iterator validates its arguments when it starts.
+          return result?.next?.() ?? result;
+        };
         const outcome = await call().then(
           () => 'accepted',
           (error: unknown) => (error instanceof library.RaftkvError ? error.code : error),
@@ -213,7 +228,7 @@ describe('wrong arguments', () => {
     const misspelled = { ttlSecond: 60 } as unknown as WaitOptions;
     await expect(library.tryLock(client, 'a', misspelled)).rejects.toThrow('did you mean ttlSeconds?');
     await expect(client.set('a', 'x', 60 as never)).rejects.toThrow(
-      'options are an object as in { ttlSeconds: … }, not 60',
+      'options must be an object such as { ttlSeconds: … }, not 60',
     );
   });
 });

@@ -3,17 +3,23 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
 import type { Client } from '../../src/client/api.ts';
-import { elect, type Leadership, waitForLock } from '../../src/client/election.ts';
-import { announceWaiting, takeLock } from '../../src/client/lock.ts';
-import { connect, lead, lock, tryLock } from '../../src/client/main.ts';
+import { elect, type Leadership } from '../../src/client/election.ts';
+import { takeLock } from '../../src/client/lock.ts';
+import { waitForLock } from '../../src/client/lock-waiter.ts';
+import { connect, currentLeader, lead, lock, tryLock } from '../../src/client/main.ts';
+import { joinQueue } from '../../src/client/tickets.ts';
 import { newLibraryClient, serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 import { createManualClock } from '../support/manual-clock.ts';
+import { turn } from '../support/text-client.ts';
 
 const TTL = { ttlSeconds: 100 };
-const ASK_INTERVAL_MS = 250;
-/** After this, a program that has released a lock looks whether another one has taken it. */
-const LET_GO_MS = 8;
+const POLL_MS = 250;
+/** The delay after a release before the first check for a new holder. */
+const HANDOFF_POLL_MS = 8;
+
+/** Calls through the same client object would queue locally instead of competing in the cluster. */
+const asAnotherClient = (store: Client): Client => ({ ...store });
 
 /** Work that fails when the leadership ends. */
 async function workUntilAborted({ signal }: Leadership): Promise<void> {
@@ -21,15 +27,15 @@ async function workUntilAborted({ signal }: Leadership): Promise<void> {
   throw new Error('the work was interrupted');
 }
 
-describe('a program that waits for a lock', () => {
+describe('a client that waits for a lock', () => {
   it('gets it after the holder has released it', async () => {
     const store = await newLibraryClient();
     const time = createManualClock();
-    const first = await lock(store, 'job', TTL);
+    const first = await lock(asAnotherClient(store), 'job', TTL);
     const waiting = waitForLock(store, 'job', TTL, time.clock);
-    await time.until(() => time.scheduled.includes(ASK_INTERVAL_MS));
+    await time.until(() => time.scheduled.includes(POLL_MS));
     await first.release();
-    time.advance(ASK_INTERVAL_MS);
+    time.advance(POLL_MS);
     const second = await waiting;
     expect(second.token).toBeGreaterThan(first.token);
     await second.release();
@@ -39,31 +45,31 @@ describe('a program that waits for a lock', () => {
     const store = await newLibraryClient();
     const time = createManualClock();
     const released: Promise<void>[] = [];
-    let held = await lock(store, 'job', TTL);
+    let held = await lock(asAnotherClient(store), 'job', TTL);
     for (let i = 0; i < 3; i++) {
       const { length } = time.scheduled;
-      const waiting = waitForLock(store, 'job', TTL, time.clock);
+      const waiting = waitForLock(asAnotherClient(store), 'job', TTL, time.clock);
       // It has seen the item, and asks again only after a time that does not pass.
       await time.until(() => time.scheduled.length > length);
       released.push(held.release());
       held = await waiting;
     }
-    await time.until(() => time.scheduled.filter((delayMs) => delayMs === LET_GO_MS).length === 2);
-    time.advance(LET_GO_MS);
+    await time.until(() => time.scheduled.filter((delayMs) => delayMs === HANDOFF_POLL_MS).length === 2);
+    time.advance(HANDOFF_POLL_MS);
     await Promise.all(released);
     await held.release();
   });
 
-  it('is noticed by the holder before it, however short it has the lock', async () => {
+  it('is noticed by the previous holder, however briefly it holds the lock', async () => {
     const store = await newLibraryClient();
     const [time, own] = [createManualClock(), createManualClock()];
     const first = await takeLock(store, 'job', TTL, time.clock);
     const passing = waitForLock(store, 'job', TTL, own.clock).then((second) => second.release());
-    await own.until(() => own.scheduled.includes(ASK_INTERVAL_MS));
+    await own.until(() => own.scheduled.includes(POLL_MS));
     const released = first?.release();
     await passing;
-    await time.until(() => time.scheduled.includes(LET_GO_MS));
-    time.advance(LET_GO_MS);
+    await time.until(() => time.scheduled.includes(HANDOFF_POLL_MS));
+    time.advance(HANDOFF_POLL_MS);
     await released;
     expect(await store.get('job')).toBeNull();
   });
@@ -71,30 +77,30 @@ describe('a program that waits for a lock', () => {
   it('lets others go first in its turn, for as long as nobody takes the lock', async () => {
     const store = await newLibraryClient();
     const time = createManualClock();
-    const first = await lock(store, 'job', TTL);
+    const first = await lock(asAnotherClient(store), 'job', TTL);
     const waiting = waitForLock(store, 'job', TTL, time.clock);
-    await time.until(() => time.scheduled.includes(ASK_INTERVAL_MS));
+    await time.until(() => time.scheduled.includes(POLL_MS));
     const released = first.release();
     const second = await waiting;
     await released;
-    await announceWaiting(store, 'job');
+    await joinQueue(store, 'job');
     const releasedAgain = second.release();
-    for (let pauseMs = LET_GO_MS; pauseMs <= 256; pauseMs *= 2) {
+    for (let pauseMs = HANDOFF_POLL_MS; pauseMs <= 256; pauseMs *= 2) {
       await time.until(() => time.scheduled.includes(pauseMs));
       time.advance(pauseMs);
     }
     await releasedAgain;
   });
 
-  it('goes on waiting although the store accepts no writes', async () => {
+  it('keeps waiting although the store accepts no writes', async () => {
     const store = await newLibraryClient();
     const time = createManualClock();
-    const first = await lock(store, 'job', TTL);
-    const full: Client = { ...store, set: () => Promise.reject(new RaftkvError('NOT_DONE', 'disk full')) };
+    const first = await lock(asAnotherClient(store), 'job', TTL);
+    const full: Client = { ...store, incr: () => Promise.reject(new RaftkvError('NOT_DONE', 'disk full')) };
     const waiting = waitForLock(full, 'job', TTL, time.clock);
-    await Promise.race([waiting, time.until(() => time.scheduled.includes(ASK_INTERVAL_MS))]);
+    await Promise.race([waiting, time.until(() => time.scheduled.includes(POLL_MS))]);
     await first.release();
-    time.advance(ASK_INTERVAL_MS);
+    time.advance(POLL_MS);
     await (await waiting).release();
   });
 
@@ -104,26 +110,26 @@ describe('a program that waits for a lock', () => {
     const { port } = await serveStore({}, replica, { clock: { ...systemClock, wallMs } });
     const store = connect({ nodes: [`127.0.0.1:${port}`] });
     onTestFinished(() => store.close());
-    const first = await lock(store, 'job', TTL);
+    const first = await lock(asAnotherClient(store), 'job', TTL);
     const state = () => [replica.get('job')?.cas, replica.get('job')?.expiresAtMs];
     const before = state();
     const time = createManualClock();
     const stop = new AbortController();
     const waiting = waitForLock(store, 'job', { ...TTL, signal: stop.signal }, time.clock).catch(() => {});
-    await time.until(() => time.scheduled.includes(ASK_INTERVAL_MS));
+    await time.until(() => time.scheduled.includes(POLL_MS));
     expect(state()).toEqual(before);
     stop.abort();
     await waiting;
     await first.release();
   });
 
-  it('stops to wait when its signal is aborted', async () => {
+  it('stops waiting when its signal is aborted', async () => {
     const store = await newLibraryClient();
     const time = createManualClock();
-    const first = await lock(store, 'job', TTL);
+    const first = await lock(asAnotherClient(store), 'job', TTL);
     const stop = new AbortController();
     const waiting = waitForLock(store, 'job', { ...TTL, signal: stop.signal }, time.clock);
-    await time.until(() => time.scheduled.includes(ASK_INTERVAL_MS));
+    await time.until(() => time.scheduled.includes(POLL_MS));
     stop.abort();
     await expect(waiting).rejects.toBe(stop.signal.reason);
     expect(time.pending()).toBe(0);
@@ -131,7 +137,7 @@ describe('a program that waits for a lock', () => {
   });
 });
 
-describe('programs that want the same lock', () => {
+describe('clients that compete for a lock', () => {
   it('all get it, also if one takes it again at once', async () => {
     const store = await newLibraryClient();
     const holders: string[] = [];
@@ -155,7 +161,7 @@ describe('programs that want the same lock', () => {
     expect(holders).toEqual(expect.arrayContaining(['a', 'b', 'c']));
   });
 
-  it('hear their signal while no node answers', async () => {
+  it('react to their signal while no node responds', async () => {
     const store = await newLibraryClient();
     const stop = new AbortController();
     const hung: Client = { ...store, getItem: () => new Promise(() => {}) };
@@ -167,6 +173,38 @@ describe('programs that want the same lock', () => {
 });
 
 describe('a leader', () => {
+  it('can be identified by the value that it passed', async () => {
+    const store = await newLibraryClient();
+    const leaders = [await currentLeader(store, 'job')];
+    const look = async () => void leaders.push(await currentLeader(store, 'job'));
+    await lead(store, 'job', { ...TTL, value: 'node ä 10.0.0.7' }, look);
+    await lead(store, 'job', TTL, look);
+    await look();
+    expect(leaders).toEqual([null, 'node ä 10.0.0.7', '', null]);
+  });
+
+  it.each(['while it works', 'while it releases'])(
+    'resolves if it is aborted %s and no node responds',
+    async (when) => {
+      const { port, replica } = await serveStore();
+      const store = connect({ nodes: [`127.0.0.1:${port}`], timeoutMs: Infinity, nodeTimeoutMs: Infinity });
+      onTestFinished(() => void store.close());
+      const time = createManualClock();
+      const stop = new AbortController();
+      const work = async () => {
+        replica.hold = true;
+        if (when === 'while it works') stop.abort();
+      };
+      const leading = elect(store, 'job', { ...TTL, signal: stop.signal }, work, time.clock);
+      while (replica.pendingWrites === 0 || !replica.hold) await turn();
+      stop.abort();
+      await time.until(() => time.scheduled.includes(500));
+      time.advance(500);
+      await leading;
+      expect([replica.get('job') !== undefined, time.pending()]).toEqual([true, 0]);
+    },
+  );
+
   it('resigns when its work is done, when it fails, and when it is told to stop', async () => {
     const store = await newLibraryClient();
     const tokens: bigint[] = [];
@@ -208,7 +246,7 @@ describe('a leader', () => {
     await free?.release();
   });
 
-  it('stops to stand for election when its client is closed', async () => {
+  it('stops campaigning when its client is closed', async () => {
     const { port } = await serveStore();
     const [store, other] = [connect({ nodes: [`127.0.0.1:${port}`] }), connect({ nodes: [`127.0.0.1:${port}`] })];
     onTestFinished(() => other.close());
@@ -232,8 +270,8 @@ describe('a leader', () => {
       },
     };
     const leading = elect(flaky, 'job', TTL, async () => {}, time.clock);
-    await time.until(() => time.scheduled.includes(ASK_INTERVAL_MS));
-    time.advance(ASK_INTERVAL_MS);
+    await time.until(() => time.scheduled.includes(POLL_MS));
+    time.advance(POLL_MS);
     await leading;
     expect(attempts).toBeGreaterThan(1);
     await expect(lead(store, 'a b', TTL, async () => {})).rejects.toMatchObject({ code: 'REQUEST_INVALID' });

@@ -1,11 +1,14 @@
 import { describe, expect, it } from 'vitest';
 import { RaftkvError } from '../../src/base/errors.ts';
+import { FIRST_LEVEL } from '../../src/base/versions.ts';
 import type { Client } from '../../src/client/api.ts';
-import { announceWaiting, takeLock } from '../../src/client/lock.ts';
+import { takeLock } from '../../src/client/lock.ts';
 import { tryLock } from '../../src/client/main.ts';
+import { joinQueue } from '../../src/client/tickets.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { clientOf, fakeNode } from './fake-node.ts';
+import { asReleasedWrapper, newStore } from './support.ts';
 
 const TTL = { ttlSeconds: 100 };
 const RENEWAL_MS = 25_000;
@@ -56,31 +59,52 @@ describe('a lock', () => {
     expect(node.requests.slice(-2)).toEqual(['md job C5\r\n', 'mg job.waiting v f t c\r\n']);
   });
 
-  it('leaves the sign of those that wait to the next holder if it is released twice', async () => {
+  it('leaves the queue of waiters to the next holder if it is released twice', async () => {
     const store = await newLibraryClient();
     const first = await tryLock(store, 'job', TTL);
     await first?.release();
     const second = await tryLock(store, 'job', TTL);
-    await announceWaiting(store, 'job');
+    await joinQueue(store, 'job');
     await first?.release();
     expect(await store.get('job.waiting')).not.toBeNull();
     await store.delete('job.waiting');
     await second?.release();
   });
 
-  it('is kept for longer than its time to live, by a write at each renewal', async () => {
-    const store = await newLibraryClient();
+  it('is renewed by one write that keeps its token and notifies no subscriber', async () => {
+    const { store, replica, writes, advance } = await newStore();
     const { lock, renew, time } = await newLock(store);
-    const uniques = new Set<string | undefined>();
+    const mirror = await store.follow('job');
+    const item = mirror.items.get('job');
+    // The first write of a client and its first transaction also set up its session.
+    await advance(0);
+    await renew();
+    const before = writes();
     for (let i = 0; i < 8; i++) {
-      uniques.add((await store.getItem('job'))?.unique);
+      await advance(RENEWAL_MS);
       await renew();
     }
-    expect(uniques.size).toBe(8);
-    expect(lock.signal.aborted).toBe(false);
+    await mirror.current();
+    expect(mirror.items.get('job')).toBe(item);
+    expect([writes() - before, lock.signal.aborted]).toEqual([8, false]);
+    expect(await store.getItem('job')).toMatchObject({ unique: `${lock.token}`, ttlSeconds: 100 });
+    await lock.release();
+    expect([replica.get('job'), time.pending()]).toEqual([undefined, 0]);
+  });
+
+  it.each([
+    ['on a cluster without transactions', { level: FIRST_LEVEL }, (store: Client) => store],
+    ['through a wrapper written for 0.2.0', {}, asReleasedWrapper],
+  ])('is renewed and released %s', async (_, options, wrap) => {
+    const { store, advance } = await newStore(options);
+    const { lock, renew } = await newLock(wrap(store));
+    for (let i = 0; i < 8; i++) {
+      await advance(RENEWAL_MS);
+      await renew();
+    }
+    expect([lock.signal.aborted, (await store.getItem('job'))?.ttlSeconds]).toEqual([false, 100]);
     await lock.release();
     expect(await store.get('job')).toBeNull();
-    expect(time.pending()).toBe(0);
   });
 
   it('is lost when its item is gone or belongs to another', async () => {
@@ -95,8 +119,9 @@ describe('a lock', () => {
 
   it('is lost before the item expires if no node answers', async () => {
     const store = await newLibraryClient();
-    const { lock, renew, time } = await newLock(store);
-    store.close();
+    const unreachable = { ...store };
+    const { lock, renew, time } = await newLock(unreachable);
+    unreachable.getItem = () => Promise.reject(new RaftkvError('NOT_DONE', 'no node'));
     for (let i = 0; i < 3; i++) await renew();
     expect(lock.signal.aborted).toBe(false);
     time.advance(15_000);
@@ -121,7 +146,7 @@ describe('a lock', () => {
   it('is released although its client is closed while it lets others go first', async () => {
     const store = await newLibraryClient();
     const { lock, time } = await newLock(store);
-    await announceWaiting(store, 'job');
+    await joinQueue(store, 'job');
     const released = lock.release();
     await time.until(() => time.scheduled.includes(8));
     store.close();

@@ -29,7 +29,9 @@ async function useClient(client) {
   await lock.release();
   await (await raftkv.hold(client, 'held', 'x', { ttlSeconds: 60 })).release();
   let hasLed = false;
-  await raftkv.lead(client, 'leader', options, async () => { hasLed = true; });
+  await raftkv.lead(client, 'leader', { ...options, value: 'me' }, async () => {
+    hasLed = (await raftkv.currentLeader(client, 'leader')) === 'me';
+  });
   return [await client.get('bytes'), second, hasLed, String(await raftkv.counter(client, 'count').add(-2))];
 }
 
@@ -83,7 +85,7 @@ async function useEveryExport() {
       cluster: await useCluster().catch((error) => error.code + ' ' + error.remedy),
     };
   } finally {
-    client.close();
+    await client.close();
     await node.close();
   }
 }

@@ -1,0 +1,180 @@
+/**
+ * Waiting for a lock, at a constant number of writes per waiter.
+ *
+ * The calls of one client queue locally, so only one of them at a time competes in the cluster or holds the lock. The
+ * competing calls of different clients take tickets (`tickets.ts`). A waiter whose turn has not come only reads.
+ */
+import type { Clock } from '../base/clock.ts';
+import type { Client } from './api.ts';
+import { ItemWatch } from './item-watch.ts';
+import { closeSignalOf } from './lifecycle.ts';
+import { type Lock, type LockOptions, type LockRequest, takeLock } from './lock.ts';
+import { onAbort, pause, unlessAborted, withAnySignal } from './pause.ts';
+import { advanceQueue, joinQueue, readQueue, type TicketQueue } from './tickets.ts';
+import { TurnQueue } from './turn-queue.ts';
+
+export interface WaitOptions extends LockOptions {
+  /** Aborts the wait. */
+  readonly signal?: AbortSignal;
+}
+
+/** How long the next ticket gets to take a free lock before it is skipped: this time, or these many round trips. */
+const TURN_MS_MIN = 100;
+const TURN_ROUND_TRIPS = 4;
+/** While the lock is free, a waiter polls after this time per ticket ahead of it. It is about one handoff. */
+const POLL_MS_PER_TICKET = 5;
+/** How long an aborted call waits for its lock to be released. If no node responds, the lock expires instead. */
+const RELEASE_GRACE_MS = 500;
+
+/** Has an entry for each key that a client is waiting for, or holds after waiting. */
+const contenders = new WeakMap<Client, Map<string, Contender>>();
+
+/** @throws RaftkvError as `Client` does; the reason of `signal` if it is aborted */
+export async function waitForLock(
+  client: Client,
+  key: string,
+  options: WaitOptions & LockRequest,
+  clock: Clock,
+): Promise<Lock> {
+  options.signal?.throwIfAborted();
+  const byKey = contenders.get(client) ?? new Map<string, Contender>();
+  contenders.set(client, byKey);
+  const contender = byKey.get(key) ?? new Contender(client, key, () => byKey.delete(key));
+  byKey.set(key, contender);
+  return contender.acquire(options, clock);
+}
+
+/** Waits for a release, but only briefly once `signal` is aborted. Never rejects: an unreleased lock expires. */
+export async function awaitRelease(release: Promise<unknown>, signal: AbortSignal, clock: Clock): Promise<void> {
+  const settled = new AbortController();
+  const finished = release.catch(() => {}).then(() => settled.abort());
+  await unlessAborted(finished, signal).catch(() => pause(RELEASE_GRACE_MS, settled.signal, clock));
+}
+
+/** Competes for one lock on behalf of all the calls of one client. */
+class Contender {
+  readonly #client: Client;
+  readonly #key: string;
+  readonly #turns: TurnQueue;
+  /** Rejects the queued calls when the competing call fails. Otherwise they would time out one after another. */
+  #failure = new AbortController();
+  /** Both are passed on from call to call, so that an aborted call leaves no unused ticket. 0 means no ticket. */
+  #ticket = 0;
+  #watch: ItemWatch | null = null;
+
+  constructor(client: Client, key: string, onIdle: () => void) {
+    this.#client = client;
+    this.#key = key;
+    this.#turns = new TurnQueue(() => {
+      this.#watch?.stop();
+      onIdle();
+    });
+  }
+
+  acquire(options: WaitOptions & LockRequest, clock: Clock): Promise<Lock> {
+    return withAnySignal([options.signal, closeSignalOf(this.#client), this.#failure.signal], async (signal) => {
+      await this.#turns.enter(signal);
+      try {
+        return this.#keepTurnWhileHeld(await this.#compete(options, signal, clock));
+      } catch (error) {
+        if (!signal.aborted) {
+          this.#failure.abort(error);
+          this.#failure = new AbortController();
+        }
+        this.#turns.leave();
+        throw error;
+      }
+    });
+  }
+
+  #keepTurnWhileHeld(lock: Lock): Lock {
+    let hasTurn = true;
+    const leave = () => {
+      if (hasTurn) this.#turns.leave();
+      hasTurn = false;
+    };
+    onAbort(lock.signal, leave);
+    const release = () => lock.release().finally(leave);
+    return { ...lock, release, [Symbol.asyncDispose]: release };
+  }
+
+  async #compete(request: LockRequest, signal: AbortSignal, clock: Clock): Promise<Lock> {
+    /** When this waiter first saw the lock free at the current position of the queue. */
+    let free: { readonly served: number; readonly sinceMs: number } | null = null;
+    for (;;) {
+      signal.throwIfAborted();
+      const startMs = clock.monotonicMs();
+      const { isHeld, queue } = await unlessAborted(this.#observe(signal), signal);
+      if (isHeld) {
+        free = null;
+        this.#watch ??= new ItemWatch(this.#client, this.#key, clock);
+        await this.#watch.wait(signal);
+        continue;
+      }
+      const nowMs = clock.monotonicMs();
+      if (free === null || free.served !== queue.served) free = { served: queue.served, sinceMs: nowMs };
+      const ahead = this.#hasTicket(queue) ? this.#ticket - queue.served - 1 : 0;
+      const remainingMs = skipDelayMs(ahead, nowMs - startMs) - (nowMs - free.sinceMs);
+      if (remainingMs > 0) {
+        await pause(Math.min(remainingMs, ahead * POLL_MS_PER_TICKET), signal, clock);
+        continue;
+      }
+      const lock = await this.#takeUnlessAborted(request, queue, signal, clock);
+      if (lock !== null) return lock;
+    }
+  }
+
+  /** Reads the lock and its queue, and takes a ticket if this client has to wait and has none. */
+  async #observe(signal: AbortSignal): Promise<{ readonly isHeld: boolean; readonly queue: TicketQueue }> {
+    const [item, queue] = await Promise.all([this.#client.getItem(this.#key), readQueue(this.#client, this.#key)]);
+    const isHeld = item !== null;
+    if (this.#hasTicket(queue) || signal.aborted) return { isHeld, queue };
+    const mustWait = isHeld || queue.issued > queue.served;
+    // Without a ticket, for example because the store is full, a waiter tries whenever the lock is free.
+    const joined = mustWait ? await joinQueue(this.#client, this.#key).catch(() => null) : null;
+    this.#ticket = joined?.issued ?? 0;
+    return { isHeld, queue: joined ?? queue };
+  }
+
+  /** False if the ticket was skipped, or the queue has expired or restarted. */
+  #hasTicket({ served, issued }: TicketQueue): boolean {
+    return served < this.#ticket && this.#ticket <= issued;
+  }
+
+  async #takeUnlessAborted(
+    request: LockRequest,
+    queue: TicketQueue,
+    signal: AbortSignal,
+    clock: Clock,
+  ): Promise<Lock | null> {
+    const taking = this.#take(request, queue, clock);
+    try {
+      const lock = await unlessAborted(taking, signal);
+      signal.throwIfAborted();
+      return lock;
+    } catch (error) {
+      // After an abort, the write in flight may still take the lock.
+      const released = taking.then((lock) => lock?.release());
+      await awaitRelease(released, signal, clock);
+      throw error;
+    }
+  }
+
+  async #take(request: LockRequest, queue: TicketQueue, clock: Clock): Promise<Lock | null> {
+    const lock = await takeLock(this.#client, this.#key, request, clock);
+    if (lock === null) return null;
+    // If this fails, the next waiter skips the ticket after a delay.
+    if (this.#hasTicket(queue)) await advanceQueue(this.#client, this.#key, queue, this.#ticket).catch(() => {});
+    this.#ticket = 0;
+    return lock.signal.aborted ? null : lock;
+  }
+}
+
+/**
+ * How long the lock must stay free before a waiter skips the tickets ahead of it, whose owners may have died or given
+ * up. The delay grows with the position, so that the first live waiter wins, but only logarithmically, so that
+ * hundreds of abandoned tickets delay the lock by less than a second.
+ */
+function skipDelayMs(ticketsAhead: number, roundTripMs: number): number {
+  return Math.max(TURN_MS_MIN, TURN_ROUND_TRIPS * roundTripMs) * Math.log2(1 + ticketsAhead);
+}
