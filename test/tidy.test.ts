@@ -210,6 +210,15 @@ describe('tidy', () => {
     for (const top of Object.keys(FLOORS)) expect(circlesOf(roomsOf(top)), top).toEqual([]);
   });
 
+  it('keeps the client protocols behind server/protocols/protocols.ts', () => {
+    const isProtocolCode = (name: string) => /^(memcached|http|server\/protocols)\//.test(name);
+    const neutral = files.filter(({ name }) => topOf(name) === 'server' && !isProtocolCode(name));
+    const imports = neutral.flatMap(({ name, uses }) => uses.filter(isProtocolCode).map((used) => `${name} → ${used}`));
+    expect(imports).toEqual(['server/clients/connection-host.ts → server/protocols/protocols.ts']);
+    const readers = neutral.filter(({ code }) => /\.protocolData\b/.test(code)).map(({ name }) => name);
+    expect(readers, 'files that touch the protocol data of a slot').toEqual(['server/clients/pipeline.ts']);
+  });
+
   it('has a Raft core that imports in the order that its main file states', () => {
     const core = files.filter(({ name }) => topOf(name) === 'raft');
     const main = core.find(({ name }) => name === 'raft/raft.ts');

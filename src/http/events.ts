@@ -1,17 +1,3 @@
-import type { ListingRequest } from '../requests/request.ts';
-
-/** Content negotiation and framing for the stream of server-sent events. */
-
-/**
- * The `shown` flag of an event stream that uses chunked transfer coding, as every stream over HTTP/1.1 does. Without
- * chunks, clients such as Python's requests hold events back until their read buffer is full.
- */
-export const CHUNKED = 'chunked';
-
-export function isChunkedStream({ form, shown }: ListingRequest): boolean {
-  return form === 'events' && shown === CHUNKED;
-}
-
 /**
  * Whether an `Accept` header names the event stream and prefers it to JSON (RFC 9110, 12.5.1). A tie goes to JSON:
  * generated clients list every type of a response, and would wait forever for the end of a stream.

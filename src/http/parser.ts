@@ -1,9 +1,9 @@
 import { isUtf8 } from 'node:buffer';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { Command } from '../requests/commands.ts';
-import { type HttpForm, ITEM_OVERHEAD_BYTES, NOTHING, type ParserLimits, Request } from '../requests/request.ts';
+import { ITEM_OVERHEAD_BYTES, NOTHING, type ParserLimits, Request } from '../requests/request.ts';
 import { countData, FRAMING_BYTES_MAX, findEnd, joinChunks } from './chunks.ts';
-import { CHUNKED, prefersEvents } from './events.ts';
+import { prefersEvents } from './events.ts';
 import { canBegin, type Head, lengthOf, readHead } from './head.ts';
 import { DESCRIPTION } from './openapi.ts';
 import { CONDITION_FAILED, CONTINUE, invalid, problem, reply } from './replies.ts';
@@ -40,11 +40,34 @@ export interface Doorkeeper {
   refuse(head: Head): Buffer | null;
 }
 
+/** The properties of a request that determine its response. */
+export interface HttpForm {
+  /** Whether the method is HEAD, so that the response has no body. */
+  readonly isHead: boolean;
+  /** Whether the connection closes after the response. */
+  readonly closes: boolean;
+  /** Whether the client expects an event stream. */
+  readonly isStream: boolean;
+  /**
+   * Whether the event stream uses chunked transfer coding, as it always does over HTTP/1.1. Without chunks, clients
+   * such as Python's requests hold events back until their read buffer is full.
+   */
+  readonly isChunked: boolean;
+  /** The allowed origin for CORS; empty if the request does not come from a web page. */
+  readonly origin: string;
+  /** Empty if the header is absent. */
+  readonly ifMatch: string;
+  readonly ifNoneMatch: string;
+  /** The conditions are substrings of the request head, and keep all of it in memory. */
+  readonly heldBytes: number;
+}
+
 /** Of a request that can't be read: what follows it can't be, either. */
 const UNREADABLE: HttpForm = {
   isHead: false,
   closes: true,
   isStream: false,
+  isChunked: false,
   origin: '',
   ifMatch: '',
   ifNoneMatch: '',
@@ -52,9 +75,7 @@ const UNREADABLE: HttpForm = {
 };
 
 export class HttpParser extends Request {
-  /** The request that was looked at last may be made. */
-  isAdmitted = false;
-  override http: HttpForm = UNREADABLE;
+  form: HttpForm = UNREADABLE;
   readonly #doorkeeper: Doorkeeper;
   readonly #nowMs: () => number;
   /** The body of the request is in it from `valueStart` to `valueEnd`. */
@@ -66,13 +87,17 @@ export class HttpParser extends Request {
     this.#nowMs = nowMs;
   }
 
+  override get isLast(): boolean {
+    return this.form.closes;
+  }
+
   parse(buffer: Buffer, start: number, end: number, scanned: number): number {
     this.needBytes = 0;
     this.scannedBytes = 0;
     this.interim = NOTHING;
     this.source = null;
-    this.isAdmitted = false;
-    this.http = UNREADABLE;
+    this.isAuthenticated = false;
+    this.form = UNREADABLE;
     // Some clients send an empty line behind a body.
     const isEmptyLine = end >= start + 2 && buffer[start] === RETURN && buffer[start + 1] === NEWLINE;
     const headStart = isEmptyLine ? start + 2 : start;
@@ -86,11 +111,11 @@ export class HttpParser extends Request {
     if (head === null || length === null) return this.answer(BAD_HEAD, end - start);
     // The head is read again with each part of the body, and when a request that had to wait has its turn.
     const refusal = scanned > 0 ? null : this.#doorkeeper.refuse(head);
-    this.http = formOf(head, this.#doorkeeper.originOf(head));
+    this.form = formOf(head, this.#doorkeeper.originOf(head));
     if (refusal !== null) return this.#refuseLast(refusal, end - start);
     // Never of a refused request: it would be let in the next time.
     this.scannedBytes = bodyStart - start;
-    this.isAdmitted = head.method !== 'OPTIONS';
+    this.isAuthenticated = head.method !== 'OPTIONS';
     const operation = findOperation(head);
     if (Buffer.isBuffer(operation)) {
       return length === 0 ? this.answer(operation, bodyStart - start) : this.#refuseLast(operation, end - start);
@@ -164,7 +189,7 @@ export class HttpParser extends Request {
 
   /** Nothing behind this request is read. */
   #refuseLast(refusal: Buffer, consumed: number): number {
-    this.http = { ...this.http, closes: true };
+    this.form = { ...this.form, closes: true };
     return this.answer(refusal, consumed);
   }
 
@@ -173,7 +198,7 @@ export class HttpParser extends Request {
     const { path } = head;
     const query = readQuery(head.query, Object.keys(operation.query ?? {}));
     if (typeof query === 'string') return this.answer(invalid(query), consumed);
-    const { ifMatch, ifNoneMatch } = this.http;
+    const { ifMatch, ifNoneMatch } = this.form;
     // A program that has no ETag may send the field all the same. It must not write as if there were no condition.
     const isVoid = ifMatch === '' && head.fields.has('if-match');
     if (isVoid || !isCondition(ifMatch) || !isCondition(ifNoneMatch)) return this.answer(BAD_CONDITION, consumed);
@@ -216,7 +241,7 @@ export class HttpParser extends Request {
   }
 
   #readPut(head: Head, ttl: string | undefined, consumed: number): number {
-    const { ifMatch, ifNoneMatch } = this.http;
+    const { ifMatch, ifNoneMatch } = this.form;
     // A part of a value would replace the whole.
     if (head.fields.has('content-range')) return this.answer(NO_PARTS, consumed);
     if (this.itemBytes(this.valueEnd - this.valueStart) > this.limits.itemBytesMax)
@@ -239,7 +264,7 @@ export class HttpParser extends Request {
   }
 
   #readDelete(consumed: number): number {
-    const { ifMatch, ifNoneMatch } = this.http;
+    const { ifMatch, ifNoneMatch } = this.form;
     if (ifNoneMatch !== '') return this.answer(BAD_CONDITION, consumed);
     if (ifMatch === '' || ifMatch === '*') return this.complete(Command.delete, consumed);
     const refusal = this.#readUnique();
@@ -252,7 +277,7 @@ export class HttpParser extends Request {
 
   /** Reads the cas unique that a write demands. Returns a response instead if no item can have it. */
   #readUnique(): Buffer | null {
-    const { ifMatch } = this.http;
+    const { ifMatch } = this.form;
     if (ifMatch.includes(',')) return BAD_CONDITION;
     const unique = readUint64(ifMatch.replaceAll('"', ''));
     if (unique === null || (unique.high === 0 && unique.low === 0)) return CONDITION_FAILED;
@@ -266,11 +291,10 @@ export class HttpParser extends Request {
     if (key === undefined || from === undefined || Math.max(key.length, from.length) > KEY_BYTES_MAX) {
       return this.answer(BAD_KEY, consumed);
     }
-    const isStream = !this.http.isHead && prefersEvents(fields.get('accept') ?? '');
-    this.http = { ...this.http, isStream, closes: isStream || this.http.closes };
+    const isStream = !this.form.isHead && prefersEvents(fields.get('accept') ?? '');
+    this.form = { ...this.form, isStream, isChunked: isStream && !isOld, closes: isStream || this.form.closes };
     const position = isStream ? fields.get('last-event-id') || query.get('position') || null : null;
-    const form = isStream ? 'events' : 'json';
-    this.listing = { form, key, from, position, isExact: false, shown: isStream && !isOld ? CHUNKED : '' };
+    this.listing = { key, from, position, isExact: false };
     return this.complete(isStream ? Command.follow : Command.list, consumed);
   }
 
@@ -300,6 +324,7 @@ function formOf({ method, isOld, fields, bytes }: Head, origin: string): HttpFor
     isHead: method === 'HEAD',
     closes: isOld || (connection !== undefined && /\bclose\b/i.test(connection)),
     isStream: false,
+    isChunked: false,
     origin,
     ifMatch,
     ifNoneMatch,

@@ -1,6 +1,6 @@
 import { Command } from '../requests/commands.ts';
+import type { Output, ShownItem } from '../requests/output.ts';
 import type { Stat } from './items.ts';
-import type { Output, ShownItem } from './output.ts';
 import { PROTOCOL_VERSION } from './replies.ts';
 
 /**
@@ -223,12 +223,12 @@ export function writeNumber(output: Output, request: PacketId, digits: string, c
 /** Writes an item, with its key and its value if they are asked for. */
 export function writeItem(
   output: Output,
-  request: PacketId & { readonly key: string },
+  request: PacketId,
+  key: string,
   item: ShownItem,
   showsKey: boolean,
   showsValue: boolean,
 ): void {
-  const { key } = request;
   const valueBytes = showsValue ? item.valueLength : 0;
   writeHeader(output, request, Status.ok, 4, showsKey ? key.length : 0, valueBytes, item.cas);
   output.uint32(item.flags);

@@ -29,6 +29,9 @@ export function beginsBinary(firstByte: number | undefined): boolean {
  * command, because of its cas unique or its initial value, becomes the meta command that does the same.
  */
 export class BinaryParser extends Request {
+  /** The response echoes both. */
+  opcode = 0;
+  opaque = 0;
   keyBytes = 0;
   extrasBytes = 0;
   bodyBytes = 0;

@@ -1,5 +1,5 @@
+import type { Output, ShownItem } from '../requests/output.ts';
 import { ITEM_OVERHEAD_BYTES, NOTHING } from '../requests/request.ts';
-import type { Output, ShownItem } from './output.ts';
 import { END, META_END, OK } from './replies.ts';
 
 const VALUE = Buffer.from('VALUE ', 'latin1');

@@ -1,8 +1,8 @@
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import type { Command } from '../requests/commands.ts';
+import type { Output, ShownItem } from '../requests/output.ts';
 import { encodedKey, writeTimeToLive } from './items.ts';
 import { decodeKey } from './meta-flags.ts';
-import type { Output, ShownItem } from './output.ts';
 import { BAD_KEY_ENCODING, BAD_LINE, DUPLICATE_FLAG, INVALID_FLAG } from './replies.ts';
 import type { TextRequest } from './text-request.ts';
 
@@ -47,7 +47,8 @@ export function readListing(
   if (Math.max(key.length, after.length) > KEY_BYTES_MAX) return request.answer(BAD_LINE, consumed);
   // What comes next in the order of bytes.
   const from = after.length === 0 ? after : Buffer.concat([after, ZERO]);
-  request.listing = { form: 'lines', key, isExact, shown, from, position: argument === 'P' ? value : null };
+  request.listingFlags = shown;
+  request.listing = { key, isExact, from, position: argument === 'P' ? value : null };
   return request.complete(command, consumed);
 }
 

@@ -1,5 +1,5 @@
 import { Command, specOf } from '../requests/commands.ts';
-import type { Request } from '../requests/request.ts';
+import type { Request, SessionRequest } from '../requests/request.ts';
 import { readListing } from './listings.ts';
 import { readMetaArithmetic, readMetaDebug, readMetaDelete, readMetaGet, readMetaSet } from './meta-lines.ts';
 import {
@@ -15,7 +15,6 @@ import {
   META_NOOP,
   NO_SPARE_PAGES,
   NOT_NUMBERED,
-  NOTICE_PROMISED,
   OBJECT_TOO_LARGE,
   OK,
   SHUTDOWN_REFUSED,
@@ -88,7 +87,9 @@ export class RequestParser extends TextRequest {
     if (number < 0) return this.#unknown(buffer, next - start);
     this.tokens.dropFirst();
     const consumed = this.#command(buffer, start, next, end);
-    if (consumed === 0 || this.command === Command.reply) return consumed;
+    const { command } = this;
+    const ignoresNumber = command === Command.reply || command === Command.noop || command === Command.notice;
+    if (consumed === 0 || ignoresNumber) return consumed;
     this.number = number;
     if (canBeNumbered(this)) return consumed;
     this.noreply = false;
@@ -126,7 +127,8 @@ export class RequestParser extends TextRequest {
         if (tokens.is(0, buffer, 'me')) return readMetaDebug(this, buffer, consumed);
         if (tokens.is(0, buffer, 'mn')) {
           const asksNotice = tokens.count === 2 && tokens.is(1, buffer, 'notice');
-          return this.answer(asksNotice ? NOTICE_PROMISED : META_NOOP, consumed);
+          this.reply = META_NOOP;
+          return this.complete(asksNotice ? Command.notice : Command.noop, consumed);
         }
         break;
       case 3:
@@ -163,7 +165,7 @@ export class RequestParser extends TextRequest {
         if (tokens.is(0, buffer, 'replace')) return this.#storage(Command.replace, buffer, start, next, end);
         if (tokens.is(0, buffer, 'prepend')) return this.#storage(Command.prepend, buffer, start, next, end);
         if (tokens.is(0, buffer, 'version')) return this.answer(VERSION, consumed);
-        if (tokens.is(0, buffer, 'session')) return this.#withRest(Command.session, buffer, consumed);
+        if (tokens.is(0, buffer, 'session')) return this.#session(buffer, consumed);
         break;
       case 8:
         if (tokens.is(0, buffer, 'shutdown')) return this.answer(SHUTDOWN_REFUSED, consumed);
@@ -311,6 +313,12 @@ export class RequestParser extends TextRequest {
     return this.#withRest(Command.stats, buffer, consumed);
   }
 
+  #session(buffer: Buffer, consumed: number): number {
+    this.#withRest(Command.session, buffer, consumed);
+    this.session = readSessionRequest(this.subject);
+    return consumed;
+  }
+
   /** As in memcached, the streams may be repeated, and `fetchers` is the default. */
   #watch(buffer: Buffer, consumed: number): number {
     const { tokens } = this;
@@ -375,6 +383,15 @@ export class RequestParser extends TextRequest {
     this.subject = tokens.count === 1 ? '' : buffer.toString('latin1', tokens.start(1), tokens.end(tokens.count - 1));
     return this.complete(command, consumed);
   }
+}
+
+/** Parses the rest of `session`, `session ID NEXT` or `session end`. */
+function readSessionRequest(words: string): SessionRequest {
+  if (words === '') return { action: 'open' };
+  if (words === 'end') return { action: 'end' };
+  const [, clusterTag, id, next] = /^([0-9a-f]+)-([1-9]\d{0,15}) ([1-9]\d{0,15})$/.exec(words) ?? [];
+  if (clusterTag === undefined) return { action: 'malformed' };
+  return { action: 'resume', clusterTag, sessionId: Number(id), next: Number(next) };
 }
 
 /** A write in a session must have a reply, which is made of nothing but its result: it may come a second time. */

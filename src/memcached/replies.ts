@@ -22,10 +22,6 @@ export const RESET = line('RESET');
 export const VERSION = line(`VERSION ${PROTOCOL_VERSION}`);
 /** The reply to `mn`, the no-op that clients send after a series of quiet meta commands. */
 export const META_NOOP = line('MN');
-/**
- * The reply to `mn notice`, by which a client asks to be told if the node stops. The name of the cluster is missing.
- */
-export const NOTICE_PROMISED = line('MN');
 
 export const ERROR = line('ERROR');
 export const BAD_LINE = line('CLIENT_ERROR bad command line format');

@@ -17,6 +17,8 @@ const RETURN = 0x0d;
  */
 export abstract class TextRequest extends Request {
   readonly tokens = new Tokens();
+  /** For `list` and `follow`: the letters of the flags that select what each line shows. */
+  listingFlags = '';
   readonly #arg = new Uint64Field();
 
   /** Reads the keys that begin at field `first`. False if one of them is too long. */

@@ -63,7 +63,7 @@ export const Command = {
   listMetaGets: 30,
   /** `stats cachedump`. `Request.subject` is the largest number of items, or 0 for all. */
   listSizes: 31,
-  /** On the session of the client. `Request.subject` is the rest of the line. */
+  /** On the session of the client. `Request.session` says what to do. */
   session: 32,
   /** Items in the order of their keys. `Request.listing` says which. */
   list: 33,
@@ -92,6 +92,10 @@ export const Command = {
   /** The same, without an exptime to fall back to. */
   putKeepTtlOrFail: 44,
   casKeepTtlOrFail: 45,
+  /** Like `reply`, but on a connection with a subscription it becomes `current`. */
+  noop: 46,
+  /** Asks for a notice when the node shuts down. */
+  notice: 47,
 } as const;
 export type Command = (typeof Command)[keyof typeof Command];
 
@@ -176,7 +180,7 @@ export type ReplyShape =
   | 'status'
   | 'values'
   | 'valuesWithCas'
-  /** Bytes that were chosen when the request was parsed or refused. */
+  /** Bytes that the parser has chosen, or a status that the connection has decided on. */
   | 'fixed'
   | 'tooLarge'
   | 'metaItem'
@@ -192,8 +196,6 @@ export type ReplyShape =
   | 'mgDump'
   | 'sizeDump'
   | 'stats'
-  | 'session'
-  | 'begin'
   | 'transaction'
   /** The request never gets a slot of its own in the reply queue. */
   | 'none';
@@ -620,7 +622,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     prefixCounter: null,
     isMeta: false,
     canBeNumbered: false,
-    reply: 'session',
+    reply: 'fixed',
   },
   [Command.begin]: {
     kind: 'write',
@@ -631,7 +633,7 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     prefixCounter: null,
     isMeta: false,
     canBeNumbered: false,
-    reply: 'begin',
+    reply: 'fixed',
   },
   [Command.check]: {
     kind: 'write',
@@ -676,6 +678,28 @@ const COMMANDS: Readonly<Record<Command, CommandSpec>> = {
     isMeta: false,
     canBeNumbered: false,
     reply: 'transaction',
+  },
+  [Command.noop]: {
+    kind: 'local',
+    op: null,
+    keys: 'none',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'fixed',
+  },
+  [Command.notice]: {
+    kind: 'local',
+    op: null,
+    keys: 'none',
+    level: ANY_LEVEL,
+    counters: 'none',
+    prefixCounter: null,
+    isMeta: false,
+    canBeNumbered: false,
+    reply: 'fixed',
   },
   [Command.lastReply]: {
     kind: 'local',

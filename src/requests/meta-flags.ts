@@ -7,6 +7,11 @@ export interface Uint64 {
   low: number;
 }
 
+function copyUint64(source: Uint64, target: Uint64): void {
+  target.high = source.high;
+  target.low = source.low;
+}
+
 /**
  * The flags of a meta command: one letter each, some of them directly followed by an argument. As in memcached, every
  * command accepts all letters, and ignores those that have no meaning for it.
@@ -38,6 +43,25 @@ export class MetaFlags {
   #upper = 0;
   #end = 0;
   #first = 0;
+
+  /** Returns a copy that outlives the parser's next request. It has no `text`. */
+  copy(): MetaFlags {
+    const copy = new MetaFlags();
+    copy.exptimeSeconds = this.exptimeSeconds;
+    copy.vivifySeconds = this.vivifySeconds;
+    copy.recacheSeconds = this.recacheSeconds;
+    copy.clientFlags = this.clientFlags;
+    copyUint64(this.cas, copy.cas);
+    copyUint64(this.newCas, copy.newCas);
+    copyUint64(this.initial, copy.initial);
+    copyUint64(this.delta, copy.delta);
+    copy.mode = this.mode;
+    copy.recacheFirst = this.recacheFirst;
+    copy.vivifyLast = this.vivifyLast;
+    copy.#lower = this.#lower;
+    copy.#upper = this.#upper;
+    return copy;
+  }
 
   has(letter: string): boolean {
     return this.hasCode(letter.charCodeAt(0));

@@ -23,38 +23,20 @@ export interface ParserLimits {
 
 /** What a `list` or a `follow` asks for. */
 export interface ListingRequest {
-  /**
-   * How a reply shows items: as the lines of `list` and `follow`, or for HTTP as one JSON text or as a stream of
-   * events.
-   */
-  readonly form: 'lines' | 'json' | 'events';
   /** The beginning of the keys, or the only key. */
   readonly key: Buffer;
   readonly isExact: boolean;
-  /** The letters of the flags that say what the lines show. For events: `CHUNKED` (`http/events.ts`) or empty. */
-  readonly shown: string;
   /** Only the items from this key on; empty for all. */
   readonly from: Buffer;
   /** P: the client has a copy as of this position; null if it has none. */
   readonly position: string | null;
 }
 
-/** What the response of HTTP has to know of its request. */
-export interface HttpForm {
-  /** The response has no body. */
-  readonly isHead: boolean;
-  /** The connection ends behind the response. */
-  readonly closes: boolean;
-  /** The client waits for a stream of events. */
-  readonly isStream: boolean;
-  /** The web page that may read the response; empty if no page has asked. */
-  readonly origin: string;
-  /** The conditions `If-Match` and `If-None-Match`; empty if there is none. */
-  readonly ifMatch: string;
-  readonly ifNoneMatch: string;
-  /** The memory that the conditions use: they are parts of the whole head. */
-  readonly heldBytes: number;
-}
+/** The argument of `session`. */
+export type SessionRequest =
+  | { readonly action: 'open' | 'end' | 'malformed' }
+  /** `next` is the sequence number of the first write that the client will send or retry. */
+  | { readonly action: 'resume'; readonly clusterTag: string; readonly sessionId: number; readonly next: number };
 
 /** The line end behind a data block that must be skipped: two bytes, or one if that is a newline. */
 export const ANY_LINE_END = -1;
@@ -92,6 +74,7 @@ export abstract class Request {
   decodedKey: Buffer | null = null;
   /** For stats and watch: the rest of the line, for example `detail on`. For listings: the most items, or empty. */
   subject = '';
+  session: SessionRequest = { action: 'malformed' };
   /** For list and follow. */
   listing: ListingRequest | null = null;
   /** The length of the data block, without its line end, that must be skipped after this request; -1 for none. */
@@ -103,12 +86,8 @@ export abstract class Request {
   /** After `parse` returned 0: the number of bytes that contain no line end; 0 if the line is complete. */
   scannedBytes = 0;
 
-  /** For the binary protocol: what the response repeats of the request. */
-  opcode = 0;
-  opaque = 0;
-
-  /** Null for any other protocol than HTTP. */
-  http: HttpForm | null = null;
+  /** For protocols without a separate login: whether the request has passed the access checks. */
+  isAuthenticated = false;
   /** What the ranges refer to, if that is not the buffer that was parsed. */
   source: Buffer | null = null;
   /** After `parse` returned 0: the client waits for this before it sends the rest; empty if it does not wait. */
@@ -127,6 +106,11 @@ export abstract class Request {
    * @returns the length of the request, without a block to be skipped (`swallowBytes`); 0 if it is incomplete
    */
   abstract parse(buffer: Buffer, start: number, end: number, scanned: number): number;
+
+  /** Whether the connection reads no further request after this one. */
+  get isLast(): boolean {
+    return this.command === Command.lastReply;
+  }
 
   /** Returns the only key, or the first one, decoded and with one character per byte. */
   key(input: Buffer): string {

@@ -1,9 +1,8 @@
 import type { Clock } from '../../src/base/clock.ts';
-import { HttpParser } from '../../src/http/parser.ts';
+import type { HttpParser } from '../../src/http/parser.ts';
 import { Command } from '../../src/requests/commands.ts';
-import { NOTHING } from '../../src/requests/request.ts';
 import { RequestReader } from '../../src/server/clients/request-reader.ts';
-import { HTTP_FAILURES } from '../../src/server/requests/failures.ts';
+import { createHttpProtocol } from '../../src/server/protocols/http.ts';
 import { DEFAULT_CLIENT_LIMITS } from '../../src/server/sharing/limits.ts';
 import { PortMemory } from '../../src/server/sharing/memory.ts';
 
@@ -16,27 +15,24 @@ const nameOf = (command: Command) => Object.entries(Command).find(([, value]) =>
 /** Reads what one connection sends, in these chunks. Returns each request as text, up to the last that is read. */
 export function readRequests(chunks: readonly Buffer[]): string[] {
   const doorkeeper = { originOf: () => '', refuse: () => null };
-  const parser = new HttpParser({ ...DEFAULT_CLIENT_LIMITS, itemBytesMax: ITEM_BYTES_MAX }, doorkeeper, () => NOW_MS);
-  const dialect = {
-    parser,
-    login: null,
-    writeAnswer: () => true,
-    failures: HTTP_FAILURES,
-    tooMany: NOTHING,
-    requestsPerLook: 1,
-  };
-  const reader = new RequestReader(dialect, 1, new PortMemory(1e9, {} as Clock, [], () => {}));
+  const protocol = createHttpProtocol(
+    { ...DEFAULT_CLIENT_LIMITS, itemBytesMax: ITEM_BYTES_MAX },
+    doorkeeper,
+    () => NOW_MS,
+  );
+  const { parser } = protocol;
+  const reader = new RequestReader(protocol, 1, new PortMemory(1e9, {} as Clock, [], () => {}), () => {});
   const found: string[] = [];
   for (const chunk of chunks) {
-    reader.input.append(chunk);
+    reader.append(chunk);
     while (reader.input.buffer !== null) {
       const next = reader.next(reader.input.buffer);
-      if (next === 'incomplete' || next === 'long') break;
+      if (next === 'incomplete' || next === 'large') break;
       if (next === 'reply') found.push(`${reader.reply.subarray(9, 12)}`);
       if (next !== 'request') continue;
       found.push(describeRequest(parser, reader.input.buffer));
       reader.accept();
-      if (parser.http.closes) return found;
+      if (parser.isLast) return found;
     }
     reader.input.shrink();
   }
@@ -46,7 +42,7 @@ export function readRequests(chunks: readonly Buffer[]): string[] {
 function describeRequest(parser: HttpParser, input: Buffer): string {
   const { command, reply, keyStart, keyEnd, valueStart, valueEnd, exptimeSeconds, argHigh, argLow, listing } = parser;
   const bytes = parser.source ?? input;
-  const end = parser.http.closes ? ' last' : '';
+  const end = parser.isLast ? ' last' : '';
   const key = bytes.toString('latin1', keyStart, keyEnd);
   switch (command) {
     case Command.reply:

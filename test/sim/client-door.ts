@@ -27,7 +27,7 @@ export function openClientDoor(clock: Clock, replica: Replica, differing: Partia
   const host = createHost({ ...port, clock, replica }, limits, clients);
   return {
     accept(socket) {
-      clients.add(new Connection(socket as unknown as Socket, host));
+      clients.add(new Connection(socket as unknown as Socket, host, host.protocols.clientPort));
       replica.clientConnected();
     },
     leave: (isLeaving) => clients.leave(isLeaving),

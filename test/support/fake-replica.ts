@@ -146,11 +146,15 @@ export class FakeReplica implements Replica {
       this.#options.storeBytesMax,
     );
     stampBatchTime(payload, 0, this.#options.clock.wallMs());
+    const unanswered = new Set(completions.keys());
     this.machine.apply(payload, 0, this.#sequence, {
       result(position: number, code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null) {
+        unanswered.delete(position);
         completions[position]?.written(code, item, text, detail);
       },
     });
+    // The state machine skips an invalid batch. A real node would let its writes time out; this one does not wait.
+    for (const position of unanswered) completions[position]?.writeFailed('timeout');
     this.view.onApplied?.();
   }
 

@@ -3,11 +3,24 @@ import { type Command, type Rejection, specOf } from '../../requests/commands.ts
 import type { Request } from '../../requests/request.ts';
 import type { FlushGuard } from './flush-guard.ts';
 
-/** `admitted`, or why a request must not run. The last three are explained with the command table's level rule. */
-type Verdict = 'admitted' | 'flushDisabled' | Rejection | 'unavailable' | 'catchUp';
+/** `admitted`, or why a request must not run now. The last three are explained with the command table's level rule. */
+export type Verdict =
+  | 'admitted'
+  | 'flushDisabled'
+  /**
+   * The node lacks the command's cluster level, but may only be behind, for example after a restart. Falling back now
+   * could turn a write that keeps the old value into a `set`, which deletes it if the store is full. Perform a
+   * linearizable read, and ask again.
+   */
+  | 'levelUnknown'
+  | Rejection
+  | 'unavailable'
+  | 'catchUp';
 
 export interface Client {
   readonly remoteAddress: string;
+  /** Whether the node has caught up with the leader for this client, and so knows the cluster level. */
+  readonly hasCaughtUp: boolean;
 }
 
 type LevelSource = Pick<Replica, 'mayPropose' | 'status'>;
@@ -28,15 +41,11 @@ export function admit(request: Request, client: Client, { replica, flushGuard }:
   if (below === 'admit') return 'admitted';
   if (below === 'unavailable' || below === 'catchUp') return op !== null && replica.mayPropose(op) ? 'admitted' : below;
   if (hasLevel(request.command, replica)) return 'admitted';
+  // A numbered write belongs to a session, and opening the session has made the node catch up.
+  if (!client.hasCaughtUp && request.number === 0) return 'levelUnknown';
   if (typeof below === 'object') return below;
   request.command = below;
   return 'admitted';
-}
-
-/** Whether `admit` would reject or downgrade the command because of the cluster level that this node has applied. */
-export function lacksLevel(command: Command, cluster: LevelSource): boolean {
-  const { below } = specOf(command).level;
-  return typeof below !== 'string' && !hasLevel(command, cluster);
 }
 
 /** `mayPropose` is cheaper than `status`, but it is also false while the disks are full. */

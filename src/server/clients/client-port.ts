@@ -1,14 +1,13 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../../base/clock.ts';
 import type { TlsIdentity } from '../../base/tls.ts';
-import type { Counters } from '../requests/slots.ts';
+import type { Counters } from '../requests/counters.ts';
+import type { Protocol } from '../requests/protocol.ts';
 import { type ClientLimits, DEFAULT_CLIENT_LIMITS } from '../sharing/limits.ts';
 import { Clients } from './clients.ts';
 import { Connection } from './connection.ts';
 import { type ClientPortOptions, type ConnectionHost, createSharedState } from './connection-host.ts';
 import { openListener } from './listener.ts';
-import type { Dialect } from './request-reader.ts';
-import { statsReply } from './stats.ts';
 
 /**
  * The port that clients use: memcached's two protocols over TCP, on every node. A second port may serve HTTP to clients
@@ -32,7 +31,9 @@ export async function openClientPort(options: ClientPortOptions) {
   const { clock, logger, tls, signal, http } = options;
   const shared = { clock, logger, tls, signal, backlog: limits.backlogMax };
   const place = { host: options.host, port: options.port, portName: 'client port', setting: 'clientPort' };
-  const listeners = [await openListener({ ...shared, ...place }, (socket) => accept(socket, host, host.text, clients))];
+  const listeners = [
+    await openListener({ ...shared, ...place }, (socket) => accept(socket, host, host.protocols.clientPort, clients)),
+  ];
   const port = listeners[0]?.port ?? 0;
   const host = createHost({ ...options, port }, limits, clients);
   const endWatch = watchSilence(options.clock, limits, clients, host.counters);
@@ -51,7 +52,7 @@ export async function openClientPort(options: ClientPortOptions) {
     },
     connectionsMax: limits.connectionsMax,
     get followers() {
-      return host.followers.summary();
+      return host.subscribers.summary();
     },
     /** Begin again at 0 with `stats reset`. */
     counters: host.counters,
@@ -79,7 +80,9 @@ export async function openClientPort(options: ClientPortOptions) {
   if (!http) return clientPort;
   try {
     const httpPlace = { host: http.host, port: http.port, portName: 'HTTP port', setting: 'httpPort' };
-    const open = openListener({ ...shared, ...httpPlace }, (socket) => accept(socket, host, host.http, clients));
+    const open = openListener({ ...shared, ...httpPlace }, (socket) =>
+      accept(socket, host, host.protocols.httpPort, clients),
+    );
     listeners.push(await open);
     return clientPort;
   } catch (error) {
@@ -94,13 +97,9 @@ export function createHost(
   limits: ClientLimits,
   clients: Clients,
 ): ConnectionHost<Connection> {
-  const startedAtMs = options.clock.monotonicMs();
   return {
     ...createSharedState(options, limits, clients),
     serveSoon: createServing(),
-    stats(subject) {
-      return statsReply(subject, { ...options, ...this, startedAtMs, connections: clients.connections });
-    },
     proven: (connection) => clients.proven(connection),
     closed: (connection) => clients.closed(connection),
   };
@@ -111,22 +110,22 @@ export function createHost(
  * its end, yet before the loop turns to the next event: the replies wait for nothing.
  */
 function createServing(): (connection: Connection) => void {
-  let listed: Connection[] = [];
+  let scheduled: Connection[] = [];
   const serveAll = () => {
-    while (listed.length > 0) {
-      const current = listed;
-      listed = [];
+    while (scheduled.length > 0) {
+      const current = scheduled;
+      scheduled = [];
       for (const connection of current) {
-        connection.listed = false;
+        connection.isScheduled = false;
         connection.serve();
       }
     }
   };
   return (connection) => {
-    if (connection.listed) return;
-    connection.listed = true;
-    listed.push(connection);
-    if (listed.length === 1) queueMicrotask(serveAll);
+    if (connection.isScheduled) return;
+    connection.isScheduled = true;
+    scheduled.push(connection);
+    if (scheduled.length === 1) queueMicrotask(serveAll);
   };
 }
 
@@ -134,34 +133,34 @@ function createServing(): (connection: Connection) => void {
  * At the limit, the unproven connection that is silent for longest makes room. Otherwise connections that cost their
  * client nothing could keep all others out.
  */
-function accept(socket: Socket, host: ConnectionHost<Connection>, dialect: Dialect, clients: Clients): void {
+function accept(socket: Socket, host: ConnectionHost<Connection>, protocol: Protocol, clients: Clients): void {
   host.counters.total_connections++;
   if (clients.connections.size >= host.limits.connectionsMax) {
     host.counters.rejected_connections++;
     const [silent] = clients.unproven;
     if (silent === undefined) {
-      refuse(socket, dialect);
+      refuse(socket, protocol);
       return;
     }
     silent.destroy();
     clients.closed(silent);
   }
-  clients.add(new Connection(socket, host, dialect));
+  clients.add(new Connection(socket, host, protocol));
   host.replica.clientConnected();
 }
 
-function refuse(socket: Socket, { tooMany }: Dialect): void {
+function refuse(socket: Socket, { tooManyConnections }: Protocol): void {
   socket.on('error', () => {});
-  socket.end(tooMany, () => socket.destroy());
+  socket.end(tooManyConnections, () => socket.destroy());
 }
 
 /** The shortest silence is measured in so many steps: it is ended between its limit and one step more. */
 const STEPS_PER_SILENCE = 4;
 
 /**
- * Closes connections that neither say anything, nor read, nor wait for an answer, once that has lasted for their
- * `silenceMsMax`. One timer for all: a request costs no look at the clock. Counting steps also keeps a process that was
- * itself paused from blaming its clients. Returns what ends the watch.
+ * Closes connections that have been idle for their `idleTimeoutMs`, and returns a function that stops doing so. One
+ * timer serves all connections, so requests need not read the clock. Counting ticks instead of time also keeps a
+ * process that was suspended from blaming its clients.
  */
 function watchSilence(
   clock: Clock,
@@ -173,7 +172,7 @@ function watchSilence(
   const stepMs = shortestMs / STEPS_PER_SILENCE;
   const step = () => {
     for (const connection of connections) {
-      if (connection.countSilence() * stepMs < connection.silenceMsMax) continue;
+      if (connection.checkIdle() * stepMs < connection.idleTimeoutMs) continue;
       counters.idle_kicks++;
       connection.destroy();
     }

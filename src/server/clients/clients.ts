@@ -31,7 +31,7 @@ export class Clients implements Iterable<Connection> {
     connection.id = ++this.#lastId;
     this.#connections.add(connection);
     this.#unproven.add(connection);
-    if (this.#isLeaving) connection.turnAway(true);
+    if (this.#isLeaving) connection.refuseRequests();
   }
 
   proven(connection: Connection): void {
@@ -63,7 +63,7 @@ export class Clients implements Iterable<Connection> {
    */
   leave(isLeaving: boolean): void {
     this.#isLeaving = isLeaving;
-    if (isLeaving) for (const connection of this) connection.turnAway(false);
+    if (isLeaving) for (const connection of this) connection.drain();
   }
 
   /**
@@ -73,7 +73,7 @@ export class Clients implements Iterable<Connection> {
   async end(clock: Clock, limits: ClientLimits, giveUp: () => void, isHopeless: boolean): Promise<void> {
     let cancel = clock.after(isHopeless ? 0 : limits.drainMsMax, () => {
       giveUp();
-      for (const connection of this) connection.turnAway(true);
+      for (const connection of this) connection.refuseRequests();
       cancel = clock.after(limits.refusalMs + limits.lingerMsMax, () => {
         for (const connection of this) connection.destroy();
       });

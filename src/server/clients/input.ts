@@ -1,15 +1,8 @@
+import { THRESHOLDS } from '../sharing/limits.ts';
 import type { PortMemory } from '../sharing/memory.ts';
 
-/** With so much of a request there, its length may be trusted; before, it is only a claim. */
-const CLAIM_TRUSTED_FROM_BYTES = 16 * 1024;
-/**
- * A chunk from this size on is kept as it came while its request is unfinished. A smaller one may be a small part of
- * its memory.
- */
-const KEPT_CHUNK_BYTES = 16 * 1024;
+const { trustedLengthBytes, retainedChunkBytes, reusedBufferBytes } = THRESHOLDS;
 
-/** From this size on, memory is used again. To use new memory can take many times as long as to copy into it. */
-const REUSED_BYTES_MIN = 128 * 1024;
 /** What was last free of that size: enough for clients that send one large value after the other. */
 let free: Buffer | null = null;
 
@@ -68,7 +61,7 @@ export class Input {
     }
     const wanted = this.length + chunk.length;
     const hasRoom = this.#owned && wanted <= buffer.length;
-    const isKept = chunk.length >= KEPT_CHUNK_BYTES && wanted < this.needBytes;
+    const isKept = chunk.length >= retainedChunkBytes && wanted < this.needBytes;
     if (!hasRoom && isKept && (this.#memory.isTight || !isFree(this.needBytes))) {
       this.#later.push(chunk);
       this.#laterBytes += chunk.length;
@@ -111,7 +104,7 @@ export class Input {
   shrink(): void {
     const { buffer } = this;
     if (buffer === null || this.#laterBytes > 0) return;
-    if (this.needBytes > 0 && this.length >= Math.max(KEPT_CHUNK_BYTES, buffer.length / 2)) return;
+    if (this.needBytes > 0 && this.length >= Math.max(retainedChunkBytes, buffer.length / 2)) return;
     const capacity = this.#capacityFor(this.length);
     if (!this.#owned || buffer.length > 2 * capacity) this.#move(buffer, capacity);
   }
@@ -119,8 +112,8 @@ export class Input {
   /** Room for the whole request is made at once, to copy it only once, but only while the port has plenty of memory. */
   #capacityFor(bytes: number): number {
     if (this.needBytes === 0) return (this.#memory.isTight ? 2 : 4) * bytes;
-    const isTrusted = bytes >= CLAIM_TRUSTED_FROM_BYTES && !this.#memory.isTight;
-    const trusted = isTrusted ? this.needBytes : Math.max(2 * bytes, CLAIM_TRUSTED_FROM_BYTES);
+    const isTrusted = bytes >= trustedLengthBytes && !this.#memory.isTight;
+    const trusted = isTrusted ? this.needBytes : Math.max(2 * bytes, trustedLengthBytes);
     return Math.max(bytes, Math.min(this.needBytes, trusted));
   }
 
@@ -148,7 +141,7 @@ export class Input {
   }
 
   #letGo(): void {
-    if (!this.#owned || this.buffer === null || this.buffer.length < REUSED_BYTES_MIN) return;
+    if (!this.#owned || this.buffer === null || this.buffer.length < reusedBufferBytes) return;
     free = this.buffer;
   }
 

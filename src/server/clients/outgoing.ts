@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import type { Job } from '../../base/long-work.ts';
-import type { LargeValue } from '../../memcached/output.ts';
+import type { LargeValue } from '../../requests/output.ts';
 import type { ConnectionHost } from './connection-host.ts';
 
 type OutgoingHost = Pick<
@@ -148,18 +148,11 @@ export class Outgoing {
     return this.count() + this.#largeBytes();
   }
 
-  /** Ends our side, and closes the connection when the client has ended its side, too, or does not do so in time. */
-  end(hasClientEnded: boolean): void {
-    const { limits } = this.#host;
+  /** Half-closes the socket. Node.js destroys it when the client has closed its side, too. */
+  end(): void {
     const socket = this.#socket;
-    // The system sends what is left, and the end. With TLS the end has a message of its own.
-    if (hasClientEnded && socket.writableLength === 0 && !('encrypted' in socket)) {
-      socket.destroy();
-      return;
-    }
     socket.end(() => {
-      if (socket.destroyed) return;
-      this.#linger(hasClientEnded ? 0 : limits.lingerTotalMsMax);
+      if (!socket.destroyed && !socket.readableEnded) this.#linger(this.#host.limits.lingerTotalMsMax);
     });
   }
 

@@ -1,55 +1,43 @@
 import { Op, type SessionPlace, WriteCommand } from '../../kv/operations/operations.ts';
-import { BAD_LINE, NO_SESSION, SESSION_ENDED } from '../../memcached/replies.ts';
 import type { Replica, WriteCompletion } from '../../replica/replica.ts';
 import { Command } from '../../requests/commands.ts';
-import type { Request } from '../../requests/request.ts';
-import { type Proposer, propose } from '../requests/requests.ts';
-import { historyOf } from '../requests/session-answers.ts';
+import { NOTHING, type Request, type SessionRequest } from '../../requests/request.ts';
+import { propose } from '../requests/proposals.ts';
+import { clusterTagOf, type Status } from '../requests/protocol.ts';
 import type { Slot } from '../requests/slots.ts';
 
 const command = new WriteCommand();
-const NO_BYTES = Buffer.alloc(0);
 
 /**
- * The session of the client of one connection (docs/protocol.md). The state machine decides which of its writes are
- * applied; this only says which write each one is.
+ * The client session of one connection (docs/protocol.md). This class only labels each write with its session and
+ * sequence number. The state machine decides whether the write is applied.
  */
 export class ConnectionSession {
   readonly #replica: Replica;
-  readonly #writes: Proposer;
-  /** Null until the client has begun a session, or gone on with one, over this connection. */
+  readonly #writes: Pick<Replica, 'propose'>;
+  /** Null until the client has opened or resumed a session on this connection. */
   #place: { sessionId: number; way: number; number: number } | null = null;
+  /** The last `session` command that was proposed, until its result is handled. */
+  #change: Slot | null = null;
 
-  constructor(replica: Replica, writes: Proposer) {
-    this.#replica = replica;
+  constructor(replica: Replica, writes: Pick<Replica, 'propose'>) {
     this.#writes = writes;
+    this.#replica = replica;
   }
 
   get isOpen(): boolean {
     return this.#place !== null;
   }
 
-  goOn(sessionId: number, way: number): void {
-    this.#place = { sessionId, way, number: 0 };
-  }
-
-  end(): void {
-    this.#place = null;
-  }
-
-  /** Proposes what the parser holds: a write with a number, or a change of the session. */
-  place(slot: Slot, parser: Request, input: Buffer): void {
-    if (parser.command !== Command.session && this.#place !== null) {
-      this.#place.number = parser.number;
-      propose(slot, parser, input, this);
-      // Its reply is the same if the write was applied before.
-      slot.found = null;
-      return;
-    }
-    const reply = parser.command === Command.session ? this.#change(slot, parser.subject) : NO_SESSION;
-    if (reply === null) return;
-    slot.command = Command.reply;
-    slot.reply = reply;
+  /** Proposes a numbered write or a `session` command. Returns a status instead if there is nothing to propose. */
+  submit(slot: Slot, parser: Request, input: Buffer): Status | null {
+    if (parser.command === Command.session) return this.#submitChange(slot, parser.session);
+    if (this.#place === null) return 'noSession';
+    this.#place.number = parser.number;
+    propose(slot, parser, input, this);
+    // A retry gets the remembered result, which has no item, and its reply must be the same.
+    slot.found = null;
+    return null;
   }
 
   propose(write: WriteCommand, completion: WriteCompletion): void {
@@ -57,23 +45,43 @@ export class ConnectionSession {
     this.#writes.propose(write, completion);
   }
 
-  /**
-   * Proposes what a line asks for: `session`, `session ID N` or `session end`. Returns a reply instead if there is
-   * nothing to propose.
-   */
-  #change(slot: Slot, words: string): Buffer | null {
-    if (words === '') return this.#propose(slot, Op.beginSession, null);
-    if (words === 'end') return this.#place === null ? SESSION_ENDED : this.#propose(slot, Op.endSession, this.#place);
-    const [, history, id = '', next] = /^([0-9a-f]+)-([1-9]\d{0,15}) ([1-9]\d{0,15})$/.exec(words) ?? [];
-    if (next === undefined) return BAD_LINE;
-    if (history !== historyOf(this.#replica.status().clusterId)) return SESSION_ENDED;
-    return this.#propose(slot, Op.resumeSession, { sessionId: Number(id), way: 0, number: Number(next) });
+  /** Applies the result of a `session` command to this connection, and returns the reply. */
+  finishChange(slot: Slot): Status {
+    const wasProposed = slot === this.#change;
+    this.#change = null;
+    // The node has only caught up. If it now finds that the cluster has sessions, the client should retry.
+    if (!wasProposed) return this.#replica.mayPropose(Op.beginSession) ? 'retry' : 'sessionsUnavailable';
+    if (slot.code !== 'number' && slot.code !== 'ok') return slot.code;
+    if (slot.detail?.kind !== 'session') {
+      this.#place = null;
+      return 'ok';
+    }
+    const { sessionId, epoch, last } = slot.detail;
+    this.#place = { sessionId, way: epoch, number: 0 };
+    return { kind: 'sessionOpened', clusterTag: clusterTagOf(this.#replica), sessionId, last };
   }
 
-  #propose(slot: Slot, op: Op, place: SessionPlace | null): null {
-    command.begin(op, NO_BYTES, 0, 0);
+  #submitChange(slot: Slot, request: SessionRequest): Status | null {
+    switch (request.action) {
+      case 'open':
+        return this.#proposeChange(slot, Op.beginSession, null);
+      case 'resume': {
+        const { clusterTag, sessionId, next } = request;
+        if (clusterTag !== clusterTagOf(this.#replica)) return 'sessionEnded';
+        return this.#proposeChange(slot, Op.resumeSession, { sessionId, way: 0, number: next });
+      }
+      case 'end':
+        return this.#place === null ? 'sessionEnded' : this.#proposeChange(slot, Op.endSession, this.#place);
+      case 'malformed':
+        return 'malformed';
+    }
+  }
+
+  #proposeChange(slot: Slot, op: Op, place: SessionPlace | null): null {
+    command.begin(op, NOTHING, 0, 0);
     command.session = place;
     slot.awaited = 1;
+    this.#change = slot;
     this.#replica.propose(command, slot);
     return null;
   }

@@ -1,6 +1,6 @@
 import type { ReplicaMetrics } from '../../replica/metrics.ts';
 import type { MembersView, ReplicaStatus } from '../../replica/replica.ts';
-import { type Counters, newCounters } from '../requests/slots.ts';
+import { type Counters, newCounters } from '../requests/counters.ts';
 import type { Reading } from './reading.ts';
 import type { NodeSample } from './types.ts';
 

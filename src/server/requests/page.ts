@@ -1,10 +1,12 @@
 import type { CopyWriter } from '../../kv/items/copy.ts';
 import type { StoredItem } from '../../kv/items/stored-item.ts';
-import { Output } from '../../memcached/output.ts';
 import type { Replica } from '../../replica/replica.ts';
+import { Output } from '../../requests/output.ts';
 
 /** A page is gathered at one moment, and waits in memory for its reader: 1 MiB takes about a millisecond. */
 export const PAGE_BYTES_MAX = 1024 * 1024;
+/** This many small items take less time to encode than a page of the maximum size. */
+const PAGE_ITEMS_MAX = 1000;
 /** The minimum cost of an item, so that skipping many expired items also ends a page. */
 const LOOK_BYTES = 64;
 
@@ -24,6 +26,17 @@ export function keptBytes(parts: readonly Part[], replica: Pick<Replica, 'get'>)
   return partBytes(parts.filter(({ key, bytes }) => key !== '' && replica.get(key)?.lastingValue === bytes));
 }
 
+/** How a protocol encodes the items of a subscription. */
+export interface PageFormat {
+  /** Formats with the same id produce the same bytes, so their subscribers can share a page. */
+  readonly id: string;
+  /** Whether every new mirror starts with a reset message, even if the client had no earlier position. */
+  readonly startsWithReset: boolean;
+  /** The bytes that mark the orderly end of the stream; null if closing the connection is enough. */
+  readonly terminator: Buffer | null;
+  createPage(nowMs: number): Page;
+}
+
 /** Filled again for each page. */
 const text = new Output();
 
@@ -37,15 +50,15 @@ export abstract class Page implements CopyWriter {
   #bytes = 0;
   /** The part of `#bytes` that reports changes. */
   #changeBytes = 0;
-  #itemsLeft: number;
+  #itemsLeft = PAGE_ITEMS_MAX;
   readonly #listedBytesMax: number;
 
   /**
-   * The two limits apply to listed items only. Changes may fill the whole page, because a subscriber's mirror is only
+   * The item limit and `listedBytesMax` apply to listed items only.
+   * Changes may fill the whole page, because a subscriber's mirror is only
    * complete when all of them fit into one step.
    */
-  constructor(itemsMax: number, listedBytesMax: number = PAGE_BYTES_MAX) {
-    this.#itemsLeft = itemsMax;
+  constructor(listedBytesMax: number = PAGE_BYTES_MAX) {
     this.#listedBytesMax = listedBytesMax;
     text.clear();
   }

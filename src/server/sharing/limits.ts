@@ -1,81 +1,110 @@
 const KIB = 1024;
 const MIB = 1024 * KIB;
 
-/** Every limit of the client port, with its reason. At most of them a connection is read no further: it pushes back. */
+/** The limits of the client port. Most are enforced by backpressure: the port stops reading from the connection. */
 export const DEFAULT_CLIENT_LIMITS = {
-  /** The largest item (key, value and memcached's overhead): it travels in one log entry. */
+  /** The largest item, including its key and memcached's overhead. It has to fit into one log entry. */
   itemBytesMax: MIB,
-  /** Open connections. Each takes a file descriptor and some 10 KiB. */
+  /** Open connections. Each takes a file descriptor and about 10 KiB. */
   connectionsMax: 16_384,
-  /**
-   * Reply bytes that one connection has not taken. Beyond it nothing more is executed for a client that does not read
-   * its replies.
-   */
+  /** Unsent reply bytes per connection. Beyond this, nothing more is executed for a client that is not reading. */
   unsentBytesMax: 256 * KIB,
-  /** Bytes kept from a connection whose next request has to wait, before its socket is paused. */
+  /** Buffered input per connection while its next request has to wait. Beyond this, the socket is paused. */
   heldInputBytesMax: 16 * KIB,
   /**
-   * Bytes that the queued requests of one connection may hold before it is read on: half a KiB for each, with keys, and
-   * the values that were found or are expected to be. One value of the largest size, or enough short requests to keep a
-   * pipeline busy across a slow sync.
+   * Memory for the queued requests of one connection: half a KiB each, plus their keys and the values that they have
+   * found or expect. Enough for one value of the maximum size, or to keep a pipeline busy during a slow fsync.
    */
   queuedBytesMax: MIB,
   /**
-   * Bytes that are held for all connections together: input, queued requests with their keys and values, unread
-   * replies. At the limit the connections that hold the most for the longest are closed. It fits beside the store in
-   * the heap that a node asks for.
+   * Memory for all connections together: input, queued requests and unsent replies. At the limit, the connections that
+   * have held the most for the longest are closed. It fits next to the store in the heap that a node requests.
    */
   heldBytesMax: 128 * MIB,
-  /** Bytes of writes that one connection may have under way without taking turns with others (`LongWrites`). */
+  /** In-flight write bytes per connection. Beyond this, its writes count as large and queue up with those of others. */
   shortWriteBytesMax: 16 * KIB,
   /**
-   * Bytes of longer writes that all connections together may have under way, and one write more, while the port has
-   * plenty of memory. Every other write waits for them. With less, a stream of them is slower.
+   * In-flight bytes of large writes on all connections together, plus one write, unless memory is scarce. Every other
+   * write waits behind these in the log. A lower limit reduces the throughput of large values.
    */
   longWriteBytesMax: 512 * KIB,
-  /** A command whose value has so many bytes goes through the log in parts (`LongCommands`). */
+  /** A command with a value of this size goes through the log in parts (`LongCommands`). */
   longCommandBytes: MIB,
-  /** The length of a part. Other writes wait for two of them, and each costs an entry of the log. */
+  /** The size of a part. Other writes wait for two parts, and each part costs a log entry. */
   partBytesMax: 256 * KIB,
-  /** The longest line of a `get`: some four thousand of the longest keys. */
+  /** The longest `get` line: about 4,000 keys of the maximum length. */
   multiGetLineBytesMax: MIB,
-  /**
-   * A connection that sends nothing for so long is closed (memcached's idle_timeout); 0 for never. Pools stay idle for
-   * hours.
-   */
+  /** The idle timeout, like memcached's idle_timeout; 0 for none, because pooled connections stay idle for hours. */
   connectionIdleMsMax: 0,
   /**
-   * The same while a transaction is begun. The program has forgotten it or hangs, and its next requests would have no
-   * replies. A node gives it `requestTimeoutMs`.
+   * The idle timeout during a transaction. The application has probably forgotten to commit, and its later requests
+   * would get no replies. A node sets it to `requestTimeoutMs`.
    */
   transactionIdleMsMax: 10_000,
-  /** A connection that has not logged in after so long is closed. Enough to type a password in telnet. */
+  /** The login timeout. Long enough to type a password in telnet. */
   loginMsMax: 60_000,
-  /**
-   * Requests refused to one connection that has not logged in; then it is closed, so that guessing costs connections.
-   */
+  /** Rejected requests before the login. The connection is then closed, which slows down password guessing. */
   refusalsMax: 10,
-  /** Connections that watch, as memcached's limit: each change costs work for every one of them. */
+  /** Connections that run `watch`, as in memcached. Every change costs work for each of them. */
   watchersMax: 20,
-  /** Bytes that wait for one of them; beyond it lines are lost. Some ten thousand: what one turn may well apply. */
+  /** The buffer of one watcher, beyond which lines are dropped. About 10,000 lines, which one burst may produce. */
   watchedBytesMax: MIB,
-  /** A connection that this node closes waits for the client to close, too, for so long, so that no reply is lost. */
+  /** How long a connection that this node closes waits for the client to close, too, so that no reply is lost. */
   lingerMsMax: 500,
   /**
    * The wait is extended up to this total while the client keeps sending, as with nginx's lingering_time. Many clients
    * read a rejection only after they have sent the whole request, and closing earlier would reset their connection.
    */
   lingerTotalMsMax: 30_000,
-  /** `stop` waits for so long for pending replies. */
+  /** How long a shutdown waits for pending replies. */
   drainMsMax: 3000,
   /**
-   * A node that stops refuses what its clients still send for so long, and then ends their connections. Longer than a
-   * round trip, so that a client that goes elsewhere after the first refusal has a reply to everything that it had
-   * sent.
+   * How long a node that is shutting down refuses new requests before it closes a connection. Longer than a round trip,
+   * so that a client that fails over after the first refusal has a reply to everything that it sent.
    */
   refusalMs: 50,
-  /** Connections that the kernel holds until they are accepted, as memcached's -b. */
+  /** The listen backlog, like memcached's -b. */
   backlogMax: 1024,
 };
 
 export type ClientLimits = Readonly<typeof DEFAULT_CLIENT_LIMITS>;
+
+/** Where the port starts to treat a request as large, or memory as scarce. None of these rejects anything. */
+export const THRESHOLDS = {
+  // Time slicing: from these points on, a request yields to other connections.
+  /** An incomplete line of this size takes noticeable time to scan. */
+  largeLineBytes: 16 * KIB,
+  /** Receiving a request of this size into fresh memory takes up to 300 µs. */
+  largeRequestBytes: 128 * KIB,
+  /** A multi-get with this many bytes of keys is expensive even if all of them miss, so it may wait before it starts. */
+  largeKeyListBytes: 512,
+  /** Pipelined requests between two checks of the time slice: about 500 µs of work. */
+  memcachedRequestsPerTimeCheck: 256,
+  /** The same for HTTP, whose requests take many times as long to parse. */
+  httpRequestsPerTimeCheck: 16,
+
+  // Reads.
+  /** A multi-get within both bounds is never interrupted, so it sees no partial transaction (docs/protocol.md). */
+  atomicReadKeysMax: 100,
+  atomicReadBytesMax: 64 * KIB,
+  /** A read with more bytes of keys, about 100 typical ones, is executed before a later write instead of proposed. */
+  proposedKeyListBytesMax: 4 * KIB,
+
+  // Input buffers.
+  /** A request's declared length is allocated only after this much has arrived, so a false length costs little. */
+  trustedLengthBytes: 16 * KIB,
+  /** A chunk of this size is kept as it is until its request is complete. A smaller one could pin a larger buffer. */
+  retainedChunkBytes: 16 * KIB,
+  /** A buffer of this size is reused, because touching fresh memory costs much more than copying into it. */
+  reusedBufferBytes: 128 * KIB,
+
+  // The port's memory, as fractions of `heldBytesMax`.
+  /** Above this, the per-connection limits shrink, and large writes no longer wait for each other. */
+  memoryPressureRatio: 1 / 2,
+  /** Connections are closed until the usage is down to this, so that the next scan is not due at once. */
+  memoryAfterEvictionRatio: 7 / 8,
+  /** The growth since the last scan of all connections that justifies another one. */
+  memoryRescanRatio: 1 / 16,
+  /** The rescan interval while the limit is exceeded only by values that the store also holds, and may replace. */
+  memoryRescanMs: 100,
+} as const;

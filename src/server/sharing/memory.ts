@@ -1,4 +1,5 @@
 import { type Clock, endOfCallback } from '../../base/clock.ts';
+import { THRESHOLDS } from './limits.ts';
 
 /** A connection, as the account of its port sees it. */
 export interface Holder {
@@ -9,15 +10,6 @@ export interface Holder {
   /** Frees all that it holds, at once. */
   makeRoom(): void;
 }
-
-/** Room is made down to this share of the limit, so that the next look at all connections is far. */
-const RELIEVED_SHARE = 7 / 8;
-/** So many bytes more than at the last look are worth another one. */
-const LOOK_SHARE = 1 / 16;
-/** From this share of the limit on, each client may have less and less on its way. */
-const TIGHT_SHARE = 1 / 2;
-/** Values that cost nothing while the store holds them, too, are looked at again after this time. */
-const LOOK_AGAIN_MS = 100;
 
 /**
  * The account of all that a port holds for its clients. When it fills up, the port first reads less from each client
@@ -50,7 +42,7 @@ export class PortMemory {
 
   constructor(bytesMax: number, clock: Clock, holders: Iterable<Holder>, onClosed: (count: number) => void) {
     this.#bytesMax = bytesMax;
-    this.#tightBytes = bytesMax * TIGHT_SHARE;
+    this.#tightBytes = bytesMax * THRESHOLDS.memoryPressureRatio;
     this.#clock = clock;
     this.#holders = holders;
     this.#onClosed = onClosed;
@@ -95,7 +87,7 @@ export class PortMemory {
   relieve(): void {
     if (this.#atMost() <= this.#lookAtBytes) return;
     this.#look();
-    this.#lookAtBytes = Math.max(this.#bytesMax, this.#atMost() + this.#bytesMax * LOOK_SHARE);
+    this.#lookAtBytes = Math.max(this.#bytesMax, this.#atMost() + this.#bytesMax * THRESHOLDS.memoryRescanRatio);
     if (this.#atMost() > this.#bytesMax) this.#lookAgain();
   }
 
@@ -112,7 +104,7 @@ export class PortMemory {
     found.sort((a, b) => b.weight - a.weight);
     let closed = 0;
     for (const { holder, bytes } of found) {
-      if (total <= this.#bytesMax * RELIEVED_SHARE) break;
+      if (total <= this.#bytesMax * THRESHOLDS.memoryAfterEvictionRatio) break;
       holder.makeRoom();
       total -= bytes;
       closed++;
@@ -123,7 +115,7 @@ export class PortMemory {
   #lookAgain(): void {
     if (this.#looksAgain) return;
     this.#looksAgain = true;
-    this.#clock.after(LOOK_AGAIN_MS, () => {
+    this.#clock.after(THRESHOLDS.memoryRescanMs, () => {
       this.#looksAgain = false;
       this.#lookAtBytes = this.#bytesMax;
       this.relieve();

@@ -7,7 +7,7 @@ import { configurationOf } from '../../../src/raft/state/configuration.ts';
 import type { MembersView, ReplicaStatus } from '../../../src/replica/replica.ts';
 import { formatMetrics } from '../../../src/server/admin/metric-table.ts';
 import { createReader, type MeasuredParts, type ReadingSources } from '../../../src/server/feed/reading.ts';
-import { newCounters } from '../../../src/server/requests/slots.ts';
+import { newCounters } from '../../../src/server/requests/counters.ts';
 import { newMetrics } from '../../replica/support.ts';
 import { newAuthority } from '../../support/certificates.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';

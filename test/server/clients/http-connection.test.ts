@@ -19,11 +19,6 @@ class StubbornClient extends EventEmitter {
   setNoDelay(): void {}
   resume(): void {}
   pause(): void {}
-  push(): void {}
-
-  isPaused(): boolean {
-    return false;
-  }
 
   write(bytes: Buffer): void {
     this.received += bytes.toString('latin1');
@@ -46,7 +41,7 @@ function connect(credentials: Credentials | null = null) {
   const clients = new Clients();
   const host = createHost(port, DEFAULT_CLIENT_LIMITS, clients);
   const client = new StubbornClient();
-  clients.add(new Connection(client as unknown as Socket, host, host.http));
+  clients.add(new Connection(client as unknown as Socket, host, host.protocols.httpPort));
   replica.hold = true;
   return { client, replica, host };
 }

@@ -1,11 +1,9 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import type { Clock } from '../../../src/base/clock.ts';
-import { RequestParser } from '../../../src/memcached/parser.ts';
 import { Command } from '../../../src/requests/commands.ts';
 import { Input } from '../../../src/server/clients/input.ts';
 import { SlotPool } from '../../../src/server/requests/slots.ts';
-import { DEFAULT_CLIENT_LIMITS } from '../../../src/server/sharing/limits.ts';
 import { PortMemory } from '../../../src/server/sharing/memory.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 
@@ -23,9 +21,9 @@ it('what a client without input or requests gives back is never -0, which V8 doe
   input.append(Buffer.from('get a\r\n'));
   input.consume(7);
   const slots = new SlotPool(new FakeReplica(), memory, { ended() {} });
-  const slot = slots.take({ slotAnswered() {}, slotHolds() {} }, Command.get, new RequestParser(DEFAULT_CLIENT_LIMITS));
+  const slot = slots.acquire({ handleSlotReady() {}, addQueuedBytes() {} }, Command.get);
   slot.abandon();
-  slots.give(slot);
+  slots.release(slot);
   expect(given.filter((bytes) => Object.is(bytes, -0))).toEqual([]);
   expect(memory.bytes).toBe(0);
 });

@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { Output } from '../../../src/memcached/output.ts';
-import { Watch } from '../../../src/server/clients/watchers.ts';
-import { newCounters } from '../../../src/server/requests/slots.ts';
+import { Output } from '../../../src/requests/output.ts';
+import { WATCH_FORMAT } from '../../../src/server/protocols/protocols.ts';
+import { type Counters, newCounters } from '../../../src/server/requests/counters.ts';
+import { Watch, Watchers } from '../../../src/server/streams/watchers.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { converse, turn } from '../../support/text-client.ts';
@@ -201,16 +202,22 @@ describe('watch mutations', () => {
 
 describe('what waits for one who watches', () => {
   const line = (n: number) => `${n}`.padEnd(9, '.').concat('\n');
+  const startWatch = (watchedBytesMax: number, counters: Counters) => {
+    const watchers = new Watchers(new FakeReplica(), { watchersMax: 1, watchedBytesMax }, counters, WATCH_FORMAT);
+    const watch = new Watch(watchers, () => {});
+    watch.start();
+    return watch;
+  };
   const taken = (watch: Watch, most = 9) => {
     const output = new Output();
     let left = most;
-    watch.sendTo({ hasRoom: () => left-- > 0 }, output);
+    watch.sendNext({ hasRoom: () => left-- > 0 }, { output });
     return output.gathered().toString();
   };
 
   it('is bounded to the byte, and the next line that finds room tells how many did not', () => {
     const counters = newCounters();
-    const watch = new Watch(30, counters, () => {});
+    const watch = startWatch(30, counters);
     for (let n = 1; n <= 3; n++) watch.push(line(n));
     watch.push(line(4));
     watch.push(line(5));
@@ -224,7 +231,7 @@ describe('what waits for one who watches', () => {
   });
 
   it('comes out in order for a reader that is always a few lines behind', () => {
-    const watch = new Watch(100, newCounters(), () => {});
+    const watch = startWatch(100, newCounters());
     for (let n = 0; n < 7; n++) watch.push(line(n));
     for (let n = 0; n < 1000; n++) {
       expect(taken(watch, 1)).toBe(line(n));

@@ -1,7 +1,6 @@
 import { casOf, STALE, WON } from '../../kv/operations/meta.ts';
 import type { Item, ResultCode, ResultDetail } from '../../kv/operations/operations.ts';
 import {
-  asksFor,
   encodedKey,
   type MetaResult,
   secondsLeft,
@@ -11,10 +10,39 @@ import {
 } from '../../memcached/items.ts';
 import { OBJECT_TOO_LARGE } from '../../memcached/replies.ts';
 import { Command, type ReplyShape, specOf } from '../../requests/commands.ts';
-import { proposeMetaRead, reread } from './meta-requests.ts';
-import { SESSION_REFUSALS } from './session-answers.ts';
-import { type AnswerContext, countGet, type FoundItem, recordFetch, type Slot } from './slots.ts';
-import { countRefusal, countTouch, countWrite, REPLIES } from './write-results.ts';
+import { countRefusal, countTouch, countWrite } from '../requests/counters.ts';
+import { proposeMetaRead } from '../requests/meta-proposals.ts';
+import { countGet, type ReplyContext, recordFetch } from '../requests/protocol.ts';
+import type { FoundItem, ProtocolData, Slot } from '../requests/slots.ts';
+import { REPLIES, SESSION_REFUSALS } from './text-replies.ts';
+
+/** The replies to the meta commands of the text protocol. */
+
+/** How a request wants its reply, for the text commands that have a choice. */
+export class ReplyOptions implements ProtocolData {
+  /** The flags as the client sent them, because the reply echoes them in that order. */
+  readonly flags: string;
+  /** Whether the routine part of the reply is omitted. */
+  readonly isQuiet: boolean;
+  /** The size of the value that an `ms` stores. */
+  readonly valueBytes: number;
+
+  constructor(flags: string, isQuiet: boolean, valueBytes: number) {
+    this.flags = flags;
+    this.isQuiet = isQuiet;
+    this.valueBytes = valueBytes;
+  }
+
+  get heldBytes(): number {
+    return this.flags.length;
+  }
+}
+
+const NO_OPTIONS = new ReplyOptions('', false, 0);
+
+export function optionsOf({ protocolData }: Slot): ReplyOptions {
+  return protocolData instanceof ReplyOptions ? protocolData : NO_OPTIONS;
+}
 
 type MetaShape = Extract<ReplyShape, `meta${string}`>;
 
@@ -22,13 +50,13 @@ type MetaShape = Extract<ReplyShape, `meta${string}`>;
  * Writes the reply of a meta command that has not failed. False if it has to wait, for a write of its own or for its
  * turn.
  */
-export function writeMetaAnswer(slot: Slot, shape: MetaShape, context: AnswerContext): boolean {
+export function writeMetaReply(slot: Slot, shape: MetaShape, context: ReplyContext): boolean {
   const isWritten = write(slot, shape, context);
   if (isWritten) context.counters.cmd_meta++;
   return isWritten;
 }
 
-function write(slot: Slot, shape: MetaShape, context: AnswerContext): boolean {
+function write(slot: Slot, shape: MetaShape, context: ReplyContext): boolean {
   switch (shape) {
     case 'metaItem':
       return slot.found === null ? writeRead(slot, context) : writeFetched(slot, context);
@@ -54,12 +82,12 @@ function write(slot: Slot, shape: MetaShape, context: AnswerContext): boolean {
 /**
  * An item with a free token to win, or a miss that makes one, goes through the log; everything else is a plain read.
  */
-function writeRead(slot: Slot, context: AnswerContext): boolean {
+function writeRead(slot: Slot, context: ReplyContext): boolean {
   const { replica } = context;
   const item = replica.get(slot.key);
-  if (item === undefined ? asksFor(slot.metaFlags, 'N') : mayWin(slot, item, context)) {
+  if (item === undefined ? slot.meta.has('N') : mayWin(slot, item, context)) {
     // From now on, its failure is that of its write.
-    slot.confirms = false;
+    slot.ownsConfirmation = false;
     proposeMetaRead(slot, replica);
     return false;
   }
@@ -69,24 +97,24 @@ function writeRead(slot: Slot, context: AnswerContext): boolean {
   }
   if (!context.mayWriteValue(item.valueLength)) return false;
   countGet(slot.key, item, context);
-  const { metaFlags, key } = slot;
+  const { key } = slot;
   const result = resultOf(item, null, isKnown(slot, item));
-  const nowMs = asksFor(metaFlags, 't') ? freshNowMs(context) : context.nowMs;
-  writeMetaHit(context.output, metaFlags, key, item, result, nowMs);
-  if (!asksFor(metaFlags, 'u')) item.accessedAtSeconds = Math.trunc(context.nowMs / 1000);
+  const nowMs = slot.meta.has('t') ? freshNowMs(context) : context.nowMs;
+  writeMetaHit(context.output, optionsOf(slot).flags, key, item, result, nowMs);
+  if (!slot.meta.has('u')) item.accessedAtSeconds = Math.trunc(context.nowMs / 1000);
   return true;
 }
 
-function mayWin(slot: Slot, item: Item, context: AnswerContext): boolean {
+function mayWin(slot: Slot, item: Item, context: ReplyContext): boolean {
   if ((item.tokens & WON) !== 0) return false;
   if ((item.tokens & STALE) !== 0) return true;
-  if (item.expiresAtMs === Number.POSITIVE_INFINITY || !asksFor(slot.metaFlags, 'R')) return false;
-  const { recacheSeconds } = reread(slot);
+  if (item.expiresAtMs === Number.POSITIVE_INFINITY || !slot.meta.has('R')) return false;
+  const { recacheSeconds } = slot.meta;
   return recacheSeconds > 0 && secondsLeft(item.expiresAtMs, freshNowMs(context)) <= recacheSeconds;
 }
 
 /** mg after its write: what it found when that was applied. */
-function writeFetched(slot: Slot, context: AnswerContext): boolean {
+function writeFetched(slot: Slot, context: ReplyContext): boolean {
   const found = slot.found?.[0] ?? null;
   if (found === null) {
     countRefusal(slot.code, context.counters);
@@ -96,13 +124,13 @@ function writeFetched(slot: Slot, context: AnswerContext): boolean {
   if (!context.mayWriteValue(found.valueLength)) return false;
   countFetch(slot, found, context);
   const result = resultOf(found, slot.detail, isKnown(slot, found));
-  writeMetaHit(context.output, slot.metaFlags, slot.key, found, result, freshNowMs(context));
+  writeMetaHit(context.output, optionsOf(slot).flags, slot.key, found, result, freshNowMs(context));
   if (slot.fetches) recordFetch(slot.key, found, context);
   return true;
 }
 
 /** As in memcached, an mg with T counts as a touch, not as a get. */
-function countFetch(slot: Slot, item: FoundItem | null, context: AnswerContext): void {
+function countFetch(slot: Slot, item: FoundItem | null, context: ReplyContext): void {
   if (specOf(slot.command).counters !== 'touch') {
     countGet(slot.key, item, context);
     return;
@@ -111,54 +139,54 @@ function countFetch(slot: Slot, item: FoundItem | null, context: AnswerContext):
   context.fetched(slot.key, item);
 }
 
-function writeMiss(slot: Slot, context: AnswerContext): void {
+function writeMiss(slot: Slot, context: ReplyContext): void {
   countFetch(slot, null, context);
-  if (!slot.quiet) writeMetaStatus(context.output, 'EN', slot.metaFlags, slot.key);
+  if (!optionsOf(slot).isQuiet) writeMetaStatus(context.output, 'EN', optionsOf(slot).flags, slot.key);
 }
 
-function writeDebug(slot: Slot, { replica, output, nowMs }: AnswerContext): boolean {
+function writeDebug(slot: Slot, { replica, output, nowMs }: ReplyContext): boolean {
   const item = replica.get(slot.key);
-  const encoded = slot.metaFlags === 'b';
+  const encoded = optionsOf(slot).flags === 'b';
   if (item === undefined) output.latin1('EN\r\n');
   else writeDebugLine(output, slot.key, encoded ? `${encodedKey(slot.key)} b` : slot.key, item, nowMs);
   return true;
 }
 
-function writeStored(slot: Slot, context: AnswerContext): void {
-  const { code, metaFlags, key } = slot;
-  countWrite(asksFor(metaFlags, 'C') ? Command.cas : Command.set, code, context.counters);
-  if (writeRefusal(code, context) || (code === 'stored' && slot.quiet)) return;
+function writeStored(slot: Slot, context: ReplyContext): void {
+  const { code, key } = slot;
+  countWrite(slot.meta.has('C') ? Command.cas : Command.set, code, context.counters);
+  if (writeRefusal(code, context) || (code === 'stored' && optionsOf(slot).isQuiet)) return;
   const item = slot.found?.[0] ?? null;
-  const valueBytes = item === null ? slot.valueBytes : item.valueLength;
-  writeMetaStatus(context.output, statusOf(code), metaFlags, key, item === null ? 0 : item.cas, valueBytes);
+  const valueBytes = item === null ? optionsOf(slot).valueBytes : item.valueLength;
+  writeMetaStatus(context.output, statusOf(code), optionsOf(slot).flags, key, item === null ? 0 : item.cas, valueBytes);
 }
 
-function writeDeleted(slot: Slot, context: AnswerContext): void {
+function writeDeleted(slot: Slot, context: ReplyContext): void {
   const { counters, output } = context;
-  const { code, metaFlags, key } = slot;
+  const { code, key } = slot;
   if (writeRefusal(code, context)) return;
   if (code === 'deleted') counters.delete_hits++;
   else counters.delete_misses++;
-  if (code === 'deleted' && slot.quiet) return;
-  writeMetaStatus(output, statusOf(code), metaFlags, key);
+  if (code === 'deleted' && optionsOf(slot).isQuiet) return;
+  writeMetaStatus(output, statusOf(code), optionsOf(slot).flags, key);
 }
 
-function writeCounted(slot: Slot, context: AnswerContext): void {
+function writeCounted(slot: Slot, context: ReplyContext): void {
   const { counters, output } = context;
-  const { code, metaFlags, key, quiet } = slot;
-  const isDown = asksFor(metaFlags, 'M') && 'D-'.includes(reread(slot).mode);
+  const { code, key } = slot;
+  const isDown = slot.meta.has('M') && 'D-'.includes(slot.meta.mode);
   countWrite(isDown ? Command.decr : Command.incr, code, counters);
   if (writeRefusal(code, context)) return;
   if (code !== 'number') {
-    writeMetaStatus(output, statusOf(code), metaFlags, key);
+    writeMetaStatus(output, statusOf(code), optionsOf(slot).flags, key);
     return;
   }
-  if (quiet) return;
+  if (optionsOf(slot).isQuiet) return;
   const number = slot.text;
   const found = slot.found?.[0] ?? NO_ITEM;
   const item: FoundItem = { ...found, lastingValue: number, valueLength: number.length, tokens: 0 };
   const result = { ...resultOf(item, slot.detail, false), won: false };
-  writeMetaHit(output, withoutReadFlags(metaFlags), key, item, result, freshNowMs(context));
+  writeMetaHit(output, withoutReadFlags(optionsOf(slot).flags), key, item, result, freshNowMs(context));
 }
 
 /** For replies that show nothing but the number. */
@@ -179,7 +207,7 @@ function withoutReadFlags(flags: string): string {
 }
 
 /** Writes the reply of a command that was refused as a classic one would be. Returns true if it did. */
-function writeRefusal(code: ResultCode, { output }: AnswerContext): boolean {
+function writeRefusal(code: ResultCode, { output }: ReplyContext): boolean {
   const isOfItem = code === 'tooLarge' || code === 'outOfMemory' || code === 'nonNumeric';
   if (!isOfItem && !(code in SESSION_REFUSALS)) return false;
   output.bytes(REPLIES[code]);
@@ -194,8 +222,8 @@ function statusOf(code: ResultCode): string {
 
 /** Whether flag C of mg names the cas unique of the item. */
 function isKnown(slot: Slot, { cas }: FoundItem): boolean {
-  if (!asksFor(slot.metaFlags, 'C')) return false;
-  const { high, low } = reread(slot).cas;
+  if (!slot.meta.has('C')) return false;
+  const { high, low } = slot.meta.cas;
   return casOf(high, low) === cas;
 }
 
@@ -214,6 +242,6 @@ function resultOf({ expiresAtMs, tokens }: FoundItem, detail: ResultDetail | nul
 }
 
 /** Cluster time stands still while there are no writes, and this node's clock may be behind: the later of the two. */
-function freshNowMs({ replica, nowMs }: AnswerContext): number {
+function freshNowMs({ replica, nowMs }: ReplyContext): number {
   return Math.max(replica.status().clusterTimeMs, nowMs);
 }

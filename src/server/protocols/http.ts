@@ -1,30 +1,95 @@
 import { CHUNK_END, chunkHeader } from '../../http/chunks.ts';
-import { isChunkedStream } from '../../http/events.ts';
-import { CONDITION_FAILED, CONTINUE, JSON_FIELDS, jsonReply, NO_ITEM, notDone, problem } from '../../http/replies.ts';
+import { type Doorkeeper, type HttpForm, HttpParser } from '../../http/parser.ts';
+import {
+  CONDITION_FAILED,
+  CONTINUE,
+  JSON_FIELDS,
+  jsonReply,
+  NO_ITEM,
+  notDone,
+  outcomeUnknown,
+  problem,
+  STOPPING,
+  TOO_MANY_CLIENTS,
+} from '../../http/replies.ts';
 import { isMatch } from '../../http/values.ts';
 import type { ResultCode } from '../../kv/operations/operations.ts';
 import { specOf } from '../../requests/commands.ts';
-import { partBytes } from './page.ts';
-import { gatherPage, sendPage } from './pages.ts';
-import { type AnswerContext, countGet, type FoundItem, foundBy, recordFetch, type Slot } from './slots.ts';
-import { countCommit } from './transaction-answers.ts';
-import { countWrite } from './write-results.ts';
+import type { ParserLimits } from '../../requests/request.ts';
+import { countCommit, countWrite } from '../requests/counters.ts';
+import { gatherPage, hasPage, sendPage } from '../requests/listing.ts';
+import { partBytes } from '../requests/page.ts';
+import {
+  countGet,
+  foundBy,
+  type Protocol,
+  type ReplyContext,
+  recordFetch,
+  unreachableStatus,
+} from '../requests/protocol.ts';
+import type { FoundItem, Slot } from '../requests/slots.ts';
+import { THRESHOLDS } from '../sharing/limits.ts';
+import { eventFormat, JsonPage } from './http-pages.ts';
 
-/** Writes the response to an answered slot, and counts it. False if it has to wait for its turn, or to go on later. */
-export function writeHttpAnswer(slot: Slot, context: AnswerContext): boolean {
+/** The HTTP API (docs/http.md). */
+
+const DISK_FULL = notDone('the disks are full');
+
+const FAILURES: Protocol['failures'] = {
+  reads: {
+    timeout: notDone('no majority of the nodes has answered'),
+    stopping: STOPPING,
+    overtaken: notDone('the node was behind'),
+    outOfService: notDone('the node is out of service'),
+    diskFull: DISK_FULL,
+  },
+  writes: {
+    timeout: outcomeUnknown('no majority of the nodes has answered'),
+    stopping: outcomeUnknown('the node is stopping'),
+    overtaken: outcomeUnknown('the node was behind'),
+    outOfService: outcomeUnknown('the node is out of service'),
+    diskFull: DISK_FULL,
+  },
+};
+
+export function createHttpProtocol(
+  limits: ParserLimits,
+  doorkeeper: Doorkeeper,
+  nowMs: () => number,
+): Protocol & { readonly parser: HttpParser } {
+  const parser = new HttpParser(limits, doorkeeper, nowMs);
+  return {
+    parser,
+    login: 'perRequest',
+    negotiate: () => null,
+    capture: () => parser.form,
+    subscriptionFormat: () => eventFormat(parser.form.isChunked),
+    writeReply,
+    encodeStatus: (status) => (status === 'stopping' ? STOPPING : unreachableStatus(status)),
+    failures: FAILURES,
+    tooManyConnections: TOO_MANY_CLIENTS,
+    requestsPerTimeCheck: THRESHOLDS.httpRequestsPerTimeCheck,
+  };
+}
+
+/** Every slot of an HTTP connection has its form from `capture`. */
+function formOf(slot: Slot): HttpForm {
+  return slot.protocolData as HttpForm;
+}
+
+function writeReply(slot: Slot, context: ReplyContext): boolean {
   const shape = specOf(slot.command).reply;
   switch (shape) {
     case 'fixed':
-      if (slot.reply !== CONTINUE) writeReply(slot, slot.reply, context);
-      // A request that is pipelined after a stream is ignored, and its interim response would corrupt the stream.
-      else if (context.following === null) context.output.bytes(slot.reply);
+      if (slot.reply !== CONTINUE) writeEncoded(slot, slot.reply, context);
+      else context.output.bytes(slot.reply);
       return true;
     case 'valuesWithCas':
       return writeRead(slot, context);
     case 'page':
       return writeListing(slot, context);
     case 'subscription':
-      writeBeginning(slot, context);
+      writeStreamHead(slot, context);
       return true;
     case 'transaction':
       writeTransaction(slot, context);
@@ -49,27 +114,27 @@ const UNAVAILABLE = `: this node can not serve now\n${RETRY}`;
  * Writes a whole response that was made before. To one who waits for a stream, it is the end of one if he may ask
  * again.
  */
-function writeReply(slot: Slot, made: Buffer, context: AnswerContext): void {
+function writeEncoded(slot: Slot, made: Buffer, context: ReplyContext): void {
   const { output } = context;
   const isTemporary = made.toString('latin1', 0, 3) === '503';
-  if (slot.http?.isStream && isTemporary) {
+  if (formOf(slot).isStream && isTemporary) {
     writeHead(slot, '200 OK\r\n', context);
     output.latin1(`${EVENT_FIELDS}content-length: ${UNAVAILABLE.length}\r\n\r\n${UNAVAILABLE}`);
     return;
   }
   const statusEnd = made.indexOf('\r\n') + 2;
   writeHead(slot, made.toString('latin1', 0, statusEnd), context);
-  const end = slot.http?.isHead ? made.indexOf('\r\n\r\n') + 4 : made.length;
+  const end = formOf(slot).isHead ? made.indexOf('\r\n\r\n') + 4 : made.length;
   output.bytes(made.subarray(statusEnd, end));
 }
 
 /** The fields that depend on the request. Others follow, and an empty line. */
-function writeHead({ http }: Slot, status: string, { output, nowMs }: AnswerContext): void {
+function writeHead(slot: Slot, status: string, { output, nowMs }: ReplyContext): void {
   output.latin1(`HTTP/1.1 ${status}date: ${dateAt(nowMs)}\r\n`);
-  if (http === null) return;
-  if (http.closes) output.latin1('connection: close\r\n');
-  if (http.origin === '') return;
-  output.latin1(`access-control-allow-origin: ${http.origin}\r\naccess-control-allow-credentials: true\r\n`);
+  const { closes, origin } = formOf(slot);
+  if (closes) output.latin1('connection: close\r\n');
+  if (origin === '') return;
+  output.latin1(`access-control-allow-origin: ${origin}\r\naccess-control-allow-credentials: true\r\n`);
   output.latin1('access-control-expose-headers: etag\r\nvary: origin\r\n');
 }
 
@@ -83,12 +148,12 @@ function dateAt(nowMs: number): string {
   return date;
 }
 
-function writeRead(slot: Slot, context: AnswerContext): boolean {
+function writeRead(slot: Slot, context: ReplyContext): boolean {
   const item = foundBy(slot, context.replica);
   if (item !== null && !context.mayWriteValue(item.valueLength)) return false;
   countGet(slot.key, item, context);
   if (item === null) {
-    writeReply(slot, slot.http?.ifMatch ? CONDITION_FAILED : NO_ITEM, context);
+    writeEncoded(slot, formOf(slot).ifMatch ? CONDITION_FAILED : NO_ITEM, context);
   } else {
     writeItem(slot, item, context);
     recordFetch(slot.key, item, context);
@@ -99,10 +164,10 @@ function writeRead(slot: Slot, context: AnswerContext): boolean {
 const VALUE_FIELDS =
   'content-type: application/octet-stream\r\ncache-control: no-cache\r\nx-content-type-options: nosniff\r\ncontent-length: ';
 
-function writeItem(slot: Slot, item: FoundItem, context: AnswerContext): void {
-  const { isHead, ifMatch, ifNoneMatch } = slot.http ?? { isHead: false, ifMatch: '', ifNoneMatch: '' };
+function writeItem(slot: Slot, item: FoundItem, context: ReplyContext): void {
+  const { isHead, ifMatch, ifNoneMatch } = formOf(slot);
   if (ifMatch !== '' && !isMatch(ifMatch, item.cas)) {
-    writeReply(slot, CONDITION_FAILED, context);
+    writeEncoded(slot, CONDITION_FAILED, context);
     return;
   }
   const { output } = context;
@@ -113,22 +178,20 @@ function writeItem(slot: Slot, item: FoundItem, context: AnswerContext): void {
   if (!isKnown && !isHead) output.value(slot.key, item);
 }
 
-function writeListing(slot: Slot, context: AnswerContext): boolean {
-  if (slot.page === null) {
-    if (!gatherPage(slot, context)) return false;
+function writeListing(slot: Slot, context: ReplyContext): boolean {
+  if (!hasPage(slot)) {
+    const parts = gatherPage(slot, context, (listing) => new JsonPage(listing));
+    if (parts === null) return false;
     writeHead(slot, '200 OK\r\n', context);
-    context.output.latin1(`${JSON_FIELDS}content-length: ${partBytes(slot.page ?? [])}\r\n\r\n`);
-    if (slot.http?.isHead) return true;
+    context.output.latin1(`${JSON_FIELDS}content-length: ${partBytes(parts)}\r\n\r\n`);
+    if (formOf(slot).isHead) return true;
   }
   return sendPage(slot, context);
 }
 
-/** The stream ends with the connection. Nothing behind it is executed, also if it can't begin. */
-function writeBeginning(slot: Slot, context: AnswerContext): void {
-  if (slot.asked !== null) context.following?.begin(slot.asked);
+function writeStreamHead(slot: Slot, context: ReplyContext): void {
   writeHead(slot, '200 OK\r\n', context);
-  const isChunked = slot.asked !== null && isChunkedStream(slot.asked);
-  const rest = isChunked
+  const rest = formOf(slot).isChunked
     ? `transfer-encoding: chunked\r\n\r\n${chunkHeader(RETRY.length)}${RETRY}${CHUNK_END}`
     : `\r\n${RETRY}`;
   context.output.latin1(`${EVENT_FIELDS}${rest}`);
@@ -139,12 +202,12 @@ const SEND_LESS = 'Send less, or raise limits.itemBytesMax on every node.';
 const NO_ROOM = problem({ status: 507, error: 'the store is full', remedy: MAKE_ROOM });
 const TOO_LARGE = problem({ status: 413, error: 'the item is too large', remedy: SEND_LESS });
 
-function writeResult(slot: Slot, context: AnswerContext): void {
+function writeResult(slot: Slot, context: ReplyContext): void {
   const { command, code, cas } = slot;
   countWrite(command, code, context.counters);
   const refusal = refusalOf(slot, code);
   if (refusal !== null) {
-    writeReply(slot, refusal, context);
+    writeEncoded(slot, refusal, context);
     return;
   }
   writeHead(slot, '204 No Content\r\n', context);
@@ -152,7 +215,7 @@ function writeResult(slot: Slot, context: AnswerContext): void {
 }
 
 /** Returns null for a success. */
-function refusalOf({ http }: Slot, code: ResultCode): Buffer | null {
+function refusalOf(slot: Slot, code: ResultCode): Buffer | null {
   switch (code) {
     case 'stored':
     case 'deleted':
@@ -162,7 +225,7 @@ function refusalOf({ http }: Slot, code: ResultCode): Buffer | null {
     case 'outOfMemory':
       return NO_ROOM;
     case 'notFound':
-      return http?.ifMatch ? CONDITION_FAILED : NO_ITEM;
+      return formOf(slot).ifMatch ? CONDITION_FAILED : NO_ITEM;
     default:
       return CONDITION_FAILED;
   }
@@ -170,14 +233,14 @@ function refusalOf({ http }: Slot, code: ResultCode): Buffer | null {
 
 const NO_TRANSACTIONS = notDone('this node has just started, the disks are full, or an upgrade is not finished');
 
-function writeTransaction(slot: Slot, context: AnswerContext): void {
+function writeTransaction(slot: Slot, context: ReplyContext): void {
   const { detail } = slot;
-  countCommit(slot, context.counters);
+  countCommit(detail, slot.subject, context.counters);
   if (detail?.kind === 'commit') {
     const results = detail.results.map(({ code, text }) => (code === 'number' ? text : code));
-    writeReply(slot, jsonReply(200, { cas: `${detail.cas}`, results }), context);
-  } else if (detail?.kind === 'refusal') writeReply(slot, notCommitted(detail.position, detail.reason), context);
-  else writeReply(slot, NO_TRANSACTIONS, context);
+    writeEncoded(slot, jsonReply(200, { cas: `${detail.cas}`, results }), context);
+  } else if (detail?.kind === 'refusal') writeEncoded(slot, notCommitted(detail.position, detail.reason), context);
+  else writeEncoded(slot, NO_TRANSACTIONS, context);
 }
 
 /** What to do about some of the reasons for which an operation of a transaction can't be done. */

@@ -48,13 +48,8 @@ export class PrefixCounts {
     this.#characters = 0;
   }
 
-  /** Returns a line for each prefix, and `END`. */
-  dump(): Buffer {
-    let lines = '';
-    for (const [prefix, { gets, hits, sets, deletes }] of this.#counts) {
-      lines += `PREFIX ${prefix} get ${gets} hit ${hits} set ${sets} del ${deletes}\r\n`;
-    }
-    return Buffer.from(`${lines}END\r\n`, 'latin1');
+  entries(): Iterable<[prefix: string, count: Readonly<PrefixCount>]> {
+    return this.#counts;
   }
 
   /** Null for a key without a prefix, or with one that is not counted. */

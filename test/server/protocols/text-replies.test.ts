@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { TEXT_FAILURES } from '../../../src/server/requests/failures.ts';
+import { TEXT_FAILURES } from '../../../src/server/protocols/text-replies.ts';
 
 it('says of each failed write whether it may have taken effect', () => {
   const texts = Object.entries(TEXT_FAILURES.writes).map(([failure, reply]) => [failure, reply.toString().trim()]);

@@ -3,11 +3,12 @@ import { Op, opTraits, WriteCommand } from '../../kv/operations/operations.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { specOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
-import { keepMeta, proposeMeta, proposeMetaRead } from './meta-requests.ts';
+import { THRESHOLDS } from '../sharing/limits.ts';
+import { keepMeta, proposeMeta, proposeMetaRead } from './meta-proposals.ts';
 import type { Slot } from './slots.ts';
 
 /** What it takes to propose a write. */
-export type Proposer = Pick<Replica, 'propose'>;
+type Proposer = Pick<Replica, 'propose'>;
 
 /** Filled again for every request, so that a request costs no object. */
 const command = new WriteCommand();
@@ -57,9 +58,6 @@ function proposeFetches(slot: Slot, op: Op, exptimeSeconds: number, replica: Pro
   } while (keys !== null && !keys.isAtEnd);
 }
 
-/** A read of more keys is executed before the writes behind it: about a hundred of usual length. */
-const PROPOSED_KEYS_BYTES_MAX = 4096;
-
 /**
  * Proposes a read that waits for its execution, so that a write behind it need not wait: both take effect in the order
  * of the log. False if it has to be executed first.
@@ -71,7 +69,7 @@ export function proposeRead(slot: Slot, replica: Proposer): boolean {
     if (slot.found === null) proposeMetaRead(slot, replica);
     return true;
   }
-  if (slot.keys !== null && slot.keys.bytes.length > PROPOSED_KEYS_BYTES_MAX) return false;
+  if (slot.keys !== null && slot.keys.bytes.length > THRESHOLDS.proposedKeyListBytesMax) return false;
   proposeFetches(slot, op, 0, replica);
   return true;
 }
@@ -82,9 +80,10 @@ export function copyArguments(slot: Slot, parser: Request, input: Buffer): void 
   switch (keys) {
     case 'many':
       if (parser.hasMoreKeys) {
-        slot.keys = parser.keyList(input);
-        // The keys may keep a buffer of up to twice their length.
-        slot.hold(2 * slot.keys.bytes.length);
+        const list = parser.keyList(input);
+        slot.argument = list;
+        // The keys may retain a buffer of up to twice their length.
+        slot.hold(2 * list.bytes.length);
       } else slot.key = parser.key(input);
       return;
     case 'one':
@@ -92,10 +91,10 @@ export function copyArguments(slot: Slot, parser: Request, input: Buffer): void 
       else slot.key = parser.key(input);
       return;
     case 'prefix':
-      slot.asked = parser.listing;
+      slot.argument = parser.listing;
       return;
     case 'all':
-      slot.text = parser.subject;
+      slot.argument = parser.subject;
       return;
     case 'nested':
     case 'none':

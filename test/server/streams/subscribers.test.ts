@@ -2,12 +2,16 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { CHANGES_PER_STEP } from '../../../src/kv/items/copy.ts';
 import { NewValue } from '../../../src/kv/items/new-value.ts';
 import type { ItemInPlace } from '../../../src/kv/items/stored-item.ts';
-import { Followers } from '../../../src/server/followers/followers.ts';
+import { eventFormat } from '../../../src/server/protocols/http-pages.ts';
+import { lineFormat } from '../../../src/server/protocols/text-streams.ts';
+import { Followers, Subscription } from '../../../src/server/streams/subscribers.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
+import { collectGarbage } from '../../support/garbage.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 import { turn } from '../../support/text-client.ts';
 
-const ALL = { form: 'lines', key: Buffer.alloc(0), isExact: false, shown: 'v', from: Buffer.alloc(0) } as const;
+const ALL = { key: Buffer.alloc(0), isExact: false, from: Buffer.alloc(0) } as const;
+const FORMATS = { lines: lineFormat('v'), events: eventFormat(false) };
 
 function newFollowers(items: number, valueLength: number, share: (limit: number) => number = (limit) => limit) {
   const replica = new FakeReplica();
@@ -23,7 +27,7 @@ function newFollowers(items: number, valueLength: number, share: (limit: number)
   }
   const { clock, advance } = createManualClock();
   const followers = new Followers(replica, clock, memory);
-  const follower = followers.add({ ...ALL, position: null }, () => {});
+  const follower = followers.add({ ...ALL, position: null }, FORMATS.lines, () => {});
   onTestFinished(() => follower.end());
   /** The next step, as if it were sent at once. */
   const next = () => {
@@ -38,33 +42,36 @@ describe('a position', () => {
   it('that is still to come begins a new copy, also while an entry is applied in part', () => {
     const { replica, followers } = newFollowers(1, 10);
     vi.spyOn(replica.view, 'index', 'get').mockReturnValue(null);
-    const follower = followers.add({ ...ALL, position: '01234567-9' }, () => {});
+    const follower = followers.add({ ...ALL, position: '01234567-9' }, FORMATS.lines, () => {});
     expect(follower.restarts).toBe(true);
     follower.end();
   });
 });
 
-describe('a follower', () => {
-  it('does not keep the request with which it began', () => {
+describe('a subscription', () => {
+  it('does not retain the request that started it', async () => {
     const { followers } = newFollowers(1, 10);
-    const follower = followers.add({ ...ALL, position: '01234567-1' }, () => {});
-    expect(follower.asked.position).toBe(null);
-    follower.end();
+    const request = new WeakRef({ ...ALL, position: '01234567-1' });
+    const subscription = new Subscription(followers, request.deref() ?? expect.fail(), FORMATS.lines, () => {});
+    subscription.start();
+    await turn();
+    collectGarbage();
+    expect(request.deref()).toBeUndefined();
+    subscription.close();
   });
 });
 
 describe('the id of a copy that is not whole', () => {
   it('begins a new copy, and takes the place of an earlier position', () => {
     const { followers } = newFollowers(1, 10);
-    const asked = { ...ALL, form: 'events' } as const;
-    const follower = followers.add({ ...asked, position: null }, () => {});
+    const follower = followers.add({ ...ALL, position: null }, FORMATS.events, () => {});
     const parts = followers.next(follower)?.parts ?? [];
     const text = Buffer.concat(parts.map(({ bytes }) => bytes)).toString();
     follower.end();
     const [, id = ''] = /^event: reset\nid: ?(.*)\n/.exec(text) ?? [];
     // A browser does not say an empty one.
     expect(id).not.toBe('');
-    const next = followers.add({ ...asked, position: id }, () => {});
+    const next = followers.add({ ...ALL, position: id }, FORMATS.events, () => {});
     expect(next.restarts).toBe(true);
     next.end();
   });
@@ -126,7 +133,7 @@ describe.each(['lines', 'events'] as const)('a slow subscriber (%s)', (form) => 
       replica.view.onApplied?.();
       await turn();
     };
-    const follower = followers.add({ ...ALL, form, key: Buffer.from('hot'), position: null }, () => {});
+    const follower = followers.add({ ...ALL, key: Buffer.from('hot'), position: null }, FORMATS[form], () => {});
     unused.end();
     onTestFinished(() => follower.end());
     /** Returns the text of the next step that the subscriber has to read. */

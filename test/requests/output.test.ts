@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { writeStats, writeValue } from '../../src/memcached/items.ts';
-import { Output, type ShownItem } from '../../src/memcached/output.ts';
 import { END, STORED } from '../../src/memcached/replies.ts';
+import { Output, type ShownItem } from '../../src/requests/output.ts';
 
 /** An item that never expires, without flags. */
 const itemWith = (value: string | Buffer, changes: Partial<ShownItem>): ShownItem => ({

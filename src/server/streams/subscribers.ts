@@ -3,11 +3,11 @@ import { Copy, type Selection } from '../../kv/items/copy.ts';
 import type { ChangeOffset } from '../../kv/items/recent-changes.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { ListingRequest } from '../../requests/request.ts';
-import { PAGE_BYTES_MAX } from '../requests/page.ts';
-import { newPage } from '../requests/pages.ts';
-import { historyOf } from '../requests/session-answers.ts';
+import { PAGE_BYTES_MAX, type PageFormat } from '../requests/page.ts';
+import { clusterTagOf } from '../requests/protocol.ts';
 import type { PortMemory } from '../sharing/memory.ts';
-import { Follower, type Group, Step } from './follower.ts';
+import type { Stream, StreamContext, StreamSink } from './stream.ts';
+import { Follower, type Group, Step } from './subscriber.ts';
 
 /** A client that has heard nothing for twice as long can take this node for dead, or for cut off from the others. */
 const END_INTERVAL_MS = 5000;
@@ -74,6 +74,10 @@ export class Followers {
     return this.#followers.size;
   }
 
+  heldBytes(follower: Follower): number {
+    return follower.heldBytes(this.#replica);
+  }
+
   summary(): FollowersSummary {
     const { changes, orderBytes } = this.#replica.view.store;
     let lagBytes = 0;
@@ -85,18 +89,15 @@ export class Followers {
   }
 
   /** A client follows from now on. `wake` is called when there is something to send; it must only record that. */
-  add(asked: ListingRequest, wake: () => void): Follower {
-    const { key, isExact, form, position } = asked;
+  add({ key, isExact, position }: ListingRequest, format: PageFormat, wake: () => void): Follower {
     const { store } = this.#replica.view;
     if (this.size === 0) this.#begin();
     this.#hear();
     const since = position === null ? null : this.#behind(position);
     const group = this.#join({ key, isExact });
     const copy = new Copy({ key, isExact }, store, since);
-    // A browser forgets its position when a copy begins, so that it can't go on with a part of one.
-    const restarts = since === null && (position !== null || form === 'events');
-    // The position is a part of the text of its request, which would stay in memory for as long as the follower.
-    const follower = new Follower(this, group, copy, { ...asked, position: null }, restarts, wake);
+    const restarts = since === null && (position !== null || format.startsWithReset);
+    const follower = new Follower(this, group, copy, format, restarts, wake);
     group.followers.add(follower);
     this.#followers.add(follower);
     return follower;
@@ -117,7 +118,7 @@ export class Followers {
 
   next(follower: Follower): Step | null {
     const { index, store, timeMs } = this.#replica.view;
-    const { copy, group, asked } = follower;
+    const { copy, group, format } = follower;
     // While an entry is applied in part, the store has the state of none.
     follower.isWaiting = index === null;
     if (index === null) {
@@ -128,17 +129,14 @@ export class Followers {
     if (follower.isComplete && !follower.owesEnd && copy.at >= group.changedTo) return null;
     const from = copy.at;
     const last = this.#last;
-    const isSame =
-      last?.follower.group === group &&
-      last.follower.asked.form === asked.form &&
-      last.follower.asked.shown === asked.shown;
+    const isSame = last?.follower.group === group && last.follower.format.id === format.id;
     if (isSame && follower.isComplete && last.from === from && last.index === index) {
       copy.at = store.changes.end;
       follower.owesEnd = false;
       last.step.holders++;
       return last.step;
     }
-    const page = newPage(asked, Math.max(timeMs, this.#clock.wallMs()));
+    const page = format.createPage(Math.max(timeMs, this.#clock.wallMs()));
     page.limit(this.#memory.share(PAGE_BYTES_MAX));
     if (follower.restarts) page.restart();
     follower.restarts = false;
@@ -148,7 +146,7 @@ export class Followers {
     this.#memory.add(copy.pendingBytes - pendingBytes);
     if (follower.isComplete) {
       follower.owesEnd = false;
-      page.position(`${historyOf(this.#replica.status().clusterId)}-${index}`);
+      page.position(`${clusterTagOf(this.#replica)}-${index}`);
     }
     const step = new Step(page.take());
     step.holders = 1;
@@ -175,9 +173,9 @@ export class Followers {
 
   /** The changes that the client's copy lacks; null if they are not known any more. */
   #behind(position: string): ChangeOffset | null {
-    const [, history, index] = POSITION.exec(position) ?? [];
-    const { clusterId, appliedIndex } = this.#replica.status();
-    if (history !== historyOf(clusterId) || Number(index) > appliedIndex) return null;
+    const [, clusterTag, index] = POSITION.exec(position) ?? [];
+    const { appliedIndex } = this.#replica.status();
+    if (clusterTag !== clusterTagOf(this.#replica) || Number(index) > appliedIndex) return null;
     return this.#replica.view.store.changes.behind(Number(index));
   }
 
@@ -280,5 +278,57 @@ export class Followers {
     const others = (this.#lengths.get(key.length) ?? 0) - 1;
     if (!isExact && others > 0) this.#lengths.set(key.length, others);
     else if (!isExact) this.#lengths.delete(key.length);
+  }
+}
+
+/** The stream of a `follow` request. */
+export class Subscription implements Stream {
+  readonly allowsRequests = true;
+  readonly #subscribers: Followers;
+  readonly #format: PageFormat;
+  readonly #wake: () => void;
+  /** Dropped at the start, because its position is a substring that keeps the whole request in memory. */
+  #request: ListingRequest | null;
+  /** Null until all earlier requests have replies and the leader has confirmed what the first mirror must contain. */
+  #subscriber: Follower | null = null;
+
+  constructor(subscribers: Followers, request: ListingRequest, format: PageFormat, wake: () => void) {
+    this.#subscribers = subscribers;
+    this.#request = request;
+    this.#format = format;
+    this.#wake = wake;
+  }
+
+  get isMidMessage(): boolean {
+    return this.#subscriber?.isInStep ?? false;
+  }
+
+  get owesOutput(): boolean {
+    return this.#subscriber !== null && !this.#subscriber.isOver;
+  }
+
+  start(): void {
+    if (this.#request !== null) this.#subscriber = this.#subscribers.add(this.#request, this.#format, this.#wake);
+    this.#request = null;
+  }
+
+  sendNext(sink: StreamSink, context: StreamContext): boolean {
+    return this.#subscriber?.sendStep(sink, context) ?? false;
+  }
+
+  sync(): void {
+    if (this.#subscriber !== null) this.#subscriber.owesEnd = true;
+  }
+
+  finish(): void {
+    this.#subscriber?.finish();
+  }
+
+  close(): void {
+    this.#subscriber?.end();
+  }
+
+  heldBytes(): number {
+    return this.#subscriber === null ? 0 : this.#subscribers.heldBytes(this.#subscriber);
   }
 }

@@ -2,8 +2,8 @@ import { isFromWebPage, isOwnName } from '../../base/addresses.ts';
 import type { Head } from '../../http/head.ts';
 import type { Doorkeeper } from '../../http/parser.ts';
 import { problem } from '../../http/replies.ts';
-import type { Counters } from '../requests/slots.ts';
-import { type Credentials, hasPassword } from './credentials.ts';
+import { type Credentials, hasPassword } from '../access/credentials.ts';
+import type { Counters } from '../requests/counters.ts';
 
 export interface HttpAccess {
   /** Where others reach this node, as its configuration file says. */

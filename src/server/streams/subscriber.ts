@@ -1,10 +1,8 @@
 import type { Copy } from '../../kv/items/copy.ts';
 import type { ChangeOffset } from '../../kv/items/recent-changes.ts';
 import type { Replica } from '../../replica/replica.ts';
-import type { ListingRequest } from '../../requests/request.ts';
-import { keptBytes, type Part, partBytes } from '../requests/page.ts';
-import { terminatorOf } from '../requests/pages.ts';
-import type { AnswerContext } from '../requests/slots.ts';
+import { keptBytes, type PageFormat, type Part, partBytes } from '../requests/page.ts';
+import type { StreamContext, StreamSink } from './stream.ts';
 
 /** Lines that are sent as a whole. Followers who are equally far share them. */
 export class Step {
@@ -50,7 +48,7 @@ interface Source {
 export class Follower {
   readonly copy: Copy;
   readonly group: Group;
-  readonly asked: ListingRequest;
+  readonly format: PageFormat;
   readonly wake: () => void;
   /** The client has, or will have when it has read all, a copy as of an entry. */
   isComplete = false;
@@ -67,11 +65,11 @@ export class Follower {
   #partsSent = 0;
   #isEnding = false;
 
-  constructor(source: Source, group: Group, copy: Copy, asked: ListingRequest, restarts: boolean, wake: () => void) {
+  constructor(source: Source, group: Group, copy: Copy, format: PageFormat, restarts: boolean, wake: () => void) {
     this.#source = source;
     this.group = group;
     this.copy = copy;
-    this.asked = asked;
+    this.format = format;
     this.restarts = restarts;
     this.wake = wake;
   }
@@ -92,19 +90,19 @@ export class Follower {
   }
 
   /** Sends one step, or the rest of it. Returns false if that has to go on later, or if there is no news. */
-  sendStep(outgoing: { hasRoom(): boolean }, context: Pick<AnswerContext, 'output' | 'mayGoOn'>): boolean {
-    const terminator = terminatorOf(this.asked);
+  sendStep(sink: StreamSink, context: StreamContext): boolean {
+    const { terminator } = this.format;
     // Nothing may follow a terminator.
     if (this.isOver && terminator !== null) return false;
-    const isSent = this.#sendParts(outgoing, context);
+    const isSent = this.#sendParts(sink, context);
     if (this.isOver && terminator !== null) context.output.bytes(terminator);
     return isSent;
   }
 
-  #sendParts(outgoing: { hasRoom(): boolean }, context: Pick<AnswerContext, 'output' | 'mayGoOn'>): boolean {
+  #sendParts(sink: StreamSink, context: StreamContext): boolean {
     if (this.#step === null) {
       // A client that has to get much takes turns with others.
-      if (!outgoing.hasRoom() || (!this.isComplete && !context.mayGoOn())) return false;
+      if (!sink.hasRoom() || (!this.isComplete && !context.mayContinue())) return false;
       this.#step = this.#source.next(this);
       this.#partsSent = 0;
       if (this.#step === null) {
@@ -114,11 +112,11 @@ export class Follower {
     }
     const step = this.#step;
     for (; this.#partsSent < step.parts.length; this.#partsSent++) {
-      if (!outgoing.hasRoom()) return false;
+      if (!sink.hasRoom()) return false;
       context.output.lasting('', (step.parts[this.#partsSent] as Part).bytes);
     }
     // A large part is sent in pieces, and is held until then.
-    if (!outgoing.hasRoom()) return false;
+    if (!sink.hasRoom()) return false;
     this.#step = null;
     this.#source.release(step);
     this.isOver = this.#isEnding && this.isComplete;

@@ -1,10 +1,9 @@
 import { isUtf8 } from 'node:buffer';
-import { CHUNK_END, chunkHeader } from '../../http/chunks.ts';
-import { isChunkedStream } from '../../http/events.ts';
+import { CHUNK_END, chunkHeader, LAST_CHUNK } from '../../http/chunks.ts';
 import { itemsTarget } from '../../http/uri.ts';
 import type { StoredItem } from '../../kv/items/stored-item.ts';
 import type { ListingRequest } from '../../requests/request.ts';
-import { Page, type Part, partBytes } from './page.ts';
+import { Page, type PageFormat, type Part, partBytes } from '../requests/page.ts';
 
 /** JSON takes several times as long as the lines of `list`, so a page has less. */
 const JSON_BYTES_MAX = 256 * 1024;
@@ -76,8 +75,8 @@ export class JsonPage extends JsonItems {
   readonly #prefix: Buffer;
   #isBegun = false;
 
-  constructor({ key }: ListingRequest, itemsMax: number) {
-    super(itemsMax, JSON_BYTES_MAX);
+  constructor({ key }: ListingRequest) {
+    super(JSON_BYTES_MAX);
     this.#prefix = key;
   }
 
@@ -98,17 +97,27 @@ export class JsonPage extends JsonItems {
   protected writeRestart(): void {}
 }
 
+export function eventFormat(isChunked: boolean): PageFormat {
+  return {
+    id: isChunked ? 'chunked events' : 'events',
+    // The reset event replaces a browser's last event id, so that it cannot resume from an incomplete mirror.
+    startsWithReset: true,
+    terminator: isChunked ? LAST_CHUNK : null,
+    createPage: () => new EventPage(isChunked),
+  };
+}
+
 /**
  * What has changed, as the events that a browser's `EventSource` reads. Their id is the position from which it goes on
  * after an interruption. While a copy is not whole, it is one that no store has. A browser sends no empty id: then the
  * position in the path would count, and the copy would go on as an earlier one.
  */
-export class EventPage extends JsonItems {
+class EventPage extends JsonItems {
   readonly #isChunked: boolean;
 
-  constructor(asked: ListingRequest, itemsMax: number) {
-    super(itemsMax, JSON_BYTES_MAX);
-    this.#isChunked = isChunkedStream(asked);
+  constructor(isChunked: boolean) {
+    super(JSON_BYTES_MAX);
+    this.#isChunked = isChunked;
   }
 
   /** A page is one chunk. An empty page is none, because an empty chunk would end the stream. */

@@ -1,14 +1,38 @@
 import { hostAndPort } from '../../base/addresses.ts';
+import type { Clock } from '../../base/clock.ts';
 import type { Stat } from '../../memcached/items.ts';
+import type { CheckPassword } from '../../memcached/login.ts';
 import { BAD_STATS_DETAIL, ERROR, OK, PROTOCOL_VERSION, RESET } from '../../memcached/replies.ts';
 import type { Replica } from '../../replica/replica.ts';
-import { newCounters } from '../requests/slots.ts';
-import { PREFIX_DELIMITER, type PrefixCounts } from '../sharing/prefix-counts.ts';
-import type { Connection } from './connection.ts';
-import type { ConnectionHost } from './connection-host.ts';
+import type { ParserLimits } from '../../requests/request.ts';
+import type { Credentials } from '../access/credentials.ts';
+import { type Counters, newCounters } from '../requests/counters.ts';
+import { PREFIX_DELIMITER, type PrefixCounts } from '../requests/prefix-counts.ts';
+import type { ConnectionActivity, ConnectionInfo } from '../requests/protocol.ts';
+import type { ClientLimits } from '../sharing/limits.ts';
 
-/** The sources of the answers to `stats`. */
-interface StatsSources extends ConnectionHost<unknown> {
+/** `stats`, which the text and the binary protocol share. Every reply comes from this node's memory. */
+
+/** Statistics, or the text protocol's line for a reply that has none. */
+export type StatsReply = readonly Stat[] | Buffer;
+
+/** What both memcached protocols need from the port. */
+export interface MemcachedOptions {
+  readonly limits: ParserLimits;
+  /** Null if clients need not log in. */
+  readonly checkPassword: CheckPassword | null;
+  readonly stats: (subject: string) => StatsReply;
+}
+
+export interface StatsSources {
+  readonly clock: Clock;
+  readonly replica: Replica;
+  readonly limits: ClientLimits;
+  readonly counters: Counters;
+  readonly prefixes: PrefixCounts;
+  readonly credentials: Credentials | null;
+  readonly watchers: { readonly size: number };
+  readonly flushGuard: { readonly isEnabled: boolean };
   readonly cluster?: string;
   readonly startedAtMs: number;
   /** The program's own version. */
@@ -16,7 +40,7 @@ interface StatsSources extends ConnectionHost<unknown> {
   readonly host: string;
   readonly port: number;
   readonly storeBytesMax: number;
-  readonly connections: ReadonlySet<Connection>;
+  readonly clients: { readonly connections: ReadonlySet<ConnectionInfo> };
 }
 
 /** The bytes of a slab page in memcached. A larger item has a page of its own. */
@@ -54,7 +78,7 @@ const CONNECTIONS_LISTED_MAX = 1000;
  * Returns the answer to `stats <subject>`, from this node's memory, as of now: statistics, or the line that says it
  * all.
  */
-export function statsReply(subject: string, sources: StatsSources): readonly Stat[] | Buffer {
+export function statsReply(subject: string, sources: StatsSources): StatsReply {
   const [topic = '', argument = ''] = subject.split(' ').filter((word) => word !== '');
   switch (topic) {
     case '':
@@ -84,10 +108,18 @@ export function statsReply(subject: string, sources: StatsSources): readonly Sta
 
 /** What was counted stays when the counting is switched off. */
 function detailReply(argument: string, prefixes: PrefixCounts): Buffer {
-  if (argument === 'dump') return prefixes.dump();
+  if (argument === 'dump') return detailDump(prefixes);
   if (argument !== 'on' && argument !== 'off') return BAD_STATS_DETAIL;
   prefixes.isCounting = argument === 'on';
   return OK;
+}
+
+function detailDump(prefixes: PrefixCounts): Buffer {
+  let lines = '';
+  for (const [prefix, { gets, hits, sets, deletes }] of prefixes.entries()) {
+    lines += `PREFIX ${prefix} get ${gets} hit ${hits} set ${sets} del ${deletes}\r\n`;
+  }
+  return Buffer.from(`${lines}END\r\n`, 'latin1');
 }
 
 function generalStats({
@@ -99,7 +131,7 @@ function generalStats({
   replica,
   counters,
   watchers,
-  connections,
+  clients: { connections },
 }: StatsSources): Stat[] {
   const status = replica.status();
   const cpu = process.cpuUsage();
@@ -112,6 +144,7 @@ function generalStats({
     store_no_memory,
     failed_reads,
     failed_writes,
+    sessions_refused,
     ...rest
   } = counters;
   return [
@@ -169,8 +202,8 @@ function seconds(microseconds: number): string {
   return (microseconds / 1_000_000).toFixed(6);
 }
 
-function settingsStats({ host, port, storeBytesMax, limits, text, prefixes, flushGuard }: StatsSources): Stat[] {
-  const authenticates = text.login === null ? 'no' : 'yes';
+function settingsStats({ host, port, storeBytesMax, limits, credentials, prefixes, flushGuard }: StatsSources): Stat[] {
+  const authenticates = credentials === null ? 'no' : 'yes';
   return [
     ['maxbytes', storeBytesMax],
     ['maxconns', limits.connectionsMax],
@@ -267,18 +300,27 @@ function slabsStats({ replica, counters }: StatsSources): Stat[] {
   ];
 }
 
-/** The port itself, and then the connections. */
-function connectionStats({ clock, connections, host, port, startedAtMs }: StatsSources): Stat[] {
+const CONNECTION_STATES: Readonly<Record<ConnectionActivity, string>> = {
+  reading: 'conn_read',
+  skipping: 'conn_swallow',
+  waiting: 'conn_io_pending',
+  writing: 'conn_mwrite',
+  streaming: 'conn_watch',
+  closing: 'conn_closing',
+};
+
+/** Lists the listening socket, and then the connections. */
+function connectionStats({ clock, clients: { connections }, host, port, startedAtMs }: StatsSources): Stat[] {
   const listenAddress = `tcp:${hostAndPort(host, port)}`;
   const stats: Stat[] = [
     ['0:addr', listenAddress],
     ['0:state', 'conn_listening'],
     ['0:secs_since_last_cmd', Math.floor((clock.monotonicMs() - startedAtMs) / 1000)],
   ];
-  for (const { id, remoteAddress, state, nowMs } of [...connections].slice(0, CONNECTIONS_LISTED_MAX)) {
+  for (const { id, remoteAddress, activity, nowMs } of [...connections].slice(0, CONNECTIONS_LISTED_MAX)) {
     stats.push([`${id}:addr`, `tcp:${remoteAddress}`]);
     stats.push([`${id}:listen_addr`, listenAddress]);
-    stats.push([`${id}:state`, state]);
+    stats.push([`${id}:state`, CONNECTION_STATES[activity]]);
     stats.push([`${id}:secs_since_last_cmd`, Math.max(0, Math.floor((clock.wallMs() - nowMs) / 1000))]);
   }
   return stats;

@@ -1,10 +1,8 @@
 import { META_BLOCK_BYTES, MetaBlock, MetaFlag, MetaMode } from '../../kv/operations/meta.ts';
 import { isMetaOp, Op, WriteCommand } from '../../kv/operations/operations.ts';
-import { readMetaFlags } from '../../memcached/meta-flags.ts';
-import { Tokens } from '../../memcached/tokens.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { Command } from '../../requests/commands.ts';
-import { MetaFlags } from '../../requests/meta-flags.ts';
+import type { MetaFlags } from '../../requests/meta-flags.ts';
 import type { Request } from '../../requests/request.ts';
 import type { Slot } from './slots.ts';
 
@@ -30,10 +28,7 @@ const CLASSIC_OPS: Readonly<Record<MetaMode, Op>> = [Op.set, Op.add, Op.replace,
 /** Keeps key and flags of a meta command beyond the life of their bytes. */
 export function keepMeta(slot: Slot, parser: Request, input: Buffer): void {
   slot.key = parser.key(input);
-  slot.metaFlags = parser.command === Command.metaDebug ? '' : parser.meta.text(input);
-  if (parser.command === Command.metaDebug && parser.decodedKey !== null) slot.metaFlags = 'b';
-  slot.quiet = parser.command !== Command.metaDebug && parser.meta.has('q');
-  if (slot.metaFlags !== '') slot.hold(slot.metaFlags.length);
+  slot.argument = parser.meta.copy();
 }
 
 /** Proposes the meta write that the parser holds. */
@@ -52,7 +47,6 @@ export function proposeMeta(
     replica.propose(write.begin(op, keySource, parser.keyStart, parser.keyEnd), slot);
     return;
   }
-  if (command === Command.metaSet) slot.valueBytes = parser.valueEnd - parser.valueStart;
   if (isClassic(parser)) {
     proposeClassic(slot, parser, input, replica);
     return;
@@ -66,20 +60,9 @@ export function proposeMeta(
   proposeWithBlock(slot, op, meta, key, value, replica);
 }
 
-const rereadFlags = new MetaFlags();
-const rereadTokens = new Tokens();
-
-/** The flags of a read that was kept: its bytes are gone. */
-export function reread(slot: Slot): MetaFlags {
-  const bytes = Buffer.from(`${slot.metaFlags}\n`, 'latin1');
-  rereadTokens.split(bytes, 0, bytes.length);
-  readMetaFlags(rereadFlags, rereadTokens, bytes, 0);
-  return rereadFlags;
-}
-
 /** For mg that was begun as a read, and has to write or to take effect in the order of the log. */
 export function proposeMetaRead(slot: Slot, replica: Pick<Replica, 'propose'>): void {
-  const meta = reread(slot);
+  const { meta } = slot;
   slot.awaited++;
   slot.found = [];
   slot.expect(slot.key);

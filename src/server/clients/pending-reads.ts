@@ -1,0 +1,64 @@
+import { Op } from '../../kv/operations/operations.ts';
+import type { Failure } from '../../replica/failure.ts';
+import type { Replica } from '../../replica/replica.ts';
+import { kindOf } from '../../requests/commands.ts';
+import { proposeRead } from '../requests/proposals.ts';
+import type { Slot, SlotQueue } from '../requests/slots.ts';
+
+/**
+ * The reads in one connection's pipeline. A read is confirmed by the leader (ReadIndex), and executed when it reaches
+ * the head of the queue. The reads of one pass over the input share a confirmation. That is linearizable because all of
+ * them had arrived before it was requested, so the moment that it stands for lies within each of them.
+ *
+ * If a write follows reads that have not been executed, the reads are proposed ahead of it. Otherwise a connection that
+ * mixes reads and writes would wait for a round trip at every switch.
+ */
+export class PendingReads {
+  /** Every read that is neither proposed nor executed is at or after this slot, and no write is. */
+  #first: Slot | null = null;
+  /** Whether the current pass has requested its confirmation. */
+  #isRequested = false;
+  /** Why the last confirmation failed; null if it succeeded. */
+  #failure: Failure | null = null;
+
+  beginPass(): void {
+    this.#isRequested = false;
+  }
+
+  /** Registers the read at the tail of the queue. */
+  add(slot: Slot, replica: Replica): void {
+    this.#first ??= slot;
+    slot.ownsConfirmation = !this.#isRequested;
+    if (this.#isRequested) return;
+    this.#isRequested = true;
+    slot.awaited = 1;
+    replica.read(slot);
+  }
+
+  /**
+   * Proposes all pending reads. Returns false if one of them has to be executed first.
+   * @param hasCapacity whether the connection may hold the values that another read finds
+   */
+  propose(queue: SlotQueue, replica: Replica, hasCapacity: () => boolean): boolean {
+    for (let slot = this.#first; slot !== null; slot = slot.next) {
+      this.#first = slot;
+      if (kindOf(slot.command) !== 'read') continue;
+      // Part of its reply may already be written.
+      const hasStarted = slot === queue.head && slot.awaited === 0;
+      if (hasStarted || !hasCapacity() || !replica.mayPropose(Op.get) || !proposeRead(slot, replica)) return false;
+    }
+    this.#first = null;
+    return true;
+  }
+
+  /** Passes the outcome of a shared confirmation on to the read at the head of the queue. */
+  applyConfirmation(slot: Slot): void {
+    if (slot.ownsConfirmation) this.#failure = slot.failure;
+    else if (slot.found === null) slot.failure = this.#failure;
+  }
+
+  /** Must be called for every slot that leaves the queue, read or not, because slots are reused. */
+  remove(slot: Slot): void {
+    if (slot === this.#first) this.#first = slot.next;
+  }
+}

@@ -1,0 +1,339 @@
+import type { Job } from '../../base/long-work.ts';
+import type { Failure } from '../../replica/failure.ts';
+import type { ReadCompletion } from '../../replica/replica.ts';
+import { Command, kindOf } from '../../requests/commands.ts';
+import { NOTHING, type Request } from '../../requests/request.ts';
+import { admit, type Client, type Verdict } from '../access/admission.ts';
+import { copyArguments, propose } from '../requests/proposals.ts';
+import { clusterTagOf, type Protocol, type ReplyContext, type Status } from '../requests/protocol.ts';
+import { type Slot, type SlotOwner, SlotQueue } from '../requests/slots.ts';
+import type { Stream, StreamSink } from '../streams/stream.ts';
+import { Subscription } from '../streams/subscribers.ts';
+import type { ConnectionHost } from './connection-host.ts';
+import { PendingReads } from './pending-reads.ts';
+import { ConnectionSession } from './session.ts';
+import { ConnectionTransaction } from './transaction.ts';
+
+interface PipelineOwner extends Job {
+  readonly protocol: Protocol;
+  readonly remoteAddress: string;
+  /** Called when the request that should have opened a stream has failed. */
+  handleStreamFailure(): void;
+}
+
+/**
+ * The requests of one connection that have no reply yet, and the state that requests set up for later ones: a session,
+ * a transaction or a stream. Each request is admitted, gets a slot, and is replied to from the head of the queue.
+ *
+ * Commands take effect in the order in which they were sent. The replica keeps the order of writes. A read is executed
+ * at the head of the queue, after its own confirmation and after all earlier writes. If a write follows reads that have
+ * not been executed, the reads are proposed ahead of it (`PendingReads`). Where that is impossible, because they are
+ * large or the cluster level is too low, the write waits in the input buffer.
+ */
+export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client, ReadCompletion {
+  /** Whether the client has sent `mn notice`. */
+  wantsShutdownNotice = false;
+  readonly #owner: Owner;
+  readonly #host: ConnectionHost<Owner>;
+  readonly #queue = new SlotQueue();
+  readonly #reads = new PendingReads();
+  readonly #session: ConnectionSession;
+  readonly #transaction: ConnectionTransaction;
+  #stream: Stream | null = null;
+  /** The request that opens `#stream`, until its reply is written. */
+  #streamOpener: Slot | null = null;
+  /** A pending `session` or `begin`. Its outcome decides what later requests mean, so they have to wait. */
+  #barrier: Slot | null = null;
+  /** The read that the verdict `levelUnknown` asks for, or why it has failed. */
+  #levelRead: 'none' | 'pending' | 'done' | Failure = 'none';
+  /** The memory that the queued requests hold, or will hold once their results arrive. */
+  #queuedBytes = 0;
+
+  constructor(owner: Owner, host: ConnectionHost<Owner>) {
+    this.#owner = owner;
+    this.#host = host;
+    this.#session = new ConnectionSession(host.replica, host.longCommands);
+    this.#transaction = new ConnectionTransaction(this, host);
+  }
+
+  get head(): Slot | null {
+    return this.#queue.head;
+  }
+
+  get stream(): Stream | null {
+    return this.#stream;
+  }
+
+  get isInTransaction(): boolean {
+    return this.#transaction.isOpen;
+  }
+
+  /** Whether everything that the client is owed has been written. */
+  get isFlushed(): boolean {
+    return this.#queue.head === null && this.#stream?.owesOutput !== true;
+  }
+
+  get remoteAddress(): string {
+    return this.#owner.remoteAddress;
+  }
+
+  get hasCaughtUp(): boolean {
+    return this.#levelRead === 'done' || this.#transaction.isOpen;
+  }
+
+  /** The memory that closing the connection would free. */
+  heldBytes(): number {
+    return this.#queue.heldBytes() + this.#transaction.heldBytes + (this.#stream?.heldBytes() ?? 0);
+  }
+
+  readonly hasCapacity = (): boolean => {
+    const { memory, limits } = this.#host;
+    return this.#queuedBytes < memory.share(limits.queuedBytesMax);
+  };
+
+  /** Called before each pass over the input buffer. */
+  beginPass(): void {
+    this.#reads.beginPass();
+  }
+
+  /**
+   * Takes the request that the parser holds. Returns false if it has to wait; the connection is then served again when
+   * it may be retried.
+   * @param input the buffer that the request's ranges refer to
+   * @param isRefusing whether the node is shutting down and executes no more requests
+   */
+  submit(input: Buffer, requestBytes: number, isRefusing: boolean): boolean {
+    if (this.#barrier !== null || this.#levelRead === 'pending') return false;
+    const { parser } = this.#owner.protocol;
+    const status = this.#stream === null ? this.#transaction.take(parser, input) : restrictToSync(parser);
+    if (status !== null) {
+      if (status !== 'queued') this.#queueStatus(status, parser);
+      return true;
+    }
+    if (isRefusing) {
+      this.#transaction.end();
+      this.#queueStatus('stopping', parser);
+      return true;
+    }
+    return this.#execute(parser, input, requestBytes);
+  }
+
+  /** Queues a reply that is already encoded. */
+  queueReply(reply: Buffer): void {
+    this.#addSlot(Command.reply, NOTHING).argument = reply;
+  }
+
+  /** Writes the replies that are ready, from the head of the queue, for as long as the client keeps up. */
+  writeReplies(context: ReplyContext, sink: StreamSink): void {
+    // The client would mistake a reply in the middle of a stream's message for a part of that message.
+    if (this.#stream?.isMidMessage) return;
+    const { slots, longWork } = this.#host;
+    for (let slot = this.#queue.head; slot !== null && slot.awaited === 0; slot = this.#queue.head) {
+      // A small reply is always written to its end, even if that overruns the time slice. The next one waits.
+      if (!sink.hasRoom() || longWork.isPostponed(this.#owner)) return;
+      this.#settle(slot);
+      if (!this.#owner.protocol.writeReply(slot, context)) return;
+      this.#reads.remove(slot);
+      this.#queue.shift();
+      this.#queuedBytes -= slot.heldBytes;
+      slots.release(slot);
+    }
+  }
+
+  /** Releases everything after the connection has closed. */
+  abandon(): void {
+    this.#stream?.close();
+    this.#transaction.end();
+    for (let slot = this.#queue.head; slot !== null; slot = this.#queue.head) {
+      this.#queue.shift();
+      // The replica still has a reference to such a slot, so it must not be reused before its last result arrives.
+      if (slot.awaited > 0) slot.abandon();
+      else this.#host.slots.release(slot);
+    }
+  }
+
+  handleSlotReady(slot: Slot): void {
+    if (slot === this.#queue.head) this.#host.serveSoon(this.#owner);
+  }
+
+  addQueuedBytes(bytes: number): void {
+    this.#queuedBytes += bytes;
+  }
+
+  readable(): void {
+    this.#levelRead = 'done';
+    this.#host.serveSoon(this.#owner);
+  }
+
+  readFailed(failure: Failure): void {
+    this.#levelRead = failure;
+    this.#host.serveSoon(this.#owner);
+  }
+
+  /** Waits for fairness and ordering, admits the request, and starts it. Returns false if it has to wait. */
+  #execute(parser: Request, input: Buffer, requestBytes: number): boolean {
+    const { limits, longWrites, prefixes, replica } = this.#host;
+    const kind = kindOf(parser.command);
+    const isWrite = kind === 'write';
+    const bytes = parser.command === Command.commit ? this.#transaction.length : requestBytes;
+    // Assumes that the queued requests are as large as this one, which avoids keeping a sum.
+    const isLarge = isWrite && (this.#queue.length + 1) * bytes >= limits.shortWriteBytesMax;
+    if (kind !== 'local' && !longWrites.mayAsk(this.#owner, isLarge)) return false;
+    if (isWrite && !this.#reads.propose(this.#queue, replica, this.hasCapacity)) return false;
+    const verdict = admit(parser, this, this.#host);
+    if (verdict === 'levelUnknown') return this.#learnLevel(parser, input);
+    const slot = this.#addSlot(parser.command, input);
+    slot.noreply = parser.noreply;
+    if (isWrite && prefixes.isCounting) prefixes.countWrite(parser, input);
+    if (verdict !== 'admitted') this.#deny(slot, parser, verdict);
+    else if (isWrite) this.#startWrite(slot, parser, input);
+    else if (kind === 'read') this.#startRead(slot, parser, input);
+    else this.#startLocal(slot, parser);
+    if (isLarge && slot.awaited > 0) {
+      slot.largeWriteBytes = bytes;
+      longWrites.began(bytes);
+    }
+    if (parser.command === Command.session || parser.command === Command.begin) this.#barrier = slot;
+    // A later write would overtake the remaining parts.
+    if (this.#host.longCommands.isInParts(slot)) this.#barrier = slot;
+    return true;
+  }
+
+  /** Starts a linearizable read and makes the write wait for it. If that read has failed, the write fails as well. */
+  #learnLevel(parser: Request, input: Buffer): boolean {
+    const state = this.#levelRead;
+    if (state === 'none' || state === 'pending' || state === 'done') {
+      this.#levelRead = 'pending';
+      this.#host.replica.read(this);
+      return false;
+    }
+    this.#levelRead = 'none';
+    const slot = this.#addSlot(parser.command, input);
+    slot.noreply = parser.noreply;
+    slot.failure = state;
+    return true;
+  }
+
+  #deny(slot: Slot, parser: Request, verdict: Exclude<Verdict, 'admitted' | 'levelUnknown'>): void {
+    switch (verdict) {
+      case 'flushDisabled':
+        this.#setStatus(slot, verdict);
+        return;
+      case 'unavailable':
+        // The reply writer reports a transaction without a result as a temporary error.
+        return;
+      case 'catchUp':
+        slot.awaited = 1;
+        this.#host.replica.read(slot);
+        return;
+      default: {
+        // A missing session is reported first.
+        const lacksSession = parser.number > 0 && !this.#session.isOpen;
+        this.#setStatus(slot, lacksSession ? 'noSession' : { kind: 'needsUpgrade', action: verdict.action });
+      }
+    }
+  }
+
+  #startWrite(slot: Slot, parser: Request, input: Buffer): void {
+    const { command } = parser;
+    if (command === Command.transact) slot.argument = parser.subject;
+    const source = command === Command.commit ? this.#transaction.commit(slot, parser) : input;
+    if (parser.number === 0 && command !== Command.session) {
+      propose(slot, parser, source, this.#host.longCommands);
+      return;
+    }
+    const status = this.#session.submit(slot, parser, source);
+    if (status !== null) this.#setStatus(slot, status);
+  }
+
+  #startRead(slot: Slot, parser: Request, input: Buffer): void {
+    copyArguments(slot, parser, input);
+    if (parser.command === Command.follow) this.#subscribe(slot, parser);
+    this.#reads.add(slot, this.#host.replica);
+  }
+
+  #startLocal(slot: Slot, parser: Request): void {
+    const { replica, watchers } = this.#host;
+    if (parser.command === Command.watch) {
+      this.#stream = watchers.add(parser.subject, this.#wake);
+      if (this.#stream !== null) this.#streamOpener = slot;
+      this.#setStatus(slot, this.#stream === null ? 'tooManyWatchers' : 'ok');
+    } else if (parser.command === Command.notice) {
+      this.wantsShutdownNotice = true;
+      this.#setStatus(slot, { kind: 'noticePromised', clusterTag: clusterTagOf(replica) });
+    } else slot.argument = parser.command === Command.stats ? parser.subject : parser.reply;
+  }
+
+  #subscribe(slot: Slot, { listing }: Request): void {
+    const format = this.#owner.protocol.subscriptionFormat();
+    if (listing === null || format === null) throw new Error('the parser has accepted an incomplete subscription');
+    this.#stream = new Subscription(this.#host.subscribers, listing, format, this.#wake);
+    this.#streamOpener = slot;
+  }
+
+  readonly #wake = (): void => this.#host.serveSoon(this.#owner);
+
+  /** Applies the outcome of the request at the head of the queue to the connection, before its reply is written. */
+  #settle(slot: Slot): void {
+    if (kindOf(slot.command) === 'read') this.#reads.applyConfirmation(slot);
+    if (slot === this.#streamOpener) this.#openStream(slot);
+    if (slot.failure !== null) this.#fail(slot, slot.failure);
+    else if (slot.command === Command.current) this.#stream?.sync();
+    else if (slot.command === Command.begin) this.#setStatus(slot, this.#transaction.finishBegin());
+    else if (slot.command === Command.session) this.#finishSessionChange(slot);
+    if (slot === this.#barrier) this.#barrier = null;
+  }
+
+  #finishSessionChange(slot: Slot): void {
+    if (slot.code === 'tooManySessions') this.#host.counters.sessions_refused++;
+    this.#setStatus(slot, this.#session.finishChange(slot));
+  }
+
+  #openStream(opener: Slot): void {
+    this.#streamOpener = null;
+    if (opener.failure === null) {
+      this.#stream?.start();
+      return;
+    }
+    this.#stream = null;
+    this.#owner.handleStreamFailure();
+  }
+
+  #fail(slot: Slot, failure: Failure): void {
+    const isRead = isReadOnly(slot);
+    this.#host.counters[isRead ? 'failed_reads' : 'failed_writes'][failure]++;
+    slot.replaceReply(this.#owner.protocol.failures[isRead ? 'reads' : 'writes'][failure]);
+  }
+
+  #setStatus(slot: Slot, status: Status): void {
+    slot.replaceReply(this.#owner.protocol.encodeStatus(status));
+  }
+
+  #queueStatus(status: Status, { noreply }: Request): void {
+    if (!noreply) this.queueReply(this.#owner.protocol.encodeStatus(status));
+  }
+
+  #addSlot(command: Command, input: Buffer): Slot {
+    const slot = this.#host.slots.acquire(this, command);
+    const data = this.#owner.protocol.capture(command, input, slot.protocolData);
+    slot.protocolData = data;
+    if (data !== null && data.heldBytes > 0) slot.hold(data.heldBytes);
+    this.#queue.push(slot);
+    return slot;
+  }
+}
+
+/** A subscriber may only send a no-op, which then asks for the current position. Returns the error for the rest. */
+function restrictToSync(parser: Request): Status | null {
+  if (parser.command !== Command.noop) return 'subscribed';
+  parser.command = Command.current;
+  return null;
+}
+
+/** Whether a failed request is certain to have changed nothing. */
+function isReadOnly({ command, found, meta }: Slot): boolean {
+  // Once in the log, an `mg` with N may create the item, and one with R may win the right to refresh it.
+  if (command === Command.metaGet && found !== null) return !meta.has('N') && !meta.has('R');
+  // `begin` only checks whether the cluster supports transactions.
+  return kindOf(command) === 'read' || command === Command.begin;
+}

@@ -1,0 +1,37 @@
+import type { Protocol } from '../requests/protocol.ts';
+import { createBinaryProtocol } from './binary.ts';
+import { createHttpProtocol } from './http.ts';
+import { createDoorkeeper, type HttpAccess } from './http-access.ts';
+import { type StatsSources, statsReply } from './memcached-stats.ts';
+import { createTextProtocol } from './text.ts';
+
+export { WATCH_FORMAT } from './text-streams.ts';
+export type { HttpAccess };
+
+/**
+ * The client protocols. `text.ts`, `binary.ts` and `http.ts` each combine a parser, a login and a reply writer into a
+ * `Protocol`. The rest of the server uses only that interface, and imports nothing from this folder but this file.
+ */
+
+/** Returns the protocol that a connection starts with, for each port. */
+export function createProtocols(
+  sources: StatsSources,
+  httpAccess: HttpAccess,
+): Readonly<Record<'clientPort' | 'httpPort', Protocol>> {
+  const { clock, counters, credentials, limits } = sources;
+  const checkPassword = (user: string, password: string) => {
+    const isAccepted = credentials?.accept(user, password) === true;
+    counters.auth_cmds++;
+    if (!isAccepted) counters.auth_errors++;
+    return isAccepted;
+  };
+  const memcached = {
+    limits,
+    checkPassword: credentials && checkPassword,
+    stats: (subject: string) => statsReply(subject, sources),
+  };
+  return {
+    clientPort: createTextProtocol(memcached, createBinaryProtocol(memcached)),
+    httpPort: createHttpProtocol(limits, createDoorkeeper(httpAccess, credentials, counters), () => clock.wallMs()),
+  };
+}

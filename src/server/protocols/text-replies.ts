@@ -1,0 +1,89 @@
+import type { ResultCode, SessionRefusal } from '../../kv/operations/operations.ts';
+import * as replies from '../../memcached/replies.ts';
+import { NOTHING } from '../../requests/request.ts';
+import type { FailureReplies, Status } from '../requests/protocol.ts';
+
+/** The text protocol's lines for results, statuses and failures. */
+
+/** Why a numbered write was not applied, or why no session was opened. */
+export const SESSION_REFUSALS: Readonly<Record<SessionRefusal, Buffer>> = {
+  sessionEnded: replies.SESSION_ENDED,
+  sessionMoved: replies.SESSION_MOVED,
+  outOfOrder: replies.OUT_OF_ORDER,
+  tooManySessions: replies.TOO_MANY_SESSIONS,
+};
+
+/** The reply to a write with this result. It is empty where the reply has to include data. */
+export const REPLIES: Readonly<Record<ResultCode, Buffer>> = {
+  stored: replies.STORED,
+  notStored: replies.NOT_STORED,
+  exists: replies.EXISTS,
+  notFound: replies.NOT_FOUND,
+  deleted: replies.DELETED,
+  touched: replies.TOUCHED,
+  ok: replies.OK,
+  nonNumeric: replies.NON_NUMERIC,
+  value: replies.END,
+  tooLarge: replies.OBJECT_TOO_LARGE,
+  outOfMemory: replies.OUT_OF_MEMORY,
+  number: NOTHING,
+  committed: NOTHING,
+  notCommitted: NOTHING,
+  writtenTwice: replies.WRITTEN_TWICE,
+  ...SESSION_REFUSALS,
+};
+
+const READ_FAILURES: FailureReplies = {
+  outOfService: replies.READ_OUT_OF_SERVICE,
+  timeout: replies.READ_TIMED_OUT,
+  stopping: replies.READ_STOPPED,
+  // Only a read that went through the log fails in these two ways. It gets the same reply as a write, because released
+  // client libraries retry a read after this reply, but not after one that they do not know.
+  overtaken: replies.WRITE_OVERTAKEN,
+  diskFull: replies.WRITE_REFUSED_DISK_FULL,
+};
+
+const WRITE_FAILURES: FailureReplies = {
+  outOfService: replies.WRITE_OUT_OF_SERVICE,
+  timeout: replies.WRITE_TIMED_OUT,
+  stopping: replies.WRITE_STOPPED,
+  overtaken: replies.WRITE_OVERTAKEN,
+  diskFull: replies.WRITE_REFUSED_DISK_FULL,
+};
+
+export const TEXT_FAILURES = { reads: READ_FAILURES, writes: WRITE_FAILURES };
+
+const STATUS_LINES: Readonly<Record<Extract<Status, string>, Buffer>> = {
+  ...REPLIES,
+  stopping: replies.READ_STOPPED,
+  flushDisabled: replies.FLUSH_NOT_ALLOWED,
+  malformed: replies.BAD_LINE,
+  // Released client libraries retry after this line.
+  retry: replies.READ_TIMED_OUT,
+  noSession: replies.NO_SESSION,
+  sessionsUnavailable: replies.SESSIONS_NOT_READY,
+  noTransaction: replies.NO_TRANSACTION,
+  transactionsUnavailable: replies.TRANSACTIONS_NOT_READY,
+  notInTransaction: replies.NOT_IN_TRANSACTION,
+  transactionTooLarge: replies.TRANSACTION_TOO_LARGE,
+  subscribed: replies.FOLLOWS,
+  tooManyWatchers: replies.TOO_MANY_WATCHERS,
+  stopped: replies.HAS_STOPPED,
+};
+
+export function encodeStatus(status: Status): Buffer {
+  if (typeof status === 'string') return STATUS_LINES[status];
+  switch (status.kind) {
+    case 'noticePromised':
+      // The tag lets a client detect that its nodes belong to different clusters.
+      return status.clusterTag === '' ? replies.META_NOOP : Buffer.from(`MN ${status.clusterTag}\r\n`);
+    case 'sessionOpened':
+      return Buffer.from(`OK ${status.clusterTag}-${status.sessionId} ${status.last}\r\n`);
+    case 'needsUpgrade':
+      return replies.needsUpgrade(status.action);
+    case 'notCommitted':
+      return Buffer.concat([Buffer.from(`NOT_COMMITTED ${status.position} `), encodeStatus(status.cause)]);
+    case 'handledByParser':
+      return /^[A-Z]*_?ERROR/.test(status.reply.toString('latin1')) ? status.reply : replies.NOT_IN_TRANSACTION;
+  }
+}

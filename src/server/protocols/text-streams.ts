@@ -1,0 +1,100 @@
+import type { Change } from '../../kv/changes.ts';
+import type { StoredItem } from '../../kv/items/stored-item.ts';
+import type { ResultCode } from '../../kv/operations/operations.ts';
+import { encodeKey, secondsLeft } from '../../memcached/items.ts';
+import { writeGoneItem, writeListedItem } from '../../memcached/listings.ts';
+import { WHOLE_VALUE_BYTES_MAX } from '../../requests/output.ts';
+import { Page, type PageFormat } from '../requests/page.ts';
+import type { WatchFormat } from '../streams/watchers.ts';
+
+/** The text protocol's formats for `list`, `follow` and `watch`. */
+
+const LINE_END = Buffer.from('\r\n', 'latin1');
+
+export function lineFormat(flags: string): PageFormat {
+  const createPage = (nowMs: number) => new LinePage(flags, nowMs);
+  return { id: `lines ${flags}`, startsWithReset: false, terminator: null, createPage };
+}
+
+/** The lines of `list` and `follow`. */
+export class LinePage extends Page {
+  readonly #flags: string;
+  readonly #nowMs: number;
+
+  constructor(flags: string, nowMs: number) {
+    super();
+    this.#flags = flags;
+    this.#nowMs = nowMs;
+  }
+
+  position(position: string): void {
+    this.#line(`EN ${position}`);
+  }
+
+  end(next: Buffer | null): void {
+    this.#line(next === null ? 'EN' : 'EN m');
+  }
+
+  protected writeItem(item: StoredItem): void {
+    writeListedItem(this.output, this.#flags, item, this.#nowMs);
+    this.output.bytes(LINE_END);
+    if (this.#flags.includes('v')) this.#writeValue(item);
+  }
+
+  protected writeGone(key: string): void {
+    writeGoneItem(this.output, this.#flags, key);
+  }
+
+  protected writeRestart(): void {
+    this.#line('RS');
+  }
+
+  #line(line: string): void {
+    this.output.latin1(line);
+    this.output.bytes(LINE_END);
+  }
+
+  /** A large value is not copied. */
+  #writeValue(item: StoredItem): void {
+    this.count(item.valueLength);
+    const lasting = item.valueLength > WHOLE_VALUE_BYTES_MAX ? item.lastingValue : '';
+    if (typeof lasting === 'string') this.output.value('', item);
+    else this.insert(item.key, lasting);
+    this.output.bytes(LINE_END);
+  }
+}
+
+/** memcached's log lines, which end in a bare newline. */
+export const WATCH_FORMAT: WatchFormat = {
+  change: changeLine,
+  fetch(key, item, { id, nowMs }, number) {
+    const found = item === null ? 'status=not_found clsid=0' : 'status=found clsid=1';
+    const size = item === null ? 0 : item.valueLength;
+    return `${linePrefix(nowMs, number)} type=item_get key=${encodeKey(key)} ${found} cfd=${id} size=${size}\n`;
+  },
+  skipped: (count) => `skipped=${count}\n`,
+};
+
+function linePrefix(timeMs: number, number: number): string {
+  const microseconds = String((timeMs % 1000) * 1000).padStart(6, '0');
+  return `ts=${Math.floor(timeMs / 1000)}.${microseconds} gid=${number}`;
+}
+
+/** A change comes from the log, not from a connection of this node, so cfd is 0. */
+function changeLine({ timeMs, key, verb, code, expiresAtMs, valueBytes }: Change, number: number): string {
+  const head = linePrefix(timeMs, number);
+  const name = encodeKey(key);
+  if (verb === 'delete') return `${head} type=deleted key=${name} cmd=delete clsid=1 size=${valueBytes}\n`;
+  const ttl = expiresAtMs === Number.POSITIVE_INFINITY ? 0 : secondsLeft(expiresAtMs, timeMs);
+  const store = `status=${STATUSES[code] ?? 'stored'} cmd=${verb} ttl=${ttl} clsid=1 cfd=0 size=${valueBytes}`;
+  return `${head} type=item_store key=${name} ${store}\n`;
+}
+
+/** memcached's names for the results other than success. */
+const STATUSES: Readonly<Partial<Record<ResultCode, string>>> = {
+  notStored: 'not_stored',
+  exists: 'exists',
+  notFound: 'not_found',
+  tooLarge: 'too_large',
+  outOfMemory: 'no_memory',
+};

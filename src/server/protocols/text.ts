@@ -1,0 +1,222 @@
+import { beginsBinary } from '../../memcached/binary-parser.ts';
+import {
+  KEY_LISTING,
+  type Listing,
+  META_GET_LISTING,
+  SIZE_LISTING,
+  writeStats,
+  writeValue,
+} from '../../memcached/items.ts';
+import { TextLoginParser } from '../../memcached/login.ts';
+import { RequestParser } from '../../memcached/parser.ts';
+import { END, META_NOOP, OBJECT_TOO_LARGE, TOO_MANY_CONNECTIONS } from '../../memcached/replies.ts';
+import { Command, specOf } from '../../requests/commands.ts';
+import type { Output } from '../../requests/output.ts';
+import { countCommit, countWrite } from '../requests/counters.ts';
+import { gatherPage, hasPage, sendPage } from '../requests/listing.ts';
+import { countGet, type Protocol, type ReplyContext, recordFetch } from '../requests/protocol.ts';
+import type { Slot } from '../requests/slots.ts';
+import { THRESHOLDS } from '../sharing/limits.ts';
+import type { MemcachedOptions } from './memcached-stats.ts';
+import { optionsOf, ReplyOptions, writeMetaReply } from './text-meta.ts';
+import { encodeStatus, REPLIES, SESSION_REFUSALS, TEXT_FAILURES } from './text-replies.ts';
+import { LinePage, lineFormat } from './text-streams.ts';
+
+/** memcached's text protocol, including its meta commands and raftkv's extensions (docs/protocol.md). */
+
+const LINE_END = Buffer.from('\r\n', 'latin1');
+const NO_PROGRESS = { kind: 'values', keyCount: 0, valueBytes: 0 } as const;
+
+/** @param binary takes over the connections that start with its magic byte */
+export function createTextProtocol({ limits, checkPassword, stats }: MemcachedOptions, binary: Protocol): Protocol {
+  const parser = new RequestParser(limits);
+  return {
+    parser,
+    login: checkPassword && new TextLoginParser(parser, checkPassword),
+    negotiate: (firstByte) => (beginsBinary(firstByte) ? binary : null),
+    capture: (command, input) => captureOptions(parser, command, input),
+    subscriptionFormat: () => lineFormat(parser.listingFlags),
+    writeReply: (slot, context) => writeReply(slot, context, stats),
+    encodeStatus,
+    failures: TEXT_FAILURES,
+    tooManyConnections: TOO_MANY_CONNECTIONS,
+    requestsPerTimeCheck: THRESHOLDS.memcachedRequestsPerTimeCheck,
+  };
+}
+
+/** Returns null, and so allocates nothing, for the classic commands. */
+function captureOptions(parser: RequestParser, command: Command, input: Buffer): ReplyOptions | null {
+  if (command === Command.list) return new ReplyOptions(parser.listingFlags, false, 0);
+  // A retry of a numbered `commit` must get the same reply, and the results of its commands are not remembered.
+  if (command === Command.commit) return new ReplyOptions('', parser.number > 0, 0);
+  if (command === Command.metaDebug) return new ReplyOptions(parser.decodedKey === null ? '' : 'b', false, 0);
+  if (!specOf(command).isMeta) return null;
+  return new ReplyOptions(parser.meta.text(input), parser.meta.has('q'), parser.valueEnd - parser.valueStart);
+}
+
+function writeReply(slot: Slot, context: ReplyContext, stats: MemcachedOptions['stats']): boolean {
+  const shape = specOf(slot.command).reply;
+  switch (shape) {
+    case 'values':
+    case 'valuesWithCas':
+      return slot.found === null
+        ? writeRead(slot, shape === 'valuesWithCas', context)
+        : writeFoundItems(slot, shape === 'valuesWithCas', context);
+    case 'status':
+    case 'tooLarge':
+      countWrite(slot.command, slot.code, context.counters);
+      if (!slot.noreply) writeResult(slot, shape === 'tooLarge', context.output);
+      return true;
+    case 'fixed':
+      if (slot.reply === OBJECT_TOO_LARGE) context.counters.store_too_large++;
+      context.output.bytes(slot.reply);
+      return true;
+    case 'metaItem':
+    case 'metaStored':
+    case 'metaTooLarge':
+    case 'metaDeleted':
+    case 'metaNumber':
+    case 'metaDebug':
+      return writeMetaReply(slot, shape, context);
+    case 'stats': {
+      const reply = stats(slot.subject);
+      if (Buffer.isBuffer(reply)) context.output.bytes(reply);
+      else writeStats(context.output, reply);
+      return true;
+    }
+    case 'transaction':
+      writeCommit(slot, context);
+      return true;
+    case 'keyDump':
+      return writeDump(slot, KEY_LISTING, context);
+    case 'mgDump':
+      return writeDump(slot, META_GET_LISTING, context);
+    case 'sizeDump':
+      return writeDump(slot, SIZE_LISTING, context);
+    case 'page':
+      return writePage(slot, context);
+    case 'sync':
+      context.output.bytes(META_NOOP);
+      return true;
+    case 'subscription':
+    case 'none':
+      return true;
+  }
+}
+
+/**
+ * Reads the keys from the store as it writes them. A small multi-get is never interrupted, so it sees a single moment
+ * and no partial transaction.
+ */
+function writeRead(slot: Slot, withCas: boolean, context: ReplyContext): boolean {
+  const { output, replica } = context;
+  const { keys, progress } = slot;
+  let { keyCount, valueBytes } = progress?.kind === 'values' ? progress : NO_PROGRESS;
+  const accessedAtSeconds = Math.trunc(context.nowMs / 1000);
+  const hasManyKeys = keys !== null && keys.bytes.length >= THRESHOLDS.largeKeyListBytes;
+  if (hasManyKeys && keyCount === 0 && !context.mayContinue()) return false;
+  for (;;) {
+    const key = keys === null ? slot.key : keys.next();
+    const item = replica.get(key) ?? null;
+    const itemBytes = item === null ? 0 : item.valueLength;
+    const maySuspend = keyCount === 0 ? !hasManyKeys : valueBytes + itemBytes > THRESHOLDS.atomicReadBytesMax;
+    if (!context.mayWriteValue(itemBytes) && maySuspend) {
+      keys?.back();
+      return suspend(slot, keyCount, valueBytes);
+    }
+    keyCount++;
+    valueBytes += itemBytes;
+    countGet(key, item, context);
+    if (item !== null) {
+      writeValue(output, key, item, withCas);
+      item.accessedAtSeconds = accessedAtSeconds;
+    }
+    if (keys === null || keys.isAtEnd) break;
+    // A large value, after which nothing may be written until it is sent, always exceeds the byte threshold.
+    const isLargeRead = keyCount >= THRESHOLDS.atomicReadKeysMax || valueBytes > THRESHOLDS.atomicReadBytesMax;
+    if (!context.mayWriteMore() && isLargeRead) return suspend(slot, keyCount, valueBytes);
+  }
+  output.bytes(END);
+  return true;
+}
+
+/** Writes the items that a request found when it was applied from the log. */
+function writeFoundItems(slot: Slot, withCas: boolean, context: ReplyContext): boolean {
+  const { output } = context;
+  const { found, command, keys, progress } = slot;
+  const total = found === null ? 0 : found.length;
+  let keyCount = progress?.kind === 'values' ? progress.keyCount : 0;
+  while (keyCount < total) {
+    const item = found?.[keyCount] ?? null;
+    if (item !== null && !context.mayWriteValue(item.valueLength)) return suspend(slot, keyCount, 0);
+    const key = keys === null ? slot.key : keys.next();
+    keyCount++;
+    countGet(key, item, context);
+    countWrite(command, item === null ? 'notFound' : 'value', context.counters);
+    if (item !== null) {
+      writeValue(output, key, item, withCas);
+      recordFetch(key, item, context);
+    }
+    if (keyCount < total && !context.mayWriteMore()) return suspend(slot, keyCount, 0);
+  }
+  output.bytes(END);
+  return true;
+}
+
+function suspend(slot: Slot, keyCount: number, valueBytes: number): false {
+  slot.progress = { kind: 'values', keyCount, valueBytes };
+  return false;
+}
+
+/** The iterator stays valid while the store changes. It skips items that are deleted in the meantime. */
+function writeDump(slot: Slot, listing: Listing, context: ReplyContext): boolean {
+  if (slot.progress?.kind !== 'dump') {
+    context.output.bytes(listing.begin);
+    slot.progress = { kind: 'dump', entries: context.replica.view.entries(), itemCount: 0 };
+  }
+  const { progress } = slot;
+  const itemsMax = Number(slot.subject) || Number.POSITIVE_INFINITY;
+  while (progress.itemCount < itemsMax) {
+    const next = progress.entries.next();
+    if (next.done) break;
+    const [key, item] = next.value;
+    const { length } = context.output;
+    listing.writeItem(context.output, key, item);
+    // An item that this format cannot show does not count against the limit.
+    if (context.output.length > length) progress.itemCount++;
+    if (!context.mayWriteMore()) return false;
+  }
+  context.output.bytes(listing.end);
+  return true;
+}
+
+function writePage(slot: Slot, context: ReplyContext): boolean {
+  const { flags } = optionsOf(slot);
+  if (!hasPage(slot) && gatherPage(slot, context, (_, nowMs) => new LinePage(flags, nowMs)) === null) return false;
+  return sendPage(slot, context);
+}
+
+function writeResult(slot: Slot, isTooLarge: boolean, output: Output): void {
+  if (isTooLarge && !(slot.code in SESSION_REFUSALS)) {
+    output.bytes(OBJECT_TOO_LARGE);
+  } else if (slot.code === 'number') {
+    output.latin1(slot.text);
+    output.bytes(LINE_END);
+  } else {
+    output.bytes(REPLIES[slot.code]);
+  }
+}
+
+function writeCommit(slot: Slot, { output, counters }: ReplyContext): void {
+  const { detail } = slot;
+  countCommit(detail, slot.subject, counters);
+  if (detail?.kind === 'commit') {
+    for (const { code, text } of optionsOf(slot).isQuiet ? [] : detail.results) {
+      if (code === 'number') output.latin1(`${text}\r\n`);
+      else output.bytes(REPLIES[code]);
+    }
+    output.latin1(`COMMITTED ${detail.cas}\r\n`);
+  } else if (detail?.kind === 'refusal') {
+    output.bytes(encodeStatus({ kind: 'notCommitted', position: detail.position, cause: detail.reason }));
+  } else output.bytes(REPLIES[slot.code]);
+}

@@ -1,0 +1,56 @@
+import { goOnBehind, isOrdered, writeItems } from '../../kv/items/copy.ts';
+import type { ListingRequest } from '../../requests/request.ts';
+import { type Page, type Part, partBytes } from './page.ts';
+import type { ReplyContext } from './protocol.ts';
+import type { Slot } from './slots.ts';
+
+/** The reply to `list`: one page of items, encoded at a single moment and then sent as fast as the client reads. */
+
+/**
+ * Encodes the page and keeps it in `slot.progress`. Returns its parts, or null if the time slice has ended while the
+ * keys are still being sorted.
+ */
+export function gatherPage(
+  slot: Slot,
+  context: ReplyContext,
+  createPage: (listing: ListingRequest, nowMs: number) => Page,
+): readonly Part[] | null {
+  const { listing, progress } = slot;
+  if (listing === null) throw new Error(`command ${slot.command} has no listing`);
+  const { store, timeMs } = context.replica.view;
+  // A single key is no more work than a `get`.
+  if (!listing.isExact) {
+    do if (!context.mayContinue()) return null;
+    while (!isOrdered(store, listing));
+  }
+  const page = createPage(listing, Math.max(timeMs, context.nowMs));
+  const from =
+    progress?.kind === 'scan' ? goOnBehind(store, listing, listing.from, timeMs, progress.passed) : listing.from;
+  const next = writeItems(store, listing, from, timeMs, page);
+  // A page may cover only expired items. The scan continues, because the client needs a key to request the next page.
+  if (next !== null && page.isEmpty) {
+    slot.progress = { kind: 'scan', passed: { next, at: store.changes.end } };
+    return gatherPage(slot, context, createPage);
+  }
+  page.end(next);
+  const parts = page.take();
+  slot.progress = { kind: 'page', parts, partCount: 0 };
+  slot.hold(partBytes(parts));
+  return parts;
+}
+
+export function hasPage({ progress }: Slot): boolean {
+  return progress?.kind === 'page';
+}
+
+/** Writes the gathered page. Returns false if it must be called again to finish. */
+export function sendPage({ progress }: Slot, context: ReplyContext): boolean {
+  if (progress?.kind !== 'page') return false;
+  for (const { bytes } of progress.parts.slice(progress.partCount)) {
+    // A large part is sent in pieces, and nothing may be written until it is complete.
+    if (progress.partCount > 0 && !context.mayWriteMore()) return false;
+    context.output.lasting('', bytes);
+    progress.partCount++;
+  }
+  return true;
+}

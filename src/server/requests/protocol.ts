@@ -1,0 +1,148 @@
+import type { ResultCode } from '../../kv/operations/operations.ts';
+import type { Failure } from '../../replica/failure.ts';
+import type { Replica } from '../../replica/replica.ts';
+import type { Command } from '../../requests/commands.ts';
+import type { Output } from '../../requests/output.ts';
+import type { Request } from '../../requests/request.ts';
+import type { Counters } from './counters.ts';
+import type { PageFormat } from './page.ts';
+import type { FoundItem, ProtocolData, Slot } from './slots.ts';
+
+/**
+ * The boundary between the client protocols (`protocols/`) and the rest of the server: what a protocol provides, and
+ * what its reply writer may use.
+ */
+
+/** Everything that differs between the protocols. One object serves all connections that use the protocol. */
+export interface Protocol {
+  readonly parser: Request;
+  /** Null if clients need not log in. `perRequest`: the parser checks each one, and sets `isAuthenticated`. */
+  readonly login: Login | 'perRequest' | null;
+  /** Returns the protocol that a connection with this first byte uses instead, or null. */
+  negotiate(firstByte: number | undefined): Protocol | null;
+  /**
+   * Returns what `writeReply` must know about the request that the parser holds.
+   * @param command `Command.reply` if the reply is already encoded
+   * @param recycled the data of a completed request, possibly of another protocol, which may be overwritten
+   */
+  capture(command: Command, input: Buffer, recycled: ProtocolData | null): ProtocolData | null;
+  /** Returns the format for the `follow` request that the parser holds; null if the protocol has no such request. */
+  subscriptionFormat(): PageFormat | null;
+  /** Writes and counts the reply to a completed request. Returns false if it must be called again to finish. */
+  writeReply(slot: Slot, context: ReplyContext): boolean;
+  /** Returns the reply for a slot of `Command.reply`. */
+  encodeStatus(status: Status): Buffer;
+  /** The replies to a request that the cluster has not completed, as far as this node knows. */
+  readonly failures: Readonly<Record<'reads' | 'writes', FailureReplies>>;
+  /** Sent to a client that exceeds the connection limit. */
+  readonly tooManyConnections: Buffer;
+  /** How many pipelined requests are parsed between two checks of the time slice. */
+  readonly requestsPerTimeCheck: number;
+}
+
+export type FailureReplies = Readonly<Record<Failure, Buffer>>;
+
+/** Parses what a client sends before it has logged in. */
+export interface Login {
+  /** Returns the length of the attempt that begins at `start`, or 0 if it is incomplete. */
+  parse(buffer: Buffer, start: number, end: number): number;
+  /** `refused`: the client may try again. `hangUp`: the connection is closed after `reply`. */
+  readonly outcome: 'admitted' | 'refused' | 'hangUp';
+  readonly reply: Buffer;
+}
+
+/** A reply that the connection itself decides on. Adding one here makes the compiler ask each protocol to encode it. */
+export type Status =
+  /** The node is shutting down, and has not executed the request. */
+  'stopping' | 'flushDisabled' | ExtensionStatus;
+
+/** The replies to sessions, interactive transactions, stream commands and `keep`, which not every protocol offers. */
+export type ExtensionStatus =
+  | ResultCode
+  | 'malformed'
+  /** Nothing was changed, and the same request will probably succeed now. */
+  | 'retry'
+  | 'noSession'
+  | 'sessionsUnavailable'
+  | 'noTransaction'
+  | 'transactionsUnavailable'
+  | 'notInTransaction'
+  | 'transactionTooLarge'
+  /** The request is not allowed while the connection has a subscription. */
+  | 'subscribed'
+  | 'tooManyWatchers'
+  /** The shutdown notice. */
+  | 'stopped'
+  | { readonly kind: 'noticePromised'; readonly clusterTag: string }
+  | { readonly kind: 'sessionOpened'; readonly clusterTag: string; readonly sessionId: number; readonly last: number }
+  | { readonly kind: 'needsUpgrade'; readonly action: string }
+  /** `position` counts the commands of the transaction from 1. */
+  | { readonly kind: 'notCommitted'; readonly position: number; readonly cause: Status }
+  /** A transaction contains a request that the parser replies to by itself, usually with a syntax error. */
+  | { readonly kind: 'handledByParser'; readonly reply: Buffer };
+
+/** For a status that none of a protocol's requests can lead to. */
+export function unreachableStatus(status: ExtensionStatus | 'flushDisabled'): never {
+  throw new Error(`this protocol has no reply for the status ${typeof status === 'string' ? status : status.kind}`);
+}
+
+const CLUSTER_TAG_DIGITS = 8;
+
+/**
+ * Returns the start of the cluster id. Session ids and stream positions contain it, so that those of another cluster,
+ * or of this one before a restore, are never accepted.
+ */
+export function clusterTagOf(replica: Pick<Replica, 'status'>): string {
+  return replica.status().clusterId.slice(0, CLUSTER_TAG_DIGITS);
+}
+
+export type ConnectionActivity = 'reading' | 'skipping' | 'waiting' | 'writing' | 'streaming' | 'closing';
+
+/** A connection as statistics show it. */
+export interface ConnectionInfo {
+  readonly id: number;
+  readonly remoteAddress: string;
+  readonly activity: ConnectionActivity;
+  /** When it was last served, in Unix time. */
+  readonly nowMs: number;
+}
+
+/** The connection, as a reply writer sees it. When a `may…` method returns false, the writer is called again later. */
+export interface ReplyContext {
+  readonly output: Output;
+  readonly replica: Replica;
+  readonly counters: Counters;
+  /** This node's Unix time when it began to write replies. */
+  readonly nowMs: number;
+  /** Reports a key that the client has read; `item` is null for a miss. */
+  fetched(key: string, item: FoundItem | null): void;
+  /** Call before an expensive step. */
+  mayContinue(): boolean;
+  /** Call after each key of a read. */
+  mayWriteMore(): boolean;
+  /** Call before writing a value of this size. */
+  mayWriteValue(bytes: number): boolean;
+}
+
+/** Returns the item of a single-key read, or null for a miss. */
+export function foundBy({ found, key }: Slot, replica: Replica): FoundItem | null {
+  return (found === null ? replica.get(key) : found[0]) ?? null;
+}
+
+/** Updates the access time of an item that a reply contains, unless the item has been written since it was found. */
+export function recordFetch(key: string, found: FoundItem, { replica, nowMs }: ReplyContext): void {
+  const isInStore = found.copyValue !== undefined;
+  const item = isInStore ? found : replica.get(key);
+  // `Slot.written` has made the access time positive, and a later write makes it negative again.
+  const isFetched = isInStore || (item !== undefined && item.accessedAtSeconds > 0);
+  if (item !== undefined && isFetched) item.accessedAtSeconds = Math.trunc(nowMs / 1000);
+}
+
+/** Counts the read of one key; `item` is null for a miss. */
+export function countGet(key: string, item: FoundItem | null, context: ReplyContext): void {
+  const { counters } = context;
+  counters.cmd_get++;
+  if (item === null) counters.get_misses++;
+  else counters.get_hits++;
+  context.fetched(key, item);
+}
