@@ -6,7 +6,7 @@ import { countData, FRAMING_BYTES_MAX, findEnd, joinChunks } from './chunks.ts';
 import { prefersEvents } from './events.ts';
 import { canBegin, type Head, lengthOf, readHead } from './head.ts';
 import { DESCRIPTION } from './openapi.ts';
-import { CONDITION_FAILED, CONTINUE, invalid, problem, reply } from './replies.ts';
+import { CONTINUE, conditionFailed, invalid, problem, reply } from './replies.ts';
 import { ITEM_PATH, type Method, type Operation, ROUTES, routeOf } from './routes.ts';
 import { readTransaction } from './transactions.ts';
 import { decodeUri, readQuery } from './uri.ts';
@@ -280,7 +280,7 @@ export class HttpParser extends Request {
     const { ifMatch } = this.form;
     if (ifMatch.includes(',')) return BAD_CONDITION;
     const unique = readUint64(ifMatch.replaceAll('"', ''));
-    if (unique === null || (unique.high === 0 && unique.low === 0)) return CONDITION_FAILED;
+    if (unique === null || (unique.high === 0 && unique.low === 0)) return conditionFailed(ifMatch);
     this.argHigh = unique.high;
     this.argLow = unique.low;
     return null;

@@ -74,11 +74,25 @@ export function outcomeUnknown(why: string): Buffer {
 export const CONTINUE = Buffer.from('HTTP/1.1 100 Continue\r\n\r\n');
 export const STOPPING = notDone('the node is stopping', 'connection: close\r\n');
 export const NO_ITEM = problem({ status: 404, error: 'there is no such item', remedy: '' });
-export const CONDITION_FAILED = problem({
+const CONDITION_FAILED = problem({
   status: 412,
   error: 'the item is not as If-Match or If-None-Match demands; nothing was changed',
   remedy: 'Read it again.',
 });
+/** Bounds how much of a request header an error message echoes. */
+const WEAK_ETAG = /W\/("[^"]{0,64}")/;
+
+/** A weak ETag never matches in `If-Match` (RFC 9110, 13.1.1), so reading the item again would not help. */
+export function conditionFailed(ifMatch: string): Buffer {
+  const [weak, strong] = WEAK_ETAG.exec(ifMatch) ?? [];
+  if (weak === undefined) return CONDITION_FAILED;
+  return problem({
+    status: 412,
+    error: `If-Match contains the weak ETag ${weak}, which never matches; nothing was changed`,
+    remedy: `Send the ETag without W/, as ${strong}. A proxy that compresses responses may have added that prefix.`,
+  });
+}
+
 /** The whole response to one client too many. */
 export const TOO_MANY_CLIENTS = Buffer.concat([
   Buffer.from('HTTP/1.1 '),

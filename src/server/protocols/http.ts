@@ -1,7 +1,7 @@
 import { CHUNK_END, chunkHeader } from '../../http/chunks.ts';
 import { type Doorkeeper, type HttpForm, HttpParser } from '../../http/parser.ts';
 import {
-  CONDITION_FAILED,
+  conditionFailed,
   CONTINUE,
   JSON_FIELDS,
   jsonReply,
@@ -153,12 +153,17 @@ function writeRead(slot: Slot, context: ReplyContext): boolean {
   if (item !== null && !context.mayWriteValue(item.valueLength)) return false;
   countGet(slot.key, item, context);
   if (item === null) {
-    writeEncoded(slot, formOf(slot).ifMatch ? CONDITION_FAILED : NO_ITEM, context);
+    writeEncoded(slot, missingItem(slot), context);
   } else {
     writeItem(slot, item, context);
     recordFetch(slot.key, item, context);
   }
   return true;
+}
+
+function missingItem(slot: Slot): Buffer {
+  const { ifMatch } = formOf(slot);
+  return ifMatch === '' ? NO_ITEM : conditionFailed(ifMatch);
 }
 
 const VALUE_FIELDS =
@@ -167,7 +172,7 @@ const VALUE_FIELDS =
 function writeItem(slot: Slot, item: FoundItem, context: ReplyContext): void {
   const { isHead, ifMatch, ifNoneMatch } = formOf(slot);
   if (ifMatch !== '' && !isMatch(ifMatch, item.cas)) {
-    writeEncoded(slot, CONDITION_FAILED, context);
+    writeEncoded(slot, conditionFailed(ifMatch), context);
     return;
   }
   const { output } = context;
@@ -225,9 +230,12 @@ function refusalOf(slot: Slot, code: ResultCode): Buffer | null {
     case 'outOfMemory':
       return NO_ROOM;
     case 'notFound':
-      return formOf(slot).ifMatch ? CONDITION_FAILED : NO_ITEM;
+      return missingItem(slot);
+    case 'exists':
+    case 'notStored':
+      return conditionFailed(formOf(slot).ifMatch);
     default:
-      return CONDITION_FAILED;
+      throw new Error(`no HTTP write has the result ${code}`);
   }
 }
 
