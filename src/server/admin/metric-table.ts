@@ -174,6 +174,10 @@ const COUNTERS: Table<number> = {
     'rejected_connections',
     'Connections that were refused because there were too many.',
   ),
+  raftkv_client_sessions_refused_total: ofCounters(
+    'sessions_refused',
+    'Client sessions that could not be opened because the cluster had reached its session limit.',
+  ),
   raftkv_client_received_bytes_total: ofCounters('bytes_read', 'Bytes received from clients.'),
   raftkv_client_sent_bytes_total: ofCounters('bytes_written', 'Bytes sent to clients.'),
   raftkv_peer_received_bytes_total: peerCounter(

@@ -123,3 +123,11 @@ describe('the session of a client', () => {
     ]);
   });
 });
+
+it('counts the sessions that are refused at the limit, without adding a line to stats', async () => {
+  const { port, server } = await serveStore();
+  const replies = await talk(port, ...Array<string>(1030).fill('session'), 'stats');
+  expect(replies.filter((line) => line === 'SERVER_ERROR too many sessions')).toHaveLength(6);
+  expect(server.counters.sessions_refused).toBe(6);
+  expect(replies.join()).not.toContain('sessions_refused');
+});
