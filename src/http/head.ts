@@ -5,7 +5,7 @@ export interface Head {
   readonly path: string;
   readonly query: string;
   /** HTTP/1.0: the connection ends behind the response, and `Host` may be missing. */
-  readonly isOld: boolean;
+  readonly isHttp10: boolean;
   /** By their names in lower case. What came several times is one list, as the RFC says. */
   readonly fields: ReadonlyMap<string, string>;
   /** The length of the whole head. */
@@ -39,22 +39,22 @@ export function readHead(text: string): Head | null {
     fields.set(name, earlier === undefined ? value : `${earlier}, ${value}`);
   }
   const target = found[2] ?? '';
-  const isOld = found[3] === '0';
+  const isHttp10 = found[3] === '0';
   const absolute = target.startsWith('/') ? null : ABSOLUTE.exec(target);
   if (absolute !== null) fields.set('host', absolute[1] ?? '');
   const host = fields.get('host');
   // Repeated fields were joined above.
-  if (host === undefined ? !isOld : host.includes(', ')) return null;
+  if (host === undefined ? !isHttp10 : host.includes(', ')) return null;
   const [, path = '', query = ''] = PATH_AND_QUERY.exec(absolute === null ? target : absolute[2] || '/') ?? [];
-  return { method: found[1] ?? '', path, query, isOld, fields, bytes: text.length };
+  return { method: found[1] ?? '', path, query, isHttp10, fields, bytes: text.length };
 }
 
 /** Returns the length of the body; null if it could be understood in two ways. */
-export function lengthOf({ fields, isOld }: Head): number | 'chunks' | null {
+export function lengthOf({ fields, isHttp10 }: Head): number | 'chunks' | null {
   const length = fields.get('content-length');
   const coding = fields.get('transfer-encoding');
   if (coding === undefined) return /^\d{1,15}$/.test(length ?? '0') ? Number(length ?? 0) : null;
-  return length === undefined && !isOld && coding.toLowerCase() === 'chunked' ? 'chunks' : null;
+  return length === undefined && !isHttp10 && coding.toLowerCase() === 'chunked' ? 'chunks' : null;
 }
 
 /** Whether an incomplete head can still become a valid one. */

@@ -29,11 +29,11 @@ const NEWLINE = 0x0a;
 const NO_BYTES = Buffer.alloc(0);
 /** What is found instead of the end of a body. */
 const TOO_LONG = -1;
-const WRONG = -2;
+const MALFORMED = -2;
 const FRAGMENTED = -3;
 
 /** Says whether a request may be made at all. */
-export interface Doorkeeper {
+export interface AccessGuard {
   /** Returns the origin of the web page that may read the response, or an empty text. */
   originOf(head: Head): string;
   /** Returns the response that refuses the request, or null. Asked once for each. */
@@ -76,14 +76,14 @@ const UNREADABLE: HttpForm = {
 
 export class HttpParser extends Request {
   form: HttpForm = UNREADABLE;
-  readonly #doorkeeper: Doorkeeper;
+  readonly #guard: AccessGuard;
   readonly #nowMs: () => number;
   /** The body of the request is in it from `valueStart` to `valueEnd`. */
   #body: Buffer = NO_BYTES;
 
-  constructor(limits: ParserLimits, doorkeeper: Doorkeeper, nowMs: () => number) {
+  constructor(limits: ParserLimits, guard: AccessGuard, nowMs: () => number) {
     super(limits);
-    this.#doorkeeper = doorkeeper;
+    this.#guard = guard;
     this.#nowMs = nowMs;
   }
 
@@ -104,21 +104,21 @@ export class HttpParser extends Request {
     const headEnd = buffer.indexOf(HEAD_END, headStart);
     const bodyStart = headEnd + HEAD_END.length;
     // Behind `end` may be bytes of an earlier request.
-    const isWhole = headEnd !== -1 && bodyStart <= end && bodyStart - headStart <= HEAD_BYTES_MAX;
-    if (!isWhole) return this.#awaitHead(buffer, headStart, end);
+    const isComplete = headEnd !== -1 && bodyStart <= end && bodyStart - headStart <= HEAD_BYTES_MAX;
+    if (!isComplete) return this.#awaitHead(buffer, headStart, end);
     const head = readHead(buffer.toString('latin1', headStart, headEnd));
     const length = head === null ? null : lengthOf(head);
-    if (head === null || length === null) return this.answer(BAD_HEAD, end - start);
+    if (head === null || length === null) return this.replyWith(BAD_HEAD, end - start);
     // The head is read again with each part of the body, and when a request that had to wait has its turn.
-    const refusal = scanned > 0 ? null : this.#doorkeeper.refuse(head);
-    this.form = formOf(head, this.#doorkeeper.originOf(head));
+    const refusal = scanned > 0 ? null : this.#guard.refuse(head);
+    this.form = formOf(head, this.#guard.originOf(head));
     if (refusal !== null) return this.#refuseLast(refusal, end - start);
     // Never of a refused request: it would be let in the next time.
     this.scannedBytes = bodyStart - start;
     this.isAuthenticated = head.method !== 'OPTIONS';
     const operation = findOperation(head);
     if (Buffer.isBuffer(operation)) {
-      return length === 0 ? this.answer(operation, bodyStart - start) : this.#refuseLast(operation, end - start);
+      return length === 0 ? this.replyWith(operation, bodyStart - start) : this.#refuseLast(operation, end - start);
     }
     const bodyBytesMax = this.#bodyBytesMax(operation);
     const bodyEnd =
@@ -126,25 +126,25 @@ export class HttpParser extends Request {
         ? this.#joinChunks(buffer, start, bodyStart, end, scanned, bodyBytesMax)
         : this.#awaitBody(buffer, start, bodyStart, end, length, bodyBytesMax);
     if (bodyEnd < 0) {
-      const refusal = bodyEnd === WRONG ? BAD_CHUNKS : bodyEnd === FRAGMENTED ? TOO_MANY_CHUNKS : TOO_LARGE;
+      const refusal = bodyEnd === MALFORMED ? BAD_CHUNKS : bodyEnd === FRAGMENTED ? TOO_MANY_CHUNKS : TOO_LARGE;
       return this.#refuseLast(operation.takes === undefined ? UNWANTED_BODY : refusal, end - start);
     }
     if (bodyEnd === 0) {
       // A client of HTTP/1.0 would take it for the response, and the response for that to its next request.
-      const isAwaited = !head.isOld && head.fields.get('expect')?.toLowerCase() === '100-continue';
-      if (isAwaited) this.interim = CONTINUE;
+      const expectsContinue = !head.isHttp10 && head.fields.get('expect')?.toLowerCase() === '100-continue';
+      if (expectsContinue) this.interim = CONTINUE;
       return 0;
     }
     return this.#read(operation, head, buffer, headStart, bodyEnd - start);
   }
 
   #awaitHead(buffer: Buffer, start: number, end: number): number {
-    if (end - start >= HEAD_BYTES_MAX) return this.answer(HEAD_TOO_LONG, end - start);
+    if (end - start >= HEAD_BYTES_MAX) return this.replyWith(HEAD_TOO_LONG, end - start);
     // Who speaks another protocol would wait for ever.
-    return canBegin(buffer.toString('latin1', start, end)) ? 0 : this.answer(BAD_HEAD, end - start);
+    return canBegin(buffer.toString('latin1', start, end)) ? 0 : this.replyWith(BAD_HEAD, end - start);
   }
 
-  /** Returns where the body ends; 0 if it is incomplete, `TOO_LONG` or `WRONG`. */
+  /** Returns where the body ends; 0 if it is incomplete, `TOO_LONG` or `MALFORMED`. */
   #awaitBody(buffer: Buffer, start: number, bodyStart: number, end: number, length: number, bytesMax: number): number {
     if (length > bytesMax) return TOO_LONG;
     this.#body = buffer;
@@ -167,7 +167,7 @@ export class HttpParser extends Request {
     const { at, state } = findEnd(buffer, Math.max(bodyStart, start + scanned), end);
     // Behind the end of the body may be further requests.
     const bytes = (state === 'end' ? at : end) - bodyStart;
-    if (state === 'wrong') return WRONG;
+    if (state === 'wrong') return MALFORMED;
     if (state === 'incomplete' && bytes <= bytesMax + FRAMING_BYTES_MAX) {
       this.scannedBytes = at - start;
       return 0;
@@ -190,19 +190,19 @@ export class HttpParser extends Request {
   /** Nothing behind this request is read. */
   #refuseLast(refusal: Buffer, consumed: number): number {
     this.form = { ...this.form, closes: true };
-    return this.answer(refusal, consumed);
+    return this.replyWith(refusal, consumed);
   }
 
   /** Reads what is asked for. The whole request is there. */
   #read(operation: Operation, head: Head, buffer: Buffer, headStart: number, consumed: number): number {
     const { path } = head;
     const query = readQuery(head.query, Object.keys(operation.query ?? {}));
-    if (typeof query === 'string') return this.answer(invalid(query), consumed);
+    if (typeof query === 'string') return this.replyWith(invalid(query), consumed);
     const { ifMatch, ifNoneMatch } = this.form;
     // A program that has no ETag may send the field all the same. It must not write as if there were no condition.
-    const isVoid = ifMatch === '' && head.fields.has('if-match');
-    if (isVoid || !isCondition(ifMatch) || !isCondition(ifNoneMatch)) return this.answer(BAD_CONDITION, consumed);
-    if (path.startsWith(ITEM_PATH) && !this.#readKey(path, buffer, headStart)) return this.answer(BAD_KEY, consumed);
+    const isEmptyCondition = ifMatch === '' && head.fields.has('if-match');
+    if (isEmptyCondition || !isCondition(ifMatch) || !isCondition(ifNoneMatch)) return this.replyWith(BAD_CONDITION, consumed);
+    if (path.startsWith(ITEM_PATH) && !this.#readKey(path, buffer, headStart)) return this.replyWith(BAD_KEY, consumed);
     switch (operation.id) {
       case 'getItem':
         return this.complete(Command.gets, consumed);
@@ -215,9 +215,9 @@ export class HttpParser extends Request {
       case 'transact':
         return ifMatch + ifNoneMatch === ''
           ? this.#readTransaction(head, consumed)
-          : this.answer(BAD_CONDITION, consumed);
+          : this.replyWith(BAD_CONDITION, consumed);
       case 'describe':
-        return this.answer(DESCRIPTION, consumed);
+        return this.replyWith(DESCRIPTION, consumed);
     }
   }
 
@@ -243,11 +243,11 @@ export class HttpParser extends Request {
   #readPut(head: Head, ttl: string | undefined, consumed: number): number {
     const { ifMatch, ifNoneMatch } = this.form;
     // A part of a value would replace the whole.
-    if (head.fields.has('content-range')) return this.answer(NO_PARTS, consumed);
+    if (head.fields.has('content-range')) return this.replyWith(NO_PARTS, consumed);
     if (this.itemBytes(this.valueEnd - this.valueStart) > this.limits.itemBytesMax)
-      return this.answer(TOO_LARGE, consumed);
+      return this.replyWith(TOO_LARGE, consumed);
     const exptimeSeconds = ttl === undefined ? 0 : readTimeToLive(ttl, this.#nowMs());
-    if (exptimeSeconds === null) return this.answer(BAD_TTL, consumed);
+    if (exptimeSeconds === null) return this.replyWith(BAD_TTL, consumed);
     this.flags = 0;
     this.exptimeSeconds = exptimeSeconds;
     this.argHigh = 0;
@@ -255,20 +255,20 @@ export class HttpParser extends Request {
     if (ifNoneMatch !== '') {
       return ifNoneMatch === '*' && ifMatch === ''
         ? this.complete(Command.add, consumed)
-        : this.answer(BAD_CONDITION, consumed);
+        : this.replyWith(BAD_CONDITION, consumed);
     }
     if (ifMatch === '') return this.complete(Command.put, consumed);
     if (ifMatch === '*') return this.complete(Command.replace, consumed);
-    const refusal = this.#readUnique();
-    return refusal === null ? this.complete(Command.cas, consumed) : this.answer(refusal, consumed);
+    const refusal = this.#readCas();
+    return refusal === null ? this.complete(Command.cas, consumed) : this.replyWith(refusal, consumed);
   }
 
   #readDelete(consumed: number): number {
     const { ifMatch, ifNoneMatch } = this.form;
-    if (ifNoneMatch !== '') return this.answer(BAD_CONDITION, consumed);
+    if (ifNoneMatch !== '') return this.replyWith(BAD_CONDITION, consumed);
     if (ifMatch === '' || ifMatch === '*') return this.complete(Command.delete, consumed);
-    const refusal = this.#readUnique();
-    if (refusal !== null) return this.answer(refusal, consumed);
+    const refusal = this.#readCas();
+    if (refusal !== null) return this.replyWith(refusal, consumed);
     this.meta.begin('C');
     this.meta.cas.high = this.argHigh;
     this.meta.cas.low = this.argLow;
@@ -276,7 +276,7 @@ export class HttpParser extends Request {
   }
 
   /** Reads the cas unique that a write demands. Returns a response instead if no item can have it. */
-  #readUnique(): Buffer | null {
+  #readCas(): Buffer | null {
     const { ifMatch } = this.form;
     if (ifMatch.includes(',')) return BAD_CONDITION;
     const unique = readUint64(ifMatch.replaceAll('"', ''));
@@ -286,13 +286,13 @@ export class HttpParser extends Request {
     return null;
   }
 
-  #readListing({ fields, isOld }: Head, query: ReadonlyMap<string, string>, consumed: number): number {
+  #readListing({ fields, isHttp10 }: Head, query: ReadonlyMap<string, string>, consumed: number): number {
     const [key, from] = ['prefix', 'from'].map((name) => Buffer.from(query.get(name) ?? '', 'latin1'));
     if (key === undefined || from === undefined || Math.max(key.length, from.length) > KEY_BYTES_MAX) {
-      return this.answer(BAD_KEY, consumed);
+      return this.replyWith(BAD_KEY, consumed);
     }
     const isStream = !this.form.isHead && prefersEvents(fields.get('accept') ?? '');
-    this.form = { ...this.form, isStream, isChunked: isStream && !isOld, closes: isStream || this.form.closes };
+    this.form = { ...this.form, isStream, isChunked: isStream && !isHttp10, closes: isStream || this.form.closes };
     const position = isStream ? fields.get('last-event-id') || query.get('position') || null : null;
     this.listing = { key, from, position, isExact: false };
     return this.complete(isStream ? Command.follow : Command.list, consumed);
@@ -303,7 +303,7 @@ export class HttpParser extends Request {
     const read = readTransaction(body, this.limits.itemBytesMax, this.#nowMs());
     if (typeof read === 'string') {
       const isCompressed = !isUtf8(body) && fields.has('content-encoding');
-      return this.answer(isCompressed ? COMPRESSED : invalid(read), consumed);
+      return this.replyWith(isCompressed ? COMPRESSED : invalid(read), consumed);
     }
     const { commands, names } = read;
     this.source = commands.bytes;
@@ -316,13 +316,13 @@ export class HttpParser extends Request {
   }
 }
 
-function formOf({ method, isOld, fields, bytes }: Head, origin: string): HttpForm {
+function formOf({ method, isHttp10, fields, bytes }: Head, origin: string): HttpForm {
   const ifMatch = fields.get('if-match') ?? '';
   const ifNoneMatch = fields.get('if-none-match') ?? '';
   const connection = fields.get('connection');
   return {
     isHead: method === 'HEAD',
-    closes: isOld || (connection !== undefined && /\bclose\b/i.test(connection)),
+    closes: isHttp10 || (connection !== undefined && /\bclose\b/i.test(connection)),
     isStream: false,
     isChunked: false,
     origin,
@@ -335,7 +335,7 @@ function formOf({ method, isOld, fields, bytes }: Head, origin: string): HttpFor
 const OPERATIONS = Object.values(ROUTES).flatMap((route) => Object.values(route));
 const FIELDS = new Set(OPERATIONS.flatMap(({ fields = {} }) => Object.keys(fields)));
 /** The fields that pages may send, and for how many seconds a browser remembers the answer. */
-const FOR_PAGES = `access-control-allow-headers: ${['authorization', 'content-type', ...FIELDS].join(', ').toLowerCase()}\r\naccess-control-max-age: 600\r\n`;
+const CORS_HEADERS = `access-control-allow-headers: ${['authorization', 'content-type', ...FIELDS].join(', ').toLowerCase()}\r\naccess-control-max-age: 600\r\n`;
 
 /** Returns the response instead if there is no such operation. */
 function findOperation({ method, path }: Head): Operation | Buffer {
@@ -345,7 +345,7 @@ function findOperation({ method, path }: Head): Operation | Buffer {
   if (operation !== undefined) return operation;
   const methods = Object.keys(route).join(', ');
   const allow = `allow: ${methods}${'GET' in route ? ', HEAD' : ''}, OPTIONS\r\n`;
-  if (method === 'OPTIONS') return reply(204, `${allow}access-control-allow-methods: ${methods}\r\n${FOR_PAGES}`);
+  if (method === 'OPTIONS') return reply(204, `${allow}access-control-allow-methods: ${methods}\r\n${CORS_HEADERS}`);
   const error = 'this method is not possible here';
   return problem({ status: 405, error, remedy: `Possible are ${methods}.`, fields: allow });
 }

@@ -51,7 +51,7 @@ const write = new WriteCommand();
 
 /** Returns what is wrong with the body instead if it is no transaction. */
 export function readTransaction(body: Buffer, itemBytesMax: number, nowMs: number): ReadTransaction | string {
-  if (!isShort(body)) return 'the body has too many parts';
+  if (!isWithinLimit(body)) return 'the body has too many parts';
   if (!isUtf8(body)) return 'the body is not in UTF-8';
   let content: unknown;
   try {
@@ -115,7 +115,7 @@ function bytesOf(fields: Readonly<Record<string, unknown>>, name: string): Buffe
   return typeof encoded === 'string' && text === undefined ? decodeKey(encoded) : null;
 }
 
-function isShort(body: Buffer): boolean {
+function isWithinLimit(body: Buffer): boolean {
   let signs = 0;
   for (let at = 0; at < body.length; at++) {
     const byte = body[at];

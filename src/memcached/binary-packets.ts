@@ -1,5 +1,5 @@
 import { Command } from '../requests/commands.ts';
-import type { Output, ShownItem } from '../requests/output.ts';
+import type { Output, ReplyItem } from '../requests/output.ts';
 import type { Stat } from './items.ts';
 import { PROTOCOL_VERSION } from './replies.ts';
 
@@ -225,7 +225,7 @@ export function writeItem(
   output: Output,
   request: PacketId,
   key: string,
-  item: ShownItem,
+  item: ReplyItem,
   showsKey: boolean,
   showsValue: boolean,
 ): void {

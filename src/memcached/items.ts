@@ -1,4 +1,4 @@
-import type { Output, ShownItem } from '../requests/output.ts';
+import type { Output, ReplyItem } from '../requests/output.ts';
 import { ITEM_OVERHEAD_BYTES, NOTHING } from '../requests/request.ts';
 import { END, META_END, OK } from './replies.ts';
 
@@ -6,7 +6,7 @@ const VALUE = Buffer.from('VALUE ', 'latin1');
 const LINE_END = Buffer.from('\r\n', 'latin1');
 
 /** Writes `VALUE <key> <flags> <bytes>[ <cas unique>]\r\n<data>\r\n`. The strings have one character per byte. */
-export function writeValue(output: Output, key: string, item: ShownItem, withCas: boolean): void {
+export function writeValue(output: Output, key: string, item: ReplyItem, withCas: boolean): void {
   output.bytes(VALUE);
   output.latin1(key);
   output.spaceAndNumber(item.flags);
@@ -35,7 +35,7 @@ const UNPRINTABLE = /[^!-~]/;
 export interface Listing {
   readonly begin: Buffer;
   readonly end: Buffer;
-  writeItem(output: Output, key: string, item: ShownItem): void;
+  writeItem(output: Output, key: string, item: ReplyItem): void;
 }
 
 /** `lru_crawler metadump` */
@@ -46,7 +46,7 @@ export const META_GET_LISTING: Listing = { begin: OK, end: META_END, writeItem: 
 export const SIZE_LISTING: Listing = { begin: NOTHING, end: END, writeItem: writeSizeLine };
 
 /** As in memcached, the line ends in a space and a bare `\n`. */
-function writeKeyLine(output: Output, key: string, item: ShownItem): void {
+function writeKeyLine(output: Output, key: string, item: ReplyItem): void {
   const name = encodeKey(key);
   const { expiresAtMs, accessedAtSeconds, cas, flags } = item;
   const times = `exp=${expirySeconds(expiresAtMs, -1)} la=${Math.abs(accessedAtSeconds)}`;
@@ -60,7 +60,7 @@ function writeMetaGetLine(output: Output, key: string): void {
 }
 
 /** As in memcached, keys that a text line cannot contain are left out. */
-function writeSizeLine(output: Output, key: string, { valueLength, expiresAtMs }: ShownItem): void {
+function writeSizeLine(output: Output, key: string, { valueLength, expiresAtMs }: ReplyItem): void {
   if (UNPRINTABLE.test(key)) return;
   output.latin1(`ITEM ${key} [${valueLength} b; ${expirySeconds(expiresAtMs, 0)} s]\r\n`);
 }
@@ -76,7 +76,7 @@ export function encodeKey(key: string): string {
 }
 
 /** Writes the reply to `me`: the same facts about one item as in a listing, with times relative to now. */
-export function writeDebugLine(output: Output, key: string, shownKey: string, item: ShownItem, nowMs: number): void {
+export function writeDebugLine(output: Output, key: string, shownKey: string, item: ReplyItem, nowMs: number): void {
   const { expiresAtMs, accessedAtSeconds, cas } = item;
   const left = expiresAtMs === Number.POSITIVE_INFINITY ? -1 : secondsLeft(expiresAtMs, nowMs);
   const idle = secondsSinceAccess(accessedAtSeconds, nowMs);
@@ -94,11 +94,11 @@ function secondsSinceAccess(accessedAtSeconds: number, nowMs: number): number {
   return Math.max(0, Math.floor(nowMs / 1000) - Math.abs(accessedAtSeconds));
 }
 
-function fetched({ accessedAtSeconds }: ShownItem): string {
+function fetched({ accessedAtSeconds }: ReplyItem): string {
   return accessedAtSeconds > 0 ? 'yes' : 'no';
 }
 
-function sizeOf(key: string, { valueLength }: ShownItem): number {
+function sizeOf(key: string, { valueLength }: ReplyItem): number {
   return key.length + valueLength + ITEM_OVERHEAD_BYTES;
 }
 
@@ -118,7 +118,7 @@ export interface MetaResult {
 }
 
 /** @param flags the flags as they were in the request */
-export function asksFor(flags: string, letter: string): boolean {
+export function hasFlag(flags: string, letter: string): boolean {
   for (let at = 0; at < flags.length; at = endOf(flags, at) + 1) if (flags[at] === letter) return true;
   return false;
 }
@@ -131,19 +131,19 @@ export function writeMetaHit(
   output: Output,
   flags: string,
   key: string,
-  item: ShownItem,
+  item: ReplyItem,
   result: MetaResult,
   nowMs: number,
 ): void {
-  const withValue = !result.isKnown && asksFor(flags, 'v');
+  const withValue = !result.isKnown && hasFlag(flags, 'v');
   output.latin1(withValue ? 'VA' : 'HD');
   if (withValue) output.spaceAndNumber(item.valueLength);
   let setters = 0;
-  const both = asksFor(flags, 'T') && asksFor(flags, 'N');
+  const both = hasFlag(flags, 'T') && hasFlag(flags, 'N');
   for (let at = 0; at < flags.length; at = endOf(flags, at) + 1) {
     const letter = flags[at] ?? '';
     if (letter === 'T' || letter === 'N') setters++;
-    if (letter === 't') writeTimeToLive(output, expiryBehind(setters, both, item, result), nowMs);
+    if (letter === 't') writeTimeToLive(output, expiryAfter(setters, both, item, result), nowMs);
     else if (letter === 'h') output.flagAndNumber('h', item.accessedAtSeconds > 0 ? 1 : 0);
     else if (letter === 'l') output.flagAndNumber('l', secondsSinceAccess(item.accessedAtSeconds, nowMs));
     else if (letter === 'f') output.flagAndNumber('f', item.flags);
@@ -192,7 +192,7 @@ function writeEcho(output: Output, letter: string, flags: string, at: number, ke
     output.latin1(' ');
     output.latin1(flags.slice(at, endOf(flags, at)));
   } else if (letter === 'k') {
-    const encoded = asksFor(flags, 'b');
+    const encoded = hasFlag(flags, 'b');
     output.latin1(' k');
     output.latin1(encoded ? encodedKey(key) : key);
     if (encoded) output.latin1(' b');
@@ -204,7 +204,7 @@ function writeEcho(output: Output, letter: string, flags: string, at: number, ke
  * @param setters the number of flags T and N before it
  * @param both whether the request has both
  */
-function expiryBehind(setters: number, both: boolean, { expiresAtMs }: ShownItem, result: MetaResult): number {
+function expiryAfter(setters: number, both: boolean, { expiresAtMs }: ReplyItem, result: MetaResult): number {
   if (setters === 0) return result.expiredAtMs;
   return both && setters === 1 ? result.expiredBetweenMs : expiresAtMs;
 }

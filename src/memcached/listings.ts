@@ -1,6 +1,6 @@
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import type { Command } from '../requests/commands.ts';
-import type { Output, ShownItem } from '../requests/output.ts';
+import type { Output, ReplyItem } from '../requests/output.ts';
 import { encodedKey, writeTimeToLive } from './items.ts';
 import { decodeKey } from './meta-flags.ts';
 import { BAD_KEY_ENCODING, BAD_LINE, DUPLICATE_FLAG, INVALID_FLAG } from './replies.ts';
@@ -25,7 +25,7 @@ export function readListing(
   consumed: number,
 ): number {
   const { tokens } = request;
-  if (tokens.count < 2) return request.answer(BAD_LINE, consumed);
+  if (tokens.count < 2) return request.replyWith(BAD_LINE, consumed);
   const prefix = buffer.toString('latin1', tokens.start(1), tokens.end(1));
   let shown = '';
   let value: string | null = null;
@@ -33,18 +33,18 @@ export function readListing(
     const flag = buffer.toString('latin1', tokens.start(i), tokens.end(i));
     const letter = flag.charAt(0);
     if (shown.includes(letter) || (letter === argument && value !== null)) {
-      return request.answer(DUPLICATE_FLAG, consumed);
+      return request.replyWith(DUPLICATE_FLAG, consumed);
     }
     if (letter === argument) value = flag.slice(1);
     else if (flag.length === 1 && LETTERS.includes(letter)) shown += letter;
-    else return request.answer(INVALID_FLAG, consumed);
+    else return request.replyWith(INVALID_FLAG, consumed);
   }
   const isExact = shown.includes('o');
   const isEncoded = shown.includes('b');
   const key = prefix === EVERYTHING && !isExact ? NO_KEY : keyOf(prefix, isEncoded);
   const after = argument === 'A' && value !== null ? keyOf(value, isEncoded) : NO_KEY;
-  if (key === null || after === null) return request.answer(BAD_KEY_ENCODING, consumed);
-  if (Math.max(key.length, after.length) > KEY_BYTES_MAX) return request.answer(BAD_LINE, consumed);
+  if (key === null || after === null) return request.replyWith(BAD_KEY_ENCODING, consumed);
+  if (Math.max(key.length, after.length) > KEY_BYTES_MAX) return request.replyWith(BAD_LINE, consumed);
   // What comes next in the order of bytes.
   const from = after.length === 0 ? after : Buffer.concat([after, ZERO]);
   request.listingFlags = shown;
@@ -59,7 +59,7 @@ function keyOf(text: string, isEncoded: boolean): Buffer | null {
 /** Characters that would end a key in a line, or that a terminal does not show. */
 const NOT_IN_LINE = /[\0- \x7f]/;
 
-interface NamedItem extends ShownItem {
+interface NamedItem extends ReplyItem {
   readonly key: string;
 }
 
@@ -78,7 +78,7 @@ export function writeListedItem(output: Output, shown: string, item: NamedItem, 
 }
 
 /** Writes the line of an item that is gone. */
-export function writeGoneItem(output: Output, shown: string, key: string): void {
+export function writeDeletedItem(output: Output, shown: string, key: string): void {
   output.latin1('NF');
   output.latin1(writeKey(output, shown, key) ? ' b\r\n' : '\r\n');
 }

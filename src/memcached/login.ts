@@ -49,10 +49,10 @@ export abstract class LoginParser<Parser extends Request = Request> {
 
   protected attempt(user: string, password: string, consumed: number): number {
     const isAdmitted = this.#check(user, password);
-    return this.answer(isAdmitted ? 'admitted' : 'refused', isAdmitted ? this.accepted : this.failed, consumed);
+    return this.replyWith(isAdmitted ? 'admitted' : 'refused', isAdmitted ? this.accepted : this.failed, consumed);
   }
 
-  protected answer(outcome: LoginParser['outcome'], reply: Buffer, consumed: number): number {
+  protected replyWith(outcome: LoginParser['outcome'], reply: Buffer, consumed: number): number {
     this.outcome = outcome;
     this.reply = reply;
     return consumed;
@@ -72,21 +72,21 @@ export class TextLoginParser extends LoginParser<RequestParser> {
     const parser = this.parser;
     const { tokens } = parser;
     const next = tokens.split(buffer, start, end);
-    if (next === -1) return end - start > LINE_BYTES_MAX ? this.answer('hangUp', NOTHING, end - start) : 0;
+    if (next === -1) return end - start > LINE_BYTES_MAX ? this.replyWith('hangUp', NOTHING, end - start) : 0;
     const last = tokens.count - 1;
     if (last >= 0 && startsWith(buffer, tokens.start(last), tokens.end(last), 'HTTP/')) {
-      return this.answer('hangUp', NOTHING, next - start);
+      return this.replyWith('hangUp', NOTHING, next - start);
     }
     const isSet = tokens.count >= 5 && tokens.is(0, buffer, 'set');
     const bytes = isSet ? readUint32(buffer, skipPlus(buffer, tokens.start(4)), tokens.end(4)) : -1;
-    if (bytes < 0) return this.answer('refused', UNAUTHENTICATED, next - start);
-    if (bytes > TOKEN_BYTES_MAX) return this.answer('hangUp', BAD_TOKEN_FORMAT, end - start);
+    if (bytes < 0) return this.replyWith('refused', UNAUTHENTICATED, next - start);
+    if (bytes > TOKEN_BYTES_MAX) return this.replyWith('hangUp', BAD_TOKEN_FORMAT, end - start);
     const consumed = parser.readBlock(Command.set, bytes, buffer, start, next, end);
     if (consumed === 0) return 0;
-    if (parser.command === Command.reply) return this.answer('refused', BAD_TERMINATION, consumed);
+    if (parser.command === Command.reply) return this.replyWith('refused', BAD_TERMINATION, consumed);
     const token = buffer.toString('latin1', parser.valueStart, parser.valueEnd);
     const space = token.indexOf(' ');
-    if (space === -1) return this.answer('refused', BAD_TOKEN_FORMAT, consumed);
+    if (space === -1) return this.replyWith('refused', BAD_TOKEN_FORMAT, consumed);
     return this.attempt(token.slice(0, space), token.slice(space + 1), consumed);
   }
 }
@@ -108,18 +108,18 @@ export class SaslParser extends LoginParser<BinaryParser> {
 
   parse(buffer: Buffer, start: number, end: number): number {
     const parser = this.parser;
-    if (buffer[start] !== REQUEST_MAGIC) return this.answer('hangUp', NOTHING, end - start);
+    if (buffer[start] !== REQUEST_MAGIC) return this.replyWith('hangUp', NOTHING, end - start);
     if (end - start < PACKET_HEADER_BYTES) return 0;
     parser.readHeader(buffer, start);
     const { opcode, keyBytes, extrasBytes, bodyBytes } = parser;
     const isLogin = opcode === Opcode.saslAuth || opcode === Opcode.saslStep;
     const isQuestion = opcode === Opcode.saslList || opcode === Opcode.version;
-    if (!isLogin && !isQuestion) return this.answer('hangUp', AUTHENTICATION_ERROR, end - start);
+    if (!isLogin && !isQuestion) return this.replyWith('hangUp', AUTHENTICATION_ERROR, end - start);
     const isValid = isLogin ? keyBytes > 0 && keyBytes <= bodyBytes && extrasBytes === 0 : bodyBytes === 0;
-    if (!isValid || bodyBytes > SASL_BODY_BYTES_MAX) return this.answer('hangUp', INVALID, end - start);
+    if (!isValid || bodyBytes > SASL_BODY_BYTES_MAX) return this.replyWith('hangUp', INVALID, end - start);
     const consumed = PACKET_HEADER_BYTES + bodyBytes;
     if (end - start < consumed) return 0;
-    if (isQuestion) return this.answer('refused', opcode === Opcode.version ? VERSION_TEXT : MECHANISMS, consumed);
+    if (isQuestion) return this.replyWith('refused', opcode === Opcode.version ? VERSION_TEXT : MECHANISMS, consumed);
     const messageStart = start + PACKET_HEADER_BYTES + keyBytes;
     const mechanism = buffer.toString('latin1', start + PACKET_HEADER_BYTES, messageStart);
     return this.#logIn(mechanism, buffer.toString('latin1', messageStart, start + consumed), consumed);
@@ -127,11 +127,11 @@ export class SaslParser extends LoginParser<BinaryParser> {
 
   /** @param message `<authorization identity>\0<user>\0<password>`; the identity is empty or the same user */
   #logIn(mechanism: string, message: string, consumed: number): number {
-    if (mechanism.length > MECHANISM_BYTES_MAX) return this.answer('refused', INVALID, consumed);
-    if (mechanism !== MECHANISM) return this.answer('refused', AUTHENTICATION_ERROR, consumed);
-    if (message === '') return this.answer('refused', AUTHENTICATION_CONTINUES, consumed);
+    if (mechanism.length > MECHANISM_BYTES_MAX) return this.replyWith('refused', INVALID, consumed);
+    if (mechanism !== MECHANISM) return this.replyWith('refused', AUTHENTICATION_ERROR, consumed);
+    if (message === '') return this.replyWith('refused', AUTHENTICATION_CONTINUES, consumed);
     const [identity, user = '', password, ...rest] = message.split('\0');
     const isValid = password !== undefined && rest.length === 0 && (identity === '' || identity === user);
-    return isValid ? this.attempt(user, password, consumed) : this.answer('refused', AUTHENTICATION_ERROR, consumed);
+    return isValid ? this.attempt(user, password, consumed) : this.replyWith('refused', AUTHENTICATION_ERROR, consumed);
   }
 }

@@ -17,7 +17,7 @@ import { readUint32 } from './tokens.ts';
 
 export function readMetaGet(request: TextRequest, buffer: Buffer, consumed: number): number {
   const error = readKeyAndFlags(request, buffer, 2);
-  if (error !== null) return request.answer(error, consumed);
+  if (error !== null) return request.replyWith(error, consumed);
   return request.complete(request.meta.has('T') ? Command.metaTouch : Command.metaGet, consumed);
 }
 
@@ -25,7 +25,7 @@ export function readMetaSet(request: TextRequest, buffer: Buffer, start: number,
   const { tokens } = request;
   const consumed = next - start;
   const bytes = tokens.count < 3 ? -1 : readUint32(buffer, tokens.start(2), tokens.end(2));
-  if (bytes < 0 || bytes > VALUE_LENGTH_MAX) return request.answer(BAD_LINE, consumed);
+  if (bytes < 0 || bytes > VALUE_LENGTH_MAX) return request.replyWith(BAD_LINE, consumed);
   const error = readKeyAndFlags(request, buffer, 3);
   const modeCounts = error === null || error === OPAQUE_TOO_LONG;
   if (modeCounts && !'SEAPR'.includes(request.meta.mode)) return request.refuseBlock(BAD_SET_MODE, bytes, consumed);
@@ -40,27 +40,27 @@ export function readMetaSet(request: TextRequest, buffer: Buffer, start: number,
 
 export function readMetaDelete(request: TextRequest, buffer: Buffer, consumed: number): number {
   const error = readKeyAndFlags(request, buffer, 2);
-  return error === null ? request.complete(Command.metaDelete, consumed) : request.answer(error, consumed);
+  return error === null ? request.complete(Command.metaDelete, consumed) : request.replyWith(error, consumed);
 }
 
 /**
  * As in memcached, all mistakes but two have one text, and a wrong mode is reported rather than a long opaque token.
  */
 export function readMetaArithmetic(request: TextRequest, buffer: Buffer, consumed: number): number {
-  if (request.tokens.count < 2) return request.answer(BAD_LINE, consumed);
+  if (request.tokens.count < 2) return request.replyWith(BAD_LINE, consumed);
   const error = readKeyAndFlags(request, buffer, 2);
-  if (error !== null && error !== OPAQUE_TOO_LONG) return request.answer(INVALID_OR_DUPLICATE_FLAG, consumed);
-  if (!'I+D-'.includes(request.meta.mode)) return request.answer(BAD_ARITHMETIC_MODE, consumed);
-  return error === null ? request.complete(Command.metaArithmetic, consumed) : request.answer(error, consumed);
+  if (error !== null && error !== OPAQUE_TOO_LONG) return request.replyWith(INVALID_OR_DUPLICATE_FLAG, consumed);
+  if (!'I+D-'.includes(request.meta.mode)) return request.replyWith(BAD_ARITHMETIC_MODE, consumed);
+  return error === null ? request.complete(Command.metaArithmetic, consumed) : request.replyWith(error, consumed);
 }
 
 export function readMetaDebug(request: TextRequest, buffer: Buffer, consumed: number): number {
   const { tokens } = request;
-  if (tokens.count < 2) return request.answer(BAD_LINE, consumed);
-  const isShort = request.readKey();
+  if (tokens.count < 2) return request.replyWith(BAD_LINE, consumed);
+  const isWithinLimit = request.readKey();
   const isEncoded = tokens.count > 2 && tokens.is(2, buffer, 'b');
-  if (isEncoded ? decodeKeyOf(request, buffer) : isShort) return request.complete(Command.metaDebug, consumed);
-  return request.answer(BAD_LINE, consumed);
+  if (isEncoded ? decodeKeyOf(request, buffer) : isWithinLimit) return request.complete(Command.metaDebug, consumed);
+  return request.replyWith(BAD_LINE, consumed);
 }
 
 /**
@@ -68,11 +68,11 @@ export function readMetaDebug(request: TextRequest, buffer: Buffer, consumed: nu
  */
 function readKeyAndFlags(request: TextRequest, buffer: Buffer, firstFlag: number): Buffer | null {
   if (request.tokens.count < 2) return BAD_LINE;
-  const isShort = request.readKey();
+  const isWithinLimit = request.readKey();
   const error = readMetaFlags(request.meta, request.tokens, buffer, firstFlag);
   const isEncoded = (error === null || error === OPAQUE_TOO_LONG) && request.meta.has('b');
-  if (isEncoded ? decodeKeyOf(request, buffer) : isShort) return error;
-  return isShort ? BAD_KEY_ENCODING : BAD_LINE;
+  if (isEncoded ? decodeKeyOf(request, buffer) : isWithinLimit) return error;
+  return isWithinLimit ? BAD_KEY_ENCODING : BAD_LINE;
 }
 
 /** A longer text may stand for a key that is not too long. */

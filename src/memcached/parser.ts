@@ -93,7 +93,7 @@ export class RequestParser extends TextRequest {
     this.number = number;
     if (canBeNumbered(this)) return consumed;
     this.noreply = false;
-    return this.answer(NOT_NUMBERED, consumed);
+    return this.replyWith(NOT_NUMBERED, consumed);
   }
 
   #lineIncomplete(buffer: Buffer, start: number, end: number): number {
@@ -164,11 +164,11 @@ export class RequestParser extends TextRequest {
       case 7:
         if (tokens.is(0, buffer, 'replace')) return this.#storage(Command.replace, buffer, start, next, end);
         if (tokens.is(0, buffer, 'prepend')) return this.#storage(Command.prepend, buffer, start, next, end);
-        if (tokens.is(0, buffer, 'version')) return this.answer(VERSION, consumed);
+        if (tokens.is(0, buffer, 'version')) return this.replyWith(VERSION, consumed);
         if (tokens.is(0, buffer, 'session')) return this.#session(buffer, consumed);
         break;
       case 8:
-        if (tokens.is(0, buffer, 'shutdown')) return this.answer(SHUTDOWN_REFUSED, consumed);
+        if (tokens.is(0, buffer, 'shutdown')) return this.replyWith(SHUTDOWN_REFUSED, consumed);
         break;
       case 9:
         if (tokens.is(0, buffer, 'flush_all')) return this.#flushAll(buffer, consumed);
@@ -183,29 +183,29 @@ export class RequestParser extends TextRequest {
 
   #unknown(buffer: Buffer, consumed: number): number {
     const last = this.tokens.count - 1;
-    if (last === -1) return this.answer(BAD_LINE, consumed);
+    if (last === -1) return this.replyWith(BAD_LINE, consumed);
     const http = startsWith(buffer, this.tokens.start(last), this.tokens.end(last), 'HTTP/');
-    return http ? this.#hangUp(consumed) : this.answer(ERROR, consumed);
+    return http ? this.#hangUp(consumed) : this.replyWith(ERROR, consumed);
   }
 
   #get(command: Command, buffer: Buffer, consumed: number): number {
-    if (this.tokens.count < 2 || !this.readKeys(buffer, 1)) return this.answer(BAD_LINE, consumed);
+    if (this.tokens.count < 2 || !this.readKeys(buffer, 1)) return this.replyWith(BAD_LINE, consumed);
     return this.complete(command, consumed);
   }
 
   #getAndTouch(command: Command, buffer: Buffer, consumed: number): number {
-    if (this.tokens.count < 3) return this.answer(BAD_LINE, consumed);
-    if (!this.readExptime(buffer, 1)) return this.answer(BAD_EXPTIME, consumed);
-    if (!this.readKeys(buffer, 2)) return this.answer(BAD_LINE, consumed);
+    if (this.tokens.count < 3) return this.replyWith(BAD_LINE, consumed);
+    if (!this.readExptime(buffer, 1)) return this.replyWith(BAD_EXPTIME, consumed);
+    if (!this.readKeys(buffer, 2)) return this.replyWith(BAD_LINE, consumed);
     return this.complete(command, consumed);
   }
 
   #storage(command: Command, buffer: Buffer, start: number, next: number, end: number): number {
     const tokens = this.tokens;
-    if (tokens.count < 5) return this.answer(BAD_LINE, next - start);
+    if (tokens.count < 5) return this.replyWith(BAD_LINE, next - start);
     this.readNoreply(buffer);
     const bytes = readUint32(buffer, tokens.start(4), tokens.end(4));
-    if (bytes < 0 || bytes > VALUE_LENGTH_MAX) return this.answer(BAD_LINE, next - start);
+    if (bytes < 0 || bytes > VALUE_LENGTH_MAX) return this.replyWith(BAD_LINE, next - start);
     const variant = this.#readStorageFields(command, buffer);
     if (variant === null) return this.refuseBlock(BAD_LINE, bytes, next - start);
     if (this.itemBytes(bytes) > this.limits.itemBytesMax) {
@@ -249,42 +249,42 @@ export class RequestParser extends TextRequest {
   /** `delete key [time] [noreply]`. Old clients send a time, which has no effect. */
   #delete(buffer: Buffer, consumed: number): number {
     const { tokens } = this;
-    if (tokens.count < 2) return this.answer(BAD_LINE, consumed);
+    if (tokens.count < 2) return this.replyWith(BAD_LINE, consumed);
     if (tokens.count > 2) {
       this.readNoreply(buffer);
       const others = tokens.count - (this.noreply ? 3 : 2);
       const isTime = others === 1 && !Number.isNaN(readSeconds(buffer, tokens.start(2), tokens.end(2)));
-      if (others > 0 && !isTime) return this.answer(BAD_DELETE, consumed);
+      if (others > 0 && !isTime) return this.replyWith(BAD_DELETE, consumed);
     }
-    if (!this.readKey()) return this.answer(BAD_LINE, consumed);
+    if (!this.readKey()) return this.replyWith(BAD_LINE, consumed);
     return this.complete(Command.delete, consumed);
   }
 
   #arithmetic(command: Command, buffer: Buffer, consumed: number): number {
-    if (this.tokens.count < 3) return this.answer(BAD_LINE, consumed);
+    if (this.tokens.count < 3) return this.replyWith(BAD_LINE, consumed);
     this.readNoreply(buffer);
-    if (!this.readKey()) return this.answer(BAD_LINE, consumed);
-    if (!this.readArg(buffer, 2)) return this.answer(BAD_DELTA, consumed);
+    if (!this.readKey()) return this.replyWith(BAD_LINE, consumed);
+    if (!this.readArg(buffer, 2)) return this.replyWith(BAD_DELTA, consumed);
     return this.complete(command, consumed);
   }
 
   #touch(buffer: Buffer, consumed: number): number {
-    if (this.tokens.count < 3) return this.answer(BAD_LINE, consumed);
+    if (this.tokens.count < 3) return this.replyWith(BAD_LINE, consumed);
     this.readNoreply(buffer);
-    if (!this.readKey()) return this.answer(BAD_LINE, consumed);
-    if (!this.readExptime(buffer, 2)) return this.answer(BAD_EXPTIME, consumed);
+    if (!this.readKey()) return this.replyWith(BAD_LINE, consumed);
+    if (!this.readExptime(buffer, 2)) return this.replyWith(BAD_EXPTIME, consumed);
     return this.complete(Command.touch, consumed);
   }
 
   /** A command without arguments. */
   #word(command: Command, consumed: number): number {
-    return this.tokens.count === 1 ? this.complete(command, consumed) : this.answer(BAD_LINE, consumed);
+    return this.tokens.count === 1 ? this.complete(command, consumed) : this.replyWith(BAD_LINE, consumed);
   }
 
   /** `check <key> <unique>` */
   #check(buffer: Buffer, consumed: number): number {
     const isValid = this.tokens.count === 3 && this.readKey() && this.readArg(buffer, 2);
-    return isValid ? this.complete(Command.check, consumed) : this.answer(BAD_LINE, consumed);
+    return isValid ? this.complete(Command.check, consumed) : this.replyWith(BAD_LINE, consumed);
   }
 
   /** As in memcached, a delay of 0 or less means now. */
@@ -295,17 +295,17 @@ export class RequestParser extends TextRequest {
     this.argLow = 0;
     this.exptimeSeconds = 0;
     if (tokens.count > (this.noreply ? 2 : 1)) {
-      if (!this.readExptime(buffer, 1)) return this.answer(BAD_EXPTIME, consumed);
+      if (!this.readExptime(buffer, 1)) return this.replyWith(BAD_EXPTIME, consumed);
       if (this.exptimeSeconds > 0) this.readArg(buffer, 1);
     }
     return this.complete(Command.flushAll, consumed);
   }
 
   #verbosity(buffer: Buffer, consumed: number): number {
-    if (this.tokens.count < 2) return this.answer(BAD_LINE, consumed);
+    if (this.tokens.count < 2) return this.replyWith(BAD_LINE, consumed);
     this.readNoreply(buffer);
     const level = readUint32(buffer, this.tokens.start(1), this.tokens.end(1));
-    return this.answer(level < 0 ? BAD_LINE : OK, consumed);
+    return this.replyWith(level < 0 ? BAD_LINE : OK, consumed);
   }
 
   #stats(buffer: Buffer, consumed: number): number {
@@ -324,7 +324,7 @@ export class RequestParser extends TextRequest {
     const { tokens } = this;
     for (let i = 1; i < tokens.count; i++) {
       if (!WATCH_STREAMS.includes(buffer.toString('latin1', tokens.start(i), tokens.end(i)))) {
-        return this.answer(ERROR, consumed);
+        return this.replyWith(ERROR, consumed);
       }
     }
     return this.#withRest(Command.watch, buffer, consumed);
@@ -337,15 +337,15 @@ export class RequestParser extends TextRequest {
   #crawler(buffer: Buffer, consumed: number): number {
     const { tokens } = this;
     const action = tokens.count < 2 ? '' : buffer.toString('latin1', tokens.start(1), tokens.end(1));
-    if (tokens.count === 2) return this.answer(action === 'enable' || action === 'disable' ? OK : ERROR, consumed);
-    if (tokens.count !== 3) return this.answer(ERROR, consumed);
+    if (tokens.count === 2) return this.replyWith(action === 'enable' || action === 'disable' ? OK : ERROR, consumed);
+    if (tokens.count !== 3) return this.replyWith(ERROR, consumed);
     if (action === 'tocrawl' || action === 'sleep') {
-      return this.answer(readUint32(buffer, tokens.start(2), tokens.end(2)) < 0 ? BAD_LINE : OK, consumed);
+      return this.replyWith(readUint32(buffer, tokens.start(2), tokens.end(2)) < 0 ? BAD_LINE : OK, consumed);
     }
-    if (action !== 'metadump' && action !== 'mgdump' && action !== 'crawl') return this.answer(ERROR, consumed);
+    if (action !== 'metadump' && action !== 'mgdump' && action !== 'crawl') return this.replyWith(ERROR, consumed);
     const isClass = tokens.is(2, buffer, 'all') || tokens.is(2, buffer, 'hash') || tokens.is(2, buffer, ONLY_CLASS);
-    if (!isClass) return this.answer(BAD_CLASS, consumed);
-    if (action === 'crawl') return this.answer(OK, consumed);
+    if (!isClass) return this.replyWith(BAD_CLASS, consumed);
+    if (action === 'crawl') return this.replyWith(OK, consumed);
     this.subject = '';
     return this.complete(action === 'metadump' ? Command.listKeys : Command.listMetaGets, consumed);
   }
@@ -353,12 +353,12 @@ export class RequestParser extends TextRequest {
   /** `stats cachedump <class> <limit>` */
   #cacheDump(buffer: Buffer, consumed: number): number {
     const { tokens } = this;
-    if (tokens.count < 4) return this.answer(BAD_CACHE_DUMP, consumed);
+    if (tokens.count < 4) return this.replyWith(BAD_CACHE_DUMP, consumed);
     const slabClass = readUint32(buffer, tokens.start(2), tokens.end(2));
     const limit = readUint32(buffer, tokens.start(3), tokens.end(3));
-    if (slabClass < 0 || limit < 0) return this.answer(BAD_LINE, consumed);
-    if (slabClass >= SLAB_CLASSES) return this.answer(ILLEGAL_SLAB, consumed);
-    if (!tokens.is(2, buffer, ONLY_CLASS)) return this.answer(END, consumed);
+    if (slabClass < 0 || limit < 0) return this.replyWith(BAD_LINE, consumed);
+    if (slabClass >= SLAB_CLASSES) return this.replyWith(ILLEGAL_SLAB, consumed);
+    if (!tokens.is(2, buffer, ONLY_CLASS)) return this.replyWith(END, consumed);
     this.subject = String(limit);
     return this.complete(Command.listSizes, consumed);
   }
@@ -368,13 +368,13 @@ export class RequestParser extends TextRequest {
     const { tokens } = this;
     const automoves = tokens.is(1, buffer, 'automove');
     if (tokens.count < (automoves ? 3 : 4) || !(automoves || tokens.is(1, buffer, 'reassign'))) {
-      return this.answer(ERROR, consumed);
+      return this.replyWith(ERROR, consumed);
     }
     const first = readUint32(buffer, tokens.start(2), tokens.end(2));
-    if (first < 0) return this.answer(BAD_LINE, consumed);
-    if (automoves) return this.answer(first <= AUTOMOVE_MAX ? OK : ERROR, consumed);
+    if (first < 0) return this.replyWith(BAD_LINE, consumed);
+    if (automoves) return this.replyWith(first <= AUTOMOVE_MAX ? OK : ERROR, consumed);
     const second = readUint32(buffer, tokens.start(3), tokens.end(3));
-    return this.answer(second < 0 ? BAD_LINE : NO_SPARE_PAGES, consumed);
+    return this.replyWith(second < 0 ? BAD_LINE : NO_SPARE_PAGES, consumed);
   }
 
   /** Ends a request whose subject is all that stands behind the command. */

@@ -71,7 +71,7 @@ export abstract class TextRequest extends Request {
       return 0;
     }
     if (!shortEnd && (buffer[valueEnd] !== RETURN || buffer[valueEnd + 1] !== NEWLINE)) {
-      return this.answer(BAD_DATA_CHUNK, blockEnd - start);
+      return this.replyWith(BAD_DATA_CHUNK, blockEnd - start);
     }
     this.valueStart = next;
     this.valueEnd = valueEnd;

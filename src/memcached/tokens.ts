@@ -205,7 +205,7 @@ export function readCount(buffer: Buffer, start: number, end: number): number {
 }
 
 /**
- * Clients that keep times in 32 bits without a sign send -1 as 2^32 - 1. So the last 30 days before 2^32, in 2106, are
+ * ConnectionSet that keep times in 32 bits without a sign send -1 as 2^32 - 1. So the last 30 days before 2^32, in 2106, are
  * negative.
  */
 const NEGATIVE_FROM = TWO_TO_32 - 30 * 24 * 3600;

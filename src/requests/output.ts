@@ -23,7 +23,7 @@ const BACKSLASH = 0x5c;
 const TWO_TO_32 = 0x1_0000_0000;
 
 /** An item as replies show it: as it is now, or as it was when a request was applied. */
-export interface ShownItem {
+export interface ReplyItem {
   readonly valueLength: number;
   /** A string has one character per byte. */
   readonly lastingValue: string | Buffer;
@@ -75,7 +75,7 @@ export class Output {
   }
 
   /**
-   * Returns the collected bytes without copying them. Valid until the next write, or for ever if `giveAway` is called.
+   * Returns the collected bytes without copying them. Valid until the next write, or for ever if `detach` is called.
    */
   gathered(): Buffer {
     return this.#buffer.subarray(0, this.length);
@@ -89,7 +89,7 @@ export class Output {
   }
 
   /** Begins again in new memory, because the receiver of the collected bytes keeps them. */
-  giveAway(): void {
+  detach(): void {
     this.length = 0;
     this.#buffer = Buffer.allocUnsafeSlow(BUFFER_BYTES);
   }
@@ -114,7 +114,7 @@ export class Output {
    * Writes the value of the item with this key. From where it is kept, 256 bytes take 50 ns, and by way of a string 130
    * ns. A large value is not copied: see `takeLarge`.
    */
-  value(key: string, item: Pick<ShownItem, 'valueLength' | 'lastingValue' | 'copyValue'>): void {
+  value(key: string, item: Pick<ReplyItem, 'valueLength' | 'lastingValue' | 'copyValue'>): void {
     const { valueLength } = item;
     if (valueLength <= WHOLE_VALUE_BYTES_MAX && item.copyValue !== undefined) {
       this.#reserve(valueLength);

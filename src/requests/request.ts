@@ -137,7 +137,7 @@ export abstract class Request {
   }
 
   /** Ends a request to which the parser itself replies. */
-  answer(reply: Buffer, consumed: number): number {
+  replyWith(reply: Buffer, consumed: number): number {
     this.command = Command.reply;
     this.reply = this.noreply ? NOTHING : reply;
     return consumed;

@@ -161,8 +161,8 @@ describe('the parser of HTTP', () => {
 
   it('refuses a request again when it is looked at again', () => {
     const refusal = Buffer.from('HTTP/1.1 401');
-    const doorkeeper = { originOf: () => '', refuse: () => refusal };
-    const parser = new HttpParser(DEFAULT_CLIENT_LIMITS, doorkeeper, () => 0);
+    const guard = { originOf: () => '', refuse: () => refusal };
+    const parser = new HttpParser(DEFAULT_CLIENT_LIMITS, guard, () => 0);
     const bytes = Buffer.from(`GET /items/a HTTP/1.1\r\n${HOST}\r\n`);
     for (const look of ['first', 'second']) {
       parser.parse(bytes, 0, bytes.length, parser.scannedBytes);

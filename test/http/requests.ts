@@ -14,10 +14,10 @@ const nameOf = (command: Command) => Object.entries(Command).find(([, value]) =>
 
 /** Reads what one connection sends, in these chunks. Returns each request as text, up to the last that is read. */
 export function readRequests(chunks: readonly Buffer[]): string[] {
-  const doorkeeper = { originOf: () => '', refuse: () => null };
+  const guard = { originOf: () => '', refuse: () => null };
   const protocol = createHttpProtocol(
     { ...DEFAULT_CLIENT_LIMITS, itemBytesMax: ITEM_BYTES_MAX },
-    doorkeeper,
+    guard,
     () => NOW_MS,
   );
   const { parser } = protocol;

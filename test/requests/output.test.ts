@@ -2,10 +2,10 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { writeStats, writeValue } from '../../src/memcached/items.ts';
 import { END, STORED } from '../../src/memcached/replies.ts';
-import { Output, type ShownItem } from '../../src/requests/output.ts';
+import { Output, type ReplyItem } from '../../src/requests/output.ts';
 
 /** An item that never expires, without flags. */
-const itemWith = (value: string | Buffer, changes: Partial<ShownItem>): ShownItem => ({
+const itemWith = (value: string | Buffer, changes: Partial<ReplyItem>): ReplyItem => ({
   ...{ valueLength: value.length, lastingValue: value, flags: 0, cas: 1, expiresAtMs: Number.POSITIVE_INFINITY },
   accessedAtSeconds: 0,
   ...changes,
@@ -45,7 +45,7 @@ describe('Output', () => {
     const output = new Output();
     output.bytes(STORED);
     const given = output.gathered();
-    output.giveAway();
+    output.detach();
     output.latin1('overwritten?');
     expect(given.toString()).toBe('STORED\r\n');
   });

@@ -3,7 +3,7 @@ import type { Clock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import type { Replica } from '../../src/replica/replica.ts';
 import { createHost } from '../../src/server/clients/client-port.ts';
-import { Clients } from '../../src/server/clients/clients.ts';
+import { ConnectionSet } from '../../src/server/clients/connection-set.ts';
 import { Connection } from '../../src/server/clients/connection.ts';
 import { type ClientLimits, DEFAULT_CLIENT_LIMITS } from '../../src/server/sharing/limits.ts';
 import type { NodeSocket } from './socket.ts';
@@ -21,7 +21,7 @@ export interface ClientDoor {
 }
 
 export function openClientDoor(clock: Clock, replica: Replica, differing: Partial<ClientLimits>): ClientDoor {
-  const clients = new Clients();
+  const clients = new ConnectionSet();
   const limits = { ...DEFAULT_CLIENT_LIMITS, ...differing };
   const port = { host: 'simulated', port: 11211, version: '0.0.0', storeBytesMax: 0, logger: silentLogger };
   const host = createHost({ ...port, clock, replica }, limits, clients);

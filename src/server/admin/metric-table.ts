@@ -81,18 +81,18 @@ const GAUGES: Table<number> = {
   },
   raftkv_client_connections: ofClients('connections', 'Open connections of clients.'),
   raftkv_client_connections_limit: ofClients('connectionsMax', 'Connections beyond this number are refused.'),
-  raftkv_followers: { help: 'Clients that follow items.', read: ({ clients }) => clients?.followers.clients },
+  raftkv_followers: { help: 'Clients that follow items.', read: ({ clients }) => clients?.subscribers.clients },
   raftkv_followers_lag_bytes: {
     help: 'Names of changed items that the slowest follower has still to hear of. At 8 MiB its copy begins again.',
-    read: ({ clients }) => clients?.followers.lagBytes,
+    read: ({ clients }) => clients?.subscribers.lagBytes,
   },
   raftkv_recent_changes_bytes: {
     help: 'Memory for the names of the items that have changed last, which followers need. At most 8 MiB.',
-    read: ({ clients }) => clients?.followers.changesBytes,
+    read: ({ clients }) => clients?.subscribers.changesBytes,
   },
   raftkv_key_order_bytes: {
     help: 'Memory for the order of the keys, which listings need.',
-    read: ({ clients }) => clients?.followers.orderBytes,
+    read: ({ clients }) => clients?.subscribers.orderBytes,
   },
   raftkv_peer_up: {
     help: '1 if the link to the peer is up.',

@@ -4,7 +4,7 @@ import type { TlsIdentity } from '../../base/tls.ts';
 import type { Counters } from '../requests/counters.ts';
 import type { Protocol } from '../requests/protocol.ts';
 import { type ClientLimits, DEFAULT_CLIENT_LIMITS } from '../sharing/limits.ts';
-import { Clients } from './clients.ts';
+import { ConnectionSet } from './connection-set.ts';
 import { Connection } from './connection.ts';
 import { type ClientPortOptions, type ConnectionHost, createSharedState } from './connection-host.ts';
 import { openListener } from './listener.ts';
@@ -19,7 +19,7 @@ import { openListener } from './listener.ts';
  *
  * The folder promises: replies in the order of the requests; commands of one connection take effect in that order;
  * every limit of sharing/limits.ts is met by pushing back first; no client is refused or kept waiting because of what
- * others hold or ask for; a silent connection costs a few kilobytes. It sees the store only through `Replica`.
+ * others hold or ask for; a oldest connection costs a few kilobytes. It sees the store only through `Replica`.
  */
 
 export type ClientPort = Awaited<ReturnType<typeof openClientPort>>;
@@ -27,16 +27,16 @@ export type ClientPort = Awaited<ReturnType<typeof openClientPort>>;
 /** Rejects with PORT_UNAVAILABLE. */
 export async function openClientPort(options: ClientPortOptions) {
   const limits: ClientLimits = { ...DEFAULT_CLIENT_LIMITS, ...options.limits };
-  const clients = new Clients();
+  const clients = new ConnectionSet();
   const { clock, logger, tls, signal, http } = options;
   const shared = { clock, logger, tls, signal, backlog: limits.backlogMax };
-  const place = { host: options.host, port: options.port, portName: 'client port', setting: 'clientPort' };
+  const address = { host: options.host, port: options.port, portName: 'client port', setting: 'clientPort' };
   const listeners = [
-    await openListener({ ...shared, ...place }, (socket) => accept(socket, host, host.protocols.clientPort, clients)),
+    await openListener({ ...shared, ...address }, (socket) => accept(socket, host, host.protocols.clientPort, clients)),
   ];
   const port = listeners[0]?.port ?? 0;
   const host = createHost({ ...options, port }, limits, clients);
-  const endWatch = watchSilence(options.clock, limits, clients, host.counters);
+  const stopIdleChecks = closeIdleConnections(options.clock, limits, clients, host.counters);
   const clientPort = {
     port,
     /** Null without HTTP. */
@@ -51,7 +51,7 @@ export async function openClientPort(options: ClientPortOptions) {
       return host.memory.bytes;
     },
     connectionsMax: limits.connectionsMax,
-    get followers() {
+    get subscribers() {
       return host.subscribers.summary();
     },
     /** Begin again at 0 with `stats reset`. */
@@ -64,13 +64,13 @@ export async function openClientPort(options: ClientPortOptions) {
     leave: (isLeaving: boolean) => clients.leave(isLeaving),
     /**
      * Stops accepting, answers what has come, refuses what still comes, and closes. Resolves when all are closed. If
-     * there is no answer within `drainMsMax`, or at once if there will be none (`isHopeless`), `giveUp` is called,
+     * there is no answer within `drainMsMax`, or at once if there will be none (`failsAtOnce`), `giveUp` is called,
      * which must fail all that the replica was asked for.
      */
-    async stop(giveUp = () => {}, isHopeless = false) {
-      endWatch();
+    async stop(giveUp = () => {}, failsAtOnce = false) {
+      stopIdleChecks();
       const closed = listeners.map((listener) => listener.close());
-      await Promise.all([...closed, clients.end(options.clock, limits, giveUp, isHopeless)]);
+      await Promise.all([...closed, clients.end(options.clock, limits, giveUp, failsAtOnce)]);
     },
     /** Closes all connections at once, without answers. Before `stop`, if the node has failed. */
     destroy() {
@@ -79,8 +79,8 @@ export async function openClientPort(options: ClientPortOptions) {
   };
   if (!http) return clientPort;
   try {
-    const httpPlace = { host: http.host, port: http.port, portName: 'HTTP port', setting: 'httpPort' };
-    const open = openListener({ ...shared, ...httpPlace }, (socket) =>
+    const httpAddress = { host: http.host, port: http.port, portName: 'HTTP port', setting: 'httpPort' };
+    const open = openListener({ ...shared, ...httpAddress }, (socket) =>
       accept(socket, host, host.protocols.httpPort, clients),
     );
     listeners.push(await open);
@@ -95,12 +95,12 @@ export async function openClientPort(options: ClientPortOptions) {
 export function createHost(
   options: ClientPortOptions,
   limits: ClientLimits,
-  clients: Clients,
+  clients: ConnectionSet,
 ): ConnectionHost<Connection> {
   return {
     ...createSharedState(options, limits, clients),
-    serveSoon: createServing(),
-    proven: (connection) => clients.proven(connection),
+    serveSoon: createScheduler(),
+    established: (connection) => clients.established(connection),
     closed: (connection) => clients.closed(connection),
   };
 }
@@ -109,7 +109,7 @@ export function createHost(
  * Serves each connection once per burst of results. A microtask runs when the call that brought the burst has come to
  * its end, yet before the loop turns to the next event: the replies wait for nothing.
  */
-function createServing(): (connection: Connection) => void {
+function createScheduler(): (connection: Connection) => void {
   let scheduled: Connection[] = [];
   const serveAll = () => {
     while (scheduled.length > 0) {
@@ -130,20 +130,20 @@ function createServing(): (connection: Connection) => void {
 }
 
 /**
- * At the limit, the unproven connection that is silent for longest makes room. Otherwise connections that cost their
+ * At the limit, the pending connection that is oldest for longest makes room. Otherwise connections that cost their
  * client nothing could keep all others out.
  */
-function accept(socket: Socket, host: ConnectionHost<Connection>, protocol: Protocol, clients: Clients): void {
+function accept(socket: Socket, host: ConnectionHost<Connection>, protocol: Protocol, clients: ConnectionSet): void {
   host.counters.total_connections++;
   if (clients.connections.size >= host.limits.connectionsMax) {
     host.counters.rejected_connections++;
-    const [silent] = clients.unproven;
-    if (silent === undefined) {
+    const [oldest] = clients.pending;
+    if (oldest === undefined) {
       refuse(socket, protocol);
       return;
     }
-    silent.destroy();
-    clients.closed(silent);
+    oldest.destroy();
+    clients.closed(oldest);
   }
   clients.add(new Connection(socket, host, protocol));
   host.replica.clientConnected();
@@ -155,21 +155,21 @@ function refuse(socket: Socket, { tooManyConnections }: Protocol): void {
 }
 
 /** The shortest silence is measured in so many steps: it is ended between its limit and one step more. */
-const STEPS_PER_SILENCE = 4;
+const CHECKS_PER_IDLE_TIMEOUT = 4;
 
 /**
  * Closes connections that have been idle for their `idleTimeoutMs`, and returns a function that stops doing so. One
  * timer serves all connections, so requests need not read the clock. Counting ticks instead of time also keeps a
  * process that was suspended from blaming its clients.
  */
-function watchSilence(
+function closeIdleConnections(
   clock: Clock,
   { connectionIdleMsMax, transactionIdleMsMax, loginMsMax }: ClientLimits,
   connections: Iterable<Connection>,
   counters: Counters,
 ): () => void {
   const shortestMs = Math.min(connectionIdleMsMax || transactionIdleMsMax, transactionIdleMsMax, loginMsMax);
-  const stepMs = shortestMs / STEPS_PER_SILENCE;
+  const stepMs = shortestMs / CHECKS_PER_IDLE_TIMEOUT;
   const step = () => {
     for (const connection of connections) {
       if (connection.checkIdle() * stepMs < connection.idleTimeoutMs) continue;

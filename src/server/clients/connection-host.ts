@@ -10,9 +10,9 @@ import type { ConnectionInfo } from '../requests/protocol.ts';
 import { SlotPool } from '../requests/slots.ts';
 import type { ClientLimits } from '../sharing/limits.ts';
 import { LongCommands } from '../sharing/long-commands.ts';
-import { LongWrites } from '../sharing/long-writes.ts';
-import { type Holder, PortMemory } from '../sharing/memory.ts';
-import { Followers } from '../streams/subscribers.ts';
+import { LargeWrites } from '../sharing/large-writes.ts';
+import { type MemoryHolder, PortMemory } from '../sharing/memory.ts';
+import { Subscribers } from '../streams/subscribers.ts';
 import { Watchers } from '../streams/watchers.ts';
 import type { ListenerOptions } from './listener.ts';
 
@@ -34,7 +34,7 @@ export interface ClientPortOptions extends Omit<ListenerOptions, 'portName' | 's
   readonly limits?: Partial<ClientLimits>;
 }
 
-interface OpenConnections extends Iterable<Holder> {
+interface OpenConnections extends Iterable<MemoryHolder> {
   readonly connections: ReadonlySet<ConnectionInfo>;
 }
 
@@ -50,7 +50,7 @@ export function createSharedState(options: ClientPortOptions, limits: ClientLimi
     counters.memory_kicks += closed;
     rateLimitedLog.warn('memory', new Error(MEMORY_LIMIT_REACHED), { closed, heldBytesMax: limits.heldBytesMax });
   });
-  const longWrites = new LongWrites(replica, limits.longWriteBytesMax, () => memory.isTight);
+  const largeWrites = new LargeWrites(replica, limits.largeWriteBytesMax, () => memory.isUnderPressure);
   const state = {
     clock,
     replica,
@@ -59,13 +59,13 @@ export function createSharedState(options: ClientPortOptions, limits: ClientLimi
     /** Collects the replies of whichever connection is being served. */
     output: new Output(),
     watchers: new Watchers(replica, limits, counters, WATCH_FORMAT),
-    subscribers: new Followers(replica, clock, memory),
+    subscribers: new Subscribers(replica, clock, memory),
     prefixes: new PrefixCounts(),
     flushGuard: new FlushGuard(options.flushEnabled ?? true, options.logger, rateLimitedLog),
-    slots: new SlotPool(replica, memory, longWrites),
+    slots: new SlotPool(replica, memory, largeWrites),
     memory,
     longWork: replica.longWork,
-    longWrites,
+    largeWrites,
     longCommands: new LongCommands(replica, limits),
   };
   const protocols = createProtocols(
@@ -80,6 +80,6 @@ export interface ConnectionHost<Connection> extends ReturnType<typeof createShar
   /** Schedules a call to `serve` for the end of the current callback. */
   serveSoon(connection: Connection): void;
   /** Called when the client has logged in or, if it does not have to, has sent its first byte. */
-  proven(connection: Connection): void;
+  established(connection: Connection): void;
   closed(connection: Connection): void;
 }

@@ -5,7 +5,7 @@ import type { Output } from '../../requests/output.ts';
 import type { Counters } from '../requests/counters.ts';
 import type { ConnectionActivity, Protocol, ReplyContext } from '../requests/protocol.ts';
 import type { FoundItem } from '../requests/slots.ts';
-import type { Holder } from '../sharing/memory.ts';
+import type { MemoryHolder } from '../sharing/memory.ts';
 import type { ConnectionHost } from './connection-host.ts';
 import {
   hasInputEnded,
@@ -18,7 +18,7 @@ import {
   type OutputState,
   parsesRequests,
 } from './connection-states.ts';
-import { Outgoing } from './outgoing.ts';
+import { SocketWriter } from './socket-writer.ts';
 import { Pipeline } from './pipeline.ts';
 import { RequestReader } from './request-reader.ts';
 
@@ -28,12 +28,12 @@ import { RequestReader } from './request-reader.ts';
  *
  *   socket ─▶ RequestReader ─▶ Pipeline.submit ─▶ replica
  *                                                    │ results, in bursts
- *   socket ◀── Outgoing ◀── Pipeline.writeReplies ◀──┘
+ *   socket ◀── SocketWriter ◀── Pipeline.writeReplies ◀──┘
  *
  * A request that cannot be submitted yet stays in the input buffer, with everything after it, and is parsed again the
  * next time the connection is served.
  */
-export class Connection implements ReplyContext, Holder {
+export class Connection implements ReplyContext, MemoryHolder {
   /** Identifies the connection in `stats conns` and `watch`. */
   id = 0;
   readonly output: Output;
@@ -43,11 +43,11 @@ export class Connection implements ReplyContext, Holder {
   nowMs: number;
   /** Whether the port has already scheduled a call to `serve`. */
   isScheduled = false;
-  movedAt = 0;
+  lastProgressAt = 0;
   readonly #socket: Socket;
   readonly #host: ConnectionHost<Connection>;
   readonly #reader: RequestReader;
-  readonly #outgoing: Outgoing;
+  readonly #writer: SocketWriter;
   readonly #pipeline: Pipeline<Connection>;
   #inputState: InputState = 'reading';
   #outputState: OutputState = 'serving';
@@ -63,8 +63,8 @@ export class Connection implements ReplyContext, Holder {
     this.replica = host.replica;
     this.counters = host.counters;
     this.nowMs = host.clock.wallMs();
-    this.#reader = new RequestReader(protocol, host.limits.refusalsMax, host.memory, () => host.proven(this));
-    this.#outgoing = new Outgoing(socket, host, this, () => {
+    this.#reader = new RequestReader(protocol, host.limits.loginAttemptsMax, host.memory, () => host.established(this));
+    this.#writer = new SocketWriter(socket, host, this, () => {
       this.#hadActivity = true;
       host.serveSoon(this);
     });
@@ -97,17 +97,17 @@ export class Connection implements ReplyContext, Holder {
   serve(): void {
     const { clock, longWork, memory } = this.#host;
     if (this.#outputState === 'closed' || longWork.isPostponed(this)) return;
-    this.movedAt = memory.chunks;
+    this.lastProgressAt = memory.chunks;
     this.nowMs = clock.wallMs();
-    if (this.#outgoing.isUnfinished) this.#outgoing.send();
+    if (this.#writer.isMidValue) this.#writer.send();
     this.#writeReplies();
     while (hasWaitingRequest(this.#inputState) && !longWork.isPostponed(this) && this.#submitRequests()) {
       this.#writeReplies();
     }
     const { stream } = this.#pipeline;
     if (stream !== null && hasInputEnded(this.#inputState)) stream.finish();
-    while (stream?.sendNext(this.#outgoing, this)) this.#writeReplies();
-    this.#outgoing.send();
+    while (stream?.sendNext(this.#writer, this)) this.#writeReplies();
+    this.#writer.send();
     this.#advanceStates();
   }
 
@@ -128,20 +128,20 @@ export class Connection implements ReplyContext, Holder {
   }
 
   /** Closes without an error message, which the client could mistake for the reply to an earlier request. */
-  makeRoom(): void {
+  evict(): void {
     this.#handleClose();
     this.#socket.destroy();
   }
 
   heldBytes(): number {
-    return this.#reader.input.heldBytes + this.#pipeline.heldBytes() + this.#outgoing.heldBytes();
+    return this.#reader.input.heldBytes + this.#pipeline.heldBytes() + this.#writer.heldBytes();
   }
 
   /** Called at regular intervals. Returns how many consecutive checks have found the connection idle. */
   checkIdle(): number {
     const { stream, head } = this.#pipeline;
     const awaitsStream = stream !== null && this.#socket.writableLength === 0;
-    const awaitsNode = awaitsStream || this.#host.longWrites.isWaiting(this) || (head?.awaited ?? 0) > 0;
+    const awaitsNode = awaitsStream || this.#host.largeWrites.isWaiting(this) || (head?.awaited ?? 0) > 0;
     // Activity before the login does not count, or a client could hold a connection forever without logging in.
     const wasActive = this.#hadActivity && this.#reader.isLoggedIn;
     this.#idleChecks = wasActive || awaitsNode ? 0 : this.#idleChecks + 1;
@@ -171,7 +171,7 @@ export class Connection implements ReplyContext, Holder {
   }
 
   mayWriteMore(): boolean {
-    return this.#outgoing.hasRoom() && this.#host.longWork.mayDoKey(this);
+    return this.#writer.hasCapacity() && this.#host.longWork.mayDoKey(this);
   }
 
   mayWriteValue(bytes: number): boolean {
@@ -201,7 +201,7 @@ export class Connection implements ReplyContext, Holder {
     const startsRequest = this.#reader.input.buffer === null;
     const chunks = ++this.#host.memory.chunks;
     this.#reader.append(chunk);
-    if ((this.#inputState === 'reading' && this.#submitRequests()) || startsRequest) this.movedAt = chunks;
+    if ((this.#inputState === 'reading' && this.#submitRequests()) || startsRequest) this.lastProgressAt = chunks;
     if (this.#pipeline.head?.awaited === 0) this.#host.serveSoon(this);
     this.#advanceStates();
   }
@@ -216,7 +216,7 @@ export class Connection implements ReplyContext, Holder {
     if (!this.#raiseOutput('close')) return;
     this.#raiseInput('stop');
     this.#reader.input.clear();
-    this.#outgoing.release();
+    this.#writer.release();
     this.#pipeline.abandon();
     this.#host.closed(this);
   }
@@ -238,9 +238,9 @@ export class Connection implements ReplyContext, Holder {
   /** Whether limits and fairness allow the request at this position of the pass, counted from 1. */
   #maySubmit(position: number): boolean {
     if (!this.#pipeline.hasCapacity()) return false;
-    if (position === 1 && this.#host.longWrites.isAdmitted(this)) return this.#outgoing.hasRoom();
+    if (position === 1 && this.#host.largeWrites.isAdmitted(this)) return this.#writer.hasCapacity();
     const isCheap = !this.#reader.isInLargeRequest && position % this.protocol.requestsPerTimeCheck !== 0;
-    return (isCheap || this.mayContinue()) && this.#outgoing.hasRoom();
+    return (isCheap || this.mayContinue()) && this.#writer.hasCapacity();
   }
 
   #submitNext(buffer: Buffer): 'consumed' | 'mustWait' | 'caughtUp' {
@@ -280,7 +280,7 @@ export class Connection implements ReplyContext, Holder {
   }
 
   #writeReplies(): void {
-    this.#pipeline.writeReplies(this, this.#outgoing);
+    this.#pipeline.writeReplies(this, this.#writer);
   }
 
   /** Raises the events that follow from the work just done, and releases input memory that is no longer needed. */
@@ -295,9 +295,9 @@ export class Connection implements ReplyContext, Holder {
       this.#raiseInput(mustPause ? 'throttle' : 'unthrottle');
     } else if (this.#inputState === 'reading') input.shrink();
     else input.clear();
-    const isFlushed = this.#inputState === 'stopped' && this.#pipeline.isFlushed && !this.#outgoing.isUnfinished;
-    if (isFlushed && this.#raiseOutput('flushed')) this.#outgoing.end();
-    memory.relieveSoon();
+    const isFlushed = this.#inputState === 'stopped' && this.#pipeline.isFlushed && !this.#writer.isMidValue;
+    if (isFlushed && this.#raiseOutput('flushed')) this.#writer.end();
+    memory.reclaimSoon();
   }
 
   /**
@@ -313,7 +313,7 @@ export class Connection implements ReplyContext, Holder {
       this.#host.serveSoon(this);
     } else if (this.#pipeline.head === null) {
       // Waits one more event loop iteration, to read the requests that arrived while this process was busy.
-      clock.after(limits.refusalMs, () => clock.endOfTurn(() => this.#endInput()));
+      clock.after(limits.shutdownGraceMs, () => clock.endOfTurn(() => this.#endInput()));
     } else return;
     this.#raiseOutput('scheduleClose');
   }

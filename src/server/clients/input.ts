@@ -6,12 +6,12 @@ const { trustedLengthBytes, retainedChunkBytes, reusedBufferBytes } = THRESHOLDS
 /** What was last free of that size: enough for clients that send one large value after the other. */
 let free: Buffer | null = null;
 
-function isFree(capacity: number): boolean {
+function canReuse(capacity: number): boolean {
   return free !== null && free.length >= capacity && free.length <= 2 * capacity;
 }
 
-function takeMemory(capacity: number): Buffer {
-  if (free === null || !isFree(capacity)) return Buffer.allocUnsafe(capacity);
+function allocate(capacity: number): Buffer {
+  if (free === null || !canReuse(capacity)) return Buffer.allocUnsafe(capacity);
   const memory = free;
   free = null;
   return memory;
@@ -36,8 +36,8 @@ export class Input {
   /** The buffer is ours: nobody else uses it, and it may hold room behind `end`. Otherwise it is a chunk as it came. */
   #owned = false;
   /** The chunks of the unfinished request that came after those in `buffer`. */
-  #later: Buffer[] = [];
-  #laterBytes = 0;
+  #retained: Buffer[] = [];
+  #retainedBytes = 0;
   readonly #memory: PortMemory;
 
   constructor(memory: PortMemory) {
@@ -45,12 +45,12 @@ export class Input {
   }
 
   get length(): number {
-    return this.end - this.start + this.#laterBytes;
+    return this.end - this.start + this.#retainedBytes;
   }
 
   /** The memory that it uses. */
   get heldBytes(): number {
-    return this.buffer === null ? 0 : this.buffer.length + this.#laterBytes;
+    return this.buffer === null ? 0 : this.buffer.length + this.#retainedBytes;
   }
 
   append(chunk: Buffer): void {
@@ -60,15 +60,15 @@ export class Input {
       return;
     }
     const wanted = this.length + chunk.length;
-    const hasRoom = this.#owned && wanted <= buffer.length;
+    const hasCapacity = this.#owned && wanted <= buffer.length;
     const isKept = chunk.length >= retainedChunkBytes && wanted < this.needBytes;
-    if (!hasRoom && isKept && (this.#memory.isTight || !isFree(this.needBytes))) {
-      this.#later.push(chunk);
-      this.#laterBytes += chunk.length;
+    if (!hasCapacity && isKept && (this.#memory.isUnderPressure || !canReuse(this.needBytes))) {
+      this.#retained.push(chunk);
+      this.#retainedBytes += chunk.length;
       this.#memory.add(chunk.length);
       return;
     }
-    if (hasRoom) {
+    if (hasCapacity) {
       if (this.end + chunk.length > buffer.length) this.#compact(buffer);
     } else {
       this.#move(buffer, this.#capacityFor(wanted));
@@ -91,9 +91,9 @@ export class Input {
   clear(): void {
     if (this.buffer === null) return;
     this.#memory.add(-this.heldBytes);
-    this.#letGo();
+    this.#recycle();
     this.buffer = null;
-    this.#forgetLater();
+    this.#clearRetained();
     this.start = 0;
     this.end = 0;
     this.needBytes = 0;
@@ -103,7 +103,7 @@ export class Input {
   /** Keeps an unfinished request without the rest of the chunk it came in, and in no more memory than it needs. */
   shrink(): void {
     const { buffer } = this;
-    if (buffer === null || this.#laterBytes > 0) return;
+    if (buffer === null || this.#retainedBytes > 0) return;
     if (this.needBytes > 0 && this.length >= Math.max(retainedChunkBytes, buffer.length / 2)) return;
     const capacity = this.#capacityFor(this.length);
     if (!this.#owned || buffer.length > 2 * capacity) this.#move(buffer, capacity);
@@ -111,8 +111,8 @@ export class Input {
 
   /** Room for the whole request is made at once, to copy it only once, but only while the port has plenty of memory. */
   #capacityFor(bytes: number): number {
-    if (this.needBytes === 0) return (this.#memory.isTight ? 2 : 4) * bytes;
-    const isTrusted = bytes >= trustedLengthBytes && !this.#memory.isTight;
+    if (this.needBytes === 0) return (this.#memory.isUnderPressure ? 2 : 4) * bytes;
+    const isTrusted = bytes >= trustedLengthBytes && !this.#memory.isUnderPressure;
     const trusted = isTrusted ? this.needBytes : Math.max(2 * bytes, trustedLengthBytes);
     return Math.max(bytes, Math.min(this.needBytes, trusted));
   }
@@ -124,30 +124,30 @@ export class Input {
   }
 
   #move(from: Buffer, capacity: number): void {
-    const to = takeMemory(capacity);
+    const to = allocate(capacity);
     let end = from.copy(to, 0, this.start, this.end);
-    for (const chunk of this.#later) end += chunk.copy(to, end);
+    for (const chunk of this.#retained) end += chunk.copy(to, end);
     this.#set(to, end, true);
   }
 
   #set(buffer: Buffer, length: number, owned: boolean): void {
     this.#memory.add(buffer.length - this.heldBytes);
-    this.#letGo();
-    this.#forgetLater();
+    this.#recycle();
+    this.#clearRetained();
     this.buffer = buffer;
     this.start = 0;
     this.end = length;
     this.#owned = owned;
   }
 
-  #letGo(): void {
+  #recycle(): void {
     if (!this.#owned || this.buffer === null || this.buffer.length < reusedBufferBytes) return;
     free = this.buffer;
   }
 
-  #forgetLater(): void {
-    if (this.#laterBytes === 0) return;
-    this.#later = [];
-    this.#laterBytes = 0;
+  #clearRetained(): void {
+    if (this.#retainedBytes === 0) return;
+    this.#retained = [];
+    this.#retainedBytes = 0;
   }
 }

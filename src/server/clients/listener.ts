@@ -24,7 +24,7 @@ export type ListenerOptions = Omit<ListenOptions, 'clock' | 'logger'> & {
  * connection if nothing answers for ten seconds. That also keeps load balancers from forgetting an idle connection,
  * which some do after 4 minutes.
  */
-const PROBE_AFTER_MS = 120_000;
+const KEEPALIVE_IDLE_MS = 120_000;
 
 const SERVER_OPTIONS = { allowHalfOpen: true };
 
@@ -37,7 +37,7 @@ export async function openListener(options: ListenerOptions, accept: (socket: So
   const guard = { clock: options.clock, rateLimitedLog, portName: `the ${options.portName}` };
   const { server, event, security } = await createListener(options.tls ?? null, guard);
   server.on(event, (socket: Socket) => {
-    socket.setKeepAlive(true, PROBE_AFTER_MS);
+    socket.setKeepAlive(true, KEEPALIVE_IDLE_MS);
     accept(socket);
   });
   const port = await listen(server, options);

@@ -130,7 +130,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     const { slots, longWork } = this.#host;
     for (let slot = this.#queue.head; slot !== null && slot.awaited === 0; slot = this.#queue.head) {
       // A small reply is always written to its end, even if that overruns the time slice. The next one waits.
-      if (!sink.hasRoom() || longWork.isPostponed(this.#owner)) return;
+      if (!sink.hasCapacity() || longWork.isPostponed(this.#owner)) return;
       this.#settle(slot);
       if (!this.#owner.protocol.writeReply(slot, context)) return;
       this.#reads.remove(slot);
@@ -172,13 +172,13 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
 
   /** Waits for fairness and ordering, admits the request, and starts it. Returns false if it has to wait. */
   #execute(parser: Request, input: Buffer, requestBytes: number): boolean {
-    const { limits, longWrites, prefixes, replica } = this.#host;
+    const { limits, largeWrites, prefixes, replica } = this.#host;
     const kind = kindOf(parser.command);
     const isWrite = kind === 'write';
     const bytes = parser.command === Command.commit ? this.#transaction.length : requestBytes;
     // Assumes that the queued requests are as large as this one, which avoids keeping a sum.
     const isLarge = isWrite && (this.#queue.length + 1) * bytes >= limits.shortWriteBytesMax;
-    if (kind !== 'local' && !longWrites.mayAsk(this.#owner, isLarge)) return false;
+    if (kind !== 'local' && !largeWrites.maySubmit(this.#owner, isLarge)) return false;
     if (isWrite && !this.#reads.propose(this.#queue, replica, this.hasCapacity)) return false;
     const verdict = admit(parser, this, this.#host);
     if (verdict === 'levelUnknown') return this.#learnLevel(parser, input);
@@ -191,7 +191,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     else this.#startLocal(slot, parser);
     if (isLarge && slot.awaited > 0) {
       slot.largeWriteBytes = bytes;
-      longWrites.began(bytes);
+      largeWrites.began(bytes);
     }
     if (parser.command === Command.session || parser.command === Command.begin) this.#barrier = slot;
     // A later write would overtake the remaining parts.

@@ -41,7 +41,7 @@ interface DiskSpace {
 export interface MeasuredParts {
   replica: { readonly replica: Pick<Replica, 'status' | 'members'>; readonly metrics: ReplicaMetrics } | null;
   transport: Pick<TcpTransport, 'stats'> | null;
-  clients: Pick<ClientPort, 'counters' | 'connections' | 'connectionsMax' | 'followers'> | null;
+  clients: Pick<ClientPort, 'counters' | 'connections' | 'connectionsMax' | 'subscribers'> | null;
   /** The certificate that new connections use; null if all ports are plain. */
   identity: TlsIdentity | null;
 }

@@ -19,7 +19,7 @@ export function sampleOf(reading: Reading, observed: Observed): NodeSample | nul
     diskSizeBytes: disk?.sizeBytes ?? null,
     connections: clients?.connections ?? 0,
     connectionsMax: clients?.connectionsMax ?? 0,
-    following: clients?.followers,
+    following: clients?.subscribers,
     memoryBytes: process.memoryUsage.rss(),
     operations: countOperations(clients?.counters ?? newCounters()),
     requestDurations: {

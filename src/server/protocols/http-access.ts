@@ -1,6 +1,6 @@
 import { isFromWebPage, isOwnName } from '../../base/addresses.ts';
 import type { Head } from '../../http/head.ts';
-import type { Doorkeeper } from '../../http/parser.ts';
+import type { AccessGuard } from '../../http/parser.ts';
 import { problem } from '../../http/replies.ts';
 import { type Credentials, hasPassword } from '../access/credentials.ts';
 import type { Counters } from '../requests/counters.ts';
@@ -35,7 +35,7 @@ const NO_PASSWORD = problem({
  * port the name of its own server (DNS rebinding), and is then of the same origin. So the name counts as an origin,
  * too.
  */
-export function createDoorkeeper(access: HttpAccess, credentials: Credentials | null, counters: Counters): Doorkeeper {
+export function createAccessGuard(access: HttpAccess, credentials: Credentials | null, counters: Counters): AccessGuard {
   const { ownHost, origins } = access;
   // Ports are ignored: proxies drop or change them, and DNS rebinding depends only on who controls the name.
   const names = [ownHost, ...origins.map((origin) => origin.replace(/^https?:\/\/|:\d+$/g, ''))];

@@ -93,7 +93,7 @@ export class JsonPage extends JsonItems {
 
   // A listing has one moment, so nothing changes.
   position(): void {}
-  protected writeGone(): void {}
+  protected writeDeleted(): void {}
   protected writeRestart(): void {}
 }
 
@@ -139,7 +139,7 @@ class EventPage extends JsonItems {
     this.write('\n\n');
   }
 
-  protected writeGone(key: string): void {
+  protected writeDeleted(key: string): void {
     this.write('data: {');
     this.writeField('key', Buffer.from(key, 'latin1'), 0, key.length);
     this.write(',"cas":null}\n\n');

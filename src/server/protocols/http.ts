@@ -1,5 +1,5 @@
 import { CHUNK_END, chunkHeader } from '../../http/chunks.ts';
-import { type Doorkeeper, type HttpForm, HttpParser } from '../../http/parser.ts';
+import { type AccessGuard, type HttpForm, HttpParser } from '../../http/parser.ts';
 import {
   conditionFailed,
   CONTINUE,
@@ -54,10 +54,10 @@ const FAILURES: Protocol['failures'] = {
 
 export function createHttpProtocol(
   limits: ParserLimits,
-  doorkeeper: Doorkeeper,
+  guard: AccessGuard,
   nowMs: () => number,
 ): Protocol & { readonly parser: HttpParser } {
-  const parser = new HttpParser(limits, doorkeeper, nowMs);
+  const parser = new HttpParser(limits, guard, nowMs);
   return {
     parser,
     login: 'perRequest',

@@ -1,7 +1,7 @@
 import type { Protocol } from '../requests/protocol.ts';
 import { createBinaryProtocol } from './binary.ts';
 import { createHttpProtocol } from './http.ts';
-import { createDoorkeeper, type HttpAccess } from './http-access.ts';
+import { createAccessGuard, type HttpAccess } from './http-access.ts';
 import { type StatsSources, statsReply } from './memcached-stats.ts';
 import { createTextProtocol } from './text.ts';
 
@@ -32,6 +32,6 @@ export function createProtocols(
   };
   return {
     clientPort: createTextProtocol(memcached, createBinaryProtocol(memcached)),
-    httpPort: createHttpProtocol(limits, createDoorkeeper(httpAccess, credentials, counters), () => clock.wallMs()),
+    httpPort: createHttpProtocol(limits, createAccessGuard(httpAccess, credentials, counters), () => clock.wallMs()),
   };
 }

@@ -2,7 +2,7 @@ import type { Change } from '../../kv/changes.ts';
 import type { StoredItem } from '../../kv/items/stored-item.ts';
 import type { ResultCode } from '../../kv/operations/operations.ts';
 import { encodeKey, secondsLeft } from '../../memcached/items.ts';
-import { writeGoneItem, writeListedItem } from '../../memcached/listings.ts';
+import { writeDeletedItem, writeListedItem } from '../../memcached/listings.ts';
 import { WHOLE_VALUE_BYTES_MAX } from '../../requests/output.ts';
 import { Page, type PageFormat } from '../requests/page.ts';
 import type { WatchFormat } from '../streams/watchers.ts';
@@ -41,8 +41,8 @@ export class LinePage extends Page {
     if (this.#flags.includes('v')) this.#writeValue(item);
   }
 
-  protected writeGone(key: string): void {
-    writeGoneItem(this.output, this.#flags, key);
+  protected writeDeleted(key: string): void {
+    writeDeletedItem(this.output, this.#flags, key);
   }
 
   protected writeRestart(): void {

@@ -8,7 +8,7 @@ export const PAGE_BYTES_MAX = 1024 * 1024;
 /** This many small items take less time to encode than a page of the maximum size. */
 const PAGE_ITEMS_MAX = 1000;
 /** The minimum cost of an item, so that skipping many expired items also ends a page. */
-const LOOK_BYTES = 64;
+const ITEM_COST_BYTES = 64;
 
 /** Bytes of a page. */
 export interface Part {
@@ -22,7 +22,7 @@ export function partBytes(parts: readonly Part[]): number {
 }
 
 /** How many of these bytes the store has all the same. */
-export function keptBytes(parts: readonly Part[], replica: Pick<Replica, 'get'>): number {
+export function sharedBytes(parts: readonly Part[], replica: Pick<Replica, 'get'>): number {
   return partBytes(parts.filter(({ key, bytes }) => key !== '' && replica.get(key)?.lastingValue === bytes));
 }
 
@@ -74,20 +74,20 @@ export abstract class Page implements CopyWriter {
   }
 
   passed(): void {
-    this.#bytes += LOOK_BYTES;
+    this.#bytes += ITEM_COST_BYTES;
   }
 
   item(item: StoredItem): void {
     this.isEmpty = false;
     this.#itemsLeft--;
-    this.#bytes += LOOK_BYTES;
+    this.#bytes += ITEM_COST_BYTES;
     this.writeItem(item);
     this.endFullPart();
   }
 
   changed(key: string, item: StoredItem | null): void {
-    this.#bytes += LOOK_BYTES;
-    if (item === null) this.writeGone(key);
+    this.#bytes += ITEM_COST_BYTES;
+    if (item === null) this.writeDeleted(key);
     else this.writeItem(item);
     this.#changeBytes = this.#bytes;
     this.endFullPart();
@@ -104,7 +104,7 @@ export abstract class Page implements CopyWriter {
   /** A listing is at its end, or goes on with the key `next`. */
   abstract end(next: Buffer | null): void;
   protected abstract writeItem(item: StoredItem): void;
-  protected abstract writeGone(key: string): void;
+  protected abstract writeDeleted(key: string): void;
   protected abstract writeRestart(): void;
 
   /** Returns the bytes. The page is of no use afterwards. */

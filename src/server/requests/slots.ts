@@ -6,9 +6,9 @@ import { Command } from '../../requests/commands.ts';
 import { KeyList } from '../../requests/key-list.ts';
 import { MetaFlags } from '../../requests/meta-flags.ts';
 import { type ListingRequest, NOTHING } from '../../requests/request.ts';
-import type { LongWrites } from '../sharing/long-writes.ts';
+import type { LargeWrites } from '../sharing/large-writes.ts';
 import type { PortMemory } from '../sharing/memory.ts';
-import { keptBytes, type Part } from './page.ts';
+import { sharedBytes, type Part } from './page.ts';
 
 /** The estimated memory of a pending request: its slot, one key, and its entry in the replica's queue. */
 const SLOT_BYTES = 512;
@@ -157,7 +157,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
   /** The memory that only this request holds. It excludes large values that the store still references. */
   ownBytes(): number {
     const { replica } = this.#pool;
-    if (this.progress?.kind === 'page') return this.heldBytes - keptBytes(this.progress.parts, replica);
+    if (this.progress?.kind === 'page') return this.heldBytes - sharedBytes(this.progress.parts, replica);
     if (this.found === null) return this.heldBytes;
     const keys = this.keys?.again() ?? null;
     let bytes = SLOT_BYTES;
@@ -187,7 +187,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
       this.found.push(item === null ? null : copyOf(item));
       if (item !== null) {
         this.hold(item.valueLength);
-        this.#pool.memory.relieve();
+        this.#pool.memory.reclaim();
       }
     }
     // Marks the item as fetched right away, for the commands that follow; `recordFetch` sets the time later. This must
@@ -214,7 +214,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
     this.awaited--;
     if (this.awaited > 0) return;
     if (this.largeWriteBytes > 0) {
-      this.#pool.longWrites.ended(this.largeWriteBytes, this.failure);
+      this.#pool.largeWrites.ended(this.largeWriteBytes, this.failure);
       this.largeWriteBytes = 0;
     }
     if (this.#expectedBytes > 0) {
@@ -235,18 +235,18 @@ export class SlotPool {
   /** Enough slots for a busy event loop iteration. */
   static readonly POOLED_MAX = 4096;
   readonly replica: Pick<Replica, 'get'>;
-  readonly memory: Pick<PortMemory, 'add' | 'relieve'>;
-  readonly longWrites: Pick<LongWrites, 'ended'>;
+  readonly memory: Pick<PortMemory, 'add' | 'reclaim'>;
+  readonly largeWrites: Pick<LargeWrites, 'ended'>;
   readonly #free: Slot[] = [];
 
   constructor(
     replica: Pick<Replica, 'get'>,
-    memory: Pick<PortMemory, 'add' | 'relieve'>,
-    longWrites: Pick<LongWrites, 'ended'>,
+    memory: Pick<PortMemory, 'add' | 'reclaim'>,
+    largeWrites: Pick<LargeWrites, 'ended'>,
   ) {
     this.replica = replica;
     this.memory = memory;
-    this.longWrites = longWrites;
+    this.largeWrites = largeWrites;
   }
 
   acquire(owner: SlotOwner, command: Command): Slot {

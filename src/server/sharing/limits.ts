@@ -27,7 +27,7 @@ export const DEFAULT_CLIENT_LIMITS = {
    * In-flight bytes of large writes on all connections together, plus one write, unless memory is scarce. Every other
    * write waits behind these in the log. A lower limit reduces the throughput of large values.
    */
-  longWriteBytesMax: 512 * KIB,
+  largeWriteBytesMax: 512 * KIB,
   /** A command with a value of this size goes through the log in parts (`LongCommands`). */
   longCommandBytes: MIB,
   /** The size of a part. Other writes wait for two parts, and each part costs a log entry. */
@@ -44,7 +44,7 @@ export const DEFAULT_CLIENT_LIMITS = {
   /** The login timeout. Long enough to type a password in telnet. */
   loginMsMax: 60_000,
   /** Rejected requests before the login. The connection is then closed, which slows down password guessing. */
-  refusalsMax: 10,
+  loginAttemptsMax: 10,
   /** Connections that run `watch`, as in memcached. Every change costs work for each of them. */
   watchersMax: 20,
   /** The buffer of one watcher, beyond which lines are dropped. About 10,000 lines, which one burst may produce. */
@@ -62,7 +62,7 @@ export const DEFAULT_CLIENT_LIMITS = {
    * How long a node that is shutting down refuses new requests before it closes a connection. Longer than a round trip,
    * so that a client that fails over after the first refusal has a reply to everything that it sent.
    */
-  refusalMs: 50,
+  shutdownGraceMs: 50,
   /** The listen backlog, like memcached's -b. */
   backlogMax: 1024,
 };

@@ -11,7 +11,7 @@ const part = new WriteCommand();
 
 /**
  * Proposes the writes of all clients of a node. A long one goes through the log in parts, so that those of others pass
- * between them (docs/why/raft.md, "A long command comes in parts"). One that `LongWrites` admits meanwhile goes in one
+ * between them (docs/why/raft.md, "A long command comes in parts"). One that `LargeWrites` admits meanwhile goes in one
  * piece, and so do all while the cluster does not know parts.
  */
 export class LongCommands implements WriteCompletion {
@@ -35,8 +35,8 @@ export class LongCommands implements WriteCompletion {
 
   propose(command: WriteCommand, completion: WriteCompletion): void {
     const isLong = command.valueEnd - command.valueStart >= this.#limits.longCommandBytes;
-    const isFree = this.#completion === null && this.#underWay === 0;
-    if (!isLong || !isFree || !this.#replica.mayPropose(Op.part)) {
+    const isIdle = this.#completion === null && this.#underWay === 0;
+    if (!isLong || !isIdle || !this.#replica.mayPropose(Op.part)) {
       this.#replica.propose(command, completion);
       return;
     }

@@ -2,13 +2,13 @@ import { type Clock, endOfCallback } from '../../base/clock.ts';
 import { THRESHOLDS } from './limits.ts';
 
 /** A connection, as the account of its port sees it. */
-export interface Holder {
+export interface MemoryHolder {
   /** What its end would free: input, queued requests with their keys and values, unread replies. */
   heldBytes(): number;
   /** `PortMemory.chunks` as of when it last got on: it took a request, or its client read replies. */
-  readonly movedAt: number;
+  readonly lastProgressAt: number;
   /** Frees all that it holds, at once. */
-  makeRoom(): void;
+  evict(): void;
 }
 
 /**
@@ -30,23 +30,23 @@ export class PortMemory {
    */
   chunks = 0;
   readonly #bytesMax: number;
-  readonly #tightBytes: number;
+  readonly #pressureBytes: number;
   readonly #clock: Clock;
-  readonly #holders: Iterable<Holder>;
+  readonly #holders: Iterable<MemoryHolder>;
   /** Told how many connections were closed. */
   readonly #onClosed: (count: number) => void;
   /** All connections are looked at when more than this is held. */
-  #lookAtBytes: number;
-  readonly #relieveAtEnd = endOfCallback(() => this.relieve());
-  #looksAgain = false;
+  #scanAtBytes: number;
+  readonly #reclaimAtEndOfCallback = endOfCallback(() => this.reclaim());
+  #isRescanScheduled = false;
 
-  constructor(bytesMax: number, clock: Clock, holders: Iterable<Holder>, onClosed: (count: number) => void) {
+  constructor(bytesMax: number, clock: Clock, holders: Iterable<MemoryHolder>, onClosed: (count: number) => void) {
     this.#bytesMax = bytesMax;
-    this.#tightBytes = bytesMax * THRESHOLDS.memoryPressureRatio;
+    this.#pressureBytes = bytesMax * THRESHOLDS.memoryPressureRatio;
     this.#clock = clock;
     this.#holders = holders;
     this.#onClosed = onClosed;
-    this.#lookAtBytes = bytesMax;
+    this.#scanAtBytes = bytesMax;
   }
 
   /**
@@ -61,64 +61,64 @@ export class PortMemory {
     this.#valueBytes += bytes;
   }
 
-  #atMost(): number {
+  #upperBound(): number {
     return this.bytes + this.#valueBytes;
   }
 
-  get isTight(): boolean {
-    return this.bytes > this.#tightBytes;
+  get isUnderPressure(): boolean {
+    return this.bytes > this.#pressureBytes;
   }
 
   /**
    * What is left of a limit of one client: all of it while there is room, and less the less there is, but at least 1.
    */
   share(limit: number): number {
-    if (!this.isTight) return limit;
-    const left = (this.#bytesMax - this.bytes) / (this.#bytesMax - this.#tightBytes);
+    if (!this.isUnderPressure) return limit;
+    const left = (this.#bytesMax - this.bytes) / (this.#bytesMax - this.#pressureBytes);
     return Math.max(1, Math.floor(limit * left));
   }
 
   /** Makes room, if necessary, at the end of the present callback. */
-  relieveSoon(): void {
-    if (this.#atMost() > this.#lookAtBytes) this.#relieveAtEnd();
+  reclaimSoon(): void {
+    if (this.#upperBound() > this.#scanAtBytes) this.#reclaimAtEndOfCallback();
   }
 
   /** Makes room at once. A connection must not call it, because that one may have to make room. */
-  relieve(): void {
-    if (this.#atMost() <= this.#lookAtBytes) return;
-    this.#look();
-    this.#lookAtBytes = Math.max(this.#bytesMax, this.#atMost() + this.#bytesMax * THRESHOLDS.memoryRescanRatio);
-    if (this.#atMost() > this.#bytesMax) this.#lookAgain();
+  reclaim(): void {
+    if (this.#upperBound() <= this.#scanAtBytes) return;
+    this.#evictWorst();
+    this.#scanAtBytes = Math.max(this.#bytesMax, this.#upperBound() + this.#bytesMax * THRESHOLDS.memoryRescanRatio);
+    if (this.#upperBound() > this.#bytesMax) this.#scheduleRescan();
   }
 
-  #look(): void {
+  #evictWorst(): void {
     let total = 0;
-    const found: { readonly holder: Holder; readonly bytes: number; readonly weight: number }[] = [];
+    const found: { readonly holder: MemoryHolder; readonly bytes: number; readonly weight: number }[] = [];
     for (const holder of this.#holders) {
       const bytes = holder.heldBytes();
       if (bytes === 0) continue;
       total += bytes;
-      found.push({ holder, bytes, weight: bytes * (1 + this.chunks - holder.movedAt) });
+      found.push({ holder, bytes, weight: bytes * (1 + this.chunks - holder.lastProgressAt) });
     }
     if (total <= this.#bytesMax) return;
     found.sort((a, b) => b.weight - a.weight);
     let closed = 0;
     for (const { holder, bytes } of found) {
       if (total <= this.#bytesMax * THRESHOLDS.memoryAfterEvictionRatio) break;
-      holder.makeRoom();
+      holder.evict();
       total -= bytes;
       closed++;
     }
     this.#onClosed(closed);
   }
 
-  #lookAgain(): void {
-    if (this.#looksAgain) return;
-    this.#looksAgain = true;
+  #scheduleRescan(): void {
+    if (this.#isRescanScheduled) return;
+    this.#isRescanScheduled = true;
     this.#clock.after(THRESHOLDS.memoryRescanMs, () => {
-      this.#looksAgain = false;
-      this.#lookAtBytes = this.#bytesMax;
-      this.relieve();
+      this.#isRescanScheduled = false;
+      this.#scanAtBytes = this.#bytesMax;
+      this.reclaim();
     });
   }
 }

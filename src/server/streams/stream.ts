@@ -2,7 +2,7 @@ import type { ReplyContext } from '../requests/protocol.ts';
 
 export interface StreamSink {
   /** Whether the client keeps up. If not, the connection is served again when it has read more. */
-  hasRoom(): boolean;
+  hasCapacity(): boolean;
 }
 
 export type StreamContext = Pick<ReplyContext, 'output' | 'mayContinue'>;

@@ -50,7 +50,7 @@ describe('/metrics', () => {
     const metrics = newMetrics();
     metrics.reads.record(0.002, 3);
     metrics.reads.record(20);
-    const followers = { clients: 3, lagBytes: 80, changesBytes: 65_536, orderBytes: 0 };
+    const subscribers = { clients: 3, lagBytes: 80, changesBytes: 65_536, orderBytes: 0 };
     const counters = { ...newCounters(), get_hits: 5 };
     counters.failed_writes.diskFull = 2;
     const configuration = configurationOf([1, 2]);
@@ -63,7 +63,7 @@ describe('/metrics', () => {
     const parts = {
       ...NOTHING_YET,
       replica,
-      clients: { connections: 4, connectionsMax: 10, counters, followers },
+      clients: { connections: 4, connectionsMax: 10, counters, subscribers },
     };
     const text = await formatMetrics(createReader(parts, sourcesWith())());
     expect(samples(text, 'raftkv_is_leader')).toEqual(['raftkv_is_leader 1']);

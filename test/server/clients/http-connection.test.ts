@@ -4,7 +4,7 @@ import { expect, it, vi } from 'vitest';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { type Credentials, createCredentials } from '../../../src/server/access/credentials.ts';
 import { createHost } from '../../../src/server/clients/client-port.ts';
-import { Clients } from '../../../src/server/clients/clients.ts';
+import { ConnectionSet } from '../../../src/server/clients/connection-set.ts';
 import { Connection } from '../../../src/server/clients/connection.ts';
 import { DEFAULT_CLIENT_LIMITS } from '../../../src/server/sharing/limits.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
@@ -38,7 +38,7 @@ function connect(credentials: Credentials | null = null) {
   const { clock } = createManualClock();
   const replica = new FakeReplica({ clock });
   const port = { host: '', port: 0, version: '', storeBytesMax: 0, logger: silentLogger, clock, replica, credentials };
-  const clients = new Clients();
+  const clients = new ConnectionSet();
   const host = createHost(port, DEFAULT_CLIENT_LIMITS, clients);
   const client = new StubbornClient();
   clients.add(new Connection(client as unknown as Socket, host, host.protocols.httpPort));
@@ -76,7 +76,7 @@ it('asks for the password once for each request, in however many parts it comes 
   const inChunks = [`${put}Transfer-Encoding: chunked\r\n\r\n`, '1\r\n', 'a\r\n', '2\r\nbc\r\n', '0\r\n\r\n'];
   const inParts = [`${put}Content-Length: 3\r\n\r\n`, 'd', 'e', 'f'];
   for (const part of [...inChunks, ...inParts]) await client.send(part);
-  const value = 'v'.repeat(host.limits.longWriteBytesMax);
+  const value = 'v'.repeat(host.limits.largeWriteBytesMax);
   for (let i = 0; i < 2; i++) await client.send(`${put}Content-Length: ${value.length}\r\n\r\n${value}`);
   expect(replica.pendingWrites).toBe(3);
   replica.release();

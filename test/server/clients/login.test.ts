@@ -149,7 +149,7 @@ describe('a client port with passwords', () => {
   });
 
   it('refuses one connection so often and no more', async () => {
-    const { port } = await serveGuarded({ refusalsMax: 3 });
+    const { port } = await serveGuarded({ loginAttemptsMax: 3 });
     expect(await converse(port, `${attempt('a b').repeat(2)}${LOGIN}`)).toBe(`${FAILURE.repeat(2)}STORED\r\n`);
     const client = await newClient(port);
     client.send(`${attempt('a b').repeat(3)}${LOGIN}`);

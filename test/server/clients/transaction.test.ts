@@ -218,7 +218,7 @@ describe('a transaction', () => {
 
   it('takes turns with the long writes of others', async () => {
     const replica = new FakeReplica();
-    const { port } = await serveStore({ longWriteBytesMax: 1 }, replica);
+    const { port } = await serveStore({ largeWriteBytesMax: 1 }, replica);
     replica.hold = true;
     replica.proposals = [];
     const value = 'v'.repeat(1000);

@@ -211,7 +211,7 @@ describe('what waits for one who watches', () => {
   const taken = (watch: Watch, most = 9) => {
     const output = new Output();
     let left = most;
-    watch.sendNext({ hasRoom: () => left-- > 0 }, { output });
+    watch.sendNext({ hasCapacity: () => left-- > 0 }, { output });
     return output.gathered().toString();
   };
 

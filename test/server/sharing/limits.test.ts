@@ -107,7 +107,7 @@ describe('the client port', () => {
     const replica = new FakeReplica();
     replica.hold = true;
     replica.proposals = [];
-    const { port } = await serveStore({ longWriteBytesMax: 150_000 }, replica);
+    const { port } = await serveStore({ largeWriteBytesMax: 150_000 }, replica);
     const streaming = await newClient(port);
     const value = 'v'.repeat(64 * 1024);
     streaming.send(`${Array.from({ length: 8 }, (_, i) => set(`long${i}`, value)).join('')}${set('behind', 'x')}`);
@@ -129,7 +129,7 @@ describe('the client port', () => {
     const replica = new FakeReplica({ longWorkMs: 1, longWorkClock: hastyClock });
     replica.hold = true;
     replica.proposals = [];
-    const { port } = await serveStore({ longWriteBytesMax: 1 }, replica);
+    const { port } = await serveStore({ largeWriteBytesMax: 1 }, replica);
     const [reading, large, ...streaming] = await Promise.all(Array.from({ length: 4 }, () => newClient(port)));
     for (const [i, client] of streaming.entries()) client.send(set(`stream${i}`, 'v'.repeat(20_000)).repeat(20));
     await until(() => replica.pendingWrites === 1);
@@ -148,7 +148,7 @@ describe('the client port', () => {
   it('closes no client for a large write that waits for its turn, while the replica has room for it', async () => {
     const replica = new FakeReplica();
     replica.hold = true;
-    const { port, server } = await serveStore({ longWriteBytesMax: 50_000, heldBytesMax: 2_000_000 }, replica);
+    const { port, server } = await serveStore({ largeWriteBytesMax: 50_000, heldBytesMax: 2_000_000 }, replica);
     const clients = await Promise.all(Array.from({ length: 30 }, () => newClient(port)));
     for (const client of clients) client.send(set('a', 'v'.repeat(100_000)));
     await quiet(

@@ -98,7 +98,7 @@ describe('behind a long command', () => {
   });
 
   it('another one waits for its turn, and comes in parts, too', async () => {
-    const { port, replica } = await serveStore({ ...LIMITS, shortWriteBytesMax: 100, longWriteBytesMax: 100 });
+    const { port, replica } = await serveStore({ ...LIMITS, shortWriteBytesMax: 100, largeWriteBytesMax: 100 });
     replica.proposals = [];
     const clients = await Promise.all(['a', 'b', 'c'].map(() => newClient(port)));
     for (const [i, client] of clients.entries()) client.send(`set k${i} 0 0 ${LONG.length}\r\n${LONG}\r\n`.repeat(5));

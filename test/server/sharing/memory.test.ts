@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { type Holder, PortMemory } from '../../../src/server/sharing/memory.ts';
+import { type MemoryHolder, PortMemory } from '../../../src/server/sharing/memory.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
@@ -7,17 +7,17 @@ import { turn } from '../../support/text-client.ts';
 
 const MIB = 1024 * 1024;
 
-class FakeHolder implements Holder {
+class FakeHolder implements MemoryHolder {
   isClosed = false;
   bytes: number;
-  movedAt: number;
+  lastProgressAt: number;
   readonly #memory: PortMemory;
 
   /** `freeBytes`: counted, but shared with the store. */
-  constructor(memory: PortMemory, bytes: number, movedAt: number, freeBytes = 0) {
+  constructor(memory: PortMemory, bytes: number, lastProgressAt: number, freeBytes = 0) {
     this.#memory = memory;
     this.bytes = bytes;
-    this.movedAt = movedAt;
+    this.lastProgressAt = lastProgressAt;
     memory.add(bytes + freeBytes);
   }
 
@@ -25,7 +25,7 @@ class FakeHolder implements Holder {
     return this.bytes;
   }
 
-  makeRoom(): void {
+  evict(): void {
     this.isClosed = true;
     this.#memory.add(-this.bytes);
     this.bytes = 0;
@@ -39,8 +39,8 @@ function createMemory(bytesMax: number) {
   const memory = new PortMemory(bytesMax, time.clock, holders, (count) => {
     closed += count;
   });
-  const hold = (bytes: number, movedAt: number, freeBytes = 0) => {
-    const holder = new FakeHolder(memory, bytes, movedAt, freeBytes);
+  const hold = (bytes: number, lastProgressAt: number, freeBytes = 0) => {
+    const holder = new FakeHolder(memory, bytes, lastProgressAt, freeBytes);
     holders.push(holder);
     return holder;
   };
@@ -54,13 +54,13 @@ describe('the memory that a port holds for its clients', () => {
     const large = hold(600, 99);
     const old = hold(250, 1);
     const small = hold(140, 99);
-    memory.relieve();
+    memory.reclaim();
     expect(closed()).toBe(0);
     const newcomer = hold(100, 100);
-    memory.relieve();
+    memory.reclaim();
     expect([large, old, small, newcomer].map(({ isClosed }) => isClosed)).toEqual([false, true, false, false]);
     hold(300, 100);
-    memory.relieve();
+    memory.reclaim();
     expect([large, small, newcomer].map(({ isClosed }) => isClosed)).toEqual([true, false, false]);
     expect([closed(), memory.bytes]).toEqual([2, 540]);
   });
@@ -77,7 +77,7 @@ describe('the memory that a port holds for its clients', () => {
   it('costs nothing while the store holds the same values, and is looked at again in case it replaces them', () => {
     const { memory, time, hold, closed } = createMemory(1000);
     const holder = hold(0, 0, 2000);
-    memory.relieve();
+    memory.reclaim();
     expect(closed()).toBe(0);
     holder.bytes = 2000;
     time.advance(1000);

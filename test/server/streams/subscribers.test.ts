@@ -4,7 +4,7 @@ import { NewValue } from '../../../src/kv/items/new-value.ts';
 import type { ItemInPlace } from '../../../src/kv/items/stored-item.ts';
 import { eventFormat } from '../../../src/server/protocols/http-pages.ts';
 import { lineFormat } from '../../../src/server/protocols/text-streams.ts';
-import { Followers, Subscription } from '../../../src/server/streams/subscribers.ts';
+import { Subscribers, Subscription } from '../../../src/server/streams/subscribers.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { collectGarbage } from '../../support/garbage.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
@@ -13,7 +13,7 @@ import { turn } from '../../support/text-client.ts';
 const ALL = { key: Buffer.alloc(0), isExact: false, from: Buffer.alloc(0) } as const;
 const FORMATS = { lines: lineFormat('v'), events: eventFormat(false) };
 
-function newFollowers(items: number, valueLength: number, share: (limit: number) => number = (limit) => limit) {
+function newSubscribers(items: number, valueLength: number, share: (limit: number) => number = (limit) => limit) {
   const replica = new FakeReplica();
   const { store } = replica.machine;
   const value = new NewValue().ofText('x'.repeat(valueLength));
@@ -26,33 +26,33 @@ function newFollowers(items: number, valueLength: number, share: (limit: number)
     memory.heldBytes += bytes;
   }
   const { clock, advance } = createManualClock();
-  const followers = new Followers(replica, clock, memory);
-  const follower = followers.add({ ...ALL, position: null }, FORMATS.lines, () => {});
-  onTestFinished(() => follower.end());
+  const subscribers = new Subscribers(replica, clock, memory);
+  const subscriber = subscribers.add({ ...ALL, position: null }, FORMATS.lines, () => {});
+  onTestFinished(() => subscriber.end());
   /** The next step, as if it were sent at once. */
   const next = () => {
-    const step = followers.next(follower);
-    if (step !== null) followers.release(step);
+    const step = subscribers.next(subscriber);
+    if (step !== null) subscribers.release(step);
     return step;
   };
-  return { replica, store, memory, followers, follower, next, advance };
+  return { replica, store, memory, subscribers, subscriber, next, advance };
 }
 
 describe('a position', () => {
   it('that is still to come begins a new copy, also while an entry is applied in part', () => {
-    const { replica, followers } = newFollowers(1, 10);
+    const { replica, subscribers } = newSubscribers(1, 10);
     vi.spyOn(replica.view, 'index', 'get').mockReturnValue(null);
-    const follower = followers.add({ ...ALL, position: '01234567-9' }, FORMATS.lines, () => {});
-    expect(follower.restarts).toBe(true);
-    follower.end();
+    const subscriber = subscribers.add({ ...ALL, position: '01234567-9' }, FORMATS.lines, () => {});
+    expect(subscriber.mustReset).toBe(true);
+    subscriber.end();
   });
 });
 
 describe('a subscription', () => {
   it('does not retain the request that started it', async () => {
-    const { followers } = newFollowers(1, 10);
+    const { subscribers } = newSubscribers(1, 10);
     const request = new WeakRef({ ...ALL, position: '01234567-1' });
-    const subscription = new Subscription(followers, request.deref() ?? expect.fail(), FORMATS.lines, () => {});
+    const subscription = new Subscription(subscribers, request.deref() ?? expect.fail(), FORMATS.lines, () => {});
     subscription.start();
     await turn();
     collectGarbage();
@@ -63,16 +63,16 @@ describe('a subscription', () => {
 
 describe('the id of a copy that is not whole', () => {
   it('begins a new copy, and takes the place of an earlier position', () => {
-    const { followers } = newFollowers(1, 10);
-    const follower = followers.add({ ...ALL, position: null }, FORMATS.events, () => {});
-    const parts = followers.next(follower)?.parts ?? [];
+    const { subscribers } = newSubscribers(1, 10);
+    const subscriber = subscribers.add({ ...ALL, position: null }, FORMATS.events, () => {});
+    const parts = subscribers.next(subscriber)?.parts ?? [];
     const text = Buffer.concat(parts.map(({ bytes }) => bytes)).toString();
-    follower.end();
+    subscriber.end();
     const [, id = ''] = /^event: reset\nid: ?(.*)\n/.exec(text) ?? [];
     // A browser does not say an empty one.
     expect(id).not.toBe('');
-    const next = followers.add({ ...ALL, position: id }, FORMATS.events, () => {});
-    expect(next.restarts).toBe(true);
+    const next = subscribers.add({ ...ALL, position: id }, FORMATS.events, () => {});
+    expect(next.mustReset).toBe(true);
     next.end();
   });
 });
@@ -80,12 +80,12 @@ describe('the id of a copy that is not whole', () => {
 describe('the steps of a copy', () => {
   it('are as large as there is memory for, and count until they are sent', () => {
     let shareBytes = 5000;
-    const { memory, followers, follower } = newFollowers(50, 1000, (limit) => Math.min(limit, shareBytes));
+    const { memory, subscribers, subscriber } = newSubscribers(50, 1000, (limit) => Math.min(limit, shareBytes));
     const sizes: number[] = [];
-    for (let step = followers.next(follower); step !== null; step = followers.next(follower)) {
+    for (let step = subscribers.next(subscriber); step !== null; step = subscribers.next(subscriber)) {
       expect(memory.heldBytes).toBe(step.textBytes);
       sizes.push(Math.floor(memory.heldBytes / 1000));
-      followers.release(step);
+      subscribers.release(step);
       expect(memory.heldBytes).toBe(0);
       if (sizes.length === 3) shareBytes = 1;
       if (sizes.length === 5) shareBytes = 1_000_000;
@@ -94,7 +94,7 @@ describe('the steps of a copy', () => {
   });
 
   it('are a sign of life every 5 seconds, also while the keys are put in order', async () => {
-    const { next, advance } = newFollowers(600, 1000);
+    const { next, advance } = newSubscribers(600, 1000);
     const textOf = (step: ReturnType<typeof next>) => step?.parts.map(({ bytes }) => bytes.toString()).join('');
     expect(textOf(next())).toBe('');
     advance(5000);
@@ -104,8 +104,8 @@ describe('the steps of a copy', () => {
   });
 
   it('have all news of a whole copy together, so that a slow reader keeps up', async () => {
-    const { replica, store, follower, next } = newFollowers(3000, 10);
-    while (!follower.isComplete) next();
+    const { replica, store, subscriber, next } = newSubscribers(3000, 10);
+    while (!subscriber.isComplete) next();
     for (let round = 1; round <= 3; round++) {
       for (const [, item] of store.entries()) store.setCas(item as ItemInPlace, round);
       replica.view.onApplied?.();
@@ -118,7 +118,7 @@ describe('the steps of a copy', () => {
 describe.each(['lines', 'events'] as const)('a slow subscriber (%s)', (form) => {
   /** Subscribes to the prefix `hot`. All those items change while the subscriber reads each step that is not empty. */
   function subscribe(items: number, valueLength: number, unrelatedWrites: number) {
-    const { replica, store, memory, followers, follower: unused } = newFollowers(0, 0);
+    const { replica, store, memory, subscribers, subscriber: unused } = newSubscribers(0, 0);
     const write = (name: string, value: NewValue) => {
       const key = Buffer.from(name);
       const old = store.find(key, 0, key.length);
@@ -133,21 +133,21 @@ describe.each(['lines', 'events'] as const)('a slow subscriber (%s)', (form) => 
       replica.view.onApplied?.();
       await turn();
     };
-    const follower = followers.add({ ...ALL, key: Buffer.from('hot'), position: null }, FORMATS[form], () => {});
+    const subscriber = subscribers.add({ ...ALL, key: Buffer.from('hot'), position: null }, FORMATS[form], () => {});
     unused.end();
-    onTestFinished(() => follower.end());
+    onTestFinished(() => subscriber.end());
     /** Returns the text of the next step that the subscriber has to read. */
     const read = async () => {
       await writeRound();
       for (;;) {
-        const step = followers.next(follower);
+        const step = subscribers.next(subscriber);
         if (step === null) throw new Error('the subscriber gets no changes');
         const text = step.parts.map(({ bytes }) => bytes.toString()).join('');
-        followers.release(step);
+        subscribers.release(step);
         if (text !== '') return text;
       }
     };
-    return { read, writeRound, followers, follower, memory };
+    return { read, writeRound, subscribers, subscriber, memory };
   }
 
   const isWhole = (text: string) => /(\nEN \S+\r\n|event: current\nid: \S+\ndata: \S+\n\n)$/.test(text);
@@ -171,13 +171,13 @@ describe.each(['lines', 'events'] as const)('a slow subscriber (%s)', (form) => 
   });
 
   it('is charged for the changed keys that did not fit into a step, until it disconnects', async () => {
-    const { read, writeRound, followers, follower, memory } = subscribe(30, 100_000, 0);
+    const { read, writeRound, subscribers, subscriber, memory } = subscribe(30, 100_000, 0);
     await writeRound();
-    for (let step = followers.next(follower); step !== null; step = followers.next(follower)) followers.release(step);
+    for (let step = subscribers.next(subscriber); step !== null; step = subscribers.next(subscriber)) subscribers.release(step);
     expect(isWhole(await read())).toBe(false);
-    expect(follower.copy.pendingBytes).toBeGreaterThan(0);
-    expect(memory.heldBytes).toBe(follower.copy.pendingBytes);
-    follower.end();
+    expect(subscriber.copy.pendingBytes).toBeGreaterThan(0);
+    expect(memory.heldBytes).toBe(subscriber.copy.pendingBytes);
+    subscriber.end();
     expect(memory.heldBytes).toBe(0);
   });
 });

@@ -9,53 +9,53 @@ import type { Replica } from '../../replica/replica.ts';
  * writes, for which it takes turns with others, and only few of which are under way at a time. So TCP slows down a
  * client that sends faster than the log takes it, and the short writes of others pass it.
  */
-export class LongWrites {
+export class LargeWrites {
   readonly #replica: Pick<Replica, 'accepting' | 'onceAccepting'>;
   readonly #bytesMax: number;
-  readonly #isTight: () => boolean;
-  readonly #line = new Line();
-  #underWayBytes = 0;
+  readonly #isUnderPressure: () => boolean;
+  readonly #queue = new Line();
+  #inFlightBytes = 0;
   /**
    * The last long write has timed out. Until one succeeds, each is accepted
    * at once, so that it times out, too, instead of waiting for its turn.
    */
-  #isStuck = false;
+  #hasTimedOut = false;
   /** The replica will call back when it accepts again. */
-  #isAnnounced = false;
+  #awaitsReplica = false;
 
   /**
-   * `isTight` tells whether the port has little memory left. Then the replica gets all long writes that it takes:
+   * `isUnderPressure` tells whether the port has little memory left. Then the replica gets all long writes that it takes:
    * otherwise those that wait here could cost clients their connections.
    */
-  constructor(replica: Pick<Replica, 'accepting' | 'onceAccepting'>, bytesMax: number, isTight: () => boolean) {
+  constructor(replica: Pick<Replica, 'accepting' | 'onceAccepting'>, bytesMax: number, isUnderPressure: () => boolean) {
     this.#replica = replica;
     this.#bytesMax = bytesMax;
-    this.#isTight = isTight;
+    this.#isUnderPressure = isUnderPressure;
   }
 
   /**
    * Whether the replica may be asked for something for `connection`. If not, it is served again when its turn comes.
    */
-  mayAsk(connection: Job, isLong: boolean): boolean {
-    if (!isLong && this.#replica.accepting()) return true;
-    if (this.#line.admits(connection) || (this.#line.isEmpty && this.#hasRoom())) return true;
-    this.#line.join(connection);
-    if (this.#isTight()) this.#goOnSoon();
-    else this.#announce();
+  maySubmit(connection: Job, isLarge: boolean): boolean {
+    if (!isLarge && this.#replica.accepting()) return true;
+    if (this.#queue.admits(connection) || (this.#queue.isEmpty && this.#hasCapacity())) return true;
+    this.#queue.join(connection);
+    if (this.#isUnderPressure()) this.#resumeSoon();
+    else this.#waitForReplica();
     return false;
   }
 
-  #announce(): void {
-    if (this.#isAnnounced || this.#replica.accepting()) return;
-    this.#isAnnounced = true;
+  #waitForReplica(): void {
+    if (this.#awaitsReplica || this.#replica.accepting()) return;
+    this.#awaitsReplica = true;
     this.#replica.onceAccepting(() => {
-      this.#isAnnounced = false;
-      this.#goOnSoon();
+      this.#awaitsReplica = false;
+      this.#resumeSoon();
     });
   }
 
   isWaiting(connection: Job): boolean {
-    return this.#line.has(connection);
+    return this.#queue.has(connection);
   }
 
   /**
@@ -63,26 +63,26 @@ export class LongWrites {
    * it would lose this one, and so again each time while others have long work.
    */
   isAdmitted(connection: Job): boolean {
-    return this.#line.isAdmitted(connection);
+    return this.#queue.isAdmitted(connection);
   }
 
   /** A long write was proposed. `ended` is to be called when it has its answer. */
   began(bytes: number): void {
-    this.#underWayBytes += bytes;
+    this.#inFlightBytes += bytes;
   }
 
   ended(bytes: number, failure: Failure | null): void {
-    this.#underWayBytes -= bytes;
-    this.#isStuck = failure === 'timeout';
-    if (!this.#line.isEmpty) this.#goOnSoon();
+    this.#inFlightBytes -= bytes;
+    this.#hasTimedOut = failure === 'timeout';
+    if (!this.#queue.isEmpty) this.#resumeSoon();
   }
 
-  readonly #hasRoom = (): boolean =>
-    this.#replica.accepting() && (this.#isStuck || this.#underWayBytes < this.#bytesMax || this.#isTight());
+  readonly #hasCapacity = (): boolean =>
+    this.#replica.accepting() && (this.#hasTimedOut || this.#inFlightBytes < this.#bytesMax || this.#isUnderPressure());
 
   /** The replica is not to be asked for more from within its call. */
-  readonly #goOnSoon = endOfCallback(() => {
-    this.#line.serve(this.#hasRoom);
-    if (!this.#line.isEmpty) this.#announce();
+  readonly #resumeSoon = endOfCallback(() => {
+    this.#queue.serve(this.#hasCapacity);
+    if (!this.#queue.isEmpty) this.#waitForReplica();
   });
 }

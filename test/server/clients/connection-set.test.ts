@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { Clients } from '../../../src/server/clients/clients.ts';
+import { ConnectionSet } from '../../../src/server/clients/connection-set.ts';
 import type { Connection } from '../../../src/server/clients/connection.ts';
 import { collectGarbage } from '../../support/garbage.ts';
 
@@ -7,7 +7,7 @@ const HELD_BYTES = 8 * 1024;
 const CLOSED = 5_000;
 
 /** A connection that holds as much as a real one. */
-function connect(clients: Clients): Connection {
+function connect(clients: ConnectionSet): Connection {
   const held = new Array(HELD_BYTES / 8).fill(0.5);
   const connection = { id: 0, held } as unknown as Connection;
   clients.add(connection);
@@ -15,14 +15,14 @@ function connect(clients: Clients): Connection {
 }
 
 it('keeps no closed connection in memory until the next full garbage collection', () => {
-  const clients = new Clients();
+  const clients = new ConnectionSet();
   const lasting = connect(clients);
   collectGarbage();
   const before = process.memoryUsage().heapUsed;
   let last = connect(clients);
   for (let i = 1; i <= CLOSED; i++) {
     const next = connect(clients);
-    clients.proven(next);
+    clients.established(next);
     clients.closed(last);
     last = next;
     if (i % 100 === 0) collectGarbage({ type: 'minor' });

@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import type { LongWork } from '../../../src/base/long-work.ts';
 import { Output } from '../../../src/requests/output.ts';
-import { Outgoing } from '../../../src/server/clients/outgoing.ts';
+import { SocketWriter } from '../../../src/server/clients/socket-writer.ts';
 import { newCounters } from '../../../src/server/requests/counters.ts';
 import { DEFAULT_CLIENT_LIMITS } from '../../../src/server/sharing/limits.ts';
 import { PortMemory } from '../../../src/server/sharing/memory.ts';
@@ -49,27 +49,27 @@ function serveInTurns(seed: number) {
     return {
       letter,
       reader,
-      outgoing: new Outgoing(reader as unknown as Socket, host, { serve() {} }, () => {}),
+      writer: new SocketWriter(reader as unknown as Socket, host, { serve() {} }, () => {}),
       sent: '',
     };
   });
   for (let turn = 0; turn < 60; turn++) {
     const client = clients[turn % clients.length] as (typeof clients)[number];
-    const { letter, reader, outgoing } = client;
+    const { letter, reader, writer } = client;
     if (random.below(2) === 0) reader.read();
-    if (outgoing.isUnfinished) outgoing.send();
-    while (random.below(4) > 0 && outgoing.hasRoom()) {
+    if (writer.isMidValue) writer.send();
+    while (random.below(4) > 0 && writer.hasCapacity()) {
       const reply = letter.repeat(random.below(random.below(2) === 0 ? 3000 : 400_000));
       output.lasting('', Buffer.from(reply));
       client.sent += reply;
     }
-    outgoing.send();
+    writer.send();
     expect([output.length, output.isFull], `what is left for the next client with seed ${seed}`).toEqual([0, false]);
   }
-  for (const { reader, outgoing } of clients) {
-    while (outgoing.isUnfinished || reader.writableLength > 0) {
+  for (const { reader, writer } of clients) {
+    while (writer.isMidValue || reader.writableLength > 0) {
       reader.read();
-      outgoing.send();
+      writer.send();
     }
   }
   return clients.map(({ sent, reader }) => ({ sent, received: reader.received }));
@@ -91,11 +91,11 @@ it('goes on with a large value when the client has read, however little of a pie
   const shared = { clock: systemClock, limits: DEFAULT_CLIENT_LIMITS, output, counters: newCounters(), memory };
   const host = { ...shared, replica: new FakeReplica(), longWork: { mayGoOn: () => true } as unknown as LongWork };
   // Nothing listens for 'drain', which does not come for a few bytes.
-  const outgoing = new Outgoing(socket, host, { serve() {} }, () => outgoing.send());
+  const writer = new SocketWriter(socket, host, { serve() {} }, () => writer.send());
   const value = Buffer.alloc(32 * 1024 * 1024, 'value');
   output.lasting('', value);
-  outgoing.send();
-  expect(outgoing.isUnfinished).toBe(true);
+  writer.send();
+  expect(writer.isMidValue).toBe(true);
   let received = 0;
   for await (const chunk of client) {
     received += chunk.length;
@@ -103,5 +103,5 @@ it('goes on with a large value when the client has read, however little of a pie
   }
   socket.destroy();
   await once(server.close(), 'close');
-  expect([received, outgoing.isUnfinished, memory.bytes]).toEqual([value.length, false, 0]);
+  expect([received, writer.isMidValue, memory.bytes]).toEqual([value.length, false, 0]);
 });

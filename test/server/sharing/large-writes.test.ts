@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { Failure } from '../../../src/replica/failure.ts';
-import { LongWrites } from '../../../src/server/sharing/long-writes.ts';
+import { LargeWrites } from '../../../src/server/sharing/large-writes.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { turn } from '../../support/text-client.ts';
 
@@ -12,13 +12,13 @@ const BYTES = 100;
 function createWriters(writes: Readonly<Record<string, number>>) {
   const order: string[] = [];
   const replica = new FakeReplica();
-  const longWrites = new LongWrites(replica, BYTES_MAX, () => false);
+  const largeWrites = new LargeWrites(replica, BYTES_MAX, () => false);
   const writers = Object.entries(writes).map(([name, count]) => {
     let left = count;
     const writer = {
       serve() {
-        while (left > 0 && longWrites.mayAsk(writer, true)) {
-          longWrites.began(BYTES);
+        while (left > 0 && largeWrites.maySubmit(writer, true)) {
+          largeWrites.began(BYTES);
           order.push(name);
           left--;
         }
@@ -28,10 +28,10 @@ function createWriters(writes: Readonly<Record<string, number>>) {
   });
   /** The replica answers so many writes. */
   const answer = async (count: number, failure: Failure | null = null) => {
-    for (let i = 0; i < count; i++) longWrites.ended(BYTES, failure);
+    for (let i = 0; i < count; i++) largeWrites.ended(BYTES, failure);
     await turn();
   };
-  return { replica, longWrites, order, writers, answer };
+  return { replica, largeWrites, order, writers, answer };
 }
 
 describe('long writes', () => {
@@ -66,14 +66,14 @@ describe('long writes', () => {
   });
 
   it('hold up no connection that has little under way, and are not held up by short ones', () => {
-    const { longWrites, writers } = createWriters({ a: 4, b: 1 });
+    const { largeWrites, writers } = createWriters({ a: 4, b: 1 });
     const [a, b] = writers;
     if (a === undefined || b === undefined) throw new Error('two writers');
     a.serve();
-    expect([longWrites.isWaiting(a), longWrites.isWaiting(b)]).toEqual([true, false]);
-    expect(longWrites.mayAsk(b, false)).toBe(true);
-    expect(longWrites.mayAsk(b, true)).toBe(false);
-    expect(longWrites.isWaiting(b)).toBe(true);
+    expect([largeWrites.isWaiting(a), largeWrites.isWaiting(b)]).toEqual([true, false]);
+    expect(largeWrites.maySubmit(b, false)).toBe(true);
+    expect(largeWrites.maySubmit(b, true)).toBe(false);
+    expect(largeWrites.isWaiting(b)).toBe(true);
   });
 
   it('are all accepted while they time out, so that none waits for its turn in vain', async () => {
@@ -84,12 +84,12 @@ describe('long writes', () => {
   });
 
   it('wait, as all other requests, while the replica accepts none', async () => {
-    const { replica, longWrites, order, writers } = createWriters({ a: 1, b: 1 });
+    const { replica, largeWrites, order, writers } = createWriters({ a: 1, b: 1 });
     const [a, b] = writers;
     if (a === undefined || b === undefined) throw new Error('two writers');
     replica.setAccepting(false);
     a.serve();
-    expect([order.length, longWrites.mayAsk(b, false)]).toEqual([0, false]);
+    expect([order.length, largeWrites.maySubmit(b, false)]).toEqual([0, false]);
     replica.setAccepting(true);
     replica.setAccepting(false);
     await turn();

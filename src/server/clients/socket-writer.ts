@@ -3,7 +3,7 @@ import type { Job } from '../../base/long-work.ts';
 import type { LargeValue } from '../../requests/output.ts';
 import type { ConnectionHost } from './connection-host.ts';
 
-type OutgoingHost = Pick<
+type WriterHost = Pick<
   ConnectionHost<unknown>,
   'clock' | 'replica' | 'limits' | 'output' | 'counters' | 'memory' | 'longWork'
 >;
@@ -13,9 +13,9 @@ type OutgoingHost = Pick<
  * when the client has read those before it. So it is never copied as a whole, and others are served in between
  * (docs/why/speed.md, "A large value is sent in pieces").
  */
-export class Outgoing {
+export class SocketWriter {
   readonly #socket: Socket;
-  readonly #host: OutgoingHost;
+  readonly #host: WriterHost;
   /** Memory that the socket keeps beside the unread bytes themselves: the rest of a buffer that was given to it. */
   #slackBytes = 0;
   /** What the account of the port has of it. */
@@ -34,7 +34,7 @@ export class Outgoing {
    * @param onDrained called when the system has taken all bytes that had to wait. The event 'drain' would come only if
    * these were many.
    */
-  constructor(socket: Socket, host: OutgoingHost, connection: Job, onDrained: () => void) {
+  constructor(socket: Socket, host: WriterHost, connection: Job, onDrained: () => void) {
     this.#socket = socket;
     this.#host = host;
     this.#connection = connection;
@@ -42,7 +42,7 @@ export class Outgoing {
   }
 
   /** A large value was sent in part: no other reply may be gathered. */
-  get isUnfinished(): boolean {
+  get isMidValue(): boolean {
     return this.#large !== null;
   }
 
@@ -50,7 +50,7 @@ export class Outgoing {
    * Whether more replies may be gathered. Sends what there is if it is much. False while the client has too many
    * replies to read (`onDrained` goes on), or after too much work in this turn.
    */
-  hasRoom(): boolean {
+  hasCapacity(): boolean {
     const { output, longWork, limits } = this.#host;
     if (output.isFull) {
       this.send();
@@ -124,7 +124,7 @@ export class Outgoing {
     }
     this.#isWaiting = true;
     this.#slackBytes = output.memory.length - socket.writableLength;
-    output.giveAway();
+    output.detach();
     this.count();
   }
 

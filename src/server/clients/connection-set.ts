@@ -3,14 +3,14 @@ import type { ClientLimits } from '../sharing/limits.ts';
 import type { Connection } from './connection.ts';
 
 /** The open connections. */
-export class Clients implements Iterable<Connection> {
+export class ConnectionSet implements Iterable<Connection> {
   #connections = new Set<Connection>();
-  #unproven = new Set<Connection>();
+  #pending = new Set<Connection>();
   /** How many were closed since the sets were made. */
-  #closed = 0;
-  /** Clients are to go to other nodes. */
+  #closedCount = 0;
+  /** ConnectionSet are to go to other nodes. */
   #isLeaving = false;
-  #goneCallbacks: (() => void)[] = [];
+  #emptyCallbacks: (() => void)[] = [];
   #lastId = 0;
 
   /** As of now: later there may be another set. */
@@ -19,8 +19,8 @@ export class Clients implements Iterable<Connection> {
   }
 
   /** Those that have sent nothing yet or, if clients have to log in, have not logged in. Oldest first. */
-  get unproven(): ReadonlySet<Connection> {
-    return this.#unproven;
+  get pending(): ReadonlySet<Connection> {
+    return this.#pending;
   }
 
   [Symbol.iterator](): Iterator<Connection> {
@@ -30,20 +30,20 @@ export class Clients implements Iterable<Connection> {
   add(connection: Connection): void {
     connection.id = ++this.#lastId;
     this.#connections.add(connection);
-    this.#unproven.add(connection);
+    this.#pending.add(connection);
     if (this.#isLeaving) connection.refuseRequests();
   }
 
-  proven(connection: Connection): void {
-    this.#unproven.delete(connection);
+  established(connection: Connection): void {
+    this.#pending.delete(connection);
   }
 
   closed(connection: Connection): void {
     this.#connections.delete(connection);
-    this.#unproven.delete(connection);
-    this.#closed++;
-    if (this.#closed > this.#connections.size) this.#renewSets();
-    this.#callBackWhenGone();
+    this.#pending.delete(connection);
+    this.#closedCount++;
+    if (this.#closedCount > this.#connections.size) this.#renewSets();
+    this.#notifyIfEmpty();
   }
 
   /**
@@ -53,8 +53,8 @@ export class Clients implements Iterable<Connection> {
    */
   #renewSets(): void {
     this.#connections = new Set(this.#connections);
-    this.#unproven = new Set(this.#unproven);
-    this.#closed = 0;
+    this.#pending = new Set(this.#pending);
+    this.#closedCount = 0;
   }
 
   /**
@@ -68,26 +68,26 @@ export class Clients implements Iterable<Connection> {
 
   /**
    * The node stops, and has its clients leave. Resolves when all are gone. If the replica has not answered everything
-   * within `drainMsMax`, or at once if it never will (`isHopeless`), `giveUp` has to make it.
+   * within `drainMsMax`, or at once if it never will (`failsAtOnce`), `giveUp` has to make it.
    */
-  async end(clock: Clock, limits: ClientLimits, giveUp: () => void, isHopeless: boolean): Promise<void> {
-    let cancel = clock.after(isHopeless ? 0 : limits.drainMsMax, () => {
+  async end(clock: Clock, limits: ClientLimits, giveUp: () => void, failsAtOnce: boolean): Promise<void> {
+    let cancel = clock.after(failsAtOnce ? 0 : limits.drainMsMax, () => {
       giveUp();
       for (const connection of this) connection.refuseRequests();
-      cancel = clock.after(limits.refusalMs + limits.lingerMsMax, () => {
+      cancel = clock.after(limits.shutdownGraceMs + limits.lingerMsMax, () => {
         for (const connection of this) connection.destroy();
       });
     });
     this.leave(true);
     await new Promise<void>((resolve) => {
-      this.#goneCallbacks.push(resolve);
-      this.#callBackWhenGone();
+      this.#emptyCallbacks.push(resolve);
+      this.#notifyIfEmpty();
     });
     cancel();
   }
 
-  #callBackWhenGone(): void {
+  #notifyIfEmpty(): void {
     if (this.#connections.size > 0) return;
-    for (const callback of this.#goneCallbacks.splice(0)) callback();
+    for (const callback of this.#emptyCallbacks.splice(0)) callback();
   }
 }
