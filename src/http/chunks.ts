@@ -20,20 +20,17 @@ export function chunkHeader(dataBytes: number): Buffer {
 export const FRAMING_BYTES_MAX = 512 * 1024;
 /** Trailer fields are scanned again whenever more bytes arrive, so they get the same limit as the headers. */
 const TRAILER_BYTES_MAX = 8 * 1024;
-/** The longest line of a chunk. What stands behind its length means nothing here. */
+/** The limit for a chunk's size line. Chunk extensions are ignored. */
 const LINE_BYTES_MAX = 256;
 const LENGTH_DIGITS_MAX = 8;
 const RETURN = 0x0d;
 const NEWLINE = 0x0a;
 
-/** The first byte of the chunk that was read last, and its length. */
+/** The offset and length of the data of the most recently read chunk. */
 let dataAt = 0;
 let dataBytes = 0;
 
-/**
- * Looks for the end of a body from `at` on, where a chunk begins. `end`: behind the body. `incomplete`: `at` is where
- * to go on.
- */
+/** The result of `findEnd`. For `end`, `at` is the end of the body. For `incomplete`, it is where to resume. */
 export type ChunksFound = { readonly at: number; readonly state: 'end' | 'incomplete' | 'wrong' };
 
 export function findEnd(buffer: Buffer, at: number, end: number): ChunksFound {
@@ -42,7 +39,7 @@ export function findEnd(buffer: Buffer, at: number, end: number): ChunksFound {
     if (state !== 'end') return { at: next, state };
     if (dataBytes === 0) return skipTrailer(buffer, next, end);
     const after = dataAt + dataBytes;
-    // A length that can't be is seen when its bytes are too many, not when they are there.
+    // An excessive length is detected by the caller, once too many bytes have arrived.
     if (after + 2 > end) return { at: next, state: 'incomplete' };
     if (buffer[after] !== RETURN || buffer[after + 1] !== NEWLINE) return { at: next, state: 'wrong' };
     next = after + 2;

@@ -1,29 +1,29 @@
-/** The head of a request: its first line and its fields (RFC 9112). */
+/** The request line and header fields (RFC 9112). */
 export interface Head {
   readonly method: string;
-  /** As they came. */
+  /** Still percent-encoded. */
   readonly path: string;
   readonly query: string;
-  /** HTTP/1.0: the connection ends behind the response, and `Host` may be missing. */
+  /** An HTTP/1.0 connection closes after the response, and `Host` is optional. */
   readonly isHttp10: boolean;
-  /** By their names in lower case. What came several times is one list, as the RFC says. */
+  /** By lowercase name. Repeated fields are joined with commas, as the RFC specifies. */
   readonly fields: ReadonlyMap<string, string>;
   /** The length of the whole head. */
   readonly bytes: number;
 }
 
-/** A fragment never is in a request. */
+/** A request target never contains a fragment. */
 const REQUEST_LINE = /^([A-Z]+) ([!"$-~]+) HTTP\/1\.([01])$/;
 const FIELD_SECTION = /^(?:\r\n[!#$%&'*+.^_`|~\w-]+:[\t -~\x80-\xff]*)*$/;
 const HEAD = new RegExp(REQUEST_LINE.source.slice(0, -1) + FIELD_SECTION.source.slice(1));
-/** What a proxy sends. */
+/** The absolute form of a request target, which proxies send. */
 const ABSOLUTE = /^https?:\/\/([^/?]+)(.*)$/i;
 const BLANKS = ' \t';
 const PATH_AND_QUERY = /^([^?]*)\??(.*)$/;
 
 /**
- * @param text without the empty line, one character per byte. Returns null if it is no head, or could be read in two
- * ways.
+ * Returns null if the head is malformed or ambiguous.
+ * @param text latin1, without the final empty line
  */
 export function readHead(text: string): Head | null {
   const found = HEAD.exec(text);
@@ -49,7 +49,7 @@ export function readHead(text: string): Head | null {
   return { method: found[1] ?? '', path, query, isHttp10, fields, bytes: text.length };
 }
 
-/** Returns the length of the body; null if it could be understood in two ways. */
+/** Returns the length of the body, or null if it is invalid or ambiguous. */
 export function lengthOf({ fields, isHttp10 }: Head): number | 'chunks' | null {
   const length = fields.get('content-length');
   const coding = fields.get('transfer-encoding');
@@ -73,9 +73,7 @@ export function isFieldSection(text: string): boolean {
   return FIELD_SECTION.test(text);
 }
 
-/**
- * Not `trim`, which also takes characters away that a proxy would leave. A pattern would need the square of the time.
- */
+/** `trim` also removes characters that a proxy would keep, and a regular expression would take quadratic time. */
 function trimmed(text: string, from: number, to: number): string {
   let start = from;
   let end = to;

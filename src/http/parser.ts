@@ -13,30 +13,30 @@ import { decodeUri, readQuery } from './uri.ts';
 import { isCondition, readTimeToLive, readUint64 } from './values.ts';
 
 /**
- * HTTP/1.1 as one more protocol of the port for clients:
+ * The wire format of the HTTP API.
  *
- *   socket bytes ──▶ HttpParser.parse ─ head.ts, chunks.ts ─▶ routes.ts ─▶ the fields of a memcached request ─▶ server
+ *   socket bytes ──▶ HttpParser.parse ─ head.ts, chunks.ts ─▶ routes.ts ─▶ the fields of a `Request` ─▶ the server
  *
- * What this folder promises: a request is the same however its bytes are split; one whose end could be found in two
- * ways is refused, and nothing behind it is read; each costs no more time than its own length.
+ * This folder guarantees that the result does not depend on how the bytes are split into chunks, that a request with
+ * ambiguous framing is rejected and ends the connection, and that parsing takes time linear in the request's size.
  */
 
-/** The longest head. Browsers send some hundred bytes, proxies add some. */
+/** The limit for the request line and headers. Browsers send a few hundred bytes, and proxies add some more. */
 const HEAD_BYTES_MAX = 8 * 1024;
 const HEAD_END = Buffer.from('\r\n\r\n');
 const RETURN = 0x0d;
 const NEWLINE = 0x0a;
 const NO_BYTES = Buffer.alloc(0);
-/** What is found instead of the end of a body. */
+/** Errors that are returned instead of the end of a body. */
 const TOO_LONG = -1;
 const MALFORMED = -2;
 const FRAGMENTED = -3;
 
-/** Says whether a request may be made at all. */
+/** The access checks, which run before a request's body is read. */
 export interface AccessGuard {
-  /** Returns the origin of the web page that may read the response, or an empty text. */
+  /** Returns the origin that CORS allows to read the response, or an empty string. */
   originOf(head: Head): string;
-  /** Returns the response that refuses the request, or null. Asked once for each. */
+  /** Returns the response that rejects the request, or null. Called once per request. */
   refuse(head: Head): Buffer | null;
 }
 
@@ -62,7 +62,7 @@ export interface HttpForm {
   readonly heldBytes: number;
 }
 
-/** Of a request that can't be read: what follows it can't be, either. */
+/** The form of a malformed request, after which the connection is closed. */
 const UNREADABLE: HttpForm = {
   isHead: false,
   closes: true,
@@ -78,7 +78,7 @@ export class HttpParser extends Request {
   form: HttpForm = UNREADABLE;
   readonly #guard: AccessGuard;
   readonly #nowMs: () => number;
-  /** The body of the request is in it from `valueStart` to `valueEnd`. */
+  /** The buffer that holds the body, from `valueStart` to `valueEnd`. */
   #body: Buffer = NO_BYTES;
 
   constructor(limits: ParserLimits, guard: AccessGuard, nowMs: () => number) {
@@ -98,22 +98,22 @@ export class HttpParser extends Request {
     this.source = null;
     this.isAuthenticated = false;
     this.form = UNREADABLE;
-    // Some clients send an empty line behind a body.
+    // Some clients send an empty line after a body.
     const isEmptyLine = end >= start + 2 && buffer[start] === RETURN && buffer[start + 1] === NEWLINE;
     const headStart = isEmptyLine ? start + 2 : start;
     const headEnd = buffer.indexOf(HEAD_END, headStart);
     const bodyStart = headEnd + HEAD_END.length;
-    // Behind `end` may be bytes of an earlier request.
+    // The buffer may contain stale bytes after `end`.
     const isComplete = headEnd !== -1 && bodyStart <= end && bodyStart - headStart <= HEAD_BYTES_MAX;
     if (!isComplete) return this.#awaitHead(buffer, headStart, end);
     const head = readHead(buffer.toString('latin1', headStart, headEnd));
     const length = head === null ? null : lengthOf(head);
     if (head === null || length === null) return this.replyWith(BAD_HEAD, end - start);
-    // The head is read again with each part of the body, and when a request that had to wait has its turn.
+    // The head is parsed again with each chunk of the body, and when a waiting request is retried.
     const refusal = scanned > 0 ? null : this.#guard.refuse(head);
     this.form = formOf(head, this.#guard.originOf(head));
     if (refusal !== null) return this.#refuseLast(refusal, end - start);
-    // Never of a refused request: it would be let in the next time.
+    // Must not be set for a rejected request, which would then skip the checks on the next attempt.
     this.scannedBytes = bodyStart - start;
     this.isAuthenticated = head.method !== 'OPTIONS';
     const operation = findOperation(head);
@@ -130,7 +130,7 @@ export class HttpParser extends Request {
       return this.#refuseLast(operation.takes === undefined ? UNWANTED_BODY : refusal, end - start);
     }
     if (bodyEnd === 0) {
-      // A client of HTTP/1.0 would take it for the response, and the response for that to its next request.
+      // An HTTP/1.0 client would mistake an interim response for the final one.
       const expectsContinue = !head.isHttp10 && head.fields.get('expect')?.toLowerCase() === '100-continue';
       if (expectsContinue) this.interim = CONTINUE;
       return 0;
@@ -140,7 +140,7 @@ export class HttpParser extends Request {
 
   #awaitHead(buffer: Buffer, start: number, end: number): number {
     if (end - start >= HEAD_BYTES_MAX) return this.replyWith(HEAD_TOO_LONG, end - start);
-    // Who speaks another protocol would wait for ever.
+    // Rejects early, because a client that uses another protocol would wait forever.
     return canBegin(buffer.toString('latin1', start, end)) ? 0 : this.replyWith(BAD_HEAD, end - start);
   }
 
@@ -155,7 +155,7 @@ export class HttpParser extends Request {
     return 0;
   }
 
-  /** The same for a body in chunks, which can also be `FRAGMENTED`. */
+  /** Like `#awaitBody`, for a chunked body. It can also return `FRAGMENTED`. */
   #joinChunks(
     buffer: Buffer,
     start: number,
@@ -165,7 +165,7 @@ export class HttpParser extends Request {
     bytesMax: number,
   ): number {
     const { at, state } = findEnd(buffer, Math.max(bodyStart, start + scanned), end);
-    // Behind the end of the body may be further requests.
+    // More requests may follow the body.
     const bytes = (state === 'end' ? at : end) - bodyStart;
     if (state === 'wrong') return MALFORMED;
     if (state === 'incomplete' && bytes <= bytesMax + FRAMING_BYTES_MAX) {
@@ -183,23 +183,23 @@ export class HttpParser extends Request {
 
   #bodyBytesMax({ takes }: Operation): number {
     if (takes === undefined) return 0;
-    // Text may be half as long as in JSON, and bytes in base64 are three quarters.
+    // JSON escapes can double the size of text, and base64 adds a third.
     return takes === 'bytes' ? this.limits.itemBytesMax - ITEM_OVERHEAD_BYTES : 2 * this.limits.itemBytesMax;
   }
 
-  /** Nothing behind this request is read. */
+  /** Rejects the request, and closes the connection after the response. */
   #refuseLast(refusal: Buffer, consumed: number): number {
     this.form = { ...this.form, closes: true };
     return this.replyWith(refusal, consumed);
   }
 
-  /** Reads what is asked for. The whole request is there. */
+  /** Translates a complete request into a command. */
   #read(operation: Operation, head: Head, buffer: Buffer, headStart: number, consumed: number): number {
     const { path } = head;
     const query = readQuery(head.query, Object.keys(operation.query ?? {}));
     if (typeof query === 'string') return this.replyWith(invalid(query), consumed);
     const { ifMatch, ifNoneMatch } = this.form;
-    // A program that has no ETag may send the field all the same. It must not write as if there were no condition.
+    // An application without an ETag may send an empty header. That must not become an unconditional write.
     const isEmptyCondition = ifMatch === '' && head.fields.has('if-match');
     if (isEmptyCondition || !isCondition(ifMatch) || !isCondition(ifNoneMatch)) return this.replyWith(BAD_CONDITION, consumed);
     if (path.startsWith(ITEM_PATH) && !this.#readKey(path, buffer, headStart)) return this.replyWith(BAD_KEY, consumed);
@@ -221,13 +221,13 @@ export class HttpParser extends Request {
     }
   }
 
-  /** The ranges of key and value refer to the input if both are there as they are meant. */
+  /** Key and value are ranges of the input if neither needs decoding. Otherwise both are copied to `source`. */
   #readKey(path: string, buffer: Buffer, headStart: number): boolean {
     const text = path.slice(ITEM_PATH.length);
     const key = decodeUri(text);
     if (key === null || key.length === 0 || key.length > KEY_BYTES_MAX) return false;
     if (key === text && this.#body === buffer) {
-      // The name of a server may be a part of the target, and look like the beginning of a path.
+      // The request target may be an absolute URL, so the path need not be at its start.
       this.keyStart = buffer.indexOf(path, headStart, 'latin1') + ITEM_PATH.length;
       this.keyEnd = this.keyStart + key.length;
       return true;
@@ -242,7 +242,7 @@ export class HttpParser extends Request {
 
   #readPut(head: Head, ttl: string | undefined, consumed: number): number {
     const { ifMatch, ifNoneMatch } = this.form;
-    // A part of a value would replace the whole.
+    // A partial value would replace the whole one.
     if (head.fields.has('content-range')) return this.replyWith(NO_PARTS, consumed);
     if (this.itemBytes(this.valueEnd - this.valueStart) > this.limits.itemBytesMax)
       return this.replyWith(TOO_LARGE, consumed);
@@ -275,7 +275,7 @@ export class HttpParser extends Request {
     return this.complete(Command.metaDelete, consumed);
   }
 
-  /** Reads the cas unique that a write demands. Returns a response instead if no item can have it. */
+  /** Reads the CAS value that `If-Match` requires. Returns an error response if no item can have it. */
   #readCas(): Buffer | null {
     const { ifMatch } = this.form;
     if (ifMatch.includes(',')) return BAD_CONDITION;
@@ -334,10 +334,10 @@ function formOf({ method, isHttp10, fields, bytes }: Head, origin: string): Http
 
 const OPERATIONS = Object.values(ROUTES).flatMap((route) => Object.values(route));
 const FIELDS = new Set(OPERATIONS.flatMap(({ fields = {} }) => Object.keys(fields)));
-/** The fields that pages may send, and for how many seconds a browser remembers the answer. */
+/** The headers that web pages may send, and how many seconds a browser may cache the preflight. */
 const CORS_HEADERS = `access-control-allow-headers: ${['authorization', 'content-type', ...FIELDS].join(', ').toLowerCase()}\r\naccess-control-max-age: 600\r\n`;
 
-/** Returns the response instead if there is no such operation. */
+/** Returns the request's operation, or the response if there is none. */
 function findOperation({ method, path }: Head): Operation | Buffer {
   const route = ROUTES[routeOf(path) ?? ''];
   if (route === undefined) return NO_ROUTE;

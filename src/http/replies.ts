@@ -1,11 +1,11 @@
 /**
- * Responses that need no store: all behind `HTTP/1.1 `, up to the end of the body. Whoever writes one adds the fields
- * that depend on the request.
+ * Responses that do not depend on the store, encoded from after `HTTP/1.1 ` to the end of the body. The reply writer
+ * adds the headers that depend on the request.
  */
 
 /**
- * The text of each status and, if it is that of a problem, the code of the problem, for programs. A code that the
- * client library has, too, means the same there.
+ * The reason phrase of each status and, for errors, the machine-readable code. Codes have the same meaning as in the
+ * client library.
  */
 const STATUSES = {
   200: ['OK'],
@@ -27,17 +27,17 @@ type Status = keyof typeof STATUSES;
 
 interface Problem {
   readonly status: Status;
-  /** For people. */
+  /** A human-readable description. */
   readonly error: string;
   /** What the caller can do. */
   readonly remedy: string;
-  /** More fields of the head, each with its line end. */
+  /** Additional headers, each with its line ending. */
   readonly fields?: string;
-  /** More fields of the body. */
+  /** Additional properties of the JSON body. */
   readonly details?: object;
 }
 
-/** @param fields of the head, each with its line end */
+/** @param fields headers, each with its line ending */
 export function reply(status: Status, fields = '', body: Buffer | null = null): Buffer {
   const length = body === null ? '' : `content-length: ${body.length}\r\n`;
   const head = Buffer.from(`${status} ${STATUSES[status][0]}\r\n${fields}${length}\r\n`, 'latin1');
@@ -59,7 +59,7 @@ export function invalid(error: string, remedy = 'GET /openapi.json describes all
   return problem({ status: 400, error, remedy });
 }
 
-/** Nothing was changed, and the same request may succeed a little later, or at another node. */
+/** A temporary error: nothing was changed, and a retry may succeed, possibly at another node. */
 export function notDone(why: string, fields = ''): Buffer {
   const remedy = 'Try again, at another node if there is one.';
   return problem({ status: 503, error: `nothing was done: ${why}`, remedy, fields });
@@ -70,7 +70,7 @@ export function outcomeUnknown(why: string): Buffer {
   return problem({ status: 504, error: `the outcome is unknown: ${why}`, remedy });
 }
 
-/** What a client waits for before it sends a body. */
+/** The interim response to `Expect: 100-continue`. */
 export const CONTINUE = Buffer.from('HTTP/1.1 100 Continue\r\n\r\n');
 export const STOPPING = notDone('the node is stopping', 'connection: close\r\n');
 export const NO_ITEM = problem({ status: 404, error: 'there is no such item', remedy: '' });
@@ -93,7 +93,7 @@ export function conditionFailed(ifMatch: string): Buffer {
   });
 }
 
-/** The whole response to one client too many. */
+/** The complete response to a client that exceeds the connection limit. */
 export const TOO_MANY_CLIENTS = Buffer.concat([
   Buffer.from('HTTP/1.1 '),
   notDone('too many connections are open', 'connection: close\r\n'),

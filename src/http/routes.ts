@@ -1,9 +1,6 @@
-/**
- * The requests of the HTTP port. The parser finds the operation of a request here, and openapi.ts describes them to
- * programs.
- */
+/** The routes of the HTTP API. The parser dispatches on them, and openapi.ts generates their description. */
 
-/** A parameter of the query or a field of the head. */
+/** A query parameter or a header. */
 export interface Parameter {
   readonly description: string;
   readonly isNumber?: true;
@@ -15,11 +12,11 @@ export interface Operation {
   readonly id: 'getItem' | 'putItem' | 'deleteItem' | 'listItems' | 'transact' | 'describe';
   readonly summary: string;
   readonly query?: Parameters;
-  /** Fields of the head that change what is done. */
+  /** The headers that affect the operation. */
   readonly fields?: Parameters;
   /** The type of the body, if the request has one. */
   readonly takes?: 'bytes' | 'transaction';
-  /** What a response means, besides those that every request can have. */
+  /** The meaning of each status, apart from those that all operations share. */
   readonly responses: Readonly<Record<number, string>>;
   /** The statuses whose responses have an ETag header. */
   readonly etagWith?: readonly number[];
@@ -117,7 +114,7 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
   },
 };
 
-/** Returns the path of `ROUTES` that `path` is one of. */
+/** Returns the key of `ROUTES` that matches `path`, or null. */
 export function routeOf(path: string): string | null {
   if (path.startsWith(ITEM_PATH)) return `${ITEM_PATH}{key}`;
   return Object.hasOwn(ROUTES, path) ? path : null;

@@ -7,7 +7,7 @@ import { decodeKey } from '../memcached/meta-flags.ts';
 import { Command } from '../requests/commands.ts';
 import { readTimeToLive, readUint64 } from './values.ts';
 
-/** The body of `POST /transactions`: operations as those of the text protocol, as JSON. */
+/** Parses the JSON body of `POST /transactions`, whose operations are those of the text protocol. */
 
 type Field = 'value' | 'ttl' | 'cas' | 'by';
 
@@ -30,10 +30,7 @@ export const OPERATIONS: Readonly<Record<string, OperationTraits>> = {
   check: { op: Op.check, command: Command.check, needs: ['cas'] },
 };
 
-/**
- * Objects, lists and commas. `JSON.parse` takes a third of a second for a MiB of empty objects, and all others would
- * wait.
- */
+/** The limit for objects, arrays and commas. `JSON.parse` would block the node for 300 ms on a MiB of empty objects. */
 const SIGNS_MAX = 8000;
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
@@ -43,15 +40,15 @@ const LIST = 0x5b;
 
 export interface ReadTransaction {
   readonly commands: CommandList;
-  /** The `Command` of each, one character. */
+  /** The `Command` of each operation, as one character. */
   readonly names: string;
 }
 
 const write = new WriteCommand();
 
-/** Returns what is wrong with the body instead if it is no transaction. */
+/** Returns an error message if the body is not a valid transaction. */
 export function readTransaction(body: Buffer, itemBytesMax: number, nowMs: number): ReadTransaction | string {
-  if (!isWithinLimit(body)) return 'the body has too many parts';
+  if (!hasFewParts(body)) return 'the body has too many parts';
   if (!isUtf8(body)) return 'the body is not in UTF-8';
   let content: unknown;
   try {
@@ -77,7 +74,7 @@ export function readTransaction(body: Buffer, itemBytesMax: number, nowMs: numbe
   return { commands, names };
 }
 
-/** Fills `write`. Returns what is wrong with the operation; null if nothing is. */
+/** Fills `write`. Returns an error message, or null if the operation is valid. */
 function fill(traits: OperationTraits, fields: Readonly<Record<string, unknown>>, nowMs: number): string | null {
   const { op, needs = [], may = [] } = traits;
   const known = ['op', 'key', ...needs, ...may];
@@ -101,13 +98,13 @@ function fill(traits: OperationTraits, fields: Readonly<Record<string, unknown>>
 
 const NO_BYTES = Buffer.alloc(0);
 
-/** Empty for what is neither text nor a whole number. JSON has rounded a number that is not safe. */
+/** Returns an empty string unless the value is a string or a safe integer. JSON parsing has rounded larger ones. */
 function digitsOf(value: unknown): string {
   if (typeof value === 'string') return value;
   return Number.isSafeInteger(value) ? `${value}` : '';
 }
 
-/** A field that is text, or the same with a longer name in base64; null if there is none, or both. */
+/** Reads `name` as text or `nameBase64` as base64. Returns null unless exactly one of them is present and valid. */
 function bytesOf(fields: Readonly<Record<string, unknown>>, name: string): Buffer | null {
   const text = fields[name];
   const encoded = fields[`${name}Base64`];
@@ -115,7 +112,7 @@ function bytesOf(fields: Readonly<Record<string, unknown>>, name: string): Buffe
   return typeof encoded === 'string' && text === undefined ? decodeKey(encoded) : null;
 }
 
-function isWithinLimit(body: Buffer): boolean {
+function hasFewParts(body: Buffer): boolean {
   let signs = 0;
   for (let at = 0; at < body.length; at++) {
     const byte = body[at];
@@ -126,7 +123,7 @@ function isWithinLimit(body: Buffer): boolean {
   return true;
 }
 
-/** Returns where the text that begins at `start` ends, or the end of the body. */
+/** Returns the end of the JSON string that begins at `start`, or the end of the body. */
 function endOfText(body: Buffer, start: number): number {
   for (let at = body.indexOf(QUOTE, start + 1); at !== -1; at = body.indexOf(QUOTE, at + 1)) {
     let slashes = 0;

@@ -1,7 +1,7 @@
 import { shown } from '../base/errors.ts';
 import { encodeKey } from '../memcached/items.ts';
 
-/** How bytes are written in the target of a request (RFC 3986). Strings have one character per byte. */
+/** Percent-encoding in request targets (RFC 3986). Strings are latin1. */
 
 const HALF_CODE = /%(?![0-9A-Fa-f]{2})/;
 
@@ -12,12 +12,12 @@ export function decodeUri(text: string): string | null {
   return text.replace(/%(..)/g, (_, hex) => String.fromCharCode(Number.parseInt(hex, 16)));
 }
 
-/** The next page of a listing. */
+/** Returns the URL of a listing's next page. */
 export function itemsTarget(prefix: Buffer, from: Buffer): string {
   return `/items?prefix=${encodeKey(prefix.toString('latin1'))}&from=${encodeKey(from.toString('latin1'))}`;
 }
 
-/** Returns the parameters of a query, or what is wrong with it. As in forms, `+` is a space. */
+/** Returns the parameters of a query, or an error message. As in HTML forms, `+` is a space. */
 export function readQuery(query: string, known: readonly string[]): ReadonlyMap<string, string> | string {
   const found = new Map<string, string>();
   for (const pair of query.split('&').filter(Boolean)) {

@@ -15,7 +15,7 @@ import { PROTOCOL_VERSION } from './replies.ts';
  *  6  u16 status         of a response; a request has the number of its vbucket, which has no meaning here
  *  8  u32 bodyLength     extras, key and value together
  * 12  u32 opaque         the response has that of its request
- * 16  u64 cas            a request that has one applies only to an item with this cas unique
+ * 16  u64 cas            a request that has one applies only to an item with this CAS value
  * 24  extras, key, value
  * ```
  */
@@ -81,14 +81,14 @@ type BinaryCommand = (typeof Command)[
   | 'quit'];
 
 export interface OpcodeTraits {
-  /** What it asks for, if the request has neither a cas unique nor an initial value. */
+  /** The command, if the request has neither a CAS value nor an initial value. */
   readonly command: BinaryCommand;
   readonly extrasBytes: number;
   readonly hasKey: boolean;
   readonly hasValue: boolean;
-  /** Only the unusual is answered: a hit of a get, and the failure of a write. */
+  /** Whether routine responses are omitted: a miss for a get, and success for a write. */
   readonly isQuiet: boolean;
-  /** The response has the key, also for a miss. */
+  /** Whether the response includes the key, even for a miss. */
   readonly showsKey: boolean;
 }
 
@@ -102,7 +102,7 @@ const traits = (command: BinaryCommand, extrasBytes: number, more: Partial<Opcod
   ...more,
 });
 
-/** The traits of all opcodes that are not in the table. Those of SASL are unknown after the login, too. */
+/** The traits of every opcode that is not in the table, including the SASL ones after the login. */
 export const UNKNOWN = traits(Command.reply, 0, { hasKey: false });
 
 /** By the name of the opcode, without the letters K and Q at its end. */
@@ -131,7 +131,7 @@ for (const [name, opcode] of Object.entries(Opcode)) {
   const loud = TRAITS[name.replace(/K?Q?$/, '')];
   if (loud !== undefined) BY_OPCODE[opcode] = { ...loud, isQuiet: name.endsWith('Q'), showsKey: /KQ?$/.test(name) };
 }
-// Nothing at all is said to the client that leaves quietly.
+// A quiet quit gets no response.
 BY_OPCODE[Opcode.quitQ] = traits(Command.quit, 0, { hasKey: false, isQuiet: true });
 
 export function opcodeTraits(opcode: number): OpcodeTraits {
@@ -150,7 +150,7 @@ const Status = {
   authenticationContinues: 0x21,
   unknownCommand: 0x81,
   outOfMemory: 0x82,
-  /** Not in memcached, which never has to refuse for a while; from Couchbase's extension of the protocol. */
+  /** From Couchbase's extension of the protocol; memcached has no temporary failures. */
   temporaryFailure: 0x86,
 } as const;
 
@@ -179,7 +179,7 @@ export function temporaryFailure(line: Buffer): Buffer {
   return response(Status.temporaryFailure, line.toString('latin1').replace(/^SERVER_ERROR |\r\n$/g, ''));
 }
 
-/** What a response repeats of its request. */
+/** The fields that a response echoes from its request. */
 export interface PacketId {
   readonly opcode: number;
   readonly opaque: number;
@@ -236,7 +236,7 @@ export function writeItem(
   if (showsValue) output.value(key, item);
 }
 
-/** The response to a miss that has the key in the place of a text. */
+/** Writes a miss whose body is the key instead of a message. */
 export function writeMissOf(output: Output, request: PacketId, key: string): void {
   writeHeader(output, request, Status.notFound, 0, key.length, 0, 0);
   output.latin1(key);

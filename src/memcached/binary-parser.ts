@@ -19,14 +19,14 @@ import { VALUE_LENGTH_MAX } from './text-request.ts';
 /** An increment with this expiration time does not create a missing counter. */
 const NO_INITIAL_VALUE = 0xffff_ffff;
 
-/** Whether a connection that begins with this byte speaks the binary protocol. It never changes to the other one. */
+/** Whether a connection with this first byte uses the binary protocol. It never switches afterward. */
 export function beginsBinary(firstByte: number | undefined): boolean {
   return firstByte === REQUEST_MAGIC;
 }
 
 /**
- * The parser of the binary protocol. Its requests are the same as those of the text protocol: one that has no classic
- * command, because of its cas unique or its initial value, becomes the meta command that does the same.
+ * Parses the binary protocol into the same commands as the text protocol. A request that has no classic equivalent,
+ * because of its CAS value or initial value, becomes the corresponding meta command.
  */
 export class BinaryParser extends Request {
   /** The response echoes both. */
@@ -38,7 +38,7 @@ export class BinaryParser extends Request {
   #casHigh = 0;
   #casLow = 0;
 
-  /** Reads the header of the packet that begins at `start`, of which all bytes must be there. */
+  /** Reads the packet header at `start`, which must be complete. */
   readHeader(buffer: Buffer, start: number): void {
     this.opcode = buffer[start + 1] ?? 0;
     this.keyBytes = buffer.readUInt16BE(start + 2);
@@ -80,7 +80,7 @@ export class BinaryParser extends Request {
     return 0;
   }
 
-  /** Ends a request that is refused. The bytes of its body are skipped. */
+  /** Rejects a request, and has its body skipped. */
   #refuse(reply: Buffer, bodyBytes: number, consumed: number): number {
     this.reply = reply;
     this.swallowBytes = bodyBytes === 0 ? -1 : bodyBytes;
@@ -89,14 +89,15 @@ export class BinaryParser extends Request {
   }
 
   /**
-   * Ends the last request: as in memcached, one whose lengths are wrong leaves no way to tell where the next begins.
+   * Rejects a request and closes the connection, as memcached does: after invalid lengths, the next packet cannot be
+   * found.
    */
   #refuseLast(reply: Buffer, consumed: number): number {
     this.reply = reply;
     return this.complete(Command.lastReply, consumed);
   }
 
-  /** As in memcached, a `set` that is too large deletes the old item. One that has a cas unique must not. */
+  /** As in memcached, an oversized `set` deletes the old item, unless it has a CAS value. */
   #refuseValue(command: Command, valueBytes: number, start: number, end: number): number {
     const bytes = this.keyEnd - start;
     if (end - start < bytes) return this.#incomplete(bytes);

@@ -31,7 +31,7 @@ const ENCODED = /[^A-Za-z0-9\-._~]/g;
 /** Everything but the visible characters of ASCII. */
 const UNPRINTABLE = /[^!-~]/;
 
-/** A form of listing all items: what comes before the lines, the line of an item, and what follows. */
+/** The format of a dump of all items: its first line, the line for each item, and its last line. */
 export interface Listing {
   readonly begin: Buffer;
   readonly end: Buffer;
@@ -102,7 +102,7 @@ function sizeOf(key: string, { valueLength }: ReplyItem): number {
   return key.length + valueLength + ITEM_OVERHEAD_BYTES;
 }
 
-/** What the reply to a meta command shows besides the item. */
+/** What the reply to a meta command reports in addition to the item. */
 export interface MetaResult {
   /** When the item would have expired, before the command changed that. */
   readonly expiredAtMs: number;
@@ -113,7 +113,7 @@ export interface MetaResult {
   readonly won: boolean;
   /** True if an earlier command won the token. */
   readonly isWon: boolean;
-  /** True if flag C of mg names the item's cas unique: the client has the value, so the reply leaves it out. */
+  /** True if flag C of `mg` matches the item's CAS value, so that the reply omits the value. */
   readonly isKnown: boolean;
 }
 
@@ -161,8 +161,8 @@ export function writeMetaHit(
 }
 
 /**
- * Writes a status line with the flags that need no item: key and opaque token. Only the reply to ms has a cas unique
- * and a size, too, if they were requested.
+ * Writes a status line with the flags that need no item: key and opaque token. For `ms`, it also includes the CAS value
+ * and the size if they were requested.
  */
 export function writeMetaStatus(
   output: Output,

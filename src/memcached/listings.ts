@@ -45,7 +45,7 @@ export function readListing(
   const after = argument === 'A' && value !== null ? keyOf(value, isEncoded) : NO_KEY;
   if (key === null || after === null) return request.replyWith(BAD_KEY_ENCODING, consumed);
   if (Math.max(key.length, after.length) > KEY_BYTES_MAX) return request.replyWith(BAD_LINE, consumed);
-  // What comes next in the order of bytes.
+  // The smallest key that sorts after `after`.
   const from = after.length === 0 ? after : Buffer.concat([after, ZERO]);
   request.listingFlags = shown;
   request.listing = { key, isExact, from, position: argument === 'P' ? value : null };
@@ -77,7 +77,7 @@ export function writeListedItem(output: Output, shown: string, item: NamedItem, 
   }
 }
 
-/** Writes the line of an item that is gone. */
+/** Writes the line for a deleted item. */
 export function writeDeletedItem(output: Output, shown: string, key: string): void {
   output.latin1('NF');
   output.latin1(writeKey(output, shown, key) ? ' b\r\n' : '\r\n');

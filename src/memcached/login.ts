@@ -18,7 +18,7 @@ import { LINE_BYTES_MAX, type RequestParser } from './parser.ts';
 import { AUTHENTICATION_FAILURE, BAD_TERMINATION, BAD_TOKEN_FORMAT, STORED, UNAUTHENTICATED } from './replies.ts';
 import { readUint32, skipPlus, startsWith } from './tokens.ts';
 
-/** The limits on the entries of the file of users. With them, the length of a token is bounded. */
+/** The limits for the entries of `authFile`, which also bound the length of a login token. */
 export const USER_BYTES_MAX = 256;
 export const PASSWORD_BYTES_MAX = 256;
 /** The length of the longest token. A longer one is refused at once, so it needs no memory. */
@@ -38,7 +38,7 @@ export abstract class LoginParser<Parser extends Request = Request> {
   protected readonly parser: Parser;
   readonly #check: CheckPassword;
 
-  /** @param parser that of the requests, which nothing else uses meanwhile */
+  /** @param parser the protocol's request parser, which is borrowed during `parse` */
   constructor(parser: Parser, check: CheckPassword) {
     this.parser = parser;
     this.#check = check;
@@ -60,9 +60,8 @@ export abstract class LoginParser<Parser extends Request = Request> {
 }
 
 /**
- * The login of the text protocol, as with memcached's option -Y: `set <any> <any> <any> <length>`, and the token
- * `<user> <password>` as its data block. Everything behind the first space is the password. Every other line is
- * refused.
+ * The text protocol's login, as with memcached's -Y option: a `set` of any key whose value is `<user> <password>`. The
+ * password is everything after the first space. All other requests are rejected.
  */
 export class TextLoginParser extends LoginParser<RequestParser> {
   readonly accepted = STORED;
@@ -99,8 +98,8 @@ const MECHANISM_BYTES_MAX = 32;
 const SASL_BODY_BYTES_MAX = KEY_BYTES_MAX + 2 * USER_BYTES_MAX + PASSWORD_BYTES_MAX + 2;
 
 /**
- * The login of the binary protocol. As in memcached, a client that is not logged in may ask for the version. The reply
- * repeats the opcode and the opaque that `parser` has read.
+ * The binary protocol's SASL login. As in memcached, a client may request the version before logging in. The response
+ * echoes the opcode and opaque that `parser` has read.
  */
 export class SaslParser extends LoginParser<BinaryParser> {
   readonly accepted = AUTHENTICATED;

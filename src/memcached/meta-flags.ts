@@ -19,7 +19,7 @@ const LOWER_A = 0x61;
 const UPPER_O = 0x4f;
 /** memcached reports a flag byte above this one as a duplicate flag. */
 const ASCII_MAX = 126;
-/** Without a group that is repeated: for some MiB, that would need more stack than there is, and throw. */
+/** Has no repeated group, which would overflow the stack on several MiB of input. */
 const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
 
 /** 1 at the codes of the letters that memcached knows. */

@@ -43,9 +43,7 @@ export function readMetaDelete(request: TextRequest, buffer: Buffer, consumed: n
   return error === null ? request.complete(Command.metaDelete, consumed) : request.replyWith(error, consumed);
 }
 
-/**
- * As in memcached, all mistakes but two have one text, and a wrong mode is reported rather than a long opaque token.
- */
+/** As in memcached, most errors share one message, and an invalid mode takes precedence over a long opaque token. */
 export function readMetaArithmetic(request: TextRequest, buffer: Buffer, consumed: number): number {
   if (request.tokens.count < 2) return request.replyWith(BAD_LINE, consumed);
   const error = readKeyAndFlags(request, buffer, 2);
@@ -75,7 +73,7 @@ function readKeyAndFlags(request: TextRequest, buffer: Buffer, firstFlag: number
   return isWithinLimit ? BAD_KEY_ENCODING : BAD_LINE;
 }
 
-/** A longer text may stand for a key that is not too long. */
+/** The length limit applies to the decoded key, so the encoded one may exceed it. */
 function decodeKeyOf(request: TextRequest, buffer: Buffer): boolean {
   request.decodedKey = decodeKey(buffer.toString('latin1', request.keyStart, request.keyEnd));
   if (request.decodedKey === null || request.decodedKey.length > KEY_BYTES_MAX) return false;

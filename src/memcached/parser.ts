@@ -24,20 +24,18 @@ import { TextRequest, VALUE_LENGTH_MAX } from './text-request.ts';
 import { hasNewline, readCount, readSeconds, readUint32, skipPlus, skipSpaces, startsWith } from './tokens.ts';
 
 /**
- * Parses memcached's text protocol and writes its replies.
+ * The wire formats of memcached's text and binary protocols.
  *
  *   socket bytes ──▶ RequestParser.parse ──▶ fields of one request (ranges into the same bytes) ──▶ the server
  *                         └ incomplete ──▶ `needBytes`                                              │
  *   socket bytes ◀── Output ◀── replies.ts, items.ts ◀──────────────────────── results ─────────────┘
  *
- * What this folder promises: the requests of the hot path are parsed without copies or allocations; no input makes the
- * parser throw or stall; and the same bytes give the same requests however they are split into chunks. The parser
- * decides everything that depends on the text alone, including errors. The caller does what needs the store.
+ * This folder guarantees that common requests are parsed without copying or allocating, that no input makes a parser
+ * throw or stall, and that the result does not depend on how the bytes are split into chunks. A parser decides
+ * everything that depends only on the request, including syntax errors. The server does whatever needs the store.
  */
 
-/**
- * The length of the longest line, except for `get` and `gets`: memcached's limit. A longer line is not this protocol.
- */
+/** memcached's limit on the length of a line, except for `get` and `gets`. A longer one closes the connection. */
 export const LINE_BYTES_MAX = 2048;
 
 /** The streams of `watch` in memcached. Most of them have nothing to report here. */
@@ -81,7 +79,7 @@ export class RequestParser extends TextRequest {
     return isNumbered ? this.#numbered(buffer, start, next, end) : this.#command(buffer, start, next, end);
   }
 
-  /** A write in the session of the client: its number, and then its line. */
+  /** Parses a write that is prefixed with its sequence number in a session. */
   #numbered(buffer: Buffer, start: number, next: number, end: number): number {
     const number = readCount(buffer, this.tokens.start(0), this.tokens.end(0));
     if (number < 0) return this.#unknown(buffer, next - start);
@@ -330,10 +328,7 @@ export class RequestParser extends TextRequest {
     return this.#withRest(Command.watch, buffer, consumed);
   }
 
-  /**
-   * Apart from the listings there is nothing to crawl for: expired items are removed without it. So the rest changes
-   * nothing.
-   */
+  /** Only the dumps do anything. Expired items are removed without a crawler, so the other actions are no-ops. */
   #crawler(buffer: Buffer, consumed: number): number {
     const { tokens } = this;
     const action = tokens.count < 2 ? '' : buffer.toString('latin1', tokens.start(1), tokens.end(1));
@@ -363,7 +358,7 @@ export class RequestParser extends TextRequest {
     return this.complete(Command.listSizes, consumed);
   }
 
-  /** Accepts what needs no change, because the only slab class has no pages to move. */
+  /** Validates the line but changes nothing, because the only slab class has no pages to move. */
   #slabs(buffer: Buffer, consumed: number): number {
     const { tokens } = this;
     const automoves = tokens.is(1, buffer, 'automove');
@@ -377,7 +372,7 @@ export class RequestParser extends TextRequest {
     return this.replyWith(second < 0 ? BAD_LINE : NO_SPARE_PAGES, consumed);
   }
 
-  /** Ends a request whose subject is all that stands behind the command. */
+  /** Completes a request whose subject is the rest of its line. */
   #withRest(command: Command, buffer: Buffer, consumed: number): number {
     const { tokens } = this;
     this.subject = tokens.count === 1 ? '' : buffer.toString('latin1', tokens.start(1), tokens.end(tokens.count - 1));
@@ -394,7 +389,7 @@ function readSessionRequest(words: string): SessionRequest {
   return { action: 'resume', clusterTag, sessionId: Number(id), next: Number(next) };
 }
 
-/** A write in a session must have a reply, which is made of nothing but its result: it may come a second time. */
+/** A numbered write must have a reply, and one that can be rebuilt from the remembered result after a retry. */
 function canBeNumbered({ command, noreply, meta }: Request): boolean {
   const spec = specOf(command);
   if (!spec.canBeNumbered) return false;

@@ -38,7 +38,7 @@ export const BAD_TOKEN_FORMAT = line('CLIENT_ERROR bad authentication token form
 export const BAD_TERMINATION = line('CLIENT_ERROR bad command line termination');
 export const DUPLICATE_FLAG = line('CLIENT_ERROR duplicate flag');
 export const INVALID_FLAG = line('CLIENT_ERROR invalid flag');
-/** The reply to `ma` for most mistakes. */
+/** The reply to most invalid `ma` requests. */
 export const INVALID_OR_DUPLICATE_FLAG = line('CLIENT_ERROR invalid or duplicate flag');
 export const BAD_TOKEN = line('CLIENT_ERROR bad token in command line format');
 export const OPAQUE_TOO_LONG = line('CLIENT_ERROR opaque token too long');
@@ -75,16 +75,13 @@ export const WRITTEN_TWICE = line('CLIENT_ERROR the transaction writes this item
 export const READ_TIMED_OUT = line('SERVER_ERROR no quorum');
 export const WRITE_TIMED_OUT = line('SERVER_ERROR no quorum: outcome unknown');
 export const READ_STOPPED = line('SERVER_ERROR node is stopping');
-/**
- * The last line for a client that wanted a notice. Nothing else says this: behind a read that failed, others may be
- * done.
- */
+/** The shutdown notice. It differs from READ_STOPPED, after which later requests may still have been executed. */
 export const HAS_STOPPED = line('SERVER_ERROR node has stopped');
 export const WRITE_STOPPED = line('SERVER_ERROR node is stopping: outcome unknown');
-/** The state of the node differs from that of the others. */
+/** The node's state has diverged from that of the other replicas. */
 export const READ_OUT_OF_SERVICE = line('SERVER_ERROR node is out of service');
 export const WRITE_OUT_OF_SERVICE = line('SERVER_ERROR node is out of service: outcome unknown');
-/** The node installed a snapshot in place of the entries that tell what became of the write. */
+/** The node installed a snapshot instead of applying the entry that contains the write's result. */
 export const WRITE_OVERTAKEN = line('SERVER_ERROR node was behind: outcome unknown');
 export const WRITE_REFUSED_DISK_FULL = line('SERVER_ERROR disk full: nothing was changed');
 

@@ -3,8 +3,8 @@ const NEWLINE = 0x0a;
 const RETURN = 0x0d;
 
 /**
- * The ranges of so many fields are kept: all that a line of `LINE_BYTES_MAX` can have. Only a `get` has longer lines,
- * and takes its keys from a `KeyList`. Ranges for each of them would cost more than the line itself.
+ * The most fields that a line of `LINE_BYTES_MAX` can have. Only multi-gets are longer. They use a `KeyList`, because a
+ * range per key would take more memory than the line.
  */
 const FIELDS_KEPT_MAX = 1024;
 
@@ -89,8 +89,8 @@ export class Tokens {
 }
 
 /**
- * Whether no field behind the space at `start` is longer than `bytesMax`. Looks for one space in so many bytes, because
- * to measure each of 349,000 short fields takes 2 to 14 ms.
+ * Whether every field after the space at `start` has at most `bytesMax` bytes. Searches for one space per window of
+ * that size, because measuring each of several hundred thousand short fields would take milliseconds.
  */
 export function fieldsFit(buffer: Buffer, start: number, end: number, bytesMax: number): boolean {
   let space = start;
@@ -117,7 +117,7 @@ export function skipSpaces(buffer: Buffer, start: number, end: number): number {
   return position;
 }
 
-/** Returns where the spaces before `end` begin, or `start` if nothing else is behind it. */
+/** Returns `end` without trailing spaces, but at least `start`. */
 function withoutSpaces(buffer: Buffer, start: number, end: number): number {
   let position = end;
   while (position > start && buffer[position - 1] === SPACE) position--;
@@ -125,8 +125,7 @@ function withoutSpaces(buffer: Buffer, start: number, end: number): number {
 }
 
 export function hasNewline(buffer: Buffer, start: number, end: number): boolean {
-  // Not `indexOf(NEWLINE, start)`: it would go on through the unused memory behind `end`, which is up to three times as
-  // long.
+  // `indexOf(NEWLINE, start)` would also scan the unused memory after `end`, which can be three times as large.
   return buffer.subarray(start, end).includes(NEWLINE);
 }
 
@@ -197,7 +196,7 @@ export class Uint64Field {
 
 const scratch = new Uint64Field();
 
-/** Reads decimal digits. Returns -1 if they are no number below 2^53. */
+/** Reads decimal digits. Returns -1 unless they are a number below 2^53. */
 export function readCount(buffer: Buffer, start: number, end: number): number {
   if (!scratch.read(buffer, start, end)) return -1;
   const value = scratch.high * TWO_TO_32 + scratch.low;
@@ -205,8 +204,7 @@ export function readCount(buffer: Buffer, start: number, end: number): number {
 }
 
 /**
- * ConnectionSet that keep times in 32 bits without a sign send -1 as 2^32 - 1. So the last 30 days before 2^32, in 2106, are
- * negative.
+ * Clients with unsigned 32-bit times send -1 as 2^32 - 1, so the last 30 days before 2^32 (in 2106) count as negative.
  */
 const NEGATIVE_FROM = TWO_TO_32 - 30 * 24 * 3600;
 

@@ -25,22 +25,19 @@ export const Command = {
   flushAll: 13,
   get: 14,
   gets: 15,
-  /**
-   * A `set` of an item that is too large: as in memcached, the old item must be deleted, and the reply is
-   * OBJECT_TOO_LARGE.
-   */
+  /** A `set` whose item is too large. As in memcached, it deletes the old item and fails. */
   setTooLarge: 16,
-  /** `Request.subject` says which statistics. */
+  /** `Request.subject` selects the statistics. */
   stats: 17,
   /** `lru_crawler metadump` */
   listKeys: 18,
   /** Close the connection after the earlier replies. */
   quit: 19,
-  /** The client doesn't speak this protocol: close the connection without a reply to this request. */
+  /** The client is using another protocol: close the connection without replying to this request. */
   hangUp: 20,
   /**
-   * mg without T. It may still have to write, for example to make an item. `Request.meta` has the flags of meta
-   * commands.
+   * `mg` without T. It may still have to write, for example to create the item. Meta commands have their flags in
+   * `Request.meta`.
    */
   metaGet: 21,
   /** mg with T. */
@@ -52,10 +49,7 @@ export const Command = {
   metaDebug: 26,
   /** An ms of an item that is too large; like setTooLarge. */
   metaSetTooLarge: 27,
-  /**
-   * From now on the connection receives the changes that the node applies, and its requests are not read any more.
-   * `Request.subject` names the streams.
-   */
+  /** Opens a stream of log lines, and ends the connection's requests. `Request.subject` names the topics. */
   watch: 28,
   /** Like `reply`; the connection is closed after it. */
   lastReply: 29,
@@ -63,23 +57,21 @@ export const Command = {
   listMetaGets: 30,
   /** `stats cachedump`. `Request.subject` is the largest number of items, or 0 for all. */
   listSizes: 31,
-  /** On the session of the client. `Request.session` says what to do. */
+  /** Opens, resumes or ends a client session, as `Request.session` says. */
   session: 32,
-  /** Items in the order of their keys. `Request.listing` says which. */
+  /** Lists the items that `Request.listing` selects, in key order. */
   list: 33,
-  /** A transaction begins: the commands that follow wait for `commit`. */
+  /** Opens a transaction: the following commands are buffered until `commit`. */
   begin: 34,
   commit: 35,
   abort: 36,
-  /** Within a transaction: compares a cas unique. */
+  /** Compares a CAS value within a transaction. */
   check: 37,
-  /** From now on the connection receives the items that `Request.listing` names, and each change of them. */
+  /** Subscribes to the items that `Request.listing` selects. */
   follow: 38,
-  /** A client that follows wants to know when it has all that was written before. */
+  /** A subscriber asks to be told when its mirror contains all earlier writes. */
   current: 39,
-  /**
-   * A whole transaction in one request. `Request.subject` has the `Command` of each of its writes, one character.
-   */
+  /** A whole transaction in one request. `Request.subject` has the `Command` of each write, as one character. */
   transact: 40,
   /**
    * A `set` that leaves the existing item in place if it is rejected; memcached's own `set` removes it

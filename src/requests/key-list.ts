@@ -1,12 +1,12 @@
 const SPACE = 0x20;
 
-/** The keys of a long request as they came. A key becomes a string only when it is needed. */
+/** An iterator over the keys of a multi-get, which creates each string only when it is needed. */
 export class KeyList {
   readonly bytes: Buffer;
   #position = 0;
   #lastPosition = 0;
 
-  /** @param bytes the keys, separated by spaces, with none behind the last one. They must not change. */
+  /** @param bytes the keys, separated by spaces and without a trailing one. They must not be modified. */
   constructor(bytes: Buffer) {
     this.bytes = bytes;
   }
@@ -16,12 +16,12 @@ export class KeyList {
     return this.#position === this.bytes.length;
   }
 
-  /** Returns the same keys, from the first one on. */
+  /** Returns a new iterator over the same keys. */
   again(): KeyList {
     return new KeyList(this.bytes);
   }
 
-  /** Returns the next key, with one character per byte; empty behind the last one. */
+  /** Returns the next key as latin1, or an empty string at the end. */
   next(): string {
     const { bytes } = this;
     this.#lastPosition = this.#position;
@@ -33,7 +33,7 @@ export class KeyList {
     return bytes.toString('latin1', start, end);
   }
 
-  /** Takes back the last call of `next`. */
+  /** Undoes the last call to `next`. */
   back(): void {
     this.#position = this.#lastPosition;
   }

@@ -78,7 +78,7 @@ export class MetaFlags {
     return this.#first === this.#end ? '' : buffer.toString('latin1', this.#first, this.#end);
   }
 
-  /** Begins the flags of a request that has no text for them: these letters, whose arguments the caller sets. */
+  /** Sets these flags for a request that was translated from another protocol. The caller sets their arguments. */
   begin(letters: string): void {
     this.reset(0, 0);
     for (let i = 0; i < letters.length; i++) this.add(letters.charCodeAt(i));

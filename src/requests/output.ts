@@ -4,15 +4,9 @@ const KIB = 1024;
 
 /** The buffer is written to the socket when it contains this many bytes, about 250 small values. */
 const REGION_BYTES = 64 * KIB;
-/**
- * A longer value is sent in pieces. One up to this length fits into a buffer that is used again, and a single write
- * costs 10 µs less.
- */
+/** Larger values are sent in pieces. Smaller ones fit into the reused buffer, and a single write is cheaper. */
 export const WHOLE_VALUE_BYTES_MAX = 2 * REGION_BYTES;
-/**
- * Room behind the last piece of a large value for the end of its reply, which would otherwise move the piece to a
- * larger buffer.
- */
+/** Extra capacity for the end of a reply after the last piece of a large value, so that the buffer need not grow. */
 const REPLY_END_BYTES = 256;
 const BUFFER_BYTES = REGION_BYTES + REPLY_END_BYTES;
 /** Up to this length a loop is faster than a call into native code. */
@@ -22,7 +16,7 @@ const SPACE = 0x20;
 const BACKSLASH = 0x5c;
 const TWO_TO_32 = 0x1_0000_0000;
 
-/** An item as replies show it: as it is now, or as it was when a request was applied. */
+/** The properties of an item that replies contain: current, or as of when a request was applied. */
 export interface ReplyItem {
   readonly valueLength: number;
   /** A string has one character per byte. */
@@ -39,11 +33,11 @@ export interface ReplyItem {
   readonly accessedAtSeconds: number;
 }
 
-/** A value that is sent in pieces, from the bytes that the store has. */
+/** A value that is sent in pieces, directly from the store's buffer. */
 export interface LargeValue {
   readonly key: string;
   readonly value: Buffer;
-  /** The replies behind it. */
+  /** The output that follows the value. */
   readonly rest: Buffer;
 }
 
@@ -54,7 +48,6 @@ export class Output {
   /** A large value that belongs between the collected bytes, at `at`. */
   #large: { readonly key: string; readonly value: Buffer; readonly at: number } | null = null;
 
-  /** A large value may be all there is. */
   get isEmpty(): boolean {
     return this.length === 0 && this.#large === null;
   }
@@ -64,37 +57,37 @@ export class Output {
     return this.length >= REGION_BYTES || this.#large !== null;
   }
 
-  /** How many bytes are missing until the buffer is full. */
+  /** The free space until the buffer counts as full. */
   get room(): number {
     return Math.max(0, REGION_BYTES - this.length);
   }
 
-  /** The collected bytes are at its beginning. */
+  /** The underlying buffer, which starts with the collected bytes. */
   get memory(): Buffer {
     return this.#buffer;
   }
 
   /**
-   * Returns the collected bytes without copying them. Valid until the next write, or for ever if `detach` is called.
+   * Returns the collected bytes without copying them. They are valid until the next write, or forever after `detach`.
    */
   gathered(): Buffer {
     return this.#buffer.subarray(0, this.length);
   }
 
-  /** Begins again in the same memory. A buffer that has grown is replaced. */
+  /** Empties the buffer, and replaces it if it has grown. */
   clear(): void {
     this.length = 0;
     this.#large = null;
     if (this.#buffer.length > 2 * BUFFER_BYTES) this.#buffer = Buffer.allocUnsafeSlow(BUFFER_BYTES);
   }
 
-  /** Begins again in new memory, because the receiver of the collected bytes keeps them. */
+  /** Switches to a new buffer, because the socket still references the old one. */
   detach(): void {
     this.length = 0;
     this.#buffer = Buffer.allocUnsafeSlow(BUFFER_BYTES);
   }
 
-  /** Takes the large value, if there is one, and all behind it. What was collected before it stays. */
+  /** Removes and returns the large value, if any, with the output after it. The output before it stays. */
   takeLarge(): LargeValue | null {
     if (this.#large === null) return null;
     const { key, value, at } = this.#large;
@@ -110,10 +103,7 @@ export class Output {
     this.length += source.length;
   }
 
-  /**
-   * Writes the value of the item with this key. From where it is kept, 256 bytes take 50 ns, and by way of a string 130
-   * ns. A large value is not copied: see `takeLarge`.
-   */
+  /** Writes an item's value. A large value is not copied: see `takeLarge`. */
   value(key: string, item: Pick<ReplyItem, 'valueLength' | 'lastingValue' | 'copyValue'>): void {
     const { valueLength } = item;
     if (valueLength <= WHOLE_VALUE_BYTES_MAX && item.copyValue !== undefined) {
@@ -127,7 +117,7 @@ export class Output {
     }
   }
 
-  /** Writes bytes that do not change any more; see `value`. */
+  /** Like `value`, for bytes that will never be modified. */
   lasting(key: string, value: Buffer): void {
     if (value.length > WHOLE_VALUE_BYTES_MAX && this.#large === null) this.#large = { key, value, at: this.length };
     else this.bytes(value);
@@ -141,7 +131,7 @@ export class Output {
     this.length += text.length;
   }
 
-  /** Writes the bytes from `start` to `end`. Returns how many they are. */
+  /** Writes a range of bytes, and returns its length. */
   part(source: Buffer, start: number, end: number): number {
     this.#reserve(end - start);
     copyBytes(source, start, end, this.#buffer, this.length);
@@ -150,8 +140,8 @@ export class Output {
   }
 
   /**
-   * Writes the bytes from `start` to `end`. Before one that `escapes` has a letter for comes a backslash, and that
-   * letter in its place. Returns how many were written.
+   * Writes a range of bytes, replacing each one that has an entry in `escapes` with a backslash and that entry. Returns
+   * the number of bytes written.
    */
   escaped(source: Buffer, start: number, end: number, escapes: Uint8Array): number {
     this.#reserve(2 * (end - start));

@@ -6,8 +6,8 @@ import { MetaFlags } from './meta-flags.ts';
 export const NOTHING = Buffer.alloc(0);
 
 /**
- * The bytes that are added to key and value for the size of an item. memcached counts its item header (48), cas unique
- * (8), key terminator (1) and line end (2).
+ * The per-item overhead in memcached's size accounting: item header (48), CAS value (8), key terminator (1) and line
+ * ending (2).
  */
 export const ITEM_OVERHEAD_BYTES = 59;
 
@@ -21,14 +21,14 @@ export interface ParserLimits {
   readonly multiGetLineBytesMax: number;
 }
 
-/** What a `list` or a `follow` asks for. */
+/** The items that a `list` or `follow` selects. */
 export interface ListingRequest {
-  /** The beginning of the keys, or the only key. */
+  /** The key prefix or, if `isExact` is set, the key. */
   readonly key: Buffer;
   readonly isExact: boolean;
-  /** Only the items from this key on; empty for all. */
+  /** The first key to list; empty to start at the beginning. */
   readonly from: Buffer;
-  /** P: the client has a copy as of this position; null if it has none. */
+  /** The position of the client's existing mirror; null if it has none. */
   readonly position: string | null;
 }
 
@@ -38,7 +38,7 @@ export type SessionRequest =
   /** `next` is the sequence number of the first write that the client will send or retry. */
   | { readonly action: 'resume'; readonly clusterTag: string; readonly sessionId: number; readonly next: number };
 
-/** The line end behind a data block that must be skipped: two bytes, or one if that is a newline. */
+/** The line ending of a skipped data block is CRLF or a bare newline, whichever arrives. */
 export const ANY_LINE_END = -1;
 
 /**
@@ -50,7 +50,7 @@ export abstract class Request {
   /** For Command.reply: the reply; empty if noreply suppressed it. */
   reply: Buffer = NOTHING;
   noreply = false;
-  /** For a write in the session of the client: which of its writes; 0 for any other request. */
+  /** The sequence number of a write in a client session; 0 for any other request. */
   number = 0;
   keyStart = 0;
   keyEnd = 0;
@@ -58,7 +58,7 @@ export abstract class Request {
   exptimeSeconds = 0;
   valueStart = 0;
   valueEnd = 0;
-  /** A cas unique, a delta or the delay of flush_all. */
+  /** A CAS value, a delta or the delay of `flush_all`, as two 32-bit halves. */
   argHigh = 0;
   argLow = 0;
   /** For get, gets, gat and gats: the range is that of the first key, and `keyList` has all. */
@@ -72,14 +72,14 @@ export abstract class Request {
    * null.
    */
   decodedKey: Buffer | null = null;
-  /** For stats and watch: the rest of the line, for example `detail on`. For listings: the most items, or empty. */
+  /** For `stats` and `watch`: the rest of the line, such as `detail on`. For dumps: the item limit, or empty. */
   subject = '';
   session: SessionRequest = { action: 'malformed' };
   /** For list and follow. */
   listing: ListingRequest | null = null;
   /** The length of the data block, without its line end, that must be skipped after this request; -1 for none. */
   swallowBytes = -1;
-  /** The length of the line end behind the block to be skipped, or ANY_LINE_END. */
+  /** The length of the line ending after the skipped block, or ANY_LINE_END. */
   swallowEndBytes = 0;
   /** After `parse` returned 0: the length of the whole request, or 0 if its line is incomplete. */
   needBytes = 0;
@@ -88,9 +88,9 @@ export abstract class Request {
 
   /** For protocols without a separate login: whether the request has passed the access checks. */
   isAuthenticated = false;
-  /** What the ranges refer to, if that is not the buffer that was parsed. */
+  /** The buffer that the ranges refer to, if it is not the one that was parsed. */
   source: Buffer | null = null;
-  /** After `parse` returned 0: the client waits for this before it sends the rest; empty if it does not wait. */
+  /** After `parse` returned 0: a reply that the client awaits before it sends the rest; otherwise empty. */
   interim: Buffer = NOTHING;
 
   readonly limits: ParserLimits;
@@ -118,8 +118,8 @@ export abstract class Request {
   }
 
   /**
-   * Returns the keys of get, gets, gat and gats. They are copied, unless they fill at least half of the memory that
-   * `buffer` is in. It must not change then any more.
+   * Returns the keys of a multi-get. They are copied, unless they fill at least half of the memory underlying `buffer`,
+   * which then must not be modified afterward.
    */
   keyList(buffer: Buffer): KeyList {
     const start = this.keyStart;

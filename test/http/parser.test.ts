@@ -81,7 +81,7 @@ const REFUSED: Readonly<Record<string, string>> = {
   'a head without an end': `GET /items/a HTTP/1.1\r\n${'X: 1\r\n'.repeat(2000)}`,
 };
 
-describe('the parser of HTTP', () => {
+describe('the HTTP parser', () => {
   it('reads all kinds of requests', () => {
     expect(readRequests([sent])).toEqual(read);
   });
@@ -96,13 +96,13 @@ describe('the parser of HTTP', () => {
     expect(readRequests([...sent].map((byte) => Buffer.of(byte)))).toEqual(read);
   });
 
-  it('reads a body in chunks whatever comes behind it', () => {
+  it('reads a chunked body, whatever follows it', () => {
     const put = `PUT /items/a HTTP/1.1\r\n${HOST}Transfer-Encoding: chunked\r\n\r\n1\r\n1\r\n0\r\n\r\n`;
     const get = `GET /items/a HTTP/1.1\r\n${HOST}\r\n`;
     expect(readRequests([Buffer.from(put + get.repeat(2000))])).toHaveLength(2001);
   });
 
-  it('goes on behind the last event that a browser has, whatever position the path has', () => {
+  it('prefers Last-Event-ID to the position parameter', () => {
     const fields = `${HOST}Accept: text/event-stream\r\nLast-Event-ID: none\r\n`;
     expect(readRequests([Buffer.from(`GET /items?position=7f-1 HTTP/1.1\r\n${fields}\r\n`)])).toEqual([
       'follow   none last',
@@ -139,7 +139,7 @@ describe('the parser of HTTP', () => {
     expect(readRequests([Buffer.from(request)])).toEqual(['400 last']);
   });
 
-  it('invites only clients that know what that is', () => {
+  it('sends 100 Continue only to HTTP/1.1 clients', () => {
     const send = (version: string) =>
       readRequests([
         Buffer.from(`PUT /items/a HTTP/${version}\r\n${HOST}Expect: 100-continue\r\nContent-Length: 1\r\n\r\n`),
@@ -159,7 +159,7 @@ describe('the parser of HTTP', () => {
     });
   }
 
-  it('refuses a request again when it is looked at again', () => {
+  it('rejects a request again when it is parsed again', () => {
     const refusal = Buffer.from('HTTP/1.1 401');
     const guard = { originOf: () => '', refuse: () => refusal };
     const parser = new HttpParser(DEFAULT_CLIENT_LIMITS, guard, () => 0);
@@ -170,7 +170,7 @@ describe('the parser of HTTP', () => {
     }
   });
 
-  it('reads damaged requests in one way only, too', () => {
+  it('parses corrupted requests the same however they are split', () => {
     const random = new Random(1);
     for (let round = 0; round < 2000; round++) {
       const [text = ''] = REQUESTS[random.below(REQUESTS.length)] ?? [];

@@ -11,7 +11,7 @@ function read(operation: string, encoding: BufferEncoding = 'utf8'): number | st
 }
 
 describe('the body of a transaction', () => {
-  it('is refused if a field has a type that it can not have', () => {
+  it('is rejected if a field has the wrong type', () => {
     const nested = `${'['.repeat(7000)}${']'.repeat(7000)}`;
     for (const value of ['{"toString":1}', '{}', nested, 'true', '1.5']) {
       expect(read(`{"op":${value},"key":"a"}`)).toMatch(/^operation 1: op must be/);
@@ -21,7 +21,7 @@ describe('the body of a transaction', () => {
     }
   });
 
-  it('is refused if it has a field without a meaning', () => {
+  it('is rejected if it has an unknown field', () => {
     expect(read('{"op":"incr","key":"a","value":"1"}')).toBe('operation 1: "value" has no meaning here');
     expect(read('{"op":"incr","key":"a","byBase64":5}')).toBe('operation 1: "byBase64" has no meaning here');
     expect(read('{"op":"set","keyBase64":"YQ==","valueBase64":"YQ==","ttlBase64":60}')).toMatch(

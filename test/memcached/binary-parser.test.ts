@@ -91,7 +91,7 @@ describe('BinaryParser', () => {
     );
   });
 
-  it('takes any bytes, and never asks for more than an item', () => {
+  it('accepts any bytes, and never buffers more than one item', () => {
     const header = fc.uint8Array({ minLength: 24, maxLength: 24 }).map((bytes) => {
       const opcode = (bytes[1] ?? 0) & 0x3f;
       return Buffer.from([0x80, opcode, 0, ...bytes.subarray(3, 5), 0, 0, 0, 0, ...bytes.subarray(9)]);
@@ -126,7 +126,7 @@ describe('BinaryParser', () => {
     expect(commandOf(arithmetic(Opcode.increment, 'a', 1n, 1n, 0))).toBe('metaArithmetic');
   });
 
-  it('asks for no more bytes than an item may have, and skips the rest unseen', () => {
+  it('skips an oversized value without buffering it', () => {
     const parser = new BinaryParser(LIMITS);
     const large = Buffer.from(storage(Opcode.set, 'a', 'x'.repeat(2000)), 'latin1');
     expect(parser.parse(large, 0, 24)).toBe(0);

@@ -120,13 +120,13 @@ function split(bytes: Buffer, splits: readonly number[]): Buffer[] {
 }
 
 describe('RequestParser', () => {
-  it('finds the fields of a set where they stand', () => {
+  it('parses the fields of a set in place', () => {
     const { parser, bytes, consumed } = parsed('set key 7 -3 5\r\nhello\r\nrest');
     expect(consumed).toBe(23);
     expect(describeRequest(parser, bytes)).toBe('["set","key","hello",7,-3,0,0,false]');
   });
 
-  it('tells both halves of a 64-bit number', () => {
+  it('returns both halves of a 64-bit number', () => {
     const { parser } = parsed('cas a 0 0 0 18446744073709551614 noreply\r\n\r\n');
     expect([parser.argHigh, parser.argLow, parser.noreply]).toEqual([0xffff_ffff, 0xffff_fffe, true]);
     expect(parsed('incr a 4294967296\r\n').parser).toMatchObject({ argHigh: 1, argLow: 0 });
@@ -151,7 +151,7 @@ describe('RequestParser', () => {
     expect(parsed('set a 0 0 10').parser.needBytes).toBe(0);
   });
 
-  it('has the block of a refused line swallowed, with the line end that it may have', () => {
+  it('skips the data block of a rejected request, with either line ending', () => {
     expect(parsed('set a x 0 10\r\n').parser).toMatchObject({ swallowBytes: 10, swallowEndBytes: 2 });
     expect(parsed('set a x 0 10\n').parser).toMatchObject({
       swallowBytes: 10,
@@ -163,7 +163,7 @@ describe('RequestParser', () => {
     expect(parsed('set a 0\r\n').parser).toMatchObject({ swallowBytes: -1, reply: BAD_LINE });
   });
 
-  it('keeps a set that is too large apart from other commands: its old value has to go', () => {
+  it('distinguishes an oversized set, which must delete the old value', () => {
     const valueBytesMax = LIMITS.itemBytesMax - 59 - 1;
     expect(parsed(`set a 0 0 ${valueBytesMax + 1}\r\n`).parser).toMatchObject({
       command: Command.setTooLarge,
@@ -204,7 +204,7 @@ describe('RequestParser', () => {
     }
   });
 
-  it('takes random bytes without an error and without standing still', () => {
+  it('neither throws nor stalls on random bytes', () => {
     const words = fc.constantFrom(
       'set ',
       'get ',

@@ -26,7 +26,7 @@ describe('Output', () => {
     fc.assert(fc.property(fc.nat(), check));
   });
 
-  it('keeps what is written, short and long, while it grows', () => {
+  it('keeps its contents while it grows', () => {
     const texts = fc.array(fc.string({ unit: fc.constantFrom('a', '\xff', '\0', 'xyz'.repeat(2000)), maxLength: 30 }));
     fc.assert(
       fc.property(texts, (parts) => {
@@ -41,7 +41,7 @@ describe('Output', () => {
     );
   });
 
-  it('writes into other memory once the old was given away', () => {
+  it('uses a new buffer after detach', () => {
     const output = new Output();
     output.bytes(STORED);
     const given = output.gathered();
@@ -59,7 +59,7 @@ describe('Output', () => {
     expect(output.gathered().buffer).toBe(buffer);
   });
 
-  it('copies no large value, and hands it over with what is behind it', () => {
+  it('hands over a large value without copying it, with the output after it', () => {
     const output = new Output();
     const capacity = output.memory.length;
     const value = Buffer.alloc(1_000_000, 'x');

@@ -1,6 +1,6 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 
-/** A name and its password, one character per byte. */
+/** A user name and password, as latin1 strings. */
 export interface Credential {
   readonly user: string;
   readonly password: string;
@@ -10,7 +10,7 @@ export type Credentials = ReturnType<typeof createCredentials>;
 
 /** The users of the client port. Only digests of their passwords are kept. */
 export function createCredentials(entries: readonly Credential[]) {
-  // The key lives as long as the process: digests of one run tell nothing about another's, or about equal passwords.
+  // A random key per process, so that digests cannot be compared across runs or with precomputed ones.
   const key = randomBytes(32);
   // No entry contains a NUL, so each digest stands for one user and one password.
   const digestOf = ({ user, password }: Credential) =>
@@ -19,7 +19,7 @@ export function createCredentials(entries: readonly Credential[]) {
   return {
     accept(user: string, password: string): boolean {
       const digest = digestOf({ user, password });
-      // Every entry is compared to its end, so that time tells neither whether a user exists nor how near a guess was.
+      // Compares all entries in constant time, so timing reveals neither valid users nor near misses.
       let accepted = false;
       for (const known of digests) if (timingSafeEqual(known, digest)) accepted = true;
       return accepted;
@@ -31,7 +31,7 @@ export function createCredentials(entries: readonly Credential[]) {
   };
 }
 
-/** Checks the field `Authorization` of a request of HTTP. */
+/** Checks an HTTP `Authorization` header. */
 export function hasPassword(header: string | undefined, credentials: Pick<Credentials, 'accept'>): boolean {
   const [, encoded] = /^Basic +([A-Za-z0-9+/=]+)$/i.exec(header ?? '') ?? [];
   if (encoded === undefined) return false;

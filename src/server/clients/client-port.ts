@@ -10,16 +10,16 @@ import { type ClientPortOptions, type ConnectionHost, createSharedState } from '
 import { openListener } from './listener.ts';
 
 /**
- * The port that clients use: memcached's two protocols over TCP, on every node. A second port may serve HTTP to clients
- * of the same kind. They share all that this folder has.
+ * The client port, which serves memcached's two protocols on every node, and the optional HTTP port. Both share their
+ * connections, limits and counters.
  *
  *   clients ─▶ sockets ─▶ Connection ─▶ Slot ─▶ Replica
  *                             ▲                   │ a burst of results, for many connections
- *   clients ◀── one write ◀── serve ◀── list of those to be served ◀┘
+ *   clients ◀── one write ◀── serve ◀── scheduled connections ◀┘
  *
- * The folder promises: replies in the order of the requests; commands of one connection take effect in that order;
- * every limit of sharing/limits.ts is met by pushing back first; no client is refused or kept waiting because of what
- * others hold or ask for; a oldest connection costs a few kilobytes. It sees the store only through `Replica`.
+ * This folder guarantees that replies are sent, and commands take effect, in the order of a connection's requests; that
+ * limits apply backpressure before they reject anything; that no client is rejected or starved because of what others
+ * hold or request; and that an idle connection costs a few kilobytes. It reaches the store only through `Replica`.
  */
 
 export type ClientPort = Awaited<ReturnType<typeof openClientPort>>;
@@ -46,7 +46,7 @@ export async function openClientPort(options: ClientPortOptions) {
     get connections() {
       return clients.connections.size;
     },
-    /** What is held for all of them; see `PortMemory`. */
+    /** The memory held for all connections; see `PortMemory`. */
     get heldBytes() {
       return host.memory.bytes;
     },
@@ -54,25 +54,25 @@ export async function openClientPort(options: ClientPortOptions) {
     get subscribers() {
       return host.subscribers.summary();
     },
-    /** Begin again at 0 with `stats reset`. */
+    /** `stats reset` resets them. */
     counters: host.counters,
-    /** For connections from now on; changes nothing if the port is plain. */
+    /** Applies to new connections. Does nothing without TLS. */
     replaceIdentity(identity: TlsIdentity) {
       for (const listener of listeners) listener.replaceIdentity(identity);
     },
-    /** Whether clients are to go to other nodes, because the cluster is about to remove this one. */
+    /** Starts or stops sending clients to other nodes, because the cluster is about to remove this one. */
     leave: (isLeaving: boolean) => clients.leave(isLeaving),
     /**
-     * Stops accepting, answers what has come, refuses what still comes, and closes. Resolves when all are closed. If
-     * there is no answer within `drainMsMax`, or at once if there will be none (`failsAtOnce`), `giveUp` is called,
-     * which must fail all that the replica was asked for.
+     * Stops accepting connections, drains the open ones, and resolves when all are closed. `giveUp` must fail all
+     * requests that are pending at the replica. It is called after `drainMsMax`, or immediately if `failsAtOnce` is
+     * set.
      */
     async stop(giveUp = () => {}, failsAtOnce = false) {
       stopIdleChecks();
       const closed = listeners.map((listener) => listener.close());
       await Promise.all([...closed, clients.end(options.clock, limits, giveUp, failsAtOnce)]);
     },
-    /** Closes all connections at once, without answers. Before `stop`, if the node has failed. */
+    /** Closes all connections without replies. Call it before `stop` if the node has failed. */
     destroy() {
       for (const connection of clients) connection.destroy();
     },
@@ -106,8 +106,8 @@ export function createHost(
 }
 
 /**
- * Serves each connection once per burst of results. A microtask runs when the call that brought the burst has come to
- * its end, yet before the loop turns to the next event: the replies wait for nothing.
+ * Serves each connection once per burst of results. The microtask runs after the callback that delivered the burst, but
+ * before the next event, so batching adds no latency.
  */
 function createScheduler(): (connection: Connection) => void {
   let scheduled: Connection[] = [];
@@ -130,8 +130,8 @@ function createScheduler(): (connection: Connection) => void {
 }
 
 /**
- * At the limit, the pending connection that is oldest for longest makes room. Otherwise connections that cost their
- * client nothing could keep all others out.
+ * At the connection limit, the oldest connection that has not sent anything or logged in is closed instead of the new
+ * one. Otherwise, connections that cost their client nothing could lock everyone else out.
  */
 function accept(socket: Socket, host: ConnectionHost<Connection>, protocol: Protocol, clients: ConnectionSet): void {
   host.counters.total_connections++;
@@ -154,7 +154,7 @@ function refuse(socket: Socket, { tooManyConnections }: Protocol): void {
   socket.end(tooManyConnections, () => socket.destroy());
 }
 
-/** The shortest silence is measured in so many steps: it is ended between its limit and one step more. */
+/** An idle connection is closed at most one check interval after its timeout. */
 const CHECKS_PER_IDLE_TIMEOUT = 4;
 
 /**

@@ -2,23 +2,23 @@ import type { Clock } from '../../base/clock.ts';
 import type { ClientLimits } from '../sharing/limits.ts';
 import type { Connection } from './connection.ts';
 
-/** The open connections. */
+/** The open client connections, and their shutdown. */
 export class ConnectionSet implements Iterable<Connection> {
   #connections = new Set<Connection>();
   #pending = new Set<Connection>();
-  /** How many were closed since the sets were made. */
+  /** The number of connections closed since the sets were last rebuilt. */
   #closedCount = 0;
-  /** ConnectionSet are to go to other nodes. */
+  /** Whether clients are being sent to other nodes. */
   #isLeaving = false;
   #emptyCallbacks: (() => void)[] = [];
   #lastId = 0;
 
-  /** As of now: later there may be another set. */
+  /** Do not keep the set: it is replaced from time to time. */
   get connections(): ReadonlySet<Connection> {
     return this.#connections;
   }
 
-  /** Those that have sent nothing yet or, if clients have to log in, have not logged in. Oldest first. */
+  /** The connections that have sent nothing yet or have not logged in, oldest first. */
   get pending(): ReadonlySet<Connection> {
     return this.#pending;
   }
@@ -47,8 +47,8 @@ export class ConnectionSet implements Iterable<Connection> {
   }
 
   /**
-   * V8 gives a set another table from time to time, and the old table keeps its members and the new one. So once one of
-   * them outlives a few garbage collections, all closed connections would wait for a full one (docs/why/speed.md,
+   * When V8 rehashes a set, the old table keeps references to its members and to the new table. Once such a table
+   * reaches the old generation, closed connections stay in memory until a full garbage collection (docs/why/speed.md,
    * "Closed connections leave no trace").
    */
   #renewSets(): void {
@@ -57,19 +57,13 @@ export class ConnectionSet implements Iterable<Connection> {
     this.#closedCount = 0;
   }
 
-  /**
-   * Has all connections answer what has come, refuse what still comes, and end, as well as those that are accepted
-   * while `isLeaving` is true.
-   */
+  /** Drains all open connections. While `isLeaving` is true, new connections have their requests refused. */
   leave(isLeaving: boolean): void {
     this.#isLeaving = isLeaving;
     if (isLeaving) for (const connection of this) connection.drain();
   }
 
-  /**
-   * The node stops, and has its clients leave. Resolves when all are gone. If the replica has not answered everything
-   * within `drainMsMax`, or at once if it never will (`failsAtOnce`), `giveUp` has to make it.
-   */
+  /** Drains all connections, and resolves when they are closed. See `ClientPort.stop` for the arguments. */
   async end(clock: Clock, limits: ClientLimits, giveUp: () => void, failsAtOnce: boolean): Promise<void> {
     let cancel = clock.after(failsAtOnce ? 0 : limits.drainMsMax, () => {
       giveUp();

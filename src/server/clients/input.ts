@@ -3,7 +3,7 @@ import type { PortMemory } from '../sharing/memory.ts';
 
 const { trustedLengthBytes, retainedChunkBytes, reusedBufferBytes } = THRESHOLDS;
 
-/** What was last free of that size: enough for clients that send one large value after the other. */
+/** The most recently released large buffer. One is enough for clients that send large values one after another. */
 let free: Buffer | null = null;
 
 function canReuse(capacity: number): boolean {
@@ -18,24 +18,24 @@ function allocate(capacity: number): Buffer {
 }
 
 /**
- * The bytes of one connection that came and are not yet taken, from `start` to `end` of `buffer`. A chunk is worked on
- * where it came in; only the unfinished request at its end is copied, into a buffer that is sized for it. A request
- * whose length is known stays in large chunks as they came until it is complete, unless memory is free that was in use
- * before. Many clients may never finish theirs, and new memory costs time (docs/why/speed.md, "A long request stays in
- * pieces until it is complete").
+ * The unparsed input of one connection: the range from `start` to `end` of `buffer`.
+ *
+ * A chunk is parsed in place. Only an incomplete request at its end is copied, into a buffer of its own. The large
+ * chunks of a request whose length is known are retained as they are until it is complete, unless a recycled buffer is
+ * available: many clients may never finish their requests, and touching fresh memory is slow.
  */
 export class Input {
-  /** Null while nothing is left over, which is most of the time and always in a silent connection. */
+  /** Null when no input is pending, which is the normal state of an idle connection. */
   buffer: Buffer | null = null;
   start = 0;
   end = 0;
-  /** The length of the unfinished request, if known; else 0. */
+  /** The length of the incomplete request, if known; otherwise 0. */
   needBytes = 0;
-  /** The number of bytes of the unfinished line that were searched for its end. */
+  /** How much of the incomplete line has already been searched for its end. */
   scanned = 0;
-  /** The buffer is ours: nobody else uses it, and it may hold room behind `end`. Otherwise it is a chunk as it came. */
+  /** Whether `buffer` was allocated here, and so may be written to. Otherwise it is a chunk from the socket. */
   #owned = false;
-  /** The chunks of the unfinished request that came after those in `buffer`. */
+  /** The chunks of the incomplete request that follow the bytes in `buffer`. */
   #retained: Buffer[] = [];
   #retainedBytes = 0;
   readonly #memory: PortMemory;
@@ -48,7 +48,6 @@ export class Input {
     return this.end - this.start + this.#retainedBytes;
   }
 
-  /** The memory that it uses. */
   get heldBytes(): number {
     return this.buffer === null ? 0 : this.buffer.length + this.#retainedBytes;
   }
@@ -77,10 +76,10 @@ export class Input {
     this.end += chunk.length;
   }
 
-  /** Takes bytes off the front. */
+  /** Removes bytes from the front. */
   consume(bytes: number): void {
-    // A request that is nothing but a line may go on using its bytes (`Request.keyList`), so nothing is written there
-    // any more.
+    // A request without a data block may keep referencing its bytes (`Request.keyList`), so the buffer must not be
+    // written to or recycled.
     if (this.needBytes === 0 && this.buffer !== null && 2 * bytes >= this.buffer.length) this.#owned = false;
     this.start += bytes;
     this.scanned = 0;
@@ -100,7 +99,7 @@ export class Input {
     this.scanned = 0;
   }
 
-  /** Keeps an unfinished request without the rest of the chunk it came in, and in no more memory than it needs. */
+  /** Moves an incomplete request to a buffer that fits it, so that it does not pin a much larger one. */
   shrink(): void {
     const { buffer } = this;
     if (buffer === null || this.#retainedBytes > 0) return;
@@ -109,7 +108,7 @@ export class Input {
     if (!this.#owned || buffer.length > 2 * capacity) this.#move(buffer, capacity);
   }
 
-  /** Room for the whole request is made at once, to copy it only once, but only while the port has plenty of memory. */
+  /** Allocates the whole request at once, to copy it only once, unless the port is short of memory. */
   #capacityFor(bytes: number): number {
     if (this.needBytes === 0) return (this.#memory.isUnderPressure ? 2 : 4) * bytes;
     const isTrusted = bytes >= trustedLengthBytes && !this.#memory.isUnderPressure;

@@ -14,14 +14,13 @@ import {
 export type ListenerOptions = Omit<ListenOptions, 'clock' | 'logger'> & {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Null or absent: the port is plain. */
+  /** Null or absent for a port without TLS. */
   readonly tls?: PortTls | null | undefined;
 };
 
 /**
- * A client whose machine or network is gone never says so. Its connection would stay open for ever, and in time such
- * connections would be all that a port may have. So the system asks a silent client whether it is there, and closes the
- * connection if nothing answers for ten seconds. That also keeps load balancers from forgetting an idle connection,
+ * TCP keepalive detects clients whose machine or network has failed. Their connections would otherwise stay open
+ * forever, and eventually exhaust the connection limit. It also keeps load balancers from dropping an idle connection,
  * which some do after 4 minutes.
  */
 const KEEPALIVE_IDLE_MS = 120_000;
@@ -45,7 +44,7 @@ export async function openListener(options: ListenerOptions, accept: (socket: So
   return {
     port,
     replaceIdentity: security.replaceIdentity,
-    /** Accepts nothing more. Resolves when all connections are closed. */
+    /** Stops accepting connections, and resolves when all are closed. */
     close() {
       return new Promise<void>((resolve) => {
         server.close(() => resolve());
@@ -55,7 +54,7 @@ export async function openListener(options: ListenerOptions, accept: (socket: So
   };
 }
 
-/** `event` brings the sockets whose handshake is done, and whose certificate is good if one is asked for. */
+/** `event` is emitted for sockets that have completed their handshake, including any certificate check. */
 async function createListener(tls: PortTls | null, guard: HandshakeGuard) {
   if (tls === null) return { server: createServer(SERVER_OPTIONS), event: 'connection', security: PLAIN };
   const { createServer: createTlsServer } = await import('node:tls');

@@ -9,30 +9,29 @@ type WriterHost = Pick<
 >;
 
 /**
- * The way of the replies of one connection from the shared output to its socket. A large value is sent in pieces, each
- * when the client has read those before it. So it is never copied as a whole, and others are served in between
- * (docs/why/speed.md, "A large value is sent in pieces").
+ * Moves the replies of one connection from the shared output buffer to its socket. A large value is sent in pieces,
+ * each after the client has read the previous one, so it is never copied as a whole and other connections are served in
+ * between.
  */
 export class SocketWriter {
   readonly #socket: Socket;
   readonly #host: WriterHost;
-  /** Memory that the socket keeps beside the unread bytes themselves: the rest of a buffer that was given to it. */
+  /** The unused part of an output buffer that the socket has taken over. */
   #slackBytes = 0;
-  /** What the account of the port has of it. */
+  /** How much is currently charged to the port's memory. */
   #countedBytes = 0;
-  /** Bytes had to wait in the stream of the socket, and `onDrained` is still to be called. */
+  /** Whether the socket has buffered bytes, and `onDrained` is still to be called. */
   #isWaiting = false;
   #cancelLinger: (() => void) | null = null;
   /** The large value that is being sent. */
   #large: LargeValue | null = null;
-  /** How much of it was sent. */
   #sentBytes = 0;
   readonly #connection: Job;
   readonly #onDrained: () => void;
 
   /**
-   * @param onDrained called when the system has taken all bytes that had to wait. The event 'drain' would come only if
-   * these were many.
+   * @param onDrained called when the kernel has accepted all buffered bytes. The socket's 'drain' event is no
+   * substitute, because it is emitted only after the high-water mark was reached.
    */
   constructor(socket: Socket, host: WriterHost, connection: Job, onDrained: () => void) {
     this.#socket = socket;
@@ -41,14 +40,14 @@ export class SocketWriter {
     this.#onDrained = onDrained;
   }
 
-  /** A large value was sent in part: no other reply may be gathered. */
+  /** Whether a large value is partly sent, so that no other reply may be written. */
   get isMidValue(): boolean {
     return this.#large !== null;
   }
 
   /**
-   * Whether more replies may be gathered. Sends what there is if it is much. False while the client has too many
-   * replies to read (`onDrained` goes on), or after too much work in this turn.
+   * Whether more replies may be written. Flushes the output buffer if it is full. Returns false while the client has
+   * too many unread replies, or when the time slice is used up; the connection is then served again later.
    */
   hasCapacity(): boolean {
     const { output, longWork, limits } = this.#host;
@@ -59,7 +58,7 @@ export class SocketWriter {
     return this.#large === null && this.#socket.writableLength <= limits.unsentBytesMax;
   }
 
-  /** Sends what was gathered, or more of the large value that is being sent. */
+  /** Flushes the output buffer, or continues with the large value that is being sent. */
   send(): void {
     const { output, longWork } = this.#host;
     if (!output.isEmpty) {
@@ -88,7 +87,7 @@ export class SocketWriter {
     this.#write();
   }
 
-  /** Whoever sends a value without a key counts it until it is sent, because many clients may get the same. */
+  /** A value without a key is charged by its producer, because many clients may share it. */
   #largeBytes(): number {
     return this.#large === null || this.#large.key === '' ? 0 : this.#large.value.length;
   }
@@ -100,7 +99,7 @@ export class SocketWriter {
     this.#sentBytes = 0;
   }
 
-  /** Nothing reaches a socket whose side is ended. */
+  /** Writes the output buffer to the socket, or discards it if the socket is no longer writable. */
   #write(): void {
     const { output, counters } = this.#host;
     const socket = this.#socket;
@@ -118,7 +117,7 @@ export class SocketWriter {
     }
     socket.write(output.gathered(), this.#written);
     if (socket.writableLength === 0) {
-      // The system has a copy of all, so the memory may be used again.
+      // The kernel has copied everything, so the buffer can be reused.
       output.clear();
       return;
     }
@@ -128,20 +127,20 @@ export class SocketWriter {
     this.count();
   }
 
-  /** The socket has got rid of one write. */
+  /** Called when the socket has completed a write. */
   readonly #written = (): void => {
     if (!this.#isWaiting || this.count() > 0) return;
     this.#isWaiting = false;
     this.#onDrained();
   };
 
-  /** Tells the account of the port what the client has not read, and returns it. */
+  /** Charges the unsent bytes to the port's memory, and returns their size. */
   count(): number {
     const unread = this.#socket.writableLength;
     return this.#hold(unread === 0 ? 0 : unread + this.#slackBytes);
   }
 
-  /** What the end of this connection would free. */
+  /** The memory that closing the connection would free. */
   heldBytes(): number {
     const large = this.#large;
     if (large === null || this.#host.replica.get(large.key)?.lastingValue === large.value) return this.count();
@@ -168,7 +167,7 @@ export class SocketWriter {
     });
   }
 
-  /** The socket is gone, with all that it held. */
+  /** Releases all memory after the socket has closed. */
   release(): void {
     this.#cancelLinger?.();
     this.#isWaiting = false;

@@ -6,9 +6,9 @@ import { type Credentials, hasPassword } from '../access/credentials.ts';
 import type { Counters } from '../requests/counters.ts';
 
 export interface HttpAccess {
-  /** Where others reach this node, as its configuration file says. */
+  /** This node's host name in the configuration. */
   readonly ownHost: string;
-  /** The origins whose pages may ask, such as `https://shop.example`. */
+  /** The origins whose web pages may send requests, such as `https://shop.example`. */
   readonly origins: readonly string[];
 }
 
@@ -31,9 +31,9 @@ const NO_PASSWORD = problem({
 });
 
 /**
- * Lets requests in that no web page has made, and those of the pages that the configuration names. A page can give this
- * port the name of its own server (DNS rebinding), and is then of the same origin. So the name counts as an origin,
- * too.
+ * Checks the origin, the host and the password of each request. Requests from web pages are accepted only from the
+ * configured origins. The Host header is checked too, because a page can make this port look same-origin through DNS
+ * rebinding.
  */
 export function createAccessGuard(access: HttpAccess, credentials: Credentials | null, counters: Counters): AccessGuard {
   const { ownHost, origins } = access;
@@ -46,7 +46,7 @@ export function createAccessGuard(access: HttpAccess, credentials: Credentials |
     if (isOfPage && originOf(head) === '') return PAGE_REFUSED;
     const host = fields.get('host');
     if (!names.some((name) => isOwnName(host, name))) return HOST_REFUSED;
-    // A browser asks what a page may do before it sends a password.
+    // Browsers send no credentials with a CORS preflight.
     if (credentials === null || method === 'OPTIONS') return null;
     counters.auth_cmds++;
     if (hasPassword(fields.get('authorization'), credentials)) return null;

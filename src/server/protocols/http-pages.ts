@@ -5,33 +5,33 @@ import type { StoredItem } from '../../kv/items/stored-item.ts';
 import type { ListingRequest } from '../../requests/request.ts';
 import { Page, type PageFormat, type Part, partBytes } from '../requests/page.ts';
 
-/** JSON takes several times as long as the lines of `list`, so a page has less. */
+/** JSON takes several times as long to encode as the lines of `list`, so its pages are smaller. */
 const JSON_BYTES_MAX = 256 * 1024;
-/** So much of a text is written at once, so that a long one needs no larger buffer. In base64, it has no padding. */
+/** Values are encoded in pieces, so that the buffer need not grow. A multiple of 3, so base64 has no padding. */
 const PIECE_BYTES = 24 * 1024;
 
-/** What stands behind a backslash for each of these bytes; 0 for all others. */
+/** For each byte that JSON escapes, the character after the backslash; otherwise 0. */
 const ESCAPES = new Uint8Array(256);
 for (const sign of '"\\\t\n\r') ESCAPES[sign.charCodeAt(0)] = JSON.stringify(sign).charCodeAt(2);
 const ESCAPED = 1;
 const BEYOND_ASCII = 2;
 const CONTROL = 4;
-/** What a byte is, as one bit, or 0 if it stands for itself. */
+/** The class of each byte, as one bit; 0 for printable ASCII that needs no escape. */
 const KINDS = ESCAPES.map((letter, byte) => {
   if (letter !== 0) return ESCAPED;
   if (byte >= 0x80) return BEYOND_ASCII;
   return byte < 0x20 || byte === 0x7f ? CONTROL : 0;
 });
-/** The control characters above 0x7f begin with this byte in UTF-8. Behind it, they are below those of text. */
+/** In UTF-8, a C1 control character is this byte followed by one below `LATIN_TEXT`. */
 const LATIN = 0xc2;
 const LATIN_TEXT = 0xa0;
 /** In UTF-8, U+2028 is E2 80 A8 and U+2029 is E2 80 A9. */
 const SEPARATOR_BYTES = 3;
 const LINE_SEPARATOR_END = 0xa8;
 
-/** Items as JSON, from their bytes: a string for each key and value would take most of the time, and leave garbage. */
+/** Encodes items as JSON directly from their bytes. A string per key and value would dominate the cost. */
 abstract class JsonItems extends Page {
-  /** The cas unique is text, because it may have more digits than a number of JavaScript. */
+  /** The CAS value is a string, because it may exceed the precision of a JavaScript number. */
   protected writeJson({ segment, keyAt, valueAt, valueLength, longValue, cas }: StoredItem): void {
     this.write('{');
     this.writeField('key', segment.bytes, keyAt, valueAt);
@@ -41,7 +41,7 @@ abstract class JsonItems extends Page {
     this.write('}');
   }
 
-  /** Bytes that are no text are in base64, and the name of the field says so. */
+  /** Binary data is written as base64, with `Base64` appended to the field name. */
   protected writeField(name: string, bytes: Buffer, start: number, end: number): void {
     const kinds = kindsOf(bytes, start, end);
     const asText = kinds <= ESCAPED || isText(kinds, bytes.subarray(start, end));
@@ -70,7 +70,7 @@ abstract class JsonItems extends Page {
   }
 }
 
-/** The items of a listing, as one JSON text. */
+/** A page of a listing, as one JSON document. */
 export class JsonPage extends JsonItems {
   readonly #prefix: Buffer;
   #isBegun = false;
@@ -91,7 +91,7 @@ export class JsonPage extends JsonItems {
     this.#isBegun = true;
   }
 
-  // A listing has one moment, so nothing changes.
+  // A listing is a snapshot, so it has no changes or positions.
   position(): void {}
   protected writeDeleted(): void {}
   protected writeRestart(): void {}
@@ -108,9 +108,9 @@ export function eventFormat(isChunked: boolean): PageFormat {
 }
 
 /**
- * What has changed, as the events that a browser's `EventSource` reads. Their id is the position from which it goes on
- * after an interruption. While a copy is not whole, it is one that no store has. A browser sends no empty id: then the
- * position in the path would count, and the copy would go on as an earlier one.
+ * Changes as server-sent events. An event's id is the position from which `EventSource` resumes. While the mirror is
+ * incomplete, the id is `none`, which is no valid position. An empty id would not work: browsers do not send it, so the
+ * position in the URL would apply, and the client would resume with a partial mirror.
  */
 class EventPage extends JsonItems {
   readonly #isChunked: boolean;
@@ -120,7 +120,7 @@ class EventPage extends JsonItems {
     this.#isChunked = isChunked;
   }
 
-  /** A page is one chunk. An empty page is none, because an empty chunk would end the stream. */
+  /** Wraps the page in a chunk, unless it is empty, because an empty chunk would end the stream. */
   override take(): Part[] {
     const parts = super.take();
     if (!this.#isChunked || parts.length === 0) return parts;
@@ -161,14 +161,14 @@ function findSeparator(bytes: Buffer, start: number, end: number): number {
   return -1;
 }
 
-/** The kinds of all these bytes. */
+/** Returns the union of the classes of these bytes. */
 function kindsOf(bytes: Buffer, start: number, end: number): number {
   let kinds = 0;
   for (let at = start; at < end; at++) kinds |= KINDS[bytes[at] as number] as number;
   return kinds;
 }
 
-/** Whether bytes of these kinds are UTF-8 without the control characters that no text has. */
+/** Whether the bytes are valid UTF-8 without control characters other than tab and line breaks. */
 function isText(kinds: number, bytes: Buffer): boolean {
   if ((kinds & CONTROL) !== 0 || !isUtf8(bytes)) return false;
   for (let at = bytes.indexOf(LATIN); at !== -1; at = bytes.indexOf(LATIN, at + 1)) {

@@ -106,13 +106,13 @@ function writeReply(slot: Slot, context: ReplyContext): boolean {
 /** Without the charset, Python's requests decodes the stream as ISO-8859-1. */
 const EVENT_FIELDS =
   'content-type: text/event-stream; charset=utf-8\r\ncache-control: no-store\r\nx-accel-buffering: no\r\n';
-/** A browser that gets an error instead of a stream never asks again. One whose stream ends does, after so long. */
+/** Browsers never reconnect after an error response, but they do after a stream ends, with this delay. */
 const RETRY = 'retry: 1000\n\n';
 const UNAVAILABLE = `: this node can not serve now\n${RETRY}`;
 
 /**
- * Writes a whole response that was made before. To one who waits for a stream, it is the end of one if he may ask
- * again.
+ * Writes a response that is already encoded. A temporary error for a stream request becomes an empty stream instead, so
+ * that browsers reconnect.
  */
 function writeEncoded(slot: Slot, made: Buffer, context: ReplyContext): void {
   const { output } = context;
@@ -128,7 +128,7 @@ function writeEncoded(slot: Slot, made: Buffer, context: ReplyContext): void {
   output.bytes(made.subarray(statusEnd, end));
 }
 
-/** The fields that depend on the request. Others follow, and an empty line. */
+/** Writes the status line and the headers that depend on the request. The caller adds the rest of the head. */
 function writeHead(slot: Slot, status: string, { output, nowMs }: ReplyContext): void {
   output.latin1(`HTTP/1.1 ${status}date: ${dateAt(nowMs)}\r\n`);
   const { closes, origin } = formOf(slot);
@@ -251,7 +251,7 @@ function writeTransaction(slot: Slot, context: ReplyContext): void {
   else writeEncoded(slot, NO_TRANSACTIONS, context);
 }
 
-/** What to do about some of the reasons for which an operation of a transaction can't be done. */
+/** Remedies for some of the reasons why an operation of a transaction can fail. */
 const REMEDIES: Readonly<Record<string, string>> = {
   writtenTwice: 'Write each item once.',
   nonNumeric: 'Count only in items whose value is a number.',

@@ -35,7 +35,7 @@ export interface StatsSources {
   readonly flushGuard: { readonly isEnabled: boolean };
   readonly cluster?: string;
   readonly startedAtMs: number;
-  /** The program's own version. */
+  /** The version of raftkv. */
   readonly version: string;
   readonly host: string;
   readonly port: number;
@@ -47,8 +47,8 @@ export interface StatsSources {
 const PAGE_BYTES = 1024 * 1024;
 
 /**
- * Counters that tools read, and that never rise here. Nothing is evicted or moved between pages and LRUs to make room.
- * An item that has expired or was flushed is removed, not found dead by a get or a crawler. The port always listens.
+ * Counters that monitoring tools expect, but that are always 0 here: nothing is evicted or moved between pages and
+ * LRUs, expired and flushed items are removed eagerly, and the port never stops listening.
  */
 const ALWAYS_ZERO = [
   'get_expired',
@@ -71,13 +71,10 @@ const ALWAYS_ZERO = [
   'conn_yields',
 ] as const;
 
-/** A longer listing is of no use, and it is written in one piece. */
+/** The list is written without interruption, and a longer one would be of no use. */
 const CONNECTIONS_LISTED_MAX = 1000;
 
-/**
- * Returns the answer to `stats <subject>`, from this node's memory, as of now: statistics, or the line that says it
- * all.
- */
+/** Returns the reply to `stats <subject>`. */
 export function statsReply(subject: string, sources: StatsSources): StatsReply {
   const [topic = '', argument = ''] = subject.split(' ').filter((word) => word !== '');
   switch (topic) {
@@ -106,7 +103,7 @@ export function statsReply(subject: string, sources: StatsSources): StatsReply {
   }
 }
 
-/** What was counted stays when the counting is switched off. */
+/** Turning the counting off keeps the counts. */
 function detailReply(argument: string, prefixes: PrefixCounts): Buffer {
   if (argument === 'dump') return detailDump(prefixes);
   if (argument !== 'on' && argument !== 'off') return BAD_STATS_DETAIL;
@@ -178,9 +175,7 @@ function generalStats({
   ];
 }
 
-/**
- * The part of this node in the cluster. Dashboards expect numbers in the general statistics, so the role is only here.
- */
+/** This node's Raft state. The role is only here, because dashboards expect numbers in the general statistics. */
 function raftStats({ version, cluster, replica }: StatsSources): Stat[] {
   const name: Stat[] = cluster === undefined ? [] : [['cluster', cluster]];
   return [['raftkv_version', version], ['role', replica.status().role], ...raftNumbers(replica), ...name];
@@ -238,7 +233,7 @@ function settingsStats({ host, port, storeBytesMax, limits, credentials, prefixe
   ];
 }
 
-/** All items are of one class. Nothing is evicted, so most of its counters are 0. */
+/** All items belong to one slab class. Nothing is evicted, so most of its counters are 0. */
 function itemsStats({ replica, counters }: StatsSources): Stat[] {
   const { items, storeBytes } = replica.status();
   if (items === 0) return [];
@@ -259,9 +254,9 @@ function itemsStats({ replica, counters }: StatsSources): Stat[] {
 }
 
 /**
- * Describes the store as memcached would if all items had the average size: in chunks of that size, on whole pages.
- * Tools divide by these numbers. An exporter that finds a class without its counters takes the whole server for down,
- * and one that finds `mem_requested` both here and in the items fails.
+ * Describes the store as memcached would if all items had the average size. Tools divide by these numbers. An exporter
+ * reports the whole server as down if a class lacks its counters, and fails if `mem_requested` appears both here and in
+ * `stats items`.
  */
 function slabsStats({ replica, counters }: StatsSources): Stat[] {
   const { items, storeBytes } = replica.status();

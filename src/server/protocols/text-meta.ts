@@ -46,10 +46,7 @@ export function optionsOf({ protocolData }: Slot): ReplyOptions {
 
 type MetaShape = Extract<ReplyShape, `meta${string}`>;
 
-/**
- * Writes the reply of a meta command that has not failed. False if it has to wait, for a write of its own or for its
- * turn.
- */
+/** Writes the reply to a meta command. Returns false if it has to wait for a write of its own, or for a time slice. */
 export function writeMetaReply(slot: Slot, shape: MetaShape, context: ReplyContext): boolean {
   const isWritten = write(slot, shape, context);
   if (isWritten) context.counters.cmd_meta++;
@@ -79,14 +76,12 @@ function write(slot: Slot, shape: MetaShape, context: ReplyContext): boolean {
   }
 }
 
-/**
- * An item with a free token to win, or a miss that makes one, goes through the log; everything else is a plain read.
- */
+/** An `mg` goes through the log if it can win the recache token or creates the item. Otherwise it is a plain read. */
 function writeRead(slot: Slot, context: ReplyContext): boolean {
   const { replica } = context;
   const item = replica.get(slot.key);
   if (item === undefined ? slot.meta.has('N') : mayWin(slot, item, context)) {
-    // From now on, its failure is that of its write.
+    // Any failure from here on belongs to the write, and must not spread to the reads after it.
     slot.ownsConfirmation = false;
     proposeMetaRead(slot, replica);
     return false;
@@ -113,7 +108,7 @@ function mayWin(slot: Slot, item: Item, context: ReplyContext): boolean {
   return recacheSeconds > 0 && secondsLeft(item.expiresAtMs, freshNowMs(context)) <= recacheSeconds;
 }
 
-/** mg after its write: what it found when that was applied. */
+/** Writes what an `mg` found when it was applied from the log. */
 function writeFetched(slot: Slot, context: ReplyContext): boolean {
   const found = slot.found?.[0] ?? null;
   if (found === null) {
@@ -189,7 +184,7 @@ function writeCounted(slot: Slot, context: ReplyContext): void {
   writeMetaHit(output, withoutReadFlags(optionsOf(slot).flags), key, item, result, freshNowMs(context));
 }
 
-/** For replies that show nothing but the number. */
+/** A placeholder for replies that contain only the number. */
 const NO_ITEM: FoundItem = {
   lastingValue: '',
   valueLength: 0,
@@ -200,13 +195,13 @@ const NO_ITEM: FoundItem = {
   tokens: 0,
 };
 
-/** ma takes the flags of mg that it has no answer to, and leaves them out. */
+/** `ma` accepts these flags of `mg`, but does not return them. */
 function withoutReadFlags(flags: string): string {
   const kept = flags.split(' ').filter((flag) => !'sfhl'.includes(flag[0] ?? 's'));
   return kept.join(' ');
 }
 
-/** Writes the reply of a command that was refused as a classic one would be. Returns true if it did. */
+/** Writes the error line that a classic command would get, if the result has one. Returns whether it did. */
 function writeRefusal(code: ResultCode, { output }: ReplyContext): boolean {
   const isOfItem = code === 'tooLarge' || code === 'outOfMemory' || code === 'nonNumeric';
   if (!isOfItem && !(code in SESSION_REFUSALS)) return false;
@@ -220,7 +215,7 @@ function statusOf(code: ResultCode): string {
   return code === 'notFound' ? 'NF' : 'HD';
 }
 
-/** Whether flag C of mg names the cas unique of the item. */
+/** Whether flag C of `mg` matches the item's CAS value. */
 function isKnown(slot: Slot, { cas }: FoundItem): boolean {
   if (!slot.meta.has('C')) return false;
   const { high, low } = slot.meta.cas;
@@ -241,7 +236,7 @@ function resultOf({ expiresAtMs, tokens }: FoundItem, detail: ResultDetail | nul
   };
 }
 
-/** Cluster time stands still while there are no writes, and this node's clock may be behind: the later of the two. */
+/** Returns the later of cluster time, which stands still without writes, and this node's clock, which may lag. */
 function freshNowMs({ replica, nowMs }: ReplyContext): number {
   return Math.max(replica.status().clusterTimeMs, nowMs);
 }

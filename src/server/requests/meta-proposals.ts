@@ -6,14 +6,14 @@ import type { MetaFlags } from '../../requests/meta-flags.ts';
 import type { Request } from '../../requests/request.ts';
 import type { Slot } from './slots.ts';
 
-/** Proposals that need a block are put together here: the block, the value, the key. */
+/** The initial size of the buffer in which a proposal is assembled: meta block, value and key. */
 const SCRATCH_BYTES_INITIAL = 4096;
-/** A scratch buffer that one large value has grown beyond this is freed. */
+/** A scratch buffer that has grown beyond this size is released after use. */
 const SCRATCH_BYTES_KEPT_MAX = 1024 * 1024;
 let scratch = Buffer.allocUnsafeSlow(SCRATCH_BYTES_INITIAL);
 const block = new MetaBlock();
 const NO_BYTES = Buffer.alloc(0);
-/** Filled again for every request. */
+/** Reused for every request. */
 const write = new WriteCommand();
 
 const MODES: Readonly<Record<string, MetaMode>> = {
@@ -25,7 +25,7 @@ const MODES: Readonly<Record<string, MetaMode>> = {
 };
 const CLASSIC_OPS: Readonly<Record<MetaMode, Op>> = [Op.set, Op.add, Op.replace, Op.append, Op.prepend];
 
-/** Keeps key and flags of a meta command beyond the life of their bytes. */
+/** Copies the key and flags of a meta command into its slot, because the input buffer will be reused. */
 export function keepMeta(slot: Slot, parser: Request, input: Buffer): void {
   slot.key = parser.key(input);
   slot.argument = parser.meta.copy();
@@ -60,7 +60,7 @@ export function proposeMeta(
   proposeWithBlock(slot, op, meta, key, value, replica);
 }
 
-/** For mg that was begun as a read, and has to write or to take effect in the order of the log. */
+/** Proposes an `mg` that started as a read, but has to change its item or take effect in log order. */
 export function proposeMetaRead(slot: Slot, replica: Pick<Replica, 'propose'>): void {
   const { meta } = slot;
   slot.awaited++;
@@ -71,12 +71,12 @@ export function proposeMetaRead(slot: Slot, replica: Pick<Replica, 'propose'>): 
   proposeWithBlock(slot, Op.metaGet, meta, Buffer.from(slot.key, 'latin1'), NO_BYTES, replica);
 }
 
-/** Without arguments of its own a meta command is one of the old operations, and costs no more. */
+/** Whether a meta command uses no flag that needs a meta operation, so that a cheaper classic one will do. */
 function isClassic({ command, meta, decodedKey }: Request): boolean {
   if (meta.has('C') || meta.has('E') || meta.has('N')) return false;
   if (command === Command.metaDelete) return !meta.has('x') && !meta.has('I');
   if (command === Command.metaArithmetic) return !meta.has('c') && !meta.has('t') && !meta.has('T');
-  // A decoded key is not in the same memory as the value.
+  // A classic operation needs key and value in one buffer, which is not the case for a decoded key.
   return command === Command.metaSet && decodedKey === null && !meta.has('c') && !meta.has('s');
 }
 
@@ -111,7 +111,7 @@ function proposeWithBlock(
   write.begin(op, scratch, valueBytes, end).store(clientFlags, exptimeSeconds, 0, valueBytes);
   if (meta.has('C')) write.arg(cas.high, cas.low);
   replica.propose(write, slot);
-  // The receiver of the bytes has copied them.
+  // The replica has copied the bytes.
   if (scratch.length > SCRATCH_BYTES_KEPT_MAX) scratch = Buffer.allocUnsafeSlow(SCRATCH_BYTES_INITIAL);
 }
 

@@ -3,17 +3,17 @@ import type { StoredItem } from '../../kv/items/stored-item.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { Output } from '../../requests/output.ts';
 
-/** A page is gathered at one moment, and waits in memory for its reader: 1 MiB takes about a millisecond. */
+/** A page is encoded without interruption, and kept until it is sent. 1 MiB takes about a millisecond. */
 export const PAGE_BYTES_MAX = 1024 * 1024;
 /** This many small items take less time to encode than a page of the maximum size. */
 const PAGE_ITEMS_MAX = 1000;
 /** The minimum cost of an item, so that skipping many expired items also ends a page. */
 const ITEM_COST_BYTES = 64;
 
-/** Bytes of a page. */
+/** A piece of a page. */
 export interface Part {
   readonly bytes: Buffer;
-  /** That of the item whose value they are: the store has them, too, until it is written again. Empty for others. */
+  /** If the bytes are an item's value, which the store references until it is overwritten: its key. Otherwise empty. */
   readonly key: string;
 }
 
@@ -21,7 +21,7 @@ export function partBytes(parts: readonly Part[]): number {
   return parts.reduce((sum, { bytes }) => sum + bytes.length, 0);
 }
 
-/** How many of these bytes the store has all the same. */
+/** Returns how many of these bytes the store also references. */
 export function sharedBytes(parts: readonly Part[], replica: Pick<Replica, 'get'>): number {
   return partBytes(parts.filter(({ key, bytes }) => key !== '' && replica.get(key)?.lastingValue === bytes));
 }
@@ -37,12 +37,12 @@ export interface PageFormat {
   createPage(nowMs: number): Page;
 }
 
-/** Filled again for each page. */
+/** Reused for every page. */
 const text = new Output();
 
-/** Items as they are at one moment, as a part of a reply. How they are written is up to each form of a listing. */
+/** A batch of items or changes, encoded at a single moment. Each protocol's subclass provides the encoding. */
 export abstract class Page implements CopyWriter {
-  /** It has no item. */
+  /** Whether no item has been listed. */
   isEmpty = true;
   bytesMax = PAGE_BYTES_MAX;
   protected readonly output = text;
@@ -54,9 +54,8 @@ export abstract class Page implements CopyWriter {
   readonly #listedBytesMax: number;
 
   /**
-   * The item limit and `listedBytesMax` apply to listed items only.
-   * Changes may fill the whole page, because a subscriber's mirror is only
-   * complete when all of them fit into one step.
+   * The item limit and `listedBytesMax` apply to listed items only. Changes may fill the whole page, because a
+   * subscriber's mirror is only complete when all of them fit into one step.
    */
   constructor(listedBytesMax: number = PAGE_BYTES_MAX) {
     this.#listedBytesMax = listedBytesMax;
@@ -68,7 +67,7 @@ export abstract class Page implements CopyWriter {
     return this.#bytes >= this.bytesMax || listedBytes >= this.#listedBytesMax || this.#itemsLeft === 0;
   }
 
-  /** There is memory for so many bytes only. */
+  /** Lowers the size limit when memory is scarce. */
   limit(bytes: number): void {
     this.bytesMax = Math.min(this.bytesMax, bytes);
   }
@@ -99,32 +98,32 @@ export abstract class Page implements CopyWriter {
     this.writeRestart();
   }
 
-  /** The copy of a client that has read this equals the store as of `position`. */
+  /** Writes that the client's mirror now equals the store as of `position`. */
   abstract position(position: string): void;
-  /** A listing is at its end, or goes on with the key `next`. */
+  /** Ends the page of a listing. `next` is the first key of the next page, or null on the last one. */
   abstract end(next: Buffer | null): void;
   protected abstract writeItem(item: StoredItem): void;
   protected abstract writeDeleted(key: string): void;
   protected abstract writeRestart(): void;
 
-  /** Returns the bytes. The page is of no use afterwards. */
+  /** Returns the encoded page, which must not be used afterward. */
   take(): Part[] {
     if (text.length > 0) this.#endPart();
     return this.#parts;
   }
 
-  /** Writes text with one character per byte, which counts. */
+  /** Writes latin1 text, and counts it against the size limit. */
   protected write(written: string): void {
     this.count(written.length);
     text.latin1(written);
   }
 
-  /** So many bytes more are on the page. */
+  /** Counts bytes against the size limit. */
   protected count(bytes: number): void {
     this.#bytes += bytes;
   }
 
-  /** The value of the item `key`, which is not copied. What is in the output comes before it. */
+  /** Appends an item's value without copying it. */
   protected insert(key: string, bytes: Buffer): void {
     this.#endPart();
     this.#parts.push({ key, bytes });

@@ -1,18 +1,15 @@
 import { specOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
 
-/** The prefix of a key ends before the first of these, as in memcached. */
+/** A key's prefix ends at the first delimiter, as in memcached. */
 export const PREFIX_DELIMITER = ':';
 
-/** A key of the binary protocol may contain what separates the fields and lines of the dump. */
+/** Keys of the binary protocol may contain characters that would break the dump's lines. */
 const SEPARATOR = /[ \r\n]/;
 
-/**
- * Prefixes that are counted. The dump is written in one piece, and a longer one is of no use: keys with so many
- * prefixes have nothing in common.
- */
+/** The dump is written without interruption, and a longer one would be of no use. */
 const PREFIXES_MAX = 10_000;
-/** The length of all of them. A dump of so many of the longest ones would take 50 ms, and other clients would wait. */
+/** The total length of all prefixes. A dump of 10,000 of the longest would block other clients for 50 ms. */
 const PREFIX_CHARACTERS_MAX = 256 * 1024;
 
 interface PrefixCount {
@@ -35,7 +32,7 @@ export class PrefixCounts {
     if (isHit) count.hits++;
   }
 
-  /** Counts a write that stores or deletes, whatever it comes to. `input` has its key. */
+  /** Counts a store or a delete, whatever its result. */
   countWrite(request: Request, input: Buffer): void {
     const { keys, prefixCounter } = specOf(request.command);
     if (keys !== 'one' || prefixCounter === null) return;

@@ -7,13 +7,12 @@ import { THRESHOLDS } from '../sharing/limits.ts';
 import { keepMeta, proposeMeta, proposeMetaRead } from './meta-proposals.ts';
 import type { Slot } from './slots.ts';
 
-/** What it takes to propose a write. */
 type Proposer = Pick<Replica, 'propose'>;
 
-/** Filled again for every request, so that a request costs no object. */
+/** Reused, so that a request allocates no object. */
 const command = new WriteCommand();
 
-/** Proposes the admitted write that the parser holds, of which `input` has the bytes. */
+/** Proposes the admitted write that the parser holds. Its ranges refer to `input`. */
 export function propose(slot: Slot, parser: Request, input: Buffer, replica: Proposer): void {
   const { op, isMeta, reply } = specOf(parser.command);
   if (op === null) throw new Error(`command ${parser.command} has no operation to propose`);
@@ -33,7 +32,8 @@ export function writeOf(op: Op, parser: Request, input: Buffer): WriteCommand {
   const { hasKey, stores, hasExptime } = opTraits(op);
   command.begin(op, input, hasKey ? parser.keyStart : 0, hasKey ? parser.keyEnd : 0);
   if (stores) command.store(parser.flags, parser.exptimeSeconds, parser.valueStart, parser.valueEnd);
-  // Its value is its commands. The other fields are those of an earlier request, and no entry of the log may have them.
+  // A transaction's value is its commands. The parser's other fields are left over from an earlier request, and must
+  // not reach the log.
   else if (op === Op.transaction) command.store(0, 0, parser.valueStart, parser.valueEnd);
   else if (hasExptime) command.exptimeSeconds = parser.exptimeSeconds;
   return command.arg(parser.argHigh, parser.argLow);
@@ -41,7 +41,7 @@ export function writeOf(op: Op, parser: Request, input: Buffer): WriteCommand {
 
 const keyBytes = Buffer.alloc(KEY_BYTES_MAX);
 
-/** Proposes one operation for each key that `slot` has, and has the slot collect what they find. */
+/** Proposes one operation per key of the slot, which collects the items that they find. */
 function proposeFetches(slot: Slot, op: Op, exptimeSeconds: number, replica: Proposer): void {
   const keys = slot.keys?.again() ?? null;
   slot.found = [];
@@ -50,7 +50,7 @@ function proposeFetches(slot: Slot, op: Op, exptimeSeconds: number, replica: Pro
     const key = keys === null ? slot.key : keys.next();
     slot.expect(key);
     slot.awaited++;
-    // For a short text, a loop is faster than a call into native code.
+    // For a short string, a loop is faster than a call into native code.
     for (let i = 0; i < key.length; i++) keyBytes[i] = key.charCodeAt(i);
     command.begin(op, keyBytes, 0, key.length);
     command.exptimeSeconds = exptimeSeconds;
@@ -59,8 +59,8 @@ function proposeFetches(slot: Slot, op: Op, exptimeSeconds: number, replica: Pro
 }
 
 /**
- * Proposes a read that waits for its execution, so that a write behind it need not wait: both take effect in the order
- * of the log. False if it has to be executed first.
+ * Proposes a pending read, so that a write after it need not wait: both then take effect in log order. Returns false if
+ * the read has to be executed first.
  */
 export function proposeRead(slot: Slot, replica: Proposer): boolean {
   const { op, isMeta } = specOf(slot.command);
@@ -74,7 +74,7 @@ export function proposeRead(slot: Slot, replica: Proposer): boolean {
   return true;
 }
 
-/** Keeps the arguments of a read beyond the life of its bytes. */
+/** Copies the arguments of a read into its slot, because the input buffer will be reused. */
 export function copyArguments(slot: Slot, parser: Request, input: Buffer): void {
   const { keys, isMeta } = specOf(slot.command);
   switch (keys) {

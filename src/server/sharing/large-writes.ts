@@ -4,10 +4,10 @@ import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
 
 /**
- * The share of each connection in the log. Writes take effect one after the other, so each waits for all that were
- * accepted before it. A connection may always have a few bytes of writes under way. What it sends beyond that are long
- * writes, for which it takes turns with others, and only few of which are under way at a time. So TCP slows down a
- * client that sends faster than the log takes it, and the short writes of others pass it.
+ * Shares the log fairly between connections. Writes are applied in order, so each waits for all that were accepted
+ * before it. Every connection may have a few KiB of writes in flight. Beyond that, its writes count as large: they are
+ * admitted in round-robin order, and only a few at a time. TCP then slows down a client that sends faster than the log
+ * can append, and the small writes of other clients overtake it.
  */
 export class LargeWrites {
   readonly #replica: Pick<Replica, 'accepting' | 'onceAccepting'>;
@@ -16,16 +16,16 @@ export class LargeWrites {
   readonly #queue = new Line();
   #inFlightBytes = 0;
   /**
-   * The last long write has timed out. Until one succeeds, each is accepted
-   * at once, so that it times out, too, instead of waiting for its turn.
+   * Whether the last large write timed out. Until one succeeds, large writes are admitted at once, so that they time
+   * out in parallel instead of one after another.
    */
   #hasTimedOut = false;
-  /** The replica will call back when it accepts again. */
+  /** Whether a callback is registered for when the replica accepts requests again. */
   #awaitsReplica = false;
 
   /**
-   * `isUnderPressure` tells whether the port has little memory left. Then the replica gets all long writes that it takes:
-   * otherwise those that wait here could cost clients their connections.
+   * @param isUnderPressure whether the port is short of memory. Large writes are then limited only by the replica,
+   * because writes that wait here could cause connections to be evicted.
    */
   constructor(replica: Pick<Replica, 'accepting' | 'onceAccepting'>, bytesMax: number, isUnderPressure: () => boolean) {
     this.#replica = replica;
@@ -33,9 +33,7 @@ export class LargeWrites {
     this.#isUnderPressure = isUnderPressure;
   }
 
-  /**
-   * Whether the replica may be asked for something for `connection`. If not, it is served again when its turn comes.
-   */
+  /** Whether the connection may submit a request to the replica. If not, it is queued and served again later. */
   maySubmit(connection: Job, isLarge: boolean): boolean {
     if (!isLarge && this.#replica.accepting()) return true;
     if (this.#queue.admits(connection) || (this.#queue.isEmpty && this.#hasCapacity())) return true;
@@ -59,14 +57,14 @@ export class LargeWrites {
   }
 
   /**
-   * The turn of `connection` has come, and its long write is complete. If it had to wait for a turn of long work now,
-   * it would lose this one, and so again each time while others have long work.
+   * Whether the connection has just been admitted. It must then be exempt from time slicing, or it would lose its place
+   * again and again while other connections use up each time slice.
    */
   isAdmitted(connection: Job): boolean {
     return this.#queue.isAdmitted(connection);
   }
 
-  /** A long write was proposed. `ended` is to be called when it has its answer. */
+  /** Records a proposed large write. Call `ended` when its result arrives. */
   began(bytes: number): void {
     this.#inFlightBytes += bytes;
   }
@@ -80,7 +78,7 @@ export class LargeWrites {
   readonly #hasCapacity = (): boolean =>
     this.#replica.accepting() && (this.#hasTimedOut || this.#inFlightBytes < this.#bytesMax || this.#isUnderPressure());
 
-  /** The replica is not to be asked for more from within its call. */
+  /** Deferred, because the replica must not be called from within its own callback. */
   readonly #resumeSoon = endOfCallback(() => {
     this.#queue.serve(this.#hasCapacity);
     if (!this.#queue.isEmpty) this.#waitForReplica();

@@ -1,41 +1,38 @@
 import { type Clock, endOfCallback } from '../../base/clock.ts';
 import { THRESHOLDS } from './limits.ts';
 
-/** A connection, as the account of its port sees it. */
+/** A connection, as the memory accounting sees it. */
 export interface MemoryHolder {
-  /** What its end would free: input, queued requests with their keys and values, unread replies. */
+  /** The memory that evicting it would free: input, queued requests and unsent replies. */
   heldBytes(): number;
-  /** `PortMemory.chunks` as of when it last got on: it took a request, or its client read replies. */
+  /** The value of `PortMemory.chunks` when it last submitted a request or was served. */
   readonly lastProgressAt: number;
-  /** Frees all that it holds, at once. */
+  /** Closes the connection and frees its memory immediately. */
   evict(): void;
 }
 
 /**
- * The account of all that a port holds for its clients. When it fills up, the port first reads less from each client
- * (`share`). At the limit it closes the connections that hold the most for the longest. So a client that comes with a
- * request and reads its replies is served, whatever the others hold.
+ * Accounts for all memory that the port holds for its clients. As the total grows, the port first reads less from each
+ * client (`share`). At the limit, it evicts the connections that have held the most for the longest. A client that
+ * sends a request and reads its reply is therefore served, whatever the others hold.
  */
 export class PortMemory {
-  /** At least what is held. Values that the store still holds count, too. */
+  /** An upper bound, because it includes values that the store also references. */
   bytes = 0;
   /**
-   * Large values that are being sent. They cost nothing while the store holds them, too, which is only looked at when
-   * it matters.
+   * Large values that are being sent. They cost nothing while the store also references them, which only a scan of the
+   * connections can tell.
    */
   #valueBytes = 0;
-  /**
-   * Chunks of input that the port has received: the measure of how long a connection has stood still. Costs no look at
-   * the clock.
-   */
+  /** The number of input chunks received: a logical clock for how long a connection has been stalled. */
   chunks = 0;
   readonly #bytesMax: number;
   readonly #pressureBytes: number;
   readonly #clock: Clock;
   readonly #holders: Iterable<MemoryHolder>;
-  /** Told how many connections were closed. */
+  /** Called with the number of evicted connections. */
   readonly #onClosed: (count: number) => void;
-  /** All connections are looked at when more than this is held. */
+  /** The usage above which all connections are scanned. */
   #scanAtBytes: number;
   readonly #reclaimAtEndOfCallback = endOfCallback(() => this.reclaim());
   #isRescanScheduled = false;
@@ -50,8 +47,8 @@ export class PortMemory {
   }
 
   /**
-   * Never to be called with -0. V8 counts in floating point from then on, and compiles all functions again that had
-   * counted in integers: seven on the path of each request.
+   * Never pass -0. V8 would switch the total to floating point, and deoptimize several functions on the path of every
+   * request.
    */
   add(bytes: number): void {
     this.bytes += bytes;
@@ -69,21 +66,19 @@ export class PortMemory {
     return this.bytes > this.#pressureBytes;
   }
 
-  /**
-   * What is left of a limit of one client: all of it while there is room, and less the less there is, but at least 1.
-   */
+  /** Scales a per-connection limit: all of it without memory pressure, and then less and less, but at least 1. */
   share(limit: number): number {
     if (!this.isUnderPressure) return limit;
     const left = (this.#bytesMax - this.bytes) / (this.#bytesMax - this.#pressureBytes);
     return Math.max(1, Math.floor(limit * left));
   }
 
-  /** Makes room, if necessary, at the end of the present callback. */
+  /** Calls `reclaim` at the end of the current callback, if necessary. */
   reclaimSoon(): void {
     if (this.#upperBound() > this.#scanAtBytes) this.#reclaimAtEndOfCallback();
   }
 
-  /** Makes room at once. A connection must not call it, because that one may have to make room. */
+  /** Evicts connections if the limit is exceeded. A connection must not call this, because it could evict itself. */
   reclaim(): void {
     if (this.#upperBound() <= this.#scanAtBytes) return;
     this.#evictWorst();

@@ -4,13 +4,13 @@ import type { Replica } from '../../replica/replica.ts';
 import { sharedBytes, type PageFormat, type Part, partBytes } from '../requests/page.ts';
 import type { StreamContext, StreamSink } from './stream.ts';
 
-/** Lines that are sent as a whole. Subscribers who are equally far share them. */
+/** One message of a subscription. Subscribers at the same position share it. */
 export class Step {
   readonly parts: readonly Part[];
   readonly textBytes: number;
-  /** Of values that the store has, too, until they are written again. */
+  /** The size of the values that the store also references, until they are overwritten. */
   readonly valueBytes: number;
-  /** How many have it before them. */
+  /** The number of subscribers that have not sent it yet, plus one while it is cached. */
   referenceCount = 0;
 
   constructor(parts: readonly Part[]) {
@@ -19,46 +19,46 @@ export class Step {
     this.valueBytes = partBytes(parts) - this.textBytes;
   }
 
-  /** The memory that it takes now. */
+  /** The memory that only this step holds at the moment. */
   heldBytes(replica: Replica): number {
     return this.textBytes + this.valueBytes - sharedBytes(this.parts, replica);
   }
 }
 
-/** All who follow the same items. */
+/** The subscribers to the same key or prefix. */
 export interface Group {
   readonly subscribers: Set<Subscriber>;
-  /** Behind the last change of one of these items. */
+  /** The offset after the last change to one of their items. */
   changedTo: ChangeOffset;
 }
 
-/** Makes the steps of all subscribers. */
+/** Produces the steps of all subscribers. */
 interface Source {
-  /** Null while there is nothing to tell `subscriber`. It is woken when there is. */
+  /** Returns null if there is nothing to send. The subscriber is woken when there is. */
   next(subscriber: Subscriber): Step | null;
-  /** The lines were sent, or are not wanted any more. */
+  /** Called when the step has been sent or is no longer needed. */
   release(step: Step): void;
   remove(subscriber: Subscriber): void;
 }
 
 /**
- * A client that has a copy of some items, and hears of each change of them. What it does not read in time is not kept
- * for it: the next step is made when it has read the last one, and has the items as they are then.
+ * A client that mirrors some items and receives their changes. Nothing is queued for a slow client: the next step is
+ * built only when it has read the previous one, from the items as they are then.
  */
 export class Subscriber {
   readonly copy: Copy;
   readonly group: Group;
   readonly format: PageFormat;
   readonly wake: () => void;
-  /** The client has, or will have when it has read all, a copy as of an entry. */
+  /** Whether the steps produced so far add up to a complete mirror as of some log entry. */
   isComplete = false;
-  /** The client is to be told how far its copy is, though there may be no news. */
+  /** Whether the client must be sent its position, even if nothing has changed. */
   owesPosition = true;
-  /** The copy that the client has is void. */
+  /** Whether the client must discard its mirror. */
   mustReset: boolean;
-  /** Whether the next step is put off until an entry is applied. */
+  /** Whether the next step has to wait until an entry is completely applied. */
   isWaiting = false;
-  /** After `finish`: the client has everything up to then. */
+  /** Whether everything up to the call of `finish` has been sent. */
   isFinished = false;
   readonly #source: Source;
   #step: Step | null = null;
@@ -74,22 +74,22 @@ export class Subscriber {
     this.wake = wake;
   }
 
-  /** A step was sent in part: nothing else may be written. */
+  /** Whether a step is partly sent, so that nothing else may be written. */
   get isMidStep(): boolean {
     return this.#step !== null;
   }
 
-  /** What the end of this subscriber would free. */
+  /** The memory that removing this subscriber would free. */
   heldBytes(replica: Replica): number {
     return this.copy.pendingBytes + (this.#step === null ? 0 : this.#step.heldBytes(replica) / this.#step.referenceCount);
   }
 
-  /** The client gets everything up to now, and nothing more. */
+  /** Ends the subscription once everything up to now has been sent. */
   finish(): void {
     this.#isFinishing = true;
   }
 
-  /** Sends one step, or the rest of it. Returns false if that has to go on later, or if there is no news. */
+  /** Sends one step, or the rest of it. Returns false if it has to continue later, or if there is nothing to send. */
   sendStep(sink: StreamSink, context: StreamContext): boolean {
     const { terminator } = this.format;
     // Nothing may follow a terminator.
@@ -101,7 +101,7 @@ export class Subscriber {
 
   #sendParts(sink: StreamSink, context: StreamContext): boolean {
     if (this.#step === null) {
-      // A client that has to get much takes turns with others.
+      // The initial mirror can be large, so it is time-sliced.
       if (!sink.hasCapacity() || (!this.isComplete && !context.mayContinue())) return false;
       this.#step = this.#source.next(this);
       this.#partsSent = 0;
@@ -115,7 +115,7 @@ export class Subscriber {
       if (!sink.hasCapacity()) return false;
       context.output.lasting('', (step.parts[this.#partsSent] as Part).bytes);
     }
-    // A large part is sent in pieces, and is held until then.
+    // A large part is sent in pieces, and the step must be held until that is done.
     if (!sink.hasCapacity()) return false;
     this.#step = null;
     this.#source.release(step);
@@ -123,7 +123,7 @@ export class Subscriber {
     return true;
   }
 
-  /** The connection is gone. */
+  /** Releases the subscriber after its connection has closed. */
   end(): void {
     if (this.#step !== null) this.#source.release(this.#step);
     this.#step = null;

@@ -9,10 +9,10 @@ import type { PortMemory } from '../sharing/memory.ts';
 import type { Stream, StreamContext, StreamSink } from './stream.ts';
 import { Subscriber, type Group, Step } from './subscriber.ts';
 
-/** A client that has heard nothing for twice as long can take this node for dead, or for cut off from the others. */
+/** A client that receives nothing for twice this long may assume that the node is dead or partitioned. */
 const HEARTBEAT_INTERVAL_MS = 5000;
 
-/** So many subscribers are served before the loop turns: about 2 ms. Many thousands may follow the same items. */
+/** About 2 ms of work per event loop iteration. Thousands of clients may subscribe to the same items. */
 const WAKEUPS_PER_ITERATION = 256;
 
 const POSITION = /^([0-9a-f]+)-(\d{1,15})$/;
@@ -20,9 +20,9 @@ const POSITION = /^([0-9a-f]+)-(\d{1,15})$/;
 /** For metrics and the live page. */
 export interface SubscribersSummary {
   readonly clients: number;
-  /** The names of changed items that the slowest of them has still to hear of. */
+  /** The size of the changed keys that the slowest subscriber has not received yet. */
   readonly lagBytes: number;
-  /** What the node remembers for all: the names of changed items, and the order of the keys. */
+  /** The memory that all subscribers share: the recently changed keys, and the sorted key index. */
   readonly changesBytes: number;
   readonly orderBytes: number;
 }
@@ -35,32 +35,30 @@ interface CachedStep {
 }
 
 /**
- * The clients of a port that follow items.
+ * The clients that subscribe to items with `follow` or an HTTP event stream.
  *
- * ```
- *  entries applied ─▶ RecentChanges ─ each compared once ─▶ groups ─ wake ─▶ subscribers ─▶ next step of each copy
- * ```
+ *   applied entries ─▶ RecentChanges ─ scanned once ─▶ groups ─ wake ─▶ subscribers ─▶ next step of each mirror
  *
- * What a subscriber is to get is made when it has room for it, and kept only until it is sent. Those who are equally far
- * in the same items get the same bytes.
+ * A step is built when its subscriber can take it, and kept only until it is sent. Subscribers to the same items that
+ * are at the same position get the same bytes.
  */
 export class Subscribers {
   readonly #replica: Replica;
   readonly #clock: Clock;
   readonly #memory: Pick<PortMemory, 'add' | 'addValue' | 'share'>;
   readonly #subscribers = new Set<Subscriber>();
-  /** By the first bytes of the keys, and by the only key. */
+  /** The groups, by prefix and by exact key. */
   readonly #prefixes = new Map<string, Group>();
   readonly #keys = new Map<string, Group>();
-  /** The different lengths of the prefixes, each with the number of prefixes that have it. */
+  /** For each prefix length in use, the number of prefixes that have it. */
   readonly #lengths = new Map<number, number>();
-  /** The changes before it were compared with what is followed. */
+  /** The changes before this offset have been matched against the groups. */
   #scannedTo: ChangeOffset = 0;
-  /** Those who are to be served in one of the next turns. */
+  /** The subscribers to serve in the next event loop iterations. */
   readonly #woken = new Set<Subscriber>();
-  /** Those who wait for the end of an entry. */
+  /** The subscribers that wait until the current entry is completely applied. */
   readonly #waiting = new Set<Subscriber>();
-  /** The step that was made last, for the next subscriber who is as far. */
+  /** The most recent step, for the next subscriber at the same position. */
   #cached: CachedStep | null = null;
   #cancelHeartbeat = () => {};
 
@@ -88,7 +86,7 @@ export class Subscribers {
     return { clients: this.size, lagBytes, changesBytes: changes.bytes, orderBytes };
   }
 
-  /** A client follows from now on. `wake` is called when there is something to send; it must only record that. */
+  /** @param wake called when there is something to send. It must only schedule work. */
   add({ key, isExact, position }: ListingRequest, format: PageFormat, wake: () => void): Subscriber {
     const { store } = this.#replica.view;
     if (this.size === 0) this.#startObserving();
@@ -119,7 +117,7 @@ export class Subscribers {
   next(subscriber: Subscriber): Step | null {
     const { index, store, timeMs } = this.#replica.view;
     const { copy, group, format } = subscriber;
-    // While an entry is applied in part, the store has the state of none.
+    // While an entry is partly applied, the store does not correspond to any position.
     subscriber.isWaiting = index === null;
     if (index === null) {
       this.#waiting.add(subscriber);
@@ -171,7 +169,7 @@ export class Subscribers {
     this.#cached = last;
   }
 
-  /** The changes that the client's copy lacks; null if they are not known any more. */
+  /** Returns where the changes after a position begin, or null if they are no longer known. */
   #changesSince(position: string): ChangeOffset | null {
     const [, clusterTag, index] = POSITION.exec(position) ?? [];
     const { appliedIndex } = this.#replica.status();
@@ -192,14 +190,14 @@ export class Subscribers {
     this.#cancelHeartbeat = this.#clock.after(HEARTBEAT_INTERVAL_MS, this.#sendHeartbeat);
   }
 
-  /** Only a node that the leader answers says how far it is. From any other, clients go away. */
+  /** Sends positions only if the leader confirms a read, so that the clients of a partitioned node fail over. */
   readonly #sendHeartbeat = (): void => {
     this.#cancelHeartbeat = this.#clock.after(HEARTBEAT_INTERVAL_MS, this.#sendHeartbeat);
     this.#replica.read({
       readable: () => {
         for (const subscriber of this.#subscribers) {
           subscriber.owesPosition = true;
-          // To begin again changes nothing yet, and is a sign of life.
+          // Resetting an empty mirror changes nothing, but shows that the node is alive.
           if (!subscriber.copy.isBegun) subscriber.mustReset = true;
         }
         this.#wakeAll(this.#subscribers);
@@ -208,7 +206,7 @@ export class Subscribers {
     });
   };
 
-  /** Wakes those who follow an item that has changed. */
+  /** Wakes the subscribers whose items have changed. */
   #scanChanges(): void {
     const { changes } = this.#replica.view.store;
     const changed = new Set<Group>();
@@ -237,7 +235,7 @@ export class Subscribers {
     }
   }
 
-  /** What was compared and is no change of its items need not be looked at again, and may be forgotten. */
+  /** Advances a subscriber past scanned changes to other items, so that it is unaffected when they are discarded. */
   #skipUnrelated({ copy, group }: Subscriber): void {
     if (copy.at >= group.changedTo) copy.at = Math.max(copy.at, this.#scannedTo);
   }

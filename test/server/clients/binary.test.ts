@@ -54,7 +54,7 @@ describe('a connection that begins with the byte 0x80', () => {
     expect(await converse(port, 'get b\r\n')).toBe('VALUE b 0 1\r\ny\r\nEND\r\n');
   });
 
-  it('gets from quiet requests only what is unusual', async () => {
+  it('gets only hits and errors from quiet requests', async () => {
     const { port } = await serveStore();
     const replies = await ask(
       port,
@@ -87,7 +87,7 @@ describe('a connection that begins with the byte 0x80', () => {
     ]);
   });
 
-  it('changes an item only if its cas unique is that of the request', async () => {
+  it('changes an item only if the CAS value matches', async () => {
     const { port } = await serveStore();
     const [first] = await ask(port, set('a', '1'));
     const cas = first?.cas ?? 0n;
@@ -173,7 +173,7 @@ describe('a connection that begins with the byte 0x80', () => {
     expect(await statusesOf(port, ...requests, NOOP)).toEqual([0, 3, 1, 3, 0]);
   });
 
-  it('is closed after the error if no one can tell where its next request begins', async () => {
+  it('is closed after a framing error', async () => {
     const { port } = await serveStore();
     expect(await statusesOf(port, NOOP, packet(0x70, { key: 'a', value: 'xyz' }), get(''), NOOP)).toEqual([0, 0x81, 4]);
     expect(await statusesOf(port, NOOP, 'get a\r\n', NOOP)).toEqual([0]);
@@ -195,7 +195,7 @@ describe('a connection that begins with the byte 0x80', () => {
     ]);
   });
 
-  it('may have no more requests on their way than one of the text protocol', async () => {
+  it('has the same limit on pending requests as the text protocol', async () => {
     const replica = new FakeReplica();
     replica.hold = true;
     const { port } = await serveStore({ queuedBytesMax: TEN_REQUESTS_BYTES }, replica);
@@ -252,7 +252,7 @@ describe('a login with SASL', () => {
     expect(server.heldBytes).toBeLessThan(2000);
   });
 
-  it('is unknown to a port without users', async () => {
+  it('is an unknown command if no login is required', async () => {
     const { port } = await serveStore();
     expect(await statusesOf(port, packet(Opcode.saslList), logIn('\0ada\0lovelace'), NOOP)).toEqual([0x81, 0x81, 0]);
   });

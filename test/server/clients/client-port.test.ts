@@ -31,7 +31,7 @@ describe('the client port', () => {
     expect(replica.connections).toBe(2);
   });
 
-  it('serves on, whatever bytes others send it', async () => {
+  it('keeps serving, whatever bytes other clients send', async () => {
     const { port, server } = await serveStore({ lingerMsMax: 20 });
     const healthy = await newClient(port);
     const words = fc.constantFrom(
@@ -70,7 +70,7 @@ describe('the client port', () => {
     while (server.connections > 1) await turn();
   });
 
-  it('has room for silent connections beside one that is busy', async () => {
+  it('serves a busy connection next to many idle ones', async () => {
     const { port, server } = await serveStore();
     await Promise.all(Array.from({ length: 500 }, () => newClient(port)));
     while (server.connections < 500) await turn();

@@ -32,7 +32,7 @@ describe('follow', () => {
     expect(await heard(client)).toBe('NF ka2\r\nEN\r\n');
   });
 
-  it('goes on from a position, and begins again if that is not known', async () => {
+  it('resumes from a position, and starts over if the position is unknown', async () => {
     const { port, replica } = await serveStore();
     await converse(port, set('a1') + set('a2'));
     const first = await following(port, 'a');
@@ -71,7 +71,7 @@ describe('follow', () => {
     expect(text).toContain(`NF k${key} b\r\n`);
   });
 
-  it('answers mn with the end of a copy that has all that was written before', async () => {
+  it('answers mn with a position that includes all earlier writes', async () => {
     const { port, replica } = await serveStore();
     const client = await following(port, '* v');
     await heard(client);
@@ -85,7 +85,7 @@ describe('follow', () => {
     expect(await heard(client)).toBe('MN\r\nVA 1 ka\r\n1\r\nEN\r\n');
   });
 
-  it('takes nothing but mn and quit', async () => {
+  it('accepts only mn and quit', async () => {
     const { port } = await serveStore();
     const client = await following(port, '*\r\nget a\r\nset b 0 0 1\r\n1\r\nset c 0 0 1 noreply\r\n1\r\nmn');
     const refusal = 'CLIENT_ERROR only mn and quit are possible while this connection follows\r\n';
@@ -95,7 +95,7 @@ describe('follow', () => {
     expect(await converse(port, 'get b c\r\n')).toBe('END\r\n');
   });
 
-  it('tells a client that has ended its side everything up to then', async () => {
+  it('sends a half-closed client everything up to that point', async () => {
     const { port } = await serveStore();
     await converse(port, set('a'));
     expect(await converse(port, 'follow *\r\n')).toMatch(/^HD ka c\d+\r\nEN 01234567-\d+\r\n$/);
@@ -106,7 +106,7 @@ describe('follow', () => {
     expect(await client.rest()).toMatch(/^MN\r\nEN \S+\r\n$/);
   });
 
-  it('holds little for a client that does not read, and tells it the newest state of each item', async () => {
+  it('buffers little for a slow client, and then sends the latest state of each item', async () => {
     const { port, server } = await serveStore();
     const client = await following(port, '* v');
     await heard(client);
@@ -140,7 +140,7 @@ describe('follow', () => {
     expect([...copy]).toEqual([...keys.slice(0, 5).map((key) => [key, '11'.repeat(2000)]), ['last', '1']]);
   });
 
-  it('tells many clients of one change, and only those who follow its item', async () => {
+  it('sends a change to all subscribers of its item, and to no others', async () => {
     // Time stands still, so that nobody hears how far its copy is without a change.
     const { port } = await serveStore({}, new FakeReplica(), { clock: createManualClock().clock });
     const clients = await Promise.all(
@@ -156,7 +156,7 @@ describe('follow', () => {
     expect(news).toEqual(clients.map((_, i) => expected(i)));
   });
 
-  it('completes a first copy of large items while they change', async () => {
+  it('completes the initial mirror of large items while they change', async () => {
     const { port } = await serveStore();
     const keys = Array.from({ length: 20 }, (_, i) => `key${i}`);
     await converse(port, keys.map((key) => set(key, 'a'.repeat(300_000))).join(''));
@@ -201,7 +201,7 @@ describe('follow', () => {
     expect(server.counters.memory_kicks).toBe(0);
   });
 
-  it('ends when the node stops, behind the last news', async () => {
+  it('sends the last changes before a shutdown ends it', async () => {
     const { port, server } = await serveStore();
     const client = await following(port, '*');
     await heard(client);
@@ -211,7 +211,7 @@ describe('follow', () => {
     await stopped;
   });
 
-  it('says every 5 seconds how far the copy is, but only if the leader answers', async () => {
+  it('reports its position every 5 seconds, but only while the leader responds', async () => {
     const { clock, advance } = createManualClock();
     const { port, replica } = await serveStore({}, new FakeReplica(), { clock });
     const client = await following(port, '*');

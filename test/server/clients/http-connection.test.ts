@@ -46,7 +46,7 @@ function connect(credentials: Credentials | null = null) {
   return { client, replica, host };
 }
 
-it('executes nothing behind a stream that could not begin', async () => {
+it('executes nothing after a stream that failed to open', async () => {
   const { client, replica } = connect();
   await client.send('GET /items HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n');
   replica.fail('timeout');
@@ -70,7 +70,7 @@ it('says that the connection closes only if it does', async () => {
   expect(client.writable).toBe(true);
 });
 
-it('asks for the password once for each request, in however many parts it comes and however long it waits', async () => {
+it('checks the password once per request, however it is split and however long it waits', async () => {
   const { client, replica, host } = connect(createCredentials([{ user: 'ada', password: 'a' }]));
   const put = 'PUT /items/a HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic YWRhOmE=\r\n';
   const inChunks = [`${put}Transfer-Encoding: chunked\r\n\r\n`, '1\r\n', 'a\r\n', '2\r\nbc\r\n', '0\r\n\r\n'];
@@ -85,7 +85,7 @@ it('asks for the password once for each request, in however many parts it comes 
   expect(host.counters).toMatchObject({ auth_cmds: 4, auth_errors: 0 });
 });
 
-it('reads few of many requests that came together before it looks at the clock', async () => {
+it('checks the time slice after a few pipelined requests', async () => {
   const { client, replica, host } = connect();
   const mayGoOn = vi.spyOn(host.longWork, 'mayGoOn').mockReturnValue(false);
   await client.send('GET /items/a HTTP/1.1\r\nHost: localhost\r\n\r\n'.repeat(100));

@@ -41,7 +41,7 @@ describe('an item over HTTP', () => {
     expect((await ask('HEAD /items/a%20%00b')).body).toBe('');
   });
 
-  it('is the item of the other protocols', async () => {
+  it('is shared with the other protocols', async () => {
     const { ask, clientPort } = await serveHttp();
     const client = await newClient(clientPort);
     await ask('PUT /items/a', { body: 'hello' });
@@ -50,7 +50,7 @@ describe('an item over HTTP', () => {
     expect((await ask('GET /items/b')).body).toBe('7');
   });
 
-  it('changes only as a condition allows', async () => {
+  it('changes only if the precondition holds', async () => {
     const { ask } = await serveHttp();
     const put = async (headers: Record<string, string>) => (await ask('PUT /items/a', { body: '1', headers })).status;
     expect(await put({ 'if-match': '*' })).toBe(412);
@@ -69,7 +69,7 @@ describe('an item over HTTP', () => {
     expect((await remove('*')).status).toBe(412);
   });
 
-  it('is not sent to one who has it', async () => {
+  it('is not sent to a client that already has its ETag', async () => {
     const { ask } = await serveHttp();
     await ask('PUT /items/a', { body: '1' });
     const read = async (headers: Record<string, string>) => ask('GET /items/a', { headers });
@@ -83,7 +83,7 @@ describe('an item over HTTP', () => {
     expect((await read({ 'if-match': '"7", "1"' })).status).toBe(200);
   });
 
-  it('may be as large as the others', async () => {
+  it('has the same size limit as in the other protocols', async () => {
     const { ask } = await serveHttp();
     const body = 'x'.repeat(1024 * 1024 - 60);
     expect((await ask('PUT /items/a', { body })).status).toBe(204);
@@ -131,7 +131,7 @@ describe('an item over HTTP', () => {
     expect((await ask('GET /items/a')).body).toBe('old');
   });
 
-  it('reaches only those who asked, however busy the node is', async () => {
+  it('is sent only to the client that requested it, however busy the node is', async () => {
     const { port, clientPort, ask } = await serveHttp({}, new FakeReplica({ longWorkMs: 0 }));
     const body = 'x'.repeat(1_000_000);
     for (let i = 0; i < 8; i++) await ask(`PUT /items/a${i}`, { body });
@@ -166,7 +166,7 @@ describe('an item over HTTP', () => {
 });
 
 describe('a listing over HTTP', () => {
-  it('has all items on pages that lead to each other', async () => {
+  it('returns all items in linked pages', async () => {
     const { ask } = await serveHttp();
     const keys = Array.from({ length: 2100 }, (_, i) => `a:${1000 + i}`);
     for (let at = 0; at < keys.length; at += 700) {
@@ -185,7 +185,7 @@ describe('a listing over HTTP', () => {
     expect(found).toEqual(keys.map((key) => `${key}é"\n`));
   });
 
-  it('shows bytes that are no text in base64', async () => {
+  it('encodes binary data as base64', async () => {
     const { ask } = await serveHttp();
     await ask('PUT /items/%FF', { body: Buffer.of(0) });
     const { body } = await ask('GET /items');
@@ -212,7 +212,7 @@ describe('a stream over HTTP', () => {
   const plainStream = (fields = '') => stream(fields).replace('HTTP/1.1', 'HTTP/1.0');
   const position = (text: string) => /id: (\S+-\S+)\n/.exec(text)?.[1] ?? '';
 
-  it('has all items, and then each change', async () => {
+  it('sends all items, and then each change', async () => {
     const { ask, port } = await serveHttp();
     await ask('PUT /items/a1', { body: 'two\nlines' });
     const client = await newClient(port);
@@ -270,7 +270,7 @@ describe('a stream over HTTP', () => {
     expect(await reader.exitCode).toBe(0);
   });
 
-  it('goes on from the position that a browser or a page says', async () => {
+  it('resumes from Last-Event-ID or the position parameter', async () => {
     const { ask, port } = await serveHttp();
     await ask('PUT /items/a1', { body: '1' });
     const first = await newClient(port);
@@ -292,7 +292,7 @@ describe('a stream over HTTP', () => {
     expect(await stranger.rest()).toMatch(/event: reset\nid: none\n[\s\S]*"a1"[\s\S]*"a2"/);
   });
 
-  it('ends at a node that can not serve, so that a browser asks again', async () => {
+  it('ends if the node cannot serve, so that browsers reconnect', async () => {
     const { port, replica, server } = await serveHttp();
     replica.hold = true;
     const client = await newClient(port);
@@ -314,7 +314,7 @@ describe('a transaction over HTTP', () => {
   const post = (port: number, operations: unknown) =>
     ask(port, 'POST /transactions', { body: JSON.stringify({ operations }) });
 
-  it('does all or nothing, and says why', async () => {
+  it('is atomic, and reports why it failed', async () => {
     const { ask, port } = await serveHttp();
     await ask('PUT /items/stock', { body: '7' });
     const order = [
@@ -333,7 +333,7 @@ describe('a transaction over HTTP', () => {
     expect(JSON.parse(twice.body)).toMatchObject({ reason: 'writtenTwice', remedy: 'Write each item once.' });
   });
 
-  it('is refused if it is no transaction', async () => {
+  it('is rejected if it is malformed', async () => {
     const { port, replica } = await serveHttp();
     replica.proposals = [];
     const wrong = [
@@ -367,7 +367,7 @@ describe('a transaction over HTTP', () => {
     expect(response).toMatchObject({ status: 400, body: expect.stringContaining('Content-Encoding') });
   });
 
-  it('is not done while the cluster can have none', async () => {
+  it('fails with a temporary error below its cluster level', async () => {
     const { port } = await serveHttp({}, new FakeReplica({ level: 4 }));
     expect((await post(port, [{ op: 'delete', key: 'a' }])).status).toBe(503);
   });
@@ -392,7 +392,7 @@ describe('a response over HTTP', () => {
     }
   });
 
-  it('holds no memory that is not counted while it waits', async () => {
+  it('accounts for all memory that it holds while it is pending', async () => {
     const { port, server, replica } = await serveHttp();
     replica.hold = true;
     const client = await newClient(port);
@@ -401,7 +401,7 @@ describe('a response over HTTP', () => {
     while (server.heldBytes < 500_000) await new Promise(setImmediate);
   });
 
-  it('comes in the order of the requests, and the connection goes on', async () => {
+  it('is sent in request order, and keeps the connection open', async () => {
     const { port } = await serveHttp();
     const client = await newClient(port);
     client.send(`PUT /items/a HTTP/1.1\r\n${HOST}Content-Length: 1\r\n\r\n1GET /items/a HTTP/1.1\r\n${HOST}\r\n`);
@@ -419,7 +419,7 @@ describe('a response over HTTP', () => {
     expect(await client.rest()).toContain('connection: close');
   });
 
-  it('invites a client that waits before it sends a body, once', async () => {
+  it('is preceded by exactly one 100 Continue if the client expects it', async () => {
     const { port } = await serveHttp();
     const client = await newClient(port);
     client.send(`PUT /items/a HTTP/1.1\r\n${HOST}Content-Length: 3\r\nExpect: 100-continue\r\n\r\n`);
@@ -431,7 +431,7 @@ describe('a response over HTTP', () => {
     expect(await client.rest()).toMatch(/^HTTP\/1.1 413/);
   });
 
-  it('says that the node stops, and that nothing was done', async () => {
+  it('reports a shutdown, and that nothing was changed', async () => {
     const { port, server, replica } = await serveHttp();
     const client = await newClient(port);
     client.send(`GET /items/a HTTP/1.1\r\n${HOST}\r\n`);
@@ -476,7 +476,7 @@ describe('access over HTTP', () => {
     });
   }
 
-  it('is explained to a browser before the request itself', async () => {
+  it('answers CORS preflight requests', async () => {
     const { ask } = await serveHttp({ credentials: createCredentials([{ user: 'ada', password: 'lovelace' }]) });
     const headers = { origin: SHOP, 'access-control-request-method': 'PUT' };
     expect(await ask('OPTIONS /items/a', { headers })).toMatchObject({
@@ -505,14 +505,14 @@ describe('access over HTTP', () => {
     expect((await client.rest()).match(/HTTP\/1.1 \d+/g)).toEqual(['HTTP/1.1 404', 'HTTP/1.1 401']);
   });
 
-  it('ends for one who never sends a whole head', async () => {
+  it('times out for a client that never completes its headers', async () => {
     const { port } = await serveHttp({}, new FakeReplica(), { loginMsMax: 50 });
     const client = await newClient(port);
     client.send('GET /items/a HTTP/1.1\r\n');
     expect(await client.rest()).toBe('');
   });
 
-  it('is not opened at all if the port is taken', async () => {
+  it('fails to start if the port is in use', async () => {
     const { port } = await serveHttp();
     const http = { host: '127.0.0.1', port, ownHost: 'node-1', origins: [] };
     await expect(serveStore({}, new FakeReplica(), { http })).rejects.toMatchObject({
@@ -521,7 +521,7 @@ describe('access over HTTP', () => {
     });
   });
 
-  it('has the limit of connections of the client port', async () => {
+  it('shares the connection limit of the client port', async () => {
     const { port, clientPort } = await serveHttp({}, new FakeReplica(), { connectionsMax: 1 });
     const first = await newClient(clientPort);
     first.send('mn\r\n');

@@ -26,8 +26,8 @@ describe('a client port', () => {
   });
 });
 
-describe('a client port with a limit for silence', () => {
-  it('keeps a connection that is silent up to the limit, and closes it after', async () => {
+describe('a client port with an idle timeout', () => {
+  it('closes a connection only after the idle timeout', async () => {
     const { port, pass } = await serveImpatient();
     const client = await newClient(port);
     client.send('version\r\n');
@@ -40,7 +40,7 @@ describe('a client port with a limit for silence', () => {
     expect(await converse(port, 'stats\r\n')).toMatch(/STAT idle_kicks 1\r\n/);
   });
 
-  it('never closes one that waits for its answer', async () => {
+  it('never closes a connection that waits for a reply', async () => {
     const replica = new FakeReplica();
     const { port, pass } = await serveImpatient(replica);
     const client = await newClient(port);
@@ -52,7 +52,7 @@ describe('a client port with a limit for silence', () => {
     expect(await client.reply('\r\n')).toBe('STORED\r\n');
   });
 
-  it('never closes one that watches, unless it does not read what it gets', async () => {
+  it('never closes a watcher, unless it stops reading', async () => {
     const { port, pass, server } = await serveImpatient(new FakeReplica(), { unsentBytesMax: 1000 });
     const watcher = await newClient(port);
     watcher.send('watch mutations\r\n');
@@ -68,7 +68,7 @@ describe('a client port with a limit for silence', () => {
     while (server.connections > 0) await turn();
   });
 
-  it('closes one that does not read what it asked for', async () => {
+  it('closes a connection that does not read its replies', async () => {
     const { port, pass, server } = await serveImpatient(new FakeReplica(), { unsentBytesMax: 1000 });
     const client = await newClient(port);
     const value = 'v'.repeat(1_000_000);

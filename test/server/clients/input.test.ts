@@ -7,7 +7,7 @@ import { SlotPool } from '../../../src/server/requests/slots.ts';
 import { PortMemory } from '../../../src/server/sharing/memory.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 
-it('what a client without input or requests gives back is never -0, which V8 does not count as an integer', () => {
+it('never charges -0 to the memory account, which would deoptimize it', () => {
   const given: number[] = [];
   class Recorder extends PortMemory {
     override add(bytes: number): void {
@@ -28,7 +28,7 @@ it('what a client without input or requests gives back is never -0, which V8 doe
   expect(memory.bytes).toBe(0);
 });
 
-it('a long request is whole, and its memory counted, however it is split', () => {
+it('reassembles a large request and accounts for its memory, however it is split', () => {
   const request = Buffer.from(Array.from({ length: 300_000 }, (_, i) => (i * 31) >>> 8));
   const sizes = fc.infiniteStream(
     fc.oneof(fc.integer({ min: 1, max: 3_000 }), fc.integer({ min: 16_000, max: 65_536 })),
@@ -54,7 +54,7 @@ it('a long request is whole, and its memory counted, however it is split', () =>
   );
 });
 
-it('does not write to the bytes of a long line after it was taken, though it uses the memory of long values again', () => {
+it('reuses the buffers of large values, but never that of a consumed line', () => {
   const memory = new PortMemory(1e9, {} as Clock, [], () => {});
   const receive = (input: Input, byte: string, isBlock: boolean) => {
     for (let i = 0; i < 5; i++) {

@@ -24,7 +24,7 @@ function heldReplica(options?: FakeReplicaOptions): FakeReplica {
 }
 
 describe('a connection', () => {
-  it('whose client has ended gets every reply, then the end', async () => {
+  it('that is half-closed gets every reply before it is closed', async () => {
     const replica = heldReplica();
     const { port, server } = await serveStore({}, replica);
     const client = await newClient(port);
@@ -35,7 +35,7 @@ describe('a connection', () => {
     await until(() => server.connections === 0);
   });
 
-  it('whose client has ended is answered even if the replica accepts only later', async () => {
+  it('that is half-closed gets its replies even if the replica applies backpressure', async () => {
     const replica = new FakeReplica();
     const { port } = await serveStore({}, replica);
     replica.setAccepting(false);
@@ -47,7 +47,7 @@ describe('a connection', () => {
     expect(await client.rest()).toBe('STORED\r\nVALUE a 0 1\r\nx\r\nEND\r\n');
   });
 
-  it('that says quit gets the earlier replies, then the end, and nothing behind it is done', async () => {
+  it('that sends quit gets the earlier replies, and nothing after quit is executed', async () => {
     const replica = heldReplica();
     replica.proposals = [];
     const { port, server } = await serveStore({}, replica);
@@ -62,7 +62,7 @@ describe('a connection', () => {
     await until(() => server.connections === 0);
   });
 
-  it('that both sides have ended is gone at once', async () => {
+  it('is released as soon as both sides have closed it', async () => {
     const { clock } = createManualClock();
     const { port, server } = await serveStore({}, new FakeReplica({ clock }), { clock });
     const client = await newClient(port);
@@ -71,7 +71,7 @@ describe('a connection', () => {
     await until(() => server.connections === 0);
   });
 
-  it('that was ended from here is closed even if the client never ends its side', async () => {
+  it('that the node has half-closed is destroyed even if the client never closes it', async () => {
     const { port, server } = await serveStore({ lingerMsMax: 20 });
     const client = await newClient(port);
     client.send('quit\r\n');
@@ -80,14 +80,14 @@ describe('a connection', () => {
     await until(() => server.connections === 0);
   });
 
-  it('that has begun with the text protocol stays with it, whatever its lines begin with', async () => {
+  it('that starts with the text protocol never switches to the binary one', async () => {
     const { port } = await serveStore();
     expect(await converse(port, 'version\r\n\x80\r\nversion\r\n')).toBe(
       'VERSION 1.6.45\r\nERROR\r\nVERSION 1.6.45\r\n',
     );
   });
 
-  it('that is reset in the middle of everything is just gone', async () => {
+  it('that is reset with requests in flight is released', async () => {
     const replica = heldReplica();
     const { port, server } = await serveStore({}, replica);
     const clients = await Promise.all(Array.from({ length: 20 }, () => connectText(port)));
@@ -107,7 +107,7 @@ const REFUSED = 'SERVER_ERROR node is stopping\r\n';
 const NOTICE = 'SERVER_ERROR node has stopped\r\n';
 
 describe('stop', () => {
-  it('answers what has come, refuses what still comes, and takes no new clients', async () => {
+  it('executes received requests, refuses later ones, and accepts no new clients', async () => {
     const replica = heldReplica(TAKES_TURNS);
     replica.proposals = [];
     const { port, server } = await serveStore({}, replica);
@@ -134,7 +134,7 @@ describe('stop', () => {
     expect(replica.proposals).toEqual(['set b', 'set a']);
   });
 
-  it('tells a client that wants a notice, which answers the first request that was not done', async () => {
+  it('sends the shutdown notice in place of the first unexecuted request', async () => {
     const replica = heldReplica();
     replica.proposals = [];
     const { port, server } = await serveStore({}, replica);
@@ -160,7 +160,7 @@ describe('stop', () => {
     expect(replica.proposals).toEqual(['set a']);
   });
 
-  it('has the replica give up what hangs for too long, and says what is known', async () => {
+  it('fails requests that exceed the drain timeout, and reports their outcome as far as it is known', async () => {
     const replica = heldReplica(TAKES_TURNS);
     const { port, server } = await serveStore({ drainMsMax: 50 }, replica);
     const [writer, reader] = [await newClient(port), await newClient(port)];
@@ -174,7 +174,7 @@ describe('stop', () => {
     await stopping;
   });
 
-  it('refuses what the replica has had no room for', async () => {
+  it('refuses requests that were waiting for the replica', async () => {
     const replica = new FakeReplica();
     const { port, server } = await serveStore({}, replica);
     replica.setAccepting(false);
@@ -187,7 +187,7 @@ describe('stop', () => {
     await stopping;
   });
 
-  it('waits no longer than its limits, whatever a client or the replica do not do', async () => {
+  it('finishes within its timeouts, even if a client or the replica hangs', async () => {
     const replica = heldReplica();
     const { port, server } = await serveStore({ drainMsMax: 50 }, replica);
     const client = await newClient(port);
@@ -200,15 +200,15 @@ describe('stop', () => {
     await turn();
   });
 
-  it('may be asked for twice', async () => {
+  it('may be called twice', async () => {
     const { server } = await serveStore();
     await Promise.all([server.stop(), server.stop()]);
     await server.stop();
   });
 });
 
-describe('a port whose clients are to go elsewhere', () => {
-  it('ends their connections as if it stopped, and new ones, until it may serve again', async () => {
+describe('a port whose node is leaving the cluster', () => {
+  it('drains open and new connections until it may serve again', async () => {
     const replica = new FakeReplica();
     const { port, server } = await serveStore({}, replica);
     const before = await newClient(port);
@@ -224,7 +224,7 @@ describe('a port whose clients are to go elsewhere', () => {
 });
 
 describe('openClientPort', () => {
-  it('says which port is taken and what to do', async () => {
+  it('reports which port is in use and what to do', async () => {
     const other = createServer();
     await new Promise<void>((resolve) => other.listen(0, '127.0.0.1', resolve));
     const address = other.address();

@@ -31,7 +31,7 @@ describe('list', () => {
     expect(unique(await converse(port, `list ${prefix} b A${BINARY}\r\n`))).toBe(`HD k${encoded} c# b\r\nEN\r\n`);
   });
 
-  it('says what is wrong with a line', async () => {
+  it('rejects malformed requests', async () => {
     const { port } = await serveStore();
     const lines = ['list', 'list a x', 'list a P1', 'list a v v', 'list a! b', `list ${'k'.repeat(251)}`, 'list a vv'];
     expect((await converse(port, `${lines.join('\r\n')}\r\n`)).trimEnd().split('\r\n')).toEqual([
@@ -66,7 +66,7 @@ describe('list', () => {
     expect(seen).toEqual(keys);
   });
 
-  it('passes any number of items that are due', async () => {
+  it('skips any number of expired items', async () => {
     const { clock, advance } = createManualClock();
     const { port, replica } = await serveStore({}, new FakeReplica({ clock }));
     const due = Array.from({ length: 17_000 }, (_, i) => `set a${i} 0 1 0 noreply\r\n\r\n`);
@@ -79,7 +79,7 @@ describe('list', () => {
     );
   });
 
-  it('sends long values whole, and a page ends behind 1 MiB of them', async () => {
+  it('never splits a value, and ends a page after 1 MiB', async () => {
     const { port } = await serveStore();
     const values = ['a', 'b', 'c', 'd'].map((letter) => letter.repeat(400_000));
     await converse(port, values.map((value) => set(`v${value[0]}`, value)).join(''));
@@ -97,7 +97,7 @@ describe('list', () => {
     expect(server.counters.memory_kicks).toBe(0);
   });
 
-  it('sees the writes before it, and none behind it', async () => {
+  it('sees earlier writes, but not later ones', async () => {
     const { port, replica } = await serveStore();
     const client = await newClient(port);
     replica.hold = true;
@@ -107,7 +107,7 @@ describe('list', () => {
     expect(await client.reply('EN\r\n')).toMatch(/^HD ka c\d+\r\nEN\r\n$/);
   });
 
-  it('says why it could not read', async () => {
+  it('reports why the read failed', async () => {
     const { port, replica } = await serveStore();
     const client = await newClient(port);
     replica.hold = true;

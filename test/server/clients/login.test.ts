@@ -93,7 +93,7 @@ describe('a client port with passwords', () => {
     expect(await client.rest()).toBe(answered);
   });
 
-  it('lets nothing of one who has not logged in reach the replica', async () => {
+  it('passes nothing to the replica before the login', async () => {
     const { port, replica } = await serveGuarded();
     const commands = [
       'set a 0 0 1',
@@ -114,7 +114,7 @@ describe('a client port with passwords', () => {
     expect(replica.reads).toBe(1);
   });
 
-  it('asks each connection again', async () => {
+  it('requires a login on every connection', async () => {
     const { port } = await serveGuarded();
     const inside = await newClient(port);
     inside.send(LOGIN);
@@ -124,7 +124,7 @@ describe('a client port with passwords', () => {
     expect(await inside.reply('\r\n')).toBe(VERSION);
   });
 
-  it('takes the longest token that a file can ask for, and hangs up on a longer one', async () => {
+  it('accepts the longest valid token, and disconnects on a longer one', async () => {
     const { port, credentials } = await serveGuarded();
     const user = 'u'.repeat(256);
     const password = 'p'.repeat(256);
@@ -148,7 +148,7 @@ describe('a client port with passwords', () => {
     expect(await client.reply('\r\n')).toBe(UNAUTHENTICATED);
   });
 
-  it('refuses one connection so often and no more', async () => {
+  it('closes a connection after too many rejected requests', async () => {
     const { port } = await serveGuarded({ loginAttemptsMax: 3 });
     expect(await converse(port, `${attempt('a b').repeat(2)}${LOGIN}`)).toBe(`${FAILURE.repeat(2)}STORED\r\n`);
     const client = await newClient(port);
@@ -156,7 +156,7 @@ describe('a client port with passwords', () => {
     expect(await client.rest()).toBe(FAILURE.repeat(3));
   });
 
-  it('waits for a login for a while and no longer, and leaves those inside alone', async () => {
+  it('applies the login timeout only until the client has logged in', async () => {
     const { port } = await serveGuarded({ loginMsMax: 100 });
     const inside = await newClient(port);
     inside.send(LOGIN);
@@ -170,7 +170,7 @@ describe('a client port with passwords', () => {
     expect(await inside.reply('\r\n')).toBe(VERSION);
   });
 
-  it('holds to other passwords from the moment they are replaced; who is inside stays', async () => {
+  it('uses replaced passwords at once, and keeps existing logins', async () => {
     const { port, credentials } = await serveGuarded();
     const inside = await newClient(port);
     inside.send(LOGIN);
@@ -182,7 +182,7 @@ describe('a client port with passwords', () => {
     expect(await inside.reply('\r\n')).toBe(VERSION);
   });
 
-  it('knows where the user ends', () => {
+  it('splits user and password at the first space', () => {
     const { accept } = createCredentials([{ user: 'ada', password: 'love lace' }]);
     expect([accept('ada', 'love lace'), accept('ada love', 'lace'), accept('ada love lace', '')]).toEqual([
       true,

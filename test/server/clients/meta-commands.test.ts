@@ -14,7 +14,7 @@ async function talk(port: number, lines: readonly (readonly [string, string])[])
 }
 
 describe('meta commands', () => {
-  it('lease a missing item to one client, whose cas unique then lets it in', async () => {
+  it('lease a missing item to one client, which can then store it with its CAS value', async () => {
     const { port } = await serveStore();
     await talk(port, [
       ['mg lease s c v N30 t', 'VA 0 s0 c1 t30 W\r\n\r\n'],
@@ -43,7 +43,7 @@ describe('meta commands', () => {
     ]);
   });
 
-  it('keep a cas unique of 64 bits that the client chose', async () => {
+  it('keep a 64-bit CAS value that the client chose', async () => {
     const { port } = await serveStore();
     await talk(port, [
       ['ms k 1 E18446744073709551615 c\r\na', 'HD c18446744073709551615\r\n'],
@@ -57,7 +57,7 @@ describe('meta commands', () => {
     ]);
   });
 
-  it('leave out a value that the client has, as its cas unique tells', async () => {
+  it('omit the value if the client already has that CAS value', async () => {
     const { port } = await serveStore();
     await talk(port, [
       ['ms k 3 E5\r\nabc', 'HD\r\n'],
@@ -71,7 +71,7 @@ describe('meta commands', () => {
     ]);
   });
 
-  it('take a key in base64, store it as its bytes, and give it back as it came', async () => {
+  it('decode a base64 key, and echo it encoded', async () => {
     const { port } = await serveStore();
     await talk(port, [
       ['ms AGEgCg== 2 b k\r\nhi', 'HD kAGEgCg== b\r\n'],
@@ -82,7 +82,7 @@ describe('meta commands', () => {
     ]);
   });
 
-  it('count, from nothing if asked', async () => {
+  it('increment a counter, and create it on request', async () => {
     const { port } = await serveStore();
     await talk(port, [
       ['ma n', 'NF\r\n'],
@@ -95,13 +95,13 @@ describe('meta commands', () => {
     ]);
   });
 
-  it('hide what is as it should be with q, and never an error; mn tells when all are answered', async () => {
+  it('suppress routine replies with q, but never errors or mn', async () => {
     const { port } = await serveStore();
     const quiet = 'ms k 1 q\r\na\r\nmg none v q\r\nma none q O5\r\nmd k q\r\nms k 1 MR q\r\na\r\nmg k q !\r\nmn\r\n';
     expect(await converse(port, quiet)).toBe('NF O5\r\nNS\r\nCLIENT_ERROR invalid flag\r\nMN\r\n');
   });
 
-  it('tell whether this node was asked before, and leave that alone with u', async () => {
+  it('report earlier fetches at this node, which u does not record', async () => {
     const { port } = await serveStore();
     await talk(port, [
       ['set k 0 0 1\r\na', 'STORED\r\n'],
@@ -111,7 +111,7 @@ describe('meta commands', () => {
     ]);
   });
 
-  it('know that an item was not fetched since its last write, even if that gave it the same cas unique', async () => {
+  it('reset the fetched flag on a write, even one that keeps the CAS value', async () => {
     const { port } = await serveStore();
     const write = 'ms k 1 E5\r\na\r\n';
     await talk(port, [[`${write}mg k\r\n${write}mg k h`, 'HD\r\nHD\r\nHD\r\nHD h0\r\n']]);
@@ -128,7 +128,7 @@ describe('meta commands', () => {
     expect(later).toEqual(['metaGet k', 'metaGet k', 'metaGet new', 'metaDelete k', 'metaGet k']);
   });
 
-  it('say so when a read that had to write came to no end', async () => {
+  it('report an unknown outcome if a read that had to write fails', async () => {
     const replica = new FakeReplica();
     const { port } = await serveStore({}, replica);
     const client = await newClient(port);
@@ -172,7 +172,7 @@ describe('the limits of meta commands', () => {
     else expect(replies).toBe(`${expected}MN\r\n`);
   });
 
-  it('a set of too much leaves nothing of the old value, as the classic one', async () => {
+  it('an oversized ms deletes the old value, like a classic set', async () => {
     const { port } = await serveStore({ itemBytesMax: 1000 });
     const big = 'x'.repeat(2000);
     const stream = `ms a 1\r\nx\r\nms a 2000 MA\r\n${big}\r\nmg a v\r\nms a 2000 k\r\n${big}\r\nmg a v\r\n`;

@@ -21,7 +21,7 @@ async function until(satisfied: () => boolean): Promise<void> {
 const set = (key: string, value: string) => `set ${key} 0 0 ${value.length}\r\n${value}\r\n`;
 
 describe('one connection', () => {
-  it('keeps replies that need no store behind a write that waits for its result', async () => {
+  it('sends local replies after that of a pending earlier write', async () => {
     const { replica, client } = await serveHeldStore();
     client.send(`${set('a', 'x')}version\r\nbad\r\nverbosity 1\r\n`);
     await until(() => replica.pendingWrites === 1);
@@ -46,7 +46,7 @@ describe('one connection', () => {
     expect(await client.reply('MN\r\n')).toBe(`${replies.join('')}MN\r\n`);
   });
 
-  it('executes a read only behind the results of the writes before it, though it was confirmed long since', async () => {
+  it('executes a confirmed read only after the results of earlier writes', async () => {
     const { replica, client } = await serveHeldStore();
     client.send(`${set('a', 'x')}get a\r\n`);
     await until(() => replica.pendingReads === 1);
@@ -69,7 +69,7 @@ describe('one connection', () => {
     expect(await client.reply('END\r\n')).toBe('VALUE a 0 1\r\nx\r\nEND\r\n');
   });
 
-  it('proposes each read in front of the write behind it, whatever was answered before them', async () => {
+  it('proposes each read ahead of the next write, whatever was answered before', async () => {
     const { replica, client } = await serveHeldStore();
     client.send('get a\r\nbad\r\n');
     await until(() => replica.pendingReads === 1);
@@ -85,7 +85,7 @@ describe('one connection', () => {
     expect(await client.reply('STORED\r\n')).toBe('END\r\nEND\r\nEND\r\nSTORED\r\n');
   });
 
-  it('proposes a read in front of the write behind it, and answers with what it has found there', async () => {
+  it('proposes a read ahead of the next write, and returns what it found in log order', async () => {
     const { replica, client } = await serveHeldStore();
     client.send(`${set('a', 'x')}get a\r\ngets a b\r\nmg a v\r\n${set('a', 'y')}get a\r\nincr n 1\r\nget b\r\n`);
     await until(() => replica.pendingWrites > 0);
@@ -102,7 +102,7 @@ describe('one connection', () => {
     );
   });
 
-  it('tells a client whose read went through the log no more than that it was not done', async () => {
+  it('reports a failed read that went through the log as not executed', async () => {
     const { replica, client } = await serveHeldStore();
     client.send('get a\r\nget b\r\nincr n 1\r\n');
     await until(() => replica.pendingWrites === 3);
@@ -126,7 +126,7 @@ describe('one connection', () => {
     expect(await client.reply('MN\r\n')).toBe(`${expected}MN\r\n`);
   });
 
-  it('executes a long read, a listing and a reply that has begun before it proposes the write behind them', async () => {
+  it('finishes a large read, a listing or a started reply before it proposes the next write', async () => {
     const keys = Array.from({ length: 200 }, (_, i) => `${i}`.padStart(30, '0')).join(' ');
     for (const read of [`get ${keys}`, 'lru_crawler metadump all', 'me a']) {
       const { replica, client } = await serveHeldStore();
@@ -141,7 +141,7 @@ describe('one connection', () => {
     }
   });
 
-  it('proposes a write behind a read only when the read was executed, while the level of the cluster is too low', async () => {
+  it('executes a read before it proposes the next write, if the cluster level is too low', async () => {
     const { replica, client } = await serveHeldStore(FIRST_LEVEL);
     client.send(`get a\r\n${set('a', 'x')}version\r\nget a\r\n${set('a', 'y')}`);
     await until(() => replica.pendingReads === 1);
@@ -163,7 +163,7 @@ describe('one connection', () => {
     );
   });
 
-  it('holds gat and touch behind reads too: they are writes', async () => {
+  it('orders gat and touch after reads, like other writes', async () => {
     const { replica, client } = await serveHeldStore(FIRST_LEVEL);
     client.send('get a\r\ngat 0 a b\r\ntouch a 0\r\n');
     await until(() => replica.pendingReads === 1);
@@ -176,7 +176,7 @@ describe('one connection', () => {
     expect(await client.reply('NOT_FOUND\r\n')).toBe('END\r\nEND\r\nNOT_FOUND\r\n');
   });
 
-  it('asks for one confirmation for all reads that came together, and for another for later ones', async () => {
+  it('shares one confirmation among reads that arrive together, but not with later ones', async () => {
     const { replica, client } = await serveHeldStore();
     client.send('get a\r\ngets a b\r\nversion\r\nget c\r\n');
     await until(() => replica.reads > 0);
@@ -202,7 +202,7 @@ describe('one connection', () => {
     expect(client.received).toBe('');
   });
 
-  it('says what is known when there is no quorum, in order, and counts it', async () => {
+  it('reports and counts timeouts in order', async () => {
     const { replica, client, server } = await serveHeldStore();
     client.send(
       `${set('a', 'x')}set a 0 0 1 noreply\r\ny\r\ngat 0 a b\r\nversion\r\nget a\r\nget b\r\nlru_crawler metadump all\r\n`,
@@ -229,7 +229,7 @@ describe('one connection', () => {
     expect(await client.reply(read)).toBe(`SERVER_ERROR node is stopping: outcome unknown\r\n${read}`);
   });
 
-  it('that is gone leaves nothing behind that later answers would trip over', async () => {
+  it('that has closed is unaffected by late results', async () => {
     const { replica, client, port, server } = await serveHeldStore();
     client.send(`${set('a', 'x')}gat 0 a b\r\nget a\r\nget b\r\n`);
     await until(() => replica.pendingReads === 1);

@@ -24,7 +24,7 @@ async function begin(port: number) {
 }
 
 describe('the session of a client', () => {
-  it('applies a write once, also if it comes again over another connection', async () => {
+  it('applies a write once, even if it is retried on another connection', async () => {
     const { port } = await serveStore();
     const { ask, id } = await begin(port);
     expect(await ask('1 incr n 1')).toEqual(['NOT_FOUND']);
@@ -55,7 +55,7 @@ describe('the session of a client', () => {
     expect(await ask(`session ${id} 1`)).toEqual(['SERVER_ERROR session ended: nothing was changed']);
   });
 
-  it('is not that of another history, nor one that nobody has begun', async () => {
+  it('cannot be resumed with an unknown id or that of another cluster', async () => {
     const { port } = await serveStore();
     const ended = 'SERVER_ERROR session ended: nothing was changed';
     const { id } = await begin(port);
@@ -64,7 +64,7 @@ describe('the session of a client', () => {
     expect(await talk(port, `session ${history}-999999 1`)).toEqual([ended]);
   });
 
-  it('numbers only writes whose reply can come twice', async () => {
+  it('allows numbers only on writes whose reply can be repeated', async () => {
     const { port } = await serveStore();
     const { ask } = await begin(port);
     const refused = 'CLIENT_ERROR this command can not have a number';
@@ -86,7 +86,7 @@ describe('the session of a client', () => {
     expect(await ask(`1 set a 0 0 ${large.length}\r\n${large}`)).toEqual(['SERVER_ERROR object too large for cache']);
   });
 
-  it('uses up no number with a write that found no place in the log', async () => {
+  it('does not consume a number for a write that never reached the log', async () => {
     const replica = new FakeReplica();
     const { port } = await serveStore({}, replica);
     const { client, ask } = await begin(port);

@@ -81,7 +81,7 @@ it('gives each client its own replies, whatever their lengths and however slowly
   }
 });
 
-it('goes on with a large value when the client has read, however little of a piece had to wait', async () => {
+it('resumes a large value when the client has read, however few bytes were buffered', async () => {
   const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
   const socket = connect({ host: '127.0.0.1', port: (server.address() as AddressInfo).port });

@@ -12,7 +12,7 @@ function statsOf(text: string): Record<string, string> {
 }
 
 describe('stats', () => {
-  it('tells the versions, the node and the process', async () => {
+  it('reports the versions, the node and the process', async () => {
     const { port } = await serveStore();
     const stats = statsOf(await converse(port, 'stats\r\n'));
     expect(stats).toMatchObject({ version: '1.6.45', raftkv_version: '9.8.7', node_id: '1' });
@@ -69,7 +69,7 @@ describe('stats', () => {
     });
   });
 
-  it('counts in its one class of slabs what exporters ask of each', async () => {
+  it('has the per-class slab counters that exporters expect', async () => {
     const { port } = await serveStore();
     await converse(port, 'set a 0 0 1\r\n5\r\nget a\r\ntouch a 0\r\nincr a 1\r\ncas a 0 0 1 999\r\n7\r\n');
     expect(statsOf(await converse(port, 'stats slabs\r\n'))).toMatchObject({
@@ -148,7 +148,7 @@ describe('stats', () => {
     });
   });
 
-  it('tells how long each connection has been silent', async () => {
+  it('reports the idle time of each connection', async () => {
     const { clock, advance } = createManualClock();
     const { port } = await serveStore({}, new FakeReplica({ clock }), { clock });
     const [silent, client] = [await newClient(port), await newClient(port)];
@@ -210,7 +210,7 @@ describe('stats', () => {
       ]);
     });
 
-    it('counts no more prefixes than one dump can well show, and none that would break its lines', async () => {
+    it('limits the number of prefixes, and skips those that would break the dump', async () => {
       const { port } = await serveStore();
       const keys = Array.from({ length: 10_002 }, (_, i) => `${i}:`);
       await converse(port, `stats detail on\r\nget ${keys.join(' ')}\r\nget 0:\r\n`);
@@ -220,7 +220,7 @@ describe('stats', () => {
       expect(lines[0]).toBe('PREFIX 0 get 2 hit 0 set 0 del 0');
     });
 
-    it('holds up no other client with a dump of long prefixes', async () => {
+    it('does not block other clients with a dump of long prefixes', async () => {
       const { port } = await serveStore();
       const ask = () => {
         const keys = Array.from({ length: 2000 }, (_, i) => `${i}:`.padStart(250, 'x'));

@@ -86,7 +86,7 @@ describe('a client port with TLS', () => {
     store.close();
   });
 
-  it('serves one with a certificate of the authority, who can tell that it is the right node', async () => {
+  it('serves a client with a certificate from the CA, which can verify the node', async () => {
     const { port } = await serve();
     const text = 'set a 0 0 1\r\nx\r\nget a\r\n';
     const answer = 'STORED\r\nVALUE a 0 1\r\nx\r\nEND\r\n';
@@ -94,20 +94,20 @@ describe('a client port with TLS', () => {
     expect(await talk(port, text, { ...client, rejectUnauthorized: true, maxVersion: 'TLSv1.2' })).toBe(answer);
   });
 
-  it('serves one who begins with the binary protocol', async () => {
+  it('serves the binary protocol', async () => {
     const { port } = await serve();
     const replies = await talk(port, packet(Opcode.set, { key: 'a', extras: '\0'.repeat(8), value: 'x' }), client);
     expect(responsesOf(replies)).toMatchObject([{ opcode: Opcode.set, status: 0 }]);
   });
 
-  it('carries long values and many replies', async () => {
+  it('carries large values and many replies', async () => {
     const { port } = await serve();
     const value = 'v'.repeat(1_000_000);
     const replies = await talk(port, `set a 0 0 ${value.length}\r\n${value}\r\n${'get a\r\n'.repeat(20)}`, client);
     expect(replies).toBe(`STORED\r\n${`VALUE a 0 ${value.length}\r\n${value}\r\nEND\r\n`.repeat(20)}`);
   });
 
-  it.each(outsiders)('serves nothing to one with %s, says so in the log, and serves the next', async (_, show) => {
+  it.each(outsiders)('rejects and logs a client with %s, and serves the next one', async (_, show) => {
     const { port, replica } = await serve();
     replica.proposals = [];
     expect(await talk(port, 'set a 0 0 1\r\nx\r\nversion\r\n', await show())).toBe('');
@@ -116,14 +116,14 @@ describe('a client port with TLS', () => {
     expect(await talk(port, 'version\r\n', client)).toMatch(/^VERSION/);
   });
 
-  it('serves nothing to plain text and to plain HTTP', async () => {
+  it('rejects plain text and plain HTTP', async () => {
     const { port } = await serve();
     // What comes back is the alert of TLS, and no word of ours.
     expect(await converse(port, 'version\r\n')).not.toMatch(/VERSION|ERROR/);
     expect(await converse(port, 'GET / HTTP/1.1\r\n\r\n')).not.toMatch(/VERSION|ERROR|HTTP/);
   });
 
-  it('asks for a certificate at the port for HTTP, too', async () => {
+  it('requires a certificate at the HTTP port, too', async () => {
     const http = { host: HOST, port: 0, ownHost: HOST, origins: [] };
     const { server } = await serveStore({}, new FakeReplica(), { tls: tlsOf('required'), logger, http });
     const port = server.httpPort ?? 0;
@@ -133,12 +133,12 @@ describe('a client port with TLS', () => {
     expect(await talk(port, request, client)).toMatch(/^HTTP\/1.1 200/);
   });
 
-  it('asks for no certificate if it is told to encrypt only', async () => {
+  it('requires no certificate in encryption-only mode', async () => {
     const { port } = await serve('none');
     expect(await talk(port, 'version\r\n', { ca: node.ca, rejectUnauthorized: true })).toMatch(/^VERSION/);
   });
 
-  it('shows another certificate from when it is replaced; who is connected stays', async () => {
+  it('uses a replaced certificate for new connections, and keeps the open ones', async () => {
     const { port, server } = await serve();
     const inside = new TextClient(connect({ host: HOST, port, ...client }));
     inside.send('version\r\n');
@@ -154,7 +154,7 @@ describe('a client port with TLS', () => {
     inside.destroy();
   });
 
-  it('resumes no session: a certificate is looked at each time', async () => {
+  it('does not resume sessions, so every certificate is verified', async () => {
     const { port } = await serve();
     for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
       let session: Buffer | undefined;
@@ -172,7 +172,7 @@ describe('a client port with TLS', () => {
     }
   });
 
-  it('gives no renegotiation', async () => {
+  it('refuses renegotiation', async () => {
     const { port } = await serve();
     const socket = connect({ host: HOST, port, ...client, maxVersion: 'TLSv1.2' });
     await new Promise((resolve) => socket.once('secureConnect', resolve));
@@ -184,7 +184,7 @@ describe('a client port with TLS', () => {
     socket.destroy();
   });
 
-  it('survives those that leave in the middle of a handshake', async () => {
+  it('survives clients that disconnect during the handshake', async () => {
     const { port } = await serve();
     for (let i = 0; i < 50; i++) {
       const socket = connectPlain({ host: HOST, port });
@@ -240,18 +240,18 @@ function ask(port: number, options: ConnectionOptions): Promise<string> {
 }
 
 describe('an admin port with TLS', () => {
-  it('serves one with a certificate of the authority', async () => {
+  it('serves a client with a certificate from the CA', async () => {
     expect(await ask((await openAdmin()).port, { ...client, rejectUnauthorized: true })).toBe('200');
   });
 
-  it.each(outsiders)('serves nothing to one with %s', async (_, show) => {
+  it.each(outsiders)('rejects a client with %s', async (_, show) => {
     const { port } = await openAdmin();
     expect(await ask(port, await show())).toBe('nothing');
     expect(logs.join()).toMatch(/refused a connection to the admin port/);
     expect(await ask(port, client)).toBe('200');
   });
 
-  it('serves nothing to plain HTTP', async () => {
+  it('rejects plain HTTP', async () => {
     const { port } = await openAdmin();
     const answer = await new Promise((resolve) => {
       const request = get({ host: HOST, port, path: '/livez', agent: false }, () => resolve('served'));

@@ -41,7 +41,7 @@ const LINES = [
 ];
 
 describe('a transaction', () => {
-  it('is answered at its end, line by line as its commands would be alone', async () => {
+  it('is answered at commit, with the usual line for each command', async () => {
     const { port } = await serveStore();
     await talk(port, 'set n 0 0 1', '4', 'set old 0 0 1', 'x');
     const lines = [
@@ -78,7 +78,7 @@ describe('a transaction', () => {
     expect(await client.reply('END\r\n')).toBe(whole);
   });
 
-  it('reports the first command that it can not have, and does nothing', async () => {
+  it('reports the first invalid command, and changes nothing', async () => {
     const { port } = await serveStore();
     const large = 'x'.repeat(2 * 1024 * 1024);
     const wrong: Record<string, string> = {
@@ -103,7 +103,7 @@ describe('a transaction', () => {
     }
   });
 
-  it('has one answer, and nothing of the lines before it, whatever they are', async () => {
+  it('has a single reply, which earlier requests do not affect', async () => {
     const client = await newClient((await serveStore()).port);
     const random = new Random(1);
     const draw = (count: number) => Array.from({ length: count }, () => random.pick(LINES));
@@ -133,7 +133,7 @@ describe('a transaction', () => {
     expect((await talk(port, 'begin', ...sets(84), 'commit')).at(-1)).toBe(`NOT_COMMITTED 84 ${refusal}`);
   });
 
-  it('has to be begun, and is forgotten with abort, quit and the connection', async () => {
+  it('requires begin, and is discarded on abort, quit and disconnect', async () => {
     const { port, server } = await serveStore();
     const refusal = 'CLIENT_ERROR begin a transaction first: nothing was changed';
     expect(await talk(port, 'commit', 'abort', 'check a 0', '1 commit')).toEqual(Array(4).fill(refusal));
@@ -145,7 +145,7 @@ describe('a transaction', () => {
     expect(server.heldBytes).toBe(0);
   });
 
-  it('begins at once also while the disks are full, so that no command of it is taken for one alone', async () => {
+  it('begins even while the disks are full, so that its commands never run on their own', async () => {
     const replica = new FakeReplica();
     const { port } = await serveStore({}, replica);
     const client = await newClient(port);
@@ -182,7 +182,7 @@ describe('a transaction', () => {
     expect(await converse(port, 'stats\r\n')).toContain('STAT cmd_set 2\r\n');
   });
 
-  it('follows the reads before it, and the reads behind it see all of it', async () => {
+  it('is ordered after earlier reads, and later reads see all of it', async () => {
     const replica = new FakeReplica();
     const { port } = await serveStore({}, replica);
     replica.hold = true;
@@ -194,7 +194,7 @@ describe('a transaction', () => {
     expect(await client.reply(after)).toBe(`END\r\nOK\r\nSTORED\r\nSTORED\r\nCOMMITTED 1\r\n${after}`);
   });
 
-  it('is seen as a whole or not at all by a short read, however busy the node is', async () => {
+  it('is atomic for a small multi-get, however busy the node is', async () => {
     const keys = Array.from({ length: 100 }, (_, i) => `key${i}`);
     const replica = new FakeReplica({ longWorkMs: 0 });
     const { port } = await serveStore({}, replica);
@@ -216,7 +216,7 @@ describe('a transaction', () => {
     expect(new Set((await reader.reply('END\r\n')).match(/^(a|b)+$/gm))).toEqual(new Set(['a'.repeat(650)]));
   });
 
-  it('takes turns with the long writes of others', async () => {
+  it('queues up with the large writes of other clients', async () => {
     const replica = new FakeReplica();
     const { port } = await serveStore({ largeWriteBytesMax: 1 }, replica);
     replica.hold = true;
@@ -232,7 +232,7 @@ describe('a transaction', () => {
     for (const client of clients) expect(await client.reply('\r\n')).toMatch(/COMMITTED \d+\r\n$/);
   });
 
-  it('counts as memory of its connection, which others may need', async () => {
+  it('counts against the memory limit', async () => {
     const { port, server } = await serveStore({ heldBytesMax: 400_000 });
     const value = 'v'.repeat(15_000);
     const lines = Array.from({ length: 10 }, (_, i) => `set k${i} 0 0 15000\r\n${value}\r\n`).join('');
@@ -249,7 +249,7 @@ describe('a transaction', () => {
     expect(server.heldBytes).toBe(0);
   });
 
-  it('closes its connection if it is forgotten', async () => {
+  it('closes its connection after the idle timeout', async () => {
     const { clock, advance } = createManualClock();
     const { port, server } = await serveStore({ transactionIdleMsMax: 1000 }, new FakeReplica(), { clock });
     const [forgetful, slow, idle] = [await newClient(port), await newClient(port), await newClient(port)];
@@ -274,7 +274,7 @@ describe('a transaction', () => {
 });
 
 describe('a transaction in a session', () => {
-  it('is one write of it, whose copy gets the last line', async () => {
+  it('is one numbered write, whose retry gets the final line', async () => {
     const { port } = await serveStore();
     const client = await newClient(port);
     const ask = async (...lines: string[]) => {
@@ -309,7 +309,7 @@ describe('begin', () => {
     expect(await talk(port, 'begin', ...PUT_A, 'get a')).toEqual([refusal, 'STORED', 'VALUE a 0 1', 'x', 'END']);
   });
 
-  it('asks the cluster on a node that may not know its level yet, and what follows waits', async () => {
+  it('catches up on a node that may not know the cluster level, while later requests wait', async () => {
     const replica = new FakeReplica({ level: FIRST_LEVEL });
     replica.hold = true;
     const { port } = await serveStore({}, replica);
@@ -322,7 +322,7 @@ describe('begin', () => {
     expect(await client.reply('transaction\r\n')).toBe(answer);
   });
 
-  it('says if it could not ask', async () => {
+  it('fails if the node cannot catch up', async () => {
     const replica = new FakeReplica({ level: FIRST_LEVEL });
     replica.hold = true;
     const { port } = await serveStore({}, replica);
@@ -333,7 +333,7 @@ describe('begin', () => {
     expect(await client.reply('45\r\n')).toBe('SERVER_ERROR no quorum\r\nVERSION 1.6.45\r\n');
   });
 
-  it('works while the disks are full, which commit says', async () => {
+  it('succeeds while the disks are full, which commit then reports', async () => {
     const replica = new FakeReplica();
     const { port } = await serveStore({}, replica);
     replica.mayPropose = () => false;
@@ -362,7 +362,7 @@ describe('a node that stops', () => {
     await stopping;
   });
 
-  it('says once to a client with a notice that its transaction was not executed', async () => {
+  it('sends a single shutdown notice for an open transaction', async () => {
     const replica = new FakeReplica();
     replica.proposals = [];
     const { port, server } = await serveStore({}, replica);

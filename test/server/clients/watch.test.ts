@@ -23,7 +23,7 @@ function told(lines: string): string[] {
 }
 
 describe('watch mutations', () => {
-  it('tells of every command that stores, counts or deletes, in their order, whatever it came to', async () => {
+  it('reports every store, increment and delete in order, whatever its result', async () => {
     const { port } = await serveStore();
     const watcher = await watching(port);
     await converse(
@@ -62,7 +62,7 @@ describe('watch mutations', () => {
     );
   });
 
-  it('tells the time of the entry, and why a write was refused', async () => {
+  it('reports the time of the entry, and why a write was rejected', async () => {
     const { port, replica } = await serveStore({ itemBytesMax: 1024 }, new FakeReplica({ storeBytesMax: 300 }));
     const watcher = await watching(port);
     await converse(port, `set a 0 0 1\r\n1\r\nset b 0 0 99\r\n${'x'.repeat(99)}\r\nset a 0 0 2000\r\n`);
@@ -82,7 +82,7 @@ describe('watch mutations', () => {
     expect(await watcher.reply('\n')).toContain(' key=k%25%22%2F~-_.%E4%01 status=');
   });
 
-  it('streams to all who watch behind the replies to what they asked before, and looks at nothing they send later', async () => {
+  it('streams to every watcher after its earlier replies, and ignores its later requests', async () => {
     const { port, replica } = await serveStore();
     const watchers = [await newClient(port), await newClient(port)];
     for (const watcher of watchers) watcher.send('version\r\nget none\r\nwatch mutations\r\nversion\r\n');
@@ -96,7 +96,7 @@ describe('watch mutations', () => {
     expect(await converse(port, 'stats conns\r\n')).toContain('conn_watch\r\n');
   });
 
-  it('keeps lines back until what was asked before is answered', async () => {
+  it('holds lines back until earlier requests have their replies', async () => {
     const { port, replica } = await serveStore();
     replica.hold = true;
     const [watcher, writer] = [await newClient(port), await newClient(port)];
@@ -110,7 +110,7 @@ describe('watch mutations', () => {
     expect(await watcher.reply('size=1\n')).toMatch(/^END\r\nOK\r\nts=.*\n$/);
   });
 
-  it('observes the state machine only while somebody watches, and ends with the client', async () => {
+  it('observes the state machine only while a client is watching', async () => {
     const { port, replica } = await serveStore();
     expect(replica.machine.observer).toBeNull();
     const watcher = await watching(port);
@@ -128,7 +128,7 @@ describe('watch mutations', () => {
     expect(server.connections).toBe(0);
   });
 
-  it('lets only so many watch', async () => {
+  it('limits the number of watchers', async () => {
     const { port } = await serveStore({ watchersMax: 1 });
     await watching(port);
     expect(await converse(port, 'watch mutations\r\nversion\r\n')).toBe(
@@ -136,7 +136,7 @@ describe('watch mutations', () => {
     );
   });
 
-  it('tells of deletes in their own stream, and nothing in the streams that are about one server', async () => {
+  it('reports deletes in their own topic, and nothing in topics that do not apply', async () => {
     const { port } = await serveStore();
     const silent = ' rawcmds evictions sysevents connevents proxyreqs proxyevents proxyuser';
     const watchers = [
@@ -152,7 +152,7 @@ describe('watch mutations', () => {
     expect(watchers[0]?.received).toBe('');
   });
 
-  it('tells of each key that a client of this node asks for, and who it was', async () => {
+  it('reports each key that a client of this node reads, with its connection id', async () => {
     const { port, replica } = await serveStore();
     const watcher = await watching(port, '');
     const client = await newClient(port);
@@ -176,7 +176,7 @@ describe('watch mutations', () => {
     expect(await converse(port, lines)).toBe('ERROR\r\nERROR\r\nVERSION 1.6.45\r\n');
   });
 
-  it('loses lines of a client that does not read them, tells it how many, and delays no other client', async () => {
+  it('drops and counts the lines of a slow watcher without delaying other clients', async () => {
     const { port } = await serveStore({ watchedBytesMax: 4096, unsentBytesMax: 1024 });
     const watcher = await watching(port);
     watcher.socket.pause();
@@ -200,7 +200,7 @@ describe('watch mutations', () => {
   });
 });
 
-describe('what waits for one who watches', () => {
+describe('the buffer of a watcher', () => {
   const line = (n: number) => `${n}`.padEnd(9, '.').concat('\n');
   const startWatch = (watchedBytesMax: number, counters: Counters) => {
     const watchers = new Watchers(new FakeReplica(), { watchersMax: 1, watchedBytesMax }, counters, WATCH_FORMAT);
@@ -215,7 +215,7 @@ describe('what waits for one who watches', () => {
     return output.gathered().toString();
   };
 
-  it('is bounded to the byte, and the next line that finds room tells how many did not', () => {
+  it('is bounded to the byte, and the next line that fits reports how many were dropped', () => {
     const counters = newCounters();
     const watch = startWatch(30, counters);
     for (let n = 1; n <= 3; n++) watch.push(line(n));

@@ -34,8 +34,8 @@ function createWriters(writes: Readonly<Record<string, number>>) {
   return { replica, largeWrites, order, writers, answer };
 }
 
-describe('long writes', () => {
-  it('of one connection go on when earlier ones have their answers', async () => {
+describe('large writes', () => {
+  it('of one connection resume when earlier ones have completed', async () => {
     const { order, writers, answer } = createWriters({ a: 6 });
     writers[0]?.serve();
     expect(order.join('')).toBe('aaa');
@@ -45,7 +45,7 @@ describe('long writes', () => {
     expect(order.join('')).toBe('aaaaaa');
   });
 
-  it('of several connections take turns, one by one', async () => {
+  it('of several connections are admitted in round-robin order', async () => {
     const { order, writers, answer } = createWriters({ a: 9, b: 3, c: 2 });
     for (const writer of writers) writer.serve();
     expect(order.join('')).toBe('aaa');
@@ -53,7 +53,7 @@ describe('long writes', () => {
     expect(order.join('')).toBe('aaaabcabcabaaa');
   });
 
-  it('of a connection that is served for another reason do not pass those that wait', async () => {
+  it('cannot jump the queue when their connection is served for another reason', async () => {
     const { order, writers, answer } = createWriters({ a: 6, b: 4 });
     for (const writer of writers) writer.serve();
     await answer(1);
@@ -65,7 +65,7 @@ describe('long writes', () => {
     expect(order.join('')).toBe('aaaab');
   });
 
-  it('hold up no connection that has little under way, and are not held up by short ones', () => {
+  it('neither delay small writes nor wait for them', () => {
     const { largeWrites, writers } = createWriters({ a: 4, b: 1 });
     const [a, b] = writers;
     if (a === undefined || b === undefined) throw new Error('two writers');
@@ -76,7 +76,7 @@ describe('long writes', () => {
     expect(largeWrites.isWaiting(b)).toBe(true);
   });
 
-  it('are all accepted while they time out, so that none waits for its turn in vain', async () => {
+  it('are all admitted while they time out, so that none waits in vain', async () => {
     const { order, writers, answer } = createWriters({ a: 9 });
     writers[0]?.serve();
     await answer(1, 'timeout');

@@ -37,7 +37,7 @@ const hastyClock: Clock = { ...systemClock, monotonicMs: () => ++looks };
 const unsent = (client: TextClient) => client.socket.writableLength;
 
 describe('the client port', () => {
-  it('answers one connection too many with an error, and takes the next when one has left', async () => {
+  it('rejects a connection beyond the limit, and accepts one again after another has closed', async () => {
     const { port, server } = await serveStore({ connectionsMax: 2 });
     const first = await newClient(port);
     const second = await newClient(port);
@@ -53,7 +53,7 @@ describe('the client port', () => {
     expect(await second.reply('END\r\n')).toMatch(/STAT rejected_connections 1\r\n/);
   });
 
-  it('closes the connection that has been silent for longest to make room for another', async () => {
+  it('closes the oldest unused connection in favor of a new one', async () => {
     const { port } = await serveStore({ connectionsMax: 3 });
     const talker = await newClient(port);
     talker.send('version\r\n');
@@ -68,7 +68,7 @@ describe('the client port', () => {
     }
   });
 
-  it('takes no more requests of a connection than may wait, and no more bytes than may be held', async () => {
+  it('limits the pending requests and buffered input of a connection', async () => {
     const replica = new FakeReplica();
     replica.hold = true;
     const { port } = await serveStore({ queuedBytesMax: TEN_REQUESTS_BYTES, heldInputBytesMax: 4096 }, replica);
@@ -87,7 +87,7 @@ describe('the client port', () => {
     expect(await client.bytes(count * 'NOT_FOUND\r\n'.length)).toBe('NOT_FOUND\r\n'.repeat(count));
   });
 
-  it('takes no request while the replica does not accept, and goes on when it does', async () => {
+  it('pauses while the replica applies backpressure, and then resumes', async () => {
     const replica = new FakeReplica();
     replica.proposals = [];
     const { port } = await serveStore({}, replica);
@@ -103,7 +103,7 @@ describe('the client port', () => {
     for (const client of clients) expect(await client.bytes(8 + 2 * value.length)).toBe(`STORED\r\n${value}${value}`);
   });
 
-  it('takes the short write of one client at once, however many long ones another has sent, and those in order', async () => {
+  it('lets a small write overtake the large writes of another client, which stay in order', async () => {
     const replica = new FakeReplica();
     replica.hold = true;
     replica.proposals = [];
@@ -125,7 +125,7 @@ describe('the client port', () => {
     expect(other.received).toBe('STORED\r\n');
   });
 
-  it('takes large writes in their turn, also while others read so much that there is always long work', async () => {
+  it('admits large writes even while readers use up every time slice', async () => {
     const replica = new FakeReplica({ longWorkMs: 1, longWorkClock: hastyClock });
     replica.hold = true;
     replica.proposals = [];
@@ -145,7 +145,7 @@ describe('the client port', () => {
     expect(replica.proposals.length).toBeLessThan(20);
   });
 
-  it('closes no client for a large write that waits for its turn, while the replica has room for it', async () => {
+  it('does not evict a client with a queued large write while the replica has capacity', async () => {
     const replica = new FakeReplica();
     replica.hold = true;
     const { port, server } = await serveStore({ largeWriteBytesMax: 50_000, heldBytesMax: 2_000_000 }, replica);
@@ -249,7 +249,7 @@ describe('the client port', () => {
     },
   );
 
-  it('closes those who do not read large values that only they still hold, when the memory is needed', async () => {
+  it('evicts clients that do not read large values that the store has replaced', async () => {
     const { port, server } = await serveStore({ heldBytesMax: 3_000_000 });
     const writer = await newClient(port);
     const readers = await Promise.all(Array.from({ length: 10 }, () => newClient(port)));
@@ -264,7 +264,7 @@ describe('the client port', () => {
     expect(server.connections).toBeLessThan(5);
   });
 
-  it('lets others have their turn while it lists the keys for one', async () => {
+  it('serves other clients during a key dump', async () => {
     const replica = new FakeReplica({ longWorkMs: 3, longWorkClock: hastyClock });
     const { port } = await serveStore({}, replica);
     const writer = await newClient(port);
@@ -282,7 +282,7 @@ describe('the client port', () => {
     expect(lines.slice(-3)).toEqual(['END\r', 'VERSION 1.6.45\r', '']);
   });
 
-  it('takes a long series of short requests in parts, so that others have their turn', async () => {
+  it('time-slices a long pipeline of small requests', async () => {
     const replica = new FakeReplica({ longWorkMs: 1, longWorkClock: hastyClock });
     const { port } = await serveStore({ queuedBytesMax: 1000 * TEN_REQUESTS_BYTES }, replica);
     const propose = replica.propose.bind(replica);
@@ -304,7 +304,7 @@ describe('the client port', () => {
     expect(Math.max(...takenInTurns)).toBeLessThan(1100);
   });
 
-  it('closes the connections of many clients that end at once in several turns', async () => {
+  it('spreads a mass disconnect over several event loop iterations', async () => {
     const { port, server } = await serveStore({}, new FakeReplica({ longWorkMs: 1, longWorkClock: hastyClock }));
     const clients = await Promise.all(Array.from({ length: 100 }, () => newClient(port)));
     for (const client of clients) client.send('version\r\n');
@@ -318,7 +318,7 @@ describe('the client port', () => {
     expect(mostInTurn).toBeLessThan(5);
   });
 
-  it('reads on in a later turn when the time for long requests is over', async () => {
+  it('resumes a large request in the next time slice', async () => {
     const { port } = await serveStore({}, new FakeReplica({ longWorkMs: 1, longWorkClock: hastyClock }));
     const client = await newClient(port);
     const value = 'v'.repeat(1_000_000);
@@ -328,7 +328,7 @@ describe('the client port', () => {
     expect(await client.reply('END\r\n')).toBe(`VALUE a 0 ${value.length}\r\n${value}\r\nEND\r\n`);
   });
 
-  it('closes who holds the most for the longest when others need the memory', async () => {
+  it('evicts the client that has held the most memory for the longest', async () => {
     const { port } = await serveStore({ heldBytesMax: 300_000 });
     const half = `set a 0 0 200000\r\n${'x'.repeat(100_000)}`;
     const holders = [await newClient(port), await newClient(port)];
@@ -343,7 +343,7 @@ describe('the client port', () => {
     expect(await converse(port, 'stats\r\n')).toMatch(/STAT memory_kicks 1\r\n/);
   });
 
-  it('takes a large value in small pieces in a time that grows with its size only', async () => {
+  it('receives a large value in small chunks in linear time', async () => {
     const { port } = await serveStore();
     const client = await newClient(port);
     const value = 'v'.repeat(DEFAULT_CLIENT_LIMITS.itemBytesMax - 100);

@@ -48,7 +48,7 @@ function createMemory(bytesMax: number) {
 }
 
 describe('the memory that a port holds for its clients', () => {
-  it('is taken from those that hold the most for the longest, as much as is necessary', () => {
+  it('is reclaimed from those that have held the most for the longest, as far as necessary', () => {
     const { memory, hold, closed } = createMemory(1000);
     memory.chunks = 100;
     const large = hold(600, 99);
@@ -65,7 +65,7 @@ describe('the memory that a port holds for its clients', () => {
     expect([closed(), memory.bytes]).toEqual([2, 540]);
   });
 
-  it('leaves each client its whole share while there is room, then less, but always one request', () => {
+  it('shrinks the per-connection limits under pressure, but always allows one request', () => {
     const { memory } = createMemory(1000);
     const shares = [0, 500, 750, 999, 1000, 5000].map((bytes) => {
       memory.add(bytes - memory.bytes);
@@ -74,7 +74,7 @@ describe('the memory that a port holds for its clients', () => {
     expect(shares).toEqual([100, 100, 50, 1, 1, 1]);
   });
 
-  it('costs nothing while the store holds the same values, and is looked at again in case it replaces them', () => {
+  it('excludes values that the store also holds, and rescans in case they are replaced', () => {
     const { memory, time, hold, closed } = createMemory(1000);
     const holder = hold(0, 0, 2000);
     memory.reclaim();
@@ -106,7 +106,7 @@ describe('a client port', () => {
     expect(replies.match(/STORED/g)).toHaveLength(5);
   });
 
-  it('counts nothing any more when its clients are gone, whatever they left behind', async () => {
+  it('returns to zero after all clients have disconnected', async () => {
     const replica = new FakeReplica();
     const { port, server } = await serveStore({}, replica);
     const client = await newClient(port);

@@ -39,7 +39,7 @@ function newSubscribers(items: number, valueLength: number, share: (limit: numbe
 }
 
 describe('a position', () => {
-  it('that is still to come begins a new copy, also while an entry is applied in part', () => {
+  it('in the future starts a new mirror, even while an entry is partly applied', () => {
     const { replica, subscribers } = newSubscribers(1, 10);
     vi.spyOn(replica.view, 'index', 'get').mockReturnValue(null);
     const subscriber = subscribers.add({ ...ALL, position: '01234567-9' }, FORMATS.lines, () => {});
@@ -61,8 +61,8 @@ describe('a subscription', () => {
   });
 });
 
-describe('the id of a copy that is not whole', () => {
-  it('begins a new copy, and takes the place of an earlier position', () => {
+describe('the event id of an incomplete mirror', () => {
+  it('starts a new mirror, and replaces an earlier position', () => {
     const { subscribers } = newSubscribers(1, 10);
     const subscriber = subscribers.add({ ...ALL, position: null }, FORMATS.events, () => {});
     const parts = subscribers.next(subscriber)?.parts ?? [];
@@ -77,8 +77,8 @@ describe('the id of a copy that is not whole', () => {
   });
 });
 
-describe('the steps of a copy', () => {
-  it('are as large as there is memory for, and count until they are sent', () => {
+describe('the steps of a subscription', () => {
+  it('shrink under memory pressure, and are accounted for until they are sent', () => {
     let shareBytes = 5000;
     const { memory, subscribers, subscriber } = newSubscribers(50, 1000, (limit) => Math.min(limit, shareBytes));
     const sizes: number[] = [];
@@ -93,7 +93,7 @@ describe('the steps of a copy', () => {
     expect(sizes).toEqual([5, 5, 5, 1, 1, 33]);
   });
 
-  it('are a sign of life every 5 seconds, also while the keys are put in order', async () => {
+  it('include a heartbeat every 5 seconds, even while the keys are being sorted', async () => {
     const { next, advance } = newSubscribers(600, 1000);
     const textOf = (step: ReturnType<typeof next>) => step?.parts.map(({ bytes }) => bytes.toString()).join('');
     expect(textOf(next())).toBe('');
@@ -103,7 +103,7 @@ describe('the steps of a copy', () => {
     expect(textOf(next())).toMatch(/^VA 1000 k0000 /);
   });
 
-  it('have all news of a whole copy together, so that a slow reader keeps up', async () => {
+  it('contain all changes to a complete mirror, so that a slow reader keeps up', async () => {
     const { replica, store, subscriber, next } = newSubscribers(3000, 10);
     while (!subscriber.isComplete) next();
     for (let round = 1; round <= 3; round++) {
