@@ -223,6 +223,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
         // The reply writer reports a transaction without a result as a temporary error.
         return;
       case 'catchUp':
+        slot.ownsConfirmation = true;
         slot.awaited = 1;
         this.#host.replica.read(slot);
         return;

@@ -17,8 +17,6 @@ export class ConnectionSession {
   readonly #writes: Pick<Replica, 'propose'>;
   /** Null until the client has opened or resumed a session on this connection. */
   #place: { sessionId: number; way: number; number: number } | null = null;
-  /** The last `session` command that was proposed, until its result is handled. */
-  #change: Slot | null = null;
 
   constructor(replica: Replica, writes: Pick<Replica, 'propose'>) {
     this.#writes = writes;
@@ -47,10 +45,8 @@ export class ConnectionSession {
 
   /** Applies the result of a `session` command to this connection, and returns the reply. */
   finishChange(slot: Slot): Status {
-    const wasProposed = slot === this.#change;
-    this.#change = null;
-    // The node has only caught up. If it now finds that the cluster has sessions, the client should retry.
-    if (!wasProposed) return this.#replica.mayPropose(Op.beginSession) ? 'retry' : 'sessionsUnavailable';
+    // The command ran as a read, to catch up. If the cluster turns out to have sessions, the client should retry.
+    if (slot.ownsConfirmation) return this.#replica.mayPropose(Op.beginSession) ? 'retry' : 'sessionsUnavailable';
     if (slot.code !== 'number' && slot.code !== 'ok') return slot.code;
     if (slot.detail?.kind !== 'session') {
       this.#place = null;
@@ -81,7 +77,6 @@ export class ConnectionSession {
     command.begin(op, NOTHING, 0, 0);
     command.session = place;
     slot.awaited = 1;
-    this.#change = slot;
     this.#replica.propose(command, slot);
     return null;
   }

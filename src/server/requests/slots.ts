@@ -61,7 +61,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
   // Its execution.
   /** The number of results that the replica still owes. */
   awaited = 0;
-  /** Whether this read requested the confirmation that the reads after it share. */
+  /** Whether this request asked the replica to confirm a read. Reads that follow it may share the confirmation. */
   ownsConfirmation = false;
   /** Whether the operation updates the access time of its item. */
   fetches = false;

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { FIRST_LEVEL, highestLevel } from '../../../src/base/versions.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
@@ -130,4 +130,18 @@ it('counts the sessions that are refused at the limit, without adding a line to 
   expect(replies.filter((line) => line === 'SERVER_ERROR too many sessions')).toHaveLength(6);
   expect(server.counters.sessions_refused).toBe(6);
   expect(replies.join()).not.toContain('sessions_refused');
+});
+
+it('does not acknowledge a session command that was never proposed, even right after one that failed', async () => {
+  const { port, replica } = await serveStore();
+  const client = await newClient(port);
+  replica.hold = true;
+  client.send('session\r\n');
+  while (replica.pendingWrites === 0) await turn();
+  replica.fail('timeout');
+  replica.release();
+  expect(await client.reply('\r\n')).toMatch(/outcome unknown/);
+  vi.spyOn(replica, 'mayPropose').mockReturnValue(false);
+  client.send('session\r\n');
+  expect(await client.reply('\r\n')).toMatch(/^SERVER_ERROR no sessions now/);
 });
