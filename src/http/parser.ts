@@ -201,7 +201,8 @@ export class HttpParser extends Request {
     const { ifMatch, ifNoneMatch } = this.form;
     // An application without an ETag may send an empty header. That must not become an unconditional write.
     const isEmptyCondition = ifMatch === '' && head.fields.has('if-match');
-    if (isEmptyCondition || !isCondition(ifMatch) || !isCondition(ifNoneMatch)) return this.replyWith(BAD_CONDITION, consumed);
+    if (isEmptyCondition || !isCondition(ifMatch) || !isCondition(ifNoneMatch))
+      return this.replyWith(BAD_CONDITION, consumed);
     if (path.startsWith(ITEM_PATH) && !this.#readKey(path, buffer, headStart)) return this.replyWith(BAD_KEY, consumed);
     switch (operation.id) {
       case 'getItem':

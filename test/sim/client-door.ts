@@ -3,8 +3,8 @@ import type { Clock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import type { Replica } from '../../src/replica/replica.ts';
 import { createHost } from '../../src/server/clients/client-port.ts';
-import { ConnectionSet } from '../../src/server/clients/connection-set.ts';
 import { Connection } from '../../src/server/clients/connection.ts';
+import { ConnectionSet } from '../../src/server/clients/connection-set.ts';
 import { type ClientLimits, DEFAULT_CLIENT_LIMITS } from '../../src/server/sharing/limits.ts';
 import type { NodeSocket } from './socket.ts';
 

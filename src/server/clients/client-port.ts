@@ -4,9 +4,9 @@ import type { TlsIdentity } from '../../base/tls.ts';
 import type { Counters } from '../requests/counters.ts';
 import type { Protocol } from '../requests/protocol.ts';
 import { type ClientLimits, DEFAULT_CLIENT_LIMITS } from '../sharing/limits.ts';
-import { ConnectionSet } from './connection-set.ts';
 import { Connection } from './connection.ts';
 import { type ClientPortOptions, type ConnectionHost, createSharedState } from './connection-host.ts';
+import { ConnectionSet } from './connection-set.ts';
 import { openListener } from './listener.ts';
 
 /**

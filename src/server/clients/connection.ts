@@ -18,9 +18,9 @@ import {
   type OutputState,
   parsesRequests,
 } from './connection-states.ts';
-import { SocketWriter } from './socket-writer.ts';
 import { Pipeline } from './pipeline.ts';
 import { RequestReader } from './request-reader.ts';
+import { SocketWriter } from './socket-writer.ts';
 
 /**
  * One client connection, in any protocol. It moves bytes between the socket and the pipeline, and owns the lifecycle

@@ -35,7 +35,11 @@ const NO_PASSWORD = problem({
  * configured origins. The Host header is checked too, because a page can make this port look same-origin through DNS
  * rebinding.
  */
-export function createAccessGuard(access: HttpAccess, credentials: Credentials | null, counters: Counters): AccessGuard {
+export function createAccessGuard(
+  access: HttpAccess,
+  credentials: Credentials | null,
+  counters: Counters,
+): AccessGuard {
   const { ownHost, origins } = access;
   // Ports are ignored: proxies drop or change them, and DNS rebinding depends only on who controls the name.
   const names = [ownHost, ...origins.map((origin) => origin.replace(/^https?:\/\/|:\d+$/g, ''))];

@@ -1,8 +1,8 @@
 import { CHUNK_END, chunkHeader } from '../../http/chunks.ts';
 import { type AccessGuard, type HttpForm, HttpParser } from '../../http/parser.ts';
 import {
-  conditionFailed,
   CONTINUE,
+  conditionFailed,
   JSON_FIELDS,
   jsonReply,
   NO_ITEM,

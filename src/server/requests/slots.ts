@@ -8,7 +8,7 @@ import { MetaFlags } from '../../requests/meta-flags.ts';
 import { type ListingRequest, NOTHING } from '../../requests/request.ts';
 import type { LargeWrites } from '../sharing/large-writes.ts';
 import type { PortMemory } from '../sharing/memory.ts';
-import { sharedBytes, type Part } from './page.ts';
+import { type Part, sharedBytes } from './page.ts';
 
 /** The estimated memory of a pending request: its slot, one key, and its entry in the replica's queue. */
 const SLOT_BYTES = 512;

@@ -1,7 +1,7 @@
 import type { Copy } from '../../kv/items/copy.ts';
 import type { ChangeOffset } from '../../kv/items/recent-changes.ts';
 import type { Replica } from '../../replica/replica.ts';
-import { sharedBytes, type PageFormat, type Part, partBytes } from '../requests/page.ts';
+import { type PageFormat, type Part, partBytes, sharedBytes } from '../requests/page.ts';
 import type { StreamContext, StreamSink } from './stream.ts';
 
 /** One message of a subscription. Subscribers at the same position share it. */
@@ -81,7 +81,9 @@ export class Subscriber {
 
   /** The memory that removing this subscriber would free. */
   heldBytes(replica: Replica): number {
-    return this.copy.pendingBytes + (this.#step === null ? 0 : this.#step.heldBytes(replica) / this.#step.referenceCount);
+    return (
+      this.copy.pendingBytes + (this.#step === null ? 0 : this.#step.heldBytes(replica) / this.#step.referenceCount)
+    );
   }
 
   /** Ends the subscription once everything up to now has been sent. */

@@ -7,7 +7,7 @@ import { PAGE_BYTES_MAX, type PageFormat } from '../requests/page.ts';
 import { clusterTagOf } from '../requests/protocol.ts';
 import type { PortMemory } from '../sharing/memory.ts';
 import type { Stream, StreamContext, StreamSink } from './stream.ts';
-import { Subscriber, type Group, Step } from './subscriber.ts';
+import { type Group, Step, Subscriber } from './subscriber.ts';
 
 /** A client that receives nothing for twice this long may assume that the node is dead or partitioned. */
 const HEARTBEAT_INTERVAL_MS = 5000;

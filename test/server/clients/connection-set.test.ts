@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { ConnectionSet } from '../../../src/server/clients/connection-set.ts';
 import type { Connection } from '../../../src/server/clients/connection.ts';
+import { ConnectionSet } from '../../../src/server/clients/connection-set.ts';
 import { collectGarbage } from '../../support/garbage.ts';
 
 const HELD_BYTES = 8 * 1024;

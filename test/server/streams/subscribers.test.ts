@@ -173,7 +173,8 @@ describe.each(['lines', 'events'] as const)('a slow subscriber (%s)', (form) => 
   it('is charged for the changed keys that did not fit into a step, until it disconnects', async () => {
     const { read, writeRound, subscribers, subscriber, memory } = subscribe(30, 100_000, 0);
     await writeRound();
-    for (let step = subscribers.next(subscriber); step !== null; step = subscribers.next(subscriber)) subscribers.release(step);
+    for (let step = subscribers.next(subscriber); step !== null; step = subscribers.next(subscriber))
+      subscribers.release(step);
     expect(isWhole(await read())).toBe(false);
     expect(subscriber.copy.pendingBytes).toBeGreaterThan(0);
     expect(memory.heldBytes).toBe(subscriber.copy.pendingBytes);
