@@ -24,6 +24,7 @@ function describeRequest(parser: RequestParser, bytes: Buffer): string {
   const { command, noreply, flags, exptimeSeconds, argHigh, argLow } = parser;
   switch (command) {
     case Command.reply:
+    case Command.noop:
       return `reply ${parser.reply.toString('latin1')}`;
     case Command.stats:
       return `stats ${parser.subject}`;

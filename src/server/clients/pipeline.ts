@@ -42,7 +42,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
   #stream: Stream | null = null;
   /** The request that opens `#stream`, until its reply is written. */
   #streamOpener: Slot | null = null;
-  /** A pending `session` or `begin`. Its outcome decides what later requests mean, so they have to wait. */
+  /** A request that later ones must wait for. The outcome of `session` or `begin` decides what they mean. */
   #barrier: Slot | null = null;
   /** The read that the verdict `levelUnknown` asks for, or why it has failed. */
   #levelRead: 'none' | 'pending' | 'done' | Failure = 'none';

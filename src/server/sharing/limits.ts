@@ -76,7 +76,7 @@ export const THRESHOLDS = {
   largeLineBytes: 16 * KIB,
   /** Receiving a request of this size into fresh memory takes up to 300 µs. */
   largeRequestBytes: 128 * KIB,
-  /** A multi-get with this many bytes of keys is expensive even if all of them miss, so it may wait before it starts. */
+  /** A multi-get with this many bytes of keys is expensive even if all of them miss, so its start may be delayed. */
   largeKeyListBytes: 512,
   /** Pipelined requests between two checks of the time slice: about 500 µs of work. */
   memcachedRequestsPerTimeCheck: 256,
