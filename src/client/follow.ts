@@ -1,11 +1,11 @@
 import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import type { Copy } from './api.ts';
-import { FollowedItems } from './copy.ts';
+import { Mirror } from './mirror.ts';
 import { itemOf } from './items.ts';
 import { listedIn, prefixWord, textOf } from './listing.ts';
 import type { ClientSettings } from './nodes/connection.ts';
-import { openFollower } from './nodes/follower.ts';
+import { openSubscriber } from './nodes/subscriber.ts';
 import { notDone } from './nodes/outcomes.ts';
 import type { NodePool } from './nodes/pool.ts';
 import type { Reply } from './nodes/reply-reader.ts';
@@ -35,7 +35,7 @@ export function followItems(
   ends: readonly AbortSignal[],
 ) {
   const { clock, timeoutMs } = settings;
-  const followed = new FollowedItems();
+  const mirror = new Mirror();
   const request = `follow ${prefixWord(prefix)} v f t b${isExact ? ' o' : ''}`;
   let lastFailure = 'no node has answered yet';
 
@@ -48,8 +48,8 @@ export function followItems(
     const end = (reason: unknown) => {
       cancelTimeout();
       for (const signal of ends) signal.removeEventListener('abort', abort);
-      follower.close();
-      followed.end();
+      subscriber.close();
+      mirror.end();
       questions.end(reason);
       reject(reason);
     };
@@ -69,13 +69,13 @@ export function followItems(
       get lastError() {
         return lastError;
       },
-      items: followed.items,
+      items: mirror.items,
       current: () => questions.ask(),
-      [Symbol.asyncIterator]: () => followed.loop(),
+      [Symbol.asyncIterator]: () => mirror.changes(),
     };
     const complete = (position: string) => {
       lastError = null;
-      followed.complete(position);
+      mirror.commit(position);
       cancelTimeout();
       if (isAnswer) questions.answer();
       isAnswer = false;
@@ -85,28 +85,28 @@ export function followItems(
       heardMs = clock.monotonicMs();
       const [word, position = ''] = reply.line.split(' ', 2);
       if (word === 'EN') complete(position);
-      else if (word === 'RS') followed.replace();
+      else if (word === 'RS') mirror.beginSnapshot();
       else if (word === 'MN') isAnswer = true;
       else {
         const { key, words, value } = listedIn(reply);
         const text = textOf(key);
-        if (text !== null) followed.change(text, word === 'NF' ? null : itemOf(words, value));
+        if (text !== null) mirror.stage(text, word === 'NF' ? null : itemOf(words, value));
       }
     };
-    const follower = openFollower(settings, check, {
-      request: () => `${request}${followed.position && ` P${followed.position}`}\r\n`,
+    const subscriber = openSubscriber(settings, check, {
+      request: () => `${request}${mirror.position && ` P${mirror.position}`}\r\n`,
       onRequested: () => questions.repeat(),
       onLine: hear,
       onInterrupted(why, fault) {
         lastFailure = why;
         lastError = fault ?? new RaftkvError('PEER_UNREACHABLE', why);
-        followed.interrupt();
+        mirror.discardStaged();
         isAnswer = false;
         // A copy that was complete goes on when the fault is mended.
-        if (fault !== null && followed.position === '') end(fault);
+        if (fault !== null && mirror.position === '') end(fault);
       },
     });
-    const questions = createQuestions(clock, timeoutMs, follower.ask, () => lastFailure);
+    const questions = createQuestions(clock, timeoutMs, subscriber.ask, () => lastFailure);
     limit();
     for (const signal of ends) shared(signal).addEventListener('abort', abort);
     if (ends.some(({ aborted }) => aborted)) abort();

@@ -3,7 +3,7 @@ import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { hostAndPort } from '../../base/addresses.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { RaftkvError } from '../../base/errors.ts';
-import { HAS_STOPPED } from './outcomes.ts';
+import { NODE_STOPPED } from './outcomes.ts';
 import { createReplyReader, type Reply } from './reply-reader.ts';
 
 export interface NodeAddress {
@@ -48,7 +48,7 @@ interface ConnectionEvents<Request> {
   onReady(cluster: string): void;
   onReply(request: Request, reply: Reply): void;
   /** Gets each line of a reply. Returns whether the reply goes on behind it: `onReply` gets only the last line. */
-  goesOn?(request: Request, reply: Reply): boolean;
+  hasMoreLines?(request: Request, reply: Reply): boolean;
   /** The node owes a reply and is silent. The connection stays open, because the reply may still come. */
   onSilent(why: string): void;
   /**
@@ -156,7 +156,7 @@ export function openConnection<Request>(
       greet(reply);
       return;
     }
-    if (reply.line === HAS_STOPPED) {
+    if (reply.line === NODE_STOPPED) {
       const refused = requests.slice(firstUnanswered);
       requests = [];
       firstUnanswered = 0;
@@ -169,7 +169,7 @@ export function openConnection<Request>(
       fail(`the node sent "${reply.line}" without a request`);
       return;
     }
-    if (events.goesOn?.(request, reply)) return;
+    if (events.hasMoreLines?.(request, reply)) return;
     firstUnanswered++;
     if (firstUnanswered === requests.length || firstUnanswered === ANSWERED_KEPT_MAX) {
       requests = requests.slice(firstUnanswered);

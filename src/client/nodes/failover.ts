@@ -8,7 +8,7 @@
  * Reads have their own connection: a node responds in order, so a read sent after a write would wait until that write
  * is on disk. Only a read that must see a pending write uses the write connection (`key-order.ts`).
  *
- * ## Connection states (`Lane.state`)
+ * ## Connection states (`Channel.state`)
  *
  * Calls are sent only in `ready`. The handshake starts in `probing` if a transaction is pending and the node has not
  * yet accepted a `begin` on this connection, and otherwise in `resuming`.
@@ -26,10 +26,10 @@
  * |                | a session is granted or resumed, or none is available   | resend, send pending | ready          |
  * | awaiting-space | the timer fires                                         |                      | (handshake)    |
  * | ready          | a transaction needs a probe, or a session retry is due  |                      | (handshake)    |
- * |                | a write is out of turn, or a numbered write is refused  |                      | (handshake)    |
+ * |                | a write is out of sequence, or a numbered write is refused  |                      | (handshake)    |
  * | any            | closed, unresponsive, node failure, cluster mismatch    | fail over            | (retired)      |
  *
- * A retired connection is no longer in `Lanes` and sends nothing, but responses to its calls are still accepted. A
+ * A retired connection is no longer in `Channels` and sends nothing, but responses to its calls are still accepted. A
  * connection that the node closes for being idle is retired without a failover if the other one is open.
  *
  * ## Call states
@@ -41,7 +41,7 @@
  * | --------- | ------------------------------------------------------------ | ------------------------------- |
  * | waiting   | its keys, its connection and the session allow sending       | in flight                       |
  * | in flight | success, or a final refusal                                  | finished                        |
- * |           | the node did nothing (unavailable, or out of turn)           | waiting                         |
+ * |           | the node did nothing (unavailable, or out of sequence)           | waiting                         |
  * |           | connection lost or outcome unknown, and it can be resent     | waiting, with a lost attempt    |
  * |           | connection lost or outcome unknown, and it can't be resent   | finished                        |
  * |           | the node is unresponsive, and it can be resent               | waiting, with a lost attempt    |
@@ -54,9 +54,9 @@
 import { RaftkvError } from '../../base/errors.ts';
 import type { ClientSettings, Connection } from './connection.ts';
 import { KeyOrder, type Ordered, READS } from './key-order.ts';
-import { type HandshakeRequest, type Lane, Lanes } from './lanes.ts';
-import { type Numbered, OpenCalls } from './open-calls.ts';
-import { accessRefused, classifyReply, noTransactions, notDone, outcomeUnknown, REFUSED } from './outcomes.ts';
+import { type HandshakeRequest, type Channel, Channels } from './channels.ts';
+import { type Numbered, SessionWindow } from './session-window.ts';
+import { accessRefused, classifyReply, noTransactions, notDone, outcomeUnknown, ERROR_REPLY } from './outcomes.ts';
 import type { Reply } from './reply-reader.ts';
 import { type ClusterCheck, createClusterCheck } from './same-cluster.ts';
 
@@ -135,11 +135,11 @@ export function createSender(settings: SenderSettings, check = createClusterChec
 
 class FailoverSender implements GracefulSender {
   readonly #settings: SenderSettings;
-  readonly #lanes: Lanes<Call>;
+  readonly #channels: Channels<Call>;
   /** The calls that the application is waiting for, in the order of `send`. */
   readonly #pending = new Set<Call>();
   readonly #order = new KeyOrder<Call>();
-  readonly #open = new OpenCalls<Call>();
+  readonly #window = new SessionWindow<Call>();
   /** Advances whenever new writes could overtake earlier ones: on a new session, or on a failover without one. */
   #writeEpoch = READS + 1;
   /** Callers of `drain`, each with the calls that it still waits for. */
@@ -150,13 +150,13 @@ class FailoverSender implements GracefulSender {
 
   constructor(settings: SenderSettings, check: ClusterCheck) {
     this.#settings = settings;
-    this.#lanes = new Lanes<Call>(settings, check, {
-      onConnected: (lane) => this.#handleConnected(lane),
-      onReply: (lane, request, reply) => this.#handleReply(lane, request, reply),
+    this.#channels = new Channels<Call>(settings, check, {
+      onConnected: (channel) => this.#handleConnected(channel),
+      onReply: (channel, request, reply) => this.#handleReply(channel, request, reply),
       hasMoreLines: (request, line) =>
-        typeof request === 'object' && request.shape.lastLine?.test(line) === false && !REFUSED.test(line),
-      onUnresponsive: (lane, reason) => this.#handleUnresponsive(lane, reason),
-      onClosed: (lane, reason, isLoginRefused) => this.#handleClosed(lane, reason, isLoginRefused),
+        typeof request === 'object' && request.shape.lastLine?.test(line) === false && !ERROR_REPLY.test(line),
+      onUnresponsive: (channel, reason) => this.#handleUnresponsive(channel, reason),
+      onClosed: (channel, reason, isLoginRefused) => this.#handleClosed(channel, reason, isLoginRefused),
       onRetry: () => this.#dispatchAll(),
       onClusterMismatch: (error) => this.#handleClusterMismatch(error),
     });
@@ -181,7 +181,7 @@ class FailoverSender implements GracefulSender {
         hasLostAttempt: false,
         epoch: READS,
         groups: [],
-        keysAwaited: 0,
+        blockedKeys: 0,
         number: 0,
       };
       this.#pending.add(call);
@@ -203,10 +203,10 @@ class FailoverSender implements GracefulSender {
   #shutDown(): Promise<void> {
     this.#cancelSessionRetry();
     this.#failAll('the client was closed');
-    const lane = this.#lanes.writes;
-    const canEndSession = lane?.state === 'ready' && this.#open.session !== '' && lane.connection.isOpen;
-    const connection = canEndSession ? lane.connection : null;
-    const closed = this.#lanes.close(connection);
+    const channel = this.#channels.writes;
+    const canEndSession = channel?.state === 'ready' && this.#window.session !== '' && channel.connection.isOpen;
+    const connection = canEndSession ? channel.connection : null;
+    const closed = this.#channels.close(connection);
     connection?.send('session', Buffer.from('session end\r\n'));
     connection?.finish(CLOSE_TIMEOUT_MS);
     return closed;
@@ -216,23 +216,23 @@ class FailoverSender implements GracefulSender {
 
   /** Sends a waiting call if its keys and its connection allow. Otherwise it is dispatched again once they do. */
   #dispatch(call: Call): void {
-    if (call.sentOn !== null || call.keysAwaited > 0 || !this.#pending.has(call)) return;
+    if (call.sentOn !== null || call.blockedKeys > 0 || !this.#pending.has(call)) return;
     const name = call.epoch === READS ? 'reads' : 'writes';
-    const lane = this.#lanes[name];
-    if (lane === null) {
-      this.#lanes.dial(name);
+    const channel = this.#channels[name];
+    if (channel === null) {
+      this.#channels.dial(name);
       return;
     }
-    if (lane.state !== 'ready' || !lane.connection.isOpen) return;
-    const isSessionRetryDue = this.#settings.clock.monotonicMs() >= lane.sessionRetryAtMs;
-    if (isSessionRetryDue || (isTransaction(call) && !lane.hasTransactions)) {
-      this.#startHandshake(lane);
-    } else if (name === 'reads' || this.#open.session === '') {
-      this.#transmit(lane, call);
+    if (channel.state !== 'ready' || !channel.connection.isOpen) return;
+    const isSessionRetryDue = this.#settings.clock.monotonicMs() >= channel.sessionRetryAtMs;
+    if (isSessionRetryDue || (isTransaction(call) && !channel.hasTransactions)) {
+      this.#startHandshake(channel);
+    } else if (name === 'reads' || this.#window.session === '') {
+      this.#transmit(channel, call);
     } else if (call.number === 0) {
       // A call that already has a number is resent only when the session resumes, to keep the sequence in order.
-      lane.queue.add(call);
-      this.#drainQueue(lane);
+      channel.queue.add(call);
+      this.#drainQueue(channel);
     }
   }
 
@@ -241,16 +241,16 @@ class FailoverSender implements GracefulSender {
   }
 
   /** Adds queued calls to the session and sends them, up to the first write that exceeds the session's capacity. */
-  #drainQueue(lane: Lane<Call>): void {
-    for (const call of lane.queue) {
-      if (!call.isRead && !this.#open.hasCapacity) return;
-      this.#open.add(call);
-      lane.queue.delete(call);
-      this.#transmit(lane, call);
+  #drainQueue(channel: Channel<Call>): void {
+    for (const call of channel.queue) {
+      if (!call.isRead && !this.#window.hasCapacity) return;
+      this.#window.add(call);
+      channel.queue.delete(call);
+      this.#transmit(channel, call);
     }
   }
 
-  #transmit({ connection }: Lane<Call>, call: Call): void {
+  #transmit({ connection }: Channel<Call>, call: Call): void {
     if (call.sentOn !== null) call.hasLostAttempt = true;
     call.sentOn = connection;
     connection.send(call, encodeRequest(call));
@@ -259,69 +259,69 @@ class FailoverSender implements GracefulSender {
   // Handshake
 
   /** No call may be pipelined after the handshake: a server without transactions or sessions would execute it. */
-  #startHandshake(lane: Lane<Call>): void {
-    const needsProbe = !lane.hasTransactions && this.#transactions().length > 0;
-    if (needsProbe) this.#probeTransactions(lane);
-    else this.#requestSession(lane);
+  #startHandshake(channel: Channel<Call>): void {
+    const needsProbe = !channel.hasTransactions && this.#transactions().length > 0;
+    if (needsProbe) this.#probeTransactions(channel);
+    else this.#requestSession(channel);
   }
 
   /** Repeats the handshake, unless one is in progress or the connection is retired. */
-  #restartHandshake(lane: Lane<Call>): void {
-    if (this.#lanes.writes === lane && lane.state === 'ready') this.#startHandshake(lane);
+  #restartHandshake(channel: Channel<Call>): void {
+    if (this.#channels.writes === channel && channel.state === 'ready') this.#startHandshake(channel);
   }
 
-  #probeTransactions(lane: Lane<Call>): void {
-    lane.state = 'probing';
-    lane.connection.send('begin', Buffer.from('begin\r\n'));
+  #probeTransactions(channel: Channel<Call>): void {
+    channel.state = 'probing';
+    channel.connection.send('begin', Buffer.from('begin\r\n'));
   }
 
-  #handleProbeReply(lane: Lane<Call>, line: string): void {
-    if (this.#lanes.writes !== lane) return;
+  #handleProbeReply(channel: Channel<Call>, line: string): void {
+    if (this.#channels.writes !== channel) return;
     const reason = `${describeReply(line)} to the \`begin\` of a transaction`;
     if (line === 'OK') {
-      lane.hasTransactions = true;
-      lane.connection.send('abort', Buffer.from('abort\r\n'));
+      channel.hasTransactions = true;
+      channel.connection.send('abort', Buffer.from('abort\r\n'));
     } else if (isNodeFailure(line) || this.#transactions().some(mayHaveArrived)) {
-      this.#failOver(lane, reason);
+      this.#failOver(channel, reason);
       this.#dispatchAll();
       return;
     } else {
       for (const call of this.#transactions()) this.#fail(call, reason, noTransactions(reason));
     }
-    this.#requestSession(lane);
+    this.#requestSession(channel);
   }
 
   /** Resumes the session, or requests a new one if there is none. */
-  #requestSession(lane: Lane<Call>): void {
-    lane.state = 'resuming';
-    const { session } = this.#open;
+  #requestSession(channel: Channel<Call>): void {
+    channel.state = 'resuming';
+    const { session } = this.#window;
     const next = this.#dropAbandonedWrites();
-    lane.connection.send('session', Buffer.from(session === '' ? 'session\r\n' : `session ${session} ${next}\r\n`));
+    channel.connection.send('session', Buffer.from(session === '' ? 'session\r\n' : `session ${session} ${next}\r\n`));
   }
 
-  #handleSessionReply(lane: Lane<Call>, line: string): void {
-    if (this.#lanes.writes !== lane) return;
+  #handleSessionReply(channel: Channel<Call>, line: string): void {
+    if (this.#channels.writes !== channel) return;
     const reason = describeReply(line);
     const [, session = '', last = '0'] = /^OK (\S+) (\d+)$/.exec(line) ?? [];
     if (isNodeFailure(line)) {
-      this.#failOver(lane, reason);
+      this.#failOver(channel, reason);
       this.#dispatchAll();
-    } else if (session === '' && classifyReply(line) !== 'out-of-turn' && this.#hasWritesInDoubt()) {
-      this.#awaitSpace(lane, reason);
-    } else if (this.#open.session !== '' && (session === '' || this.#isSessionShared(Number(last)))) {
-      this.#replaceSession(lane, reason);
+    } else if (session === '' && classifyReply(line) !== 'out-of-sequence' && this.#hasWritesInDoubt()) {
+      this.#awaitSpace(channel, reason);
+    } else if (this.#window.session !== '' && (session === '' || this.#isSessionShared(Number(last)))) {
+      this.#replaceSession(channel, reason);
     } else {
-      this.#completeHandshake(lane, session, Number(last));
+      this.#completeHandshake(channel, session, Number(last));
     }
   }
 
   /** The disks are full, but the session has not expired: it will resolve the writes in doubt once there is space. */
-  #awaitSpace(lane: Lane<Call>, reason: string): void {
-    lane.state = 'awaiting-space';
-    this.#lanes.lastFailure = reason;
+  #awaitSpace(channel: Channel<Call>, reason: string): void {
+    channel.state = 'awaiting-space';
+    this.#channels.lastFailure = reason;
     this.#cancelSessionRetry();
     this.#cancelSessionRetry = this.#settings.clock.after(SESSION_RETRY_MS, () => {
-      if (this.#lanes.writes === lane && lane.connection.isOpen) this.#startHandshake(lane);
+      if (this.#channels.writes === channel && channel.connection.isOpen) this.#startHandshake(channel);
     });
   }
 
@@ -329,33 +329,33 @@ class FailoverSender implements GracefulSender {
    * A write that may have been applied is never resent, not even a repeatable one: a new session would apply it again,
    * over the writes of other clients.
    */
-  #replaceSession(lane: Lane<Call>, reason: string): void {
+  #replaceSession(channel: Channel<Call>, reason: string): void {
     this.#writeEpoch++;
-    lane.queue.clear();
-    for (const call of this.#open.reset()) if (this.#isInDoubt(call)) this.#fail(call, reason);
-    this.#startHandshake(lane);
+    channel.queue.clear();
+    for (const call of this.#window.reset()) if (this.#isInDoubt(call)) this.#fail(call, reason);
+    this.#startHandshake(channel);
   }
 
   /** `session` is empty if the cluster offers none. `lastApplied` is the session's last sequence number. */
-  #completeHandshake(lane: Lane<Call>, session: string, lastApplied: number): void {
+  #completeHandshake(channel: Channel<Call>, session: string, lastApplied: number): void {
     const { clock } = this.#settings;
-    this.#open.session = session;
-    lane.sessionRetryAtMs = session === '' ? clock.monotonicMs() + SESSION_RETRY_MS : Number.POSITIVE_INFINITY;
-    lane.state = 'ready';
-    for (const call of this.#open.values()) {
+    this.#window.session = session;
+    channel.sessionRetryAtMs = session === '' ? clock.monotonicMs() + SESSION_RETRY_MS : Number.POSITIVE_INFINITY;
+    channel.state = 'ready';
+    for (const call of this.#window.values()) {
       // Earlier attempts of this write can no longer take effect: resuming the session has fenced them off.
       if (session !== '' && call.number > lastApplied) {
         call.sentOn = null;
         call.hasLostAttempt = false;
       }
-      this.#transmit(lane, call);
+      this.#transmit(channel, call);
     }
     this.#dispatchAll();
   }
 
   /** Includes abandoned transactions that the session would still resend. */
   #transactions(): Call[] {
-    return [...new Set([...this.#pending, ...this.#open.values()])].filter(isTransaction);
+    return [...new Set([...this.#pending, ...this.#window.values()])].filter(isTransaction);
   }
 
   #isInDoubt(call: Call): boolean {
@@ -363,63 +363,63 @@ class FailoverSender implements GracefulSender {
   }
 
   #hasWritesInDoubt(): boolean {
-    return [...this.#open.values()].some((call) => this.#isInDoubt(call));
+    return [...this.#window.values()].some((call) => this.#isInDoubt(call));
   }
 
   /** Whether another instance of the application, such as one on a cloned machine, has written in this session. */
   #isSessionShared(lastApplied: number): boolean {
     return (
-      lastApplied > this.#open.last ||
-      [...this.#open.values()].some((call) => call.number > 0 && call.number <= lastApplied && !mayHaveArrived(call))
+      lastApplied > this.#window.last ||
+      [...this.#window.values()].some((call) => call.number > 0 && call.number <= lastApplied && !mayHaveArrived(call))
     );
   }
 
   // Responses
 
-  #handleReply(lane: Lane<Call>, request: Call | HandshakeRequest, reply: Reply): void {
+  #handleReply(channel: Channel<Call>, request: Call | HandshakeRequest, reply: Reply): void {
     switch (request) {
       case 'session':
-        this.#handleSessionReply(lane, reply.line);
+        this.#handleSessionReply(channel, reply.line);
         break;
       case 'begin':
-        this.#handleProbeReply(lane, reply.line);
+        this.#handleProbeReply(channel, reply.line);
         break;
       case 'abort':
         break;
       default:
-        this.#handleCallReply(lane, request satisfies Call, reply);
+        this.#handleCallReply(channel, request satisfies Call, reply);
     }
   }
 
-  #handleCallReply(lane: Lane<Call>, call: Call, reply: Reply): void {
+  #handleCallReply(channel: Channel<Call>, call: Call, reply: Reply): void {
     const kind = classifyReply(reply.line);
     if (kind === 'success') {
-      this.#handleSuccess(lane, call, reply);
+      this.#handleSuccess(channel, call, reply);
       return;
     }
     // An abandoned write still counts if it has a place in the session. A resent call gets its response elsewhere.
-    if ((call.number === 0 && !this.#pending.has(call)) || call.sentOn !== lane.connection) return;
+    if ((call.number === 0 && !this.#pending.has(call)) || call.sentOn !== channel.connection) return;
     const reason = describeReply(reply.line);
     switch (kind) {
-      case 'out-of-turn':
+      case 'out-of-sequence':
         call.sentOn = null;
         this.#discardReadAttempts();
-        this.#restartHandshake(lane);
+        this.#restartHandshake(channel);
         this.#dispatch(call);
         break;
       case 'outcome-unknown':
-        this.#failOver(lane, reason);
+        this.#failOver(channel, reason);
         this.#retryOrFail(call, reason);
         this.#dispatch(call);
         break;
       case 'unavailable':
-        this.#failOver(lane, reason);
+        this.#failOver(channel, reason);
         call.sentOn = null;
         this.#dispatch(call);
         break;
       case 'disk-full':
       case 'refused':
-        this.#handleRefusal(lane, call, kind, reason);
+        this.#handleRefusal(channel, call, kind, reason);
         break;
       default:
         kind satisfies never;
@@ -427,25 +427,25 @@ class FailoverSender implements GracefulSender {
   }
 
   /** Accepts the response to any attempt, unless it is to a read whose attempt was discarded. */
-  #handleSuccess(lane: Lane<Call>, call: Call, reply: Reply): void {
-    if (call.isRead && call.epoch !== READS && call.sentOn !== lane.connection) return;
+  #handleSuccess(channel: Channel<Call>, call: Call, reply: Reply): void {
+    if (call.isRead && call.epoch !== READS && call.sentOn !== channel.connection) return;
     if (call.number > 0) {
-      this.#open.settle(call);
-      const { writes } = this.#lanes;
+      this.#window.settle(call);
+      const { writes } = this.#channels;
       if (writes?.state === 'ready') this.#drainQueue(writes);
     }
     if (!this.#pending.has(call)) return;
-    this.#lanes.recordSuccess();
+    this.#channels.recordSuccess();
     this.#finish(call);
     call.resolve(reply);
   }
 
   /** Handles an error that every other node would also return. */
-  #handleRefusal(lane: Lane<Call>, call: Call, kind: 'disk-full' | 'refused', reason: string): void {
+  #handleRefusal(channel: Channel<Call>, call: Call, kind: 'disk-full' | 'refused', reason: string): void {
     // Whether the write consumed its sequence number depends on where it was refused, so resynchronize the session.
     if (call.number > 0) {
-      this.#open.settle(call);
-      this.#restartHandshake(lane);
+      this.#window.settle(call);
+      this.#restartHandshake(channel);
     }
     if (!this.#pending.has(call)) return;
     if (kind === 'disk-full') {
@@ -459,19 +459,19 @@ class FailoverSender implements GracefulSender {
 
   // Connection events and failover
 
-  #handleConnected(lane: Lane<Call>): void {
-    if (lane.name === 'writes' && this.#settings.hasSession) {
-      this.#startHandshake(lane);
+  #handleConnected(channel: Channel<Call>): void {
+    if (channel.name === 'writes' && this.#settings.hasSession) {
+      this.#startHandshake(channel);
       return;
     }
-    lane.state = 'ready';
+    channel.state = 'ready';
     this.#dispatchAll();
   }
 
-  #handleUnresponsive(lane: Lane<Call>, reason: string): void {
-    this.#failOver(lane, reason);
+  #handleUnresponsive(channel: Channel<Call>, reason: string): void {
+    this.#failOver(channel, reason);
     for (const call of this.#pending) {
-      if (call.sentOn !== lane.connection) continue;
+      if (call.sentOn !== channel.connection) continue;
       // A call that can't be resent keeps waiting for a late response, but no longer blocks its keys.
       if (canResend(call)) markAttemptLost(call);
       else this.#releaseKeys(call);
@@ -479,13 +479,13 @@ class FailoverSender implements GracefulSender {
     this.#dispatchAll();
   }
 
-  #handleClosed(lane: Lane<Call>, reason: string, isLoginRefused: boolean): void {
-    const inFlight = [...this.#pending].filter((call) => call.sentOn === lane.connection);
-    const { reads, writes } = this.#lanes;
+  #handleClosed(channel: Channel<Call>, reason: string, isLoginRefused: boolean): void {
+    const inFlight = [...this.#pending].filter((call) => call.sentOn === channel.connection);
+    const { reads, writes } = this.#channels;
     // A node may close one connection because it is idle, and keep serving the other.
-    const wasIdle = lane.state === 'ready' && inFlight.length === 0 && reads !== null && writes !== null;
-    if (wasIdle) this.#lanes.forget(lane);
-    else this.#failOver(lane, reason);
+    const wasIdle = channel.state === 'ready' && inFlight.length === 0 && reads !== null && writes !== null;
+    if (wasIdle) this.#channels.forget(channel);
+    else this.#failOver(channel, reason);
     for (const call of inFlight) this.#retryOrFail(call, reason);
     if (isLoginRefused) {
       const error = accessRefused(reason);
@@ -495,19 +495,19 @@ class FailoverSender implements GracefulSender {
   }
 
   #handleClusterMismatch(error: RaftkvError): void {
-    for (const lane of [this.#lanes.reads, this.#lanes.writes]) if (lane !== null) this.#failOver(lane, error.message);
+    for (const channel of [this.#channels.reads, this.#channels.writes]) if (channel !== null) this.#failOver(channel, error.message);
     this.#failAll(error.message, error);
   }
 
-  /** Stops sending to the node of `lane`. Its outstanding responses are accepted until their calls time out. */
-  #failOver(lane: Lane<Call>, reason: string): void {
-    const { reads, writes } = this.#lanes;
-    if (lane !== reads && lane !== writes) return;
+  /** Stops sending to the node of `channel`. Its outstanding responses are accepted until their calls time out. */
+  #failOver(channel: Channel<Call>, reason: string): void {
+    const { reads, writes } = this.#channels;
+    if (channel !== reads && channel !== writes) return;
     const busy = new Set([...this.#pending].map((call) => call.sentOn));
-    if (writes !== null && this.#open.session === '' && busy.has(writes.connection)) this.#writeEpoch++;
+    if (writes !== null && this.#window.session === '' && busy.has(writes.connection)) this.#writeEpoch++;
     this.#discardReadAttempts();
     // With no call pending, the node has only closed an idle connection, which is not a failure.
-    this.#lanes.switchNode(reason, this.#pending.size > 0, busy);
+    this.#channels.switchNode(reason, this.#pending.size > 0, busy);
   }
 
   /**
@@ -515,7 +515,7 @@ class FailoverSender implements GracefulSender {
    * other reply must be kept, because a repeated read would see the later writes that have been applied meanwhile.
    */
   #discardReadAttempts(): void {
-    for (const call of this.#open.values()) if (call.isRead) call.sentOn = null;
+    for (const call of this.#window.values()) if (call.isRead) call.sentOn = null;
   }
 
   /** The response to `call` was lost, or reports an unknown outcome. */
@@ -527,7 +527,7 @@ class FailoverSender implements GracefulSender {
   // Finishing calls
 
   #handleTimeout(call: Call): void {
-    const cause = call.keysAwaited > 0 ? 'earlier calls of the same key are under way' : this.#lanes.lastFailure;
+    const cause = call.blockedKeys > 0 ? 'earlier calls of the same key are under way' : this.#channels.lastFailure;
     this.#fail(call, `no answer within ${this.#settings.timeoutMs} ms; ${cause}`);
   }
 
@@ -535,7 +535,7 @@ class FailoverSender implements GracefulSender {
   #fail(call: Call, reason: string, error: RaftkvError = notDone(reason)): void {
     this.#finish(call);
     this.#dropAbandonedWrites();
-    const mayTakeEffect = mayHaveArrived(call) || this.#open.has(call);
+    const mayTakeEffect = mayHaveArrived(call) || this.#window.has(call);
     call.reject(!call.isRead && mayTakeEffect ? outcomeUnknown(reason) : error);
   }
 
@@ -548,8 +548,8 @@ class FailoverSender implements GracefulSender {
   #finish(call: Call): void {
     call.cancelTimeout();
     this.#pending.delete(call);
-    this.#lanes.writes?.queue.delete(call);
-    if (call.isRead) this.#open.settle(call);
+    this.#channels.writes?.queue.delete(call);
+    if (call.isRead) this.#window.settle(call);
     this.#releaseKeys(call);
     if (this.#drains.size > 0) this.#updateDrains(call);
   }
@@ -571,7 +571,7 @@ class FailoverSender implements GracefulSender {
 
   /** Drops the oldest writes that the application has given up on. Returns the sequence number to resume from. */
   #dropAbandonedWrites(): number {
-    return this.#open.next((call) => this.#pending.has(call));
+    return this.#window.next((call) => this.#pending.has(call));
   }
 }
 

@@ -6,7 +6,7 @@ export interface Ordered<Call> {
   /** One group per key, until the call leaves the order. */
   groups: readonly Group<Call>[];
   /** How many of its keys have earlier calls that it must not overtake. At 0 it may be sent. */
-  keysAwaited: number;
+  blockedKeys: number;
 }
 
 /** Consecutive calls for one key in the same epoch, which may be in flight together. */
@@ -14,7 +14,7 @@ interface Group<Call> {
   readonly key: string;
   readonly epoch: number;
   /** Calls that have not left, and how many of them are writes. */
-  open: number;
+  calls: number;
   writes: number;
   /** Whether an earlier group for this key must finish first. */
   isBlocked: boolean;
@@ -38,7 +38,7 @@ export const READS = 0;
  *   epoch READS           write epoch: these wait for the first two reads, and are then pipelined
  */
 export class KeyOrder<Call extends Ordered<Call>> {
-  /** The last group of each key that has open calls. */
+  /** The last group of each key that has pending calls. */
   readonly #last = new Map<string, Group<Call>>();
 
   /** Orders `call` after the earlier calls for its keys. `writeEpoch` is the current epoch for writes. */
@@ -49,7 +49,7 @@ export class KeyOrder<Call extends Ordered<Call>> {
     });
     call.epoch = call.isRead && !followsWrite ? READS : writeEpoch;
     call.groups = keys.map((key) => this.#join(call, key));
-    if (call.keysAwaited > 0) for (const group of call.groups) group.waiting = (group.waiting ?? new Set()).add(call);
+    if (call.blockedKeys > 0) for (const group of call.groups) group.waiting = (group.waiting ?? new Set()).add(call);
   }
 
   /** Stops `call` from blocking later calls. Returns the calls that may be sent now. */
@@ -60,10 +60,10 @@ export class KeyOrder<Call extends Ordered<Call>> {
     for (const group of groups) {
       const wasFirst = !group.isBlocked && group.waiting?.values().next().value === call;
       group.waiting?.delete(call);
-      group.open--;
+      group.calls--;
       if (!call.isRead) group.writes--;
       if (wasFirst) moved = moved.concat(group);
-      if (group.open === 0 && !group.isBlocked) moved = moved.concat(this.#advance(group));
+      if (group.calls === 0 && !group.isBlocked) moved = moved.concat(this.#advance(group));
     }
     return moved === NONE ? NONE : this.#admit(moved);
   }
@@ -73,20 +73,20 @@ export class KeyOrder<Call extends Ordered<Call>> {
     const last = this.#last.get(key);
     let group = last;
     if (group === undefined || group.epoch !== epoch) {
-      group = { key, epoch, open: 0, writes: 0, isBlocked: last !== undefined, waiting: null, next: null };
+      group = { key, epoch, calls: 0, writes: 0, isBlocked: last !== undefined, waiting: null, next: null };
       if (last !== undefined) last.next = group;
       this.#last.set(key, group);
     }
-    group.open++;
+    group.calls++;
     if (!call.isRead) group.writes++;
-    if (group.isBlocked || (group.waiting !== null && group.waiting.size > 0)) call.keysAwaited++;
+    if (group.isBlocked || (group.waiting !== null && group.waiting.size > 0)) call.blockedKeys++;
     return group;
   }
 
-  /** Unblocks the first group after `finished` that still has open calls. */
+  /** Unblocks the first group after `finished` that still has pending calls. */
   #advance(finished: Group<Call>): Group<Call>[] {
     let group = finished.next;
-    while (group !== null && group.open === 0) group = group.next;
+    while (group !== null && group.calls === 0) group = group.next;
     if (group === null) {
       this.#last.delete(finished.key);
       return NONE;
@@ -103,7 +103,7 @@ export class KeyOrder<Call extends Ordered<Call>> {
     const ready: Call[] = [];
     for (const group of groups) {
       for (const call of group.waiting ?? NONE) {
-        if (--call.keysAwaited > 0) break;
+        if (--call.blockedKeys > 0) break;
         ready.push(call);
         for (const each of call.groups) {
           each.waiting?.delete(call);

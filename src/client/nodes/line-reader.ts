@@ -1,15 +1,15 @@
 import { RaftkvError } from '../../base/errors.ts';
 
-/** No line of a server is longer: a listing writes each of the 250 bytes of a key as three characters. */
+/** The longest valid line has a 250-byte key that is percent-encoded, at three characters per byte. */
 const LINE_BYTES_MAX = 4096;
-/** The lines of `watch` end in it alone, nearly all others in `\r\n`. */
+/** `watch` ends its lines with a bare `\n`; nearly all other lines end with `\r\n`. */
 const LINE_BREAK = '\n';
 const VALUE_END_BYTES = '\r\n'.length;
 
 /**
- * Returns a function that takes the bytes of a connection as they arrive, and reports each line that they complete,
- * with the value that follows a line such as `VALUE <key> <flags> <bytes>` or `VA <bytes> …`. The value is part of the
- * chunk, so keep a copy. The function throws a RaftkvError MESSAGE_INVALID if the bytes are not memcached's protocol.
+ * Creates a streaming parser for memcached's text protocol. It reports each complete line, together with the value that
+ * follows a line such as `VALUE <key> <flags> <bytes>` or `VA <bytes> …`. The value is a view of the input, so copy it
+ * to keep it. The parser throws a RaftkvError MESSAGE_INVALID on malformed input.
  */
 export function createLineReader(
   encoding: 'utf8' | 'latin1',
@@ -17,10 +17,10 @@ export function createLineReader(
 ): (chunk: Buffer) => void {
   let chunks: Buffer[] = [];
   let received = 0;
-  /** Bytes without which nothing more can be read. So a large value is joined once, not with each chunk. */
+  /** How many bytes the parser needs to make progress, so that a large value is concatenated only once. */
   let needed = 1;
 
-  /** Reads one line and its value. Returns the position behind them, or -1 if they are not complete. */
+  /** Reads one line and its value. Returns the offset after them, or -1 if they are incomplete. */
   const readLine = (bytes: Buffer, start: number): number => {
     const lineEnd = bytes.indexOf(LINE_BREAK, start);
     if ((lineEnd < 0 ? bytes.length : lineEnd) - start > LINE_BYTES_MAX)

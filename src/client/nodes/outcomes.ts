@@ -29,18 +29,18 @@ export class ClientClosed extends RaftkvError {
 }
 
 /** The last words of a node that stops: it has done nothing of what it had not answered before. */
-export const HAS_STOPPED = 'SERVER_ERROR node has stopped';
+export const NODE_STOPPED = 'SERVER_ERROR node has stopped';
 /** The node did nothing, and another one may do it. */
 const NOT_DONE_HERE = [
   'SERVER_ERROR no quorum',
   'SERVER_ERROR node is stopping',
-  HAS_STOPPED,
+  NODE_STOPPED,
   'SERVER_ERROR node is out of service',
 ];
 /** No node can do it now. */
 const DISK_FULL = 'SERVER_ERROR disk full: nothing was changed';
 const OUTCOME_UNKNOWN = /^SERVER_ERROR .*: outcome unknown$/;
-export const REFUSED = /^(ERROR|CLIENT_ERROR|SERVER_ERROR)/;
+export const ERROR_REPLY = /^(ERROR|CLIENT_ERROR|SERVER_ERROR)/;
 /** The write has changed nothing, but will be accepted once the session goes on over this connection. */
 const OUT_OF_TURN = [
   'SERVER_ERROR session ended: nothing was changed',
@@ -48,12 +48,12 @@ const OUT_OF_TURN = [
   'SERVER_ERROR session moved: nothing was changed',
 ];
 
-type ReplyKind = 'success' | 'out-of-turn' | 'outcome-unknown' | 'unavailable' | 'disk-full' | 'refused';
+type ReplyKind = 'success' | 'out-of-sequence' | 'outcome-unknown' | 'unavailable' | 'disk-full' | 'refused';
 
 /** Classifies a response by its last line. `success` is anything but an error, so it includes `NOT_FOUND`. */
 export function classifyReply(line: string): ReplyKind {
-  if (!REFUSED.test(line)) return 'success';
-  if (OUT_OF_TURN.includes(line)) return 'out-of-turn';
+  if (!ERROR_REPLY.test(line)) return 'success';
+  if (OUT_OF_TURN.includes(line)) return 'out-of-sequence';
   if (OUTCOME_UNKNOWN.test(line)) return 'outcome-unknown';
   if (NOT_DONE_HERE.includes(line)) return 'unavailable';
   return line === DISK_FULL ? 'disk-full' : 'refused';

@@ -1,26 +1,25 @@
 import { createLineReader } from './line-reader.ts';
 
-/** What a node answered to one request. */
+/** A node's response to one request. */
 export interface Reply {
-  /** Its last line that is no value, without the line break: `STORED`, `END`, `VA 5 f0`, `SERVER_ERROR no quorum`. */
+  /** The status line, without its line break: `STORED`, `END`, `VA 5 f0`, `SERVER_ERROR no quorum`. */
   readonly line: string;
   /** By key. The value of a meta command has the key `''`. */
   readonly values: ReadonlyMap<string, Buffer>;
-  /** What came before this line, if the reply to the request has several. */
+  /** The preceding lines of a multi-line response. */
   readonly before?: readonly Reply[];
 }
 
 /**
- * Returns a function that takes the bytes of a connection as they arrive and returns
- * the replies that they complete. It needs no knowledge of the requests, because the
- * first word of a line says whether a value follows and whether the reply goes on:
+ * Creates a streaming parser that returns the replies completed by each chunk. It does not need to know the requests,
+ * because the first word of a line determines whether a value follows and whether the reply continues:
  *
  * ```
  *  VALUE <key> <flags> <bytes>[ <unique>]   then the value, then more of the same reply
  *  VA <bytes> …                             then the value, which ends the reply
  *  anything else                            ends the reply
  * ```
- * The function throws a RaftkvError MESSAGE_INVALID if the bytes are no replies of memcached's protocol.
+ * The parser throws a RaftkvError MESSAGE_INVALID on malformed input.
  */
 export function createReplyReader(): (chunk: Buffer) => Reply[] {
   let replies: Reply[] = [];
@@ -28,7 +27,7 @@ export function createReplyReader(): (chunk: Buffer) => Reply[] {
   const read = createLineReader('utf8', (line, value) => {
     const [word, key = ''] = value === null ? [] : line.split(' ', 2);
     const isClassic = word === 'VALUE';
-    // A copy, because the caller may keep a small value, which would keep the whole chunk.
+    // Copy the value, so that a caller who keeps it does not keep the whole chunk in memory.
     if (value !== null) values.set(isClassic ? key : '', Buffer.from(value));
     if (isClassic) return;
     replies.push({ line, values });

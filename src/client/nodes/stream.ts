@@ -33,7 +33,7 @@ export async function followStream(
     why = await new Promise<string>((resolve) => {
       const connection = openConnection<string>(address, settings, {
         onReady: () => connection.send('', request),
-        goesOn(_, { line }) {
+        hasMoreLines(_, { line }) {
           if (hasBegun) onLine(line);
           else hasBegun = line === 'OK';
           return hasBegun;

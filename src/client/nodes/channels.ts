@@ -7,7 +7,7 @@ import type { ClusterCheck } from './same-cluster.ts';
 export type HandshakeRequest = 'session' | 'begin' | 'abort';
 
 /** The overview in `failover.ts` has the transitions. */
-type LaneState =
+type ChannelState =
   /** Connecting, logging in, or checking the node's cluster id. */
   | 'dialing'
   /** Waiting for the response to `begin`, which shows whether the node supports transactions. */
@@ -20,10 +20,10 @@ type LaneState =
   | 'ready';
 
 /** One of the two connections to the current node. */
-export interface Lane<Call> {
+export interface Channel<Call> {
   readonly name: 'reads' | 'writes';
   readonly connection: Connection<Call | HandshakeRequest>;
-  state: LaneState;
+  state: ChannelState;
   /** Whether the node has accepted a `begin`. Otherwise it might execute a transaction's commands one by one. */
   hasTransactions: boolean;
   /** When to request a session again, if none was available. */
@@ -32,15 +32,15 @@ export interface Lane<Call> {
   readonly queue: Set<Call>;
 }
 
-interface LaneEvents<Call> {
+interface ChannelEvents<Call> {
   /** The node responds, and belongs to the same cluster as the others. */
-  onConnected(lane: Lane<Call>): void;
-  onReply(lane: Lane<Call>, request: Call | HandshakeRequest, reply: Reply): void;
+  onConnected(channel: Channel<Call>): void;
+  onReply(channel: Channel<Call>, request: Call | HandshakeRequest, reply: Reply): void;
   /** Whether the response continues after this line. `onReply` receives the whole response. */
   hasMoreLines(request: Call | HandshakeRequest, line: string): boolean;
   /** A response is overdue. The connection stays open, because it may still arrive. */
-  onUnresponsive(lane: Lane<Call>, reason: string): void;
-  onClosed(lane: Lane<Call>, reason: string, isLoginRefused: boolean): void;
+  onUnresponsive(channel: Channel<Call>, reason: string): void;
+  onClosed(channel: Channel<Call>, reason: string, isLoginRefused: boolean): void;
   /** The backoff, during which `dial` does nothing, is over. */
   onRetry(): void;
   /** The nodes belong to different clusters. */
@@ -51,23 +51,23 @@ interface LaneEvents<Call> {
 const RETRY_DELAY_MS = 100;
 
 /** Chooses the current node and owns the connections to it. */
-export class Lanes<Call> {
-  /** Each lane is null until it is needed, and after `switchNode`. Only this class assigns them. */
-  reads: Lane<Call> | null = null;
-  writes: Lane<Call> | null = null;
+export class Channels<Call> {
+  /** Each channel is null until it is needed, and after `switchNode`. Only this class assigns them. */
+  reads: Channel<Call> | null = null;
+  writes: Channel<Call> | null = null;
   lastFailure = 'no node has answered yet';
   readonly #settings: ClientSettings;
   readonly #check: ClusterCheck;
-  readonly #events: LaneEvents<Call>;
+  readonly #events: ChannelEvents<Call>;
   readonly #leaveCheck: () => void;
   /** Includes connections to earlier nodes that have not closed yet. */
-  readonly #connections = new Set<Lane<Call>['connection']>();
+  readonly #connections = new Set<Channel<Call>['connection']>();
   #nodeIndex: number;
   #consecutiveFailures = 0;
   #onAllClosed = () => {};
   #cancelBackoff: (() => void) | null = null;
 
-  constructor(settings: ClientSettings, check: ClusterCheck, events: LaneEvents<Call>) {
+  constructor(settings: ClientSettings, check: ClusterCheck, events: ChannelEvents<Call>) {
     this.#settings = settings;
     this.#check = check;
     this.#events = events;
@@ -77,7 +77,7 @@ export class Lanes<Call> {
   }
 
   /** Connects to the current node, or backs off if all nodes have failed in a row. */
-  dial(name: Lane<Call>['name']): void {
+  dial(name: Channel<Call>['name']): void {
     const { nodes, clock } = this.#settings;
     if (this.#cancelBackoff !== null) return;
     if (this.#consecutiveFailures >= nodes.length) {
@@ -97,8 +97,8 @@ export class Lanes<Call> {
   }
 
   /** Forgets a connection that the node closed for being idle. */
-  forget(lane: Lane<Call>): void {
-    if (this[lane.name] === lane) this[lane.name] = null;
+  forget(channel: Channel<Call>): void {
+    if (this[channel.name] === channel) this[channel.name] = null;
   }
 
   /**
@@ -112,18 +112,18 @@ export class Lanes<Call> {
     if (isFailure) this.#consecutiveFailures++;
     this.reads = null;
     this.writes = null;
-    for (const lane of retired) {
-      if (lane === null || !this.#connections.has(lane.connection)) continue;
-      if (busy.has(lane.connection)) lane.connection.finish(this.#settings.timeoutMs);
-      else lane.connection.destroy();
+    for (const channel of retired) {
+      if (channel === null || !this.#connections.has(channel.connection)) continue;
+      if (busy.has(channel.connection)) channel.connection.finish(this.#settings.timeoutMs);
+      else channel.connection.destroy();
     }
   }
 
   /** Closes all connections except `kept`. Resolves when that one is closed too. */
-  close(kept: Lane<Call>['connection'] | null): Promise<void> {
+  close(kept: Channel<Call>['connection'] | null): Promise<void> {
     this.#cancelBackoff?.();
     this.#leaveCheck();
-    // Retire both lanes, so that late events from their connections have no effect.
+    // Retire both channels, so that late events from their connections have no effect.
     this.reads = null;
     this.writes = null;
     for (const connection of this.#connections) if (connection !== kept) connection.destroy();
@@ -133,17 +133,17 @@ export class Lanes<Call> {
     });
   }
 
-  #open(name: Lane<Call>['name'], address: NodeAddress): void {
+  #open(name: Channel<Call>['name'], address: NodeAddress): void {
     const events = this.#events;
     /** The lines received so far of a multi-line response. */
     let before: Reply[] = [];
     const connection = openConnection<Call | HandshakeRequest>(address, this.#settings, {
       onReady: (cluster) => {
         this.#check.enter(address, cluster, () => {
-          if (this[name] === lane && connection.isOpen) events.onConnected(lane);
+          if (this[name] === channel && connection.isOpen) events.onConnected(channel);
         });
       },
-      goesOn: (request, reply) => {
+      hasMoreLines: (request, reply) => {
         const hasMoreLines = events.hasMoreLines(request, reply.line);
         if (hasMoreLines) before.push(reply);
         return hasMoreLines;
@@ -151,16 +151,16 @@ export class Lanes<Call> {
       onReply: (request, reply) => {
         const whole = before.length === 0 ? reply : { ...reply, before };
         before = [];
-        events.onReply(lane, request, whole);
+        events.onReply(channel, request, whole);
       },
-      onSilent: (reason) => events.onUnresponsive(lane, reason),
+      onSilent: (reason) => events.onUnresponsive(channel, reason),
       onClosed: (reason, refusal) => {
         this.#connections.delete(connection);
-        events.onClosed(lane, reason, refusal !== null);
+        events.onClosed(channel, reason, refusal !== null);
         if (this.#connections.size === 0) this.#onAllClosed();
       },
     });
-    const lane: Lane<Call> = {
+    const channel: Channel<Call> = {
       name,
       connection,
       state: 'dialing',
@@ -169,6 +169,6 @@ export class Lanes<Call> {
       queue: new Set(),
     };
     this.#connections.add(connection);
-    this[name] = lane;
+    this[name] = channel;
   }
 }

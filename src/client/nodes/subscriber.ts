@@ -1,10 +1,10 @@
 import type { RaftkvError } from '../../base/errors.ts';
 import { type ClientSettings, type Connection, openConnection } from './connection.ts';
-import { accessRefused, REFUSED } from './outcomes.ts';
+import { accessRefused, ERROR_REPLY } from './outcomes.ts';
 import type { Reply } from './reply-reader.ts';
 import type { ClusterCheck } from './same-cluster.ts';
 
-interface FollowerEvents {
+interface SubscriberEvents {
   /** Returns the request, which goes on from where the last node has stopped. */
   request(): string;
   /** The request is on its way to a node, which may be asked now. */
@@ -17,7 +17,7 @@ interface FollowerEvents {
   onInterrupted(why: string, fault: RaftkvError | null): void;
 }
 
-export interface Follower {
+export interface Subscriber {
   /** Asks the node whether there is more. Does nothing while there is no node: then ask again when there is one. */
   ask(): void;
   close(): void;
@@ -29,7 +29,7 @@ const SILENCE_MS_MAX = 10_000;
 const RETRY_DELAY_MS = 100;
 
 /** Sends a request whose reply never ends, and sends it to the next node when a node is silent or gone. */
-export function openFollower(settings: ClientSettings, check: ClusterCheck, events: FollowerEvents): Follower {
+export function openSubscriber(settings: ClientSettings, check: ClusterCheck, events: SubscriberEvents): Subscriber {
   const { nodes, clock } = settings;
   let nodeIndex = Math.floor(settings.random() * nodes.length);
   let failuresInTurn = 0;
@@ -62,9 +62,9 @@ export function openFollower(settings: ClientSettings, check: ClusterCheck, even
             events.onRequested();
           });
         },
-        goesOn(_, reply) {
+        hasMoreLines(_, reply) {
           if (isClosed) return true;
-          if (REFUSED.test(reply.line)) {
+          if (ERROR_REPLY.test(reply.line)) {
             opened.fail(`the node answered "${reply.line}"`);
           } else {
             failuresInTurn = 0;
@@ -81,7 +81,7 @@ export function openFollower(settings: ClientSettings, check: ClusterCheck, even
           const what = fault?.message ?? why;
           if (login !== null) fault = accessRefused(what);
           events.onInterrupted(what, fault);
-          // The caller may have closed this follower.
+          // The caller may have closed this subscriber.
           if (isClosed) return;
           if (++failuresInTurn < nodes.length) dial();
           else cancelRetry = clock.after(RETRY_DELAY_MS, dial);

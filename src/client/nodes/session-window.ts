@@ -1,19 +1,19 @@
-/** A call that can be part of a session. Only `OpenCalls` changes its number. */
+/** A call that can be part of a session. Only `SessionWindow` changes its number. */
 export interface Numbered {
   readonly isRead: boolean;
   /** The sequence number of a write, starting at 1; 0 if the call has none. */
   number: number;
 }
 
-/** The cluster caches this many responses per session, which limits the window that starts at the oldest open write. */
+/** The cluster caches this many responses per session, which limits the window that starts at the oldest pending write. */
 const CACHED_RESPONSES_MAX = 256;
 
 /**
  * The calls of a session that have no response yet, in the order in which they were sent (docs/protocol.md, Sessions).
  * After a failure they are all resent in this order. A write that the application has abandoned therefore stays here
- * while an older write is open: the cluster would reject the writes after a gap in the sequence.
+ * while an older write is pending: the cluster would reject the writes after a gap in the sequence.
  */
-export class OpenCalls<Call extends Numbered> {
+export class SessionWindow<Call extends Numbered> {
   /** The session id; empty if there is none. */
   session = '';
   /** The sequence number of the newest write; 0 if there was none. */
@@ -24,7 +24,7 @@ export class OpenCalls<Call extends Numbered> {
   /** The numbers above `#settled` that were settled out of order. */
   readonly #settledAhead = new Set<number>();
 
-  /** Whether one more write may be open. */
+  /** Whether one more write may be sent. */
   get hasCapacity(): boolean {
     return this.last - this.#settled < CACHED_RESPONSES_MAX;
   }
@@ -62,7 +62,7 @@ export class OpenCalls<Call extends Numbered> {
     return this.#calls.values();
   }
 
-  /** Forgets the session. Returns its open calls, with their sequence numbers cleared. */
+  /** Forgets the session. Returns its unsettled calls, with their sequence numbers cleared. */
   reset(): Call[] {
     const calls = [...this.#calls];
     for (const call of calls) call.number = 0;
