@@ -1,175 +1,201 @@
-import type { Clock } from '../base/clock.ts';
-import { RaftkvError } from '../base/errors.ts';
+/**
+ * Subscriptions (`Client.follow`): applies a node's `follow` stream to a local mirror (docs/protocol.md, Listing and
+ * following). `nodes/subscriber.ts` keeps the stream connected, and `mirror.ts` holds the items.
+ */
+import type { RaftkvError } from '../base/errors.ts';
 import type { Copy } from './api.ts';
-import { Mirror } from './mirror.ts';
 import { itemOf } from './items.ts';
 import { listedIn, prefixWord, textOf } from './listing.ts';
-import type { ClientSettings } from './nodes/connection.ts';
-import { openSubscriber } from './nodes/subscriber.ts';
+import { Mirror } from './mirror.ts';
 import { notDone } from './nodes/outcomes.ts';
 import type { NodePool } from './nodes/pool.ts';
 import type { Reply } from './nodes/reply-reader.ts';
-import type { ClusterCheck } from './nodes/same-cluster.ts';
+import { Subscriber } from './nodes/subscriber.ts';
+import { IdleTimer } from './nodes/timers.ts';
 import { shared } from './pause.ts';
 
-interface Subscription extends Copy {
-  readonly status: 'connected' | 'reconnecting' | 'denied';
-  readonly lastError: RaftkvError | null;
-}
-
-/** Subscribes to the items under `prefix`, until one of `signals` is aborted. */
-export function subscribe(pool: NodePool, prefix: string, isExact: boolean, signals: readonly AbortSignal[]) {
-  return followItems(pool.settings, pool, prefix, isExact, signals);
-}
+type CopyWithStatus = Copy & Pick<Subscription, 'status' | 'lastError'>;
 
 /**
- * Returns a copy when it is complete. It lasts until one of `ends` is aborted.
- * @throws RaftkvError NOT_DONE if no node sends anything of it; ACCESS_REFUSED; CONFIG_INVALID if the nodes belong to
- * different clusters; the reason of that signal
+ * Resolves when the initial items have arrived. The subscription lasts until any of `signals` is aborted.
+ * @throws RaftkvError NOT_DONE if no node sends anything within the timeout; ACCESS_REFUSED; CONFIG_INVALID if the
+ * nodes belong to different clusters; the reason of the aborted signal
  */
-export function followItems(
-  settings: ClientSettings,
-  check: ClusterCheck,
+export function subscribe(
+  pool: NodePool,
   prefix: string,
   isExact: boolean,
-  ends: readonly AbortSignal[],
-) {
-  const { clock, timeoutMs } = settings;
-  const mirror = new Mirror();
+  signals: readonly AbortSignal[],
+): Promise<CopyWithStatus> {
   const request = `follow ${prefixWord(prefix)} v f t b${isExact ? ' o' : ''}`;
-  let lastFailure = 'no node has answered yet';
-
-  return new Promise<Subscription>((resolve, reject) => {
-    let lastError: RaftkvError | null = null;
-    let heardMs = clock.monotonicMs();
-    /** The next `EN` answers a question. One that was on its way may lack writes. */
-    let isAnswer = false;
-    let cancelTimeout = () => {};
-    const end = (reason: unknown) => {
-      cancelTimeout();
-      for (const signal of ends) signal.removeEventListener('abort', abort);
-      subscriber.close();
-      mirror.end();
-      questions.end(reason);
-      reject(reason);
-    };
-    const abort = () => end(ends.find(({ aborted }) => aborted)?.reason);
-    /** Only what comes before the copy is complete has a limit, and only if nothing comes. */
-    const limit = () => {
-      cancelTimeout = clock.after(heardMs + timeoutMs - clock.monotonicMs(), () => {
-        if (clock.monotonicMs() < heardMs + timeoutMs) limit();
-        else end(notDone(`no answer within ${timeoutMs} ms; ${lastFailure}`));
-      });
-    };
-    const copy: Subscription = {
-      get status() {
-        if (lastError === null) return 'connected';
-        return lastError.code === 'ACCESS_REFUSED' ? 'denied' : 'reconnecting';
-      },
-      get lastError() {
-        return lastError;
-      },
-      items: mirror.items,
-      current: () => questions.ask(),
-      [Symbol.asyncIterator]: () => mirror.changes(),
-    };
-    const complete = (position: string) => {
-      lastError = null;
-      mirror.commit(position);
-      cancelTimeout();
-      if (isAnswer) questions.answer();
-      isAnswer = false;
-      resolve(copy);
-    };
-    const hear = (reply: Reply) => {
-      heardMs = clock.monotonicMs();
-      const [word, position = ''] = reply.line.split(' ', 2);
-      if (word === 'EN') complete(position);
-      else if (word === 'RS') mirror.beginSnapshot();
-      else if (word === 'MN') isAnswer = true;
-      else {
-        const { key, words, value } = listedIn(reply);
-        const text = textOf(key);
-        if (text !== null) mirror.stage(text, word === 'NF' ? null : itemOf(words, value));
-      }
-    };
-    const subscriber = openSubscriber(settings, check, {
-      request: () => `${request}${mirror.position && ` P${mirror.position}`}\r\n`,
-      onRequested: () => questions.repeat(),
-      onLine: hear,
-      onInterrupted(why, fault) {
-        lastFailure = why;
-        lastError = fault ?? new RaftkvError('PEER_UNREACHABLE', why);
-        mirror.discardStaged();
-        isAnswer = false;
-        // A copy that was complete goes on when the fault is mended.
-        if (fault !== null && mirror.position === '') end(fault);
-      },
+  return new Promise((resolve, reject) => {
+    for (const signal of signals) signal.throwIfAborted();
+    const subscription: Subscription = new Subscription(pool, request, signals, {
+      resolve: () => resolve(publicViewOf(subscription)),
+      reject,
     });
-    const questions = createQuestions(clock, timeoutMs, subscriber.ask, () => lastFailure);
-    limit();
-    for (const signal of ends) shared(signal).addEventListener('abort', abort);
-    if (ends.some(({ aborted }) => aborted)) abort();
   });
 }
 
-interface Question {
-  readonly resolve: () => void;
-  readonly reject: (reason: unknown) => void;
-  readonly cancelTimeout: () => void;
+function publicViewOf(subscription: Subscription): CopyWithStatus {
+  return {
+    items: subscription.mirror.items,
+    get status() {
+      return subscription.status;
+    },
+    get lastError() {
+      return subscription.lastError;
+    },
+    current: () => subscription.sync(),
+    [Symbol.asyncIterator]: () => subscription.mirror.changes(),
+  };
 }
 
-/**
- * Calls of `Copy.current`. While the node owes an answer, others wait, and then share the next question.
- * @param send asks the node, if there is one
- * @param why the last failure, for those that get no answer in time
- */
-function createQuestions(clock: Clock, timeoutMs: number, send: () => void, why: () => string) {
-  /** Those that the next answer is for. */
-  let asked = new Set<Question>();
-  let waiting = new Set<Question>();
-  let isAsking = false;
-  let endReason: unknown;
-  const next = () => {
-    asked = waiting;
-    waiting = new Set();
-    isAsking = asked.size > 0;
-    if (isAsking) send();
-  };
-  return {
-    ask: () =>
-      new Promise<void>((resolve, reject) => {
-        if (endReason !== undefined) {
-          reject(endReason);
-          return;
-        }
-        const cancelTimeout = clock.after(timeoutMs, () => {
-          waiting.delete(question);
-          asked.delete(question);
-          reject(notDone(`no answer within ${timeoutMs} ms; ${why()}`));
-        });
-        const question: Question = { resolve, reject, cancelTimeout };
-        waiting.add(question);
-        if (!isAsking) next();
-      }),
-    answer() {
-      for (const { resolve, cancelTimeout } of asked) {
-        cancelTimeout();
-        resolve();
-      }
-      next();
-    },
-    /** There is another node, which owes nothing yet. */
-    repeat() {
-      waiting = new Set([...asked, ...waiting]);
-      next();
-    },
-    end(reason: unknown) {
-      endReason = reason;
-      for (const { reject, cancelTimeout } of [...asked, ...waiting]) {
-        cancelTimeout();
-        reject(reason);
-      }
-    },
-  };
+interface Deferred {
+  readonly resolve: () => void;
+  readonly reject: (reason: unknown) => void;
+}
+
+/** A caller that waits for the initial items, or for `current()`. */
+interface Waiter extends Deferred {
+  readonly timer: IdleTimer;
+}
+
+class Subscription {
+  readonly mirror = new Mirror();
+  /** Null while connected. */
+  lastError: RaftkvError | null = null;
+  readonly #pool: NodePool;
+  readonly #signals: readonly AbortSignal[];
+  readonly #subscriber: Subscriber;
+  /** Null once the initial items have arrived. Its timeout restarts with every line, so any amount of data can load. */
+  #initialLoad: Waiter | null;
+  /** The callers that the sync request in flight is for. */
+  #syncing = new Set<Waiter>();
+  /** Later callers share the next sync request: the one in flight may miss writes that they have seen. */
+  #queued = new Set<Waiter>();
+  /** Only the first `EN` after the node's `MN` completes a sync. An earlier one may miss writes. */
+  #syncState: 'idle' | 'requested' | 'acknowledged' = 'idle';
+  #ended: { readonly reason: unknown } | null = null;
+  readonly #abort = () => this.#end(this.#signals.find(({ aborted }) => aborted)?.reason);
+
+  constructor(pool: NodePool, request: string, signals: readonly AbortSignal[], loaded: Deferred) {
+    this.#pool = pool;
+    this.#signals = signals;
+    this.#subscriber = new Subscriber(pool, {
+      createRequest: () => `${request}${this.mirror.position && ` P${this.mirror.position}`}\r\n`,
+      onSubscribed: () => {
+        this.#queued = new Set([...this.#syncing, ...this.#queued]);
+        this.#startSync();
+      },
+      onLine: (reply) => this.#handleLine(reply),
+      onDisconnected: (error) => this.#handleDisconnected(error),
+    });
+    this.#initialLoad = this.#createWaiter(loaded, (error) => this.#end(error));
+    for (const signal of signals) shared(signal).addEventListener('abort', this.#abort);
+  }
+
+  get status(): 'connected' | 'reconnecting' | 'denied' {
+    if (this.lastError === null) return 'connected';
+    return this.lastError.code === 'ACCESS_REFUSED' ? 'denied' : 'reconnecting';
+  }
+
+  /** Resolves when the mirror has every write that was acknowledged before this call. */
+  sync(): Promise<void> {
+    if (this.#ended !== null) return Promise.reject(this.#ended.reason);
+    if (this.status === 'denied') return Promise.reject(this.lastError);
+    return new Promise((resolve, reject) => {
+      const waiter = this.#createWaiter({ resolve, reject }, (error) => {
+        this.#queued.delete(waiter);
+        this.#syncing.delete(waiter);
+        reject(error);
+      });
+      this.#queued.add(waiter);
+      if (this.#syncState === 'idle') this.#startSync();
+    });
+  }
+
+  #createWaiter(deferred: Deferred, onTimeout: (error: RaftkvError) => void): Waiter {
+    const { clock, timeoutMs } = this.#pool.settings;
+    const timer = new IdleTimer(clock, timeoutMs, () =>
+      onTimeout(notDone(`no answer within ${timeoutMs} ms; ${this.lastError?.message ?? 'no node has answered yet'}`)),
+    );
+    timer.restart();
+    return { ...deferred, timer };
+  }
+
+  #startSync(): void {
+    this.#syncing = this.#queued;
+    this.#queued = new Set();
+    this.#syncState = this.#syncing.size > 0 ? 'requested' : 'idle';
+    if (this.#syncState === 'requested') this.#subscriber.requestSync();
+  }
+
+  #handleLine(reply: Reply): void {
+    this.#initialLoad?.timer.restart();
+    const [word, position = ''] = reply.line.split(' ', 2);
+    if (word === 'EN') this.#commit(position);
+    else if (word === 'RS') this.mirror.beginSnapshot();
+    else if (word === 'MN') this.#syncState = 'acknowledged';
+    else {
+      const { key, words, value } = listedIn(reply);
+      const text = textOf(key);
+      if (text !== null) this.mirror.stage(text, word === 'NF' ? null : itemOf(words, unpooled(value)));
+    }
+  }
+
+  #commit(position: string): void {
+    this.mirror.commit(position);
+    this.lastError = null;
+    if (this.#initialLoad !== null) resolveWaiter(this.#initialLoad);
+    this.#initialLoad = null;
+    if (this.#syncState === 'acknowledged') {
+      for (const waiter of this.#syncing) resolveWaiter(waiter);
+      this.#startSync();
+    }
+    if (this.#syncState === 'idle') this.#subscriber.markCaughtUp();
+  }
+
+  #handleDisconnected(error: RaftkvError): void {
+    this.mirror.discardStaged();
+    const isTransient = error.code === 'PEER_UNREACHABLE';
+    // A node that is down must not hide that the others refuse the login.
+    if (!isTransient || this.status !== 'denied') this.lastError = error;
+    // An established subscription keeps retrying, and resumes when the configuration has been fixed.
+    if (!isTransient && this.#initialLoad !== null) this.#end(error);
+    else if (error.code === 'ACCESS_REFUSED') this.#rejectSyncs(error);
+  }
+
+  #rejectSyncs(reason: unknown): void {
+    for (const waiter of [...this.#syncing, ...this.#queued]) rejectWaiter(waiter, reason);
+    this.#syncing.clear();
+    this.#queued.clear();
+  }
+
+  #end(reason: unknown): void {
+    this.#ended = { reason };
+    for (const signal of this.#signals) signal.removeEventListener('abort', this.#abort);
+    this.#subscriber.close();
+    this.mirror.end();
+    this.#rejectSyncs(reason);
+    if (this.#initialLoad !== null) rejectWaiter(this.#initialLoad, reason);
+  }
+}
+
+function resolveWaiter({ timer, resolve }: Waiter): void {
+  timer.stop();
+  resolve();
+}
+
+function rejectWaiter({ timer, reject }: Waiter, reason: unknown): void {
+  timer.stop();
+  reject(reason);
+}
+
+/** Small buffers are slices of Node.js's 8 KiB pool, and a long-lived one would keep the whole slab in memory. */
+function unpooled(value: Buffer): Buffer {
+  if (value.length === value.buffer.byteLength) return value;
+  const copy = Buffer.allocUnsafeSlow(value.length);
+  value.copy(copy);
+  return copy;
 }

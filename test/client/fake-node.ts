@@ -3,17 +3,18 @@ import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { onTestFinished } from 'vitest';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { createClient } from '../../src/client/client.ts';
+import { PROBE_REQUEST } from '../../src/client/nodes/health-check.ts';
 import { createSignal } from '../support/manual-clock.ts';
 
-/** What a node does with what the client sends after its greeting. */
+/** How a node handles the requests that follow the greeting. */
 export type Behaviour = (socket: Socket, text: string) => void;
 
-/** A node of a cluster without sessions. It accepts connections and requests, and then does what the test says. */
+/** A scripted node of a cluster without sessions. It ignores health check probes, as if it had no leader. */
 export async function fakeNode(behave: Behaviour) {
   const requests: string[] = [];
   const signal = createSignal();
   const sockets = new Set<Socket>();
-  /** Where a request that contains `text` came from. */
+  /** The socket of each request. */
   const askers = new Map<string, Socket>();
   const asker = (text: string) => [...askers].find(([request]) => request.includes(text))?.[1];
   const server = createServer((socket) => {
@@ -29,6 +30,7 @@ export async function fakeNode(behave: Behaviour) {
         socket.write('MN\r\n');
         return;
       }
+      if (text === PROBE_REQUEST) return;
       if (text === 'session\r\n' || text === 'abort\r\nsession\r\n') {
         socket.write(text.startsWith('abort') ? 'OK\r\nERROR\r\n' : 'ERROR\r\n');
         return;
@@ -62,7 +64,8 @@ export async function fakeNode(behave: Behaviour) {
 /** A client that begins with the first node. */
 export function clientOf(nodes: readonly { readonly address: string }[], clock: Clock = systemClock) {
   const client = createClient({ nodes: nodes.map(({ address }) => address) }, clock, () => 0);
-  onTestFinished(() => client.close());
+  // With a manual clock, `close` could wait forever for a frozen node.
+  onTestFinished(() => void client.close());
   return client;
 }
 

@@ -68,6 +68,11 @@ describe('a copy that follows the store', () => {
     expect(texts(copy)).toEqual({ 'a:2': 'z' });
   });
 
+  it('keeps small values outside the shared buffer pool', async () => {
+    const { copy } = await newCopy();
+    expect([...copy.items.values()].map(({ value }) => value.buffer.byteLength)).toEqual([1, 1]);
+  });
+
   it('leaves a node that is silent for ten seconds', async () => {
     const { time, nodes } = await newCopy();
     time.advance(9_000);
@@ -123,7 +128,7 @@ describe('a copy that follows the store', () => {
       message: expect.stringContaining('the node answered "ERROR"'),
     });
     for (let tries = 1; tries < 4; tries++) {
-      await time.until(() => time.scheduled.filter((delayMs) => delayMs === 100).length === tries);
+      await time.until(() => time.scheduled.filter((delayMs) => [100, 200, 400].includes(delayMs)).length === tries);
       time.advance(5_000);
     }
     await failed;

@@ -77,7 +77,8 @@ async function newNode(replica: FakeReplica) {
 async function newCluster(clock: Clock = systemClock, replica = new FakeReplica()) {
   const nodes = [await newNode(replica), await newNode(replica)] as const;
   const client = createClient({ nodes: nodes.map(({ address }) => address) }, clock, () => 0);
-  onTestFinished(() => client.close());
+  // With a manual clock, `close` could wait forever for a frozen node.
+  onTestFinished(() => void client.close());
   return { replica, nodes, client };
 }
 

@@ -3,6 +3,7 @@ import type { Socket } from 'node:net';
 import type { Clock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { createSender, type Effect, type Sender } from '../../src/client/nodes/failover.ts';
+import { PROBE_REQUEST } from '../../src/client/nodes/health-check.ts';
 import type { Reply } from '../../src/client/nodes/reply-reader.ts';
 import {
   type MemcachedInput,
@@ -17,13 +18,13 @@ import { drawFor, drawRequest, type Habits, type Request } from './requests.ts';
 import type { NodeSocket } from './socket.ts';
 import { drainMicrotasks, type World } from './world.ts';
 
-/** What a node has answered, `nothing` if nothing was done, or undefined if the outcome is unknown. */
+/** A node's response, `nothing` if the call had no effect, or undefined if the outcome is unknown. */
 type Outcome = MemcachedOutput | 'nothing' | undefined;
 
 /**
- * A program that uses the shipped client library, and awaits none of the calls of a burst. When nodes die, freeze or
- * are cut off, the library repeats what has no answer, in its session. So each write has to take effect once, and calls
- * about one key in their order.
+ * An application that uses the real client library, and issues bursts of calls without awaiting them. When nodes die,
+ * freeze or are partitioned, the library resends pending calls in its session. Each write must take effect exactly
+ * once, and calls for the same key must take effect in order.
  */
 export class LibraryClient {
   readonly #id: number;
@@ -33,18 +34,18 @@ export class LibraryClient {
   readonly #history: History;
   readonly #habits: Habits;
   readonly #sender: Sender;
-  /** Whether sessions of this world last until their client ends. */
+  /** Whether sessions in this run last until their client closes. */
   readonly #keepsSessions: boolean;
-  /** From then on, no write is without an outcome. A new cluster has no sessions for a moment. */
+  /** In a session, every write has a known outcome. A new cluster briefly has no sessions. */
   #hasSession = false;
   /** Whether some requests to resume the session are made to fail, as they do after a restore or a recovery. */
   readonly #losesSessions: boolean;
-  /** How many connections the library has opened. It needs a new one to fail over. */
-  #dials = 0;
+  /** How many connections have carried requests other than probes. A failover needs a new one. */
+  #connectionsUsed = 0;
   #finishing = false;
   #names = 0;
   readonly #uniques = new Map<string, number>();
-  /** A key of its own, whose every reply is known in advance; a new one after each outcome that is not. */
+  /** A private key, so every reply is predictable. It is replaced after an unknown outcome. */
   #ownKey = '';
   #ownState = memcachedModel.init();
 
@@ -64,13 +65,27 @@ export class LibraryClient {
       login: null,
       timeoutMs: plan.patienceMs * random.pick([2, 5, 20]),
       silenceMsMax: plan.patienceMs,
+      // The real ratio to the election timeout is about 1. A shorter delay also causes needless failovers, which are
+      // the dangerous ones: the old node is alive, and still executes what it has received.
+      probeDelayMs: Math.min(plan.patienceMs / 6, plan.timing.electionTimeoutMs) * random.pick([0.1, 0.3, 1, 100]),
       clock: clockOf(world),
       random: () => random.next(),
       hasSession: true,
+      observer: {
+        onConnect() {},
+        onFailover: (from, to, reason) => world.say(() => `l${id}: fails over from ${from} to ${to}: ${reason}`),
+        onError() {},
+      },
       dial: ({ port }) => {
         const node = nodes.find(({ id }) => id === port) ?? null;
-        this.#dials++;
-        const socket = new ProgramSocket(world, random, node, (bytes) => this.#maybeLoseSession(bytes));
+        let isUsed = false;
+        const socket = new ClientSocket(world, random, node, (bytes) => {
+          if (!isUsed && !['mn notice\r\n', PROBE_REQUEST].includes(bytes.toString('latin1'))) {
+            isUsed = true;
+            this.#connectionsUsed++;
+          }
+          return this.#maybeLoseSession(bytes);
+        });
         socket.prependListener('data', (bytes: Buffer) => this.#notice(bytes.toString('latin1')));
         return socket as unknown as Socket;
       },
@@ -85,12 +100,12 @@ export class LibraryClient {
     });
   }
 
-  /** Sends nothing more; what is under way may still be answered. */
+  /** Stops issuing calls. Pending calls may still complete. */
   finish(): void {
     this.#finishing = true;
   }
 
-  /** What was not answered by now never will be, as far as the history goes. */
+  /** Closes the client, so that pending calls enter the history with an unknown outcome. */
   end(): void {
     this.#finishing = true;
     this.#sender.close();
@@ -100,7 +115,7 @@ export class LibraryClient {
   #notice(received: string): void {
     if (this.#hasSession || !this.#keepsSessions || !/^OK [0-9a-f]+-\d+ \d+\r$/m.test(received)) return;
     this.#hasSession = true;
-    // What is under way has no session.
+    // The calls in flight were sent without a session.
     this.#takeNewOwnKey();
   }
 
@@ -115,9 +130,9 @@ export class LibraryClient {
     if (this.#finishing || this.#history.length >= this.#plan.operationsMax) return;
     const isOwn = this.#random.chance(0.4);
     const requests = Array.from({ length: 1 + this.#random.below(8) }, () => this.#draw(isOwn));
-    const dials = this.#dials;
+    const connectionsUsed = this.#connectionsUsed;
     const outputs = await Promise.all(requests.map((request) => this.#call(request)));
-    if (isOwn) this.#checkOwn(requests, outputs, this.#dials > dials);
+    if (isOwn) this.#checkOwn(requests, outputs, this.#connectionsUsed > connectionsUsed);
     this.begin();
   }
 
@@ -141,7 +156,7 @@ export class LibraryClient {
     this.#world.say(() => `l${this.#id}: ${kind} ${key}`);
     const line = kind === 'gets' ? `mg ${key} v c\r\n` : text;
     const isRead = kind === 'get' || kind === 'gets';
-    // Every fourth of those that store is a transaction, for which the same is true.
+    // Every fourth storage command is wrapped in a transaction, which has the same guarantees.
     const isTransaction = STORES.test(line) && call % 4 === 0;
     const request = Buffer.from(isTransaction ? `begin\r\n${line}commit\r\n` : line, 'latin1');
     const shape = isTransaction ? { lastLine: COMMITTED, numberAt: request.length - 'commit\r\n'.length } : {};
@@ -216,7 +231,7 @@ const STORES = /^(set|add|replace|cas) /;
 const REPEATABLE = /^(set|delete|touch) /;
 const COMMITTED = /^(COMMITTED|NOT_COMMITTED|ERROR|CLIENT_ERROR|SERVER_ERROR)/;
 
-/** What the only command of a transaction has got. One that is refused for its size changes nothing, unlike a `set`. */
+/** The result of a transaction's only command. Unlike a plain `set`, one that is too large changes nothing. */
 function committedOf({ line }: Reply): Outcome {
   const [, reason = 'STORED'] = /^NOT_COMMITTED 1 (.*)$/.exec(line) ?? [];
   return reason.startsWith('SERVER_ERROR') ? 'nothing' : { kind: 'reply', text: reason };
@@ -230,7 +245,7 @@ function outputOf(input: MemcachedInput, { line, values }: Reply): MemcachedOutp
   return { kind: 'value', value: value.toString('latin1'), unique: unique === null ? null : Number(unique) };
 }
 
-/** All that a program is called back for, one after the other, with the promises that it resolves. */
+/** Schedules a callback, and then runs the promise continuations that it triggers. */
 function callBack(world: World, delayMs: number, callback: () => void) {
   return world.after(delayMs, () => {
     callback();
@@ -252,8 +267,8 @@ function clockOf(world: World): Clock {
   };
 }
 
-/** The program's end of a connection: what the library uses of a node:net socket. */
-class ProgramSocket extends EventEmitter {
+/** The client's end of a connection: the subset of a node:net socket that the library uses. */
+class ClientSocket extends EventEmitter {
   destroyed = false;
   readableEnded = false;
   writableCorked = 0;

@@ -1,10 +1,13 @@
+/** A sender's two connections, one for reads and one for writes. Both go to the same node, and fail over together. */
 import type { RaftkvError } from '../../base/errors.ts';
-import { type ClientSettings, type Connection, type NodeAddress, openConnection } from './connection.ts';
+import type { CloseInfo, Connection } from './connection.ts';
+import type { Endpoint } from './endpoints.ts';
+import type { NodePool } from './pool.ts';
 import type { Reply } from './reply-reader.ts';
-import type { ClusterCheck } from './same-cluster.ts';
+import { NodeSelector } from './selector.ts';
 
 /** A request that the client sends on its own behalf, to manage its session or to probe for transactions. */
-export type HandshakeRequest = 'session' | 'begin' | 'abort';
+export type HandshakeRequest = 'session' | 'session end' | 'begin' | 'abort';
 
 /** The overview in `failover.ts` has the transitions. */
 type ChannelState =
@@ -17,11 +20,14 @@ type ChannelState =
   /** Waiting to retry `session`, because the disks are full. */
   | 'awaiting-space'
   /** Calls may be sent. */
-  | 'ready';
+  | 'ready'
+  /** Waiting for the response to `session end`. */
+  | 'ending';
 
-/** One of the two connections to the current node. */
+/** A connection, and the state of its handshake. */
 export interface Channel<Call> {
   readonly name: 'reads' | 'writes';
+  readonly node: Endpoint;
   readonly connection: Connection<Call | HandshakeRequest>;
   state: ChannelState;
   /** Whether the node has accepted a `begin`. Otherwise it might execute a transaction's commands one by one. */
@@ -38,62 +44,54 @@ interface ChannelEvents<Call> {
   onReply(channel: Channel<Call>, request: Call | HandshakeRequest, reply: Reply): void;
   /** Whether the response continues after this line. `onReply` receives the whole response. */
   hasMoreLines(request: Call | HandshakeRequest, line: string): boolean;
-  /** A response is overdue. The connection stays open, because it may still arrive. */
-  onUnresponsive(channel: Channel<Call>, reason: string): void;
-  onClosed(channel: Channel<Call>, reason: string, isLoginRefused: boolean): void;
-  /** The backoff, during which `dial` does nothing, is over. */
+  /** A response has timed out. The connection stays open, because it may still arrive. */
+  onTimeout(channel: Channel<Call>, reason: string): void;
+  /** The current node has failed a health check. */
+  onNodeFailed(channel: Channel<Call>, reason: string): void;
+  onClosed(channel: Channel<Call>, info: CloseInfo): void;
+  /** `dial` failed earlier, and may succeed now. */
   onRetry(): void;
-  /** The nodes belong to different clusters. */
-  onClusterMismatch(error: RaftkvError): void;
+  /** Retrying is unlikely to help: the login was refused, or the nodes belong to different clusters. */
+  onFatalError(error: RaftkvError): void;
 }
 
-/** The backoff after all nodes have failed in a row. */
-const RETRY_DELAY_MS = 100;
-
-/** Chooses the current node and owns the connections to it. */
 export class Channels<Call> {
   /** Each channel is null until it is needed, and after `switchNode`. Only this class assigns them. */
   reads: Channel<Call> | null = null;
   writes: Channel<Call> | null = null;
-  lastFailure = 'no node has answered yet';
-  readonly #settings: ClientSettings;
-  readonly #check: ClusterCheck;
+  readonly selector: NodeSelector;
   readonly #events: ChannelEvents<Call>;
-  readonly #leaveCheck: () => void;
+  readonly #drainTimeoutMs: number;
   /** Includes connections to earlier nodes that have not closed yet. */
   readonly #connections = new Set<Channel<Call>['connection']>();
-  #nodeIndex: number;
-  #consecutiveFailures = 0;
   #onAllClosed = () => {};
-  #cancelBackoff: (() => void) | null = null;
 
-  constructor(settings: ClientSettings, check: ClusterCheck, events: ChannelEvents<Call>) {
-    this.#settings = settings;
-    this.#check = check;
+  constructor(pool: NodePool, events: ChannelEvents<Call>) {
     this.#events = events;
-    // Clients that start together should not all choose the same node.
-    this.#nodeIndex = Math.floor(settings.random() * settings.nodes.length);
-    this.#leaveCheck = check.join(events.onClusterMismatch);
+    this.#drainTimeoutMs = pool.settings.timeoutMs;
+    this.selector = new NodeSelector(pool, {
+      onRetry: events.onRetry,
+      onConnectFailed: (error) => {
+        if (error.code === 'ACCESS_REFUSED') events.onFatalError(error);
+      },
+      onNodeFailed: (node, reason) => {
+        const channel = this.current;
+        if (channel?.node === node) events.onNodeFailed(channel, reason);
+      },
+      onClusterMismatch: events.onFatalError,
+    });
   }
 
-  /** Connects to the current node, or backs off if all nodes have failed in a row. */
-  dial(name: Channel<Call>['name']): void {
-    const { nodes, clock } = this.#settings;
-    if (this.#cancelBackoff !== null) return;
-    if (this.#consecutiveFailures >= nodes.length) {
-      this.#consecutiveFailures = 0;
-      this.#cancelBackoff = clock.after(RETRY_DELAY_MS, () => {
-        this.#cancelBackoff = null;
-        this.#events.onRetry();
-      });
-      return;
-    }
-    const address = nodes[this.#nodeIndex % nodes.length];
-    if (address !== undefined) this.#open(name, address);
+  /** Either channel to the current node. */
+  get current(): Channel<Call> | null {
+    return this.writes ?? this.reads;
   }
 
-  recordSuccess(): void {
-    this.#consecutiveFailures = 0;
+  /** Opens a channel. Returns false if that has to wait for `onRetry`. */
+  dial(name: Channel<Call>['name']): boolean {
+    const node = this.current?.node ?? this.selector.select();
+    if (node !== null) this.#open(name, node);
+    return node !== null;
   }
 
   /** Forgets a connection that the node closed for being idle. */
@@ -102,46 +100,41 @@ export class Channels<Call> {
   }
 
   /**
-   * Makes the next node the current one. The `busy` connections stay open for up to one call timeout, because responses
-   * may still arrive. Only a failure counts toward the backoff.
+   * Retires both channels and moves on to the next node. The `busy` connections stay open for up to one call timeout,
+   * because responses may still arrive.
    */
   switchNode(reason: string, isFailure: boolean, busy: ReadonlySet<unknown>): void {
-    const retired = [this.reads, this.writes];
-    this.lastFailure = reason;
-    this.#nodeIndex++;
-    if (isFailure) this.#consecutiveFailures++;
+    const { reads, writes, current } = this;
+    if (current !== null) this.selector.leave(current.node, reason, isFailure);
     this.reads = null;
     this.writes = null;
-    for (const channel of retired) {
+    for (const channel of [reads, writes]) {
       if (channel === null || !this.#connections.has(channel.connection)) continue;
-      if (busy.has(channel.connection)) channel.connection.finish(this.#settings.timeoutMs);
+      if (busy.has(channel.connection)) channel.connection.drain(this.#drainTimeoutMs);
       else channel.connection.destroy();
     }
   }
 
-  /** Closes all connections except `kept`. Resolves when that one is closed too. */
-  close(kept: Channel<Call>['connection'] | null): Promise<void> {
-    this.#cancelBackoff?.();
-    this.#leaveCheck();
+  /** Resolves when all sockets are closed. */
+  close(): Promise<void> {
+    this.selector.close();
     // Retire both channels, so that late events from their connections have no effect.
     this.reads = null;
     this.writes = null;
-    for (const connection of this.#connections) if (connection !== kept) connection.destroy();
-    if (this.#connections.size === 0) return Promise.resolve();
+    for (const connection of this.#connections) connection.destroy();
     return new Promise((resolve) => {
       this.#onAllClosed = resolve;
+      if (this.#connections.size === 0) resolve();
     });
   }
 
-  #open(name: Channel<Call>['name'], address: NodeAddress): void {
+  #open(name: Channel<Call>['name'], node: Endpoint): void {
     const events = this.#events;
     /** The lines received so far of a multi-line response. */
     let before: Reply[] = [];
-    const connection = openConnection<Call | HandshakeRequest>(address, this.#settings, {
-      onReady: (cluster) => {
-        this.#check.enter(address, cluster, () => {
-          if (this[name] === channel && connection.isOpen) events.onConnected(channel);
-        });
+    const connection = this.selector.connect<Call | HandshakeRequest>(node, {
+      onReady: () => {
+        if (this[name] === channel) events.onConnected(channel);
       },
       hasMoreLines: (request, reply) => {
         const hasMoreLines = events.hasMoreLines(request, reply.line);
@@ -153,15 +146,16 @@ export class Channels<Call> {
         before = [];
         events.onReply(channel, request, whole);
       },
-      onSilent: (reason) => events.onUnresponsive(channel, reason),
-      onClosed: (reason, refusal) => {
+      onTimeout: (reason) => events.onTimeout(channel, reason),
+      onClosed: (info) => {
         this.#connections.delete(connection);
-        events.onClosed(channel, reason, refusal !== null);
+        events.onClosed(channel, info);
         if (this.#connections.size === 0) this.#onAllClosed();
       },
     });
     const channel: Channel<Call> = {
       name,
+      node,
       connection,
       state: 'dialing',
       hasTransactions: false,

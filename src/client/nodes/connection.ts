@@ -1,10 +1,14 @@
-import { connect as connectTcp, type Socket } from 'node:net';
+/**
+ * One connection to one node: the greeting and login, request pipelining, and timeouts. It knows nothing about other
+ * nodes, and never reconnects.
+ */
+import { connect as connectTcp, isIP, type LookupFunction, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
-import { hostAndPort } from '../../base/addresses.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { RaftkvError } from '../../base/errors.ts';
 import { NODE_STOPPED } from './outcomes.ts';
 import { createReplyReader, type Reply } from './reply-reader.ts';
+import { IdleTimer } from './timers.ts';
 
 export interface NodeAddress {
   readonly host: string;
@@ -13,7 +17,7 @@ export interface NodeAddress {
 
 /** Receives a client's connection events. Nodes are given as `host:port`. */
 export interface ClientObserver {
-  /** The client has connected to a node to which it had no connection. */
+  /** The client has connected to a node, for the first time or after losing it. */
   onConnect(node: string): void;
   /** The client has connected to `to` after losing `from`. */
   onFailover(from: string, to: string, reason: string): void;
@@ -27,62 +31,60 @@ export interface ClientSettings {
   readonly tls: ConnectionOptions | null;
   /** `user password`, or null for none. It is sent only to nodes that require a login. */
   readonly login: string | null;
-  /** A node that sends nothing for this time, although it owes a reply, is taken for dead. */
+  /** The longest time to wait for a response before failing over. */
   readonly silenceMsMax: number;
-  /** How long a call may take, with all nodes that it tries. */
+  /** The timeout of a call, including all retries. */
   readonly timeoutMs: number;
+  /** How long to wait for a response before starting a health check. `PROBE_DELAY_MS` by default. */
+  readonly probeDelayMs?: number;
   readonly clock: Clock;
-  /** In [0, 1). Chooses the first node. */
+  /** Returns a number in [0, 1), to choose the first node and to add jitter. */
   readonly random: () => number;
   readonly observer?: ClientObserver;
-  /** The network of a simulation; that of the system by default. */
+  /** Replaces the system's resolver. */
+  readonly lookup?: LookupFunction;
+  /** Replaces the system's network, including name resolution and TLS. */
   readonly dial?: (address: NodeAddress) => Socket;
 }
 
-/**
- * What a connection reports, in this order: at most once `onReady`,
- * then replies, at most once `onSilent`, once `onClosed`.
- */
-interface ConnectionEvents<Request> {
-  /** `cluster` names the cluster of the node; empty for an older node, and for one that has not joined yet. */
-  onReady(cluster: string): void;
-  onReply(request: Request, reply: Reply): void;
-  /** Gets each line of a reply. Returns whether the reply goes on behind it: `onReply` gets only the last line. */
+/** Where to connect. */
+export interface Destination {
+  readonly address: NodeAddress;
+  /** Identifies the node in messages and events. */
+  readonly label: string;
+  readonly lookup: LookupFunction;
+}
+
+export interface CloseInfo {
+  /** Includes the node's label. */
+  readonly reason: string;
+  /** `rejected`: the node answered the greeting with an error, for example because it has too many connections. */
+  readonly cause: 'closed-by-client' | 'failed' | 'rejected' | 'login-refused';
+}
+
+export interface ConnectionEvents<Request> {
+  /** The node has answered the greeting. `clusterId` is empty for an older node, or one that has not joined yet. */
+  onReady(clusterId: string): void;
+  /** Receives each line of a response, and returns whether more follow. `onReply` receives only the last line. */
   hasMoreLines?(request: Request, reply: Reply): boolean;
-  /** The node owes a reply and is silent. The connection stays open, because the reply may still come. */
-  onSilent(why: string): void;
-  /**
-   * `why` names the node. `refusal` is what the node answered to the login, if that is why. Requests without a reply
-   * get none.
-   */
-  onClosed(why: string, refusal: string | null): void;
+  onReply?(request: Request, reply: Reply): void;
+  /** The connection has now waited longer than the probe delay for a response, or has stopped doing so. */
+  onSlowChange?(isSlow: boolean): void;
+  /** A response has timed out. The connection stays open, because the response may still arrive. */
+  onTimeout?(reason: string): void;
+  /** The last event. Pending requests get no response. */
+  onClosed(info: CloseInfo): void;
 }
 
-export interface Connection<Request> {
-  /** False once the node has ended the connection, before `onClosed`: it would not answer any more. */
-  readonly isOpen: boolean;
-  /**
-   * Only after `onReady`, and while `isOpen`. Requests may follow each other without waiting for replies, which come in
-   * the same order.
-   */
-  send(request: Request, bytes: Buffer): void;
-  /** Closes the connection when all replies have arrived, and at the latest after `limitMs`. */
-  finish(limitMs: number): void;
-  destroy(): void;
-  /** The same; `onClosed` then gets this reason. */
-  fail(why: string): void;
-}
-
-/**
- * The system then asks a silent node whether it is there: one whose
- * machine is gone never says so, and a stream of changes may be silent.
- */
-const PROBE_AFTER_MS = 10_000;
-/** Answered requests that stay in the queue, because removing each by itself would move all others. */
+/** Far above normal latency, and short enough to complete a failover in under a second. */
+export const PROBE_DELAY_MS = 250;
+/** TCP keepalive detects a machine that has disappeared while a stream is idle. */
+const KEEPALIVE_DELAY_MS = 10_000;
+/** Answered requests are removed from the queue in batches, because each removal moves all the others. */
 const ANSWERED_KEPT_MAX = 1024;
-/** Asks the node to say when it stops, and which cluster it belongs to. Older nodes answer it, too. */
+/** Requests the node's cluster id and a notice when it shuts down. Older nodes treat it as a no-op. */
 const GREETING = 'mn notice\r\n';
-const GREETED = /^MN(?: ([0-9a-f]+))?$/;
+const GREETING_REPLY = /^MN(?: ([0-9a-f]+))?$/;
 /**
  * The reply to the greeting from a node that requires a login. The password is sent only after this reply: a login is
  * a `set`, so any other node would store the password as an item.
@@ -90,137 +92,207 @@ const GREETED = /^MN(?: ([0-9a-f]+))?$/;
 const LOGIN_REQUIRED = 'CLIENT_ERROR unauthenticated';
 
 /**
- * Opens a connection to one node. Before it is ready, the node has answered the greeting: a node with too many
- * connections accepts a connection and closes it, and a request that was sent blindly would have an unknown outcome.
+ * Requests must wait until the node has answered the greeting. A node at its connection limit accepts a connection and
+ * then closes it, which would leave the outcome of an earlier request unknown.
  */
-export function openConnection<Request>(
-  address: NodeAddress,
-  { tls, login, silenceMsMax, clock, dial }: ClientSettings,
-  events: ConnectionEvents<Request>,
-): Connection<Request> {
-  const socket = dial?.(address) ?? (tls === null ? connectTcp(address) : connectTls({ ...tls, ...address }));
-  const place = hostAndPort(address.host, address.port);
-  const readReplies = createReplyReader();
-  /** Requests without a reply, oldest first, from `firstUnanswered` on. */
-  let requests: Request[] = [];
-  let firstUnanswered = 0;
-  let hasSentLogin = false;
-  let isReady = false;
-  let isFinishing = false;
-  let why = 'the node closed the connection';
-  let refusal: string | null = null;
-  let silentSinceMs = clock.monotonicMs();
-  let cancelSilence: (() => void) | null = null;
-  let cancelFinish: (() => void) | null = null;
+export class Connection<Request> {
+  readonly #destination: Destination;
+  readonly #login: string | null;
+  readonly #events: ConnectionEvents<Request>;
+  readonly #clock: Clock;
+  readonly #socket: Socket;
+  readonly #readReplies = createReplyReader();
+  readonly #greetingTimer: IdleTimer;
+  readonly #responseTimer: IdleTimer;
+  readonly #slowTimer: IdleTimer;
+  #state: 'greeting' | 'logging-in' | 'ready' | 'draining' = 'greeting';
+  /** The pending requests, oldest first, start at `#firstPending`. */
+  #requests: Request[] = [];
+  #firstPending = 0;
+  #isSlow = false;
+  #isStreamIdle = false;
+  #closeInfo: CloseInfo | null = null;
+  #cancelDrainTimeout = () => {};
 
-  const owesReply = () => !isReady || firstUnanswered < requests.length;
-  const fail = (reason: string) => {
-    why = reason;
-    socket.destroy();
-  };
-  const watchSilence = () => {
-    cancelSilence = clock.after(silentSinceMs + silenceMsMax - clock.monotonicMs(), () => {
-      cancelSilence = null;
-      if (!owesReply()) return;
-      if (clock.monotonicMs() < silentSinceMs + silenceMsMax) watchSilence();
-      else if (isReady) events.onSilent(`${place} does not answer`);
-      else fail(`no answer within ${silenceMsMax} ms`);
-    });
-  };
-  const parse = (chunk: Buffer): Reply[] => {
+  /** `responseTimeoutMs` applies after the greeting. */
+  constructor(
+    destination: Destination,
+    settings: ClientSettings,
+    events: ConnectionEvents<Request>,
+    responseTimeoutMs = settings.silenceMsMax,
+  ) {
+    const { clock, silenceMsMax, probeDelayMs = PROBE_DELAY_MS } = settings;
+    this.#destination = destination;
+    this.#login = settings.login;
+    this.#events = events;
+    this.#clock = clock;
+    this.#greetingTimer = new IdleTimer(clock, silenceMsMax, () => this.fail(`no answer within ${silenceMsMax} ms`));
+    this.#responseTimer = new IdleTimer(clock, responseTimeoutMs, () =>
+      events.onTimeout?.(`${destination.label} does not answer`),
+    );
+    this.#slowTimer = new IdleTimer(clock, probeDelayMs, () => this.#setSlow(true));
+    const socket = openSocket(destination, settings);
+    this.#socket = socket;
+    socket.setNoDelay(true);
+    socket.once('connect', () => socket.setKeepAlive(true, KEEPALIVE_DELAY_MS));
+    socket.on('data', (chunk) => this.#handleData(chunk));
+    socket.on('error', (error) => this.fail(error.message));
+    socket.on('close', () => this.#handleClose());
+    // The socket buffers this until it has connected.
+    socket.write(GREETING);
+    this.#resetTimers();
+  }
+
+  /** Becomes false as soon as either side has closed the connection, which is before `onClosed`. */
+  get isOpen(): boolean {
+    return !this.#socket.destroyed && !this.#socket.readableEnded;
+  }
+
+  /** Only after `onReady`, and while `isOpen`. Requests are pipelined, and responses arrive in the same order. */
+  send(request: Request, bytes: Buffer): void {
+    const socket = this.#socket;
+    const wasIdle = !this.#isWaiting();
+    this.#requests.push(request);
+    // One system call for all requests of a tick doubles the throughput of small requests.
+    if (socket.writableCorked === 0) {
+      socket.cork();
+      process.nextTick(() => socket.uncork());
+    }
+    socket.write(bytes);
+    if (this.#isStreamIdle) this.#slowTimer.restart();
+    this.#isStreamIdle = false;
+    if (wasIdle) this.#resetTimers();
+  }
+
+  /** Declares that a streaming response has caught up: until the next `send`, silence does not count as slow. */
+  markStreamIdle(): void {
+    this.#isStreamIdle = true;
+    this.#slowTimer.pause();
+  }
+
+  /** Closes the connection when all responses have arrived, or after `timeoutMs`. */
+  drain(timeoutMs: number): void {
+    if (!this.#isReady() || !this.#isWaiting()) {
+      this.destroy();
+      return;
+    }
+    this.#state = 'draining';
+    this.#slowTimer.stop();
+    this.#setSlow(false);
+    this.#cancelDrainTimeout = this.#clock.after(timeoutMs, () => this.destroy());
+  }
+
+  destroy(): void {
+    this.#close('closed-by-client', 'the client closed the connection');
+  }
+
+  /** Closes the connection because the node has failed. */
+  fail(reason: string): void {
+    this.#close('failed', reason);
+  }
+
+  #close(cause: CloseInfo['cause'], reason: string): CloseInfo {
+    this.#closeInfo ??= { cause, reason: `${this.#destination.label}: ${reason}` };
+    for (const timer of [this.#greetingTimer, this.#responseTimer, this.#slowTimer]) timer.stop();
+    this.#cancelDrainTimeout();
+    this.#socket.destroy();
+    this.#setSlow(false);
+    return this.#closeInfo;
+  }
+
+  #handleClose(): void {
+    this.#events.onClosed(this.#close('failed', 'the node closed the connection'));
+  }
+
+  #isReady(): boolean {
+    return this.#state === 'ready' || this.#state === 'draining';
+  }
+
+  #isWaiting(): boolean {
+    return !this.#isReady() || this.#firstPending < this.#requests.length;
+  }
+
+  #resetTimers(): void {
+    const isWaiting = this.#isWaiting();
+    if (!this.#isReady()) this.#greetingTimer.restart();
+    else if (isWaiting) this.#responseTimer.restart();
+    else this.#responseTimer.pause();
+    if (isWaiting && !this.#isStreamIdle && this.#state !== 'draining') this.#slowTimer.restart();
+    else this.#slowTimer.pause();
+  }
+
+  #setSlow(isSlow: boolean): void {
+    if (this.#isSlow === isSlow) return;
+    this.#isSlow = isSlow;
+    this.#events.onSlowChange?.(isSlow);
+  }
+
+  #handleData(chunk: Buffer): void {
+    this.#setSlow(false);
+    for (const reply of this.#parse(chunk)) {
+      if (this.#socket.destroyed) return;
+      if (this.#isReady()) this.#handleReply(reply);
+      else this.#handleGreetingReply(reply.line);
+    }
+    if (this.#state === 'draining' && !this.#isWaiting()) this.destroy();
+    if (!this.#socket.destroyed) this.#resetTimers();
+  }
+
+  #parse(chunk: Buffer): Reply[] {
     try {
-      return readReplies(chunk);
+      return this.#readReplies(chunk);
     } catch (error) {
-      fail(error instanceof Error ? error.message : String(error));
+      this.fail(error instanceof Error ? error.message : String(error));
       return [];
     }
-  };
-  const greet = ({ line }: Reply) => {
-    if (line === LOGIN_REQUIRED && login !== null && !hasSentLogin) {
-      hasSentLogin = true;
-      socket.write(`set login 0 0 ${Buffer.byteLength(login)}\r\n${login}\r\n${GREETING}`);
+  }
+
+  #handleGreetingReply(line: string): void {
+    const login = this.#login;
+    if (line === LOGIN_REQUIRED && login !== null && this.#state === 'greeting') {
+      this.#state = 'logging-in';
+      this.#socket.write(`set login 0 0 ${Buffer.byteLength(login)}\r\n${login}\r\n${GREETING}`);
       return;
     }
-    if (line === 'STORED' && hasSentLogin) return;
-    const greeted = GREETED.exec(line);
-    if (greeted === null) {
-      if (line.startsWith('CLIENT_ERROR')) refusal = line;
-      fail(`the node answered "${line}"`);
+    if (line === 'STORED' && this.#state === 'logging-in') return;
+    const match = GREETING_REPLY.exec(line);
+    if (match === null) {
+      this.#close(line.startsWith('CLIENT_ERROR') ? 'login-refused' : 'rejected', `the node answered "${line}"`);
       return;
     }
-    isReady = true;
-    events.onReady(greeted[1] ?? '');
-  };
-  const take = (reply: Reply) => {
-    if (!isReady) {
-      greet(reply);
-      return;
-    }
+    this.#state = 'ready';
+    this.#greetingTimer.stop();
+    this.#events.onReady(match[1] ?? '');
+  }
+
+  #handleReply(reply: Reply): void {
     if (reply.line === NODE_STOPPED) {
-      const refused = requests.slice(firstUnanswered);
-      requests = [];
-      firstUnanswered = 0;
-      fail('the node has stopped');
-      for (const request of refused) events.onReply(request, reply);
+      const unprocessed = this.#requests.slice(this.#firstPending);
+      this.#requests = [];
+      this.#firstPending = 0;
+      this.fail('the node has stopped');
+      for (const request of unprocessed) this.#events.onReply?.(request, reply);
       return;
     }
-    const request = requests[firstUnanswered];
+    const request = this.#requests[this.#firstPending];
     if (request === undefined) {
-      fail(`the node sent "${reply.line}" without a request`);
+      this.fail(`the node sent "${reply.line}" without a request`);
       return;
     }
-    if (events.hasMoreLines?.(request, reply)) return;
-    firstUnanswered++;
-    if (firstUnanswered === requests.length || firstUnanswered === ANSWERED_KEPT_MAX) {
-      requests = requests.slice(firstUnanswered);
-      firstUnanswered = 0;
+    if (this.#events.hasMoreLines?.(request, reply)) return;
+    this.#firstPending++;
+    if (this.#firstPending === this.#requests.length || this.#firstPending === ANSWERED_KEPT_MAX) {
+      this.#requests = this.#requests.slice(this.#firstPending);
+      this.#firstPending = 0;
     }
-    events.onReply(request, reply);
-  };
+    this.#events.onReply?.(request, reply);
+  }
+}
 
-  socket.setNoDelay(true);
-  socket.once('connect', () => socket.setKeepAlive(true, PROBE_AFTER_MS));
-  socket.on('data', (chunk) => {
-    silentSinceMs = clock.monotonicMs();
-    for (const reply of parse(chunk)) {
-      if (socket.destroyed) return;
-      take(reply);
-    }
-    if (isFinishing && !owesReply()) socket.destroy();
-  });
-  socket.on('error', (error) => {
-    why = error.message;
-  });
-  socket.on('close', () => {
-    cancelSilence?.();
-    cancelFinish?.();
-    events.onClosed(`${place}: ${why}`, refusal);
-  });
-  // The socket keeps this until it is connected.
-  socket.write(GREETING);
-  watchSilence();
-
-  return {
-    get isOpen() {
-      return !socket.destroyed && !socket.readableEnded;
-    },
-    send(request, bytes) {
-      if (!owesReply()) silentSinceMs = clock.monotonicMs();
-      requests.push(request);
-      // One system call for all requests of a tick doubles the throughput of many small ones.
-      if (socket.writableCorked === 0) {
-        socket.cork();
-        process.nextTick(() => socket.uncork());
-      }
-      socket.write(bytes);
-      if (cancelSilence === null) watchSilence();
-    },
-    finish(limitMs) {
-      isFinishing = true;
-      if (owesReply()) cancelFinish = clock.after(limitMs, () => socket.destroy());
-      else socket.destroy();
-    },
-    destroy: () => socket.destroy(),
-    fail,
-  };
+function openSocket({ address, lookup }: Destination, { tls, dial }: ClientSettings): Socket {
+  if (dial !== undefined) return dial(address);
+  if (tls === null) return connectTcp({ ...address, lookup });
+  // Node.js sends no server name by default. RFC 6066 allows neither an IP address nor a trailing dot in it.
+  const servername = tls.servername ?? (isIP(address.host) === 0 ? address.host.replace(/\.$/, '') : undefined);
+  return connectTls({ ...tls, ...address, lookup, ...(servername !== undefined && { servername }) });
 }

@@ -4,6 +4,7 @@
  * Every node serves every key, so the client uses one node at a time. If that node dies or stops responding, the client
  * fails over to the next one and resends all pending requests. In a session, writes carry sequence numbers, so each
  * still takes effect once. Without a session, a write whose outcome is unknown is resent only if its `Effect` allows.
+ * In a session, failing over is therefore cheap enough to do early, as soon as `health-check.ts` finds a better node.
  *
  * Reads have their own connection: a node responds in order, so a read sent after a write would wait until that write
  * is on disk. Only a read that must see a pending write uses the write connection (`key-order.ts`).
@@ -26,7 +27,8 @@
  * |                | a session is granted or resumed, or none is available   | resend, send pending | ready          |
  * | awaiting-space | the timer fires                                         |                      | (handshake)    |
  * | ready          | a transaction needs a probe, or a session retry is due  |                      | (handshake)    |
- * |                | a write is out of sequence, or a numbered write is refused  |                      | (handshake)    |
+ * |                | a write is out of sequence, or is numbered and refused  |                      | (handshake)    |
+ * |                | the sender is closing                                   | send `session end`   | ending         |
  * | any            | closed, unresponsive, node failure, cluster mismatch    | fail over            | (retired)      |
  *
  * A retired connection is no longer in `Channels` and sends nothing, but responses to its calls are still accepted. A
@@ -41,7 +43,7 @@
  * | --------- | ------------------------------------------------------------ | ------------------------------- |
  * | waiting   | its keys, its connection and the session allow sending       | in flight                       |
  * | in flight | success, or a final refusal                                  | finished                        |
- * |           | the node did nothing (unavailable, or out of sequence)           | waiting                         |
+ * |           | the node did nothing (unavailable, or out of sequence)       | waiting                         |
  * |           | connection lost or outcome unknown, and it can be resent     | waiting, with a lost attempt    |
  * |           | connection lost or outcome unknown, and it can't be resent   | finished                        |
  * |           | the node is unresponsive, and it can be resent               | waiting, with a lost attempt    |
@@ -52,13 +54,21 @@
  * |           | timeout, `close`, refused login, cluster mismatch            | finished                        |
  */
 import { RaftkvError } from '../../base/errors.ts';
-import type { ClientSettings, Connection } from './connection.ts';
+import { type Channel, Channels, type HandshakeRequest } from './channels.ts';
+import type { ClientSettings, CloseInfo } from './connection.ts';
 import { KeyOrder, type Ordered, READS } from './key-order.ts';
-import { type HandshakeRequest, type Channel, Channels } from './channels.ts';
-import { type Numbered, SessionWindow } from './session-window.ts';
-import { accessRefused, classifyReply, noTransactions, notDone, outcomeUnknown, ERROR_REPLY } from './outcomes.ts';
+import {
+  accessRefused,
+  classifyReply,
+  ERROR_REPLY,
+  isNodeFailure,
+  noTransactions,
+  notDone,
+  outcomeUnknown,
+} from './outcomes.ts';
+import { createNodePool, type NodePool } from './pool.ts';
 import type { Reply } from './reply-reader.ts';
-import { type ClusterCheck, createClusterCheck } from './same-cluster.ts';
+import { type Numbered, SessionWindow } from './session-window.ts';
 
 /**
  * What a request does to the store, and so whether it may be resent without a session when its outcome is unknown:
@@ -105,7 +115,7 @@ interface Call extends Ordered<Call>, Numbered {
   readonly effect: Effect;
   readonly shape: Shape;
   /** The connection that carries the current attempt; null while the call waits to be sent. */
-  sentOn: Connection<Call> | null;
+  sentOn: Channel<Call>['connection'] | null;
   /** Whether the outcome of an earlier attempt is unknown. */
   hasLostAttempt: boolean;
   readonly resolve: (reply: Reply) => void;
@@ -129,8 +139,8 @@ const mayHaveArrived = (call: Call) => call.sentOn !== null || call.hasLostAttem
 const canResend = (call: Call) => call.effect !== 'once' || call.number > 0;
 const describeReply = (line: string) => `the node answered "${line}"`;
 
-export function createSender(settings: SenderSettings, check = createClusterCheck(settings)): GracefulSender {
-  return new FailoverSender(settings, check);
+export function createSender(settings: SenderSettings, pool = createNodePool(settings)): GracefulSender {
+  return new FailoverSender(settings, pool);
 }
 
 class FailoverSender implements GracefulSender {
@@ -144,27 +154,33 @@ class FailoverSender implements GracefulSender {
   #writeEpoch = READS + 1;
   /** Callers of `drain`, each with the calls that it still waits for. */
   readonly #drains = new Map<() => void, Set<Call>>();
-  /** The result of `close`; null while the sender is open. */
-  #closing: Promise<void> | null = null;
+  /** While `closing`, there are no calls, and the connections serve only to end the session. */
+  #state: 'open' | 'closing' | 'closed' = 'open';
+  #onClosed: (socketsClosed: Promise<void>) => void = () => {};
+  readonly #closed = new Promise<void>((resolve) => {
+    this.#onClosed = resolve;
+  });
+  #cancelCloseTimeout = () => {};
   #cancelSessionRetry = () => {};
 
-  constructor(settings: SenderSettings, check: ClusterCheck) {
+  constructor(settings: SenderSettings, pool: NodePool) {
     this.#settings = settings;
-    this.#channels = new Channels<Call>(settings, check, {
+    this.#channels = new Channels<Call>(pool, {
       onConnected: (channel) => this.#handleConnected(channel),
       onReply: (channel, request, reply) => this.#handleReply(channel, request, reply),
       hasMoreLines: (request, line) =>
         typeof request === 'object' && request.shape.lastLine?.test(line) === false && !ERROR_REPLY.test(line),
-      onUnresponsive: (channel, reason) => this.#handleUnresponsive(channel, reason),
-      onClosed: (channel, reason, isLoginRefused) => this.#handleClosed(channel, reason, isLoginRefused),
+      onTimeout: (channel, reason) => this.#handleNodeTimeout(channel, reason),
+      onNodeFailed: (channel, reason) => this.#handleNodeFailed(channel, reason),
+      onClosed: (channel, info) => this.#handleClosed(channel, info),
       onRetry: () => this.#dispatchAll(),
-      onClusterMismatch: (error) => this.#handleClusterMismatch(error),
+      onFatalError: (error) => this.#handleFatalError(error),
     });
   }
 
   send(keys: readonly string[], bytes: Buffer, effect: Effect, shape = ONE_LINE): Promise<Reply> {
     return new Promise((resolve, reject) => {
-      if (this.#closing !== null) {
+      if (this.#state !== 'open') {
         reject(notDone('the client is closed'));
         return;
       }
@@ -196,20 +212,46 @@ class FailoverSender implements GracefulSender {
   }
 
   close(): Promise<void> {
-    this.#closing ??= this.#shutDown();
-    return this.#closing;
+    if (this.#state === 'open') {
+      this.#state = 'closing';
+      this.#failAll('the client was closed');
+      this.#cancelCloseTimeout = this.#settings.clock.after(CLOSE_TIMEOUT_MS, () => this.#finishClose());
+      this.#continueClose();
+    }
+    return this.#closed;
   }
 
-  #shutDown(): Promise<void> {
-    this.#cancelSessionRetry();
-    this.#failAll('the client was closed');
+  // Closing
+
+  /**
+   * Takes the next step toward ending the session, which may have to be opened or resumed first. A session that is left
+   * open occupies one of the cluster's slots until it expires.
+   */
+  #continueClose(): void {
     const channel = this.#channels.writes;
-    const canEndSession = channel?.state === 'ready' && this.#window.session !== '' && channel.connection.isOpen;
-    const connection = canEndSession ? channel.connection : null;
-    const closed = this.#channels.close(connection);
-    connection?.send('session', Buffer.from('session end\r\n'));
-    connection?.finish(CLOSE_TIMEOUT_MS);
-    return closed;
+    if (channel?.state === 'resuming' || channel?.state === 'ending') return;
+    if (this.#window.session === '' || channel?.state === 'awaiting-space') {
+      this.#finishClose();
+    } else if (channel === null) {
+      if (!this.#channels.dial('writes')) this.#finishClose();
+    } else if (channel.state === 'ready' && channel.connection.isOpen) {
+      channel.state = 'ending';
+      channel.connection.send('session end', Buffer.from('session end\r\n'));
+    }
+  }
+
+  #handleSessionEndReply(channel: Channel<Call>, line: string): void {
+    if (isNodeFailure(line)) this.#failOver(channel, describeReply(line));
+    else this.#finishClose();
+    this.#dispatchAll();
+  }
+
+  #finishClose(): void {
+    if (this.#state === 'closed') return;
+    this.#state = 'closed';
+    this.#cancelCloseTimeout();
+    this.#cancelSessionRetry();
+    this.#onClosed(this.#channels.close());
   }
 
   // Sending
@@ -238,6 +280,7 @@ class FailoverSender implements GracefulSender {
 
   #dispatchAll(): void {
     for (const call of this.#pending) this.#dispatch(call);
+    if (this.#state === 'closing') this.#continueClose();
   }
 
   /** Adds queued calls to the session and sends them, up to the first write that exceeds the session's capacity. */
@@ -260,6 +303,10 @@ class FailoverSender implements GracefulSender {
 
   /** No call may be pipelined after the handshake: a server without transactions or sessions would execute it. */
   #startHandshake(channel: Channel<Call>): void {
+    if (this.#state !== 'open' && this.#window.session === '') {
+      this.#finishClose();
+      return;
+    }
     const needsProbe = !channel.hasTransactions && this.#transactions().length > 0;
     if (needsProbe) this.#probeTransactions(channel);
     else this.#requestSession(channel);
@@ -318,7 +365,7 @@ class FailoverSender implements GracefulSender {
   /** The disks are full, but the session has not expired: it will resolve the writes in doubt once there is space. */
   #awaitSpace(channel: Channel<Call>, reason: string): void {
     channel.state = 'awaiting-space';
-    this.#channels.lastFailure = reason;
+    this.#channels.selector.lastFailure = reason;
     this.#cancelSessionRetry();
     this.#cancelSessionRetry = this.#settings.clock.after(SESSION_RETRY_MS, () => {
       if (this.#channels.writes === channel && channel.connection.isOpen) this.#startHandshake(channel);
@@ -381,6 +428,9 @@ class FailoverSender implements GracefulSender {
       case 'session':
         this.#handleSessionReply(channel, reply.line);
         break;
+      case 'session end':
+        this.#handleSessionEndReply(channel, reply.line);
+        break;
       case 'begin':
         this.#handleProbeReply(channel, reply.line);
         break;
@@ -435,7 +485,7 @@ class FailoverSender implements GracefulSender {
       if (writes?.state === 'ready') this.#drainQueue(writes);
     }
     if (!this.#pending.has(call)) return;
-    this.#channels.recordSuccess();
+    this.#channels.selector.recordSuccess();
     this.#finish(call);
     call.resolve(reply);
   }
@@ -468,7 +518,21 @@ class FailoverSender implements GracefulSender {
     this.#dispatchAll();
   }
 
-  #handleUnresponsive(channel: Channel<Call>, reason: string): void {
+  /**
+   * Fails over before the timeout. Writes outside a session stay in flight until then: resending one early would risk
+   * applying it twice, and giving up on it would lose a result that may still arrive.
+   */
+  #handleNodeFailed(channel: Channel<Call>, reason: string): void {
+    const retired = [this.#channels.reads?.connection, this.#channels.writes?.connection];
+    this.#failOver(channel, reason);
+    for (const call of this.#pending) {
+      const isSafeToResend = call.epoch === READS || call.number > 0;
+      if (isSafeToResend && call.sentOn !== null && retired.includes(call.sentOn)) markAttemptLost(call);
+    }
+    this.#dispatchAll();
+  }
+
+  #handleNodeTimeout(channel: Channel<Call>, reason: string): void {
     this.#failOver(channel, reason);
     for (const call of this.#pending) {
       if (call.sentOn !== channel.connection) continue;
@@ -479,7 +543,7 @@ class FailoverSender implements GracefulSender {
     this.#dispatchAll();
   }
 
-  #handleClosed(channel: Channel<Call>, reason: string, isLoginRefused: boolean): void {
+  #handleClosed(channel: Channel<Call>, { reason, cause }: CloseInfo): void {
     const inFlight = [...this.#pending].filter((call) => call.sentOn === channel.connection);
     const { reads, writes } = this.#channels;
     // A node may close one connection because it is idle, and keep serving the other.
@@ -487,16 +551,18 @@ class FailoverSender implements GracefulSender {
     if (wasIdle) this.#channels.forget(channel);
     else this.#failOver(channel, reason);
     for (const call of inFlight) this.#retryOrFail(call, reason);
-    if (isLoginRefused) {
+    if (cause === 'login-refused') {
       const error = accessRefused(reason);
       this.#failAll(error.message, error);
     }
     this.#dispatchAll();
   }
 
-  #handleClusterMismatch(error: RaftkvError): void {
-    for (const channel of [this.#channels.reads, this.#channels.writes]) if (channel !== null) this.#failOver(channel, error.message);
+  #handleFatalError(error: RaftkvError): void {
+    const { current } = this.#channels;
+    if (current !== null) this.#failOver(current, error.message);
     this.#failAll(error.message, error);
+    if (this.#state === 'closing') this.#finishClose();
   }
 
   /** Stops sending to the node of `channel`. Its outstanding responses are accepted until their calls time out. */
@@ -506,8 +572,8 @@ class FailoverSender implements GracefulSender {
     const busy = new Set([...this.#pending].map((call) => call.sentOn));
     if (writes !== null && this.#window.session === '' && busy.has(writes.connection)) this.#writeEpoch++;
     this.#discardReadAttempts();
-    // With no call pending, the node has only closed an idle connection, which is not a failure.
-    this.#channels.switchNode(reason, this.#pending.size > 0, busy);
+    // With nothing to send, the node has only closed an idle connection, which is not a failure.
+    this.#channels.switchNode(reason, this.#pending.size > 0 || this.#state === 'closing', busy);
   }
 
   /**
@@ -526,8 +592,20 @@ class FailoverSender implements GracefulSender {
 
   // Finishing calls
 
+  /** If the application was suspended, the response may have arrived long ago, so read the sockets first. */
   #handleTimeout(call: Call): void {
-    const cause = call.blockedKeys > 0 ? 'earlier calls of the same key are under way' : this.#channels.lastFailure;
+    if (!mayHaveArrived(call)) {
+      this.#failWithTimeout(call);
+      return;
+    }
+    this.#settings.clock.endOfTurn(() => {
+      if (this.#pending.has(call)) this.#failWithTimeout(call);
+    });
+  }
+
+  #failWithTimeout(call: Call): void {
+    const cause =
+      call.blockedKeys > 0 ? 'earlier calls for the same key are still pending' : this.#channels.selector.lastFailure;
     this.#fail(call, `no answer within ${this.#settings.timeoutMs} ms; ${cause}`);
   }
 
@@ -578,12 +656,6 @@ class FailoverSender implements GracefulSender {
 function markAttemptLost(call: Call): void {
   call.sentOn = null;
   call.hasLostAttempt = true;
-}
-
-/** Whether the response shows that this node can't serve requests, although another one might. */
-function isNodeFailure(line: string): boolean {
-  const kind = classifyReply(line);
-  return kind === 'unavailable' || kind === 'outcome-unknown';
 }
 
 /** Inserts the sequence number, if the call has one. */

@@ -1,48 +1,58 @@
+/** Classifies a node's error responses, and creates the errors that tell the application what happened to a call. */
 import { RaftkvError } from '../../base/errors.ts';
 
-export function notDone(what: string): RaftkvError {
-  return new RaftkvError('NOT_DONE', `nothing was changed: ${what}`, 'Try again.');
+export function notDone(reason: string): RaftkvError {
+  return new RaftkvError('NOT_DONE', `nothing was changed: ${reason}`, 'Try again.');
 }
 
-export function noTransactions(what: string): RaftkvError {
+export function noTransactions(reason: string): RaftkvError {
   return new RaftkvError(
     'NOT_DONE',
-    `nothing was changed: ${what}`,
+    `nothing was changed: ${reason}`,
     'Finish the upgrade of the cluster. memcached has no transactions.',
   );
 }
 
-export function outcomeUnknown(what: string): RaftkvError {
+export function outcomeUnknown(reason: string): RaftkvError {
   const remedy = 'The write may have taken effect, or may still do so. Read the item before you try again.';
-  return new RaftkvError('OUTCOME_UNKNOWN', `the outcome of the write is unknown: ${what}`, remedy);
+  return new RaftkvError('OUTCOME_UNKNOWN', `the outcome of the write is unknown: ${reason}`, remedy);
 }
 
-export function accessRefused(what: string): RaftkvError {
-  return new RaftkvError('ACCESS_REFUSED', what, 'Check the user and the password.');
+export function accessRefused(reason: string): RaftkvError {
+  return new RaftkvError('ACCESS_REFUSED', reason, 'Check the user and the password.');
 }
 
-/** Unlike after other errors with this code, another attempt is of no use. */
+export function unreachable(reason: string): RaftkvError {
+  return new RaftkvError('PEER_UNREACHABLE', reason, 'The client keeps retrying. `raftkv status` shows what is wrong.');
+}
+
+/** The error for a connection that has closed. */
+export function connectionError({ cause, reason }: { readonly cause: string; readonly reason: string }): RaftkvError {
+  return cause === 'login-refused' ? accessRefused(reason) : unreachable(reason);
+}
+
+/** Unlike other errors with the code NOT_DONE, this one is not worth retrying. */
 export class ClientClosed extends RaftkvError {
   constructor() {
     super('NOT_DONE', 'nothing was changed: the client is closed', 'Connect again.');
   }
 }
 
-/** The last words of a node that stops: it has done nothing of what it had not answered before. */
+/** The last line from a node that shuts down. It has executed none of the requests that are still unanswered. */
 export const NODE_STOPPED = 'SERVER_ERROR node has stopped';
-/** The node did nothing, and another one may do it. */
-const NOT_DONE_HERE = [
+/** The node did not execute the request, but another node may. */
+const UNAVAILABLE = [
   'SERVER_ERROR no quorum',
   'SERVER_ERROR node is stopping',
   NODE_STOPPED,
   'SERVER_ERROR node is out of service',
 ];
-/** No node can do it now. */
+/** No node can execute the request at the moment. */
 const DISK_FULL = 'SERVER_ERROR disk full: nothing was changed';
 const OUTCOME_UNKNOWN = /^SERVER_ERROR .*: outcome unknown$/;
 export const ERROR_REPLY = /^(ERROR|CLIENT_ERROR|SERVER_ERROR)/;
-/** The write has changed nothing, but will be accepted once the session goes on over this connection. */
-const OUT_OF_TURN = [
+/** The write has changed nothing, but will be accepted once the session has been resumed on this connection. */
+const OUT_OF_SEQUENCE = [
   'SERVER_ERROR session ended: nothing was changed',
   'SERVER_ERROR out of order: nothing was changed',
   'SERVER_ERROR session moved: nothing was changed',
@@ -53,8 +63,14 @@ type ReplyKind = 'success' | 'out-of-sequence' | 'outcome-unknown' | 'unavailabl
 /** Classifies a response by its last line. `success` is anything but an error, so it includes `NOT_FOUND`. */
 export function classifyReply(line: string): ReplyKind {
   if (!ERROR_REPLY.test(line)) return 'success';
-  if (OUT_OF_TURN.includes(line)) return 'out-of-sequence';
+  if (OUT_OF_SEQUENCE.includes(line)) return 'out-of-sequence';
   if (OUTCOME_UNKNOWN.test(line)) return 'outcome-unknown';
-  if (NOT_DONE_HERE.includes(line)) return 'unavailable';
+  if (UNAVAILABLE.includes(line)) return 'unavailable';
   return line === DISK_FULL ? 'disk-full' : 'refused';
+}
+
+/** Whether the response shows that this node can't serve requests, although another one might. */
+export function isNodeFailure(line: string): boolean {
+  const kind = classifyReply(line);
+  return kind === 'unavailable' || kind === 'outcome-unknown';
 }

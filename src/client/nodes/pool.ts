@@ -1,9 +1,207 @@
-import type { ClientSettings } from './connection.ts';
-import type { ClusterCheck } from './same-cluster.ts';
+/**
+ * What all connections of one client know about the nodes. Sharing it means that 200 subscriptions make one reconnect
+ * attempt instead of 200, and that they all leave a failed node as soon as one connection has noticed the failure.
+ *
+ * The network layer, from the bottom up:
+ *
+ * - `connection.ts`: one socket to one node. `line-reader.ts` and `reply-reader.ts` parse its responses.
+ * - `endpoints.ts`, `health-check.ts`, `cluster-check.ts` and this file: which nodes exist, and which are usable.
+ * - `selector.ts`: which node a sender or a subscriber uses, and when it retries.
+ * - `failover.ts` (calls), `subscriber.ts` (`follow`) and `stream.ts` (`watch`): what is resent after a failure.
+ */
+import type { RaftkvError } from '../../base/errors.ts';
+import { ClusterCheck } from './cluster-check.ts';
+import { type ClientObserver, type ClientSettings, Connection, type ConnectionEvents } from './connection.ts';
+import { type Endpoint, Endpoints } from './endpoints.ts';
+import { HealthCheck } from './health-check.ts';
+import { connectionError, unreachable } from './outcomes.ts';
+import { backoffMs } from './timers.ts';
 
-export { createClusterCheck as createNodePool } from './same-cluster.ts';
+export interface PoolListener {
+  /** `isAvailable` has become true for some node. */
+  onNodeAvailable?(): void;
+  /** An attempt to connect has failed, whoever made it. */
+  onConnectFailed?(error: RaftkvError): void;
+  /** A health check has found that `node` does not respond, while `alternative` does. */
+  onNodeFailed(node: Endpoint, alternative: Endpoint, reason: string): void;
+  onClusterMismatch?(error: RaftkvError): void;
+}
 
-/** The state that all connections of one client share. */
-export interface NodePool extends ClusterCheck {
+interface NodeState {
+  /**
+   * A circuit breaker. After a failed attempt to connect, the node is in `backoff` and then `retryable`. The next
+   * attempt puts it on `trial`, and everyone else waits for the result.
+   */
+  status: 'up' | 'backoff' | 'retryable' | 'trial';
+  /** Failed attempts since the node was last up. */
+  retries: number;
+  cancelBackoff: () => void;
+  /** Whether the observer was last told that the client is connected to this node. */
+  isConnected: boolean;
+  /** The health check runs for as long as any connection is slow. */
+  readonly slowConnections: Set<unknown>;
+  healthCheck: HealthCheck | null;
+}
+
+export function createNodePool(settings: ClientSettings): NodePool {
+  return new NodePool(settings);
+}
+
+/** A pool needs no `close`: it has no timers or sockets once its listeners are removed and its connections closed. */
+export class NodePool {
   readonly settings: ClientSettings;
+  readonly endpoints: Endpoints;
+  readonly clusterCheck: ClusterCheck;
+  readonly #states = new WeakMap<Endpoint, NodeState>();
+  readonly #inBackoff = new Set<NodeState>();
+  readonly #listeners = new Set<PoolListener>();
+  /** The start of a failover that has not reached another node yet. */
+  #lost: { readonly node: Endpoint; readonly reason: string } | null = null;
+
+  constructor(settings: ClientSettings) {
+    this.settings = settings;
+    this.endpoints = new Endpoints(settings);
+    this.clusterCheck = new ClusterCheck(this.endpoints, settings, (error) => {
+      this.#notify((observer) => observer.onError(error));
+      for (const listener of this.#listeners) listener.onClusterMismatch?.(error);
+    });
+  }
+
+  /** Returns a function that removes the listener. */
+  addListener(listener: PoolListener): () => void {
+    this.#listeners.add(listener);
+    return () => {
+      this.#listeners.delete(listener);
+      if (this.#listeners.size > 0) return;
+      this.clusterCheck.stop();
+      for (const state of this.#inBackoff) this.#setStatus(state, 'retryable');
+    };
+  }
+
+  /** False while the node is in backoff, or another connection is finding out whether it has recovered. */
+  isAvailable(node: Endpoint): boolean {
+    const { status } = this.#stateOf(node);
+    return status === 'up' || status === 'retryable';
+  }
+
+  /** Opens a connection, and tracks the node's health through it. */
+  connect<Request>(node: Endpoint, events: ConnectionEvents<Request>, responseTimeoutMs?: number): Connection<Request> {
+    const state = this.#stateOf(node);
+    const isTrial = state.status === 'retryable';
+    if (isTrial) this.#setStatus(state, 'trial');
+    let isReady = false;
+    const tracked: ConnectionEvents<Request> = {
+      ...events,
+      onReady: (clusterId) => {
+        isReady = true;
+        this.#handleConnected(node);
+        events.onReady(clusterId);
+      },
+      onSlowChange: (isSlow) => this.#handleSlowChange(node, connection, isSlow),
+      onClosed: (info) => {
+        // Attempts that were made at the same time count as one failure.
+        const isDecisive = !isReady && state.status === (isTrial ? 'trial' : 'up');
+        if (isDecisive && info.cause !== 'closed-by-client') this.#handleConnectFailed(node, connectionError(info));
+        else if (isDecisive && isTrial) this.#makeAvailable(state, 'retryable');
+        events.onClosed(info);
+      },
+    };
+    const connection: Connection<Request> = new Connection(node, this.settings, tracked, responseTimeoutMs);
+    return connection;
+  }
+
+  /** Records that a sender or subscriber has left `node`. Only the first to do so is reported to the observer. */
+  reportLost(node: Endpoint, reason: string, isFailure: boolean): void {
+    const state = this.#stateOf(node);
+    if (!state.isConnected) return;
+    state.isConnected = false;
+    this.#lost = { node, reason };
+    if (isFailure) this.#notify((observer) => observer.onError(unreachable(reason)));
+  }
+
+  #handleConnected(node: Endpoint): void {
+    const state = this.#stateOf(node);
+    const lost = this.#lost;
+    if (!state.isConnected) this.#notify((observer) => observer.onConnect(node.label));
+    if (lost !== null && lost.node !== node)
+      this.#notify((observer) => observer.onFailover(lost.node.label, node.label, lost.reason));
+    this.#lost = null;
+    state.isConnected = true;
+    state.retries = 0;
+    if (state.status !== 'up') this.#makeAvailable(state, 'up');
+  }
+
+  #handleConnectFailed(node: Endpoint, error: RaftkvError): void {
+    this.#startBackoff(node);
+    this.reportLost(node, error.message, false);
+    this.#notify((observer) => observer.onError(error));
+    for (const listener of this.#listeners) listener.onConnectFailed?.(error);
+  }
+
+  #handleSlowChange(node: Endpoint, connection: unknown, isSlow: boolean): void {
+    const state = this.#stateOf(node);
+    if (isSlow) state.slowConnections.add(connection);
+    else state.slowConnections.delete(connection);
+    if (state.slowConnections.size === 0) {
+      state.healthCheck?.stop();
+      state.healthCheck = null;
+    } else if (state.healthCheck === null && this.endpoints.all.length > 1) {
+      state.healthCheck = new HealthCheck(node, this.endpoints, this.settings, (alternative) =>
+        this.#handleNodeFailed(node, alternative),
+      );
+    }
+  }
+
+  #handleNodeFailed(node: Endpoint, alternative: Endpoint): void {
+    const state = this.#stateOf(node);
+    const reason = `${node.label} does not answer, while ${alternative.label} does`;
+    state.slowConnections.clear();
+    state.healthCheck = null;
+    this.#handleConnectFailed(node, unreachable(reason));
+    this.#makeAvailable(this.#stateOf(alternative), 'up');
+    for (const listener of [...this.#listeners]) listener.onNodeFailed(node, alternative, reason);
+  }
+
+  #startBackoff(node: Endpoint): void {
+    const { clock, random } = this.settings;
+    const state = this.#stateOf(node);
+    this.#setStatus(state, this.#listeners.size === 0 ? 'retryable' : 'backoff');
+    if (state.status !== 'backoff') return;
+    this.#inBackoff.add(state);
+    state.cancelBackoff = clock.after(backoffMs(state.retries++, random), () =>
+      this.#makeAvailable(state, 'retryable'),
+    );
+  }
+
+  #makeAvailable(state: NodeState, status: 'up' | 'retryable'): void {
+    this.#setStatus(state, status);
+    for (const listener of this.#listeners) listener.onNodeAvailable?.();
+  }
+
+  #setStatus(state: NodeState, status: NodeState['status']): void {
+    if (this.#inBackoff.delete(state)) state.cancelBackoff();
+    state.status = status;
+  }
+
+  #stateOf(node: Endpoint): NodeState {
+    let state = this.#states.get(node);
+    if (state === undefined) {
+      state = {
+        status: 'up',
+        retries: 0,
+        cancelBackoff: () => {},
+        isConnected: false,
+        slowConnections: new Set(),
+        healthCheck: null,
+      };
+      this.#states.set(node, state);
+    }
+    return state;
+  }
+
+  /** Defers the call, so that an observer that throws or closes the client cannot interrupt a state change. */
+  #notify(call: (observer: ClientObserver) => void): void {
+    const { observer } = this.settings;
+    if (observer !== undefined) queueMicrotask(() => call(observer));
+  }
 }

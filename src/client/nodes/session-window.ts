@@ -5,13 +5,13 @@ export interface Numbered {
   number: number;
 }
 
-/** The cluster caches this many responses per session, which limits the window that starts at the oldest pending write. */
+/** The cluster caches this many responses per session, which limits the window from the oldest pending write. */
 const CACHED_RESPONSES_MAX = 256;
 
 /**
  * The calls of a session that have no response yet, in the order in which they were sent (docs/protocol.md, Sessions).
- * After a failure they are all resent in this order. A write that the application has abandoned therefore stays here
- * while an older write is pending: the cluster would reject the writes after a gap in the sequence.
+ * After a failure they are all resent in this order. An abandoned write therefore stays here
+ * while an older write is pending: the cluster would reject writes after a gap in the sequence.
  */
 export class SessionWindow<Call extends Numbered> {
   /** The session id; empty if there is none. */

@@ -1,60 +1,82 @@
+/** The connection of `watch`. Its stream cannot be resumed, so it fails over only until a node has started it. */
 import { RaftkvError } from '../../base/errors.ts';
-import { type ClientSettings, openConnection } from './connection.ts';
+import type { CloseInfo, Connection } from './connection.ts';
+import type { Endpoint } from './endpoints.ts';
 import { accessRefused, notDone } from './outcomes.ts';
 import type { NodePool } from './pool.ts';
 
-/** Like `followStream`, but resolves when any of `signals` is aborted. */
+interface Attempt extends CloseInfo {
+  readonly hasStarted: boolean;
+}
+
+/**
+ * Sends `request` to each node in turn until one answers `OK`, and then calls `onLine` for each line. Resolves when
+ * any of `signals` is aborted.
+ * @throws RaftkvError if no node starts the stream: ACCESS_REFUSED if any of them refused the login, otherwise
+ * NOT_DONE; WATCH_ENDED if the stream ends
+ */
 export async function watchStream(
   pool: NodePool,
   request: Buffer,
   onLine: (line: string) => void,
   signals: readonly AbortSignal[],
 ): Promise<void> {
-  await followStream(pool.settings, request, onLine, AbortSignal.any([...signals]));
+  const isAborted = () => signals.some(({ aborted }) => aborted);
+  const tried = new Set<Endpoint>();
+  let error = notDone('no node has answered yet');
+  while (!isAborted()) {
+    // Resolving a host name can add endpoints.
+    const node = pool.endpoints.all.find((each) => !tried.has(each));
+    if (node === undefined) throw error;
+    tried.add(node);
+    const { hasStarted, cause, reason } = await streamFrom(pool, node, request, onLine, signals);
+    if (isAborted()) return;
+    if (hasStarted) throw new RaftkvError('WATCH_ENDED', `the stream of changes ended: ${reason}`, 'Watch again.');
+    if (cause === 'login-refused') error = accessRefused(reason);
+    else if (error.code !== 'ACCESS_REFUSED') error = notDone(reason);
+  }
 }
 
-/**
- * Sends a request that begins a stream, to one node after the other until one answers `OK`, and calls back for each
- * line. Resolves when `signal` is aborted.
- * @throws RaftkvError if no node starts the stream: ACCESS_REFUSED if any of them refused the login, otherwise
- * NOT_DONE; WATCH_ENDED if the stream ends
- */
-export async function followStream(
-  settings: ClientSettings,
+/** Resolves when the connection has closed. */
+function streamFrom(
+  pool: NodePool,
+  node: Endpoint,
   request: Buffer,
   onLine: (line: string) => void,
-  signal: AbortSignal,
-): Promise<void> {
-  let why = '';
-  let loginError: RaftkvError | null = null;
-  for (const address of settings.nodes) {
-    if (signal.aborted) return;
-    let hasBegun = false;
-    why = await new Promise<string>((resolve) => {
-      const connection = openConnection<string>(address, settings, {
-        onReady: () => connection.send('', request),
-        hasMoreLines(_, { line }) {
-          if (hasBegun) onLine(line);
-          else hasBegun = line === 'OK';
-          return hasBegun;
-        },
-        onReply(_, { line }) {
-          // The last word of a stream says only that the node stops.
-          if (!hasBegun) resolve(`the node answered "${line}"`);
-          connection.destroy();
-        },
-        // Nothing may change for a while.
-        onSilent: () => hasBegun || connection.destroy(),
-        onClosed(reason, refusal) {
-          if (refusal !== null) loginError = accessRefused(reason);
-          signal.removeEventListener('abort', connection.destroy);
-          resolve(reason);
-        },
-      });
-      signal.addEventListener('abort', connection.destroy);
+  signals: readonly AbortSignal[],
+): Promise<Attempt> {
+  return new Promise((resolve) => {
+    let hasStarted = false;
+    const abort = () => connection.destroy();
+    // Once it has started, the stream is silent for as long as nothing changes.
+    const giveUpUnlessStarted = () => {
+      if (!hasStarted) connection.fail('the node does not answer');
+    };
+    const connection: Connection<string> = pool.connect<string>(node, {
+      onReady: () => connection.send('', request),
+      hasMoreLines(_, { line }) {
+        if (hasStarted) {
+          onLine(line);
+        } else if (line === 'OK') {
+          hasStarted = true;
+          connection.markStreamIdle();
+        } else {
+          connection.fail(`the node answered "${line}"`);
+        }
+        return true;
+      },
+      onTimeout: giveUpUnlessStarted,
+      onClosed(info) {
+        removeListener();
+        for (const signal of signals) signal.removeEventListener('abort', abort);
+        resolve({ ...info, hasStarted });
+      },
     });
-    if (signal.aborted) return;
-    if (hasBegun) throw new RaftkvError('WATCH_ENDED', `the stream of changes ended: ${why}`, 'Watch again.');
-  }
-  throw loginError ?? notDone(why);
+    const removeListener = pool.addListener({
+      onNodeFailed(failed) {
+        if (failed === node) giveUpUnlessStarted();
+      },
+    });
+    for (const signal of signals) signal.addEventListener('abort', abort);
+  });
 }

@@ -1,104 +1,97 @@
+/** The connection of a subscription: sends a `follow` request, and resends it to the next node after every failure. */
 import type { RaftkvError } from '../../base/errors.ts';
-import { type ClientSettings, type Connection, openConnection } from './connection.ts';
-import { accessRefused, ERROR_REPLY } from './outcomes.ts';
+import type { Connection } from './connection.ts';
+import type { Endpoint } from './endpoints.ts';
+import { connectionError, ERROR_REPLY, unreachable } from './outcomes.ts';
+import type { NodePool } from './pool.ts';
 import type { Reply } from './reply-reader.ts';
-import type { ClusterCheck } from './same-cluster.ts';
+import { NodeSelector } from './selector.ts';
 
 interface SubscriberEvents {
-  /** Returns the request, which goes on from where the last node has stopped. */
-  request(): string;
-  /** The request is on its way to a node, which may be asked now. */
-  onRequested(): void;
+  /** Returns the request, which resumes from the last position received. */
+  createRequest(): string;
+  /** The request has been sent, so `requestSync` works now. */
+  onSubscribed(): void;
   onLine(reply: Reply): void;
-  /**
-   * The rest comes from another node. `fault` is not null if that is not likely, because the node did not accept the
-   * login, or the nodes belong to different clusters.
-   */
-  onInterrupted(why: string, fault: RaftkvError | null): void;
+  /** The connection was lost, or an attempt to connect has failed. The subscriber keeps retrying. */
+  onDisconnected(error: RaftkvError): void;
 }
 
-export interface Subscriber {
-  /** Asks the node whether there is more. Does nothing while there is no node: then ask again when there is one. */
-  ask(): void;
-  close(): void;
-}
+/** Twice the interval of a node's heartbeats on an idle subscription. */
+const HEARTBEAT_TIMEOUT_MS = 10_000;
 
-/** A node that follows sends a line every 5 s. */
-const SILENCE_MS_MAX = 10_000;
-/** The pause after all nodes have failed in turn. */
-const RETRY_DELAY_MS = 100;
+export class Subscriber {
+  readonly #events: SubscriberEvents;
+  readonly #selector: NodeSelector;
+  #current: { readonly node: Endpoint; readonly connection: Connection<string>; isSubscribed: boolean } | null = null;
+  #isClosed = false;
 
-/** Sends a request whose reply never ends, and sends it to the next node when a node is silent or gone. */
-export function openSubscriber(settings: ClientSettings, check: ClusterCheck, events: SubscriberEvents): Subscriber {
-  const { nodes, clock } = settings;
-  let nodeIndex = Math.floor(settings.random() * nodes.length);
-  let failuresInTurn = 0;
-  let connection: Connection<string> | null = null;
-  let isFollowing = false;
-  let isClosed = false;
-  let fault: RaftkvError | null = null;
-  let cancelRetry = () => {};
-  const leaveCheck = check.join((difference) => {
-    fault = difference;
-    connection?.destroy();
-  });
+  constructor(pool: NodePool, events: SubscriberEvents) {
+    this.#events = events;
+    this.#selector = new NodeSelector(pool, {
+      onRetry: () => this.#connect(),
+      onConnectFailed: events.onDisconnected,
+      onNodeFailed: (node, reason) => {
+        if (this.#current?.node === node) this.#failOver(unreachable(reason));
+      },
+      onClusterMismatch: (error) => this.#failOver(error),
+    });
+    this.#connect();
+  }
 
-  const ask = () => {
-    if (isFollowing && connection?.isOpen) connection.send('', Buffer.from('mn\r\n'));
-  };
-  const dial = () => {
-    const address = nodes[nodeIndex++ % nodes.length];
-    if (address === undefined) return;
-    fault = null;
-    const opened: Connection<string> = openConnection<string>(
-      address,
-      { ...settings, silenceMsMax: SILENCE_MS_MAX },
+  /** Asks the node to send everything up to now. Does nothing while disconnected: repeat it in `onSubscribed`. */
+  requestSync(): void {
+    const current = this.#current;
+    if (current?.isSubscribed && current.connection.isOpen) current.connection.send('', Buffer.from('mn\r\n'));
+  }
+
+  /** Declares that the node has sent everything requested, so only heartbeats are due. */
+  markCaughtUp(): void {
+    this.#current?.connection.markStreamIdle();
+    this.#selector.recordSuccess();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#selector.close();
+    this.#current?.connection.destroy();
+    this.#current = null;
+  }
+
+  #connect(): void {
+    const node = this.#isClosed ? null : this.#selector.select();
+    if (node === null) return;
+    const connection: Connection<string> = this.#selector.connect<string>(
+      node,
       {
-        onReady(cluster) {
-          check.enter(address, cluster, () => {
-            if (connection !== opened || !opened.isOpen) return;
-            isFollowing = true;
-            opened.send('', Buffer.from(events.request()));
-            events.onRequested();
-          });
+        onReady: () => {
+          current.isSubscribed = true;
+          connection.send('', Buffer.from(this.#events.createRequest()));
+          this.#events.onSubscribed();
         },
-        hasMoreLines(_, reply) {
-          if (isClosed) return true;
-          if (ERROR_REPLY.test(reply.line)) {
-            opened.fail(`the node answered "${reply.line}"`);
-          } else {
-            failuresInTurn = 0;
-            events.onLine(reply);
-          }
-          // Behind `MN`, the stream is the reply to that question. So the answered ones are forgotten.
+        hasMoreLines: (_, reply) => {
+          if (ERROR_REPLY.test(reply.line)) connection.fail(`the node answered "${reply.line}"`);
+          else this.#events.onLine(reply);
+          // After `MN`, the stream counts as the response to that `mn`, which keeps the request queue from growing.
           return reply.line !== 'MN';
         },
-        onReply() {},
-        onSilent: () => opened.fail(`no line within ${SILENCE_MS_MAX} ms`),
-        onClosed(why, login) {
-          isFollowing = false;
-          if (isClosed) return;
-          const what = fault?.message ?? why;
-          if (login !== null) fault = accessRefused(what);
-          events.onInterrupted(what, fault);
-          // The caller may have closed this subscriber.
-          if (isClosed) return;
-          if (++failuresInTurn < nodes.length) dial();
-          else cancelRetry = clock.after(RETRY_DELAY_MS, dial);
+        onTimeout: () => connection.fail(`no heartbeat within ${HEARTBEAT_TIMEOUT_MS} ms`),
+        onClosed: (info) => {
+          if (this.#current === current) this.#failOver(connectionError(info));
         },
       },
+      HEARTBEAT_TIMEOUT_MS,
     );
-    connection = opened;
-  };
-  dial();
+    const current = { node, connection, isSubscribed: false };
+    this.#current = current;
+  }
 
-  return {
-    ask,
-    close() {
-      isClosed = true;
-      cancelRetry();
-      leaveCheck();
-      connection?.destroy();
-    },
-  };
+  #failOver(error: RaftkvError): void {
+    const current = this.#current;
+    this.#current = null;
+    if (current !== null) this.#selector.leave(current.node, error.message, true);
+    current?.connection.destroy();
+    this.#events.onDisconnected(error);
+    if (current !== null) this.#connect();
+  }
 }

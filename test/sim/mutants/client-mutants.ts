@@ -18,4 +18,21 @@ export const clientMutants: readonly Mutant[] = [
     find: 'if (this.#isInDoubt(call)) this.#fail(call, reason);',
     replace: 'if (this.#isInDoubt(call)) this.#retryOrFail(call, reason);',
   },
+  {
+    name: 'early-failover-resends-without-session',
+    fault: 'resends a write that has no sequence number when a health check finds that its node has failed',
+    file: 'client/nodes/failover.ts',
+    within: '#handleNodeFailed',
+    find: 'call.epoch === READS || call.number > 0',
+    replace: 'call.epoch >= READS',
+    test: 'test/client/nodes/early-failover.test.ts',
+  },
+  {
+    name: 'early-failover-renumbers-writes',
+    fault: 'resends writes in a new session when a health check finds that their node has failed',
+    file: 'client/nodes/failover.ts',
+    within: '#handleNodeFailed',
+    find: 'this.#dispatchAll();',
+    replace: 'this.#window.reset(); this.#dispatchAll();',
+  },
 ];

@@ -1,12 +1,12 @@
 import type { Mutant } from './mutant.ts';
 
-/** The sessions of clients (`kv/sessions.ts`, `client/nodes/failover.ts`): how a write of a client could take effect twice, or never. */
+/** Bugs in client sessions (`kv/sessions.ts`) that could apply a write twice, or never. */
 const test = 'test/kv/client-sessions.test.ts';
 
 export const sessionMutants: readonly Mutant[] = [
   {
     name: 'answer-forgotten',
-    fault: 'forgets the answer of a write while its client may ask for it again',
+    fault: 'drops the cached response of a write that its client may still resend',
     file: 'kv/sessions.ts',
     within: 'remember',
     find: 'if (session !== undefined)',
@@ -15,7 +15,7 @@ export const sessionMutants: readonly Mutant[] = [
   },
   {
     name: 'gap-accepted',
-    fault: 'applies a write behind one that is still on its way',
+    fault: 'applies a write although its predecessor is still in flight',
     file: 'kv/sessions.ts',
     within: 'answerTo',
     find: 'if (number === session.last + 1) {',
@@ -24,7 +24,7 @@ export const sessionMutants: readonly Mutant[] = [
   },
   {
     name: 'copy-applied',
-    fault: 'applies a write again that comes through a node that was frozen',
+    fault: 'applies a duplicate write that arrives through a node that was frozen',
     file: 'kv/sessions.ts',
     within: 'answerTo',
     find: 'if (number === session.last + 1) {',
@@ -32,7 +32,7 @@ export const sessionMutants: readonly Mutant[] = [
   },
   {
     name: 'old-connection-writes',
-    fault: 'lets a connection write that its client has left',
+    fault: 'accepts writes from a connection that its client has abandoned',
     file: 'kv/sessions.ts',
     within: 'answerTo',
     find: 'if (way !== session.way) return SESSION_MOVED;',
@@ -41,7 +41,7 @@ export const sessionMutants: readonly Mutant[] = [
   },
   {
     name: 'given-up-write-applied',
-    fault: 'applies a write later that its client has given up',
+    fault: 'applies a write after its client has abandoned it',
     file: 'kv/sessions.ts',
     within: 'execute',
     find: 'session.last = Math.max(last, next - 1);',
@@ -50,7 +50,7 @@ export const sessionMutants: readonly Mutant[] = [
   },
   {
     name: 'session-survives-restore',
-    fault: 'goes on with sessions of the old history, whose writes the backup may lack',
+    fault: 'keeps sessions across a restore, although the backup may lack their writes',
     file: 'kv/state-machine.ts',
     within: 'beginHistory',
     find: 'this.#state.clients = new ClientSessions();',
@@ -59,7 +59,7 @@ export const sessionMutants: readonly Mutant[] = [
   },
   {
     name: 'snapshot-without-client-sessions',
-    fault: 'loses the sessions of clients with a snapshot',
+    fault: 'loses client sessions when it loads a snapshot',
     file: 'kv/snapshot.ts',
     within: 'push',
     find: 'this.#clients = decodeClients(chunk, CHECKSUM_BYTES);',

@@ -1,0 +1,100 @@
+/**
+ * Decides whether a node that is slow to respond has failed, long before its timeout. There is one rule: **a node has
+ * failed if another node answers four consecutive probes while it answers none.**
+ *
+ * A probe is a linearizable read on a new connection, so only a node that can reach a leader answers it. The rule
+ * compares nodes with each other instead of with a deadline, so the usual causes of slowness do not trigger it:
+ *
+ * - A large value or a slow disk delays the original connection, but not the probe.
+ * - A slow network or an overloaded cluster delays all probes alike, and the other node needs four round trips.
+ * - During an election no node answers, and afterwards all of them do.
+ * - A paused application sends no probes, and reads the slow node's sockets between any two of them.
+ */
+import { type ClientSettings, Connection, PROBE_DELAY_MS } from './connection.ts';
+import type { Endpoint, Endpoints } from './endpoints.ts';
+import { isNodeFailure } from './outcomes.ts';
+
+/** Every version supports `get`, and the key does not need to exist. */
+export const PROBE_REQUEST = 'get raftkv:probe\r\n';
+/** With the pauses between them, these probes span 150 ms: more than nodes differ in learning of a new leader. */
+const PROBES_TO_FAIL = 4;
+/** The pause between probes is this fraction of the probe delay: 50 ms by default. */
+const PROBE_INTERVAL_RATIO = 1 / 5;
+
+/** Runs until `suspect` has failed, or until `stop`. */
+export class HealthCheck {
+  readonly #suspect: Endpoint;
+  readonly #endpoints: Endpoints;
+  readonly #settings: ClientSettings;
+  readonly #onFailed: (alternative: Endpoint) => void;
+  readonly #delayMs: number;
+  /** Closes the connections and cancels the timers of the current round. */
+  #cleanups: (() => void)[] = [];
+
+  constructor(
+    suspect: Endpoint,
+    endpoints: Endpoints,
+    settings: ClientSettings,
+    onFailed: (alternative: Endpoint) => void,
+  ) {
+    this.#suspect = suspect;
+    this.#endpoints = endpoints;
+    this.#settings = settings;
+    this.#onFailed = onFailed;
+    this.#delayMs = settings.probeDelayMs ?? PROBE_DELAY_MS;
+    this.#startRound();
+  }
+
+  stop(): void {
+    for (const cleanup of this.#cleanups.splice(0)) cleanup();
+  }
+
+  /** The suspect gets a head start, so that a healthy but busy node causes no load on the others. */
+  #startRound(): void {
+    const retryLater = () => {
+      this.stop();
+      this.#after(this.#delayMs, () => this.#startRound());
+    };
+    // A node that rejects the connection, for example at its connection limit, may still be serving the existing ones.
+    this.#probe(this.#suspect, retryLater, retryLater);
+    this.#after(this.#delayMs * PROBE_INTERVAL_RATIO, () => {
+      for (const other of this.#endpoints.all) if (other !== this.#suspect) this.#probeAlternative(other);
+    });
+  }
+
+  #probeAlternative(node: Endpoint): void {
+    let answers = 0;
+    this.#probe(node, (probeAgain) => {
+      if (++answers < PROBES_TO_FAIL) {
+        this.#after(this.#delayMs * PROBE_INTERVAL_RATIO, probeAgain);
+        return;
+      }
+      this.stop();
+      this.#onFailed(node);
+    });
+  }
+
+  #probe(node: Endpoint, onAnswer: (probeAgain: () => void) => void, onRejected = () => {}): void {
+    let isStopped = false;
+    const send = () => {
+      if (connection.isOpen) connection.send('probe', Buffer.from(PROBE_REQUEST));
+    };
+    const connection: Connection<'probe'> = new Connection<'probe'>(node, this.#settings, {
+      onReady: send,
+      onReply(_, { line }) {
+        if (!isNodeFailure(line)) onAnswer(send);
+      },
+      onClosed({ cause }) {
+        if (!isStopped && (cause === 'rejected' || cause === 'login-refused')) onRejected();
+      },
+    });
+    this.#cleanups.push(() => {
+      isStopped = true;
+      connection.destroy();
+    });
+  }
+
+  #after(delayMs: number, callback: () => void): void {
+    this.#cleanups.push(this.#settings.clock.after(delayMs, callback));
+  }
+}

@@ -1,0 +1,112 @@
+/**
+ * Chooses the node for one sender or subscriber: it stays with a node until that fails, then moves on round-robin.
+ *
+ * There are two kinds of backoff. The pool's applies to a node that accepts no connections, and is shared. The one
+ * here applies when all nodes in a row have failed this particular user, for example by rejecting a command that they
+ * are too old to support, and must not delay the client's other calls.
+ */
+import { RaftkvError } from '../../base/errors.ts';
+import type { Connection, ConnectionEvents } from './connection.ts';
+import type { Endpoint } from './endpoints.ts';
+import type { NodePool } from './pool.ts';
+import { backoffMs } from './timers.ts';
+
+interface SelectorEvents {
+  /** `select` returned null earlier, and may succeed now. */
+  onRetry(): void;
+  /** While this selector was waiting, someone else's attempt to connect has failed. */
+  onConnectFailed(error: RaftkvError): void;
+  /** `node` has failed a health check. Connections to it should be abandoned. */
+  onNodeFailed(node: Endpoint, reason: string): void;
+  onClusterMismatch(error: RaftkvError): void;
+}
+
+export class NodeSelector {
+  /** Explains timeouts. */
+  lastFailure = 'no node has answered yet';
+  readonly #pool: NodePool;
+  readonly #events: SelectorEvents;
+  readonly #removeListener: () => void;
+  #node: Endpoint;
+  /** Failures since the last success or backoff. */
+  #failures = 0;
+  /** Backoffs since the last success. */
+  #retries = 0;
+  #cancelBackoff: (() => void) | null = null;
+  #isWaitingForPool = false;
+
+  constructor(pool: NodePool, events: SelectorEvents) {
+    this.#pool = pool;
+    this.#events = events;
+    const { all } = pool.endpoints;
+    // Clients that start together should not all choose the same node.
+    const first = all[Math.floor(pool.settings.random() * all.length)];
+    if (first === undefined) throw new RaftkvError('INVARIANT_BROKEN', 'the client has no nodes');
+    this.#node = first;
+    this.#removeListener = pool.addListener({
+      onNodeAvailable: () => {
+        if (!this.#isWaitingForPool) return;
+        this.#isWaitingForPool = false;
+        events.onRetry();
+      },
+      onConnectFailed: (error) => {
+        if (!this.#isWaitingForPool) return;
+        this.lastFailure = error.message;
+        events.onConnectFailed(error);
+      },
+      onNodeFailed: (node, alternative, reason) => {
+        if (node === this.#node) this.#node = alternative;
+        events.onNodeFailed(node, reason);
+      },
+      onClusterMismatch: events.onClusterMismatch,
+    });
+  }
+
+  /** Returns the node to connect to now, or null if the caller has to wait for `onRetry`. */
+  select(): Endpoint | null {
+    const pool = this.#pool;
+    if (this.#failures >= pool.endpoints.all.length) this.#startBackoff();
+    if (this.#cancelBackoff !== null) return null;
+    const node = pool.endpoints.from(this.#node).find((each) => pool.isAvailable(each)) ?? null;
+    this.#isWaitingForPool = node === null;
+    this.#node = node ?? this.#node;
+    return node;
+  }
+
+  /** Opens a connection whose `onReady` also waits for the check of the cluster id. */
+  connect<Request>(node: Endpoint, events: ConnectionEvents<Request>, responseTimeoutMs?: number): Connection<Request> {
+    const onReady = (clusterId: string) =>
+      this.#pool.clusterCheck.verify(node, clusterId, () => {
+        if (connection.isOpen) events.onReady(clusterId);
+      });
+    const connection = this.#pool.connect(node, { ...events, onReady }, responseTimeoutMs);
+    return connection;
+  }
+
+  recordSuccess(): void {
+    this.#failures = 0;
+    this.#retries = 0;
+  }
+
+  /** Moves on from `node`. Only a failure counts toward the backoff; closing an idle connection is not one. */
+  leave(node: Endpoint, reason: string, isFailure: boolean): void {
+    this.lastFailure = reason;
+    if (isFailure) this.#failures++;
+    if (node === this.#node) this.#node = this.#pool.endpoints.after(node);
+    this.#pool.reportLost(node, reason, isFailure);
+  }
+
+  close(): void {
+    this.#cancelBackoff?.();
+    this.#removeListener();
+  }
+
+  #startBackoff(): void {
+    const { clock, random } = this.#pool.settings;
+    this.#failures = 0;
+    this.#cancelBackoff ??= clock.after(backoffMs(this.#retries++, random), () => {
+      this.#cancelBackoff = null;
+      this.#events.onRetry();
+    });
+  }
+}

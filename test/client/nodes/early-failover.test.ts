@@ -1,0 +1,145 @@
+import { describe, expect, it } from 'vitest';
+import { subscribe } from '../../../src/client/follow.ts';
+import { createSender } from '../../../src/client/nodes/failover.ts';
+import { watchStream } from '../../../src/client/nodes/stream.ts';
+import { createConnectedNetwork, createNetwork, ScriptedNode } from './fake-network.ts';
+
+const FAILOVER_MS_MAX = 600;
+
+describe('a client whose node stops responding', () => {
+  it.each(['frozen', 'no-leader'] as const)(
+    'fails over in well under a second from a node that is %s',
+    async (state) => {
+      const { nodes, events, get, incr, timeOf } = await createConnectedNetwork();
+      nodes[0].state = state;
+      expect(await timeOf(Promise.all([get(), incr()]))).toBeLessThan(FAILOVER_MS_MAX);
+      expect(nodes[1].requests.toSorted()).toEqual(['2 incr n 1\r\n', 'get a\r\n', 'session a-1 2\r\n']);
+      expect(events).toEqual(['connect node:0', 'error PEER_UNREACHABLE', 'connect node:1', 'failover node:0 node:1']);
+    },
+  );
+
+  it('goes straight to the node that responds, and closes its probes', async () => {
+    const { nodes, get, timeOf } = await createConnectedNetwork();
+    nodes[0].state = 'frozen';
+    nodes[1].state = 'frozen';
+    expect(await timeOf(get())).toBeLessThan(FAILOVER_MS_MAX);
+    expect([nodes[1].sockets.size, nodes[2].sockets.size]).toEqual([0, 1]);
+  });
+
+  it('fails over shortly after the others have elected a leader', async () => {
+    const { nodes, incr, run, timeOf } = await createConnectedNetwork();
+    for (const node of nodes) node.state = node === nodes[0] ? 'frozen' : 'no-leader';
+    const count = incr();
+    await run(600);
+    nodes[1].state = 'up';
+    expect(await timeOf(count)).toBeLessThan(250);
+  });
+
+  it('fails over early on its first connection, in a listing and in a watch', async () => {
+    const nodes = [new ScriptedNode(), new ScriptedNode()] as const;
+    nodes[0].state = 'frozen';
+    const first = createNetwork(nodes);
+    expect(await first.timeOf(first.incr())).toBeLessThan(FAILOVER_MS_MAX);
+    const second = createNetwork(nodes);
+    const lister = createSender({ ...second.settings, hasSession: false }, second.pool);
+    const listing = lister.send([], Buffer.from('list *\r\n'), 'read', { lastLine: /^EN/ });
+    expect(await second.timeOf(listing)).toBeLessThan(FAILOVER_MS_MAX);
+    const third = createNetwork(nodes);
+    void watchStream(third.pool, Buffer.from('watch\r\n'), () => {}, []);
+    await third.run(FAILOVER_MS_MAX);
+    expect(nodes[1].requests).toContain('watch\r\n');
+  });
+
+  it('moves all subscriptions as soon as one of them waits for the node', async () => {
+    const { nodes, pool, timeOf } = await createConnectedNetwork();
+    const subscribing = Promise.all([subscribe(pool, 'a', false, []), subscribe(pool, 'b', false, [])]);
+    await timeOf(subscribing);
+    const [waiting] = await subscribing;
+    nodes[0].state = 'frozen';
+    expect(await timeOf(waiting.current())).toBeLessThan(FAILOVER_MS_MAX);
+    expect(nodes[1].requests.filter((text) => text.startsWith('follow'))).toHaveLength(2);
+  });
+
+  it('neither resends nor gives up on a write without a session before the node timeout', async () => {
+    const { nodes, get, incr, touch, run, timeOf } = await createConnectedNetwork({ hasSessions: false });
+    nodes[0].state = 'frozen';
+    const writes = Promise.all([incr(), touch()]);
+    expect(await timeOf(get())).toBeLessThan(FAILOVER_MS_MAX);
+    await run(2_000);
+    expect(nodes[1].requests).toEqual(['get a\r\n']);
+    await run(1_000);
+    expect(nodes[1].requests).toEqual(['get a\r\n', 'session\r\n', 'touch t 0\r\n']);
+    nodes[0].state = 'up';
+    await timeOf(writes);
+  });
+
+  it('fails over at the node timeout if only its own connection is stuck', async () => {
+    const { nodes, incr, timeOf } = await createConnectedNetwork();
+    nodes[0].slowRequests = /incr/;
+    expect(Math.floor((await timeOf(incr())) / 100)).toBe(30);
+  });
+});
+
+describe('a client whose node is healthy', () => {
+  it('stays during a large transfer or a slow write, without contacting other nodes', async () => {
+    const { nodes, events, incr, run, timeOf } = await createConnectedNetwork();
+    nodes[0].slowRequests = /incr/;
+    const count = incr();
+    await run(2_500);
+    nodes[0].slowRequests = null;
+    await timeOf(count);
+    expect([events, nodes[1].dials, nodes[0].sockets.size]).toEqual([['connect node:0'], 0, 2]);
+  });
+
+  it.each([100, 400, 1_000])('stays on a network with a round trip of %i ms', async (roundTripMs) => {
+    const { nodes, events, incr, run, timeOf } = await createConnectedNetwork({ roundTripMs });
+    nodes[0].slowRequests = /incr/;
+    const count = incr();
+    await run(2_500);
+    nodes[0].slowRequests = null;
+    await timeOf(count);
+    expect(events).toEqual(['connect node:0']);
+  });
+
+  it('stays during an election, even if its node learns the result last', async () => {
+    const { nodes, events, incr, run, timeOf } = await createConnectedNetwork();
+    for (const node of nodes) node.state = 'no-leader';
+    const count = incr();
+    await run(1_500);
+    nodes[1].state = 'up';
+    await run(100);
+    nodes[0].state = 'up';
+    await timeOf(count);
+    await run(1_000);
+    expect(events).toEqual(['connect node:0']);
+  });
+
+  it('stays if the node is at its connection limit and rejects the probe', async () => {
+    const { nodes, events, incr, run } = await createConnectedNetwork();
+    nodes[0].slowRequests = /incr/;
+    nodes[0].state = 'full';
+    void incr();
+    await run(2_500);
+    expect(events).toEqual(['connect node:0']);
+  });
+
+  it('reads the replies that arrived while the application was suspended beyond all timeouts', async () => {
+    const { events, pool, get, incr, step, run, timeOf } = await createConnectedNetwork();
+    const subscribing = subscribe(pool, 'a', false, []);
+    await timeOf(subscribing);
+    const subscription = await subscribing;
+    const results = Promise.all([get(), incr(), subscription.current()]);
+    await step(60_000);
+    expect(await results).toMatchObject([{ line: 'END' }, { line: '1' }, undefined]);
+    await run(1_000);
+    expect([events, subscription.status]).toEqual([['connect node:0'], 'connected']);
+  });
+
+  it('sends no probes for an idle subscription or watch', async () => {
+    const { nodes, pool, run } = await createConnectedNetwork();
+    void subscribe(pool, 'a', false, []);
+    void watchStream(pool, Buffer.from('watch\r\n'), () => {}, []);
+    await run(4_000);
+    expect(nodes.map(({ dials }) => dials)).toEqual([4, 0, 0]);
+  });
+});
