@@ -82,7 +82,7 @@ interface SenderSettings extends ClientSettings {
 }
 
 /** The framing of a multi-line request or response. */
-export interface Shape {
+interface Shape {
   /** Matches the last line of a multi-line response. An error line also ends the response. */
   readonly lastLine?: RegExp;
   /** The offset at which the sequence number is inserted, if not at the start. Only transactions have this. */
