@@ -1,6 +1,6 @@
-import { runs } from './run.ts';
+import { lazyAction } from './run.ts';
 import type { Command } from './terminal/command.ts';
-import { nodeOption, parseId, parseWhole, withConfigOption } from './terminal/options.ts';
+import { integerParser, nodeOption, parseId, withConfigOption } from './terminal/options.ts';
 
 /** `raftkv member …` on the command line. */
 
@@ -23,7 +23,7 @@ docs/operations.md has it step by step.`);
     .description(
       'Lists the members as the leader sees them: voters, learners, and how far each has replicated the log.',
     )
-    .action(runs(async () => (await import('./commands/member.ts')).memberListCommand));
+    .action(lazyAction(async () => (await import('./commands/member.ts')).memberListCommand));
 
   withAddressOptions(withChangeOptions(member.command('add')))
     .summary('add a node')
@@ -33,13 +33,13 @@ docs/operations.md has it step by step.`);
     )
     .argument('<id>', 'of the new node', parseId)
     .option('--learner', 'replicate to it without a vote until `raftkv member promote`', false)
-    .action(runs(async () => (await import('./commands/member.ts')).memberAddCommand));
+    .action(lazyAction(async () => (await import('./commands/member.ts')).memberAddCommand));
 
   withChangeOptions(member.command('remove'))
     .summary('remove a node')
     .description('Removes a node. Its process, if it runs, reports the removal and exits.')
     .argument('<id>', 'of the node', parseId)
-    .action(runs(async () => (await import('./commands/member.ts')).memberRemoveCommand));
+    .action(lazyAction(async () => (await import('./commands/member.ts')).memberRemoveCommand));
 
   withAddressOptions(withChangeOptions(member.command('replace')))
     .summary('replace a node by a new one')
@@ -48,7 +48,7 @@ docs/operations.md has it step by step.`);
     )
     .argument('<old>', 'of the node to remove, which may be down', parseId)
     .argument('<new>', 'of the new node', parseId)
-    .action(runs(async () => (await import('./commands/member.ts')).memberReplaceCommand));
+    .action(lazyAction(async () => (await import('./commands/member.ts')).memberReplaceCommand));
 
   withAddressOptions(withChangeOptions(member.command('update')))
     .summary('change the address of a node')
@@ -57,13 +57,13 @@ docs/operations.md has it step by step.`);
         'file lists it. The node keeps its data and its vote.',
     )
     .argument('<id>', 'of the node', parseId)
-    .action(runs(async () => (await import('./commands/member.ts')).memberUpdateCommand));
+    .action(lazyAction(async () => (await import('./commands/member.ts')).memberUpdateCommand));
 
   withChangeOptions(member.command('promote'))
     .summary('make a learner a voter')
     .description('Makes a learner, which was added with --learner, a voter. It must have caught up.')
     .argument('<id>', 'of the learner', parseId)
-    .action(runs(async () => (await import('./commands/member.ts')).memberPromoteCommand));
+    .action(lazyAction(async () => (await import('./commands/member.ts')).memberPromoteCommand));
 }
 
 /** `raftkv upgrade …` on the command line. */
@@ -83,7 +83,7 @@ export function addUpgradeCommands(program: Command): void {
   $ raftkv upgrade finish
 
 It is refused if a member is away or still runs an older release. docs/deployment.md has the upgrade step by step.`)
-    .action(runs(async () => (await import('./commands/member.ts')).upgradeFinishCommand));
+    .action(lazyAction(async () => (await import('./commands/member.ts')).upgradeFinishCommand));
 }
 
 export function withMemberOptions(command: Command): Command {
@@ -100,9 +100,9 @@ function withChangeOptions(command: Command): Command {
 function withAddressOptions(command: Command): Command {
   return command
     .option('--host <name>', 'host of the node; overrides the configuration file')
-    .option('--client-port <port>', 'its port for clients', parseWhole(1, 65_535))
-    .option('--peer-port <port>', 'its port for the other nodes', parseWhole(1, 65_535))
-    .option('--admin-port <port>', 'its port for operators', parseWhole(1, 65_535));
+    .option('--client-port <port>', 'its port for clients', integerParser(1, 65_535))
+    .option('--peer-port <port>', 'its port for the other nodes', integerParser(1, 65_535))
+    .option('--admin-port <port>', 'its port for operators', integerParser(1, 65_535));
 }
 
 /** `raftkv copy` on the command line. */
@@ -127,7 +127,7 @@ export function addCopyCommand(program: Command): void {
   $ raftkv copy --from 10.0.0.7:11211 --dry-run    what has changed since?
 
 Ends with exit code 0 if the cluster has all items, else 1. docs/deployment.md has the move from memcached step by step.`)
-    .action(runs(async () => (await import('./commands/copy.ts')).copyCommand));
+    .action(lazyAction(async () => (await import('./commands/copy.ts')).copyCommand));
 }
 
 /** `raftkv log …`, `raftkv snapshot …` and `raftkv recover` on the command line: what works on files. */
@@ -149,13 +149,13 @@ function addLogCommands(program: Command): void {
     .summary('print the log')
     .description('Prints the entries of the log, one per line.')
     .argument('<directory>', 'data directory of one node, as data/node-1')
-    .option('--from <index>', 'the first entry to print', parseWhole(1, Number.MAX_SAFE_INTEGER))
-    .option('--to <index>', 'the last entry to print', parseWhole(1, Number.MAX_SAFE_INTEGER))
+    .option('--from <index>', 'the first entry to print', integerParser(1, Number.MAX_SAFE_INTEGER))
+    .option('--to <index>', 'the last entry to print', integerParser(1, Number.MAX_SAFE_INTEGER))
     .option('--json', 'print one JSON object per entry', false)
     .examples(`
   $ raftkv log dump data/node-1 --from 1000 --to 1010
   $ raftkv log dump data/node-1 --json | jq 'select(.kind == "configuration")'`)
-    .action(runs(async () => (await import('./commands/log.ts')).logDumpCommand));
+    .action(lazyAction(async () => (await import('./commands/log.ts')).logDumpCommand));
 
   log
     .command('verify')
@@ -167,7 +167,7 @@ function addLogCommands(program: Command): void {
   $ raftkv log verify data/node-1
 
 Ends with exit code 0 if all of it verifies, else 1.`)
-    .action(runs(async () => (await import('./commands/log.ts')).logVerifyCommand));
+    .action(lazyAction(async () => (await import('./commands/log.ts')).logVerifyCommand));
 }
 
 function addSnapshotCommands(program: Command): void {
@@ -190,7 +190,7 @@ function addSnapshotCommands(program: Command): void {
   $ raftkv snapshot save backup-$(date +%F).snapshot
   $ raftkv snapshot save - | gzip > backup.gz
   $ raftkv snapshot save --stale rescue.snapshot       after the loss of a majority`)
-    .action(runs(async () => (await import('./commands/snapshot.ts')).snapshotSaveCommand));
+    .action(lazyAction(async () => (await import('./commands/snapshot.ts')).snapshotSaveCommand));
 
   withConfigOption(snapshot.command('restore'))
     .summary('create a new cluster from a backup')
@@ -205,7 +205,7 @@ function addSnapshotCommands(program: Command): void {
   $ raftkv snapshot restore backup.snapshot --config examples/five-nodes.json
   $ raftkv snapshot restore backup.snapshot --id 2             on the machine of node 2 only
   $ gunzip -c backup.gz | raftkv snapshot restore -`)
-    .action(runs(async () => (await import('./commands/snapshot.ts')).snapshotRestoreCommand));
+    .action(lazyAction(async () => (await import('./commands/snapshot.ts')).snapshotRestoreCommand));
 
   snapshot
     .command('inspect')
@@ -213,7 +213,7 @@ function addSnapshotCommands(program: Command): void {
     .description('Verifies a backup and describes its content.')
     .argument('<file>', 'a file written by `raftkv snapshot save`; - for the standard input')
     .option('--json', 'print JSON for a program', false)
-    .action(runs(async () => (await import('./commands/snapshot.ts')).snapshotInspectCommand));
+    .action(lazyAction(async () => (await import('./commands/snapshot.ts')).snapshotInspectCommand));
 }
 
 function addRecoverCommand(program: Command): void {
@@ -232,5 +232,5 @@ function addRecoverCommand(program: Command): void {
   $ raftkv recover --force-new-cluster --id 1
 
 docs/operations.md has it step by step.`)
-    .action(runs(async () => (await import('./commands/recover.ts')).recoverCommand));
+    .action(lazyAction(async () => (await import('./commands/recover.ts')).recoverCommand));
 }

@@ -1,6 +1,6 @@
 import { fileURLToPath } from 'node:url';
 import { Argument, InvalidArgumentError, Option } from 'commander';
-import { OPERATIONS, type Share } from './bench/workload.ts';
+import { OPERATIONS, type WeightedOperation } from './bench/workload.ts';
 import {
   addCopyCommand,
   addMemberCommands,
@@ -11,15 +11,15 @@ import {
 import type { InitOptions } from './commands/init.ts';
 import { completionScript, SHELLS, type Shell } from './help/completion.ts';
 import { withNodeCommand } from './node-usage.ts';
-import { newProgram, runs } from './run.ts';
+import { lazyAction, newProgram } from './run.ts';
 import type { Command } from './terminal/command.ts';
 import {
   CLUSTER_NAME,
   CONFIG_FILE,
   type CommonOptions,
+  integerParser,
   nodeOption,
   parseId,
-  parseWhole,
   withCommonOptions,
   withConfigOption,
 } from './terminal/options.ts';
@@ -91,7 +91,7 @@ function addClusterCommands(program: Command): void {
   $ raftkv status --strict || echo "look after the cluster"
 
 Ends with exit code 0 if the cluster takes reads and writes, else 1. With --strict, also a health problem gives 1.`)
-    .action(runs(async () => (await import('./commands/status.ts')).statusCommand));
+    .action(lazyAction(async () => (await import('./commands/status.ts')).statusCommand));
 
   withConfigOption(program.command('top'))
     .summary('watch the whole cluster')
@@ -105,7 +105,7 @@ Ends with exit code 0 if the cluster takes reads and writes, else 1. With --stri
   $ raftkv top --once
 
 It asks one node, which knows the others, and the next one if that node dies.`)
-    .action(runs(async () => (await import('./commands/top.ts')).topCommand));
+    .action(lazyAction(async () => (await import('./commands/top.ts')).topCommand));
 
   withConfigOption(program.command('cli'))
     .summary('read and write items')
@@ -131,7 +131,7 @@ It asks one node, which knows the others, and the next one if that node dies.`)
   $ raftkv cli help set
 
 Ends with exit code 0 if the command did it, and 1 if it failed, found nothing or changed nothing.`)
-    .action(runs(async () => (await import('./commands/cli.ts')).cliCommand));
+    .action(lazyAction(async () => (await import('./commands/cli.ts')).cliCommand));
 
   addCopyCommand(program);
   addBenchCommand(program);
@@ -148,7 +148,7 @@ Ends with exit code 0 if the command did it, and 1 if it failed, found nothing o
   $ raftkv check --json | jq .nodes
 
 Ends with exit code 0 if all members have the same digest, else 1.`)
-    .action(runs(async () => (await import('./commands/member.ts')).checkCommand));
+    .action(lazyAction(async () => (await import('./commands/member.ts')).checkCommand));
 }
 
 function addBenchCommand(program: Command): void {
@@ -160,22 +160,22 @@ function addBenchCommand(program: Command): void {
     )
     .addOption(nodeOption('use only this node').conflicts('server'))
     .option('--server <host:port>', 'use this server in place of the configuration; can be repeated', append)
-    .option('--seconds <number>', 'duration of the measurement', parseWhole(1, 86_400), 10)
-    .option('--warmup <seconds>', 'duration of the load before the measurement', parseWhole(0, 3_600), 2)
-    .option('--connections <number>', 'connections, spread over the servers', parseWhole(1, 10_000), 64)
-    .option('--pipeline <number>', 'requests that a connection sends without a reply', parseWhole(1, 1_000), 1)
+    .option('--seconds <number>', 'duration of the measurement', integerParser(1, 86_400), 10)
+    .option('--warmup <seconds>', 'duration of the load before the measurement', integerParser(0, 3_600), 2)
+    .option('--connections <number>', 'connections, spread over the servers', integerParser(1, 10_000), 64)
+    .option('--pipeline <number>', 'requests that a connection sends without a reply', integerParser(1, 1_000), 1)
     .option(
       '--rate <number>',
       'requests per second (default: as many as the servers answer)',
-      parseWhole(1, 10_000_000),
+      integerParser(1, 10_000_000),
     )
     .addOption(
       new Option('--mix <list>', 'operations and their shares: get, set, add, delete, incr, touch')
         .argParser(parseMix)
         .default(parseMix('get=9,set=1'), 'get=9,set=1'),
     )
-    .option('--keys <number>', 'number of items', parseWhole(1, 100_000_000), 10_000)
-    .option('--value-bytes <number>', 'size of a value', parseWhole(1, 128 * 1024 * 1024), 100)
+    .option('--keys <number>', 'number of items', integerParser(1, 100_000_000), 10_000)
+    .option('--value-bytes <number>', 'size of a value', integerParser(1, 128 * 1024 * 1024), 100)
     .option('--json', 'print JSON for a program', false)
     .examples(`
   $ raftkv bench                                   nine reads for each write, through all nodes
@@ -185,7 +185,7 @@ function addBenchCommand(program: Command): void {
 
 With --rate, the time that a request waits because the servers are slow counts, also before it is sent.
 Ends with exit code 1 if a request failed. docs/benchmarks.md explains how it measures.`)
-    .action(runs(async () => (await import('./commands/bench.ts')).benchCommand));
+    .action(lazyAction(async () => (await import('./commands/bench.ts')).benchCommand));
 }
 
 /** Commands that create files for a new cluster. */
@@ -233,7 +233,7 @@ function addSetupCommands(program: Command): void {
         'newAuthority',
       ]),
     )
-    .option('--days <number>', 'validity in days', parseWhole(1, 9_999), DAYS_DEFAULT)
+    .option('--days <number>', 'validity in days', integerParser(1, 9_999), DAYS_DEFAULT)
     .examples(`
   $ raftkv certs
   $ raftkv certs --config examples/secure.json --out examples/certs
@@ -241,7 +241,7 @@ function addSetupCommands(program: Command): void {
   $ raftkv certs --renew                           before the certificates expire
 
 The output says what to put into the configuration. docs/security.md tells what certificates of your own must hold.`)
-    .action(runs(async () => (await import('./commands/certs.ts')).certsCommand));
+    .action(lazyAction(async () => (await import('./commands/certs.ts')).certsCommand));
 }
 
 function parseHosts(text: string): string[] {
@@ -273,7 +273,7 @@ function append(value: string, values: readonly string[] = []): readonly string[
 }
 
 /** Reads `get=9,set=1`. */
-function parseMix(text: string): readonly Share[] {
+function parseMix(text: string): readonly WeightedOperation[] {
   return text.split(',').map((part) => {
     const [, name, weight] = /^([a-z]+)=([1-9]\d{0,5})$/.exec(part) ?? [];
     const operation = OPERATIONS.find((each) => each === name);

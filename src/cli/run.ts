@@ -26,7 +26,7 @@ function describeOption(option: Option): string {
  * The action of a command, which is loaded when it runs: `--help` should not wait for a log library. A command may
  * return its exit code.
  */
-export function runs<Args extends unknown[]>(load: () => Promise<(...args: Args) => unknown>) {
+export function lazyAction<Args extends unknown[]>(load: () => Promise<(...args: Args) => unknown>) {
   return async (...args: Args): Promise<void> => {
     const command = await load();
     const result = await command(...args);

@@ -36,9 +36,9 @@ export interface FakeNode {
   readonly pid: number;
   do(command: 'send' | 'print' | 'writeToStderr' | 'exit' | 'deafen', argument?: unknown): void;
   /** What the node says after its start. */
-  readonly said: Queue<string>;
+  readonly output: Queue<string>;
   /** Resolves when the process has ended. */
-  readonly gone: Promise<void>;
+  readonly exited: Promise<void>;
 }
 
 export interface FakeCluster {
@@ -53,10 +53,10 @@ export async function createFakeCluster(): Promise<FakeCluster> {
   const sockets = new Set<Socket>();
   const server = createServer((socket) => {
     sockets.add(socket);
-    const said = createQueue<string>();
+    const output = createQueue<string>();
     // A killed process may reset its connection.
     socket.on('error', () => {});
-    const gone = new Promise<void>((resolveGone) => {
+    const exited = new Promise<void>((resolveGone) => {
       socket.once('close', () => {
         sockets.delete(socket);
         resolveGone();
@@ -64,9 +64,9 @@ export async function createFakeCluster(): Promise<FakeCluster> {
     });
     createInterface({ input: socket }).on('line', (line) => {
       const { event, id, pid } = JSON.parse(line);
-      if (event !== 'started') return said.push(event);
+      if (event !== 'started') return output.push(event);
       const act: FakeNode['do'] = (command, argument) => socket.write(`${JSON.stringify({ command, argument })}\n`);
-      started.push({ id, pid, do: act, said, gone });
+      started.push({ id, pid, do: act, output, exited });
     });
   });
   await new Promise<void>((listening) => server.listen(0, '127.0.0.1', listening));

@@ -22,9 +22,9 @@ import { withRemedy } from '../terminal/output.ts';
 const { request } = process.getBuiltinModule('node:http');
 
 /** A machine that vanishes closes no connection. So long after its last word, the system asks whether it is there. */
-const PROBE_AFTER_MS = 10_000;
+const KEEPALIVE_DELAY_MS = 10_000;
 /** Far above any JSON that a node answers at once. */
-const ANSWER_BYTES_MAX = 256 * 1024;
+const RESPONSE_BYTES_MAX = 256 * 1024;
 
 export type AdminAddress = Pick<NodeConfig, 'id' | 'host' | 'adminPort'>;
 
@@ -54,10 +54,10 @@ interface AdminRequest {
  * Reads the certificate or the password that admin ports ask for, as `tls` and `authFile` say.
  * @throws RaftkvError TLS_INVALID, AUTH_FILE_INVALID
  */
-export async function operatorAccess(config: Config): Promise<OperatorAccess> {
+export async function loadOperatorAccess(config: Config): Promise<OperatorAccess> {
   const { cluster, tls, authFile } = config;
   const admin = tls?.admin ?? 'plain';
-  const login = authFile === undefined || admin === 'mutual' ? null : await readOwnLogin(authFile);
+  const login = authFile === undefined || admin === 'mutual' ? null : await readOperatorLogin(authFile);
   if (tls === undefined || admin === 'plain') return { cluster, tls: null, login };
   // Loaded only if needed, because it takes a while.
   const { readOperatorTls } = await import('../../config/tls-files.ts');
@@ -65,7 +65,7 @@ export async function operatorAccess(config: Config): Promise<OperatorAccess> {
 }
 
 /** Returns the first entry of the `authFile` of the configuration. @throws RaftkvError AUTH_FILE_INVALID */
-export function readOwnLogin(authFile: string): Promise<Login> {
+export function readOperatorLogin(authFile: string): Promise<Login> {
   const remedy =
     'The nodes ask for a user and a password. Name a file of your own with one line, user:password, in RAFTKV_AUTH_FILE.';
   return readLogin(authFile).catch(withRemedy('AUTH_FILE_INVALID', remedy));
@@ -102,12 +102,12 @@ export async function requestAdmin(
     headers,
     agent: false,
     keepAlive: true,
-    keepAliveInitialDelay: PROBE_AFTER_MS,
+    keepAliveInitialDelay: KEEPALIVE_DELAY_MS,
     signal,
   };
-  if (tls === null) return begin(request, options, post);
+  if (tls === null) return sendRequest(request, options, post);
   const https = await import('node:https');
-  return begin(https.request, { ...options, ...tls, checkServerIdentity: identityCheck(cluster, [node]) }, post);
+  return sendRequest(https.request, { ...options, ...tls, checkServerIdentity: identityCheck(cluster, [node]) }, post);
 }
 
 /**
@@ -122,15 +122,15 @@ export function identityCheck(cluster: string, nodes: readonly Pick<NodeConfig, 
   };
 }
 
-function begin<O extends RequestOptions>(
-  ask: (options: O, answered: (response: IncomingMessage) => void) => ClientRequest,
+function sendRequest<O extends RequestOptions>(
+  tryNode: (options: O, onResponse: (response: IncomingMessage) => void) => ClientRequest,
   options: O,
   post: string | undefined,
 ): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    const asked = ask(options, resolve);
-    asked.on('error', reject);
-    asked.end(post);
+    const tried = tryNode(options, resolve);
+    tried.on('error', reject);
+    tried.end(post);
   });
 }
 
@@ -140,16 +140,16 @@ export async function readJson(response: IncomingMessage): Promise<unknown> {
   for await (const chunk of response.setEncoding('utf8')) {
     text += chunk;
     // Leaving the loop destroys the response.
-    if (text.length > ANSWER_BYTES_MAX) throw new Error('the response is too large');
+    if (text.length > RESPONSE_BYTES_MAX) throw new Error('the response is too large');
   }
   return JSON.parse(text);
 }
 
 /** Asks for JSON. Rejects with what `explainFailure` explains. */
-export async function askAdmin(
+export async function requestAdminJson(
   access: OperatorAccess,
   node: AdminAddress,
-  { path, post, msMax }: Question,
+  { path, post, msMax }: JsonRequest,
 ): Promise<{ readonly status: number; readonly body: unknown }> {
   const response = await requestAdmin(access, node, { path, post, signal: AbortSignal.timeout(msMax) });
   return { status: response.statusCode ?? 0, body: await readJson(response) };
@@ -161,7 +161,7 @@ export function isBody<Body extends object>(value: unknown, ...fields: (keyof Bo
 }
 
 /** Describes the sender of a response if it belongs to another cluster; otherwise null. */
-export function otherCluster(body: unknown, cluster: string): string | null {
+export function clusterMismatch(body: unknown, cluster: string): string | null {
   if (!isBody<MembersBody>(body, 'cluster', 'nodeId') || body.cluster === cluster) return null;
   return `the server is node ${body.nodeId} of cluster ${body.cluster}`;
 }
@@ -170,13 +170,13 @@ export function otherCluster(body: unknown, cluster: string): string | null {
  * As `otherCluster`, for use before a request that changes something or transfers data: the response to that request
  * would name the cluster too late. Rejects as `askAdmin`.
  */
-export async function askOtherCluster(
+export async function fetchClusterMismatch(
   access: OperatorAccess,
   node: AdminAddress,
   msMax: number,
 ): Promise<string | null> {
-  const { body } = await askAdmin(access, node, { path: '/status', msMax });
-  return otherCluster(body, access.cluster);
+  const { body } = await requestAdminJson(access, node, { path: '/status', msMax });
+  return clusterMismatch(body, access.cluster);
 }
 
 export const isFailureBody = (value: unknown): value is FailureBody => isBody<FailureBody>(value, 'error');
@@ -209,9 +209,9 @@ const CHANGE_MS_EXTRA = 2_000;
 /** Above the time for which the leader waits for replicas with the most items that a store can have. */
 const CHECK_MS_MAX = 3_600_000;
 /** Nodes asked in one pass, also those that only others named: above the most members that a cluster can have. */
-const ASKED_MAX = 32;
+const NODES_TRIED_MAX = 32;
 /** For so long a command repeats its request while no leader is known: several elections. */
-const PATIENCE_MS = 10_000;
+const RETRY_WINDOW_MS = 10_000;
 const RETRY_MS = 250;
 
 export type MembersClient = ReturnType<typeof createMembersClient>;
@@ -223,24 +223,24 @@ export type MembersClient = ReturnType<typeof createMembersClient>;
 type Attempt =
   | { readonly kind: 'answered'; readonly body: unknown }
   | { readonly kind: 'refused'; readonly error: RaftkvError }
-  | { readonly kind: 'down' | 'away'; readonly why: string }
-  | { readonly kind: 'notLeader'; readonly why: string; readonly leader: KnownLeader };
+  | { readonly kind: 'down' | 'away'; readonly reason: string }
+  | { readonly kind: 'notLeader'; readonly reason: string; readonly leader: KnownLeader };
 
-interface Question extends Omit<AdminRequest, 'signal'> {
+interface JsonRequest extends Omit<AdminRequest, 'signal'> {
   readonly msMax: number;
   /** The code of an answer that refuses; MEMBER_CHANGE_REFUSED by default. */
-  readonly refusal?: ErrorCode;
+  readonly rejectionCode?: ErrorCode;
 }
 
 /**
  * @param nodes to be asked in this order, until the leader answers
- * @param patienceMs for so long a command repeats its request while no node answers
+ * @param retryWindowMs for so long a command repeats its request while no node answers
  */
 export function createMembersClient(
   access: OperatorAccess,
   config: Pick<Config, 'requestTimeoutMs' | 'nodes'>,
   nodes: readonly AdminAddress[] = config.nodes,
-  patienceMs = PATIENCE_MS,
+  retryWindowMs = RETRY_WINDOW_MS,
 ) {
   /** The node that answered last is asked first. */
   let order = [...nodes];
@@ -250,127 +250,131 @@ export function createMembersClient(
     [findNode(config, id), address, loggedAddress].flatMap((known) => (known ? [{ ...known, id }] : []));
 
   /** Since the last change was asked for, a node may have done it and not said so. */
-  let isUncertain = false;
+  let isOutcomeUnknown = false;
 
   /** One pass over all nodes and the leaders that they name, each once: two nodes that name each other end it. */
-  const askAll = async (question: Question): Promise<Attempt> => {
+  const tryAllNodes = async (adminRequest: JsonRequest): Promise<Attempt> => {
     const failures: string[] = [];
-    const asked = new Set<string>();
-    let someAway = false;
-    const toAsk = [...order];
-    for (let node = toAsk.shift(); node !== undefined && asked.size < ASKED_MAX; node = toAsk.shift()) {
-      const place = `${node.id} ${node.host} ${node.adminPort}`;
-      if (asked.has(place)) continue;
-      asked.add(place);
-      const attempt = await ask(access, node, question);
+    const tried = new Set<string>();
+    let isRetryable = false;
+    const queue = [...order];
+    for (let node = queue.shift(); node !== undefined && tried.size < NODES_TRIED_MAX; node = queue.shift()) {
+      const nodeKey = `${node.id} ${node.host} ${node.adminPort}`;
+      if (tried.has(nodeKey)) continue;
+      tried.add(nodeKey);
+      const attempt = await tryNode(access, node, adminRequest);
       if (attempt.kind === 'answered' || attempt.kind === 'refused') {
-        const answering = node;
-        order = [answering, ...nodes.filter(({ id }) => id !== answering.id)];
+        const responder = node;
+        order = [responder, ...nodes.filter(({ id }) => id !== responder.id)];
         return attempt;
       }
-      failures.push(failureAt(node, attempt.why));
-      if (attempt.kind === 'away') isUncertain = true;
-      if (attempt.kind !== 'down') someAway = true;
-      if (attempt.kind === 'notLeader') toAsk.unshift(...addressesOf(attempt.leader));
+      failures.push(formatNodeFailure(node, attempt.reason));
+      if (attempt.kind === 'away') isOutcomeUnknown = true;
+      if (attempt.kind !== 'down') isRetryable = true;
+      if (attempt.kind === 'notLeader') queue.unshift(...addressesOf(attempt.leader));
     }
-    return { kind: someAway ? 'away' : 'down', why: failures.join('\n') };
+    return { kind: isRetryable ? 'away' : 'down', reason: failures.join('\n') };
   };
 
-  const askPatiently = async (question: Question): Promise<Attempt> => {
-    const untilMs = performance.now() + patienceMs;
+  const tryWithRetries = async (adminRequest: JsonRequest): Promise<Attempt> => {
+    const untilMs = performance.now() + retryWindowMs;
     for (;;) {
-      const attempt = await askAll(question);
+      const attempt = await tryAllNodes(adminRequest);
       if (attempt.kind !== 'away' || performance.now() >= untilMs) return attempt;
       await pause(RETRY_MS);
     }
   };
 
-  const askFor = async <Body extends object>(question: Question, ...fields: (keyof Body & string)[]): Promise<Body> => {
-    const body = bodyOf(await askPatiently(question));
+  const requestBody = async <Body extends object>(
+    adminRequest: JsonRequest,
+    ...fields: (keyof Body & string)[]
+  ): Promise<Body> => {
+    const body = bodyOrThrow(await tryWithRetries(adminRequest));
     if (isBody<Body>(body, ...fields)) return body;
     throw new RaftkvError('PEER_UNREACHABLE', 'the server at the admin port is not a raftkv node');
   };
 
   const changeMsMax = config.requestTimeoutMs + CHANGE_MS_EXTRA;
-  const view = () => askFor<MembersBody>({ path: '/members', msMax: VIEW_MS_MAX }, 'members', 'lastIndex');
+  const view = () => requestBody<MembersBody>({ path: '/members', msMax: VIEW_MS_MAX }, 'members', 'lastIndex');
   return {
     /** @throws RaftkvError QUORUM_LOST, PEER_UNREACHABLE, ACCESS_REFUSED */
     view,
     /** Resolves once the change is committed. @throws RaftkvError MEMBER_CHANGE_REFUSED, and as `view`. */
     async change(change: MemberChange): Promise<void> {
-      isUncertain = false;
-      const question = { path: '/members', post: JSON.stringify(change), msMax: changeMsMax };
-      const attempt = await askPatiently(question);
+      isOutcomeUnknown = false;
+      const adminRequest = { path: '/members', post: JSON.stringify(change), msMax: changeMsMax };
+      const attempt = await tryWithRetries(adminRequest);
       // An earlier attempt may have succeeded without an answer, so this one is refused.
-      if (attempt.kind === 'refused' && isUncertain && tookPlace(await view(), change)) return;
-      bodyOf(attempt);
+      if (attempt.kind === 'refused' && isOutcomeUnknown && isChangeApplied(await view(), change)) return;
+      bodyOrThrow(attempt);
     },
     /** Has the leader compare the states of all replicas. @throws RaftkvError as `view`. */
-    check: () => askFor<CheckBody>({ path: '/check', post: '', msMax: CHECK_MS_MAX }, 'nodes', 'digest'),
+    check: () => requestBody<CheckBody>({ path: '/check', post: '', msMax: CHECK_MS_MAX }, 'nodes', 'digest'),
     /** Raises the level of the cluster. @throws RaftkvError UPGRADE_REFUSED, and as `view`. */
     finishUpgrade: () =>
-      askFor<UpgradeBody>(
-        { path: '/upgrade', post: '', msMax: changeMsMax, refusal: 'UPGRADE_REFUSED' },
+      requestBody<UpgradeBody>(
+        { path: '/upgrade', post: '', msMax: changeMsMax, rejectionCode: 'UPGRADE_REFUSED' },
         'level',
         'previousLevel',
       ),
   };
 }
 
-/** @param why as `failureAt` says it of each node */
-export function unreachable(why: string): RaftkvError {
+/** @param reason as `failureAt` says it of each node */
+export function unreachableError(reason: string): RaftkvError {
   const remedy = 'Start the nodes, or pass with --config the file that lists the running ones.';
-  return new RaftkvError('PEER_UNREACHABLE', `no node can be reached:\n${why}`, remedy);
+  return new RaftkvError('PEER_UNREACHABLE', `no node can be reached:\n${reason}`, remedy);
 }
 
 /** One line of a list of nodes that were asked in vain. */
-export function failureAt({ id, host, adminPort }: AdminAddress, why: string): string {
-  return `  node ${id} (${hostAndPort(host, adminPort)}): ${why}`;
+export function formatNodeFailure({ id, host, adminPort }: AdminAddress, reason: string): string {
+  return `  node ${id} (${hostAndPort(host, adminPort)}): ${reason}`;
 }
 
 /** Whether the members are, or become, as the change asks. */
-export function tookPlace({ members }: Pick<MembersBody, 'members'>, change: MemberChange): boolean {
+export function isChangeApplied({ members }: Pick<MembersBody, 'members'>, change: MemberChange): boolean {
   const member = members.find(({ id }) => id === change.id);
   if (change.op === 'remove') return member === undefined;
   if (member === undefined) return false;
   if (change.op === 'promote') return member.role === 'voter';
   if (!isDeepStrictEqual(member.address, change.address)) return false;
   if (change.op === 'update') return true;
-  const leftBehind = change.replaces !== 0 && members.some(({ id }) => id === change.replaces);
-  if (member.role === 'voter') return change.joins && !leftBehind;
+  const isReplacedStillMember = change.replaces !== 0 && members.some(({ id }) => id === change.replaces);
+  if (member.role === 'voter') return change.joins && !isReplacedStillMember;
   return member.joins === change.joins && member.replaces === change.replaces;
 }
 
-async function ask(access: OperatorAccess, node: AdminAddress, question: Question): Promise<Attempt> {
+async function tryNode(access: OperatorAccess, node: AdminAddress, adminRequest: JsonRequest): Promise<Attempt> {
   let msMax = VIEW_MS_MAX;
-  let answer: Awaited<ReturnType<typeof askAdmin>>;
+  let response: Awaited<ReturnType<typeof requestAdminJson>>;
   try {
-    const other = question.post === undefined ? null : await askOtherCluster(access, node, msMax);
-    if (other !== null) return { kind: 'down', why: other };
-    msMax = question.msMax;
-    answer = await askAdmin(access, node, question);
+    const mismatch = adminRequest.post === undefined ? null : await fetchClusterMismatch(access, node, msMax);
+    if (mismatch !== null) return { kind: 'down', reason: mismatch };
+    msMax = adminRequest.msMax;
+    response = await requestAdminJson(access, node, adminRequest);
   } catch (error) {
     const isDown = error instanceof Error && 'code' in error && error.code === 'ECONNREFUSED';
-    return { kind: isDown ? 'down' : 'away', why: explainFailure(error, msMax) };
+    return { kind: isDown ? 'down' : 'away', reason: explainFailure(error, msMax) };
   }
-  const { status, body } = answer;
-  const other = otherCluster(body, access.cluster);
-  if (other !== null) return { kind: 'down', why: other };
+  const { status, body } = response;
+  const mismatch = clusterMismatch(body, access.cluster);
+  if (mismatch !== null) return { kind: 'down', reason: mismatch };
   if (status === 200) return { kind: 'answered', body };
   if (isBody<NotLeaderBody>(body, 'error', 'leader') && body.leader !== null)
-    return { kind: 'notLeader', why: body.error, leader: body.leader };
+    return { kind: 'notLeader', reason: body.error, leader: body.leader };
   if (!isFailureBody(body))
-    return { kind: 'down', why: `unexpected HTTP status ${status}: the server is not a raftkv node` };
-  if (status === 503) return { kind: 'away', why: body.error };
-  const code = status === 401 || status === 403 ? 'ACCESS_REFUSED' : (question.refusal ?? 'MEMBER_CHANGE_REFUSED');
+    return { kind: 'down', reason: `unexpected HTTP status ${status}: the server is not a raftkv node` };
+  if (status === 503) return { kind: 'away', reason: body.error };
+  const code =
+    status === 401 || status === 403 ? 'ACCESS_REFUSED' : (adminRequest.rejectionCode ?? 'MEMBER_CHANGE_REFUSED');
   if (status === 404) {
-    const what = `node ${node.id} runs an older program, which has no ${question.path}`;
+    const what = `node ${node.id} runs an older program, which has no ${adminRequest.path}`;
     return { kind: 'refused', error: new RaftkvError(code, what, 'Upgrade the node first.') };
   }
   return { kind: 'refused', error: new RaftkvError(code, body.error, body.remedy) };
 }
 
-function bodyOf(attempt: Attempt): unknown {
+function bodyOrThrow(attempt: Attempt): unknown {
   switch (attempt.kind) {
     case 'answered':
       return attempt.body;
@@ -380,10 +384,10 @@ function bodyOf(attempt: Attempt): unknown {
     case 'notLeader':
       throw new RaftkvError(
         'QUORUM_LOST',
-        `the cluster did not respond:\n${attempt.why}`,
+        `the cluster did not respond:\n${attempt.reason}`,
         'This takes a majority of the members: `raftkv status` shows which are up.',
       );
     case 'down':
-      throw unreachable(attempt.why);
+      throw unreachableError(attempt.reason);
   }
 }

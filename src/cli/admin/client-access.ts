@@ -1,13 +1,13 @@
 import { hostAndPort } from '../../base/addresses.ts';
 import type { ClientOptions } from '../../client/api.ts';
 import type { Config } from '../../config/schema.ts';
-import { identityCheck, readOwnLogin } from './admin-client.ts';
+import { identityCheck, readOperatorLogin } from './admin-client.ts';
 import { createVerifiers } from './cluster-check.ts';
-import type { ServerAccess } from './text-server.ts';
+import type { ServerAccess } from './text-connection.ts';
 
 /** As `clientAccess`, for commands that speak the protocol themselves. */
-export async function accessNodes(config: Config, nodes = config.nodes): Promise<ServerAccess[]> {
-  const { user, password, tls = null } = await clientAccess(config);
+export async function loadNodeAccess(config: Config, nodes = config.nodes): Promise<ServerAccess[]> {
+  const { user, password, tls = null } = await loadClientOptions(config);
   const login = user === undefined ? null : `${user} ${password}`;
   const verifierOf = createVerifiers(config);
   return nodes.map((node) => ({
@@ -23,13 +23,13 @@ export async function accessNodes(config: Config, nodes = config.nodes): Promise
  * that the ports ask for.
  * @throws RaftkvError TLS_INVALID, AUTH_FILE_INVALID
  */
-export async function clientAccess(
+export async function loadClientOptions(
   config: Config,
 ): Promise<Pick<ClientOptions, 'nodes' | 'user' | 'password' | 'tls'>> {
   const { tls, authFile } = config;
   const access = {
     nodes: config.nodes.map(({ host, clientPort }) => hostAndPort(host, clientPort)),
-    ...(authFile !== undefined && (await readOwnLogin(authFile))),
+    ...(authFile !== undefined && (await readOperatorLogin(authFile))),
   };
   if (tls === undefined || tls.clients === 'plain') return access;
   const { readOperatorTls } = await import('../../config/tls-files.ts');

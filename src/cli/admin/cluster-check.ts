@@ -5,8 +5,15 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import { printError } from '../terminal/output.ts';
-import { askAdmin, explainFailure, isBody, isFailureBody, operatorAccess, otherCluster } from './admin-client.ts';
-import { answerTo, connectServer, readStats, type ServerAccess, type TextServer } from './text-server.ts';
+import {
+  clusterMismatch,
+  explainFailure,
+  isBody,
+  isFailureBody,
+  loadOperatorAccess,
+  requestAdminJson,
+} from './admin-client.ts';
+import { connectServer, readStats, requestLine, type ServerAccess, type TextConnection } from './text-connection.ts';
 
 /**
  * Verifies that a client port belongs to the cluster named in the configuration.
@@ -23,10 +30,10 @@ const START_MS_MAX = 3_000;
 const STRAGGLER_MS_MAX = 250;
 
 /** Returns the check of each node. They share a single warning. */
-export function createVerifiers(config: Config): (node: NodeConfig) => (server: TextServer) => Promise<void> {
+export function createVerifiers(config: Config): (node: NodeConfig) => (server: TextConnection) => Promise<void> {
   let hasWarned = false;
-  const warn = (why: string) => {
-    if (!hasWarned) printError(`raftkv: warning: cannot verify that this is cluster ${config.cluster}: ${why}`);
+  const warn = (reason: string) => {
+    if (!hasWarned) printError(`raftkv: warning: cannot verify that this is cluster ${config.cluster}: ${reason}`);
     hasWarned = true;
   };
   return (node) => {
@@ -34,13 +41,13 @@ export function createVerifiers(config: Config): (node: NodeConfig) => (server: 
     let last = { process: '', verdict: Promise.resolve() };
     return async (server) => {
       const stats = await readStats(server, 'stats raftkv');
-      if (!stats.has('node_id')) throw wrongCluster(config, node, 'the server is not a raftkv node');
+      if (!stats.has('node_id')) throw wrongClusterError(config, node, 'the server is not a raftkv node');
       const cluster = stats.get('cluster');
       if (cluster === config.cluster) return;
       if (cluster !== undefined)
-        throw wrongCluster(config, node, `the server is node ${stats.get('node_id')} of cluster ${cluster}`);
+        throw wrongClusterError(config, node, `the server is node ${stats.get('node_id')} of cluster ${cluster}`);
       const general = await readStats(server, 'stats');
-      const [, clusterId = ''] = (await answerTo(server, 'mn notice')).split(' ');
+      const [, clusterId = ''] = (await requestLine(server, 'mn notice')).split(' ');
       const process = `${general.get('pid')} ${Number(general.get('time')) - Number(general.get('uptime'))} ${clusterId}`;
       if (process !== last.process) last = { process, verdict: verifyAtAdminPort(config, node, clusterId, warn) };
       await last.verdict;
@@ -49,34 +56,40 @@ export function createVerifiers(config: Config): (node: NodeConfig) => (server: 
 }
 
 /** @param clusterId the first digits, as the client port reports them; empty for version 0.1.0 */
-async function verifyAtAdminPort(config: Config, node: NodeConfig, clusterId: string, warn: (why: string) => void) {
+async function verifyAtAdminPort(config: Config, node: NodeConfig, clusterId: string, warn: (reason: string) => void) {
   const status = await readStatus(config, node).catch((error: unknown) => explainFailure(error, ADMIN_MS_MAX));
   if (typeof status === 'string') {
-    const place = hostAndPort(node.host, node.adminPort);
-    warn(`node ${node.id} runs an older version, which reports the name only on its admin port (${place}: ${status})`);
+    const endpoint = hostAndPort(node.host, node.adminPort);
+    warn(
+      `node ${node.id} runs an older version, which reports the name only on its admin port (${endpoint}: ${status})`,
+    );
     return;
   }
-  const other = otherCluster(status, config.cluster);
-  if (other !== null) throw wrongCluster(config, node, other);
+  const mismatch = clusterMismatch(status, config.cluster);
+  if (mismatch !== null) throw wrongClusterError(config, node, mismatch);
   const expected = status.replica?.clusterId ?? '';
   if (expected !== '' && !expected.startsWith(clusterId))
-    throw wrongCluster(config, node, `the server has cluster id ${clusterId}, but the admin port reports ${expected}`);
+    throw wrongClusterError(
+      config,
+      node,
+      `the server has cluster id ${clusterId}, but the admin port reports ${expected}`,
+    );
 }
 
 /** Sends the password only if the admin port requires one. */
 async function readStatus(config: Config, node: NodeConfig): Promise<StatusBody> {
-  const access = await operatorAccess(config);
-  const question = { path: '/status', msMax: ADMIN_MS_MAX };
-  const anonymous = await askAdmin({ ...access, login: null }, node, question);
-  const { body } = anonymous.status === 401 ? await askAdmin(access, node, question) : anonymous;
+  const access = await loadOperatorAccess(config);
+  const request = { path: '/status', msMax: ADMIN_MS_MAX };
+  const anonymous = await requestAdminJson({ ...access, login: null }, node, request);
+  const { body } = anonymous.status === 401 ? await requestAdminJson(access, node, request) : anonymous;
   if (isBody<StatusBody>(body, 'cluster', 'nodeId')) return body;
   throw new Error(isFailureBody(body) ? body.error : 'the server is not a raftkv node');
 }
 
-function wrongCluster({ cluster }: Config, { host, clientPort }: NodeConfig, why: string): RaftkvError {
+function wrongClusterError({ cluster }: Config, { host, clientPort }: NodeConfig, reason: string): RaftkvError {
   return new RaftkvError(
     'WRONG_CLUSTER',
-    `${hostAndPort(host, clientPort)} does not belong to cluster ${cluster}: ${why}`,
+    `${hostAndPort(host, clientPort)} does not belong to cluster ${cluster}: ${reason}`,
     'Pass the configuration of the running cluster with --config, or give the two clusters different ports.',
   );
 }
@@ -86,7 +99,7 @@ function wrongCluster({ cluster }: Config, { host, clientPort }: NodeConfig, why
  * to retry and checks each connection that it opens.
  * @throws RaftkvError WRONG_CLUSTER
  */
-export async function refuseWrongCluster(nodes: readonly ServerAccess[]): Promise<void> {
+export async function verifyCluster(nodes: readonly ServerAccess[]): Promise<void> {
   const stop = new AbortController();
   const stopAfter = (ms: number) => setTimeout(() => stop.abort(), ms).unref();
   stopAfter(START_MS_MAX);
@@ -139,7 +152,7 @@ async function releaseSockets(access: ServerAccess, waiting: Socket[]): Promise<
 }
 
 /** Opens the connections of the client library, so that it cannot fail over to a node of another cluster. */
-export function verifyingDial(nodes: readonly ServerAccess[]): (address: ServerAccess['address']) => Socket {
+export function createVerifyingDial(nodes: readonly ServerAccess[]): (address: ServerAccess['address']) => Socket {
   return (address) => {
     const node = nodes.find((each) => each.address.host === address.host && each.address.port === address.port);
     if (node === undefined) throw new RaftkvError('INVARIANT_BROKEN', `${address.host} is not a configured node`);

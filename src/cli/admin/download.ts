@@ -2,18 +2,18 @@ import type { IncomingMessage } from 'node:http';
 import { RaftkvError } from '../../base/errors.ts';
 import type { NodeConfig } from '../../config/schema.ts';
 import { bytesText } from '../../page/model/text.ts';
-import { terminalLine } from '../terminal/progress-line.ts';
+import { terminalProgressLine } from '../terminal/progress-line.ts';
 import {
   type AdminAddress,
-  askOtherCluster,
   explainFailure,
-  failureAt,
+  fetchClusterMismatch,
+  formatNodeFailure,
   isFailureBody,
   type OperatorAccess,
   readJson,
   requestAdmin,
 } from './admin-client.ts';
-import { limitSilence, type SilenceLimit } from './silence.ts';
+import { createIdleTimeout, type IdleTimeout } from './idle-timeout.ts';
 
 /**
  * Downloads a backup from a node, for as long as the line needs: only a node that gives no sign of life is given up.
@@ -22,11 +22,11 @@ import { limitSilence, type SilenceLimit } from './silence.ts';
  */
 
 /** A node that gives no sign for this long is gone. */
-const SILENT_MS_MAX = 60_000;
+const IDLE_MS_MAX = 60_000;
 const LIVE_CHECK_MS = 10_000;
 
 /** The connection broke before the end. The message says where and why. */
-export class BrokenDownload extends Error {}
+export class InterruptedDownloadError extends Error {}
 
 /** Returns the reason if the node gives none. */
 async function requestDownload(
@@ -34,23 +34,23 @@ async function requestDownload(
   node: AdminAddress,
   path: string,
 ): Promise<AsyncIterable<Buffer> | string> {
-  const silence = limitSilence(SILENT_MS_MAX);
+  const idleTimeout = createIdleTimeout(IDLE_MS_MAX);
   const liveChecks = setInterval(() => {
     void isAlive(access, node).then((alive) => {
-      if (alive) silence.heard();
+      if (alive) idleTimeout.reset();
     });
   }, LIVE_CHECK_MS);
   try {
-    const other = await askOtherCluster(access, node, SILENT_MS_MAX);
-    if (other !== null) throw new Error(other);
-    const response = await requestAdmin(access, node, { path, signal: silence.signal });
-    if (response.statusCode === 200) return piecesOf(response, silence);
-    const refusal = await refusalOf(response);
-    silence.end();
-    return refusal;
+    const mismatch = await fetchClusterMismatch(access, node, IDLE_MS_MAX);
+    if (mismatch !== null) throw new Error(mismatch);
+    const response = await requestAdmin(access, node, { path, signal: idleTimeout.signal });
+    if (response.statusCode === 200) return readChunks(response, idleTimeout);
+    const rejection = await readRejection(response);
+    idleTimeout.end();
+    return rejection;
   } catch (error) {
-    silence.end();
-    return explainFailure(error, SILENT_MS_MAX);
+    idleTimeout.end();
+    return explainFailure(error, IDLE_MS_MAX);
   } finally {
     clearInterval(liveChecks);
   }
@@ -67,35 +67,35 @@ async function isAlive(access: OperatorAccess, node: AdminAddress): Promise<bool
 }
 
 /** Shows how far it is. Whoever reads the pieces may take any time between two of them. @throws BrokenDownload */
-async function* piecesOf(response: IncomingMessage, silence: SilenceLimit): AsyncGenerator<Buffer> {
+async function* readChunks(response: IncomingMessage, idleTimeout: IdleTimeout): AsyncGenerator<Buffer> {
   const byteLength = Number(response.headers['content-length']);
   let receivedBytes = 0;
   let longestPauseMs = 0;
-  const line = terminalLine();
-  silence.heard();
+  const line = terminalProgressLine();
+  idleTimeout.reset();
   try {
-    for await (const piece of response) {
-      silence.pause();
-      receivedBytes += piece.length;
+    for await (const chunk of response) {
+      idleTimeout.pause();
+      receivedBytes += chunk.length;
       line.show('download', `${bytesText(receivedBytes)} of ${bytesText(byteLength)}`);
-      const givenMs = performance.now();
-      yield piece;
-      longestPauseMs = Math.max(longestPauseMs, performance.now() - givenMs);
-      silence.heard();
+      const yieldedAtMs = performance.now();
+      yield chunk;
+      longestPauseMs = Math.max(longestPauseMs, performance.now() - yieldedAtMs);
+      idleTimeout.reset();
     }
   } catch (error) {
-    const why =
-      longestPauseMs < SILENT_MS_MAX
-        ? explainFailure(error, SILENT_MS_MAX)
+    const reason =
+      longestPauseMs < IDLE_MS_MAX
+        ? explainFailure(error, IDLE_MS_MAX)
         : `the output took nothing for ${Math.round(longestPauseMs / 1000)} s, so the node gave up`;
-    throw new BrokenDownload(`${why}, after ${receivedBytes} of ${byteLength} bytes`, { cause: error });
+    throw new InterruptedDownloadError(`${reason}, after ${receivedBytes} of ${byteLength} bytes`, { cause: error });
   } finally {
-    silence.end();
+    idleTimeout.end();
     line.end();
   }
 }
 
-async function refusalOf(response: IncomingMessage): Promise<string> {
+async function readRejection(response: IncomingMessage): Promise<string> {
   try {
     const body = await readJson(response);
     if (isFailureBody(body)) return body.error;
@@ -116,27 +116,27 @@ export interface BackupSource {
  * Has `use` take the backup of the first node that gives all of it.
  * @throws RaftkvError PEER_UNREACHABLE; errors of `use`, for which no other node has a remedy
  */
-export async function downloadFirst<T>(
+export async function downloadWithFailover<T>(
   { access, nodes, path }: BackupSource,
-  use: (pieces: AsyncIterable<Buffer>, node: NodeConfig) => Promise<T>,
+  consume: (chunks: AsyncIterable<Buffer>, node: NodeConfig) => Promise<T>,
 ): Promise<{ readonly node: NodeConfig; readonly result: T }> {
   const failures: string[] = [];
-  let hasBroken = false;
+  let wasInterrupted = false;
   for (const node of nodes) {
     const download = await requestDownload(access, node, path);
     if (typeof download === 'string') {
-      failures.push(failureAt(node, download));
+      failures.push(formatNodeFailure(node, download));
       continue;
     }
     try {
-      return { node, result: await use(download, node) };
+      return { node, result: await consume(download, node) };
     } catch (error) {
-      if (!(error instanceof BrokenDownload)) throw error;
-      failures.push(failureAt(node, error.message));
-      hasBroken = true;
+      if (!(error instanceof InterruptedDownloadError)) throw error;
+      failures.push(formatNodeFailure(node, error.message));
+      wasInterrupted = true;
     }
   }
-  if (hasBroken) throw didNotArrive(failures);
+  if (wasInterrupted) throw incompleteBackupError(failures);
   throw new RaftkvError(
     'PEER_UNREACHABLE',
     `no node could send a snapshot:\n${failures.join('\n')}`,
@@ -144,7 +144,7 @@ export async function downloadFirst<T>(
   );
 }
 
-export function didNotArrive(failures: readonly string[]): RaftkvError {
+export function incompleteBackupError(failures: readonly string[]): RaftkvError {
   return new RaftkvError(
     'PEER_UNREACHABLE',
     `the backup did not arrive as a whole:\n${failures.join('\n')}`,

@@ -6,28 +6,28 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { ClusterView } from '../../server/feed/types.ts';
 import {
   type AdminAddress,
+  clusterMismatch,
   explainFailure,
   isBody,
   isFailureBody,
   type OperatorAccess,
-  otherCluster,
   readJson,
   requestAdmin,
 } from './admin-client.ts';
-import { limitSilence } from './silence.ts';
+import { createIdleTimeout } from './idle-timeout.ts';
 
 /**
  * Follows `GET /events` of one node, and of the next one when that node dies.
  *
  *   node 1: view, view, … silent for 3 s ─▶ node 2: view, … ─▶ … none answers: again after a moment
  */
-export type FeedNews =
+export type FeedEvent =
   | { readonly kind: 'view'; readonly view: ClusterView }
   /** `node` does not answer, or no longer. `isAlone`: there are others that have not failed since the last view. */
-  | { readonly kind: 'lost'; readonly node: number; readonly why: string; readonly isAlone: boolean };
+  | { readonly kind: 'lost'; readonly node: number; readonly reason: string; readonly hasUntriedNodes: boolean };
 
 /** Without an event for so long, the next node is asked. Events come once a second. */
-const SILENCE_MS_MAX = 3_000;
+const IDLE_MS_MAX = 3_000;
 /** After all nodes have failed. */
 const RETRY_MS = 500;
 /** Above what a view of the largest cluster takes. */
@@ -38,45 +38,45 @@ const EVENT_LENGTH_MAX = 8 * 1024 * 1024;
  * @param nodes to be asked in this order
  * @throws RaftkvError ACCESS_REFUSED
  */
-export async function* followFeed(
+export async function* subscribeToFeed(
   access: OperatorAccess,
   nodes: readonly AdminAddress[],
   signal: AbortSignal,
   clock?: Clock,
-): AsyncGenerator<FeedNews> {
+): AsyncGenerator<FeedEvent> {
   let failures = 0;
-  for (let turn = 0; !signal.aborted; turn++) {
-    const node = nodes[turn % nodes.length];
+  for (let attempt = 0; !signal.aborted; attempt++) {
+    const node = nodes[attempt % nodes.length];
     if (node === undefined) return;
-    const silence = limitSilence(SILENCE_MS_MAX, clock);
-    let why = 'it has closed the connection';
+    const idleTimeout = createIdleTimeout(IDLE_MS_MAX, clock);
+    let reason = 'it has closed the connection';
     try {
-      const ends = AbortSignal.any([signal, silence.signal]);
-      const response = await requestAdmin(access, node, { path: '/events', signal: ends });
-      await checkAnswer(response, node);
+      const combinedSignal = AbortSignal.any([signal, idleTimeout.signal]);
+      const response = await requestAdmin(access, node, { path: '/events', signal: combinedSignal });
+      await requireEventStream(response, node);
       for await (const view of readViews(response)) {
-        const other = otherCluster({ cluster: view.cluster, nodeId: view.seenBy }, access.cluster);
-        if (other !== null) throw new Error(other);
-        silence.heard();
+        const mismatch = clusterMismatch({ cluster: view.cluster, nodeId: view.seenBy }, access.cluster);
+        if (mismatch !== null) throw new Error(mismatch);
+        idleTimeout.reset();
         failures = 0;
         yield { kind: 'view', view };
       }
     } catch (error) {
       if (error instanceof RaftkvError) throw error;
       // Of a request that was aborted, the error does not say why.
-      why = explainFailure(silence.signal.aborted ? silence.signal.reason : error, SILENCE_MS_MAX);
+      reason = explainFailure(idleTimeout.signal.aborted ? idleTimeout.signal.reason : error, IDLE_MS_MAX);
     } finally {
-      silence.end();
+      idleTimeout.end();
     }
     if (signal.aborted) return;
     failures++;
-    yield { kind: 'lost', node: node.id, why, isAlone: failures < nodes.length };
+    yield { kind: 'lost', node: node.id, reason, hasUntriedNodes: failures < nodes.length };
     if (failures % nodes.length === 0) await pause(RETRY_MS);
   }
 }
 
 /** @throws RaftkvError ACCESS_REFUSED; an Error for any other answer than events */
-async function checkAnswer(response: IncomingMessage, { host, adminPort }: AdminAddress): Promise<void> {
+async function requireEventStream(response: IncomingMessage, { host, adminPort }: AdminAddress): Promise<void> {
   const { statusCode = 0, headers } = response;
   if (statusCode === 200 && headers['content-type']?.startsWith('text/event-stream')) return;
   const body = await readJson(response);

@@ -1,7 +1,7 @@
 import { connect as connectTcp, type Socket, type TcpNetConnectOpts } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { holdUntilVerified } from '../admin/cluster-check.ts';
-import { LOGIN_REQUIRED, loginRequest, type ServerAccess } from '../admin/text-server.ts';
+import { LOGIN_REQUIRED, loginRequest, type ServerAccess } from '../admin/text-connection.ts';
 import { createReplyScanner, type Outcome } from './reply-scanner.ts';
 
 /** What a connection reports: at most once `onReady`, then replies, at last once `onClosed`. */
@@ -12,9 +12,9 @@ interface ConnectionEvents {
   /** All replies that arrived together were reported, so it is time for the next requests. */
   onRead(): void;
   /** Whether a request has no reply yet. A server that is silent then is given up. */
-  owesReply(): boolean;
+  hasPendingRequests(): boolean;
   /** `isRefused` if the server did not accept the login. */
-  onClosed(why: string, isRefused: boolean): void;
+  onClosed(reason: string, isLoginRejected: boolean): void;
 }
 
 export interface LoadConnection {
@@ -24,13 +24,13 @@ export interface LoadConnection {
 }
 
 /** Longer than a raftkv node holds a request without a quorum (10 s). */
-const SILENCE_MS_MAX = 15_000;
+const IDLE_MS_MAX = 15_000;
 
 /**
  * All connections read into it, one after the other, because what has arrived is used up before the call returns. A
  * buffer for each read would cost as much as reading.
  */
-const input = Buffer.allocUnsafe(256 * 1024);
+const readBuffer = Buffer.allocUnsafe(256 * 1024);
 
 /**
  * Opens a connection for many small requests. The client library's connection does more for each of them than a load
@@ -40,8 +40,8 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
   const { address, tls, login } = access;
   let hasSentLogin = false;
   let isReady = false;
-  let isRefused = false;
-  let why = 'the server closed the connection';
+  let isLoginRejected = false;
+  let reason = 'the server closed the connection';
   const scan = createReplyScanner((outcome, line) => {
     if (isReady) {
       events.onReply(outcome, line);
@@ -56,16 +56,16 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
     // Any other error of `version` is an answer, too: a server without this command may have the others.
     isReady = hasSentLogin ? outcome === 'done' : !needsLogin;
     if (isReady) return;
-    isRefused = true;
-    why = line;
+    isLoginRejected = true;
+    reason = line;
     socket.destroy();
   });
   const read = (length: number): boolean => {
     const wasReady = isReady;
     try {
-      scan(input.subarray(0, length));
+      scan(readBuffer.subarray(0, length));
     } catch (error) {
-      why = error instanceof Error ? error.message : String(error);
+      reason = error instanceof Error ? error.message : String(error);
       socket.destroy();
     }
     if (socket.destroyed) return false;
@@ -74,16 +74,16 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
     else events.onReady();
     return true;
   };
-  const options: TcpNetConnectOpts = { ...address, noDelay: true, onread: { buffer: input, callback: read } };
+  const options: TcpNetConnectOpts = { ...address, noDelay: true, onread: { buffer: readBuffer, callback: read } };
   const socket: Socket = tls === null ? connectTcp(options) : connectTls({ ...tls, ...options });
   holdUntilVerified(socket, access);
   socket.on('error', (error) => {
-    why = error.message;
+    reason = error.message;
   });
-  socket.on('close', () => events.onClosed(why, isRefused));
-  socket.setTimeout(SILENCE_MS_MAX, () => {
-    if (isReady && !events.owesReply()) return;
-    why = `no reply within ${SILENCE_MS_MAX / 1000} s`;
+  socket.on('close', () => events.onClosed(reason, isLoginRejected));
+  socket.setTimeout(IDLE_MS_MAX, () => {
+    if (isReady && !events.hasPendingRequests()) return;
+    reason = `no reply within ${IDLE_MS_MAX / 1000} s`;
     socket.destroy();
   });
   // A server with too many connections accepts one and closes it. Its answer shows that this one is served.

@@ -21,16 +21,16 @@ const END = Buffer.from('EN').readUInt16BE();
  */
 export function createReplyScanner(onReply: (outcome: Outcome, line: string) => void): (chunk: Buffer) => void {
   /** Bytes of a value, and the line end after it, that are not read yet. */
-  let valueBytes = 0;
+  let bytesToSkip = 0;
   let hasValue = false;
   /** The beginning of a line whose end has not arrived. */
-  let lineStart = '';
+  let partialLine = '';
 
   const readLine = (line: string) => {
     if (line.startsWith('VALUE ')) {
       const length = Number(line.split(' ')[3]);
       if (!Number.isSafeInteger(length)) throw new Error(`the reply has a value without a length: ${line}`);
-      valueBytes = length + LINE_END_BYTES;
+      bytesToSkip = length + LINE_END_BYTES;
       hasValue = true;
       return;
     }
@@ -53,7 +53,7 @@ export function createReplyScanner(onReply: (outcome: Outcome, line: string) => 
         length += ((chunk[i] ?? 0) - 0x30) * unit;
         unit *= 10;
       }
-      valueBytes = length + LINE_END_BYTES;
+      bytesToSkip = length + LINE_END_BYTES;
       hasValue = true;
     } else return false;
     return true;
@@ -62,21 +62,21 @@ export function createReplyScanner(onReply: (outcome: Outcome, line: string) => 
   return (chunk) => {
     let position = 0;
     while (position < chunk.length) {
-      if (valueBytes > 0) {
-        const skipped = Math.min(valueBytes, chunk.length - position);
-        valueBytes -= skipped;
+      if (bytesToSkip > 0) {
+        const skipped = Math.min(bytesToSkip, chunk.length - position);
+        bytesToSkip -= skipped;
         position += skipped;
         continue;
       }
       let end = position;
       while (end < chunk.length && chunk[end] !== LINE_FEED) end++;
       if (end === chunk.length) {
-        lineStart += chunk.toString('latin1', position);
+        partialLine += chunk.toString('latin1', position);
         return;
       }
-      if (lineStart !== '' || !readKnownLine(chunk, position, end)) {
-        const line = `${lineStart}${chunk.toString('latin1', position, end)}`;
-        lineStart = '';
+      if (partialLine !== '' || !readKnownLine(chunk, position, end)) {
+        const line = `${partialLine}${chunk.toString('latin1', position, end)}`;
+        partialLine = '';
         readLine(line.replace(/\r$/, ''));
       }
       position = end + 1;

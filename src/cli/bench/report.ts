@@ -1,7 +1,7 @@
 import type { Histogram } from 'node:perf_hooks';
 import { countText } from '../../page/model/text.ts';
 import { formatTable } from '../terminal/output.ts';
-import { type Measured, type Measurement, nothingMeasured, type Progress } from './run.ts';
+import { emptyStats, type Measurement, type OperationStats, type Progress } from './run.ts';
 
 /** What `raftkv bench` shows: the progress, and the result for a person or a program. */
 
@@ -9,7 +9,7 @@ import { type Measured, type Measurement, nothingMeasured, type Progress } from 
 const BUSY_SHARE_MAX = 0.9;
 const BAR_WIDTH = 40;
 /** The steps of the drawn histogram, repeated for each power of ten. */
-const STEPS = [1, 1.6, 2.5, 4, 6.3];
+const BUCKET_STEPS = [1, 1.6, 2.5, 4, 6.3];
 /** The drawn histogram shows the latencies between these percentiles. The few others would add many empty rows. */
 const DRAWN_PERCENTILES = [0.1, 99.9] as const;
 
@@ -20,14 +20,14 @@ export function summarize(measurement: Measurement) {
   return {
     seconds,
     operations: Object.fromEntries(entries),
-    total: summaryOf(sumOf(measurement), seconds),
+    total: summaryOf(sumOperations(measurement), seconds),
     errors: Object.fromEntries(errors),
     generator,
-    warnings: warningsOf(measurement),
+    warnings: collectWarnings(measurement),
   };
 }
 
-function summaryOf({ latencies, misses, errors }: Measured, seconds: number) {
+function summaryOf({ latencies, misses, errors }: OperationStats, seconds: number) {
   const percentile = (percent: number) => latencies.percentile(percent) / 1000;
   return {
     count: latencies.count,
@@ -45,8 +45,8 @@ function summaryOf({ latencies, misses, errors }: Measured, seconds: number) {
   };
 }
 
-function sumOf({ operations }: Measurement): Measured {
-  const sum = nothingMeasured();
+function sumOperations({ operations }: Measurement): OperationStats {
+  const sum = emptyStats();
   for (const { latencies, misses, errors } of operations.values()) {
     sum.latencies.add(latencies);
     sum.misses += misses;
@@ -55,7 +55,7 @@ function sumOf({ operations }: Measurement): Measured {
   return sum;
 }
 
-function warningsOf({ generator, unsent, isClean }: Measurement): string[] {
+function collectWarnings({ generator, unsent, isCleanedUp }: Measurement): string[] {
   const warnings = [];
   if (generator.busyShare > BUSY_SHARE_MAX) {
     const percent = Math.round(generator.busyShare * 100);
@@ -68,7 +68,7 @@ function warningsOf({ generator, unsent, isClean }: Measurement): string[] {
     warnings.push(
       `${countText(unsent)} requests were due but not sent, because every connection waited for replies: the rate is too high.`,
     );
-  if (!isClean) warnings.push('Some items could not be removed. They expire an hour after the planned end.');
+  if (!isCleanedUp) warnings.push('Some items could not be removed. They expire an hour after the planned end.');
   return warnings;
 }
 
@@ -85,7 +85,7 @@ export function describeResult(measurement: Measurement): string {
     countText(misses),
     countText(failed),
   ]);
-  const parts = [formatTable([head, ...cells], 1), drawHistogram(sumOf(measurement).latencies)];
+  const parts = [formatTable([head, ...cells], 1), drawHistogram(sumOperations(measurement).latencies)];
   const failures = Object.entries(errors).map(([line, count]) => `${countText(count)} × ${line}`);
   if (failures.length > 0) parts.push(`Errors:\n${failures.join('\n')}`);
   return [...parts, ...warnings].filter((part) => part !== '').join('\n\n');
@@ -102,10 +102,12 @@ function drawHistogram(latencies: Histogram): string {
   if (latencies.count === 0) return '';
   const [lowest, highest] = DRAWN_PERCENTILES.map((percentile) => latencies.percentile(percentile) / 1000);
   if (lowest === undefined || highest === undefined) return '';
-  const bounds = [-3, -2, -1, 0, 1, 2, 3, 4, 5, 6].flatMap((power) => STEPS.map((step) => Number(`${step}e${power}`)));
+  const bounds = [-3, -2, -1, 0, 1, 2, 3, 4, 5, 6].flatMap((power) =>
+    BUCKET_STEPS.map((step) => Number(`${step}e${power}`)),
+  );
   const first = bounds.findLastIndex((bound) => bound < lowest);
   const last = bounds.findIndex((bound) => bound >= highest);
-  const shares = bounds.map((bound) => shareUpTo(latencies, bound * 1000));
+  const shares = bounds.map((bound) => fractionAtOrBelow(latencies, bound * 1000));
   const rows = bounds.slice(first + 1, last + 1).map((bound, i) => {
     const share = (shares[first + 1 + i] ?? 0) - (shares[first + i] ?? 0);
     return { bound, share };
@@ -122,7 +124,7 @@ function drawHistogram(latencies: Histogram): string {
 /**
  * The part of the latencies that are at most `value`. A histogram answers only the inverse question, so this searches.
  */
-function shareUpTo(latencies: Histogram, value: number): number {
+function fractionAtOrBelow(latencies: Histogram, value: number): number {
   if (latencies.max <= value) return 1;
   let [low, high] = [0, 100];
   while (high - low > 0.01) {

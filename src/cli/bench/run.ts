@@ -1,6 +1,6 @@
 import { createHistogram, performance, type RecordableHistogram } from 'node:perf_hooks';
 import { RaftkvError } from '../../base/errors.ts';
-import type { Generator } from './generator.ts';
+import type { LoadGenerator } from './generator.ts';
 import { createSchedule } from './schedule.ts';
 import type { Operation, Request, Workload } from './workload.ts';
 
@@ -28,7 +28,7 @@ export interface Progress {
   readonly elapsedMs: number;
 }
 
-export interface Measured {
+export interface OperationStats {
   /** Of requests with a reply that is no error, in microseconds. */
   readonly latencies: RecordableHistogram;
   /** Replies that said that there is no item, or for `add` that there is one. */
@@ -36,7 +36,7 @@ export interface Measured {
   errors: number;
 }
 
-export const nothingMeasured = (): Measured => ({ latencies: createHistogram(), misses: 0, errors: 0 });
+export const emptyStats = (): OperationStats => ({ latencies: createHistogram(), misses: 0, errors: 0 });
 
 /** What the load generator itself used during the measurement. */
 interface GeneratorUsage {
@@ -47,14 +47,14 @@ interface GeneratorUsage {
 
 export interface Measurement {
   readonly seconds: number;
-  readonly operations: ReadonlyMap<Operation, Measured>;
+  readonly operations: ReadonlyMap<Operation, OperationStats>;
   /** What was wrong, with the number of requests. */
   readonly errors: ReadonlyMap<string, number>;
   /** Requests of a fixed rate that were due but not sent, because the server owed too many replies. */
   readonly unsent: number;
   readonly generator: GeneratorUsage;
   /** False if some items are left until they expire. */
-  readonly isClean: boolean;
+  readonly isCleanedUp: boolean;
 }
 
 /** Storing and removing items pipelines so many requests per connection, but not more bytes than that. */
@@ -66,24 +66,24 @@ const PROGRESS_INTERVAL_MS = 100;
 /** More kinds of errors than that are counted together. */
 const ERROR_KINDS_MAX = 10;
 
-type Timed = Omit<Measurement, 'isClean'>;
+type TimedResult = Omit<Measurement, 'isCleanedUp'>;
 
 /**
  * @throws RaftkvError REQUEST_REFUSED if the items cannot be stored; NOT_DONE if it was stopped before the measurement
  */
-export async function runBenchmark(generator: Generator, options: RunOptions): Promise<Measurement> {
+export async function runBenchmark(generator: LoadGenerator, options: RunOptions): Promise<Measurement> {
   const { workload, warmupSeconds, seconds, signal } = options;
-  let measured: Timed | null = null;
-  const notStored = await runSequence(generator, 'storing the items', workload.prepare(), options, signal);
-  if (notStored === null) {
+  let measured: TimedResult | null = null;
+  const storeFailure = await runSequence(generator, 'storing the items', workload.prepare(), options, signal);
+  if (storeFailure === null) {
     if (warmupSeconds > 0 && !signal.aborted) await runTimed(generator, 'warming up', warmupSeconds, options);
     if (!signal.aborted) measured = await runTimed(generator, 'measuring', seconds, options);
   }
-  const notRemoved = await runSequence(generator, 'removing the items', workload.remove(), options, null);
-  if (measured !== null) return { ...measured, isClean: notRemoved === null };
-  if (notStored === null || signal.aborted) throw new RaftkvError('NOT_DONE', 'stopped before the measurement');
+  const removeFailure = await runSequence(generator, 'removing the items', workload.remove(), options, null);
+  if (measured !== null) return { ...measured, isCleanedUp: removeFailure === null };
+  if (storeFailure === null || signal.aborted) throw new RaftkvError('NOT_DONE', 'stopped before the measurement');
   const remedy = 'The store needs room for all items: see --keys and --value-bytes.';
-  throw new RaftkvError('REQUEST_REFUSED', `the items of the benchmark could not be stored: ${notStored}`, remedy);
+  throw new RaftkvError('REQUEST_REFUSED', `the items of the benchmark could not be stored: ${storeFailure}`, remedy);
 }
 
 /**
@@ -91,7 +91,7 @@ export async function runBenchmark(generator: Generator, options: RunOptions): P
  * the sequence, the first failure ends it, too; without one the others are still sent.
  */
 async function runSequence(
-  generator: Generator,
+  generator: LoadGenerator,
   stage: Progress['stage'],
   requests: Iterator<Request>,
   { workload, onProgress }: RunOptions,
@@ -106,7 +106,7 @@ async function runSequence(
   }, PROGRESS_INTERVAL_MS);
   let repliesBefore = 0;
   // Without a connection there is nothing that could fail.
-  const watch = setInterval(() => {
+  const stallCheck = setInterval(() => {
     if (replies === repliesBefore) {
       failure ??= 'no server answers';
       stop();
@@ -116,7 +116,7 @@ async function runSequence(
   signal?.addEventListener('abort', stop);
   await generator.run({
     depth: Math.max(1, Math.min(SEQUENCE_DEPTH_MAX, Math.floor(SEQUENCE_BYTES_MAX / workload.valueBytes))),
-    take() {
+    nextRequest() {
       const { value, done } = requests.next();
       return done || signal?.aborted ? null : value;
     },
@@ -129,22 +129,22 @@ async function runSequence(
   });
   signal?.removeEventListener('abort', stop);
   clearInterval(progress);
-  clearInterval(watch);
+  clearInterval(stallCheck);
   return failure;
 }
 
 /** Sends requests of the workload for a time and measures them. */
 async function runTimed(
-  generator: Generator,
+  generator: LoadGenerator,
   stage: Progress['stage'],
   seconds: number,
   { workload, pipeline, rate, signal, onProgress }: RunOptions,
-): Promise<Timed> {
+): Promise<TimedResult> {
   const startMs = performance.now();
   const busyBefore = performance.eventLoopUtilization();
   const cpuBefore = process.cpuUsage();
   const schedule = rate === null ? null : createSchedule(rate, startMs);
-  const operations = new Map(workload.operations.map((operation) => [operation, nothingMeasured()]));
+  const operations = new Map(workload.operations.map((operation) => [operation, emptyStats()]));
   const errors = new Map<string, number>();
   let replies = 0;
   let result = { seconds, unsent: 0, generator: { busyShare: 0, cpuSeconds: 0 } };
@@ -155,7 +155,7 @@ async function runTimed(
     const { utilization: busyShare } = performance.eventLoopUtilization(busyBefore);
     result = {
       seconds: (nowMs - startMs) / 1000,
-      unsent: schedule?.waiting(nowMs) ?? 0,
+      unsent: schedule?.backlog(nowMs) ?? 0,
       generator: { busyShare, cpuSeconds: (user + system) / 1e6 },
     };
     generator.stop();
@@ -168,8 +168,8 @@ async function runTimed(
   signal.addEventListener('abort', stop);
   await generator.run({
     depth: pipeline,
-    take(nowMs) {
-      const dueMs = schedule === null ? nowMs : schedule.take(nowMs);
+    nextRequest(nowMs) {
+      const dueMs = schedule === null ? nowMs : schedule.claimNext(nowMs);
       return dueMs === null ? (schedule?.dueMs() ?? nowMs) : workload.next(dueMs);
     },
     onReply({ operation, startMs: sentMs }, outcome, line, nowMs) {

@@ -13,7 +13,7 @@
 const TIMER_LATE_MS_MAX = 3;
 
 export function createSchedule(ratePerSecond: number, startMs: number) {
-  let taken = 0;
+  let claimed = 0;
   /** Requests below this number became due during a sleep that ended at `wokenMs`. */
   let dueInSleep = 0;
   let wokenMs = 0;
@@ -23,8 +23,8 @@ export function createSchedule(ratePerSecond: number, startMs: number) {
 
   return {
     /** The time from which the next request counts, or null if none is due. The request is then taken. */
-    take(nowMs: number): number | null {
-      const planned = plannedMs(taken);
+    claimNext(nowMs: number): number | null {
+      const planned = plannedMs(claimed);
       if (planned > nowMs) {
         isAsleep = true;
         return null;
@@ -36,12 +36,12 @@ export function createSchedule(ratePerSecond: number, startMs: number) {
           wokenMs = nowMs;
         }
       }
-      taken++;
-      return taken <= dueInSleep ? wokenMs : planned;
+      claimed++;
+      return claimed <= dueInSleep ? wokenMs : planned;
     },
     /** When the next request is due. */
-    dueMs: () => plannedMs(taken),
+    dueMs: () => plannedMs(claimed),
     /** Requests that are due and wait because the servers are slow. */
-    waiting: (nowMs: number) => (isAsleep ? 0 : Math.max(0, dueCount(nowMs) - taken)),
+    backlog: (nowMs: number) => (isAsleep ? 0 : Math.max(0, dueCount(nowMs) - claimed)),
   };
 }

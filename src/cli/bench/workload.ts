@@ -2,14 +2,14 @@
 export const OPERATIONS = ['get', 'set', 'add', 'delete', 'incr', 'touch'] as const;
 export type Operation = (typeof OPERATIONS)[number];
 
-export interface Share {
+export interface WeightedOperation {
   readonly operation: Operation;
   /** Of the sum of all shares. */
   readonly weight: number;
 }
 
 export interface WorkloadOptions {
-  readonly mix: readonly Share[];
+  readonly mix: readonly WeightedOperation[];
   readonly keys: number;
   readonly valueBytes: number;
   /** Begins every key, so that no other item is touched. */
@@ -50,10 +50,10 @@ export function createWorkload(options: WorkloadOptions): Workload {
   const weights = mix.reduce((sum, { weight }) => sum + weight, 0);
 
   const choose = (): Operation => {
-    let rest = random() * weights;
+    let remaining = random() * weights;
     for (const { operation, weight } of mix) {
-      rest -= weight;
-      if (rest < 0) return operation;
+      remaining -= weight;
+      if (remaining < 0) return operation;
     }
     return mix[0]?.operation ?? 'get';
   };

@@ -1,15 +1,15 @@
 import { parseAddress } from '../../client/arguments.ts';
-import { accessNodes } from '../admin/client-access.ts';
-import { refuseWrongCluster } from '../admin/cluster-check.ts';
-import type { ServerAccess } from '../admin/text-server.ts';
-import { usedConfig } from '../admin/used-config.ts';
-import { createGenerator, placeOf } from '../bench/generator.ts';
+import { loadNodeAccess } from '../admin/client-access.ts';
+import { loadClientConfig } from '../admin/client-config.ts';
+import { verifyCluster } from '../admin/cluster-check.ts';
+import type { ServerAccess } from '../admin/text-connection.ts';
+import { createGenerator, formatAddress } from '../bench/generator.ts';
 import { describeProgress, describeResult, summarize } from '../bench/report.ts';
 import { runBenchmark } from '../bench/run.ts';
-import { createWorkload, type Share } from '../bench/workload.ts';
-import { nodesToAsk } from '../terminal/options.ts';
+import { createWorkload, type WeightedOperation } from '../bench/workload.ts';
+import { selectNodes } from '../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, print } from '../terminal/output.ts';
-import { terminalLine } from '../terminal/progress-line.ts';
+import { terminalProgressLine } from '../terminal/progress-line.ts';
 
 /**
  * `raftkv bench`: measures the throughput and the latency of a
@@ -26,7 +26,7 @@ export interface BenchOptions {
   readonly connections: number;
   readonly pipeline: number;
   readonly rate?: number;
-  readonly mix: readonly Share[];
+  readonly mix: readonly WeightedOperation[];
   readonly keys: number;
   readonly valueBytes: number;
   readonly json: boolean;
@@ -38,8 +38,8 @@ const EXTRA_TTL_SECONDS = 3_600;
 /** Returns the exit code: a failure if a request failed. */
 export async function benchCommand(options: BenchOptions): Promise<number> {
   const { connections, seconds, warmup: warmupSeconds, pipeline, rate = null, mix, keys, valueBytes, json } = options;
-  const servers = await serversOf(options);
-  const line = terminalLine();
+  const servers = await resolveServers(options);
+  const line = terminalProgressLine();
   const stop = new AbortController();
   // The first Ctrl-C still removes the items, the second one ends the process.
   process.once('SIGINT', () => stop.abort());
@@ -72,16 +72,16 @@ export async function benchCommand(options: BenchOptions): Promise<number> {
   }
 }
 
-async function serversOf({ config: file, node, server }: BenchOptions): Promise<ServerAccess[]> {
+async function resolveServers({ config: file, node, server }: BenchOptions): Promise<ServerAccess[]> {
   if (server !== undefined) return server.map((each) => ({ address: parseAddress(each), tls: null, login: null }));
-  const config = usedConfig(file);
-  const nodes = await accessNodes(config, nodesToAsk(config, node));
-  await refuseWrongCluster(nodes);
+  const config = loadClientConfig(file);
+  const nodes = await loadNodeAccess(config, selectNodes(config, node));
+  await verifyCluster(nodes);
   return nodes;
 }
 
 function describeSetup(servers: readonly ServerAccess[], seconds: number, options: BenchOptions): string {
   const { connections, pipeline, rate, keys, valueBytes } = options;
   const load = rate === undefined ? `pipeline ${pipeline}` : `${rate} requests per second`;
-  return `${servers.map(placeOf).join(', ')}: ${connections} connections, ${load}, ${keys} keys, ${valueBytes} bytes, ${seconds.toFixed(1)} s`;
+  return `${servers.map(formatAddress).join(', ')}: ${connections} connections, ${load}, ${keys} keys, ${valueBytes} bytes, ${seconds.toFixed(1)} s`;
 }

@@ -79,12 +79,12 @@ interface Issuer {
  */
 export function createAuthority(commonName: string, validity: Validity): Promise<KeyPair> {
   const constraints = extension(OID.basicConstraints, true, new BasicConstraints({ cA: true }));
-  return makePair(commonName, validity, [constraints, keyUsage('authority')], null);
+  return createKeyPair(commonName, validity, [constraints, keyUsage('authority')], null);
 }
 
 /** Makes a key and its certificate. @param authority as `createAuthority` has made it */
 export async function issue(authority: KeyPair, request: CertificateRequest, validity: Validity): Promise<KeyPair> {
-  return makePair(request.commonName, validity, extensionsOf(request), await issuerOf(authority));
+  return createKeyPair(request.commonName, validity, extensionsOf(request), await issuerOf(authority));
 }
 
 async function issuerOf({ cert, key }: KeyPair): Promise<Issuer> {
@@ -92,7 +92,7 @@ async function issuerOf({ cert, key }: KeyPair): Promise<Issuer> {
   const der = createPrivateKey(key).export({ type: 'pkcs8', format: 'der' });
   return {
     name: certificate.subject,
-    keyId: keyIdIn(certificate) ?? (await keyIdOf(await certificate.getPublicKey())),
+    keyId: readKeyId(certificate) ?? (await computeKeyId(await certificate.getPublicKey())),
     key: await crypto.subtle.importKey('pkcs8', der, KEY_ALGORITHM, true, ['sign']),
   };
 }
@@ -128,7 +128,7 @@ function addressBytes(host: string): ArrayBuffer {
  * @param extensions beside the key identifiers, which every certificate has
  * @param issuer null if the certificate signs itself
  */
-async function makePair(
+async function createKeyPair(
   commonName: string,
   validity: Validity,
   extensions: readonly Extension[],
@@ -136,7 +136,7 @@ async function makePair(
 ): Promise<KeyPair> {
   const { publicKey, privateKey } = await crypto.subtle.generateKey(KEY_ALGORITHM, true, ['sign', 'verify']);
   const name = distinguishedName(commonName);
-  const keyId = await keyIdOf(publicKey);
+  const keyId = await computeKeyId(publicKey);
   const signer = issuer ?? { name, keyId, key: privateKey };
   const certificate = new Certificate();
   // X.509 counts its versions from 0: this is version 3, the one that has extensions.
@@ -170,13 +170,13 @@ function timeOf(date: Date): Time {
 }
 
 /** RFC 7093, method 1. */
-async function keyIdOf(publicKey: webcrypto.CryptoKey): Promise<ArrayBuffer> {
+async function computeKeyId(publicKey: webcrypto.CryptoKey): Promise<ArrayBuffer> {
   const bits = await crypto.subtle.exportKey('raw', publicKey);
   return (await crypto.subtle.digest(HASH, bits)).slice(0, KEY_ID_BYTES);
 }
 
 /** Authorities that older versions have made have none. */
-function keyIdIn({ extensions = [] }: Certificate): ArrayBuffer | undefined {
+function readKeyId({ extensions = [] }: Certificate): ArrayBuffer | undefined {
   const found = extensions.find(({ extnID }) => extnID === OID.subjectKeyId)?.parsedValue;
   return found instanceof OctetString ? found.getValue() : undefined;
 }

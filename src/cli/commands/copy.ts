@@ -1,14 +1,14 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { bytesText } from '../../page/model/text.ts';
-import { accessNodes } from '../admin/client-access.ts';
-import { refuseWrongCluster } from '../admin/cluster-check.ts';
-import type { ServerAccess } from '../admin/text-server.ts';
-import { usedConfig } from '../admin/used-config.ts';
-import { accessSource, connectNodes, readLimits, type SourceOptions } from '../copy/access.ts';
+import { loadNodeAccess } from '../admin/client-access.ts';
+import { loadClientConfig } from '../admin/client-config.ts';
+import { verifyCluster } from '../admin/cluster-check.ts';
+import type { ServerAccess } from '../admin/text-connection.ts';
+import { connectNodes, loadSourceAccess, readLimits, type SourceOptions } from '../copy/access.ts';
 import { openItemReader } from '../copy/item-reader.ts';
 import { LineFile } from '../copy/line-file.ts';
-import { type CopyWork, listItems } from '../copy/listing.ts';
-import { describeProgress, describeRun, isComplete, jsonOf, type Run } from '../copy/report.ts';
+import { type CopyJob, listItems } from '../copy/listing.ts';
+import { type CopySummary, describeProgress, describeRun, isComplete, jsonOf } from '../copy/report.ts';
 import { copyItems, type Logins, newCounts } from '../copy/run.ts';
 import { createTarget, type Target } from '../copy/target.ts';
 import { EXIT_FAILURE, EXIT_OK, print, UsageError } from '../terminal/output.ts';
@@ -29,10 +29,10 @@ export interface CopyOptions extends SourceOptions {
 
 /** Returns the exit code: a failure if an item that should be at the target is not. */
 export async function copyCommand(options: CopyOptions): Promise<number> {
-  const config = usedConfig(options.config);
-  const source = await accessSource(options, config);
-  const nodes = await accessNodes(config);
-  await refuseWrongCluster(nodes);
+  const config = loadClientConfig(options.config);
+  const source = await loadSourceAccess(options, config);
+  const nodes = await loadNodeAccess(config);
+  await verifyCluster(nodes);
   const sender = connectNodes(nodes);
   const file = new LineFile();
   const stop = new AbortController();
@@ -43,10 +43,10 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
     const target = createTarget(sender, options.overwrite, options.dryRun);
     const { itemBytesMax, storeBytesMax } = await readLimits(nodes);
     if (!options.dryRun)
-      await refuseOwnStore(source, target, `${options.from} belongs to cluster ${config.cluster} itself`);
+      await rejectSelfCopy(source, target, `${options.from} belongs to cluster ${config.cluster} itself`);
     const logins = [source, ...nodes].flatMap(({ login }) => login ?? []);
-    const work = { source, file, itemBytesMax, logins, signal: stop.signal };
-    const run = await copy(work, target, storeBytesMax, options, config.cluster);
+    const job = { source, file, itemBytesMax, logins, signal: stop.signal };
+    const run = await copy(job, target, storeBytesMax, options, config.cluster);
     return isComplete(run) ? EXIT_OK : EXIT_FAILURE;
   } finally {
     process.off('SIGINT', interrupt);
@@ -56,26 +56,26 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
 }
 
 async function copy(
-  work: CopyWork & Logins,
+  job: CopyJob & Logins,
   target: Target,
   storeBytesMax: number,
   { from, dryRun: isDryRun, json }: CopyOptions,
   cluster: string,
-): Promise<Run> {
+): Promise<CopySummary> {
   const progress = createProgressLine(process.stderr);
-  const neededBytes = await listItems(work, (what) => progress.show('listing', what));
+  const neededBytes = await listItems(job, (what) => progress.show('listing', what));
   progress.end();
-  if (work.signal.aborted) throw new RaftkvError('NOT_DONE', 'stopped before anything was copied');
-  if (neededBytes > storeBytesMax) throw tooSmall(neededBytes, storeBytesMax);
+  if (job.signal.aborted) throw new RaftkvError('NOT_DONE', 'stopped before anything was copied');
+  if (neededBytes > storeBytesMax) throw targetTooSmallError(neededBytes, storeBytesMax);
 
   const counts = newCounts();
   const startMs = performance.now();
-  const runSoFar = (): Run => {
+  const runSoFar = (): CopySummary => {
     const seconds = (performance.now() - startMs) / 1000;
-    return { from, to: cluster, counts, listed: work.file.count, seconds, isDryRun };
+    return { from, to: cluster, counts, listed: job.file.count, seconds, isDryRun };
   };
   try {
-    await copyItems(work, target, counts, () => progress.show('copying', describeProgress(runSoFar())));
+    await copyItems(job, target, counts, () => progress.show('copying', describeProgress(runSoFar())));
   } finally {
     progress.end();
     // Also if it has failed: then what was copied stays, and another run goes on from there.
@@ -85,7 +85,7 @@ async function copy(
 }
 
 /** @throws UsageError if the source is the target: with --overwrite, each item would be copied onto itself */
-async function refuseOwnStore(source: ServerAccess, target: Target, what: string): Promise<void> {
+async function rejectSelfCopy(source: ServerAccess, target: Target, what: string): Promise<void> {
   const reader = await openItemReader(source);
   try {
     await target.withProbe(async (name, value) => {
@@ -97,7 +97,7 @@ async function refuseOwnStore(source: ServerAccess, target: Target, what: string
   }
 }
 
-function tooSmall(neededBytes: number, storeBytesMax: number): RaftkvError {
+function targetTooSmallError(neededBytes: number, storeBytesMax: number): RaftkvError {
   return new RaftkvError(
     'REQUEST_REFUSED',
     `the items need ${bytesText(neededBytes)}, and the target holds at most ${bytesText(storeBytesMax)}; nothing was copied`,

@@ -31,7 +31,7 @@ const portsOf = (node: Ports) => PORT_KINDS.flatMap((kind) => node[kind] ?? []);
  * @throws RaftkvError PORT_UNAVAILABLE, and errors of the file system
  */
 export async function createLocalCluster(file: string, firstPorts = FIRST_PORTS): Promise<void> {
-  const nodes = await localNodes(NODES_DEFAULT, firstPorts, []);
+  const nodes = await allocateLocalNodes(NODES_DEFAULT, firstPorts, []);
   mkdirSync(dirname(resolve(file)), { recursive: true, mode: 0o700 });
   // This file stays on this machine, so an absolute path will do.
   const $schema = relativeSchema(file) ?? pathToFileURL(packageFile(SCHEMA_FILE)).href;
@@ -50,7 +50,11 @@ export function ignoreInGit(dataDir: string): void {
 }
 
 /** Nodes on this machine, with the first ports that are neither in use nor `reserved`. */
-async function localNodes(count: number, firstPorts: Ports, reserved: readonly number[]): Promise<NodeConfig[]> {
+async function allocateLocalNodes(
+  count: number,
+  firstPorts: Ports,
+  reserved: readonly number[],
+): Promise<NodeConfig[]> {
   const taken = new Set(reserved);
   const nodes: NodeConfig[] = [];
   for (let id = 1; id <= count; id++) {
@@ -58,7 +62,7 @@ async function localNodes(count: number, firstPorts: Ports, reserved: readonly n
     for (const kind of PORT_KINDS) {
       const first = node[kind];
       if (first === undefined) continue;
-      const port = await freePort(first, taken);
+      const port = await findFreePort(first, taken);
       node[kind] = port;
       taken.add(port);
     }
@@ -68,7 +72,7 @@ async function localNodes(count: number, firstPorts: Ports, reserved: readonly n
 }
 
 /** The first port from `first` on at which this machine can listen. */
-async function freePort(first: number, taken: ReadonlySet<number>): Promise<number> {
+async function findFreePort(first: number, taken: ReadonlySet<number>): Promise<number> {
   for (let port = first; port < first + PORTS_TRIED_MAX; port++)
     if (!taken.has(port) && (await isFree(port))) return port;
   throw new RaftkvError(
@@ -105,12 +109,12 @@ function relativeSchema(file: string): string | undefined {
 }
 
 /** The configurations in a folder. Their clusters own their ports and data directories even while they are stopped. */
-function configsIn(folder: string): Config[] {
-  const entries = existsSync(folder) ? readdirSync(folder, { withFileTypes: true }) : [];
+function findConfigs(directory: string): Config[] {
+  const entries = existsSync(directory) ? readdirSync(directory, { withFileTypes: true }) : [];
   const names = entries.filter((entry) => entry.isFile() && entry.name.endsWith('.json')).map(({ name }) => name);
   return [...names, LOCAL_CONFIG_FILE].flatMap((name) => {
     try {
-      return loadConfig({ file: join(folder, name), environment: {} }).config;
+      return loadConfig({ file: join(directory, name), environment: {} }).config;
     } catch {
       return [];
     }
@@ -118,10 +122,10 @@ function configsIn(folder: string): Config[] {
 }
 
 /** The name of a data directory in `folder` that holds no data and belongs to none of the `others`. */
-function unusedDataDir(folder: string, others: readonly Config[]): string {
+function unusedDataDir(directory: string, others: readonly Config[]): string {
   for (let number = 1; ; number++) {
     const name = number === 1 ? DATA_DIR : `${DATA_DIR}-${number}`;
-    const path = join(folder, name);
+    const path = join(directory, name);
     const hasData = existsSync(path) && readdirSync(path).some((entry) => entry.startsWith('node-'));
     if (!hasData && !others.some(({ dataDir }) => dataDir === path)) return name;
   }
@@ -146,31 +150,32 @@ const EXAMPLE_SETTINGS = {
 };
 
 /** The setting `tls` for the files that `raftkv certs` makes in a folder. */
-export const tlsIn = (folder: string) => ({
-  ca: join(folder, 'ca.crt'),
-  cert: join(folder, 'node-{id}.crt'),
-  key: join(folder, 'node-{id}.key'),
-  clientCert: join(folder, 'admin.crt'),
-  clientKey: join(folder, 'admin.key'),
+export const tlsSettingsFor = (directory: string) => ({
+  ca: join(directory, 'ca.crt'),
+  cert: join(directory, 'node-{id}.crt'),
+  key: join(directory, 'node-{id}.key'),
+  clientCert: join(directory, 'admin.crt'),
+  clientKey: join(directory, 'admin.key'),
 });
 
 /** @throws RaftkvError CONFIG_INVALID if the options make no valid configuration; as `createLocalCluster` */
 export async function initCommand(options: InitOptions, defaultPorts: Ports = FIRST_PORTS): Promise<void> {
   const { out, cluster, nodes: count = NODES_DEFAULT, hosts, tls, http } = options;
   const firstPorts = http === true ? { ...defaultPorts, httpPort: FIRST_HTTP_PORT } : defaultPorts;
-  const folder = dirname(resolve(out));
-  const others = configsIn(folder);
+  const directory = dirname(resolve(out));
+  const others = findConfigs(directory);
   const reserved = others.flatMap(({ nodes }) => nodes.filter(({ host }) => host === LOOPBACK).flatMap(portsOf));
   // What is in use here says nothing about other machines.
   const nodes =
-    hosts?.map((host, i) => ({ id: i + 1, host, ...firstPorts })) ?? (await localNodes(count, firstPorts, reserved));
-  const dataDir = hosts === undefined ? unusedDataDir(folder, others) : DATA_DIR;
+    hosts?.map((host, i) => ({ id: i + 1, host, ...firstPorts })) ??
+    (await allocateLocalNodes(count, firstPorts, reserved));
+  const dataDir = hosts === undefined ? unusedDataDir(directory, others) : DATA_DIR;
   const settings = {
     $schema: relativeSchema(out),
     cluster,
     dataDir: `./${dataDir}`,
     ...EXAMPLE_SETTINGS,
-    ...(tls && { tls: tlsIn('certs') }),
+    ...(tls && { tls: tlsSettingsFor('certs') }),
   };
   writeFileSync(out, formatConfig(settings, nodes), { flag: 'wx' });
   try {

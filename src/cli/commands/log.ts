@@ -16,7 +16,7 @@ import { type Examination, examineNode } from '../../offline/examination.ts';
 import { decodeConfiguration } from '../../raft/state/configuration.ts';
 import { digestOf, ENTRY_HEADER_BYTES, levelIn } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
-import { counted, EXIT_FAILURE, EXIT_OK, jsonText, keyText, print } from '../terminal/output.ts';
+import { EXIT_FAILURE, EXIT_OK, jsonText, keyText, pluralize, print } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
 
 /** `raftkv log dump`: what a node's log holds, entry by entry, read while the node is stopped. */
@@ -33,7 +33,7 @@ const COMMANDS_SHOWN_MAX = 4;
 /** Written at once: the log may be longer than memory, and its entries are read faster than a terminal shows them. */
 const OUTPUT_BYTES_MAX = 1024 * 1024;
 
-interface CommandShown {
+interface CommandSummary {
   readonly op: string;
   readonly key: string;
   readonly valueBytes: number;
@@ -128,9 +128,9 @@ function isRegistration(proposer: number, sequence: number): boolean {
   return proposer !== CLOCK_PROPOSER && sequence === REGISTRATION_SEQUENCE;
 }
 
-function commandsOf(bytes: Buffer): CommandShown[] {
+function commandsOf(bytes: Buffer): CommandSummary[] {
   const reader = new CommandReader();
-  const commands: CommandShown[] = [];
+  const commands: CommandSummary[] = [];
   let offset = ENTRY_HEADER_BYTES + BATCH_HEADER_BYTES;
   while (offset + COMMAND_HEADER_BYTES <= bytes.length) {
     offset = reader.read(bytes, offset);
@@ -158,14 +158,14 @@ function describe(directory: string, examination: Examination): string {
   const lines: string[] = [];
   if (meta !== null) {
     const lifecycle = meta.lifecycle === 'normal' ? 'normal' : `${meta.lifecycle}, without a vote`;
-    const history = meta.clusterId === '' ? 'no history yet' : `cluster id ${meta.clusterId}`;
+    const identity = meta.clusterId === '' ? 'no history yet' : `cluster id ${meta.clusterId}`;
     lines.push(
-      `meta       ok: node ${meta.nodeId} of cluster ${printable(meta.clusterName)}, ${history}, ${lifecycle}`,
+      `meta       ok: node ${meta.nodeId} of cluster ${printable(meta.clusterName)}, ${identity}, ${lifecycle}`,
     );
   }
   for (const { index, term, items, byteLength } of snapshots) {
     lines.push(
-      `snapshot   ok: up to entry ${index} of term ${term}, ${counted(items ?? 0, 'item')}, ${byteLength} bytes`,
+      `snapshot   ok: up to entry ${index} of term ${term}, ${pluralize(items ?? 0, 'item')}, ${byteLength} bytes`,
     );
   }
   if (log !== null) {
@@ -179,8 +179,9 @@ function describe(directory: string, examination: Examination): string {
   }
   const faults = findings.flatMap(({ fault }) => (fault === null ? [] : [fault]));
   for (const { code, message } of faults) lines.push(`DAMAGED    ${message} (${code})`);
-  const aside = join(directory, 'damaged');
-  if (existsSync(aside)) lines.push(`note       files that were found damaged earlier are in ${aside}`);
+  const damagedDirectory = join(directory, 'damaged');
+  if (existsSync(damagedDirectory))
+    lines.push(`note       files that were found damaged earlier are in ${damagedDirectory}`);
   const verdict =
     faults.length === 0
       ? 'All files are intact.'

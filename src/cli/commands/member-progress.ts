@@ -14,8 +14,8 @@ export interface Phase {
 
 export type ProgressView = Pick<MembersView, 'lastIndex' | 'changing' | 'members'>;
 
-/** @param upTo the entry up to which a learner must have the log */
-export function phaseOf(view: ProgressView, change: MemberChange, upTo: number): Phase {
+/** @param targetIndex the entry up to which a learner must have the log */
+export function phaseOf(view: ProgressView, change: MemberChange, targetIndex: number): Phase {
   const { op, id } = change;
   const member = view.members.find((each) => each.id === id);
   if (op === 'remove') {
@@ -30,26 +30,26 @@ export function phaseOf(view: ProgressView, change: MemberChange, upTo: number):
     return { name: 'done', text: `node ${id} is dialed at ${hostAndPort(host, peerPort)} from now on` };
   }
   if (op === 'add' && !change.joins) {
-    if (member.matchIndex < upTo) return copying(view, member);
+    if (member.matchIndex < targetIndex) return catchUpPhase(view, member);
     return { name: 'done', text: `node ${id} is a learner and has caught up` };
   }
-  if (member.role === 'learner') return copying(view, member);
-  return joining(view, id, op === 'add' ? change.replaces : 0);
+  if (member.role === 'learner') return catchUpPhase(view, member);
+  return joinPhase(view, id, op === 'add' ? change.replaces : 0);
 }
 
-function joining(view: ProgressView, id: number, replaces: number): Phase {
-  const isOldThere = replaces !== 0 && view.members.some((member) => member.id === replaces);
-  if (isOldThere)
+function joinPhase(view: ProgressView, id: number, replaces: number): Phase {
+  const isReplacedStillMember = replaces !== 0 && view.members.some((member) => member.id === replaces);
+  if (isReplacedStillMember)
     return { name: 'replacing', text: `node ${id} has caught up; it becomes a voter and node ${replaces} is removed` };
   if (view.changing) return { name: 'promoting', text: `node ${id} has caught up and becomes a voter` };
   return { name: 'done', text: `node ${id} is a voter${replaces === 0 ? '' : ` and replaced node ${replaces}`}` };
 }
 
-function copying({ lastIndex }: ProgressView, { id, state, matchIndex, problem }: MemberView): Phase {
+function catchUpPhase({ lastIndex }: ProgressView, { id, state, matchIndex, problem }: MemberView): Phase {
   switch (state) {
     case 'unreachable': {
-      const why = problem === '' ? `start it with \`raftkv node --id ${id} --join\`` : problem;
-      return { name: 'unreachable', text: `waiting for node ${id}: ${why}` };
+      const reason = problem === '' ? `start it with \`raftkv node --id ${id} --join\`` : problem;
+      return { name: 'unreachable', text: `waiting for node ${id}: ${reason}` };
     }
     case 'snapshot':
       return { name: 'snapshot', text: `node ${id} receives a snapshot` };

@@ -7,12 +7,12 @@ import { capitalized } from '../../page/model/text.ts';
 import type { MemberChange, NodeAddress } from '../../raft/state/types.ts';
 import type { MemberView } from '../../replica/replica.ts';
 import type { CheckBody, MembersBody } from '../../server/admin/members.ts';
-import { createMembersClient, type MembersClient, operatorAccess, tookPlace } from '../admin/admin-client.ts';
-import { usedConfig } from '../admin/used-config.ts';
-import { beforeInterruption } from '../terminal/hang-up.ts';
-import { nodesToAsk } from '../terminal/options.ts';
+import { createMembersClient, isChangeApplied, loadOperatorAccess, type MembersClient } from '../admin/admin-client.ts';
+import { loadClientConfig } from '../admin/client-config.ts';
+import { selectNodes } from '../terminal/options.ts';
 import { formatTable, jsonText, print, printError, UsageError } from '../terminal/output.ts';
 import { createProgressLine, SILENT } from '../terminal/progress-line.ts';
+import { beforeInterruption } from '../terminal/signals.ts';
 import { phaseOf } from './member-progress.ts';
 
 /**
@@ -54,7 +54,7 @@ const STALE_MS_MAX = 2_000;
 export async function memberListCommand(options: MemberOptions): Promise<void> {
   const { client, config } = await connect(options);
   const view = await client.view();
-  const text = `${describeMembers(view)}\n\n${describeVerdict(config, view)}\nCluster id: ${view.configuration.clusterId}.\n`;
+  const text = `${describeMembers(view)}\n\n${describeFaultTolerance(config, view)}\nCluster id: ${view.configuration.clusterId}.\n`;
   print(options.json ? jsonText(view) : text);
 }
 
@@ -62,7 +62,7 @@ export async function memberAddCommand(id: number, options: AddOptions): Promise
   const connection = await connect(options);
   const address = addressOf(connection.config, id, options);
   const change: MemberChange = { op: 'add', id, address, joins: !options.learner, replaces: 0 };
-  await carryOut(connection, change, options);
+  await applyChange(connection, change, options);
 }
 
 export async function memberReplaceCommand(
@@ -78,15 +78,15 @@ export async function memberReplaceCommand(
   const connection = await connect(options);
   const address = addressOf(connection.config, id, options);
   const change: MemberChange = { op: 'add', id, address, joins: true, replaces: oldId };
-  await carryOut(connection, change, options);
+  await applyChange(connection, change, options);
 }
 
 export async function memberRemoveCommand(id: number, options: ChangeOptions): Promise<void> {
-  await carryOut(await connect(options), { op: 'remove', id }, options);
+  await applyChange(await connect(options), { op: 'remove', id }, options);
 }
 
 export async function memberPromoteCommand(id: number, options: ChangeOptions): Promise<void> {
-  await carryOut(await connect(options), { op: 'promote', id }, options);
+  await applyChange(await connect(options), { op: 'promote', id }, options);
 }
 
 /**
@@ -98,7 +98,7 @@ export async function memberUpdateCommand(id: number, options: ChangeOptions & A
   const hasFlags = ADDRESS_FLAGS.some((flag) => options[flag] !== undefined);
   const known = hasFlags ? (await connection.client.view()).members.find((member) => member.id === id)?.address : null;
   const address = addressOf(connection.config, id, { ...known, ...options });
-  await carryOut(connection, { op: 'update', id, address }, options);
+  await applyChange(connection, { op: 'update', id, address }, options);
 }
 
 const ADDRESS_FLAGS = ['host', 'clientPort', 'peerPort', 'adminPort'] as const;
@@ -106,9 +106,9 @@ const ADDRESS_FLAGS = ['host', 'clientPort', 'peerPort', 'adminPort'] as const;
 type MembersAccess = Awaited<ReturnType<typeof connect>>;
 
 async function connect(options: MemberOptions) {
-  const config = usedConfig(options.config);
-  const access = await operatorAccess(config);
-  const nodes = nodesToAsk(config, options.node);
+  const config = loadClientConfig(options.config);
+  const access = await loadOperatorAccess(config);
+  const nodes = selectNodes(config, options.node);
   const others = config.nodes.filter((node) => !nodes.includes(node));
   return {
     client: createMembersClient(access, config, nodes),
@@ -132,24 +132,24 @@ function addressOf(config: Config, id: number, flags: AddressOptions): NodeAddre
 }
 
 /** Has the change made, unless it is under way already, and stays with it until it is done. */
-async function carryOut(
+async function applyChange(
   { client, watcher, config }: MembersAccess,
   change: MemberChange,
   options: ChangeOptions,
 ): Promise<void> {
   const before = await client.view();
   // A command that was broken off, given again, goes on watching.
-  const isUnderWay = (change.op === 'add' || change.op === 'update') && tookPlace(before, change);
-  if (!isUnderWay) await client.change(change);
+  const isInProgress = (change.op === 'add' || change.op === 'update') && isChangeApplied(before, change);
+  if (!isInProgress) await client.change(change);
   const after = await watcher.view();
   const { wait, json } = options;
-  const view = wait ? await watch(watcher, change, after, json) : after;
+  const view = wait ? await waitForChange(watcher, change, after, json) : after;
   if (json) {
     print(jsonText(view));
     return;
   }
   const text = phaseOf(view, change, after.lastIndex).text;
-  print(`${capitalized(text)}. ${describeVerdict(config, view)}\n${nextSteps(config, change, options)}`);
+  print(`${capitalized(text)}. ${describeFaultTolerance(config, view)}\n${nextSteps(config, change, options)}`);
 }
 
 /** What to know if the command ends before the change is complete. */
@@ -159,7 +159,7 @@ function remedyOf({ op, id }: MemberChange): string {
 }
 
 /** Gives the last view. @throws RaftkvError MEMBER_CHANGE_REFUSED if the change will not come about any more. */
-async function watch(
+async function waitForChange(
   client: MembersClient,
   change: MemberChange,
   first: MembersBody,
@@ -196,7 +196,7 @@ async function watch(
   }
 }
 
-const HEAD = ['node', 'clients', 'peers', 'admin', 'role', 'log', 'state'];
+const TABLE_HEADER = ['node', 'clients', 'peers', 'admin', 'role', 'log', 'state'];
 
 function describeMembers({ leader, lastIndex, members }: MembersBody): string {
   const rows = members.map((member) => {
@@ -207,7 +207,7 @@ function describeMembers({ leader, lastIndex, members }: MembersBody): string {
         : [hostAndPort(address.host, address.clientPort), String(address.peerPort), String(address.adminPort)];
     return [String(id), ...where, id === leader ? 'leader' : role, `${matchIndex} of ${lastIndex}`, stateOf(member)];
   });
-  return formatTable([HEAD, ...rows]);
+  return formatTable([TABLE_HEADER, ...rows]);
 }
 
 function stateOf({ state, role, joins, replaces, hasRights, problem }: MemberView): string {
@@ -223,7 +223,7 @@ function stateOf({ state, role, joins, replaces, hasRights, problem }: MemberVie
   return parts.join(', ');
 }
 
-function describeVerdict({ cluster }: Config, { members, changing }: MembersBody): string {
+function describeFaultTolerance({ cluster }: Config, { members, changing }: MembersBody): string {
   const voters = members.filter(({ role }) => role === 'voter').map(({ id }) => id);
   const survives = Math.ceil(voters.length / 2) - 1;
   const losses = survives === 0 ? 'no failure' : survives === 1 ? '1 failure' : `${survives} failures`;
@@ -243,10 +243,10 @@ function nextSteps(config: Config, change: MemberChange, { wait }: ChangeOptions
       `Change the address of node ${change.id} in every cluster.json, then start the node there. The other nodes need no restart.`,
     );
   }
-  const left = change.op === 'remove' ? change.id : change.op === 'add' ? change.replaces : 0;
-  if (left !== 0) {
-    const listed = isListed(left) ? ' Remove it from cluster.json.' : '';
-    steps.push(`The process of node ${left} exits by itself; its data directory can be deleted.${listed}`);
+  const removedId = change.op === 'remove' ? change.id : change.op === 'add' ? change.replaces : 0;
+  if (removedId !== 0) {
+    const listed = isListed(removedId) ? ' Remove it from cluster.json.' : '';
+    steps.push(`The process of node ${removedId} exits by itself; its data directory can be deleted.${listed}`);
   }
   return steps.map((step) => `${step}\n`).join('');
 }
@@ -274,10 +274,10 @@ export async function checkCommand(options: MemberOptions): Promise<number> {
   const { client } = await connect(options);
   const body = await client.check();
   print(options.json ? `${JSON.stringify(body)}\n` : describe(body));
-  return isEqual(body) ? 0 : 1;
+  return allDigestsMatch(body) ? 0 : 1;
 }
 
-function isEqual({ digest, nodes }: CheckBody): boolean {
+function allDigestsMatch({ digest, nodes }: CheckBody): boolean {
   return digest !== '' && nodes.every((node) => node.digest === digest);
 }
 
@@ -287,12 +287,12 @@ function describe(body: CheckBody): string {
     digest ?? '-',
     digest === null ? 'no answer' : differs ? 'DIFFERS' : 'equal',
   ]);
-  return `As of entry ${body.index}:\n\n${formatTable([['node', 'digest', 'state'], ...rows])}\n\n${verdictOf(body)}\n`;
+  return `As of entry ${body.index}:\n\n${formatTable([['node', 'digest', 'state'], ...rows])}\n\n${summarizeCheck(body)}\n`;
 }
 
-function verdictOf(body: CheckBody): string {
+function summarizeCheck(body: CheckBody): string {
   const { digest, nodes } = body;
-  if (isEqual(body)) return 'All replicas hold the same state.';
+  if (allDigestsMatch(body)) return 'All replicas hold the same state.';
   const differing = nodes.filter(({ differs }) => differs).map(({ id }) => id);
   if (differing.length > 0 && digest === '')
     return `The states of nodes ${differing.join(', ')} differ, and no majority of the voters has the same: it is not known which is right.`;
@@ -301,6 +301,6 @@ function verdictOf(body: CheckBody): string {
       `The state of node ${differing.join(', ')} differs from that of the majority. It takes itself out of service; ` +
       'docs/operations.md says what to do.'
     );
-  const silent = nodes.filter((node) => node.digest === null).map(({ id }) => id);
-  return `No difference was found, but node ${silent.join(', ')} has told no digest. \`raftkv status\` shows which nodes are up.`;
+  const unresponsive = nodes.filter((node) => node.digest === null).map(({ id }) => id);
+  return `No difference was found, but node ${unresponsive.join(', ')} has told no digest. \`raftkv status\` shows which nodes are up.`;
 }

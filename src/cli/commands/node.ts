@@ -8,10 +8,10 @@ import type { Config } from '../../config/schema.ts';
 import { fatalMessage, onceParentGone, tellParent } from '../../node/messages.ts';
 import { collectGarbageRarely, readOpenFilesMax, requireOpenFiles, resourceWarnings } from '../../node/resources.ts';
 import type { NodeEvent, RunNode, RunningNode } from '../../node/types.ts';
-import { followSignals } from '../terminal/hang-up.ts';
-import { createLogger, createOutput, createPretty, reloadLogLevel, wantsColours } from '../terminal/log.ts';
-import { listedNode, type NodeOptions } from '../terminal/options.ts';
+import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../terminal/log.ts';
+import { type NodeOptions, requireNode } from '../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, UsageError } from '../terminal/output.ts';
+import { installSignalHandlers } from '../terminal/signals.ts';
 
 /**
  * `raftkv node`: one node in the foreground.
@@ -29,7 +29,7 @@ import { EXIT_FAILURE, EXIT_OK, UsageError } from '../terminal/output.ts';
 const STOP_MS_MAX = 5_000;
 
 /** No spawner has started this process. */
-const isAlone = process.send === undefined;
+const isStandalone = process.send === undefined;
 
 /** Returns once the node runs; the process then lives until a signal. Throws UsageError and what `runNode` throws. */
 export async function nodeCommand(options: NodeOptions, runNode: RunNode): Promise<void> {
@@ -38,10 +38,10 @@ export async function nodeCommand(options: NodeOptions, runNode: RunNode): Promi
     const openFilesMax = readOpenFilesMax();
     requireOpenFiles(openFilesMax);
     const { config, warnings } = loadConfig({ file: options.config, environment: process.env, flags: options });
-    listedNode(config, options.id);
+    requireNode(config, options.id);
     const logger = await createNodeLogger(config, options.id);
     // The spawner has shown the same warnings already.
-    const shown = isAlone ? warnings : [];
+    const shown = isStandalone ? warnings : [];
     for (const warning of [...shown, ...resourceWarnings(config, openFilesMax)]) logger.warn({}, warning);
     await supervise(config, options, logger, runNode);
   } catch (error) {
@@ -54,7 +54,7 @@ export async function nodeCommand(options: NodeOptions, runNode: RunNode): Promi
 
 async function supervise(config: Config, options: NodeOptions, logger: PinoLogger, runNode: RunNode): Promise<void> {
   const { id, join = false } = options;
-  const die = (thrown: unknown) => {
+  const exitWithError = (thrown: unknown) => {
     const error = explainFileError(thrown, nodeDirectory(config, id)) ?? thrown;
     const fatal = fatalMessage(error);
     const { code, message, remedy } = fatal;
@@ -62,10 +62,10 @@ async function supervise(config: Config, options: NodeOptions, logger: PinoLogge
     tellParent(fatal);
     process.exit(EXIT_FAILURE);
   };
-  process.on('uncaughtException', die);
-  process.on('unhandledRejection', die);
+  process.on('uncaughtException', exitWithError);
+  process.on('unhandledRejection', exitWithError);
 
-  const leave = async (node: RunningNode) => {
+  const stopAndExit = async (node: RunningNode) => {
     await node.stop();
     logger.info({}, 'stopped');
     process.exit(EXIT_OK);
@@ -76,7 +76,7 @@ async function supervise(config: Config, options: NodeOptions, logger: PinoLogge
   const stop = async (reason: string) => {
     if (stopReason !== '') {
       // A second Ctrl-C means now. A spawner has its own way to insist.
-      if (!isAlone) return;
+      if (!isStandalone) return;
       logger.warn({}, `${reason} again: exiting at once`);
       process.exit(EXIT_FAILURE);
     }
@@ -87,21 +87,21 @@ async function supervise(config: Config, options: NodeOptions, logger: PinoLogge
       process.exit(EXIT_FAILURE);
     }, STOP_MS_MAX).unref();
     // A signal during the start is honoured when the start is over, or has no more than waited.
-    if (running !== undefined) await leave(running);
+    if (running !== undefined) await stopAndExit(running);
     else start.abort();
   };
   const reload = () => {
     reloadLogLevel(logger, options);
     running?.reload();
   };
-  followSignals((reason) => void stop(reason), reload, isAlone);
-  if (!isAlone) onceParentGone(() => void stop('spawner exited'));
+  installSignalHandlers((reason) => void stop(reason), reload, isStandalone);
+  if (!isStandalone) onceParentGone(() => void stop('spawner exited'));
 
   const onEvent = (event: NodeEvent) => {
-    if (event.kind === 'fatal') return die(event.error);
+    if (event.kind === 'fatal') return exitWithError(event.error);
     logEvent(logger, config, id, event);
     tellParent(event);
-    if (event.kind === 'listening' && isAlone) tellServiceManager(logger);
+    if (event.kind === 'listening' && isStandalone) notifySystemd(logger);
     if (event.kind === 'removed' && stopReason === '') void stop('removed from the cluster');
   };
   try {
@@ -111,16 +111,16 @@ async function supervise(config: Config, options: NodeOptions, logger: PinoLogge
       logger.info({}, 'stopped');
       process.exit(EXIT_OK);
     }
-    return die(error);
+    return exitWithError(error);
   }
-  if (stopReason !== '') await leave(running);
+  if (stopReason !== '') await stopAndExit(running);
 }
 
 /**
  * systemd waits for this if the service is of `Type=notify`. Node.js
  * cannot write to such a socket, so a program of systemd does.
  */
-function tellServiceManager(logger: Logger): void {
+function notifySystemd(logger: Logger): void {
   if (process.env['NOTIFY_SOCKET'] === undefined) return;
   execFile('systemd-notify', ['--ready'], (err) => {
     if (err !== null) logger.warn({ err }, 'cannot tell systemd that the node has started');
@@ -129,7 +129,7 @@ function tellServiceManager(logger: Logger): void {
 
 async function createNodeLogger(config: Config, id: number): Promise<PinoLogger> {
   const { isTTY } = process.stdout;
-  const output = isTTY ? createOutput(await createPretty(wantsColours(process.stdout))) : undefined;
+  const output = isTTY ? createOutput(await createPretty(supportsColor(process.stdout))) : undefined;
   return createLogger(config.logLevel, { node: id }, output);
 }
 

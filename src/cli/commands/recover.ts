@@ -10,8 +10,8 @@ import { changeDirectory, completeReplacement, replaceData } from '../../offline
 import { examineNode } from '../../offline/examination.ts';
 import { readAllOf } from '../../offline/recovery.ts';
 import type { Disk } from '../../storage/disk/disk.ts';
-import { listedNode } from '../terminal/options.ts';
-import { counted, print, UsageError } from '../terminal/output.ts';
+import { requireNode } from '../terminal/options.ts';
+import { pluralize, print, UsageError } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
 
 /**
@@ -40,7 +40,7 @@ export async function recoverCommand(options: RecoverOptions): Promise<void> {
       '--force-new-cluster is required: it makes a new cluster of one node from the data of node --id',
     );
   }
-  listedNode(config, id);
+  requireNode(config, id);
   const directory = nodeDirectory(config, id);
   if (!existsSync(directory)) {
     throw new RaftkvError(
@@ -51,13 +51,13 @@ export async function recoverCommand(options: RecoverOptions): Promise<void> {
   }
   await changeDirectory(directory, async (disk) => {
     await completeReplacement(disk, directory);
-    print(await describeBefore(config, id, directory));
+    print(await describeRecoveryPlan(config, id, directory));
     if (!options.yes) await confirm();
     await recover(config, id, directory, disk);
   });
 }
 
-async function describeBefore(config: Config, id: number, directory: string): Promise<string> {
+async function describeRecoveryPlan(config: Config, id: number, directory: string): Promise<string> {
   const { meta, snapshots, log, findings } = await readWithProgress(directory, (disk) =>
     examineNode({ disk, directory }),
   );
@@ -92,29 +92,31 @@ async function confirm(): Promise<void> {
 }
 
 /** The node that begins a new history. */
-export function beginningNode(config: Config, nodeId: number, disk: Disk): Omit<BeginningNode, 'directory'> {
+export function bootstrapSettings(config: Config, nodeId: number, disk: Disk): Omit<BeginningNode, 'directory'> {
   const { cluster: clusterName, nodes, walSegmentBytes } = config;
   const members = nodes.map(memberOf);
   return { disk, clock: systemClock, random: systemRandom, clusterName, nodeId, members, walSegmentBytes };
 }
 
 async function recover(config: Config, id: number, directory: string, disk: Disk): Promise<void> {
-  const node = beginningNode(config, id, disk);
-  const damagedFolder = join(directory, 'damaged', new Date().toISOString().replaceAll(':', '-'));
-  const beginning = await readWithProgress(directory, (view) => readAllOf({ ...node, directory }, view, damagedFolder));
-  const { result, aside } = await replaceData(disk, directory, (folder) =>
-    beginHistory(beginning, { ...node, directory: folder }),
+  const node = bootstrapSettings(config, id, disk);
+  const damagedDirectory = join(directory, 'damaged', new Date().toISOString().replaceAll(':', '-'));
+  const beginning = await readWithProgress(directory, (view) =>
+    readAllOf({ ...node, directory }, view, damagedDirectory),
+  );
+  const { result, aside } = await replaceData(disk, directory, (stagingDirectory) =>
+    beginHistory(beginning, { ...node, directory: stagingDirectory }),
   );
   const { items } = beginning.state;
   const others = config.nodes.filter((other) => other.id !== id).map((other) => other.id);
   print(
-    `Node ${id} begins a new history, with ${counted(items, 'item')}. Its old files are in ${aside}.\n${result.warning}${nextSteps(id, others)}`,
+    `Node ${id} begins a new history, with ${pluralize(items, 'item')}. Its old files are in ${aside}.\n${result.warning}${nextSteps(id, others)}`,
   );
 }
 
 function nextSteps(id: number, others: readonly number[]): string {
   const next = `Next: start node ${id} (raftkv node --id ${id}) and check its data.\n`;
   if (others.length === 0) return next;
-  const rest = `node${others.length === 1 ? '' : 's'} ${others.join(', ')}`;
-  return `${next}Then move the data directories of ${rest} away, and start them as usual: they are filled and become voters by themselves.\n`;
+  const otherNodes = `node${others.length === 1 ? '' : 's'} ${others.join(', ')}`;
+  return `${next}Then move the data directories of ${otherNodes} away, and start them as usual: they are filled and become voters by themselves.\n`;
 }

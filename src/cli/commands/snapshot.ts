@@ -23,15 +23,20 @@ import { decodeConfiguration } from '../../raft/state/configuration.ts';
 import type { Configuration } from '../../raft/state/types.ts';
 import { fileDisk } from '../../storage/disk/disk.ts';
 import { readSnapshotFile, readSnapshotStream, type SnapshotFileHead } from '../../storage/snapshots/reader.ts';
-import { failureAt, type OperatorAccess, operatorAccess } from '../admin/admin-client.ts';
-import { type BackupSource, BrokenDownload, didNotArrive, downloadFirst } from '../admin/download.ts';
-import { usedConfig } from '../admin/used-config.ts';
-import { beforeInterruption } from '../terminal/hang-up.ts';
-import { listedNode, nodesToAsk } from '../terminal/options.ts';
-import { counted, jsonText, print, printError, UsageError, withRemedy } from '../terminal/output.ts';
+import { formatNodeFailure, loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
+import { loadClientConfig } from '../admin/client-config.ts';
+import {
+  type BackupSource,
+  downloadWithFailover,
+  InterruptedDownloadError,
+  incompleteBackupError,
+} from '../admin/download.ts';
+import { requireNode, selectNodes } from '../terminal/options.ts';
+import { jsonText, pluralize, print, printError, UsageError, withRemedy } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
-import { beginningNode } from './recover.ts';
-import { askAll, mainHistoryOf, ofHistory } from './status.ts';
+import { beforeInterruption } from '../terminal/signals.ts';
+import { bootstrapSettings } from './recover.ts';
+import { fetchAllStatuses, filterByClusterId, mainClusterId } from './status.ts';
 
 /** Backups: files of one snapshot, as a node has it, byte by byte. */
 
@@ -60,7 +65,7 @@ export interface SnapshotSaveOptions {
   readonly stale: boolean;
 }
 
-const PART_NAME_BYTES = 8;
+const TEMP_NAME_BYTES = 8;
 /** A backup holds all data. */
 const BACKUP_MODE = 0o600;
 
@@ -71,10 +76,10 @@ export async function snapshotSaveCommand(file: string, options: SnapshotSaveOpt
     throw new UsageError(
       'a backup is no text for a terminal: name a file, or pass it on, as in `raftkv snapshot save - | gzip > FILE`',
     );
-  const config = usedConfig(options.config);
-  const access = await operatorAccess(config);
-  const listed = nodesToAsk(config, options.node);
-  const nodes = options.stale ? await newestFirst(access, listed) : listed;
+  const config = loadClientConfig(options.config);
+  const access = await loadOperatorAccess(config);
+  const listed = selectNodes(config, options.node);
+  const nodes = options.stale ? await sortByAppliedIndex(access, listed) : listed;
   if (!isStream && existsSync(file)) {
     const remedy = 'Name another file, or `-` for the standard output.';
     throw new RaftkvError('FILE_EXISTS', `${printable(file)} already exists; nothing was written`, remedy);
@@ -86,35 +91,35 @@ export async function snapshotSaveCommand(file: string, options: SnapshotSaveOpt
 
 async function saveToFile(source: BackupSource, file: string): Promise<void> {
   // A name that cannot be guessed: in a folder where others may write, a known one could be their link to another file.
-  const part = `${file}.part-${randomBytes(PART_NAME_BYTES).toString('hex')}`;
-  const removePart = () => rmSync(part, { force: true });
-  const unwatch = beforeInterruption(removePart);
+  const tempFile = `${file}.part-${randomBytes(TEMP_NAME_BYTES).toString('hex')}`;
+  const removeTempFile = () => rmSync(tempFile, { force: true });
+  const unwatch = beforeInterruption(removeTempFile);
   try {
-    const { node } = await downloadFirst(source, async (pieces) => {
+    const { node } = await downloadWithFailover(source, async (chunks) => {
       try {
-        await pipeline(pieces, createWriteStream(part, { flags: 'wx', mode: BACKUP_MODE, flush: true }));
+        await pipeline(chunks, createWriteStream(tempFile, { flags: 'wx', mode: BACKUP_MODE, flush: true }));
       } catch (error) {
         // The next node begins a file of its own.
-        removePart();
-        throw explainFileError(ofFile(error, file)) ?? error;
+        removeTempFile();
+        throw explainFileError(withPath(error, file)) ?? error;
       }
     });
-    const { head, state } = await readBackup(part);
-    refuseOtherCluster(head, node, source.access);
-    renameSync(part, file);
+    const { head, state } = await readBackup(tempFile);
+    requireSameCluster(head, node, source.access);
+    renameSync(tempFile, file);
     // So that the name is durable, too.
     await fileDisk.syncDirectory(dirname(resolve(file)));
     print(
-      `Saved ${counted(state.items, 'item')}, up to entry ${head.index}, from node ${node.id} to ${printable(file)} (${head.byteLength} bytes, verified).\n${staleNote(head, state.timeMs)}`,
+      `Saved ${pluralize(state.items, 'item')}, up to entry ${head.index}, from node ${node.id} to ${printable(file)} (${head.byteLength} bytes, verified).\n${staleNote(head, state.timeMs)}`,
     );
   } finally {
     unwatch();
-    removePart();
+    removeTempFile();
   }
 }
 
 /** An error that concerns an open file does not say which. */
-function ofFile(error: unknown, path: string): unknown {
+function withPath(error: unknown, path: string): unknown {
   return error instanceof Error && !('path' in error) ? Object.assign(error, { path }) : error;
 }
 
@@ -122,29 +127,31 @@ function ofFile(error: unknown, path: string): unknown {
 async function saveToOutput(source: BackupSource): Promise<void> {
   // Each write tells its own error.
   process.stdout.on('error', () => {});
-  const { node, result: head } = await downloadFirst(source, async (pieces, asked) => {
-    let hasBegun = false;
-    async function* passedOn(): AsyncGenerator<Buffer> {
-      for await (const piece of pieces) {
-        hasBegun = true;
-        await writeOut(piece);
-        yield piece;
+  const { node, result: head } = await downloadWithFailover(source, async (chunks, sender) => {
+    let hasWritten = false;
+    async function* teeToStdout(): AsyncGenerator<Buffer> {
+      for await (const chunk of chunks) {
+        hasWritten = true;
+        await writeToStdout(chunk);
+        yield chunk;
       }
     }
     try {
-      return await readSnapshotStream(passedOn(), `from node ${asked.id}`, () => {});
+      return await readSnapshotStream(teeToStdout(), `from node ${sender.id}`, () => {});
     } catch (error) {
       // Another node would begin anew, behind what the output has already.
-      throw hasBegun && error instanceof BrokenDownload ? didNotArrive([failureAt(asked, error.message)]) : error;
+      throw hasWritten && error instanceof InterruptedDownloadError
+        ? incompleteBackupError([formatNodeFailure(sender, error.message)])
+        : error;
     }
   });
-  refuseOtherCluster(head, node, source.access);
+  requireSameCluster(head, node, source.access);
   printError(
     `Sent a backup up to entry ${head.index}, from node ${node.id}, to the standard output (${head.byteLength} bytes, verified).\n${staleNote(head, 0)}`.trimEnd(),
   );
 }
 
-function writeOut(bytes: Buffer): Promise<void> {
+function writeToStdout(bytes: Buffer): Promise<void> {
   return new Promise((written, reject) => {
     process.stdout.write(bytes, (error) => (error ? reject(outputError(error)) : written()));
   });
@@ -156,7 +163,7 @@ function outputError(error: NodeJS.ErrnoException): Error {
   return new RaftkvError('OUTPUT_CLOSED', 'the program that reads the backup has ended', remedy, error);
 }
 
-function refuseOtherCluster({ clusterName }: SnapshotFileHead, node: NodeConfig, { cluster }: OperatorAccess): void {
+function requireSameCluster({ clusterName }: SnapshotFileHead, node: NodeConfig, { cluster }: OperatorAccess): void {
   if (clusterName === cluster) return;
   throw new RaftkvError('WRONG_CLUSTER', `node ${node.id} sent a snapshot of cluster "${clusterName}"`);
 }
@@ -165,10 +172,16 @@ function refuseOtherCluster({ clusterName }: SnapshotFileHead, node: NodeConfig,
  * The nodes of the history that most belong to, those first that have applied more. What is applied is committed, so
  * the first has all that the others have.
  */
-async function newestFirst(access: OperatorAccess, nodes: readonly NodeConfig[]): Promise<readonly NodeConfig[]> {
-  const reports = await askAll(access, nodes);
+async function sortByAppliedIndex(
+  access: OperatorAccess,
+  nodes: readonly NodeConfig[],
+): Promise<readonly NodeConfig[]> {
+  const reports = await fetchAllStatuses(access, nodes);
   const appliedAt = new Map(
-    ofHistory(reports, mainHistoryOf(reports)).map(({ node, answer }) => [node.id, answer?.replica?.appliedIndex ?? 0]),
+    filterByClusterId(reports, mainClusterId(reports)).map(({ node, answer }) => [
+      node.id,
+      answer?.replica?.appliedIndex ?? 0,
+    ]),
   );
   const found = nodes.filter(({ id }) => appliedAt.has(id));
   return found.sort((a, b) => (appliedAt.get(b.id) ?? 0) - (appliedAt.get(a.id) ?? 0));
@@ -192,31 +205,31 @@ export interface SnapshotRestoreOptions {
 /** @throws RaftkvError BACKUP_INVALID, SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED, DATA_DIR_LOCKED, DATA_DIR_NOT_EMPTY. */
 export async function snapshotRestoreCommand(file: string, options: SnapshotRestoreOptions): Promise<void> {
   const { config } = loadConfig({ file: options.config, environment: process.env, flags: options });
-  const { id } = listedNode(config, options.id ?? Math.min(...config.nodes.map((node) => node.id)));
+  const { id } = requireNode(config, options.id ?? Math.min(...config.nodes.map((node) => node.id)));
   // The others have to start empty, too. Those on other machines can't be seen; they are refused by their cluster id.
   for (const node of config.nodes) refuseNonEmpty(nodeDirectory(config, node.id));
   const backup = await readBackup(file);
   const { clusterId, warning } = await restoreNode(config, id, backup);
   const others = config.nodes.map((node) => node.id).filter((other) => other !== id);
-  const rest =
+  const nextSteps =
     others.length === 0
       ? 'Start the node.'
       : `Start all nodes. Nodes ${others.join(', ')} start with empty data directories; node ${id} fills them and makes them voters.`;
-  const what = `${counted(backup.state.items, 'item')}, as of entry ${backup.head.index}`;
+  const what = `${pluralize(backup.state.items, 'item')}, as of entry ${backup.head.index}`;
   print(
-    `Restored ${what}, into node ${id} of cluster ${config.cluster}, which has the cluster id ${clusterId} now.\n${staleNote(backup.head, backup.state.timeMs)}${warning}${rest}\n`,
+    `Restored ${what}, into node ${id} of cluster ${config.cluster}, which has the cluster id ${clusterId} now.\n${staleNote(backup.head, backup.state.timeMs)}${warning}${nextSteps}\n`,
   );
 }
 
-function restoreNode(config: Config, id: number, { head, state }: ReadBackup): Promise<NewHistory> {
+function restoreNode(config: Config, id: number, { head, state }: LoadedBackup): Promise<NewHistory> {
   const directory = nodeDirectory(config, id);
   const { index, term } = head;
   return changeDirectory(directory, async (disk) => {
     // A node may have started since the first check.
     refuseNonEmpty(directory);
-    const node = beginningNode(config, id, disk);
-    const { result } = await replaceData(disk, directory, (folder) =>
-      beginHistory({ index, term, currentTerm: term, state }, { ...node, directory: folder }),
+    const node = bootstrapSettings(config, id, disk);
+    const { result } = await replaceData(disk, directory, (stagingDirectory) =>
+      beginHistory({ index, term, currentTerm: term, state }, { ...node, directory: stagingDirectory }),
     );
     return result;
   });
@@ -270,7 +283,7 @@ export async function snapshotInspectCommand(file: string, { json }: { readonly 
 const DAMAGED_REMEDY =
   'If the file was copied or downloaded, do that again: a part may be missing. Otherwise use another backup, and check the disk.';
 
-export interface ReadBackup {
+export interface LoadedBackup {
   readonly head: SnapshotFileHead;
   readonly configuration: Configuration;
   readonly state: StateMachine;
@@ -280,9 +293,9 @@ export interface ReadBackup {
  * Reads and verifies all of a file, of a pipe, or of the standard input.
  * @throws RaftkvError BACKUP_INVALID, SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; UsageError
  */
-export async function readBackup(file: string): Promise<ReadBackup> {
+export async function readBackup(file: string): Promise<LoadedBackup> {
   const loader = new SnapshotLoader();
-  const stream = streamOf(file);
+  const stream = openStream(file);
   const onChunk = (chunk: Buffer) => loader.push(chunk);
   const reading =
     stream === null
@@ -293,7 +306,7 @@ export async function readBackup(file: string): Promise<ReadBackup> {
 }
 
 /** Null for a file, which can be read in any order. */
-function streamOf(file: string): ReadStream | typeof process.stdin | null {
+function openStream(file: string): ReadStream | typeof process.stdin | null {
   if (file === STANDARD_STREAM) {
     if (!process.stdin.isTTY) return process.stdin;
     throw new UsageError(

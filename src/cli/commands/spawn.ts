@@ -8,15 +8,15 @@ import type { Config } from '../../config/schema.ts';
 import { holderOf } from '../../offline/directory.ts';
 import { describeCluster, pageAddress, type SpawnedCluster } from '../spawner/spawned-cluster.ts';
 import { jsonFormat, type LineFormat, prettyFormat, startSpawner } from '../spawner/spawner.ts';
-import { followSignals } from '../terminal/hang-up.ts';
-import { createLogger, createOutput, createPretty, reloadLogLevel, wantsColours } from '../terminal/log.ts';
+import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../terminal/log.ts';
 import { type CommonOptions, LOCAL_CONFIG_FILE, nodeArguments } from '../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK } from '../terminal/output.ts';
+import { installSignalHandlers } from '../terminal/signals.ts';
 import { createLocalCluster, ignoreInGit } from './init.ts';
 
 /** `raftkv spawn`: a whole cluster on this machine, until Ctrl-C or SIGTERM. */
 
-const NODE_COLOURS = ['cyan', 'magenta', 'yellow', 'green', 'blue', 'red'] as const;
+const NODE_COLORS = ['cyan', 'magenta', 'yellow', 'green', 'blue', 'red'] as const;
 const SPAWNER_NAME = 'raftkv';
 
 /**
@@ -40,7 +40,7 @@ export async function spawnCommand(given: CommonOptions, script: string, isDefau
     const what = isNew ? 'created' : 'using';
     logger.info({}, `no cluster.json here: ${what} ${LOCAL_CONFIG_FILE}; data in ${config.dataDir}`);
   }
-  await refuseSecondStart(config, systemClock, logger);
+  await requireClusterStopped(config, systemClock, logger);
   ignoreInGit(config.dataDir);
 
   const spawner = startSpawner({
@@ -54,7 +54,7 @@ export async function spawnCommand(given: CommonOptions, script: string, isDefau
       if (onTerminal) write(describeCluster(config, view, options.config));
       else logger.info(servingFields(config, view), 'the cluster is serving');
     },
-    onNoneStarts() {
+    onAllFailedToStart() {
       logger.error({}, 'no node can start; exiting');
       process.exit(EXIT_FAILURE);
     },
@@ -77,7 +77,7 @@ export async function spawnCommand(given: CommonOptions, script: string, isDefau
     reloadLogLevel(logger, options);
     spawner.reload();
   };
-  followSignals((reason) => void stop(reason), reload);
+  installSignalHandlers((reason) => void stop(reason), reload);
   // The reader has closed the pipe, as in `raftkv spawn | head`.
   process.stdout.once('error', () => void stop('closed output'));
 }
@@ -90,7 +90,7 @@ const STOPPING_CHECK_INTERVAL_MS = 250;
  * Returns once a node's data directory is free, at once as a rule.
  * @throws RaftkvError DATA_DIR_LOCKED if all stay in use
  */
-export async function refuseSecondStart(config: Config, clock: Clock, logger: Logger): Promise<void> {
+export async function requireClusterStopped(config: Config, clock: Clock, logger: Logger): Promise<void> {
   for (let waitedMs = 0; ; waitedMs += STOPPING_CHECK_INTERVAL_MS) {
     const holders = config.nodes.map(({ id }) => holderOf(nodeDirectory(config, id)));
     if (holders.includes(null)) return;
@@ -118,13 +118,13 @@ function servingFields(config: Config, view: SpawnedCluster): object {
 }
 
 async function terminalFormat({ nodes }: Config): Promise<LineFormat> {
-  const colours = wantsColours(process.stdout);
+  const useColors = supportsColor(process.stdout);
   const nameOf = (nodeId: number) => (nodeId === 0 ? SPAWNER_NAME : `node ${nodeId}`);
   const width = Math.max(...[0, ...nodes.map(({ id }) => id)].map((id) => nameOf(id).length));
-  const pretty = await createPretty(colours);
+  const pretty = await createPretty(useColors);
   return prettyFormat(pretty, (nodeId) => {
     const prefix = `${nameOf(nodeId).padEnd(width)} | `;
-    const colour = NODE_COLOURS[nodes.findIndex(({ id }) => id === nodeId) % NODE_COLOURS.length];
-    return colours && colour !== undefined ? styleText(colour, prefix) : prefix;
+    const color = NODE_COLORS[nodes.findIndex(({ id }) => id === nodeId) % NODE_COLORS.length];
+    return useColors && color !== undefined ? styleText(color, prefix) : prefix;
   });
 }

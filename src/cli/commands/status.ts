@@ -8,15 +8,15 @@ import type { StatusBody } from '../../server/admin/admin-port.ts';
 import { missingLinks, problemsOfNode, problemsOfStore } from '../../server/feed/problems.ts';
 import { upgradeOf } from '../../server/feed/upgrade.ts';
 import {
-  askAdmin,
   createMembersClient,
   explainFailure,
   isBody,
   isFailureBody,
+  loadOperatorAccess,
   type OperatorAccess,
-  operatorAccess,
+  requestAdminJson,
 } from '../admin/admin-client.ts';
-import { usedConfig } from '../admin/used-config.ts';
+import { loadClientConfig } from '../admin/client-config.ts';
 import { EXIT_FAILURE, EXIT_OK, formatTable, jsonText, print } from '../terminal/output.ts';
 
 /**
@@ -63,31 +63,31 @@ interface Overview {
  * with `strict`, only if there is no health problem either.
  */
 export async function statusCommand(options: StatusOptions): Promise<number> {
-  const config = usedConfig(options.config);
-  const overview = await lookAround(config, await operatorAccess(config));
+  const config = loadClientConfig(options.config);
+  const overview = await collectOverview(config, await loadOperatorAccess(config));
   print(options.json ? describeAsJson(overview) : describeAsTable(overview));
   const { leader, refusesWrites, healthProblems } = overview;
   const isDegraded = options.strict && healthProblems.length > 0;
   return leader === 0 || refusesWrites || isDegraded ? EXIT_FAILURE : EXIT_OK;
 }
 
-async function lookAround(config: Config, access: OperatorAccess): Promise<Overview> {
-  const listed = await askAll(access, config.nodes);
-  const clusterId = mainHistoryOf(listed);
-  const newest = newestOf(ofHistory(listed, clusterId));
+async function collectOverview(config: Config, access: OperatorAccess): Promise<Overview> {
+  const listed = await fetchAllStatuses(access, config.nodes);
+  const clusterId = mainClusterId(listed);
+  const newest = newestStatus(filterByClusterId(listed, clusterId));
   const isListed = (id: number) => config.nodes.some((node) => node.id === id);
   const members = newest?.voters.length ? [...newest.voters, ...newest.learners] : null;
   const unlisted = (members ?? []).filter((id) => !isListed(id));
-  const found = await withMembers(listed, unlisted, config, access);
-  const reports = newest === null ? found : await caughtUp(found, newest, access);
+  const found = await addMemberReports(listed, unlisted, config, access);
+  const reports = newest === null ? found : await waitForCatchUp(found, newest, access);
   const voters = newest?.voters.length ? newest.voters : config.nodes.map(({ id }) => id);
-  const leader = agreedLeader(ofHistory(reports, clusterId), voters);
+  const leader = agreedLeader(filterByClusterId(reports, clusterId), voters);
   // The leader decides it, and tells the others.
   const refusesWrites = reports.some(({ node, answer }) => node.id === leader && answer?.replica?.refusesWrites);
-  const programs = ofHistory(reports, clusterId).flatMap(({ node, answer }) =>
+  const versions = filterByClusterId(reports, clusterId).flatMap(({ node, answer }) =>
     answer === null ? [] : [{ ...answer, ...answer.replica, id: node.id }],
   );
-  const upgrade = upgradeOf(programs);
+  const upgrade = upgradeOf(versions);
   const state = { voters, members, unlisted, leader, refusesWrites, level: newest?.level ?? null, upgrade };
   const overview = { cluster: config.cluster, clusterId, reports, ...state };
   return { ...overview, healthProblems: [...new Set(healthProblemsOf(overview, newest, config))] };
@@ -97,20 +97,23 @@ async function lookAround(config: Config, access: OperatorAccess): Promise<Overv
  * Adds the reports of members that the file does not list, and of listed ones that are no longer where the file says.
  * Where they are, the members know.
  */
-async function withMembers(
+async function addMemberReports(
   listed: readonly NodeReport[],
   unlisted: readonly number[],
   config: Config,
   access: OperatorAccess,
 ): Promise<readonly NodeReport[]> {
-  const silent = listed.filter(({ answer }) => answer === null).map(({ node }) => node.id);
-  const isWorthAsking = unlisted.length > 0 || (silent.length > 0 && silent.length < listed.length);
-  if (!isWorthAsking) return listed;
-  return updated(listed, await askAll(access, await findNodes(config, access, [...unlisted, ...silent])));
+  const unresponsive = listed.filter(({ answer }) => answer === null).map(({ node }) => node.id);
+  const shouldLookUp = unlisted.length > 0 || (unresponsive.length > 0 && unresponsive.length < listed.length);
+  if (!shouldLookUp) return listed;
+  return mergeReports(
+    listed,
+    await fetchAllStatuses(access, await findNodes(config, access, [...unlisted, ...unresponsive])),
+  );
 }
 
 /** With the newer reports, unless one of them has no answer and there was one before. */
-function updated(reports: readonly NodeReport[], newer: readonly NodeReport[]): readonly NodeReport[] {
+function mergeReports(reports: readonly NodeReport[], newer: readonly NodeReport[]): readonly NodeReport[] {
   const byId = new Map(reports.map((report) => [report.node.id, report]));
   for (const report of newer) if (report.answer !== null || !byId.has(report.node.id)) byId.set(report.node.id, report);
   return [...byId.values()];
@@ -120,41 +123,41 @@ function updated(reports: readonly NodeReport[], newer: readonly NodeReport[]): 
  * Asks those nodes again that serve and have not applied `commitIndex`. A node that works lacks a few entries at any
  * moment; one that was paused or cut off may lack gigabytes.
  */
-async function caughtUp(
+async function waitForCatchUp(
   reports: readonly NodeReport[],
   { clusterId, commitIndex }: ReplicaStatus,
   access: OperatorAccess,
 ): Promise<readonly NodeReport[]> {
   const deadlineMs = performance.now() + CATCH_UP_MS_MAX;
   for (let known = reports; ; ) {
-    const behind = ofHistory(known, clusterId).filter(
+    const lagging = filterByClusterId(known, clusterId).filter(
       ({ answer }) => answer?.ready && answer.replica !== null && answer.replica.appliedIndex < commitIndex,
     );
-    if (behind.length === 0 || performance.now() > deadlineMs) return known;
-    await pause(ASK_AGAIN_MS);
-    const nodes = behind.map(({ node }) => node);
-    known = updated(known, await askAll(access, nodes));
+    if (lagging.length === 0 || performance.now() > deadlineMs) return known;
+    await pause(POLL_MS);
+    const nodes = lagging.map(({ node }) => node);
+    known = mergeReports(known, await fetchAllStatuses(access, nodes));
   }
 }
 
-export function ofHistory(reports: readonly NodeReport[], clusterId: string): readonly NodeReport[] {
+export function filterByClusterId(reports: readonly NodeReport[], clusterId: string): readonly NodeReport[] {
   return reports.filter(({ answer }) => (answer?.replica?.clusterId ?? '') === clusterId);
 }
 
 /**
  * Data directories of several histories may stand under one configuration; the nodes of one know nothing of the others.
  */
-export function mainHistoryOf(reports: readonly NodeReport[]): string {
+export function mainClusterId(reports: readonly NodeReport[]): string {
   const ids = new Set(reports.map(({ answer }) => answer?.replica?.clusterId ?? ''));
   const weightOf = (clusterId: string) => {
-    const same = ofHistory(reports, clusterId);
+    const same = filterByClusterId(reports, clusterId);
     const hasLeader = same.some(({ answer }) => answer?.replica?.leader);
     return (clusterId === '' ? 0 : same.length) + (hasLeader ? reports.length : 0);
   };
   return [...ids].sort((a, b) => weightOf(b) - weightOf(a))[0] ?? '';
 }
 
-function newestOf(reports: readonly NodeReport[]): ReplicaStatus | null {
+function newestStatus(reports: readonly NodeReport[]): ReplicaStatus | null {
   let newest: ReplicaStatus | null = null;
   for (const { answer } of reports) {
     const replica = answer?.replica;
@@ -166,7 +169,7 @@ function newestOf(reports: readonly NodeReport[]): ReplicaStatus | null {
 }
 
 /** The addresses of these nodes as the cluster knows them, as far as it does. */
-async function findNodes(config: Config, access: OperatorAccess, ids: readonly number[]): Promise<AskedNode[]> {
+async function findNodes(config: Config, access: OperatorAccess, ids: readonly number[]): Promise<StatusTarget[]> {
   const client = createMembersClient(access, config, config.nodes, 0);
   const members = await client.view().then(
     (view) => view.members,
@@ -201,20 +204,20 @@ function healthProblemsOf(
     // It was asked at the address that the members know, because it did not answer at the other one.
     const hasMoved = (findNode(config, node.id)?.host ?? node.host) !== node.host;
     const moved = hasMoved ? [`node ${node.id} is at ${node.host}, but cluster.json has another host`] : [];
-    return [...moved, ...reportedBy(answer, clusterId, newest)];
+    return [...moved, ...nodeProblems(answer, clusterId, newest)];
   });
   if (unlisted.length > 0) {
     problems.push(`not in cluster.json, but ${unlisted.length === 1 ? 'a member' : 'members'}: ${unlisted.join(', ')}`);
   }
   if (newest?.memberChange) problems.push(`the members change: ${newest.memberChange}`);
   problems.push(...problemsOfStore(newest?.storeBytes ?? 0, config.limits.storeBytesMax));
-  const linked = reports.flatMap(({ node, answer }) =>
+  const connected = reports.flatMap(({ node, answer }) =>
     members?.includes(node.id) && answer?.replica?.clusterId === clusterId ? [{ id: node.id, ...answer.replica }] : [],
   );
-  return [...problems, ...missingLinks(linked)];
+  return [...problems, ...missingLinks(connected)];
 }
 
-function reportedBy(answer: StatusBody, clusterId: string, newest: ReplicaStatus | null): string[] {
+function nodeProblems(answer: StatusBody, clusterId: string, newest: ReplicaStatus | null): string[] {
   const { nodeId: id, ready, reason, replica, certificateExpiryMs } = answer;
   if (replica !== null && replica.clusterId !== '' && replica.clusterId !== clusterId) {
     return [
@@ -239,7 +242,19 @@ function describeAsJson(overview: Overview): string {
   return jsonText({ cluster, clusterId, ...state, voters, nodes });
 }
 
-const HEAD = ['node', 'clients', 'role', 'term', 'leader', 'committed', 'applied', 'log', 'snapshot', 'build', 'state'];
+const TABLE_HEADER = [
+  'node',
+  'clients',
+  'role',
+  'term',
+  'leader',
+  'committed',
+  'applied',
+  'log',
+  'snapshot',
+  'build',
+  'state',
+];
 const UNKNOWN = ['-', '-', '-', '-', '-', '-', '-'];
 
 function describeAsTable(overview: Overview): string {
@@ -253,7 +268,7 @@ function describeAsTable(overview: Overview): string {
     ...(upgrade === '' ? [] : [`Upgrade: ${upgrade}.`]),
     ...overview.healthProblems.map((problem) => `Health problem: ${problem}`),
   ];
-  return `${formatTable([HEAD, ...rows])}\n\n${lines.join('\n')}\n`;
+  return `${formatTable([TABLE_HEADER, ...rows])}\n\n${lines.join('\n')}\n`;
 }
 
 function rowOf({ node, answer, failure }: NodeReport, members: readonly number[] | null): string[] {
@@ -287,30 +302,30 @@ function roleOf({ role, nodeId, lifecycle, learners }: ReplicaStatus): string {
 
 /** Writes would stop for longer if the cluster had to rely on the node, as when another one restarts. */
 const CATCH_UP_MS_MAX = 1_000;
-const ASK_AGAIN_MS = 50;
+const POLL_MS = 50;
 /** A node that doesn't answer within this is as good as unreachable, and somebody waits at a terminal. */
-const ANSWER_MS_MAX = 2_000;
+const RESPONSE_MS_MAX = 2_000;
 
 /** A node to ask. Its address comes from `cluster.json` or from the cluster itself. */
-export type AskedNode = Pick<NodeConfig, 'id' | 'host' | 'clientPort' | 'adminPort'>;
+export type StatusTarget = Pick<NodeConfig, 'id' | 'host' | 'clientPort' | 'adminPort'>;
 
 export interface NodeReport {
-  readonly node: AskedNode;
+  readonly node: StatusTarget;
   /** Null if the node could not be asked, or answered something else. */
   readonly answer: StatusBody | null;
   /** Why there is no answer; empty if there is one. */
   readonly failure: string;
 }
 
-export function askAll(access: OperatorAccess, nodes: readonly AskedNode[]): Promise<NodeReport[]> {
+export function fetchAllStatuses(access: OperatorAccess, nodes: readonly StatusTarget[]): Promise<NodeReport[]> {
   return Promise.all(nodes.map((node) => askStatus(access, node)));
 }
 
 /** Asks one node's admin port. Never rejects: what went wrong is in the report. */
-export async function askStatus(access: OperatorAccess, node: AskedNode): Promise<NodeReport> {
+export async function askStatus(access: OperatorAccess, node: StatusTarget): Promise<NodeReport> {
   const failed = (failure: string): NodeReport => ({ node, answer: null, failure });
   try {
-    const { status, body } = await askAdmin(access, node, { path: '/status', msMax: ANSWER_MS_MAX });
+    const { status, body } = await requestAdminJson(access, node, { path: '/status', msMax: RESPONSE_MS_MAX });
     if (status !== 200 && isFailureBody(body)) return failed(body.error);
     if (!isBody<StatusBody>(body, 'cluster', 'nodeId', 'replica') || typeof body.replica !== 'object')
       return failed('the server is not a raftkv node');
@@ -318,6 +333,6 @@ export async function askStatus(access: OperatorAccess, node: AskedNode): Promis
       return failed(`the server is node ${body.nodeId} of cluster ${body.cluster}`);
     return { node, answer: body, failure: '' };
   } catch (error) {
-    return failed(explainFailure(error, ANSWER_MS_MAX));
+    return failed(explainFailure(error, RESPONSE_MS_MAX));
   }
 }

@@ -1,10 +1,10 @@
 import type { ClusterView } from '../../server/feed/types.ts';
-import { operatorAccess, unreachable } from '../admin/admin-client.ts';
-import { type FeedNews, followFeed } from '../admin/feed-client.ts';
-import { usedConfig } from '../admin/used-config.ts';
+import { loadOperatorAccess, unreachableError } from '../admin/admin-client.ts';
+import { loadClientConfig } from '../admin/client-config.ts';
+import { type FeedEvent, subscribeToFeed } from '../admin/feed-client.ts';
 import { print } from '../terminal/output.ts';
-import { NO_SAMPLES, remember } from '../top/figures.ts';
-import { linesOf, type Shown, UNLIMITED } from '../top/screen.ts';
+import { addSamples, NO_SAMPLES } from '../top/metrics.ts';
+import { renderScreen, type ScreenState, UNLIMITED } from '../top/screen.ts';
 import { openTerminal } from '../top/terminal.ts';
 
 /**
@@ -19,68 +19,68 @@ export interface TopOptions {
 
 /** @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED */
 export async function topCommand({ config: file, once }: TopOptions): Promise<void> {
-  const config = usedConfig(file);
-  const access = await operatorAccess(config);
-  const follow = (signal: AbortSignal) => followFeed(access, config.nodes, signal);
-  const isScreen = process.stdin.isTTY === true && process.stdout.isTTY === true;
-  if (once || !isScreen) await printTable(follow);
-  else await showScreen(follow);
+  const config = loadClientConfig(file);
+  const access = await loadOperatorAccess(config);
+  const subscribe = (signal: AbortSignal) => subscribeToFeed(access, config.nodes, signal);
+  const isInteractive = process.stdin.isTTY === true && process.stdout.isTTY === true;
+  if (once || !isInteractive) await printTable(subscribe);
+  else await showScreen(subscribe);
 }
 
-type Follow = (signal: AbortSignal) => AsyncIterable<FeedNews>;
+type Subscribe = (signal: AbortSignal) => AsyncIterable<FeedEvent>;
 
 /** Views are counters. It takes two, a second apart, to tell what a node does in a second. */
 const RATE_INTERVAL_MS = 900;
 
-async function printTable(follow: Follow): Promise<void> {
-  const ending = new AbortController();
+async function printTable(subscribe: Subscribe): Promise<void> {
+  const stop = new AbortController();
   const failures: string[] = [];
   let samples = NO_SAMPLES;
   let firstAtMs: number | null = null;
   try {
-    for await (const news of follow(ending.signal)) {
-      if (news.kind === 'lost') {
-        failures.push(`  node ${news.node}: ${news.why}`);
+    for await (const event of subscribe(stop.signal)) {
+      if (event.kind === 'lost') {
+        failures.push(`  node ${event.node}: ${event.reason}`);
         firstAtMs = null;
-        if (!news.isAlone) throw unreachable(failures.join('\n'));
+        if (!event.hasUntriedNodes) throw unreachableError(failures.join('\n'));
         continue;
       }
       failures.length = 0;
-      samples = remember(samples, news.view);
-      firstAtMs ??= news.view.atMs;
-      if (news.view.atMs - firstAtMs < RATE_INTERVAL_MS) continue;
+      samples = addSamples(samples, event.view);
+      firstAtMs ??= event.view.atMs;
+      if (event.view.atMs - firstAtMs < RATE_INTERVAL_MS) continue;
       const size = { ...UNLIMITED, columns: process.stdout.columns ?? UNLIMITED.columns };
-      const lines = linesOf({ view: news.view, samples, chosen: null, trouble: '' }, size);
+      const lines = renderScreen({ view: event.view, samples, selectedId: null, feedError: '' }, size);
       print(`${lines.map(({ text }) => text).join('\n')}\n`);
       return;
     }
   } finally {
-    ending.abort();
+    stop.abort();
   }
 }
 
-async function showScreen(follow: Follow): Promise<void> {
-  const ending = new AbortController();
-  const end = () => ending.abort();
-  let shown: Shown | null = null;
-  let trouble = 'Waiting for a node to answer.';
+async function showScreen(subscribe: Subscribe): Promise<void> {
+  const stop = new AbortController();
+  const end = () => stop.abort();
+  let state: ScreenState | null = null;
+  let feedError = 'Waiting for a node to answer.';
   const draw = () => {
-    const waiting = [{ text: trouble, tone: 'plain' }] as const;
-    terminal.draw(shown === null ? waiting : linesOf({ ...shown, trouble }, terminal.size));
+    const waiting = [{ text: feedError, tone: 'plain' }] as const;
+    terminal.draw(state === null ? waiting : renderScreen({ ...state, feedError }, terminal.size));
   };
   const onKey = (name: string) => {
     if (name === 'q' || name === 'ctrl-c') end();
-    if (shown === null) return;
-    shown = { ...shown, chosen: chosenAfter(name, shown) };
+    if (state === null) return;
+    state = { ...state, selectedId: moveSelection(name, state) };
     draw();
   };
   const terminal = openTerminal(process.stdin, process.stdout, onKey, draw);
   for (const signal of ['SIGTERM', 'SIGHUP', 'SIGINT'] as const) process.once(signal, end);
   try {
     draw();
-    for await (const news of follow(ending.signal)) {
-      trouble = troubleOf(news);
-      if (news.kind === 'view') shown = withView(shown, news.view);
+    for await (const event of subscribe(stop.signal)) {
+      feedError = describeFeedError(event);
+      if (event.kind === 'view') state = withView(state, event.view);
       draw();
     }
   } finally {
@@ -88,20 +88,23 @@ async function showScreen(follow: Follow): Promise<void> {
   }
 }
 
-function withView(shown: Shown | null, view: ClusterView): Shown {
-  const samples = remember(shown?.samples ?? NO_SAMPLES, view);
-  return { view, samples, chosen: shown?.chosen ?? view.seenBy, trouble: '' };
+function withView(state: ScreenState | null, view: ClusterView): ScreenState {
+  const samples = addSamples(state?.samples ?? NO_SAMPLES, view);
+  return { view, samples, selectedId: state?.selectedId ?? view.seenBy, feedError: '' };
 }
 
-function troubleOf(news: FeedNews): string {
-  if (news.kind === 'view') return '';
-  const next = news.isAlone ? 'Asking the next one.' : 'No other node answers either. Trying again.';
-  return `Node ${news.node} does not answer: ${news.why}. ${next}`;
+function describeFeedError(event: FeedEvent): string {
+  if (event.kind === 'view') return '';
+  const next = event.hasUntriedNodes ? 'Asking the next one.' : 'No other node answers either. Trying again.';
+  return `Node ${event.node} does not answer: ${event.reason}. ${next}`;
 }
 
 /** Up and down choose among the nodes. Any other key changes nothing. */
-export function chosenAfter(key: string, { view, chosen }: Pick<Shown, 'view' | 'chosen'>): number | null {
+export function moveSelection(
+  key: string,
+  { view, selectedId }: Pick<ScreenState, 'view' | 'selectedId'>,
+): number | null {
   const step = { up: -1, k: -1, down: 1, j: 1 }[key] ?? 0;
-  const place = view.nodes.findIndex(({ id }) => id === chosen) + step;
-  return view.nodes[Math.min(Math.max(place, 0), view.nodes.length - 1)]?.id ?? null;
+  const position = view.nodes.findIndex(({ id }) => id === selectedId) + step;
+  return view.nodes[Math.min(Math.max(position, 0), view.nodes.length - 1)]?.id ?? null;
 }

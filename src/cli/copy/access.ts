@@ -6,8 +6,8 @@ import type { NodeAddress } from '../../client/nodes/connection.ts';
 import { createSender, type Sender } from '../../client/nodes/failover.ts';
 import type { Config } from '../../config/schema.ts';
 import { identityCheck, readLogin } from '../admin/admin-client.ts';
-import { verifyingDial } from '../admin/cluster-check.ts';
-import { connectServer, readStats, type ServerAccess } from '../admin/text-server.ts';
+import { createVerifyingDial } from '../admin/cluster-check.ts';
+import { connectServer, readStats, type ServerAccess } from '../admin/text-connection.ts';
 import { UsageError } from '../terminal/output.ts';
 
 /** How `raftkv copy` reaches the source and the target. */
@@ -25,7 +25,7 @@ const TARGET_TIMEOUT_MS = 60_000;
 const NODE_TIMEOUT_MS = 3_000;
 
 /** @throws UsageError if `address` is none; RaftkvError AUTH_FILE_INVALID, TLS_INVALID */
-export async function accessSource(
+export async function loadSourceAccess(
   { from, fromAuthFile, fromTls }: SourceOptions,
   config: Config,
 ): Promise<ServerAccess> {
@@ -69,7 +69,7 @@ export function connectNodes(nodes: readonly ServerAccess[]): Sender {
     clock: systemClock,
     random: systemRandom,
     hasSession: false,
-    dial: verifyingDial(nodes),
+    dial: createVerifyingDial(nodes),
   });
 }
 
@@ -78,7 +78,7 @@ export function connectNodes(nodes: readonly ServerAccess[]): Sender {
  * @throws RaftkvError PEER_UNREACHABLE if none answers
  */
 export async function readLimits(nodes: readonly ServerAccess[]) {
-  let why = '';
+  let reason = '';
   for (const node of nodes) {
     try {
       const server = await connectServer(node);
@@ -90,12 +90,12 @@ export async function readLimits(nodes: readonly ServerAccess[]) {
         itemBytesMax: Number(settings.get('item_size_max')),
       };
     } catch (error) {
-      why = error instanceof Error ? error.message : String(error);
+      reason = error instanceof Error ? error.message : String(error);
     }
   }
   throw new RaftkvError(
     'PEER_UNREACHABLE',
-    `the target cannot be used: ${why}`,
+    `the target cannot be used: ${reason}`,
     '`raftkv status` shows what is wrong.',
   );
 }

@@ -15,14 +15,14 @@ const LINE_BREAK = '\n';
  * has lost its name when the constructor returns, so it is gone with this process, however that ends.
  */
 export class LineFile {
-  readonly #file: number;
+  readonly #fd: number;
   #unwritten = '';
   /** The number of lines. Only this object changes it. */
   count = 0;
 
   constructor() {
     const path = join(tmpdir(), `raftkv-${randomBytes(NAME_BYTES).toString('hex')}`);
-    this.#file = openSync(path, 'ax+', MODE);
+    this.#fd = openSync(path, 'ax+', MODE);
     unlinkSync(path);
   }
 
@@ -34,7 +34,7 @@ export class LineFile {
   }
 
   clear(): void {
-    ftruncateSync(this.#file);
+    ftruncateSync(this.#fd);
     this.#unwritten = '';
     this.count = 0;
   }
@@ -42,21 +42,21 @@ export class LineFile {
   *read(): Generator<string, void> {
     this.#write();
     const block = Buffer.alloc(BLOCK_BYTES);
-    let rest = '';
+    let partialLine = '';
     for (let position = 0, length = -1; length !== 0; position += length) {
-      length = readSync(this.#file, block, 0, BLOCK_BYTES, position);
-      const lines = (rest + block.toString('latin1', 0, length)).split(LINE_BREAK);
-      rest = lines.pop() ?? '';
+      length = readSync(this.#fd, block, 0, BLOCK_BYTES, position);
+      const lines = (partialLine + block.toString('latin1', 0, length)).split(LINE_BREAK);
+      partialLine = lines.pop() ?? '';
       yield* lines;
     }
   }
 
   close(): void {
-    closeSync(this.#file);
+    closeSync(this.#fd);
   }
 
   #write(): void {
-    appendFileSync(this.#file, this.#unwritten, 'latin1');
+    appendFileSync(this.#fd, this.#unwritten, 'latin1');
     this.#unwritten = '';
   }
 }

@@ -2,7 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { RaftkvError } from '../../base/errors.ts';
 import { STORE_OVERHEAD_BYTES } from '../../kv/items/store.ts';
 import { ITEM_OVERHEAD_BYTES } from '../../requests/request.ts';
-import { answerTo, connectServer, type ServerAccess } from '../admin/text-server.ts';
+import { connectServer, requestLine, type ServerAccess } from '../admin/text-connection.ts';
 import type { LineFile } from './line-file.ts';
 
 /** What a listing tells of an item. */
@@ -38,7 +38,7 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
 const REMEDY = 'It must know `lru_crawler metadump all`, as a raftkv does, or a memcached from 1.5.7 on, but no proxy.';
 
 /** What is listed, and then copied. */
-export interface CopyWork {
+export interface CopyJob {
   readonly source: ServerAccess;
   /** Gets a line for each item, which `parseListed` reads. */
   readonly file: LineFile;
@@ -55,34 +55,34 @@ export interface CopyWork {
  * beyond the end of a buffer if the reader stops for a second.
  * @throws RaftkvError REQUEST_REFUSED, and as `TextServer.ask`
  */
-export async function listItems(work: CopyWork, onProgress: (what: string) => void): Promise<number> {
-  const { file, signal } = work;
-  const scopes = await scopesOf(work.source);
+export async function listItems(job: CopyJob, onProgress: (what: string) => void): Promise<number> {
+  const { file, signal } = job;
+  const scopes = await supportedScopes(job.source);
   let scope = 0;
   let waitedMs = 0;
   while (!signal.aborted) {
     file.clear();
-    const { end, storeBytes } = await listOnce(work, scopes[scope] ?? 'all', onProgress);
-    if (end === 'END' || end.startsWith('NOTSTARTED')) return storeBytes;
-    if (BUSY.test(end) && waitedMs < BUSY_MS_MAX) {
-      onProgress(`waiting for the source, which answers "${end}"`);
+    const { lastLine, storeBytes } = await listOnce(job, scopes[scope] ?? 'all', onProgress);
+    if (lastLine === 'END' || lastLine.startsWith('NOTSTARTED')) return storeBytes;
+    if (BUSY.test(lastLine) && waitedMs < BUSY_MS_MAX) {
+      onProgress(`waiting for the source, which answers "${lastLine}"`);
       await pause(BUSY_RETRY_MS);
       waitedMs += BUSY_RETRY_MS;
     } else if (scope + 1 < scopes.length) {
       scope++;
     } else if (!signal.aborted) {
-      const [, remedy = REMEDY] = REMEDIES.find(([pattern]) => pattern.test(end)) ?? [];
-      throw new RaftkvError('REQUEST_REFUSED', `the source does not list its keys: it answers "${end}"`, remedy);
+      const [, remedy = REMEDY] = REMEDIES.find(([pattern]) => pattern.test(lastLine)) ?? [];
+      throw new RaftkvError('REQUEST_REFUSED', `the source does not list its keys: it answers "${lastLine}"`, remedy);
     }
   }
   return 0;
 }
 
 /** memcached up to 1.6.8 must not be asked for `hash`: in rejecting it, it unlocks a mutex that it does not hold. */
-async function scopesOf(source: ServerAccess): Promise<readonly string[]> {
+async function supportedScopes(source: ServerAccess): Promise<readonly string[]> {
   const server = await connectServer(source);
   try {
-    const [, version = '0'] = /^VERSION (\d+\.\d+\.\d+)/.exec(await answerTo(server, 'version')) ?? [];
+    const [, version = '0'] = /^VERSION (\d+\.\d+\.\d+)/.exec(await requestLine(server, 'version')) ?? [];
     return version.localeCompare(HASH_VERSION_MIN, 'en', { numeric: true }) >= 0 ? SCOPES : ['all'];
   } finally {
     server.close();
@@ -91,18 +91,18 @@ async function scopesOf(source: ServerAccess): Promise<readonly string[]> {
 
 /** `end` is the last line of the answer, which tells whether the listing is complete. */
 async function listOnce(
-  { source, file, itemBytesMax, signal }: CopyWork,
+  { source, file, itemBytesMax, signal }: CopyJob,
   scope: string,
   onProgress: (what: string) => void,
-): Promise<{ readonly end: string; readonly storeBytes: number }> {
+): Promise<{ readonly lastLine: string; readonly storeBytes: number }> {
   const server = await connectServer(source);
-  let end = '';
+  let lastLine = '';
   let storeBytes = 0;
   try {
-    await server.ask(`lru_crawler metadump ${scope}\r\n`, (line) => {
+    await server.send(`lru_crawler metadump ${scope}\r\n`, (line) => {
       const [, key, expiresAt, itemBytes] = /^key=([^ ]+) exp=(-?\d+) .* size=(\d+)/.exec(line) ?? [];
       if (key === undefined || signal.aborted) {
-        end = line;
+        lastLine = line;
         return line !== 'OK';
       }
       file.add(`${key} ${expiresAt} ${itemBytes}`);
@@ -114,11 +114,11 @@ async function listOnce(
   } finally {
     server.close();
   }
-  return { end, storeBytes };
+  return { lastLine, storeBytes };
 }
 
 /** Returns a key as it is listed with one character per byte. */
-export function decodedKey(listed: string): string {
+export function decodeKey(listed: string): string {
   return listed.replace(/%([0-9A-Fa-f]{2})/g, (_, hex) => String.fromCharCode(Number.parseInt(hex, 16)));
 }
 
@@ -126,7 +126,7 @@ export function decodedKey(listed: string): string {
 export function parseListed(line: string): ListedItem {
   const [key = '', expiresAt, itemBytes] = line.split(' ');
   return {
-    key: decodedKey(key),
+    key: decodeKey(key),
     expiresAt: expiresAt === '-1' ? null : Number(expiresAt),
     itemBytes: Number(itemBytes),
   };

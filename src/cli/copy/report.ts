@@ -3,7 +3,7 @@ import type { Counts } from './run.ts';
 
 /** What `raftkv copy` tells of a run. */
 
-export interface Run {
+export interface CopySummary {
   /** The address of the source. */
   readonly from: string;
   /** The name of the target's cluster. */
@@ -22,22 +22,26 @@ function settledItems(counts: Counts): number {
 }
 
 /** Whether the target has all that it should have now. */
-export function isComplete({ counts, listed }: Pick<Run, 'counts' | 'listed'>): boolean {
+export function isComplete({ counts, listed }: Pick<CopySummary, 'counts' | 'listed'>): boolean {
   return settledItems(counts) >= listed && counts.tooLarge + counts.unreadable === 0;
 }
 
-export function describeProgress({ counts, listed, seconds }: Pick<Run, 'counts' | 'listed' | 'seconds'>): string {
+export function describeProgress({
+  counts,
+  listed,
+  seconds,
+}: Pick<CopySummary, 'counts' | 'listed' | 'seconds'>): string {
   const settled = settledItems(counts);
   const perSecond = settled / Math.max(seconds, 0.001);
-  const left = Math.ceil((listed - settled) / Math.max(perSecond, 1));
-  return `${countText(settled)} of ${countText(listed)} items, ${countText(perSecond)} a second, ${left} s left`;
+  const secondsLeft = Math.ceil((listed - settled) / Math.max(perSecond, 1));
+  return `${countText(settled)} of ${countText(listed)} items, ${countText(perSecond)} a second, ${secondsLeft} s left`;
 }
 
-export function describeRun(run: Run): string {
+export function describeRun(run: CopySummary): string {
   const { from, to, counts, listed, seconds, isDryRun } = run;
   const { added, replaced, unchanged, kept, gone, tooLarge, unreadable, bytes, leftOut } = counts;
   const copied = `${countText(added + replaced)} items (${bytesText(bytes)})`;
-  const head = isDryRun
+  const headline = isDryRun
     ? `Would copy ${copied} from ${from} to cluster ${to}. Nothing was changed.`
     : `Copied ${copied} from ${from} to cluster ${to} in ${seconds.toFixed(1)} s.`;
   const rows: readonly (readonly [number, string])[] = [
@@ -52,11 +56,11 @@ export function describeRun(run: Run): string {
   ];
   const shown = rows.filter(([count]) => count > 0).map(([count, what]) => `${countText(count).padStart(11)}  ${what}`);
   if (leftOut.length > 0) shown.push(`Left out, for example: ${leftOut.join(' ')}`);
-  return [head, ...shown].join('\n');
+  return [headline, ...shown].join('\n');
 }
 
 /** For `--json`. */
-export function jsonOf(run: Run): unknown {
+export function jsonOf(run: CopySummary): unknown {
   const { counts, isDryRun: dryRun, ...rest } = run;
   return { ...rest, dryRun, ...counts, complete: isComplete(run) };
 }

@@ -1,7 +1,7 @@
 import { ITEM_OVERHEAD_BYTES } from '../../requests/request.ts';
-import { LOGIN_KEY } from '../admin/text-server.ts';
-import { type ItemReader, type NamedItem, openItemReader, type SourceItem } from './item-reader.ts';
-import { type CopyWork, LISTED_EXTRA_BYTES_MAX, parseListed } from './listing.ts';
+import { LOGIN_KEY } from '../admin/text-connection.ts';
+import { type ItemReader, openItemReader, type RequestedItem, type SourceItem } from './item-reader.ts';
+import { type CopyJob, LISTED_EXTRA_BYTES_MAX, parseListed } from './listing.ts';
 import type { Outcome, Target } from './target.ts';
 
 export interface Logins {
@@ -30,7 +30,7 @@ const READERS = 4;
 /** Enough to fill the write batches of a node. More would only delay the writes of other clients. */
 const BATCH_ITEMS_MAX = 250;
 const BATCH_BYTES_MAX = 256 * 1024;
-const LEFT_OUT_SHOWN = 10;
+const SKIPPED_KEYS_SHOWN_MAX = 10;
 
 export function newCounts(): Counts {
   const outcomes = { added: 0, replaced: 0, unchanged: 0, kept: 0 };
@@ -39,13 +39,13 @@ export function newCounts(): Counts {
 
 /** Copies all listed items. @throws what reading or storing throws, when all else that was under way has ended */
 export async function copyItems(
-  { source, file, itemBytesMax, logins, signal }: CopyWork & Logins,
+  { source, file, itemBytesMax, logins, signal }: CopyJob & Logins,
   target: Target,
   counts: Counts,
   onProgress: () => void,
 ): Promise<void> {
   const lines = file.read();
-  let isOver = false;
+  let isFinished = false;
   const storeItem = async (item: SourceItem) => {
     const { key, value } = item;
     if (key === LOGIN_KEY && logins.includes(value.toString())) {
@@ -53,7 +53,7 @@ export async function copyItems(
       return;
     }
     if (key.length + value.length + ITEM_OVERHEAD_BYTES > itemBytesMax) {
-      leaveOut(counts, 'tooLarge', key);
+      skipItem(counts, 'tooLarge', key);
       return;
     }
     const outcome = await target.store(item);
@@ -64,40 +64,40 @@ export async function copyItems(
     let reader: ItemReader | undefined;
     try {
       reader = await openItemReader(source);
-      while (!signal.aborted && !isOver) {
-        const batch = takeBatch(reader, lines, itemBytesMax, counts);
+      while (!signal.aborted && !isFinished) {
+        const batch = nextBatch(reader, lines, itemBytesMax, counts);
         if (batch.length === 0) return;
         const items = await reader.read(batch);
         counts.gone += batch.length - items.length;
-        await allOf(items.map(storeItem));
+        await settleAll(items.map(storeItem));
         onProgress();
       }
     } finally {
       // There are no more items, or this reader has failed.
-      isOver = true;
+      isFinished = true;
       reader?.close();
     }
   };
-  await allOf(Array.from({ length: READERS }, copyBatches));
+  await settleAll(Array.from({ length: READERS }, copyBatches));
 }
 
 /** Returns the next items to read; none at the end. */
-function takeBatch(
+function nextBatch(
   reader: ItemReader,
   lines: Iterator<string, void>,
   itemBytesMax: number,
   counts: Counts,
-): NamedItem[] {
-  const batch: NamedItem[] = [];
+): RequestedItem[] {
+  const batch: RequestedItem[] = [];
   let bytes = 0;
   while (batch.length < BATCH_ITEMS_MAX && bytes < BATCH_BYTES_MAX) {
     const { value: line, done } = lines.next();
     if (done) break;
     const listed = parseListed(line);
-    const name = reader.nameOf(listed.key);
+    const name = reader.encodeKey(listed.key);
     // memcached can have values of a gigabyte. So such an item is not even read.
-    if (listed.itemBytes - LISTED_EXTRA_BYTES_MAX > itemBytesMax) leaveOut(counts, 'tooLarge', listed.key);
-    else if (name === null) leaveOut(counts, 'unreadable', listed.key);
+    if (listed.itemBytes - LISTED_EXTRA_BYTES_MAX > itemBytesMax) skipItem(counts, 'tooLarge', listed.key);
+    else if (name === null) skipItem(counts, 'unreadable', listed.key);
     else {
       batch.push({ ...listed, name });
       bytes += listed.itemBytes;
@@ -106,14 +106,14 @@ function takeBatch(
   return batch;
 }
 
-function leaveOut(counts: Counts, why: 'tooLarge' | 'unreadable', key: string): void {
-  counts[why]++;
-  if (counts.leftOut.length < LEFT_OUT_SHOWN) counts.leftOut.push(key);
+function skipItem(counts: Counts, reason: 'tooLarge' | 'unreadable', key: string): void {
+  counts[reason]++;
+  if (counts.leftOut.length < SKIPPED_KEYS_SHOWN_MAX) counts.leftOut.push(key);
 }
 
 /** Waits for all of them, and then throws the first failure. */
-async function allOf(works: readonly Promise<void>[]): Promise<void> {
-  const results = await Promise.allSettled(works);
+async function settleAll(tasks: readonly Promise<void>[]): Promise<void> {
+  const results = await Promise.allSettled(tasks);
   const failure = results.find((result) => result.status === 'rejected');
   if (failure !== undefined) throw failure.reason;
 }

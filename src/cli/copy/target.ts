@@ -3,7 +3,7 @@ import { systemClock } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { exptimeOf } from '../../client/items.ts';
 import type { Sender } from '../../client/nodes/failover.ts';
-import type { KeyName, SourceItem } from './item-reader.ts';
+import type { SourceItem, WireKey } from './item-reader.ts';
 
 /** What became of an item at the target. */
 export type Outcome =
@@ -20,7 +20,7 @@ export interface Target {
   /** @throws RaftkvError as `Sender.send`, for example if the store is full */
   store(item: SourceItem): Promise<Outcome>;
   /** Stores an item, calls back, and removes it. */
-  withProbe<T>(use: (name: KeyName, value: string) => Promise<T>): Promise<T>;
+  withProbe<T>(use: (name: WireKey, value: string) => Promise<T>): Promise<T>;
 }
 
 /**
@@ -28,9 +28,9 @@ export interface Target {
  * are a digest of the item. So the target itself tells a copy from what a client has written since, and one that is up
  * to date from an older one, however many runs there were.
  */
-const COPY_UNIQUE_MIN = 2 ** 52;
+const COPY_CAS_MIN = 2 ** 52;
 const DIGEST_BYTES = 6;
-const COPY_UNIQUE_MAX = COPY_UNIQUE_MIN + 2 ** (8 * DIGEST_BYTES) - 1;
+const COPY_CAS_MAX = COPY_CAS_MIN + 2 ** (8 * DIGEST_BYTES) - 1;
 
 const PROBE_TTL_SECONDS = 60;
 const FULL_REMEDY =
@@ -38,22 +38,21 @@ const FULL_REMEDY =
   'the command again.';
 
 /**
- * @param overwrites replace also what clients of the target have written
+ * @param shouldOverwrite replace also what clients of the target have written
  * @param isDryRun change nothing, and tell what would become of the items
  */
-export function createTarget(sender: Sender, overwrites: boolean, isDryRun: boolean): Target {
+export function createTarget(sender: Sender, shouldOverwrite: boolean, isDryRun: boolean): Target {
   /**
    * Returns the cas unique of the item, or null if there is none. `me` never gets the task to renew it, as `mg` may.
    */
-  const look = async ({ word, flag }: KeyName): Promise<string | null> => {
+  const readCas = async ({ word, flag }: WireKey): Promise<string | null> => {
     const { line } = await sender.send([word], latin1(`me ${word}${flag}\r\n`), 'read');
     if (line === 'EN') return null;
-    const [, unique] = /^ME [^ ]+(?: b)? exp=[^ ]+ la=[^ ]+ cas=(\d+) /.exec(line) ?? [];
-    if (unique === undefined)
-      throw new RaftkvError('MESSAGE_INVALID', `the target sent an unexpected reply: "${line}"`);
-    return unique;
+    const [, cas] = /^ME [^ ]+(?: b)? exp=[^ ]+ la=[^ ]+ cas=(\d+) /.exec(line) ?? [];
+    if (cas === undefined) throw new RaftkvError('MESSAGE_INVALID', `the target sent an unexpected reply: "${line}"`);
+    return cas;
   };
-  const write = async ({ word }: KeyName, line: string, value?: Buffer): Promise<string> => {
+  const write = async ({ word }: WireKey, line: string, value?: Buffer): Promise<string> => {
     const parts = value === undefined ? [latin1(line)] : [latin1(line), value, latin1('\r\n')];
     try {
       return (await sender.send([word], Buffer.concat(parts), 'repeatable')).line;
@@ -66,21 +65,21 @@ export function createTarget(sender: Sender, overwrites: boolean, isDryRun: bool
   return {
     async store(item) {
       const { name, value, flags, ttlSeconds, isStale } = item;
-      const unique = uniqueOf(item);
-      const found = await look(name);
-      if (found === unique) return 'unchanged';
-      if (found !== null && !isCopy(found) && !overwrites) return 'kept';
+      const cas = computeCas(item);
+      const found = await readCas(name);
+      if (found === cas) return 'unchanged';
+      if (found !== null && !isCopy(found) && !shouldOverwrite) return 'kept';
       const outcome = found === null ? 'added' : 'replaced';
       if (isDryRun) return outcome;
       // Only if the item is still as it was found: what a client writes in this moment is newer.
       const condition = found === null ? 'ME' : `C${found}`;
       // Until the mark is there, too, the copy is not up to date: this command may end in between.
-      const stored = isStale ? uniqueOf({ ...item, isStale: false }) : unique;
+      const stored = isStale ? computeCas({ ...item, isStale: false }) : cas;
       const options = `T${ttlSeconds === null ? 0 : exptimeOf(ttlSeconds, systemClock)} F${flags} E${stored} ${condition}`;
       const reply = await write(name, `ms ${name.word} ${value.length}${name.flag} ${options}\r\n`, value);
       // A request that was sent twice, because a node died, is refused if the first one had reached the log.
-      if (reply !== 'HD' && (await look(name)) !== stored) return 'kept';
-      if (isStale) await write(name, `md ${name.word}${name.flag} I C${stored} E${unique}\r\n`);
+      if (reply !== 'HD' && (await readCas(name)) !== stored) return 'kept';
+      if (isStale) await write(name, `md ${name.word}${name.flag} I C${stored} E${cas}\r\n`);
       return outcome;
     },
     async withProbe(use) {
@@ -99,13 +98,13 @@ export function createTarget(sender: Sender, overwrites: boolean, isDryRun: bool
 /**
  * Depends on all that a copy takes over. Unlike the time left, the listed expiry changes only if somebody changes it.
  */
-function uniqueOf({ value, flags, isStale, expiresAt }: SourceItem): string {
+function computeCas({ value, flags, isStale, expiresAt }: SourceItem): string {
   const digest = hash('sha256', Buffer.concat([latin1(`${flags} ${isStale} ${expiresAt} `), value]), 'buffer');
-  return String(COPY_UNIQUE_MIN + digest.readUIntBE(0, DIGEST_BYTES));
+  return String(COPY_CAS_MIN + digest.readUIntBE(0, DIGEST_BYTES));
 }
 
-function isCopy(unique: string): boolean {
-  return Number(unique) >= COPY_UNIQUE_MIN && Number(unique) <= COPY_UNIQUE_MAX;
+function isCopy(cas: string): boolean {
+  return Number(cas) >= COPY_CAS_MIN && Number(cas) <= COPY_CAS_MAX;
 }
 
 function latin1(text: string): Buffer {

@@ -10,19 +10,19 @@ export const SHELLS = ['bash', 'zsh', 'fish'] as const;
 export type Shell = (typeof SHELLS)[number];
 
 export function completionScript(program: Command, shell: Shell): string {
-  const places = placesOf(program, '');
+  const scopes = collectScopes(program, '');
   switch (shell) {
     case 'bash':
-      return bashScript(places);
+      return bashScript(scopes);
     case 'zsh':
-      return zshScript(places);
+      return zshScript(scopes);
     case 'fish':
-      return fishScript(places);
+      return fishScript(scopes);
   }
 }
 
 /** What may follow a command. */
-interface Place {
+interface CompletionScope {
   /** The names of the command and of those that it belongs to, as in `member add`; empty for `raftkv` itself. */
   readonly path: string;
   /** Its commands, or the choices for its argument, with what they are. */
@@ -33,12 +33,12 @@ interface Place {
 }
 
 /** How the program calls what is a file or a folder. */
-const FILES = /(^|[<[])(file|path|folder|directory)([>\]]|$)/;
+const PATH_PLACEHOLDER = /(^|[<[])(file|path|folder|directory)([>\]]|$)/;
 
-function placesOf(command: Command, path: string): Place[] {
+function collectScopes(command: Command, path: string): CompletionScope[] {
   const help = command.createHelp();
   const commands = help.visibleCommands(command);
-  const place = {
+  const scope = {
     path,
     words: [
       ...commands.map((each) => [each.name(), each.summary() || each.description()] as const),
@@ -47,9 +47,9 @@ function placesOf(command: Command, path: string): Place[] {
       ),
     ],
     options: help.visibleOptions(command),
-    takesFiles: command.registeredArguments.some((argument) => FILES.test(argument.name())),
+    takesFiles: command.registeredArguments.some((argument) => PATH_PLACEHOLDER.test(argument.name())),
   };
-  return [place, ...commands.flatMap((each) => placesOf(each, `${path} ${each.name()}`.trim()))];
+  return [scope, ...commands.flatMap((each) => collectScopes(each, `${path} ${each.name()}`.trim()))];
 }
 
 /**
@@ -58,7 +58,7 @@ function placesOf(command: Command, path: string): Place[] {
  */
 function valuesOf({ argChoices, flags, required, optional }: Option): readonly string[] | 'files' | 'other' | null {
   if (!required && !optional) return null;
-  return argChoices ?? (FILES.test(flags) ? 'files' : 'other');
+  return argChoices ?? (PATH_PLACEHOLDER.test(flags) ? 'files' : 'other');
 }
 
 const namesOf = ({ short, long }: Option) => [long, short].filter((name) => name !== undefined);
@@ -67,8 +67,12 @@ const quote = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`;
 const joined = (list: readonly string[]) => quote(list.join(' '));
 
 /** The lines of a `case` that find what follows an option with a value, by `command:option`. */
-function valueCases(places: readonly Place[], files: string, choices: (list: readonly string[]) => string): string[] {
-  return places.flatMap(({ path, options }) =>
+function valueCases(
+  scopes: readonly CompletionScope[],
+  files: string,
+  choices: (list: readonly string[]) => string,
+): string[] {
+  return scopes.flatMap(({ path, options }) =>
     options.flatMap((option) => {
       const value = valuesOf(option);
       if (value === null) return [];
@@ -79,11 +83,11 @@ function valueCases(places: readonly Place[], files: string, choices: (list: rea
   );
 }
 
-const pathPattern = (places: readonly Place[]) =>
-  places.flatMap(({ path }) => (path === '' ? [] : [quote(path)])).join('|');
+const pathPattern = (scopes: readonly CompletionScope[]) =>
+  scopes.flatMap(({ path }) => (path === '' ? [] : [quote(path)])).join('|');
 
-function bashScript(places: readonly Place[]): string {
-  const lists = places.map(({ path, words, options, takesFiles }) => {
+function bashScript(scopes: readonly CompletionScope[]): string {
+  const lists = scopes.map(({ path, words, options, takesFiles }) => {
     const names = joined(words.map(([word]) => word));
     return `    ${quote(path)}) words=${names} options=${joined(options.flatMap(namesOf))} files=${takesFiles ? 1 : ''} ;;`;
   });
@@ -100,11 +104,11 @@ _raftkv() {
   for ((i = 1; i < COMP_CWORD; i++)); do
     next="\${place:+$place }\${COMP_WORDS[i]}"
     case $next in
-      ${pathPattern(places)}) place=$next ;;
+      ${pathPattern(scopes)}) place=$next ;;
     esac
   done
   case "$place:\${COMP_WORDS[COMP_CWORD-1]}" in
-${valueCases(places, '_raftkv_files "$word"', (list) => `COMPREPLY=($(compgen -W ${joined(list)} -- "$word"))`).join('\n')}
+${valueCases(scopes, '_raftkv_files "$word"', (list) => `COMPREPLY=($(compgen -W ${joined(list)} -- "$word"))`).join('\n')}
   esac
   case $place in
 ${lists.join('\n')}
@@ -121,10 +125,10 @@ complete -F _raftkv raftkv
 `;
 }
 
-function zshScript(places: readonly Place[]): string {
-  const described = (name: string, what: string) => quote(`${name.replaceAll(':', '\\:')}:${what}`);
-  const lists = places.map(({ path, words, options, takesFiles }) => {
-    const names = words.map(([word, what]) => described(word, what));
+function zshScript(scopes: readonly CompletionScope[]): string {
+  const described = (name: string, description: string) => quote(`${name.replaceAll(':', '\\:')}:${description}`);
+  const lists = scopes.map(({ path, words, options, takesFiles }) => {
+    const names = words.map(([word, description]) => described(word, description));
     const flags = options.flatMap((option) => namesOf(option).map((name) => described(name, option.description)));
     return `    ${quote(path)}) commands=(${names.join(' ')}) options=(${flags.join(' ')}) files=${takesFiles ? 1 : ''} ;;`;
   });
@@ -136,11 +140,11 @@ _raftkv() {
   for ((i = 2; i < CURRENT; i++)); do
     next="\${place:+$place }\${words[i]}"
     case $next in
-      ${pathPattern(places)}) place=$next ;;
+      ${pathPattern(scopes)}) place=$next ;;
     esac
   done
   case "$place:\${words[CURRENT-1]}" in
-${valueCases(places, '_files', (list) => `compadd -- ${list.map(quote).join(' ')}`).join('\n')}
+${valueCases(scopes, '_files', (list) => `compadd -- ${list.map(quote).join(' ')}`).join('\n')}
   esac
   case $place in
 ${lists.join('\n')}
@@ -158,11 +162,11 @@ if [[ \${funcstack[1]} == _raftkv ]]; then _raftkv "$@"; else compdef _raftkv ra
 `;
 }
 
-function fishScript(places: readonly Place[]): string {
-  const lines = places.flatMap(({ path, words, options, takesFiles }) => {
+function fishScript(scopes: readonly CompletionScope[]): string {
+  const lines = scopes.flatMap(({ path, words, options, takesFiles }) => {
     const start = `complete -c raftkv -n ${quote(`__raftkv_at ${quote(path)}`)}`;
     return [
-      ...words.map(([word, what]) => `${start} -a ${quote(word)} -d ${quote(what)}`),
+      ...words.map(([word, description]) => `${start} -a ${quote(word)} -d ${quote(description)}`),
       ...options.map((option) => `${start} ${fishOption(option)} -d ${quote(option.description)}`),
       ...(takesFiles ? [`${start} -F`] : []),
     ];
@@ -172,7 +176,7 @@ function __raftkv_at
   set -l place ''
   for word in (commandline -opc)[2..-1]
     set -l next (string trim -- "$place $word")
-    if contains -- "$next" ${places.flatMap(({ path }) => (path === '' ? [] : [quote(path)])).join(' ')}
+    if contains -- "$next" ${scopes.flatMap(({ path }) => (path === '' ? [] : [quote(path)])).join(' ')}
       set place "$next"
     end
   end

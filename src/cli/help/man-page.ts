@@ -1,9 +1,9 @@
 import type { Command } from 'commander';
 import { readVersion } from '../../base/package.ts';
-import { wrapped } from '../terminal/output.ts';
+import { wrapLines } from '../terminal/output.ts';
 
 /** Lines are not broken for a terminal: the reader of the page does that. */
-const UNBROKEN = 10_000;
+const UNLIMITED_WIDTH = 10_000;
 const LINE_LENGTH_MAX = 80;
 
 /** Returns the manual page in the `man` format of troff, made from the help of every command. */
@@ -18,8 +18,8 @@ export function manPage(program: Command, date: Date): string {
     '.I command',
     '[options]',
     '.SH DESCRIPTION',
-    filled(program.description()),
-    ...afterText(program),
+    formatParagraph(program.description()),
+    ...helpEpilogue(program),
     '.SH COMMANDS',
     ...commands.flatMap((command) => section(command, 'raftkv')),
     '',
@@ -38,37 +38,43 @@ function section(command: Command, parent: string): string[] {
     ...options.map((option) => [help.optionTerm(option), help.optionDescription(option)]),
   ];
   return [
-    `.SS "${troff(`${name} ${command.usage()}`)}"`,
-    filled(command.description()),
-    ...terms.flatMap(([term = '', description = '']) => ['.TP', `.B "${troff(term)}"`, filled(description)]),
-    ...afterText(command),
+    `.SS "${escapeTroff(`${name} ${command.usage()}`)}"`,
+    formatParagraph(command.description()),
+    ...terms.flatMap(([term = '', description = '']) => [
+      '.TP',
+      `.B "${escapeTroff(term)}"`,
+      formatParagraph(description),
+    ]),
+    ...helpEpilogue(command),
     ...help.visibleCommands(command).flatMap((each) => section(each, name)),
   ];
 }
 
 /** What follows the options in the help: examples, which keep their lines, and paragraphs. */
-function afterText(command: Command): string[] {
+function helpEpilogue(command: Command): string[] {
   let text = '';
-  const help = command.configureHelp({ helpWidth: UNBROKEN });
-  help.configureOutput({ writeOut: (part) => (text += part), getOutHelpWidth: () => UNBROKEN });
+  const help = command.configureHelp({ helpWidth: UNLIMITED_WIDTH });
+  help.configureOutput({ writeOut: (part) => (text += part), getOutHelpWidth: () => UNLIMITED_WIDTH });
   command.outputHelp();
   const after = text.slice(command.helpInformation().length).trim();
   if (after === '') return [];
   return after.split(/\n{2,}/).flatMap((part) => {
     const [head = '', ...lines] = part.split('\n');
-    if (!lines.some((line) => line.startsWith('  '))) return ['.PP', filled(part)];
-    return ['.PP', troff(head), '.PP', '.nf', ...lines.map(troff), '.fi'];
+    if (!lines.some((line) => line.startsWith('  '))) return ['.PP', formatParagraph(part)];
+    return ['.PP', escapeTroff(head), '.PP', '.nf', ...lines.map(escapeTroff), '.fi'];
   });
 }
 
 /** Text that is filled: each sentence begins a line, and no line is long, as the tools for such pages want it. */
-function filled(text: string): string {
+function formatParagraph(text: string): string {
   const sentences = text.split(/(?<=[.:;]) +(?=[A-Z])|\n/);
-  return sentences.flatMap((sentence) => wrapped(sentence.split(' ').map(troff), ' ', LINE_LENGTH_MAX)).join('\n');
+  return sentences
+    .flatMap((sentence) => wrapLines(sentence.split(' ').map(escapeTroff), ' ', LINE_LENGTH_MAX))
+    .join('\n');
 }
 
 /** A backslash, a hyphen that can be copied, and a dot or an apostrophe that begins no request. */
-function troff(text: string): string {
+function escapeTroff(text: string): string {
   return text
     .replaceAll('\\', '\\e')
     .replaceAll('-', '\\-')

@@ -1,8 +1,8 @@
 import { isUtf8 } from 'node:buffer';
 import { RaftkvError } from '../../base/errors.ts';
 import { prefixWord } from '../../client/listing.ts';
-import { connectServer, type ServerAccess, type TextServer } from '../admin/text-server.ts';
-import { decodedKey } from '../copy/listing.ts';
+import { connectServer, type ServerAccess, type TextConnection } from '../admin/text-connection.ts';
+import { decodeKey } from '../copy/listing.ts';
 import { quoted } from './words.ts';
 
 /**
@@ -18,8 +18,8 @@ export async function listKeys(
   let failure: unknown;
   for (const node of nodes) {
     try {
-      const keys = await listAt(node, prefix, countMax);
-      return keys.sort().map(shownKey);
+      const keys = await listOnNode(node, prefix, countMax);
+      return keys.sort().map(formatKey);
     } catch (error) {
       if (!(error instanceof RaftkvError) || error.code === 'ACCESS_REFUSED') throw error;
       failure = error;
@@ -29,7 +29,7 @@ export async function listKeys(
 }
 
 /** Keys with one character per byte. */
-async function listAt(node: ServerAccess, prefix: string, countMax: number): Promise<string[]> {
+async function listOnNode(node: ServerAccess, prefix: string, countMax: number): Promise<string[]> {
   const server = await connectServer(node);
   try {
     return (await listPages(server, prefix, countMax)) ?? (await dumpKeys(server, prefix));
@@ -39,14 +39,14 @@ async function listAt(node: ServerAccess, prefix: string, countMax: number): Pro
 }
 
 /** Null if the server does not know `list`: a node that is still to be upgraded. */
-async function listPages(server: TextServer, prefix: string, countMax: number): Promise<string[] | null> {
+async function listPages(server: TextConnection, prefix: string, countMax: number): Promise<string[] | null> {
   const keys: string[] = [];
-  for (let last = 'EN m', behind = ''; last === 'EN m' && keys.length <= countMax; ) {
-    await server.ask(`list ${prefixWord(prefix)} b${behind}\r\n`, (line) => {
+  for (let last = 'EN m', afterFlag = ''; last === 'EN m' && keys.length <= countMax; ) {
+    await server.send(`list ${prefixWord(prefix)} b${afterFlag}\r\n`, (line) => {
       const [, key] = /^HD k([^ ]+)/.exec(line) ?? [];
       last = line;
       if (key === undefined) return true;
-      behind = ` A${key}`;
+      afterFlag = ` A${key}`;
       keys.push(Buffer.from(key, 'base64').toString('latin1'));
       return false;
     });
@@ -55,13 +55,13 @@ async function listPages(server: TextServer, prefix: string, countMax: number): 
   return keys;
 }
 
-async function dumpKeys(server: TextServer, prefix: string): Promise<string[]> {
+async function dumpKeys(server: TextConnection, prefix: string): Promise<string[]> {
   const keys: string[] = [];
   const start = Buffer.from(prefix).toString('latin1');
-  await server.ask('lru_crawler metadump all\r\n', (line) => {
+  await server.send('lru_crawler metadump all\r\n', (line) => {
     const [, listed] = /^key=([^ ]+) /.exec(line) ?? [];
     if (listed === undefined) return line !== 'OK';
-    const key = decodedKey(listed);
+    const key = decodeKey(listed);
     if (key.startsWith(start)) keys.push(key);
     return false;
   });
@@ -69,7 +69,7 @@ async function dumpKeys(server: TextServer, prefix: string): Promise<string[]> {
 }
 
 /** Clients can store any bytes, also those that no text has. */
-function shownKey(key: string): string {
+function formatKey(key: string): string {
   const bytes = Buffer.from(key, 'latin1');
   return isUtf8(bytes) ? quoted(bytes.toString()) : `(not text, in base64: ${bytes.toString('base64')})`;
 }

@@ -16,7 +16,7 @@ export interface ShellContext {
 }
 
 /** Tab offers no more than that. */
-const OFFERED_MAX = 100;
+const COMPLETIONS_MAX = 100;
 /** A person waits for Tab. */
 const COMPLETION_MS_MAX = 1_000;
 
@@ -24,7 +24,7 @@ const COMPLETION_MS_MAX = 1_000;
 export async function runLines(input: AsyncIterable<Buffer>, context: ShellContext): Promise<number> {
   let exitCode = EXIT_OK;
   const signal = new AbortController().signal;
-  for await (const text of requestsIn(linesOf(input)))
+  for await (const text of readRequests(readLines(input)))
     exitCode = Math.max(exitCode, await runText(text, context, signal));
   return exitCode;
 }
@@ -39,7 +39,7 @@ export async function runShell(
 ): Promise<number> {
   const history = openHistory(historyFile(process.env));
   /** Lines of a request whose quote is not closed. */
-  let open = '';
+  let pendingInput = '';
   const shell = createInterface({
     ...terminal,
     terminal: true,
@@ -47,7 +47,7 @@ export async function runShell(
     completer: (line: string) => complete(line, context.keys),
   });
   const prompt = () => {
-    shell.setPrompt(open === '' ? `${context.cluster}> ` : '… ');
+    shell.setPrompt(pendingInput === '' ? `${context.cluster}> ` : '… ');
     shell.prompt();
   };
   /** Ctrl-C stops a command that goes on. Otherwise it throws away what was typed. */
@@ -57,32 +57,32 @@ export async function runShell(
       running.abort();
       return;
     }
-    print(open === '' && shell.line === '' ? '^C\nCtrl-D ends this shell.\n' : '^C\n');
-    open = '';
+    print(pendingInput === '' && shell.line === '' ? '^C\nCtrl-D ends this shell.\n' : '^C\n');
+    pendingInput = '';
     // To the end of the line, and remove all before it.
     for (const name of ['e', 'u']) shell.write(null, { ctrl: true, name });
     prompt();
   });
-  let hasEnded = false;
+  let isClosed = false;
   shell.once('close', () => {
-    hasEnded = true;
+    isClosed = true;
   });
   print('help lists the commands, Tab completes commands and keys, Ctrl-D ends.\n');
   prompt();
   for await (const line of shell) {
     history.add(line);
-    const text = open === '' ? line : `${open}\n${line}`;
+    const text = pendingInput === '' ? line : `${pendingInput}\n${line}`;
     if (/^\s*(exit|quit)\s*$/.test(text)) {
       shell.close();
       return EXIT_OK;
     }
-    open = readWords(text) === null ? text : '';
-    if (open === '') {
+    pendingInput = readWords(text) === null ? text : '';
+    if (pendingInput === '') {
       running = new AbortController();
       await runText(text, context, running.signal);
       running = null;
     }
-    if (!hasEnded) prompt();
+    if (!isClosed) prompt();
   }
   // Ctrl-D leaves the cursor behind the prompt.
   print('\n');
@@ -101,27 +101,27 @@ async function runText(text: string, { run, onFailure }: ShellContext, signal: A
 }
 
 /** Only a line feed ends a line: node:readline would also split at characters that a value may contain. */
-async function* linesOf(input: AsyncIterable<Buffer>): AsyncGenerator<string> {
+async function* readLines(input: AsyncIterable<Buffer>): AsyncGenerator<string> {
   const decoder = new TextDecoder();
-  let rest = '';
+  let partialLine = '';
   for await (const chunk of input) {
-    const lines = (rest + decoder.decode(chunk, { stream: true })).split('\n');
-    rest = lines.pop() ?? '';
+    const lines = (partialLine + decoder.decode(chunk, { stream: true })).split('\n');
+    partialLine = lines.pop() ?? '';
     yield* lines;
   }
-  rest += decoder.decode();
-  if (rest !== '') yield rest;
+  partialLine += decoder.decode();
+  if (partialLine !== '') yield partialLine;
 }
 
 /** A line is a request. One whose quote is not closed goes on in the next line. */
-async function* requestsIn(lines: AsyncIterable<string>): AsyncGenerator<string> {
-  let open = '';
+async function* readRequests(lines: AsyncIterable<string>): AsyncGenerator<string> {
+  let pendingInput = '';
   for await (const line of lines) {
-    const text = open + line.replace(/\r$/, '');
-    open = readWords(text) === null ? `${text}\n` : '';
-    if (open === '') yield text;
+    const text = pendingInput + line.replace(/\r$/, '');
+    pendingInput = readWords(text) === null ? `${text}\n` : '';
+    if (pendingInput === '') yield text;
   }
-  if (open !== '') yield open;
+  if (pendingInput !== '') yield pendingInput;
 }
 
 /** Returns what may take the place of the last word, and that word, as node:readline wants it. */
@@ -129,12 +129,12 @@ export async function complete(line: string, keys: ShellContext['keys']): Promis
   const word = /[^ \t]*$/.exec(line)?.[0] ?? '';
   const isCommand = line.trimStart() === word || /^\s*help\s/.test(line);
   const candidates = isCommand ? COMMAND_NAMES : await knownKeys(word, keys);
-  const fitting = candidates.filter((candidate) => candidate.startsWith(word)).slice(0, OFFERED_MAX);
-  return [fitting.map((candidate) => `${candidate} `), word];
+  const matches = candidates.filter((candidate) => candidate.startsWith(word)).slice(0, COMPLETIONS_MAX);
+  return [matches.map((candidate) => `${candidate} `), word];
 }
 
 /** None if the nodes don't say in time: then there is nothing to offer. */
 async function knownKeys(word: string, keys: ShellContext['keys']): Promise<readonly string[]> {
   const timeout = new Promise<string[]>((resolve) => void setTimeout(resolve, COMPLETION_MS_MAX, []).unref());
-  return Promise.race([keys(readWords(word)?.[0] ?? '', OFFERED_MAX).catch(() => []), timeout]);
+  return Promise.race([keys(readWords(word)?.[0] ?? '', COMPLETIONS_MAX).catch(() => []), timeout]);
 }

@@ -1,8 +1,8 @@
 import { isUtf8 } from 'node:buffer';
 import { didYouMean, shown } from '../../base/errors.ts';
 import type { Client, Item, SetOptions, WriteOptions } from '../../client/api.ts';
-import { counted, UsageError } from '../terminal/output.ts';
-import type { ItemCalls, TypedTransaction } from './typed-transaction.ts';
+import { pluralize, UsageError } from '../terminal/output.ts';
+import type { ItemOperations, ShellTransaction } from './transaction.ts';
 import { quoted, type StoreRequest } from './words.ts';
 
 /** The commands of `raftkv cli`, each with one row that says all about it. */
@@ -14,7 +14,7 @@ export interface StoreResult {
   /** For `--json`. */
   readonly json: unknown;
   /** False if there was nothing to do it to: no item, or another one than was expected. */
-  readonly isDone: boolean;
+  readonly isSuccess: boolean;
   /** The value, if it is all that was asked for. */
   readonly value?: Buffer;
 }
@@ -23,7 +23,7 @@ export interface StoreResult {
 export interface StoreContext {
   readonly client: Client;
   /** What was typed since `begin`. */
-  readonly typed: TypedTransaction;
+  readonly transaction: ShellTransaction;
   /** The keys that begin with this, as they can be typed. */
   keys(prefix: string): Promise<string[]>;
   /** For a command that goes on until `signal` is aborted. */
@@ -37,9 +37,9 @@ interface StoreCommand {
   readonly summary: string;
   readonly example: string;
   /** Commands about single items work within a transaction, too, and there with `items` of it. */
-  readonly isForItems?: true;
+  readonly isAllowedInTransaction?: true;
   run(
-    context: StoreContext & { readonly items: ItemCalls },
+    context: StoreContext & { readonly items: ItemOperations },
     args: readonly (string | Buffer)[],
     write: SetOptions,
   ): Promise<StoreResult>;
@@ -53,7 +53,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     usage: 'get <key>...',
     summary: 'show the value of an item, or of several',
     example: 'get a',
-    isForItems: true,
+    isAllowedInTransaction: true,
     async run({ items: store }, args) {
       const keys = args.map(textOf);
       const items = await Promise.all(keys.map(async (key) => ({ key, item: await store.getItem(key) })));
@@ -61,7 +61,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       return {
         text: items.map(({ key, item }) => describeItem(items.length > 1 ? `${key}: ` : '', item)).join('\n'),
         json: items.length > 1 ? items.map(jsonOf) : first && jsonOf(first),
-        isDone: items.every(({ item }) => item !== null),
+        isSuccess: items.every(({ item }) => item !== null),
         ...(items.length === 1 && first?.item && { value: first.item.value }),
       };
     },
@@ -70,7 +70,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     usage: 'set <key> <value> [--ttl <seconds> | --keep-ttl]',
     summary: 'store a value',
     example: 'set a "hello world" --ttl 60',
-    isForItems: true,
+    isAllowedInTransaction: true,
     async run({ items }, [key, value = ''], write) {
       await items.set(textOf(key), value, write);
       return outcome(true, 'stored', '');
@@ -80,7 +80,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     usage: 'add <key> <value> [--ttl <seconds>]',
     summary: 'store a value if the key has none',
     example: 'add a hello',
-    isForItems: true,
+    isAllowedInTransaction: true,
     run: async ({ items }, [key, value = ''], write) =>
       outcome(await items.add(textOf(key), value, write), 'stored', 'not stored: the key has a value'),
   },
@@ -99,22 +99,22 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     usage: 'delete <key>',
     summary: 'remove an item',
     example: 'delete a',
-    isForItems: true,
+    isAllowedInTransaction: true,
     run: async ({ items }, [key]) => outcome(await items.delete(textOf(key)), 'deleted', 'not found'),
   },
   incr: {
     usage: 'incr <key> [<by>] [--ttl <seconds>]',
     summary: 'add to a counter, which begins at 0',
     example: 'incr visits 10',
-    isForItems: true,
-    run: ({ items }, [key, by = '1'], write) => count(items, textOf(key), amountOf(textOf(by)), write),
+    isAllowedInTransaction: true,
+    run: ({ items }, [key, by = '1'], write) => count(items, textOf(key), parseAmount(textOf(by)), write),
   },
   decr: {
     usage: 'decr <key> [<by>] [--ttl <seconds>]',
     summary: 'subtract from a counter, down to 0',
     example: 'decr stock',
-    isForItems: true,
-    run: ({ items }, [key, by = '1'], write) => count(items, textOf(key), -amountOf(textOf(by)), write),
+    isAllowedInTransaction: true,
+    run: ({ items }, [key, by = '1'], write) => count(items, textOf(key), -parseAmount(textOf(by)), write),
   },
   touch: {
     usage: 'touch <key> [--ttl <seconds>]',
@@ -129,7 +129,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     example: 'keys session:',
     async run({ keys }, [prefix]) {
       const found = await keys(textOf(prefix));
-      return { text: found.length === 0 ? 'none' : found.join('\n'), json: found, isDone: true };
+      return { text: found.length === 0 ? 'none' : found.join('\n'), json: found, isSuccess: true };
     },
   },
   list: {
@@ -141,11 +141,11 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       for (let after: string | undefined; !signal.aborted; ) {
         const page = await client.list(textOf(prefix), after === undefined ? {} : { after });
         if (page.size === 0) break;
-        for (const [key, item] of page) show(shownItem(key, item));
+        for (const [key, item] of page) show(formatItem(key, item));
         count += page.size;
         after = [...page.keys()].at(-1);
       }
-      return { text: counted(count, 'item'), json: { count }, isDone: true };
+      return { text: pluralize(count, 'item'), json: { count }, isSuccess: true };
     },
   },
   follow: {
@@ -155,7 +155,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     async run({ client, show, signal }, [prefix]) {
       try {
         const copy = await client.follow(textOf(prefix), { signal });
-        for await (const changes of copy) for (const [key, item] of changes) show(shownItem(key, item));
+        for await (const changes of copy) for (const [key, item] of changes) show(formatItem(key, item));
       } catch (error) {
         if (!signal.aborted) throw error;
       }
@@ -166,8 +166,8 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     usage: 'begin',
     summary: 'let the commands up to `commit` take effect at once, or none of them',
     example: 'begin',
-    async run({ typed }) {
-      await typed.begin();
+    async run({ transaction }) {
+      await transaction.begin();
       return outcome(true, 'begun: what you write waits for `commit`', '');
     },
   },
@@ -175,17 +175,21 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
     usage: 'commit',
     summary: 'write all since `begin`, if nothing of what was read has changed',
     example: 'commit',
-    isForItems: true,
-    run: async ({ typed }) =>
-      outcome(await typed.commit(), 'committed', 'nothing was changed, because something that was read has changed'),
+    isAllowedInTransaction: true,
+    run: async ({ transaction }) =>
+      outcome(
+        await transaction.commit(),
+        'committed',
+        'nothing was changed, because something that was read has changed',
+      ),
   },
   abort: {
     usage: 'abort',
     summary: 'forget all since `begin`',
     example: 'abort',
-    isForItems: true,
-    async run({ typed }) {
-      await typed.abort();
+    isAllowedInTransaction: true,
+    async run({ transaction }) {
+      await transaction.abort();
       return outcome(true, 'nothing was changed', '');
     },
   },
@@ -197,7 +201,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
       await client.watch((change) => {
         const { timeMs, command, key, status, valueBytes } = change;
         show({
-          text: `${new Date(timeMs).toISOString()}  ${command} ${keyOf(key)}  ${status}, ${counted(valueBytes, 'byte')}`,
+          text: `${new Date(timeMs).toISOString()}  ${command} ${keyOf(key)}  ${status}, ${pluralize(valueBytes, 'byte')}`,
           json: change,
         });
       }, signal);
@@ -215,24 +219,25 @@ export async function runStoreCommand(request: StoreRequest, context: StoreConte
   if (name === 'help') return outcome(true, describeCommands(rest[0]), '');
   const command = findCommand(name);
   const args = fileValue === undefined ? rest : [...rest, fileValue];
-  const { min, max, takesTtl, takesKeepTtl, takesFile } = limitsOf(command);
-  const hasWrongOption =
+  const { min, max, takesTtl, takesKeepTtl, takesFile } = parseUsage(command);
+  const hasInvalidOption =
     (ttlSeconds !== undefined && !takesTtl) ||
     (keepTtl && (!takesKeepTtl || ttlSeconds !== undefined)) ||
     (fileValue !== undefined && !takesFile);
-  if (args.length < min || args.length > max || hasWrongOption) throw new UsageError(`usage: ${command.usage}`);
-  const { typed, client } = context;
-  if (typed.hasFailed && name !== 'commit' && name !== 'abort')
+  if (args.length < min || args.length > max || hasInvalidOption) throw new UsageError(`usage: ${command.usage}`);
+  const { transaction, client } = context;
+  if (transaction.hasFailed && name !== 'commit' && name !== 'abort')
     throw new UsageError(`${name} was skipped, because the transaction is aborted; end it with \`abort\``);
-  if (typed.items !== null && !command.isForItems) throw new UsageError(`${name} is not possible before \`commit\``);
-  const items = typed.items ?? client;
+  if (transaction.items !== null && !command.isAllowedInTransaction)
+    throw new UsageError(`${name} is not possible before \`commit\``);
+  const items = transaction.items ?? client;
   return command.run({ ...context, items }, args, {
     ...(ttlSeconds !== undefined && { ttlSeconds }),
     ...(keepTtl && { keepTtl }),
   });
 }
 
-function limitsOf({ usage }: StoreCommand) {
+function parseUsage({ usage }: StoreCommand) {
   const [, ...words] = usage.replace(OPTION_USAGE, '').split(' ');
   return {
     min: words.filter((word) => word.startsWith('<')).length,
@@ -248,7 +253,7 @@ export function describeCommands(name?: string): string {
   if (name !== undefined) {
     const command = findCommand(name);
     const { usage, summary, example } = command;
-    const file = limitsOf(command).takesFile
+    const file = parseUsage(command).takesFile
       ? '\n--file <path> in place of the value stores the content of a file.'
       : '';
     return `${usage}\n${summary}${file}\nExample: ${example}`;
@@ -261,15 +266,15 @@ export function describeCommands(name?: string): string {
 function findCommand(name: string): StoreCommand {
   const command = Object.hasOwn(COMMANDS, name) ? COMMANDS[name] : undefined;
   if (command !== undefined) return command;
-  const near = didYouMean(name, COMMAND_NAMES);
+  const suggestion = didYouMean(name, COMMAND_NAMES);
   throw new UsageError(
-    `there is no command ${shown(name)}${near === '' ? `; there are ${COMMAND_NAMES.join(', ')}` : near}`,
+    `there is no command ${shown(name)}${suggestion === '' ? `; there are ${COMMAND_NAMES.join(', ')}` : suggestion}`,
   );
 }
 
 /** Whether the command ends with a value, and one is still to come. */
 export function takesValue([name = '', ...args]: readonly string[]): boolean {
-  const { takesFile, max } = limitsOf(findCommand(name));
+  const { takesFile, max } = parseUsage(findCommand(name));
   return takesFile && args.length === max;
 }
 
@@ -282,17 +287,17 @@ function keyOf(listed: string): string {
   }
 }
 
-function outcome(isDone: boolean, yes: string, no: string): StoreResult {
-  return { text: isDone ? yes : no, json: { done: isDone }, isDone };
+function outcome(isSuccess: boolean, successText: string, failureText: string): StoreResult {
+  return { text: isSuccess ? successText : failureText, json: { done: isSuccess }, isSuccess };
 }
 
-async function count(items: ItemCalls, key: string, by: bigint, write: WriteOptions): Promise<StoreResult> {
+async function count(items: ItemOperations, key: string, by: bigint, write: WriteOptions): Promise<StoreResult> {
   const value = (await items.incr(key, by, write)).toString();
   // As text, because a number of JSON is exact only up to 2^53.
-  return { text: value, json: { value }, isDone: true };
+  return { text: value, json: { value }, isSuccess: true };
 }
 
-function amountOf(text: string): bigint {
+function parseAmount(text: string): bigint {
   if (!/^\d{1,20}$/.test(text)) throw new UsageError(`a counter changes by a whole number from 0, not "${text}"`);
   return BigInt(text);
 }
@@ -305,10 +310,10 @@ function describeItem(label: string, item: Item | null): string {
   // Among several items, a value with line breaks could look like the next one.
   if (label !== '' && text.includes('\n')) text = quoted(text);
   const version = unique === '' ? 'waits for `commit`' : `cas unique ${unique}`;
-  return `${label}${text}\n  ${counted(value.length, 'byte')}, ${expiry}, flags ${flags}, ${version}`;
+  return `${label}${text}\n  ${pluralize(value.length, 'byte')}, ${expiry}, flags ${flags}, ${version}`;
 }
 
-function shownItem(key: string, item: Item | null): Pick<StoreResult, 'text' | 'json'> {
+function formatItem(key: string, item: Item | null): Pick<StoreResult, 'text' | 'json'> {
   return { text: describeItem(`${quoted(key)}: `, item), json: jsonOf({ key, item }) };
 }
 

@@ -44,30 +44,30 @@ const ESCAPES: Readonly<Record<string, string>> = {
 export function readWords(text: string): string[] | null {
   const words: string[] = [];
   let position = 0;
-  const take = (pattern: RegExp): RegExpExecArray | null => {
+  const consume = (pattern: RegExp): RegExpExecArray | null => {
     pattern.lastIndex = position;
     const found = pattern.exec(text);
     if (found !== null) position = pattern.lastIndex;
     return found;
   };
-  for (take(SPACE); position < text.length; take(SPACE)) {
-    let word = take(OPTION)?.[0] ?? '';
+  for (consume(SPACE); position < text.length; consume(SPACE)) {
+    let word = consume(OPTION)?.[0] ?? '';
     if (!/['"]/.test(text.charAt(position))) {
-      words.push(take(PLAIN)?.[0] ?? '');
+      words.push(consume(PLAIN)?.[0] ?? '');
       continue;
     }
     while (position < text.length && !/[ \t\n]/.test(text.charAt(position))) {
-      const part = take(QUOTED);
+      const part = consume(QUOTED);
       if (part === null) return null;
       const [, single, double, escaped, plain] = part;
-      word += single ?? escaped ?? plain ?? withoutEscapes(double ?? '');
+      word += single ?? escaped ?? plain ?? decodeEscapes(double ?? '');
     }
     words.push(word);
   }
   return words;
 }
 
-function withoutEscapes(text: string): string {
+function decodeEscapes(text: string): string {
   return text.replace(/\\(?:u([0-9a-fA-F]{4})|(.))/gs, (whole, code: string | undefined, character: string) => {
     return code === undefined ? (ESCAPES[character] ?? whole) : String.fromCharCode(Number.parseInt(code, 16));
   });

@@ -45,15 +45,15 @@ export class SpawnedCluster {
 
   /**
    * To be called when a node has changed.
-   * @param isLate it has waited for the last nodes
+   * @param hasTimedOut it has waited for the last nodes
    */
-  consider(isLate = false): void {
-    if (isLate) this.#cancelWait = undefined;
+  checkServing(hasTimedOut = false): void {
+    if (hasTimedOut) this.#cancelWait = undefined;
     const members = [...this.#nodes.values()].filter(({ state }) => state !== 'removed');
     const serving = members.filter(({ state }) => state === 'serving').length;
     if (this.#announced || serving <= members.length / 2) return;
-    if (serving < members.length && !isLate) {
-      this.#cancelWait ??= this.#clock.after(STRAGGLER_MS_MAX, () => this.consider(true));
+    if (serving < members.length && !hasTimedOut) {
+      this.#cancelWait ??= this.#clock.after(STRAGGLER_MS_MAX, () => this.checkServing(true));
       return;
     }
     this.close();

@@ -26,7 +26,7 @@ interface SpawnerOptions {
   /** Once, when the cluster serves. */
   onServing(view: SpawnedCluster): void;
   /** No node has ever listened, and each has failed again and again. */
-  onNoneStarts(): void;
+  onAllFailedToStart(): void;
 }
 
 export interface Spawner {
@@ -41,8 +41,8 @@ export interface Spawner {
 export function startSpawner(options: SpawnerOptions): Spawner {
   const { config, clock, logger } = options;
   const onChange = () => {
-    view.consider();
-    if (supervisors.every(({ cannotStart }) => cannotStart)) options.onNoneStarts();
+    view.checkServing();
+    if (supervisors.every(({ cannotStart }) => cannotStart)) options.onAllFailedToStart();
   };
   const nodes = new Map(
     config.nodes.map(({ id: nodeId }) => {
@@ -82,7 +82,7 @@ function forkNode({ script, argumentsFor, onLine }: SpawnerOptions, nodeId: numb
   });
   for (const stream of ['stdout', 'stderr'] as const) {
     const readable = child[stream];
-    if (readable !== null) eachLine(readable, (line) => onLine(line, { nodeId, stream }));
+    if (readable !== null) forEachLine(readable, (line) => onLine(line, { nodeId, stream }));
   }
   return child;
 }
@@ -108,22 +108,22 @@ export interface LineSource {
 }
 
 /** Calls back with each line of a stream, and with the unfinished one at its end. */
-export function eachLine(stream: Readable, onLine: (line: string) => void): void {
+export function forEachLine(stream: Readable, onLine: (line: string) => void): void {
   const decoder = new StringDecoder('utf8');
-  let rest = '';
+  let partialLine = '';
   stream.on('data', (chunk: Buffer) => {
-    const lines = (rest + decoder.write(chunk)).split('\n');
-    rest = lines.pop() ?? '';
+    const lines = (partialLine + decoder.write(chunk)).split('\n');
+    partialLine = lines.pop() ?? '';
     for (const line of lines) onLine(line);
-    while (rest.length > LINE_CHARACTERS_MAX) {
-      onLine(rest.slice(0, LINE_CHARACTERS_MAX));
-      rest = rest.slice(LINE_CHARACTERS_MAX);
+    while (partialLine.length > LINE_CHARACTERS_MAX) {
+      onLine(partialLine.slice(0, LINE_CHARACTERS_MAX));
+      partialLine = partialLine.slice(LINE_CHARACTERS_MAX);
     }
   });
   stream.on('end', () => {
-    rest += decoder.end();
-    if (rest !== '') onLine(rest);
-    rest = '';
+    partialLine += decoder.end();
+    if (partialLine !== '') onLine(partialLine);
+    partialLine = '';
   });
 }
 

@@ -48,7 +48,7 @@ export class Supervisor {
   #child: ChildProcess | undefined;
   #startedAtMs = 0;
   #failures = 0;
-  #news = NO_NEWS;
+  #status = NO_NEWS;
   #hasListened = false;
   #stopping = false;
   #cancelRestart = () => {};
@@ -60,7 +60,7 @@ export class Supervisor {
   }
 
   get state(): NodeState {
-    const { isListening, isServing, isRemoved, fatal } = this.#news;
+    const { isListening, isServing, isRemoved, fatal } = this.#status;
     if (isRemoved) return 'removed';
     if (this.#child === undefined || fatal !== null) return 'down';
     if (!isListening) return 'starting';
@@ -69,26 +69,26 @@ export class Supervisor {
 
   /** Which node leads in which term, as this one says; 0 for none. */
   get leadership(): Pick<NodeNews, 'leader' | 'term'> {
-    return this.#news;
+    return this.#status;
   }
 
   start(): void {
     const { nodeId, clock, logger, fork } = this.#options;
     this.#startedAtMs = clock.monotonicMs();
-    this.#news = NO_NEWS;
+    this.#status = NO_NEWS;
     const child = fork();
     this.#child = child;
-    child.on('message', (message) => this.#heard(message));
+    child.on('message', (message) => this.#handleMessage(message));
     child.on('error', (err) => {
-      if (child.pid === undefined) this.#ended(child, false, { err }, 'could not be started');
+      if (child.pid === undefined) this.#handleExit(child, false, { err }, 'could not be started');
       else logger.error({ node: nodeId, err }, `communication with node ${nodeId} failed`);
     });
     child.once('exit', (code, signal) => {
-      const { fatal } = this.#news;
-      const how = { ...(signal === null ? { exitCode: code } : { signal }), ...(fatal && { code: fatal.code }) };
+      const { fatal } = this.#status;
+      const exitFields = { ...(signal === null ? { exitCode: code } : { signal }), ...(fatal && { code: fatal.code }) };
       // A node handles both signals once it has loaded. Before that it has no work to finish.
       const clean = code === 0 || signal === 'SIGTERM' || signal === 'SIGINT';
-      void lastWordsOf(child).then(() => this.#ended(child, clean, how, 'ended'));
+      void drainOutput(child).then(() => this.#handleExit(child, clean, exitFields, 'ended'));
     });
     logger.info({ node: nodeId, nodePid: child.pid }, `node ${nodeId} started`);
   }
@@ -107,17 +107,17 @@ export class Supervisor {
     const { nodeId, clock, logger } = this.#options;
     this.#stopping = true;
     this.#cancelRestart();
-    const leaving = this.#child;
-    if (leaving === undefined) return true;
-    const ended = new Promise<boolean>((resolve) => {
+    const child = this.#child;
+    if (child === undefined) return true;
+    const exited = new Promise<boolean>((resolve) => {
       this.#onStopped = resolve;
     });
-    leaving.kill('SIGTERM');
+    child.kill('SIGTERM');
     const cancelKill = clock.after(STOP_MS_MAX, () => {
       logger.error({ node: nodeId, stopMsMax: STOP_MS_MAX }, `node ${nodeId} did not stop in time; killing it`);
-      leaving.kill('SIGKILL');
+      child.kill('SIGKILL');
     });
-    const clean = await ended;
+    const clean = await exited;
     cancelKill();
     return clean;
   }
@@ -129,32 +129,32 @@ export class Supervisor {
     this.#child?.kill('SIGKILL');
   }
 
-  #heard(message: unknown): void {
-    this.#news = withMessage(this.#news, message);
-    this.#hasListened ||= this.#news.isListening;
+  #handleMessage(message: unknown): void {
+    this.#status = withMessage(this.#status, message);
+    this.#hasListened ||= this.#status.isListening;
     this.#options.onChange();
   }
 
   /** A process may report its end twice, as an error and as an exit: the first counts. */
-  #ended(child: ChildProcess, clean: boolean, how: object, what: string): void {
+  #handleExit(child: ChildProcess, clean: boolean, exitFields: object, outcome: string): void {
     if (child !== this.#child) return;
     const { nodeId, logger, onChange } = this.#options;
-    const { isRemoved } = this.#news;
+    const { isRemoved } = this.#status;
     this.#child = undefined;
-    this.#news = { ...NO_NEWS, isRemoved };
+    this.#status = { ...NO_NEWS, isRemoved };
     if (this.#stopping) this.#onStopped(clean);
     else if (isRemoved && clean)
       logger.info({ node: nodeId }, `node ${nodeId} was removed from the cluster; not restarting it`);
-    else this.#restartLater(how, what);
+    else this.#restartLater(exitFields, outcome);
     onChange();
   }
 
-  #restartLater(how: object, what: string): void {
+  #restartLater(exitFields: object, outcome: string): void {
     const { nodeId, clock, logger } = this.#options;
-    const wasWell = clock.monotonicMs() - this.#startedAtMs >= STABLE_MS;
-    this.#failures = wasWell ? 1 : this.#failures + 1;
+    const wasStable = clock.monotonicMs() - this.#startedAtMs >= STABLE_MS;
+    this.#failures = wasStable ? 1 : this.#failures + 1;
     const delayMs = restartDelayMs(this.#failures);
-    logger.warn({ node: nodeId, ...how, delayMs }, `node ${nodeId} ${what}; restarting in ${delayMs} ms`);
+    logger.warn({ node: nodeId, ...exitFields, delayMs }, `node ${nodeId} ${outcome}; restarting in ${delayMs} ms`);
     this.#cancelRestart = clock.after(delayMs, () => this.start());
   }
 }
@@ -162,7 +162,7 @@ export class Supervisor {
 /**
  * Resolves when all that an ended process printed has been read. (`close` of the process itself also waits for IPC.)
  */
-async function lastWordsOf({ stdout, stderr }: ChildProcess): Promise<void> {
+async function drainOutput({ stdout, stderr }: ChildProcess): Promise<void> {
   for (const stream of [stdout, stderr])
     if (stream !== null && !stream.closed) await new Promise((closed) => stream.once('close', closed));
 }

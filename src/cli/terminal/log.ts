@@ -35,9 +35,9 @@ export function reloadLogLevel(logger: PinoLogger, options: CommonOptions): void
 const ESCAPE = '\u001b';
 
 /** Returns what makes a line of JSON readable for a person. Loads pino-pretty, which costs some 25 ms. */
-export async function createPretty(colours: boolean): Promise<(line: string) => string> {
+export async function createPretty(useColors: boolean): Promise<(line: string) => string> {
   const { prettyFactory } = await import('pino-pretty');
-  const pretty = prettyFactory({ ...PRETTY_OPTIONS, colorize: colours });
+  const pretty = prettyFactory({ ...PRETTY_OPTIONS, colorize: useColors });
   // Only the colours begin with an escape character. Others that a terminal obeys are not escaped in JSON.
   return (line) =>
     String(pretty(line) ?? '')
@@ -47,22 +47,22 @@ export async function createPretty(colours: boolean): Promise<(line: string) => 
 }
 
 /** Text that waits for the reader of a pipe. A reader that stands still costs no more memory than this. */
-const UNREAD_CHARACTERS_MAX = 1024 * 1024;
+const BUFFERED_CHARACTERS_MAX = 1024 * 1024;
 
 /** Takes text at once, or not at all. */
-type Target = (text: string) => boolean;
+type Sink = (text: string) => boolean;
 
 /**
  * Standard output for lines of JSON, each written as `format` gives it. It never throws and never waits: lines that
  * cannot be written, because a disk is full, a pipe is closed or its reader stands still, are dropped. When lines can
  * be written again, the first one says how many are missing.
  */
-export function createOutput(format = (line: string) => line, target: Target = standardOutput()): DestinationStream {
+export function createOutput(format = (line: string) => line, sink: Sink = createStdoutSink()): DestinationStream {
   let dropped = 0;
   return {
     write(line) {
-      if (dropped > 0 && target(format(droppedLine(dropped)))) dropped = 0;
-      if (dropped > 0 || !target(format(line))) dropped += 1;
+      if (dropped > 0 && sink(format(droppedLine(dropped)))) dropped = 0;
+      if (dropped > 0 || !sink(format(line))) dropped += 1;
     },
   };
 }
@@ -73,28 +73,28 @@ function droppedLine(count: number): string {
   return `${JSON.stringify({ level: 'warn', time, dropped: count, msg })}\n`;
 }
 
-function standardOutput(): Target {
+function createStdoutSink(): Sink {
   const kind = fstatSync(1);
-  if (!kind.isFIFO() && !kind.isSocket()) return toFile((text) => writeSync(1, text));
+  if (!kind.isFIFO() && !kind.isSocket()) return createFileSink((text) => writeSync(1, text));
   // A closed pipe is an error of each write.
   process.stdout.on('error', () => {});
   return (text) => {
     const { writable, writableLength } = process.stdout;
-    if (!writable || writableLength > UNREAD_CHARACTERS_MAX) return false;
+    if (!writable || writableLength > BUFFERED_CHARACTERS_MAX) return false;
     process.stdout.write(text);
     return true;
   };
 }
 
 /** `write` returns how many bytes it has written. A full disk may take a part of a line, which then ends there. */
-export function toFile(write: (text: string) => number): Target {
-  let isBroken = false;
+export function createFileSink(write: (text: string) => number): Sink {
+  let hasPartialLine = false;
   return (text) => {
-    const whole = isBroken ? `\n${text}` : text;
+    const whole = hasPartialLine ? `\n${text}` : text;
     try {
       const written = write(whole);
-      if (written > 0) isBroken = written < Buffer.byteLength(whole);
-      return !isBroken;
+      if (written > 0) hasPartialLine = written < Buffer.byteLength(whole);
+      return !hasPartialLine;
     } catch {
       return false;
     }
@@ -111,6 +111,6 @@ const PRETTY_OPTIONS = {
 } as const;
 
 /** Whether to write colours to a stream: on a terminal, unless NO_COLOR or FORCE_COLOR says otherwise. */
-export function wantsColours(stream: NodeJS.WriteStream): boolean {
+export function supportsColor(stream: NodeJS.WriteStream): boolean {
   return stream.isTTY === true && stream.hasColors();
 }

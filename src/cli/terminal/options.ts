@@ -46,7 +46,7 @@ export function withCommonOptions(command: Command): Command {
 }
 
 /** For a whole number in decimal. */
-export function parseWhole(min: number, max: number): (text: string) => number {
+export function integerParser(min: number, max: number): (text: string) => number {
   return (text) => {
     if (/^\d{1,15}$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
     throw new InvalidArgumentError(`It must be a whole number from ${min} to ${max}.`);
@@ -60,8 +60,8 @@ export function parseId(text: string): number {
 }
 
 /** Which node a command asks. */
-export function nodeOption(what = 'node to ask (default: the nodes of the configuration file in turn)'): Option {
-  return new Option('--node <id>', what).argParser(parseId);
+export function nodeOption(description = 'node to ask (default: the nodes of the configuration file in turn)'): Option {
+  return new Option('--node <id>', description).argParser(parseId);
 }
 
 /** The number with which a host name ends, without its domain. @throws UsageError if there is none from 1 */
@@ -75,7 +75,7 @@ export function idInHostName(hostName: string): number {
 }
 
 /** @throws UsageError if the configuration does not list the node */
-export function listedNode(config: Config, id: number): NodeConfig {
+export function requireNode(config: Config, id: number): NodeConfig {
   const node = config.nodes.find((each) => each.id === id);
   if (node !== undefined) return node;
   const ids = config.nodes.map((each) => each.id).join(', ');
@@ -83,6 +83,6 @@ export function listedNode(config: Config, id: number): NodeConfig {
 }
 
 /** The nodes to ask in turn: that of `--node` only, or all. @throws UsageError as `listedNode` */
-export function nodesToAsk(config: Config, id: number | undefined): readonly NodeConfig[] {
-  return id === undefined ? config.nodes : [listedNode(config, id)];
+export function selectNodes(config: Config, id: number | undefined): readonly NodeConfig[] {
+  return id === undefined ? config.nodes : [requireNode(config, id)];
 }

@@ -45,14 +45,14 @@ export function print(text: string): void {
 
 /** Prints the bytes as they are. Ends the process if they cannot be written. */
 export function printBytes(bytes: string | Buffer): void {
-  if (process.stdout.listenerCount('error') === 0) process.stdout.on('error', outputFailed);
+  if (process.stdout.listenerCount('error') === 0) process.stdout.on('error', handleOutputError);
   process.stdout.write(bytes);
 }
 
 /**
  * The reader of the output may have gone, as in `raftkv log dump … | head`. On a full disk, the output is incomplete.
  */
-function outputFailed(error: NodeJS.ErrnoException): void {
+function handleOutputError(error: NodeJS.ErrnoException): void {
   if (error.code === 'EPIPE' || error.code === 'ECONNRESET') process.exit(EXIT_OK);
   printError(describeError(explainFileError(error, 'the output') ?? error));
   process.exit(EXIT_FAILURE);
@@ -61,11 +61,13 @@ function outputFailed(error: NodeJS.ErrnoException): void {
 /** Messages repeat what was given, which can be as long as a command line may be. No path is longer. */
 const LINE_CHARACTERS_MAX = 4_096;
 /** What is left of a longer one: enough to recognize it. */
-const CUT_CHARACTERS = 200;
+const TRUNCATED_CHARACTERS = 200;
 
 export function printError(text: string): void {
   const lines = text.split('\n').map((line) => {
-    return line.length <= LINE_CHARACTERS_MAX ? line : `${line.slice(0, CUT_CHARACTERS)}… (${line.length} characters)`;
+    return line.length <= LINE_CHARACTERS_MAX
+      ? line
+      : `${line.slice(0, TRUNCATED_CHARACTERS)}… (${line.length} characters)`;
   });
   process.stderr.write(`${printableLines(lines.join('\n'))}\n`);
 }
@@ -76,8 +78,8 @@ export function jsonText(value: unknown): string {
 }
 
 /** `1 item`, `2 items`. */
-export function counted(count: number, what: string): string {
-  return `${count} ${what}${count === 1 ? '' : 's'}`;
+export function pluralize(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`;
 }
 
 /**
@@ -95,18 +97,21 @@ export function printableLines(text: string): string {
 
 /**
  * Rows as columns of equal width, the first row being the head; two spaces between, none at the end of a line.
- * @param toTheRight columns of numbers, from this one on
+ * @param rightAlignFrom columns of numbers, from this one on
  */
-export function formatTable(untrusted: readonly (readonly string[])[], toTheRight = Number.POSITIVE_INFINITY): string {
+export function formatTable(
+  untrusted: readonly (readonly string[])[],
+  rightAlignFrom = Number.POSITIVE_INFINITY,
+): string {
   const rows = untrusted.map((row) => row.map(printable));
   const widths = (rows[0] ?? []).map((_, i) => Math.max(...rows.map((row) => row[i]?.length ?? 0)));
   const aligned = (cell: string, i: number) =>
-    i < toTheRight ? cell.padEnd(widths[i] ?? 0) : cell.padStart(widths[i] ?? 0);
+    i < rightAlignFrom ? cell.padEnd(widths[i] ?? 0) : cell.padStart(widths[i] ?? 0);
   return rows.map((row) => row.map(aligned).join('  ').trimEnd()).join('\n');
 }
 
 /** The parts as lines that are no longer than `columnsMax`, unless one part is. */
-export function wrapped(parts: readonly string[], separator: string, columnsMax: number): string[] {
+export function wrapLines(parts: readonly string[], separator: string, columnsMax: number): string[] {
   const lines: string[] = [];
   let line = '';
   for (const part of parts) {

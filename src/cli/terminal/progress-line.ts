@@ -18,7 +18,7 @@ export interface ProgressLine {
 export const SILENT: ProgressLine = { show() {}, end() {} };
 
 /** For somebody who waits at a terminal, and nobody else. */
-export const terminalLine = () => (process.stderr.isTTY ? createProgressLine(process.stderr) : SILENT);
+export const terminalProgressLine = () => (process.stderr.isTTY ? createProgressLine(process.stderr) : SILENT);
 
 export function createProgressLine(
   stream: Pick<NodeJS.WriteStream, 'write'> & { readonly isTTY?: boolean },

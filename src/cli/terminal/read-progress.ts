@@ -36,9 +36,9 @@ export async function readWithProgress<Result>(
 }
 
 /** What this process may not look at is reported by who reads it. Links are not followed, but for `path` itself. */
-function sizeOf(path: string, look: typeof statSync | typeof lstatSync = statSync): number {
+function sizeOf(path: string, stat: typeof statSync | typeof lstatSync = statSync): number {
   try {
-    const stats = look(path);
+    const stats = stat(path);
     if (!stats.isDirectory()) return stats.size;
     return readdirSync(path).reduce((sum, name) => sum + sizeOf(join(path, name), lstatSync), 0);
   } catch {

@@ -2,8 +2,8 @@ import type { Quantiles } from '../../page/model/history.ts';
 import { COLUMNS, cellsOf, roleText } from '../../page/model/node-cells.ts';
 import { countText, millisecondsText, rateText, UNKNOWN } from '../../page/model/text.ts';
 import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.ts';
-import { wrapped } from '../terminal/output.ts';
-import type { NodeFigures, Operation } from './figures.ts';
+import { wrapLines } from '../terminal/output.ts';
+import type { NodeMetrics, Operation } from './metrics.ts';
 
 /** The details of one node, below the table of `raftkv top`. */
 
@@ -22,20 +22,20 @@ const OPERATIONS: Readonly<Record<Operation, string>> = {
 
 export interface Row {
   readonly node: NodeView;
-  readonly figures: NodeFigures;
+  readonly metrics: NodeMetrics;
   readonly view: ClusterView;
 }
 
 /** What the live page says of a node, too, and what it does in a second. */
-export function detailsOf({ node, figures, view }: Row, columnsMax: number): string[] {
+export function detailsOf({ node, metrics, view }: Row, columnsMax: number): string[] {
   const { id, addresses, sample } = node;
   const parts: [label: string, words: readonly string[]][] = [
     [`Node ${id}`, [roleText(node)]],
     ['addresses', [`clients ${addresses.client}`, `peers ${addresses.peer}`, `admin ${addresses.admin}`]],
   ];
   if (sample !== null) {
-    parts.push(['requests', operationsText(figures)]);
-    parts.push(['durations', [`gets ${quantilesText(figures.reads)}`, `writes ${quantilesText(figures.writes)}`]]);
+    parts.push(['requests', operationsText(metrics)]);
+    parts.push(['durations', [`gets ${quantilesText(metrics.reads)}`, `writes ${quantilesText(metrics.writes)}`]]);
     cellsOf(node, view).forEach(({ text, detail }, i) => {
       parts.push([COLUMNS[i]?.name.toLowerCase() ?? '', [detail === '' ? text : `${text} (${detail})`]]);
     });
@@ -43,12 +43,12 @@ export function detailsOf({ node, figures, view }: Row, columnsMax: number): str
       parts.push(['leaders', sample.elections.slice(-ELECTIONS_SHOWN).toReversed().map(electionText)]);
   }
   return parts.flatMap(([label, words]) => {
-    const lines = wrapped(words, ', ', columnsMax - LABEL_WIDTH);
+    const lines = wrapLines(words, ', ', columnsMax - LABEL_WIDTH);
     return lines.map((line, i) => `${(i === 0 ? label : '').padEnd(LABEL_WIDTH)}${line}`);
   });
 }
 
-function operationsText({ operationsPerSecond }: NodeFigures): string[] {
+function operationsText({ operationsPerSecond }: NodeMetrics): string[] {
   if (operationsPerSecond === null) return [UNKNOWN];
   const kinds = Object.entries(OPERATIONS) as [Operation, string][];
   return kinds.map(([kind, name]) => `${name} ${rateText(operationsPerSecond[kind])}/s`);

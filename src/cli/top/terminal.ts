@@ -3,8 +3,8 @@ import type { ReadStream, WriteStream } from 'node:tty';
 import type { Line, Size } from './screen.ts';
 
 /** Control sequences of ECMA-48, and xterm's second screen, which leaves what was on the first one. */
-const ENTER = '\u001b[?1049h\u001b[?25l';
-const LEAVE = '\u001b[?25h\u001b[?1049l';
+const ENTER_SCREEN = '\u001b[?1049h\u001b[?25l';
+const LEAVE_SCREEN = '\u001b[?25h\u001b[?1049l';
 const HOME = '\u001b[H';
 const CLEAR_LINE = '\u001b[K';
 const CLEAR_BELOW = '\u001b[J';
@@ -18,7 +18,7 @@ const STYLES: Readonly<Record<Line['tone'], string>> = {
   problem: '\u001b[31m',
 };
 /** Of a terminal that does not tell its size. */
-const USUAL_SIZE: Size = { columns: 80, rows: 24 };
+const DEFAULT_SIZE: Size = { columns: 80, rows: 24 };
 
 /**
  * Opens a terminal as a screen: lines in, keys out. It is as it was once `close` has been called, or the process ends.
@@ -31,33 +31,34 @@ export function openTerminal(
   onResize: () => void,
 ) {
   const wasRaw = input.isRaw;
-  const hasColours = output.hasColors();
-  const take = (text: string | undefined, key: Key) => onKey(key.ctrl ? `ctrl-${key.name}` : (key.name ?? text ?? ''));
+  const hasColors = output.hasColors();
+  const onKeypress = (text: string | undefined, key: Key) =>
+    onKey(key.ctrl ? `ctrl-${key.name}` : (key.name ?? text ?? ''));
   let isOpen = true;
   const close = () => {
     if (!isOpen) return;
     isOpen = false;
     process.off('exit', close);
-    input.off('keypress', take);
+    input.off('keypress', onKeypress);
     output.off('resize', onResize);
     input.setRawMode(wasRaw);
     input.pause();
-    output.write(LEAVE);
+    output.write(LEAVE_SCREEN);
   };
   process.on('exit', close);
   emitKeypressEvents(input);
-  input.on('keypress', take);
+  input.on('keypress', onKeypress);
   output.on('resize', onResize);
   input.setRawMode(true);
   input.resume();
-  output.write(ENTER);
+  output.write(ENTER_SCREEN);
   return {
     get size(): Size {
-      return { columns: output.columns || USUAL_SIZE.columns, rows: output.rows || USUAL_SIZE.rows };
+      return { columns: output.columns || DEFAULT_SIZE.columns, rows: output.rows || DEFAULT_SIZE.rows };
     },
     draw(lines: readonly Line[]) {
       const styled = lines.map(({ text, tone }) => {
-        const style = hasColours ? STYLES[tone] : '';
+        const style = hasColors ? STYLES[tone] : '';
         return `${style}${text}${style === '' ? '' : RESET}${CLEAR_LINE}`;
       });
       if (isOpen) output.write(`${HOME}${styled.join('\r\n')}${CLEAR_BELOW}`);

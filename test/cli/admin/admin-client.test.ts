@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import { askAdmin, createMembersClient, operatorAccess } from '../../../src/cli/admin/admin-client.ts';
+import { createMembersClient, loadOperatorAccess, requestAdminJson } from '../../../src/cli/admin/admin-client.ts';
 import { fakeConfig } from '../fake-cluster.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-access-'));
@@ -24,8 +24,8 @@ afterAll(() => {
 it('a command logs in with the first entry of the authFile, under a name that every node answers to', async () => {
   await new Promise<void>((listening) => server.listen(0, '127.0.0.1', listening));
   const node = { id: 1, host: '127.0.0.1', adminPort: (server.address() as AddressInfo).port };
-  const access = await operatorAccess(config);
-  await askAdmin(access, node, { path: '/status', msMax: 60_000 });
+  const access = await loadOperatorAccess(config);
+  await requestAdminJson(access, node, { path: '/status', msMax: 60_000 });
   const authorization = `Basic ${Buffer.from('ada:love:lace').toString('base64')}`;
   expect(asked).toMatchObject([{ authorization, host: 'localhost' }]);
   const client = createMembersClient(access, config, [node]);
@@ -33,7 +33,7 @@ it('a command logs in with the first entry of the authFile, under a name that ev
 });
 
 it('an operator who cannot read the authFile is told how to name a file of their own', async () => {
-  const unreadable = operatorAccess({ ...config, authFile: join(folder, 'none') });
+  const unreadable = loadOperatorAccess({ ...config, authFile: join(folder, 'none') });
   await expect(unreadable).rejects.toMatchObject({
     code: 'AUTH_FILE_INVALID',
     remedy: expect.stringContaining('RAFTKV_AUTH_FILE'),
@@ -41,5 +41,5 @@ it('an operator who cannot read the authFile is told how to name a file of their
 });
 
 it('no password is sent if there is no authFile', async () => {
-  expect(await operatorAccess(fakeConfig(1))).toEqual({ cluster: 'fake', tls: null, login: null });
+  expect(await loadOperatorAccess(fakeConfig(1))).toEqual({ cluster: 'fake', tls: null, login: null });
 });

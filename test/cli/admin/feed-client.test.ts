@@ -2,7 +2,7 @@ import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
 import type { Clock } from '../../../src/base/clock.ts';
-import { type FeedNews, followFeed } from '../../../src/cli/admin/feed-client.ts';
+import { type FeedEvent, subscribeToFeed } from '../../../src/cli/admin/feed-client.ts';
 import type { ClusterView } from '../../../src/server/feed/types.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 import { viewAfter } from '../top/views.ts';
@@ -36,17 +36,17 @@ async function follow(ports: readonly number[], count: number, clock?: Clock): P
   ending.push(() => ended.abort());
   const access = { cluster: 'demo', tls: null, login: null };
   const heard: string[] = [];
-  for await (const news of followFeed(access, nodes, ended.signal, clock)) {
+  for await (const news of subscribeToFeed(access, nodes, ended.signal, clock)) {
     heard.push(textOf(news));
     if (heard.length === count) return heard;
   }
   return heard;
 }
 
-const textOf = (news: FeedNews) =>
+const textOf = (news: FeedEvent) =>
   news.kind === 'view'
     ? `view of ${news.view.seenBy}`
-    : `lost ${news.node}${news.isAlone ? '' : ' and all others'}: ${news.why}`;
+    : `lost ${news.node}${news.hasUntriedNodes ? '' : ' and all others'}: ${news.reason}`;
 
 describe('a reader of the feed', () => {
   it('takes views as they come, also in pieces', async () => {

@@ -2,7 +2,7 @@ import { connect, createServer, type Socket } from 'node:net';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { createGenerator } from '../../../src/cli/bench/generator.ts';
 import { describeProgress, describeResult, summarize } from '../../../src/cli/bench/report.ts';
-import { type Measurement, nothingMeasured, type RunOptions, runBenchmark } from '../../../src/cli/bench/run.ts';
+import { emptyStats, type Measurement, type RunOptions, runBenchmark } from '../../../src/cli/bench/run.ts';
 import { createWorkload, OPERATIONS, type WorkloadOptions } from '../../../src/cli/bench/workload.ts';
 import { createCredentials } from '../../../src/server/access/credentials.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
@@ -141,7 +141,7 @@ describe('the result of a benchmark', () => {
 
   /** A thousand requests of each latency, because histograms of a few are not exact. */
   const measured = (...ms: readonly number[]) => {
-    const all = nothingMeasured();
+    const all = emptyStats();
     for (const each of ms) for (let i = 0; i < 1000; i++) all.latencies.record(each * 1000);
     return all;
   };
@@ -154,7 +154,7 @@ describe('the result of a benchmark', () => {
     errors: new Map([['SERVER_ERROR no quorum', 1]]),
     unsent: 0,
     generator: { busyShare: 0.2, cpuSeconds: 0.1 },
-    isClean: true,
+    isCleanedUp: true,
   };
 
   it('is a table, a histogram, and the errors', () => {
@@ -181,7 +181,7 @@ Errors:
 
   it('says if the generator was too slow, the rate too high, or items are left', () => {
     const generator = { busyShare: 0.97, cpuSeconds: 2 };
-    const { warnings } = summarize({ ...measurement, generator, unsent: 1234, isClean: false });
+    const { warnings } = summarize({ ...measurement, generator, unsent: 1234, isCleanedUp: false });
     expect(warnings).toEqual([
       expect.stringContaining('busy for 97 % of the time'),
       expect.stringContaining('1,234 requests were due but not sent'),

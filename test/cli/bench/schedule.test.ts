@@ -4,7 +4,7 @@ import { createSchedule } from '../../../src/cli/bench/schedule.ts';
 /** The times from which the requests count that can be sent at `nowMs`. */
 function takeAll(schedule: ReturnType<typeof createSchedule>, nowMs: number): number[] {
   const starts: number[] = [];
-  for (let start = schedule.take(nowMs); start !== null; start = schedule.take(nowMs)) starts.push(start);
+  for (let start = schedule.claimNext(nowMs); start !== null; start = schedule.claimNext(nowMs)) starts.push(start);
   return starts;
 }
 
@@ -21,16 +21,16 @@ describe('a fixed rate', () => {
     const schedule = createSchedule(2000, 0);
     takeAll(schedule, 0);
     expect(takeAll(schedule, 1.7)).toEqual([1.7, 1.7, 1.7]);
-    expect(schedule.waiting(3)).toBe(0);
+    expect(schedule.backlog(3)).toBe(0);
   });
 
   it('counts requests that waited for a slow server from when they were due', () => {
     const schedule = createSchedule(100, 0);
-    expect(schedule.take(0)).toBe(0);
+    expect(schedule.claimNext(0)).toBe(0);
     // The only connection waits for its reply until 50.
-    expect(schedule.take(10)).toBe(10);
-    expect(schedule.take(50)).toBe(20);
-    expect(schedule.waiting(50)).toBe(3);
+    expect(schedule.claimNext(10)).toBe(10);
+    expect(schedule.claimNext(50)).toBe(20);
+    expect(schedule.backlog(50)).toBe(3);
     expect(takeAll(schedule, 50)).toEqual([30, 40, 50]);
   });
 

@@ -31,7 +31,7 @@ async function copy(from: number, target: ServedStore, ...flags: string[]) {
 }
 
 /** Sends requests and returns all replies. */
-async function talk({ port }: ServedStore, ...requests: string[]): Promise<string> {
+async function sendRequests({ port }: ServedStore, ...requests: string[]): Promise<string> {
   const client = await newClient(port);
   client.send(`${requests.join('\r\n')}\r\nmn\r\n`);
   return (await client.reply('MN\r\n')).slice(0, -'MN\r\n'.length);
@@ -50,7 +50,7 @@ const READS = [
 ];
 
 async function fillSource(source: ServedStore): Promise<void> {
-  await talk(
+  await sendRequests(
     source,
     'ms text 5 T3500 F4294967295\r\nhello',
     'ms bytes 6\r\n\0\r\nEN\xff',
@@ -75,19 +75,19 @@ describe('raftkv copy', () => {
       before,
     );
     // At both ends the first client gets the task to renew the stale item.
-    const replies = await talk(source, ...READS);
+    const replies = await sendRequests(source, ...READS);
     expect(replies).toMatch(/^VA 5 f4294967295 t3\d{3}\r\nhello\r\n/);
     expect(replies).toContain('X W\r\nold');
     // The times left differ by the time that the test takes, which changes their last three digits at most.
     const timeless = (text: string) => text.replace(/ t(\d*)\d{3}/g, ' t$1…');
-    expect(timeless(await talk(target, ...READS))).toBe(timeless(replies));
+    expect(timeless(await sendRequests(target, ...READS))).toBe(timeless(replies));
   });
 
   it('leaves out the placeholder of a value that a client is computing', async () => {
     const [source, target] = [await serveStore(), await serveStore()];
-    await talk(source, 'mg pending N100 v', 'ms stale 0\r\n', 'md stale I', 'mg stale v');
+    await sendRequests(source, 'mg pending N100 v', 'ms stale 0\r\n', 'md stale I', 'mg stale v');
     expect((await copy(source.port, target)).result).toMatchObject({ added: 1, gone: 1, complete: true });
-    expect(await talk(target, 'mg pending v')).toBe('EN\r\n');
+    expect(await sendRequests(target, 'mg pending v')).toBe('EN\r\n');
   });
 
   it('neither stores its password at a source without logins, nor copies it from there', async () => {
@@ -96,27 +96,27 @@ describe('raftkv copy', () => {
     writeFileSync(authFile, 'ada:lovelace\n', { mode: 0o600 });
     const run = async () => (await copy(source.port, target, '--from-auth-file', authFile)).result;
     await run();
-    expect(await talk(source, 'mg login v')).toBe('EN\r\n');
-    await talk(source, 'set login 0 0 12\r\nada lovelace');
+    expect(await sendRequests(source, 'mg login v')).toBe('EN\r\n');
+    await sendRequests(source, 'set login 0 0 12\r\nada lovelace');
     expect(await run()).toMatchObject({ added: 0, passwords: 1, complete: true });
-    expect(await talk(target, 'mg login v')).toBe('EN\r\n');
-    await talk(source, 'set login 0 0 4\r\npage');
+    expect(await sendRequests(target, 'mg login v')).toBe('EN\r\n');
+    await sendRequests(source, 'set login 0 0 4\r\npage');
     expect(await run()).toMatchObject({ added: 1, passwords: 0 });
   });
 
   it('brings what has changed at the source, and keeps what clients of the target have written', async () => {
     const [source, target] = [await serveStore(), await serveStore()];
-    await talk(source, ...['a', 'b', 'c', 'd', 'e'].map((key) => `set ${key} 0 0 1\r\n1`));
-    await talk(target, 'set a 0 0 1\r\nT');
+    await sendRequests(source, ...['a', 'b', 'c', 'd', 'e'].map((key) => `set ${key} 0 0 1\r\n1`));
+    await sendRequests(target, 'set a 0 0 1\r\nT');
     expect((await copy(source.port, target)).result).toMatchObject({ added: 4, kept: 1 });
 
-    await talk(source, 'set b 0 0 1\r\n2', 'set c 0 0 1\r\n2', 'touch d 1000', 'set f 0 0 1\r\n2');
-    await talk(target, 'set c 0 0 1\r\nT');
+    await sendRequests(source, 'set b 0 0 1\r\n2', 'set c 0 0 1\r\n2', 'touch d 1000', 'set f 0 0 1\r\n2');
+    await sendRequests(target, 'set c 0 0 1\r\nT');
     const changes = { added: 1, replaced: 2, unchanged: 1, kept: 2 };
     expect((await copy(source.port, target, '--dry-run')).result).toMatchObject({ ...changes, dryRun: true });
-    expect(await talk(target, 'get b')).toContain('1');
+    expect(await sendRequests(target, 'get b')).toContain('1');
     expect((await copy(source.port, target)).result).toMatchObject({ ...changes, dryRun: false });
-    expect(await talk(target, ...['a', 'b', 'c', 'd', 'e', 'f'].map((key) => `mg ${key} v`))).toBe(
+    expect(await sendRequests(target, ...['a', 'b', 'c', 'd', 'e', 'f'].map((key) => `mg ${key} v`))).toBe(
       ['T', '2', 'T', '1', '1', '2'].map((value) => `VA 1\r\n${value}\r\n`).join(''),
     );
 
@@ -130,7 +130,7 @@ describe('raftkv copy', () => {
 
   it('refuses a source that is the target itself', async () => {
     const target = await serveStore();
-    await talk(target, 'set a 0 0 1\r\n1');
+    await sendRequests(target, 'set a 0 0 1\r\n1');
     const { code, stderr } = await copy(target.port, target, '--overwrite');
     expect([code, stderr]).toEqual([2, `raftkv: ${HOST}:${target.port} belongs to cluster shop itself\n`]);
     expect([...target.replica.view.entries()].map(([key]) => key)).toEqual(['a']);
@@ -145,7 +145,7 @@ describe('raftkv copy', () => {
       ['b', 1941],
       ['c', 5000],
     ] as const)
-      await talk(source, `set ${key} 0 0 ${bytes}\r\n${'x'.repeat(bytes)}`);
+      await sendRequests(source, `set ${key} 0 0 ${bytes}\r\n${'x'.repeat(bytes)}`);
     const { code, result } = await copy(source.port, target);
     expect([code, result]).toMatchObject([1, { added: 1, tooLarge: 2, complete: false }]);
     expect(result.leftOut.toSorted()).toEqual(['b', 'c']);
@@ -153,7 +153,7 @@ describe('raftkv copy', () => {
 
   it('copies nothing if the target is too small for all, and stops when it is full', async () => {
     const source = await serveStore();
-    await talk(source, ...Array.from({ length: 100 }, (_, i) => `set ${i} 0 0 800\r\n${'x'.repeat(800)}`));
+    await sendRequests(source, ...Array.from({ length: 100 }, (_, i) => `set ${i} 0 0 800\r\n${'x'.repeat(800)}`));
     const small = await serveStore({}, new FakeReplica({ storeBytesMax: 50_000 }), { storeBytesMax: 50_000 });
     const refused = await copy(source.port, small);
     expect([refused.code, refused.result]).toEqual([1, null]);
@@ -198,7 +198,7 @@ describe('raftkv copy from other servers', () => {
     });
     const target = await serveStore();
     expect((await copy(source, target)).result).toMatchObject({ added: 1, gone: 2, unreadable: 1, leftOut: ['b c'] });
-    expect(await talk(target, 'mg a v f t')).toMatch(/^VA 3 f7 t(99|100)\r\nabc\r\n$/);
+    expect(await sendRequests(target, 'mg a v f t')).toMatch(/^VA 3 f7 t(99|100)\r\nabc\r\n$/);
   });
 
   it('leaves out the binary keys of a memcached that cannot decode them', async () => {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { systemClock } from '../../../src/base/clock.ts';
 import { type Logger, silentLogger } from '../../../src/base/logger.ts';
-import { refuseSecondStart } from '../../../src/cli/commands/spawn.ts';
+import { requireClusterStopped } from '../../../src/cli/commands/spawn.ts';
 import { nodeDirectory } from '../../../src/config/load.ts';
 import { type DataDirLock, lockDataDir } from '../../../src/storage/lock/lock.ts';
 import { systemFacts } from '../../../src/storage/lock/system.ts';
@@ -37,7 +37,7 @@ describe.skipIf(systemFacts().place === null)('a second spawner of a cluster', (
     const clock = createManualClock();
     const warnings: string[] = [];
     const logger: Logger = { ...silentLogger, warn: (_fields, message) => void warnings.push(message) };
-    const refusal = refuseSecondStart(config(), clock, logger).catch((error: unknown) => error);
+    const refusal = requireClusterStopped(config(), clock, logger).catch((error: unknown) => error);
     while (clock.nowMs < 6_000) (await clock.timerSet.next()).fire();
     expect(await refusal).toMatchObject({
       code: 'DATA_DIR_LOCKED',
@@ -50,7 +50,7 @@ describe.skipIf(systemFacts().place === null)('a second spawner of a cluster', (
     await useNode(1);
     await useNode(2);
     const clock = createManualClock();
-    const start = refuseSecondStart(config(), clock, silentLogger);
+    const start = requireClusterStopped(config(), clock, silentLogger);
     const timer = await clock.timerSet.next();
     await locks.pop()?.release();
     timer.fire();
@@ -59,6 +59,6 @@ describe.skipIf(systemFacts().place === null)('a second spawner of a cluster', (
 
   it('is not refused if only some nodes run, for example one that was started alone', async () => {
     await useNode(1);
-    await refuseSecondStart(config(), createManualClock(), silentLogger);
+    await requireClusterStopped(config(), createManualClock(), silentLogger);
   });
 });

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { chosenAfter, topCommand } from '../../../src/cli/commands/top.ts';
+import { moveSelection, topCommand } from '../../../src/cli/commands/top.ts';
 import { closedPort } from '../../support/closed-port.ts';
 import { viewAfter } from '../top/views.ts';
 
@@ -54,8 +54,8 @@ describe('raftkv top', () => {
 
   it('chooses a node with the arrow keys', () => {
     const view = viewAfter(0);
-    const keys = (chosen: number, ...names: string[]) =>
-      names.reduce<number | null>((at, name) => chosenAfter(name, { view, chosen: at }), chosen);
+    const keys = (selectedId: number, ...names: string[]) =>
+      names.reduce<number | null>((at, name) => moveSelection(name, { view, selectedId: at }), selectedId);
     expect([keys(2, 'up'), keys(2, 'down', 'down'), keys(1, 'up'), keys(2, 'x')]).toEqual([1, 3, 1, 2]);
     expect(keys(9, 'down')).toBe(1);
   });

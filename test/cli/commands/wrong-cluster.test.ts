@@ -2,7 +2,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { accessNodes } from '../../../src/cli/admin/client-access.ts';
+import { loadNodeAccess } from '../../../src/cli/admin/client-access.ts';
 import { createGenerator } from '../../../src/cli/bench/generator.ts';
 import { connectNodes } from '../../../src/cli/copy/access.ts';
 import { createProgram } from '../../../src/cli/program.ts';
@@ -161,7 +161,7 @@ describe('the check of a client port', () => {
 });
 
 describe('a command that reconnects', () => {
-  const nodesAt = (...ports: number[]) => accessNodes(loadConfig({ file: configOf(ports), environment: {} }).config);
+  const nodesAt = (...ports: number[]) => loadNodeAccess(loadConfig({ file: configOf(ports), environment: {} }).config);
 
   it('sends nothing to a node of another cluster: cli', async () => {
     const { port, requests } = await serveNode('check', 'shop');

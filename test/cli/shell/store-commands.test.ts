@@ -6,7 +6,7 @@ import {
   runStoreCommand,
   type StoreContext,
 } from '../../../src/cli/shell/store-commands.ts';
-import { TypedTransaction } from '../../../src/cli/shell/typed-transaction.ts';
+import { ShellTransaction } from '../../../src/cli/shell/transaction.ts';
 import { parseRequest, type StoreRequest } from '../../../src/cli/shell/words.ts';
 import { UsageError } from '../../../src/cli/terminal/output.ts';
 import { connect } from '../../../src/client/main.ts';
@@ -21,7 +21,7 @@ async function newStore() {
   const address = { host: '127.0.0.1', port };
   const context: StoreContext = {
     client,
-    typed: new TypedTransaction(client),
+    transaction: new ShellTransaction(client),
     keys: (prefix) =>
       listKeys(
         [
@@ -43,13 +43,13 @@ async function newStore() {
 describe('the commands of raftkv cli', () => {
   it('show an item with its properties, and as JSON', async () => {
     const { run } = await newStore();
-    expect(await run('set a hello --ttl 60')).toMatchObject({ text: 'stored', isDone: true });
+    expect(await run('set a hello --ttl 60')).toMatchObject({ text: 'stored', isSuccess: true });
     const { text, json, value } = await run('get a');
     expect(text).toMatch(/^hello\n {2}5 bytes, expires in (59|60) s, flags 0, cas unique \d+$/);
     expect(json).toMatchObject({ key: 'a', found: true, value: 'hello', encoding: 'utf8' });
     expect(value?.toString()).toBe('hello');
     expect(await run('get a b')).toMatchObject({
-      isDone: false,
+      isSuccess: false,
       text: expect.stringMatching(/^a: hello\n.*\nb: not found$/),
     });
   });
@@ -66,7 +66,7 @@ describe('the commands of raftkv cli', () => {
 
   it('say whether they did anything', async () => {
     const { run } = await newStore();
-    const done = async (line: string) => (await run(line)).isDone;
+    const done = async (line: string) => (await run(line)).isSuccess;
     expect(await done('add a 1')).toBe(true);
     expect(await done('add a 2')).toBe(false);
     expect(await done('cas a 999 x')).toBe(false);
@@ -88,7 +88,7 @@ describe('the commands of raftkv cli', () => {
     };
     const watching = run('watch', { show, signal: stop.signal });
     while (!stop.signal.aborted) await client.set('user:ü', 'x');
-    expect(await watching).toMatchObject({ isDone: true });
+    expect(await watching).toMatchObject({ isSuccess: true });
     expect(shown[0]).toMatch(/^\d{4}-\d\d-\d\dT[\d:.]+Z {2}set user:ü {2}stored, 1 byte$/);
   });
 
@@ -135,7 +135,7 @@ describe('the commands of raftkv cli', () => {
     const following = run('follow a:', { show, signal: stop.signal });
     while (shown.length < 4) await turn();
     await client.delete('a:1');
-    expect(await following).toMatchObject({ isDone: true });
+    expect(await following).toMatchObject({ isSuccess: true });
     const items = ['a:1: value of a:1', 'a:2: value of a:2'];
     expect(shown).toEqual([...items, ...items, 'a:1: not found']);
   });
@@ -147,7 +147,7 @@ describe('the commands of raftkv cli', () => {
     expect((await run('get stock order')).text).toMatch(/^stock: 3\n.*waits for `commit`\norder: paid\n/);
     expect(await client.getMany(['stock', 'order'])).toEqual(new Map([['stock', '5']]));
     await expect(run('touch stock')).rejects.toThrow('touch is not possible before `commit`');
-    expect(await run('commit')).toMatchObject({ isDone: true, text: 'committed' });
+    expect(await run('commit')).toMatchObject({ isSuccess: true, text: 'committed' });
     expect(await client.getMany(['stock', 'order'])).toEqual(
       new Map([
         ['stock', '3'],
@@ -157,7 +157,7 @@ describe('the commands of raftkv cli', () => {
     expect((await client.getItem('stock'))?.ttlSeconds).toBeGreaterThan(50);
     for (const line of ['begin', 'incr stock', 'delete order']) await run(line);
     await client.set('stock', '9');
-    expect(await run('commit')).toMatchObject({ isDone: false });
+    expect(await run('commit')).toMatchObject({ isSuccess: false });
     for (const line of ['begin', 'set stock 0', 'abort']) await run(line);
     expect(await client.get('stock')).toBe('9');
     await expect(run('commit')).rejects.toThrow('there is no transaction');
@@ -190,7 +190,7 @@ describe('the commands of raftkv cli', () => {
       expect((await run('help')).text).toContain(name);
       if (name === 'abort') await run('begin');
       const example = /Example: (.*)/.exec(describeCommands(name))?.[1] ?? '';
-      expect(await run(example), example).toHaveProperty('isDone');
+      expect(await run(example), example).toHaveProperty('isSuccess');
     }
   });
 });

@@ -1,13 +1,13 @@
 import { PassThrough } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import { describe, expect, it } from 'vitest';
-import { eachLine, jsonFormat, prettyFormat } from '../../../src/cli/spawner/spawner.ts';
+import { forEachLine, jsonFormat, prettyFormat } from '../../../src/cli/spawner/spawner.ts';
 import { createPretty } from '../../../src/cli/terminal/log.ts';
 
 async function linesOf(...chunks: (string | Buffer)[]): Promise<string[]> {
   const stream = new PassThrough();
   const lines: string[] = [];
-  eachLine(stream, (line) => lines.push(line));
+  forEachLine(stream, (line) => lines.push(line));
   for (const chunk of chunks) stream.write(chunk);
   stream.end();
   await finished(stream);

@@ -11,7 +11,7 @@ function createView(nodeCount: number) {
   const become = (state: SpawnedNode['state'], ...ids: number[]) => {
     for (const id of ids) {
       nodes.set(id, { state, leadership: { leader: 0, term: 0 } });
-      view.consider();
+      view.checkServing();
     }
   };
   const follow = (id: number, leader: number, term: number) =>

@@ -13,5 +13,5 @@ startSpawner({
   logger: silentLogger,
   onLine() {},
   onServing() {},
-  onNoneStarts() {},
+  onAllFailedToStart() {},
 });

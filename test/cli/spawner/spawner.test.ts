@@ -51,7 +51,7 @@ async function start(nodeCount: number): Promise<FakeNode[]> {
     logger,
     onLine: (line, source) => lines.push({ line, ...source }),
     onServing: (view) => served.push(view),
-    onNoneStarts: () => timesNoneStarts++,
+    onAllFailedToStart: () => timesNoneStarts++,
   });
   const nodes: FakeNode[] = [];
   while (nodes.length < nodeCount) nodes.push(await cluster.started.next());
@@ -85,7 +85,7 @@ describe('a node that ends', () => {
     const [one, two] = await start(2);
     two?.do('send', { kind: 'removed' });
     two?.do('exit', 0);
-    await two?.gone;
+    await two?.exited;
     one?.do('exit', 3);
     const timer = await clock.timerSet.next();
     timer.fire();
@@ -167,7 +167,7 @@ describe('the spawner, asked to reload', () => {
     (await clock.timerSet.next()).fire();
     const again = await started();
     spawner?.reload();
-    expect([await again.said.next(), await nodes[1]?.said.next()]).toEqual(['SIGHUP', 'SIGHUP']);
+    expect([await again.output.next(), await nodes[1]?.output.next()]).toEqual(['SIGHUP', 'SIGHUP']);
   });
 });
 
@@ -175,9 +175,9 @@ describe('stopping', () => {
   it('sends SIGTERM to every node and waits until each has ended', async () => {
     const nodes = await start(3);
     const stopped = spawner?.stop();
-    expect(await Promise.all(nodes.map((node) => node.said.next()))).toEqual(['SIGTERM', 'SIGTERM', 'SIGTERM']);
+    expect(await Promise.all(nodes.map((node) => node.output.next()))).toEqual(['SIGTERM', 'SIGTERM', 'SIGTERM']);
     expect(await stopped).toBe(true);
-    await Promise.all(nodes.map((node) => node.gone));
+    await Promise.all(nodes.map((node) => node.exited));
     expect(clock.timers).toEqual([]);
   });
 
@@ -189,14 +189,14 @@ describe('stopping', () => {
   it('kills a node that does not end in time, and says that it was not clean', async () => {
     const node = await startOne();
     node.do('deafen');
-    expect(await node.said.next()).toBe('deaf');
+    expect(await node.output.next()).toBe('deaf');
     const stopped = spawner?.stop();
-    expect(await node.said.next()).toBe('SIGTERM');
+    expect(await node.output.next()).toBe('SIGTERM');
     const patience = await clock.timerSet.next();
     expect(patience.delayMs).toBe(8_000);
     patience.fire();
     expect(await stopped).toBe(false);
-    await node.gone;
+    await node.exited;
   });
 
   it('starts no node that was waiting for its restart', async () => {
@@ -210,11 +210,11 @@ describe('stopping', () => {
   it('can be interrupted by a kill', async () => {
     const node = await startOne();
     node.do('deafen');
-    expect(await node.said.next()).toBe('deaf');
+    expect(await node.output.next()).toBe('deaf');
     const stopped = spawner?.stop();
     spawner?.kill();
     expect(await stopped).toBe(false);
-    await node.gone;
+    await node.exited;
   });
 });
 
@@ -264,7 +264,7 @@ describe('a spawner that is killed', () => {
     const process_ = spawn(process.execPath, args, { stdio: 'ignore' });
     const nodes = [await started(), await started(), await started()];
     process_.kill('SIGKILL');
-    await Promise.all(nodes.map((node) => node.gone));
+    await Promise.all(nodes.map((node) => node.exited));
     expect(nodes.map((node) => node.id).sort()).toEqual([1, 2, 3]);
   });
 });

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { createOutput, createPretty, toFile } from '../../../src/cli/terminal/log.ts';
+import { createFileSink, createOutput, createPretty } from '../../../src/cli/terminal/log.ts';
 
 describe('log lines', () => {
   it('that cannot be written are dropped, and counted in the next one that can', () => {
@@ -19,7 +19,7 @@ describe('log lines', () => {
   it('begin on a line of their own after one that a full disk has taken in part', () => {
     let file = '';
     let room = 6;
-    const target = toFile((text) => {
+    const target = createFileSink((text) => {
       const taken = text.slice(0, room);
       room -= taken.length;
       if (taken === '') throw Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });

@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
-import { NO_SAMPLES, remember } from '../../../src/cli/top/figures.ts';
-import { linesOf, type Shown, UNLIMITED } from '../../../src/cli/top/screen.ts';
+import { addSamples, NO_SAMPLES } from '../../../src/cli/top/metrics.ts';
+import { renderScreen, type ScreenState, UNLIMITED } from '../../../src/cli/top/screen.ts';
 import { viewAfter } from './views.ts';
 
-function linesWith(changes: Partial<Shown> = {}, size = UNLIMITED) {
+function linesWith(changes: Partial<ScreenState> = {}, size = UNLIMITED) {
   const { view = viewAfter(1) } = changes;
-  const samples = [viewAfter(0), view].reduce(remember, NO_SAMPLES);
-  return linesOf({ view, samples, chosen: null, trouble: '', ...changes }, size);
+  const samples = [viewAfter(0), view].reduce(addSamples, NO_SAMPLES);
+  return renderScreen({ view, samples, selectedId: null, feedError: '', ...changes }, size);
 }
 const textWith = (...shown: Parameters<typeof linesWith>) => linesWith(...shown).map(({ text }) => text);
 /** The table alone, without spaces that only align. */
@@ -37,7 +37,7 @@ describe('the screen of raftkv top', () => {
         { atMs: 61_000, term: 2, leader: 1 },
       ],
     };
-    expect(textWith({ chosen: 2, view: viewAfter(1, { 2: busy }) }, { columns: 80, rows: 24 })).toEqual([
+    expect(textWith({ selectedId: 2, view: viewAfter(1, { 2: busy }) }, { columns: 80, rows: 24 })).toEqual([
       'demo, seen by node 2: Node 1 leads.',
       'All 3 nodes serve. The cluster goes on if any one of them fails.',
       '',
@@ -65,10 +65,10 @@ describe('the screen of raftkv top', () => {
   });
 
   it('leaves out columns on a narrow terminal, and scrolls to the chosen node on a low one', () => {
-    expect(rowsWith({ chosen: 3 }, { columns: 36, rows: 24 })[0]).toEqual(['node', 'state', 'term', 'applied']);
-    expect(textWith({ chosen: 3 }, { columns: 80, rows: 5 })).toHaveLength(5);
-    expect(rowsWith({ chosen: 3 }, { columns: 80, rows: 5 }).map(([node]) => node)).toEqual(['node', '> 3']);
-    expect(rowsWith({ chosen: 1 }, { columns: 80, rows: 6 }).map(([node]) => node)).toEqual(['node', '> 1', '2']);
+    expect(rowsWith({ selectedId: 3 }, { columns: 36, rows: 24 })[0]).toEqual(['node', 'state', 'term', 'applied']);
+    expect(textWith({ selectedId: 3 }, { columns: 80, rows: 5 })).toHaveLength(5);
+    expect(rowsWith({ selectedId: 3 }, { columns: 80, rows: 5 }).map(([node]) => node)).toEqual(['node', '> 3']);
+    expect(rowsWith({ selectedId: 1 }, { columns: 80, rows: 6 }).map(([node]) => node)).toEqual(['node', '> 1', '2']);
   });
 
   it('shortens a line that is too long, and shows no control characters', () => {
@@ -102,7 +102,7 @@ describe('the screen of raftkv top', () => {
   it('says how it is with a node that is not well', () => {
     const view = viewAfter(1, { 1: null, 2: { ready: false, reason: 'no leader' } });
     const nodes = view.nodes.map((node) => (node.id === 3 ? { ...node, reachable: false, silentMs: 5000 } : node));
-    const changed = { view: { ...view, nodes }, chosen: 3, trouble: 'Node 1 does not answer.' };
+    const changed = { view: { ...view, nodes }, selectedId: 3, feedError: 'Node 1 does not answer.' };
     expect(rowsWith(changed).map(([node, state]) => `${node} ${state}`)).toEqual([
       'node state',
       '1 starting',

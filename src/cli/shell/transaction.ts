@@ -2,10 +2,10 @@ import type { Client, Transaction } from '../../client/api.ts';
 import { UsageError } from '../terminal/output.ts';
 
 /** What the commands about single items need, within a transaction or not. */
-export type ItemCalls = Pick<Client, 'getItem' | 'set' | 'add' | 'delete' | 'incr'>;
+export type ItemOperations = Pick<Client, 'getItem' | 'set' | 'add' | 'delete' | 'incr'>;
 
 interface OpenTransaction {
-  readonly items: ItemCalls;
+  readonly items: ItemOperations;
   /** Lets the writes take effect. */
   readonly commit: () => void;
   readonly stop: AbortController;
@@ -14,7 +14,7 @@ interface OpenTransaction {
 }
 
 /** A transaction whose function is a person: what is typed between `begin` and `commit`. */
-export class TypedTransaction {
+export class ShellTransaction {
   readonly #client: Client;
   /** `failed` lasts until `commit` or `abort`, so that the remaining lines do not run outside the transaction. */
   #state: OpenTransaction | 'failed' | 'none' = 'none';
@@ -24,7 +24,7 @@ export class TypedTransaction {
   }
 
   /** Null unless a transaction is open and has not failed. */
-  get items(): ItemCalls | null {
+  get items(): ItemOperations | null {
     return typeof this.#state === 'object' ? this.#state.items : null;
   }
 
@@ -33,7 +33,7 @@ export class TypedTransaction {
   }
 
   /** Aborts the transaction that a failed line was part of, or was meant to begin. Returns whether there was one. */
-  async lineFailed(line: string): Promise<boolean> {
+  async handleFailedLine(line: string): Promise<boolean> {
     if (this.items !== null) await this.abort();
     else if (this.hasFailed || !/^\s*begin\b/.test(line)) return false;
     this.#state = 'failed';
@@ -47,15 +47,15 @@ export class TypedTransaction {
     const committed = new Promise<void>((resolve) => {
       commit = resolve;
     });
-    let begin = (_: ItemCalls) => {};
-    const begun = new Promise<ItemCalls>((resolve) => {
+    let begin = (_: ItemOperations) => {};
+    const begun = new Promise<ItemOperations>((resolve) => {
       begin = resolve;
     });
     let runs = 0;
     const work = async (transaction: Transaction) => {
       // Nobody types it again.
       if (++runs > 1) return false;
-      begin(callsOf(transaction));
+      begin(itemOperations(transaction));
       await committed;
       return true;
     };
@@ -88,7 +88,7 @@ export class TypedTransaction {
   }
 }
 
-function callsOf(transaction: Transaction): ItemCalls {
+function itemOperations(transaction: Transaction): ItemOperations {
   const { getItem } = transaction;
   return {
     getItem,

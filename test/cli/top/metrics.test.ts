@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { figuresOf, NO_SAMPLES, remember } from '../../../src/cli/top/figures.ts';
+import { addSamples, computeMetrics, NO_SAMPLES } from '../../../src/cli/top/metrics.ts';
 import { NO_QUANTILES } from '../../../src/page/model/history.ts';
 import type { ClusterView, NodeSample } from '../../../src/server/feed/types.ts';
 import { viewAfter } from './views.ts';
 
-const figuresAfter = (views: readonly ClusterView[]) => figuresOf(views.reduce(remember, NO_SAMPLES), 2);
+const figuresAfter = (views: readonly ClusterView[]) => computeMetrics(views.reduce(addSamples, NO_SAMPLES), 2);
 const counted = (gets: number, writes: number[] = [0, 0, 0, 0]): Partial<NodeSample> => ({
   operations: { get: gets, set: 0, delete: 0, arithmetic: 0, touch: 0, flush: 0 },
   requestDurations: { boundsMs: [1, 10, 100], reads: [0, 0, 0, 0], writes },

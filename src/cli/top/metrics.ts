@@ -6,7 +6,7 @@ import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 
 export type Operation = keyof NodeSample['operations'];
 
-export interface NodeFigures {
+export interface NodeMetrics {
   /** Null before the second sample. */
   readonly operationsPerSecond: Readonly<Record<Operation, number>> | null;
   /** How long requests took lately. */
@@ -30,7 +30,7 @@ const INTERVAL_MS_MIN = 900;
 const SAMPLES_KEPT = 6;
 
 /** Adds the samples of the next view. */
-export function remember(samples: Samples, { seenBy, atMs: viewedAtMs, nodes }: ClusterView): Samples {
+export function addSamples(samples: Samples, { seenBy, atMs: viewedAtMs, nodes }: ClusterView): Samples {
   const isSameClock = seenBy === samples.seenBy && viewedAtMs >= samples.atMs;
   const byNode = new Map<number, readonly Baseline[]>();
   for (const { id, sample, silentMs, reachable } of nodes) {
@@ -38,13 +38,13 @@ export function remember(samples: Samples, { seenBy, atMs: viewedAtMs, nodes }: 
     const atMs = viewedAtMs - silentMs;
     // A node that was away has no rates until it has answered twice again.
     if (sample === null || !reachable) continue;
-    const isNews = atMs - (known.at(-1)?.atMs ?? Number.NEGATIVE_INFINITY) >= INTERVAL_MS_MIN;
-    byNode.set(id, isNews ? [...known, { sample, atMs }].slice(-SAMPLES_KEPT) : known);
+    const isNewSample = atMs - (known.at(-1)?.atMs ?? Number.NEGATIVE_INFINITY) >= INTERVAL_MS_MIN;
+    byNode.set(id, isNewSample ? [...known, { sample, atMs }].slice(-SAMPLES_KEPT) : known);
   }
   return { seenBy, atMs: viewedAtMs, byNode };
 }
 
-export function figuresOf(samples: Samples, id: number): NodeFigures {
+export function computeMetrics(samples: Samples, id: number): NodeMetrics {
   const known = samples.byNode.get(id) ?? [];
   const [first, before, last] = [known.at(0), known.at(-2), known.at(-1)];
   if (first === undefined || before === undefined || last === undefined)

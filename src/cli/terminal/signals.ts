@@ -31,7 +31,7 @@ function hasTerminal(): boolean {
 }
 
 /** The system has no event for the end of a parent. A second is soon enough to free the ports. */
-const LAUNCHER_CHECK_MS = 1_000;
+const PARENT_CHECK_MS = 1_000;
 
 /** How npm calls `npx` and its commands that run a script. `npm run` is `run` since npm 11 and `run-script` before. */
 const NPM_COMMANDS = ['exec', 'run', 'run-script', 'start'];
@@ -41,15 +41,15 @@ const NPM_COMMANDS = ['exec', 'run', 'run-script', 'start'];
  * shell, but not what the shell runs, which would keep the ports. A script of `package.json` that ends with `&` leaves
  * this process running on purpose, so it is not watched.
  */
-export function watchNpm(environment: NodeJS.ProcessEnv, clock: Clock, onGone: () => void): void {
+export function watchNpm(environment: NodeJS.ProcessEnv, clock: Clock, onExit: () => void): void {
   const { npm_command: command, npm_lifecycle_script: script = '' } = environment;
   if (command === undefined || !NPM_COMMANDS.includes(command) || /&\s*$/.test(script)) return;
-  const launcher = process.ppid;
+  const parentPid = process.ppid;
   const check = () => {
-    if (process.ppid === launcher) clock.after(LAUNCHER_CHECK_MS, check);
-    else onGone();
+    if (process.ppid === parentPid) clock.after(PARENT_CHECK_MS, check);
+    else onExit();
   };
-  clock.after(LAUNCHER_CHECK_MS, check);
+  clock.after(PARENT_CHECK_MS, check);
 }
 
 /**
@@ -71,15 +71,15 @@ export function beforeInterruption(callback: () => void): () => void {
 
 /**
  * How a command that runs nodes follows what asks it to stop, or to read its files again.
- * @param isAlone false under a spawner, which has started this process and answers what reaches the whole group
+ * @param isStandalone false under a spawner, which has started this process and answers what reaches the whole group
  */
-export function followSignals(stop: (reason: string) => void, reload: () => void, isAlone = true): void {
+export function installSignalHandlers(stop: (reason: string) => void, reload: () => void, isStandalone = true): void {
   process.on('SIGTERM', () => stop('SIGTERM'));
   // Ctrl-C and Ctrl-\\ reach the whole group, and so does the end of the terminal.
-  for (const signal of ['SIGINT', 'SIGQUIT'] as const) process.on(signal, () => isAlone && stop(signal));
-  const terminalGone = watchTerminal();
-  process.on('SIGHUP', () => (isAlone && terminalGone() ? stop('terminal closed') : reload()));
-  if (isAlone) watchNpm(process.env, systemClock, () => stop('npm exited'));
+  for (const signal of ['SIGINT', 'SIGQUIT'] as const) process.on(signal, () => isStandalone && stop(signal));
+  const isTerminalClosed = watchTerminal();
+  process.on('SIGHUP', () => (isStandalone && isTerminalClosed() ? stop('terminal closed') : reload()));
+  if (isStandalone) watchNpm(process.env, systemClock, () => stop('npm exited'));
   // Other tools send these, and they mean nothing here. By default SIGUSR1 opens the debugger, through which every user
   // of this machine can run code in this process, and the others end it without a stop.
   for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGALRM'] as const) process.on(signal, () => {});

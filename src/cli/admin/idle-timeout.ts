@@ -1,16 +1,16 @@
 import { type Clock, systemClock } from '../../base/clock.ts';
 
 /** For a request whose answer may take any time, as long as something is heard. */
-export interface SilenceLimit {
+export interface IdleTimeout {
   /** Aborted when nothing was heard for too long, and by `end`. */
   readonly signal: AbortSignal;
-  heard(): void;
+  reset(): void;
   /** The time does not count until `heard` is called. */
   pause(): void;
   end(): void;
 }
 
-export function limitSilence(msMax: number, clock: Clock = systemClock): SilenceLimit {
+export function createIdleTimeout(msMax: number, clock: Clock = systemClock): IdleTimeout {
   const controller = new AbortController();
   const end = () => {
     cancel();
@@ -19,7 +19,7 @@ export function limitSilence(msMax: number, clock: Clock = systemClock): Silence
   let cancel = clock.after(msMax, end);
   return {
     signal: controller.signal,
-    heard() {
+    reset() {
       cancel();
       if (!controller.signal.aborted) cancel = clock.after(msMax, end);
     },

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { watchNpm } from '../../../src/cli/terminal/hang-up.ts';
+import { watchNpm } from '../../../src/cli/terminal/signals.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 
 it('watches npm if npm started this process, unless a script left it in the background', () => {

@@ -15,7 +15,7 @@ export interface ServerAccess {
    * Checks that the server belongs to the cluster in the configuration. Absent for a server named on the command line.
    * @throws RaftkvError WRONG_CLUSTER, and as `TextServer.ask`
    */
-  readonly verify?: (server: TextServer) => Promise<void>;
+  readonly verify?: (server: TextConnection) => Promise<void>;
 }
 
 /**
@@ -28,17 +28,17 @@ type OnLine = (line: string, value: Buffer | null) => boolean;
  * A server that speaks memcached's text protocol, of any version, over one connection. The client library knows neither
  * the commands that list all keys, nor servers without meta commands.
  */
-export interface TextServer {
+export interface TextConnection {
   /**
    * Sends one request, or several at once, and reads until the reply is complete. Call it again only after that.
    * @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED, MESSAGE_INVALID; what `onLine` throws
    */
-  ask(request: string, onLine: OnLine): Promise<void>;
+  send(request: string, onLine: OnLine): Promise<void>;
   close(): void;
 }
 
 /** Longer than a raftkv node holds a request without a quorum (10 s). */
-const SILENCE_MS_MAX = 15_000;
+const IDLE_MS_MAX = 15_000;
 const PROTOCOL_REMEDY =
   'It must be a memcached or a raftkv that speaks the text protocol, so none with SASL (-S). ' +
   'If it uses TLS, pass --from-tls, and the file of its authority.';
@@ -48,8 +48,8 @@ const PROTOCOL_REMEDY =
  * @param signal closes the connection
  * @throws RaftkvError WRONG_CLUSTER, and as `ask`
  */
-export async function connectServer(access: ServerAccess, signal?: AbortSignal): Promise<TextServer> {
-  const server = openServer(access);
+export async function connectServer(access: ServerAccess, signal?: AbortSignal): Promise<TextConnection> {
+  const server = openConnection(access);
   signal?.addEventListener('abort', server.close);
   try {
     await logInIfRequired(server, access);
@@ -74,30 +74,30 @@ export function loginRequest(login: string): string {
   return `set ${LOGIN_KEY} 0 0 ${token.length}\r\n${token}\r\n`;
 }
 
-async function logInIfRequired(server: TextServer, { address, login }: ServerAccess): Promise<void> {
-  if (!(await answerTo(server, 'version')).startsWith(LOGIN_REQUIRED)) return;
-  const place = hostAndPort(address.host, address.port);
-  if (login === null) throw refused(`${place} requires a login`);
-  await server.ask(loginRequest(login), (line) => {
+async function logInIfRequired(server: TextConnection, { address, login }: ServerAccess): Promise<void> {
+  if (!(await requestLine(server, 'version')).startsWith(LOGIN_REQUIRED)) return;
+  const endpoint = hostAndPort(address.host, address.port);
+  if (login === null) throw loginError(`${endpoint} requires a login`);
+  await server.send(loginRequest(login), (line) => {
     if (line === 'STORED') return true;
-    throw refused(`${place} refused the login: ${line}`);
+    throw loginError(`${endpoint} refused the login: ${line}`);
   });
 }
 
 /** Returns the only line of the response. @throws RaftkvError as `ask` */
-export async function answerTo(server: TextServer, request: string): Promise<string> {
-  let answer = '';
-  await server.ask(`${request}\r\n`, (line) => {
-    answer = line;
+export async function requestLine(server: TextConnection, request: string): Promise<string> {
+  let reply = '';
+  await server.send(`${request}\r\n`, (line) => {
+    reply = line;
     return true;
   });
-  return answer;
+  return reply;
 }
 
 /** Returns what a `stats` command tells, by name. @throws RaftkvError as `ask` */
-export async function readStats(server: TextServer, command: string): Promise<ReadonlyMap<string, string>> {
+export async function readStats(server: TextConnection, command: string): Promise<ReadonlyMap<string, string>> {
   const stats = new Map<string, string>();
-  await server.ask(`${command}\r\n`, (line) => {
+  await server.send(`${command}\r\n`, (line) => {
     if (line.startsWith('SERVER_ERROR')) throw new RaftkvError('PEER_UNREACHABLE', `the server responded "${line}"`);
     const [, name, value] = /^STAT ([^ ]+) (.*)$/.exec(line) ?? [];
     if (name === undefined || value === undefined) return true;
@@ -107,53 +107,53 @@ export async function readStats(server: TextServer, command: string): Promise<Re
   return stats;
 }
 
-function openServer({ address, tls }: ServerAccess): TextServer {
-  const place = hostAndPort(address.host, address.port);
-  let asked: { readonly onLine: OnLine; resolve(): void; reject(error: unknown): void } | null = null;
+function openConnection({ address, tls }: ServerAccess): TextConnection {
+  const endpoint = hostAndPort(address.host, address.port);
+  let pending: { readonly onLine: OnLine; resolve(): void; reject(error: unknown): void } | null = null;
   let failure: unknown = null;
-  let why = 'it closed the connection';
+  let closeReason = 'it closed the connection';
   const socket: Socket = tls === null ? connectTcp({ ...address }) : connectTls({ ...tls, ...address });
   const fail = (error: unknown) => {
     failure ??= error;
     socket.destroy();
   };
   const read = createLineReader('latin1', (line, value) => {
-    if (asked === null) throw unexpected(`${place} sent a line that was not asked for: "${line}"`);
-    if (!asked.onLine(line, value)) return;
-    const { resolve } = asked;
-    asked = null;
+    if (pending === null) throw protocolError(`${endpoint} sent a line that was not asked for: "${line}"`);
+    if (!pending.onLine(line, value)) return;
+    const { resolve } = pending;
+    pending = null;
     resolve();
   });
 
   socket.setNoDelay(true);
-  socket.setTimeout(SILENCE_MS_MAX, () => {
-    if (asked === null) return;
-    why = `it sent nothing for ${SILENCE_MS_MAX / 1000} s`;
+  socket.setTimeout(IDLE_MS_MAX, () => {
+    if (pending === null) return;
+    closeReason = `it sent nothing for ${IDLE_MS_MAX / 1000} s`;
     socket.destroy();
   });
   socket.on('data', (chunk) => {
     try {
       read(chunk);
     } catch (error) {
-      fail(error instanceof RaftkvError && error.code === 'MESSAGE_INVALID' ? unexpected(error.message) : error);
+      fail(error instanceof RaftkvError && error.code === 'MESSAGE_INVALID' ? protocolError(error.message) : error);
     }
   });
   socket.on('error', (error) => {
-    why = error.message.trim();
+    closeReason = error.message.trim();
   });
   socket.on('close', () => {
-    failure ??= new RaftkvError('PEER_UNREACHABLE', `${place} does not answer: ${why}`, PROTOCOL_REMEDY);
-    asked?.reject(failure);
-    asked = null;
+    failure ??= new RaftkvError('PEER_UNREACHABLE', `${endpoint} does not answer: ${closeReason}`, PROTOCOL_REMEDY);
+    pending?.reject(failure);
+    pending = null;
   });
   return {
-    ask(request, onLine) {
+    send(request, onLine) {
       return new Promise((resolve, reject) => {
         if (socket.closed) {
           reject(failure);
           return;
         }
-        asked = { onLine, resolve, reject };
+        pending = { onLine, resolve, reject };
         socket.write(request, 'latin1');
       });
     },
@@ -161,11 +161,11 @@ function openServer({ address, tls }: ServerAccess): TextServer {
   };
 }
 
-function unexpected(what: string): RaftkvError {
-  return new RaftkvError('MESSAGE_INVALID', what, PROTOCOL_REMEDY);
+function protocolError(message: string): RaftkvError {
+  return new RaftkvError('MESSAGE_INVALID', message, PROTOCOL_REMEDY);
 }
 
-function refused(what: string): RaftkvError {
+function loginError(message: string): RaftkvError {
   const remedy = 'Name a file with one line, user:password, in --from-auth-file.';
-  return new RaftkvError('ACCESS_REFUSED', what, remedy);
+  return new RaftkvError('ACCESS_REFUSED', message, remedy);
 }

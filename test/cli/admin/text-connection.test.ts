@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { connectServer, type ServerAccess } from '../../../src/cli/admin/text-server.ts';
+import { connectServer, type ServerAccess } from '../../../src/cli/admin/text-connection.ts';
 import { createGenerator } from '../../../src/cli/bench/generator.ts';
 import { serveScript } from '../copy/scripted-server.ts';
 

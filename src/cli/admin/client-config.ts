@@ -7,7 +7,7 @@ import { printError } from '../terminal/output.ts';
  * node. Prints the warnings that concern such a command.
  * @throws RaftkvError CONFIG_NOT_FOUND, CONFIG_INVALID
  */
-export function usedConfig(file: string): Config {
+export function loadClientConfig(file: string): Config {
   const { config, usageWarnings } = loadConfig({ file, environment: process.env });
   for (const warning of usageWarnings) printError(`raftkv: ${warning}`);
   return config;
