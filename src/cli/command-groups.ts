@@ -2,7 +2,9 @@ import { lazyAction } from './run.ts';
 import type { Command } from './terminal/command.ts';
 import { integerParser, nodeOption, parseId, withConfigOption } from './terminal/options.ts';
 
-/** `raftkv member …` on the command line. */
+/** Options and help texts of the `member`, `upgrade`, `copy`, `log`, `snapshot` and `recover` commands. */
+
+/** Defines `raftkv member` and its subcommands. */
 
 export function addMemberCommands(program: Command): void {
   const member = program
@@ -66,7 +68,7 @@ docs/operations.md has it step by step.`);
     .action(lazyAction(async () => (await import('./commands/member.ts')).memberPromoteCommand));
 }
 
-/** `raftkv upgrade …` on the command line. */
+/** Defines `raftkv upgrade` and its subcommands. */
 export function addUpgradeCommands(program: Command): void {
   const upgrade = program
     .command('upgrade')
@@ -105,7 +107,7 @@ function withAddressOptions(command: Command): Command {
     .option('--admin-port <port>', 'its port for operators', integerParser(1, 65_535));
 }
 
-/** `raftkv copy` on the command line. */
+/** Defines `raftkv copy`. */
 export function addCopyCommand(program: Command): void {
   withConfigOption(program.command('copy'))
     .summary('take over the items of a memcached, or of another raftkv')
@@ -130,7 +132,7 @@ Ends with exit code 0 if the cluster has all items, else 1. docs/deployment.md h
     .action(lazyAction(async () => (await import('./commands/copy.ts')).copyCommand));
 }
 
-/** `raftkv log …`, `raftkv snapshot …` and `raftkv recover` on the command line: what works on files. */
+/** Defines the commands that work with data files: `raftkv log`, `raftkv snapshot` and `raftkv recover`. */
 
 export function addOfflineCommands(program: Command): void {
   addLogCommands(program);

@@ -3,7 +3,7 @@ import { Option } from 'commander';
 import type { Command } from './terminal/command.ts';
 import { idInHostName, type NodeOptions, parseId, withCommonOptions } from './terminal/options.ts';
 
-/** Adds the command `node`, with its options and its help. `run` does its work. */
+/** Defines `raftkv node` with its options and help. `run` implements the command. */
 export function withNodeCommand(program: Command, run: (options: NodeOptions) => Promise<void>): Command {
   withCommonOptions(program.command('node'))
     .summary('run one node in the foreground')

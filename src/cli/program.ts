@@ -26,14 +26,16 @@ import {
 import { print } from './terminal/output.ts';
 
 /**
- * The commands, their options and their help, from which the completion of shells and the manual page are made as well.
- * Each command's work is in its own file, which is loaded only when it runs.
+ * Defines the CLI's commands, options and help texts, which are also the source of the shell completions and the man
+ * page. Each command's implementation is in `commands/` and is loaded only when the command runs.
  */
 
-/** Long enough to be forgotten, short enough that a lost one does not matter for ever. */
+/**
+ * Default certificate lifetime: long enough that renewal is rare, short enough that a leaked key eventually expires.
+ */
 const DAYS_DEFAULT = 365;
 
-/** A new program with all commands. */
+/** Creates the `raftkv` command with all of its subcommands. */
 export function createProgram(): Command {
   const program = newProgram().examples(`
   $ raftkv spawn                                   start a cluster on this machine
@@ -69,14 +71,14 @@ function addSpawnCommand(program: Command): void {
   $ raftkv spawn --data-dir /tmp/scratch --log-level debug
   $ RAFTKV_ELECTION_TIMEOUT_MS=1000 raftkv spawn > cluster.log     one JSON object per line`)
     .action(async (options: CommonOptions, command: Command) => {
-      // What started this process: it is quicker to ignore SIGUSR1 than this file.
+      // Fork the script that started this process, because it ignores SIGUSR1 earlier in startup than this file does.
       const script = process.argv[1] ?? fileURLToPath(import.meta.url);
       const isDefault = command.getOptionValueSource('config') === 'default';
       await (await import('./commands/spawn.ts')).spawnCommand(options, script, isDefault);
     });
 }
 
-/** Commands that use a running cluster. */
+/** Defines the commands that connect to a running cluster. */
 function addClusterCommands(program: Command): void {
   withConfigOption(program.command('status'))
     .summary('show the state of every node')
@@ -188,7 +190,7 @@ Ends with exit code 1 if a request failed. docs/benchmarks.md explains how it me
     .action(lazyAction(async () => (await import('./commands/bench.ts')).benchCommand));
 }
 
-/** Commands that create files for a new cluster. */
+/** Defines the commands that create the files for a new cluster. */
 function addSetupCommands(program: Command): void {
   program
     .command('init')
@@ -248,7 +250,7 @@ function parseHosts(text: string): string[] {
   return text.split(',').map((host) => host.trim());
 }
 
-/** Commands that print what is made from all others. */
+/** Defines the commands whose output is generated from the command definitions. */
 function addHelpCommands(program: Command): void {
   program
     .command('completion')
@@ -261,7 +263,7 @@ function addHelpCommands(program: Command): void {
   $ raftkv completion fish | source                in ~/.config/fish/config.fish`)
     .action((shell: Shell) => print(completionScript(program, shell)));
 
-  // The build keeps its output for `man raftkv`.
+  // The build saves this command's output for `man raftkv`.
   program
     .command('man', { hidden: true })
     .description('Prints the manual page.')
@@ -272,7 +274,7 @@ function append(value: string, values: readonly string[] = []): readonly string[
   return [...values, value];
 }
 
-/** Reads `get=9,set=1`. */
+/** Parses an operation mix such as `get=9,set=1`. */
 function parseMix(text: string): readonly WeightedOperation[] {
   return text.split(',').map((part) => {
     const [, name, weight] = /^([a-z]+)=([1-9]\d{0,5})$/.exec(part) ?? [];

@@ -5,7 +5,9 @@ import { equivalentOf } from './help/suggestions.ts';
 import { Command } from './terminal/command.ts';
 import { describeError, EXIT_OK, EXIT_USAGE, exitCodeOf, printError } from './terminal/output.ts';
 
-/** The program without its commands. */
+/** Sets up the root command, runs a command line, and maps errors to exit codes. */
+
+/** Creates the root `raftkv` command without any subcommands. */
 export function newProgram(): Command {
   return new Command('raftkv')
     .description("A replicated, durable, linearizable key-value store that speaks memcached's protocols.")
@@ -17,14 +19,14 @@ export function newProgram(): Command {
     .configureOutput({ writeErr: (text) => printError(text.trimEnd()) });
 }
 
-/** That a flag is not given unless it is given says nothing. */
+/** Omits "(default: false)" from the help for boolean flags. */
 function describeOption(option: Option): string {
   return option.defaultValue === false ? option.description : new Help().optionDescription(option);
 }
 
 /**
- * The action of a command, which is loaded when it runs: `--help` should not wait for a log library. A command may
- * return its exit code.
+ * Wraps a command's implementation so that it is imported only when it runs, which keeps `--help` fast. If the
+ * implementation returns a number, that becomes the exit code.
  */
 export function lazyAction<Args extends unknown[]>(load: () => Promise<(...args: Args) => unknown>) {
   return async (...args: Args): Promise<void> => {
@@ -35,8 +37,8 @@ export function lazyAction<Args extends unknown[]>(load: () => Promise<(...args:
 }
 
 /**
- * Runs the command line `args` to its end. If it fails, prints why and returns the exit code: timers and connections
- * may be left behind, so the process has to be ended. Otherwise returns null, and `process.exitCode` may be set.
+ * Runs the command line `args`. On failure, prints the error and returns the exit code; the caller must then exit,
+ * because timers and connections may still be open. Otherwise returns null, and `process.exitCode` may be set.
  */
 export async function runCommandLine(program: Command, args: readonly string[]): Promise<number | null> {
   try {
@@ -48,7 +50,7 @@ export async function runCommandLine(program: Command, args: readonly string[]):
     await program.parseAsync(args, { from: 'user' });
     return null;
   } catch (error) {
-    // Commander has printed its errors.
+    // Commander has already printed its own errors.
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT_OK : EXIT_USAGE;
     printError(describeError(error));
     return exitCodeOf(error);

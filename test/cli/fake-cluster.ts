@@ -4,11 +4,11 @@ import { createInterface } from 'node:readline';
 import type { Clock } from '../../src/base/clock.ts';
 import type { Config } from '../../src/config/schema.ts';
 
-/** What a test needs to lead fake nodes: their control port, a queue to await them from, a clock to turn by hand. */
+/** Helpers for controlling fake nodes: a control port, an event queue and a manual clock. */
 
 export const FAKE_NODE_SCRIPT = resolve(import.meta.dirname, 'fake-node.mjs');
 
-/** Things that happen, to be awaited in the order they happen. */
+/** Events that can be awaited in the order they occur. */
 export interface Queue<T> {
   push(item: T): void;
   next(): Promise<T>;
@@ -35,15 +35,15 @@ export interface FakeNode {
   readonly id: number;
   readonly pid: number;
   do(command: 'send' | 'print' | 'writeToStderr' | 'exit' | 'deafen', argument?: unknown): void;
-  /** What the node says after its start. */
+  /** The lines that the node sends after it starts. */
   readonly output: Queue<string>;
-  /** Resolves when the process has ended. */
+  /** Resolves when the process has exited. */
   readonly exited: Promise<void>;
 }
 
 export interface FakeCluster {
   readonly port: number;
-  /** Nodes in the order of their starts. */
+  /** The nodes, in the order they started. */
   readonly started: Queue<FakeNode>;
   close(): Promise<void>;
 }
@@ -84,7 +84,7 @@ export async function createFakeCluster(): Promise<FakeCluster> {
 
 export interface ManualClock extends Clock {
   nowMs: number;
-  /** Timers that were not cancelled, in the order they were set. */
+  /** The timers that were not canceled, in the order they were set. */
   readonly timers: { readonly delayMs: number; fire(): void }[];
   readonly timerSet: Queue<{ readonly delayMs: number; fire(): void }>;
 }

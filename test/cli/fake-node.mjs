@@ -1,5 +1,5 @@
-// A node as the spawner sees it, led by a test over a socket: `fake-node.mjs <port of the test> <node id>`.
-// The socket closes when this process ends, however it ends.
+// A fake node process that a test controls over a socket: `fake-node.mjs <control port> <node id>`. The socket closes
+// whenever this process exits.
 import { connect } from 'node:net';
 import { createInterface } from 'node:readline';
 

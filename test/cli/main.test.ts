@@ -11,8 +11,8 @@ import { runCommandInProcess } from '../support/command-in-process.ts';
 import { createFakeAdmin } from './commands/fake-admin.ts';
 
 /**
- * The program as users start it: the built one. `npm test` builds first.
- * What is the same for many commands is asked within this process.
+ * Tests the built CLI as users run it; `npm test` builds it first. Behavior shared by many commands is tested in
+ * process.
  */
 
 const BIN = resolve(import.meta.dirname, '../../bin/raftkv.js');
@@ -32,13 +32,13 @@ function raftkv(args: string[], environment: NodeJS.ProcessEnv = {}) {
   });
 }
 
-/** What a command says if its configuration does not exist. */
+/** The error that a command prints if its configuration file does not exist. */
 function missing(file: string, path: string): string {
   const remedy = 'Pass the file with --config or RAFTKV_CONFIG, or create one with `raftkv init`.';
   return `raftkv: ${file} does not exist${file === path ? '' : ` (${path})`}\n${remedy}\n(CONFIG_NOT_FOUND)\n`;
 }
 
-it('says which source files it was made of, for profiles and stack traces', () => {
+it('records its source files, for profiles and stack traces', () => {
   const dist = resolve(import.meta.dirname, '../../dist');
   for (const file of ['node.cjs', 'library.js', 'adapters/keyv.js']) {
     const { sources } = JSON.parse(readFileSync(join(dist, `${file}.map`), 'utf8')) as { sources: string[] };
@@ -48,16 +48,16 @@ it('says which source files it was made of, for profiles and stack traces', () =
   }
 });
 
-it('starts a node with the code that V8 has compiled for the build', () => {
+it('starts a node with the V8 code cache from the build', () => {
   const args = ['--profile-deserialization', BIN, 'node', '--id', 'none'];
   const { stdout } = spawnSync(process.execPath, args, { encoding: 'utf8' });
   expect(stdout).toMatch(/Deserializing from \d{7} bytes/);
 });
 
-it('runs a node in strict code, whose constants and classes V8 can take for fixed', () => {
+it('runs a node in strict mode, with constants and classes that V8 can treat as immutable', () => {
   const program = readFileSync(resolve(import.meta.dirname, '../../dist/node.cjs'), 'latin1');
   expect(program).toMatch(/^'use strict';/);
-  // esbuild puts all that an `import()` reaches into functions, which assign to variables.
+  // esbuild wraps every module reachable from an `import()` in a function that assigns to variables.
   const modules = program.split(/^\/\/ build\//m).slice(1);
   const deferred = modules.filter((code) => /^var init_\w+ = __esm\(\{\n {2}"build\//m.test(code));
   const names = deferred.map((code) => code.slice(0, code.indexOf('\n')));
@@ -94,7 +94,7 @@ describe('the help', () => {
     [['cli'], ['--ttl <seconds>', '--file <path>', '$ raftkv cli set a hello --ttl 60']],
     [['bench'], ['--rate <number>', '--mix <list>', 'get=9,set=1', '$ raftkv bench --server 127.0.0.1:11211']],
     [['status'], ['--json', 'RAFTKV_CONFIG', '$ raftkv status --json | jq .leader']],
-  ])('%j explains itself, with examples', async (command, parts) => {
+  ])('%j prints help with examples', async (command, parts) => {
     const { code, stdout, stderr } = await runCommandInProcess([...command, '--help']);
     expect([code, stderr]).toEqual([0, '']);
     for (const part of parts) expect(stdout).toContain(part);
@@ -102,8 +102,8 @@ describe('the help', () => {
   });
 });
 
-describe('a command whose output is not read to its end', () => {
-  it('ends without an error', async () => {
+describe('a command whose output pipe is closed early', () => {
+  it('exits without an error', async () => {
     const { port: clientPort } = await serveStore();
     const admin = await createFakeAdmin(() => ({ status: 200, body: { cluster: 'demo', nodeId: 1 } }));
     onTestFinished(admin.close);
@@ -112,15 +112,15 @@ describe('a command whose output is not read to its end', () => {
     writeFileSync(file, JSON.stringify({ cluster: 'demo', nodes: [node] }));
     const child = spawn(process.execPath, [BIN, 'cli', '--config', file]);
     child.stdout.destroy();
-    // It goes on until the end of its input, which does not come.
+    // The command keeps running because its input is never closed.
     child.stdin.write('set a x\n');
     const [[code], complaints] = await Promise.all([once(child, 'exit'), text(child.stderr)]);
     expect([code, complaints]).toEqual([0, '']);
   });
 });
 
-describe('a command whose output finds the disk full', () => {
-  it.runIf(process.platform === 'linux')('fails, because what it has written is incomplete', async () => {
+describe('a command whose output disk is full', () => {
+  it.runIf(process.platform === 'linux')('fails because its output is incomplete', async () => {
     const full = openSync('/dev/full', 'w');
     const child = spawn(process.execPath, [BIN, 'init', '--out', 'full.json'], {
       cwd: folder,
@@ -132,7 +132,7 @@ describe('a command whose output finds the disk full', () => {
   });
 });
 
-describe('a wrong command line', () => {
+describe('an invalid command line', () => {
   it.each<[args: string[], message: string]>([
     [[], 'Usage: raftkv'],
     [['nod'], "unknown command 'nod'"],
@@ -150,7 +150,7 @@ describe('a wrong command line', () => {
     [['bench', '--mix', 'get=9,put=1'], '"put=1" is no share such as get=9'],
     [['bench', '--seconds', '0'], 'It must be a whole number from 1 to 86400.'],
     [['spawn', '--log-level', 'loud'], 'Allowed choices are debug, info, warn, error.'],
-  ])('refuses %j as wrong usage, with 2', async (args, message) => {
+  ])('rejects %j as a usage error with exit code 2', async (args, message) => {
     const { code, stdout, stderr } = await runCommandInProcess(args);
     expect([code, stdout]).toEqual([2, '']);
     expect(stderr).toContain(message);
@@ -168,24 +168,24 @@ describe('a wrong command line', () => {
 });
 
 describe.concurrent('raftkv', () => {
-  it('refuses an unknown command as wrong usage, with 2', async () => {
+  it('rejects an unknown command as a usage error with exit code 2', async () => {
     const { code, stdout, stderr } = await raftkv(['nod']);
     expect([code, stdout]).toEqual([2, '']);
     expect(stderr).toContain("unknown command 'nod'");
   });
 
-  it('tells its version, and the commit if it was built from one', async () => {
+  it('prints its version, and the commit if it was built from one', async () => {
     const stdout = expect.stringMatching(/^\d+\.\d+\.\d+( \([0-9a-f]{12}(-dirty)?\))?\n$/);
     expect(await raftkv(['--version'])).toMatchObject({ code: 0, stdout });
   });
 
-  it('creates a configuration without a path that is valid on this machine only', async () => {
+  it('creates a configuration without machine-specific paths', async () => {
     expect(await raftkv(['init', '--out', 'new.json'])).toMatchObject({ code: 0 });
     const { $schema } = JSON.parse(readFileSync(join(folder, 'new.json'), 'utf8'));
     expect($schema).toBeUndefined();
   });
 
-  it('says on Windows that it needs WSL', async () => {
+  it('reports on Windows that it needs WSL', async () => {
     const windows = "data:text/javascript,Object.defineProperty(process,'platform',{value:'win32'})";
     const { code, stdout, stderr } = await raftkv(['spawn'], { NODE_OPTIONS: `--import "${windows}"` });
     expect([code, stdout]).toEqual([1, '']);
@@ -194,12 +194,12 @@ describe.concurrent('raftkv', () => {
     );
   });
 
-  it.each(['spawn', 'status', 'node --id 1'])('%s says which file it missed, and what to do', async (command) => {
+  it.each(['spawn', 'status', 'node --id 1'])('%s names the missing file and suggests a remedy', async (command) => {
     const { code, stderr } = await raftkv([...command.split(' '), '--config', 'none.json']);
     expect([code, stderr]).toEqual([1, missing('none.json', join(folder, 'none.json'))]);
   });
 
-  it('lists what is wrong with the configuration that RAFTKV_CONFIG names', async () => {
+  it('lists the errors in the configuration that RAFTKV_CONFIG names', async () => {
     writeFileSync(join(folder, 'bad.json'), '{"cluster":"demo","nodes":[]}');
     const { code, stderr } = await raftkv(['spawn'], { RAFTKV_CONFIG: 'bad.json', RAFTKV_DATA_DIR: '' });
     expect(code).toBe(1);
@@ -211,7 +211,7 @@ describe.concurrent('raftkv', () => {
     );
   });
 
-  it('knows which nodes the cluster has', async () => {
+  it("lists the cluster's nodes when given an unknown id", async () => {
     const node = { host: '127.0.0.1', clientPort: 1, peerPort: 2, adminPort: 3 };
     writeFileSync(join(folder, 'one.json'), JSON.stringify({ cluster: 'demo', nodes: [{ id: 4, ...node }] }));
     const { code, stderr } = await raftkv(['node', '--id', '5', '--config', 'one.json']);

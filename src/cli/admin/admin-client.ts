@@ -14,26 +14,26 @@ import type { CheckBody, KnownLeader, MembersBody, NotLeaderBody, UpgradeBody } 
 import { withRemedy } from '../terminal/output.ts';
 
 /**
- * Requests to admin ports. If the cluster uses TLS, so do they, and the server must prove to be the node that was
- * asked.
+ * HTTP client for the nodes' admin ports. If the cluster uses TLS, so do these requests, and the server's certificate
+ * must identify the node that was addressed.
  */
 
-/** Not imported, for the reason that server/admin/admin-port.ts gives. */
+/** Loaded with `getBuiltinModule` rather than imported; server/admin/admin-port.ts explains why. */
 const { request } = process.getBuiltinModule('node:http');
 
-/** A machine that vanishes closes no connection. So long after its last word, the system asks whether it is there. */
+/** Idle time before TCP keepalive probes start. A machine that disappears never closes its connections. */
 const KEEPALIVE_DELAY_MS = 10_000;
-/** Far above any JSON that a node answers at once. */
+/** Far larger than any JSON response from a node. */
 const RESPONSE_BYTES_MAX = 256 * 1024;
 
 export type AdminAddress = Pick<NodeConfig, 'id' | 'host' | 'adminPort'>;
 
-/** The cluster that a command means, and how it shows that an operator has started it. */
+/** The cluster that a command targets, and the operator's credentials for its admin ports. */
 export interface OperatorAccess {
   readonly cluster: string;
-  /** Null if admin ports are plain. */
+  /** Null if the admin ports do not use TLS. */
   readonly tls: TlsIdentity | null;
-  /** Null if admin ports ask for none. */
+  /** Null if the admin ports do not require a password. */
   readonly login: Login | null;
 }
 
@@ -44,14 +44,14 @@ export interface Login {
 
 interface AdminRequest {
   readonly path: string;
-  /** JSON to post; without, it is a GET. */
+  /** The JSON body of a POST request. If absent, the request is a GET. */
   readonly post?: string | undefined;
-  /** Ends the request at any moment; its reason is what the promise rejects with. */
+  /** Aborts the request at any stage, and the promise rejects. */
   readonly signal: AbortSignal;
 }
 
 /**
- * Reads the certificate or the password that admin ports ask for, as `tls` and `authFile` say.
+ * Loads the certificate or password that the admin ports require, according to the `tls` and `authFile` settings.
  * @throws RaftkvError TLS_INVALID, AUTH_FILE_INVALID
  */
 export async function loadOperatorAccess(config: Config): Promise<OperatorAccess> {
@@ -59,19 +59,19 @@ export async function loadOperatorAccess(config: Config): Promise<OperatorAccess
   const admin = tls?.admin ?? 'plain';
   const login = authFile === undefined || admin === 'mutual' ? null : await readOperatorLogin(authFile);
   if (tls === undefined || admin === 'plain') return { cluster, tls: null, login };
-  // Loaded only if needed, because it takes a while.
+  // Imported lazily because the module is slow to load.
   const { readOperatorTls } = await import('../../config/tls-files.ts');
   return { cluster, tls: readOperatorTls(tls, config), login };
 }
 
-/** Returns the first entry of the `authFile` of the configuration. @throws RaftkvError AUTH_FILE_INVALID */
+/** Returns the first login in the configured `authFile`. @throws RaftkvError AUTH_FILE_INVALID */
 export function readOperatorLogin(authFile: string): Promise<Login> {
   const remedy =
     'The nodes ask for a user and a password. Name a file of your own with one line, user:password, in RAFTKV_AUTH_FILE.';
   return readLogin(authFile).catch(withRemedy('AUTH_FILE_INVALID', remedy));
 }
 
-/** Returns the first entry of a file. @throws RaftkvError AUTH_FILE_INVALID */
+/** Returns the first login in an auth file. @throws RaftkvError AUTH_FILE_INVALID */
 export async function readLogin(authFile: string): Promise<Login> {
   const { readAuthFile } = await import('../../config/auth-file.ts');
   const [first] = readAuthFile(authFile).credentials;
@@ -79,14 +79,15 @@ export async function readLogin(authFile: string): Promise<Login> {
   return { user: textOf(first?.user), password: textOf(first?.password) };
 }
 
-/** Resolves when the answer begins. */
+/** Sends a request to a node's admin port. Resolves as soon as the response headers arrive. */
 export async function requestAdmin(
   { cluster, tls, login }: OperatorAccess,
   node: AdminAddress,
   { path, post, signal }: AdminRequest,
 ): Promise<IncomingMessage> {
   const headers = {
-    // The port takes only names that it knows, because of web pages. This command may know the node by another one.
+    // The admin port accepts only known Host headers, to prevent DNS rebinding. The operator may reach the node under
+    // another name, so send one that is always accepted.
     host: 'localhost',
     ...(post !== undefined && { 'content-type': 'application/json', 'content-length': Buffer.byteLength(post) }),
     ...(login !== null && {
@@ -111,8 +112,8 @@ export async function requestAdmin(
 }
 
 /**
- * For TLS: the server must be one of these nodes. An operator may know it by an address that its certificate does not
- * contain.
+ * Returns a TLS `checkServerIdentity` callback that accepts only the certificates of `nodes`. It ignores the host name,
+ * because an operator may reach a node at an address that is not in its certificate.
  */
 export function identityCheck(cluster: string, nodes: readonly Pick<NodeConfig, 'id'>[]) {
   return (_host: string, { subjectaltname }: { subjectaltname?: string }): Error | undefined => {
@@ -134,7 +135,7 @@ function sendRequest<O extends RequestOptions>(
   });
 }
 
-/** Reads a whole answer. @throws SyntaxError if it is no JSON, so that no node has sent it */
+/** Reads and parses a response body. @throws SyntaxError if it is not JSON, which means the server is not a node */
 export async function readJson(response: IncomingMessage): Promise<unknown> {
   let text = '';
   for await (const chunk of response.setEncoding('utf8')) {
@@ -145,7 +146,7 @@ export async function readJson(response: IncomingMessage): Promise<unknown> {
   return JSON.parse(text);
 }
 
-/** Asks for JSON. Rejects with what `explainFailure` explains. */
+/** Sends a request and parses the JSON response. Pass a rejection to `explainFailure` for a readable reason. */
 export async function requestAdminJson(
   access: OperatorAccess,
   node: AdminAddress,
@@ -155,20 +156,20 @@ export async function requestAdminJson(
   return { status: response.statusCode ?? 0, body: await readJson(response) };
 }
 
-/** Whether an answer is of this kind, by some of its fields: another server could listen there. */
+/** Checks that a response body has the given fields, since an unrelated server could be listening on the port. */
 export function isBody<Body extends object>(value: unknown, ...fields: (keyof Body & string)[]): value is Body {
   return typeof value === 'object' && value !== null && fields.every((field) => field in value);
 }
 
-/** Describes the sender of a response if it belongs to another cluster; otherwise null. */
+/** Describes the sender of a response if it belongs to a different cluster; otherwise returns null. */
 export function clusterMismatch(body: unknown, cluster: string): string | null {
   if (!isBody<MembersBody>(body, 'cluster', 'nodeId') || body.cluster === cluster) return null;
   return `the server is node ${body.nodeId} of cluster ${body.cluster}`;
 }
 
 /**
- * As `otherCluster`, for use before a request that changes something or transfers data: the response to that request
- * would name the cluster too late. Rejects as `askAdmin`.
+ * Fetches the node's status and applies `clusterMismatch`. Call it before a request that changes state or transfers
+ * data, whose own response would reveal the mismatch too late. Rejects like `requestAdminJson`.
  */
 export async function fetchClusterMismatch(
   access: OperatorAccess,
@@ -181,7 +182,7 @@ export async function fetchClusterMismatch(
 
 export const isFailureBody = (value: unknown): value is FailureBody => isBody<FailureBody>(value, 'error');
 
-/** Why a node could not be asked, for a person. */
+/** Turns the error from a failed admin request into a short, readable reason. */
 export function explainFailure(error: unknown, msMax: number): string {
   if (error instanceof SyntaxError) return 'the server is not a raftkv node';
   if (!(error instanceof Error)) return String(error);
@@ -193,32 +194,32 @@ export function explainFailure(error: unknown, msMax: number): string {
 }
 
 /**
- * Asks about members, and changes them, at the leader. Any node says who that is.
+ * The members client reads and changes the membership through the leader, which it finds by trying each node:
  *
- *   node 1 ✗ nothing listens there   node 2 → node 3 leads   node 3 ✓   … all ✗ → a moment later again
+ *   node 1: connection refused ─▶ node 2: "node 3 is the leader" ─▶ node 3: OK     (if all fail, wait and retry)
  *
- * A node that does not lead says which node does. The address of that node comes from the operator's configuration;
- * from the answer only if the configuration does not list the node. Whether there is TLS is for the configuration alone
- * to say. If there is, a change is sent only to a server with the certificate of the node that was named, in this
- * cluster. Without TLS no server proves who it is, and a password is sent to each that is asked.
+ * The leader's address comes from the operator's configuration, or from the redirect if the configuration does not list
+ * that node. Only the configuration decides whether TLS is used. With TLS, a change is sent only to a server that
+ * presents the named node's certificate for this cluster. Without TLS, servers are not authenticated, and every node
+ * that is tried receives the password.
  */
 
 const VIEW_MS_MAX = 5_000;
-/** On top of the time within which the cluster itself answers a change. */
+/** Added to the cluster's own request timeout when waiting for the response to a membership change. */
 const CHANGE_MS_EXTRA = 2_000;
-/** Above the time for which the leader waits for replicas with the most items that a store can have. */
+/** Timeout for a consistency check. Longer than the leader waits for the digests of the largest possible store. */
 const CHECK_MS_MAX = 3_600_000;
-/** Nodes asked in one pass, also those that only others named: above the most members that a cluster can have. */
+/** Nodes tried in one pass, including redirect targets. Larger than the maximum cluster size. */
 const NODES_TRIED_MAX = 32;
-/** For so long a command repeats its request while no leader is known: several elections. */
+/** How long a command keeps retrying while no leader is known. Long enough for several elections. */
 const RETRY_WINDOW_MS = 10_000;
 const RETRY_MS = 250;
 
 export type MembersClient = ReturnType<typeof createMembersClient>;
 
 /**
- * `down`: no process listens there. `away`: one does, and may answer in a moment. `notLeader`: it did nothing, and
- * named the leader.
+ * The result of one request. `down`: no node of this cluster listens at the address. `away`: the node is temporarily
+ * unavailable, so a retry may succeed. `notLeader`: the node did nothing and redirected to the leader.
  */
 type Attempt =
   | { readonly kind: 'answered'; readonly body: unknown }
@@ -228,7 +229,7 @@ type Attempt =
 
 interface JsonRequest extends Omit<AdminRequest, 'signal'> {
   readonly msMax: number;
-  /** The code of an answer that refuses; MEMBER_CHANGE_REFUSED by default. */
+  /** The error code to use if the node rejects the request. Defaults to MEMBER_CHANGE_REFUSED. */
   readonly rejectionCode?: ErrorCode;
 }
 
@@ -242,17 +243,17 @@ export function createMembersClient(
   nodes: readonly AdminAddress[] = config.nodes,
   retryWindowMs = RETRY_WINDOW_MS,
 ) {
-  /** The node that answered last is asked first. */
+  /** The node that responded most recently is tried first. */
   let order = [...nodes];
 
-  /** The operator's own address comes first: that of another node may lead elsewhere from here, or be newer. */
+  /** Candidate addresses of the leader. The operator's comes first: it may be newer, or the only one routable here. */
   const addressesOf = ({ id, address, loggedAddress }: KnownLeader): AdminAddress[] =>
     [findNode(config, id), address, loggedAddress].flatMap((known) => (known ? [{ ...known, id }] : []));
 
-  /** Since the last change was asked for, a node may have done it and not said so. */
+  /** Whether a node may have applied the current change without its response arriving. */
   let isOutcomeUnknown = false;
 
-  /** One pass over all nodes and the leaders that they name, each once: two nodes that name each other end it. */
+  /** Tries every node and every redirect target once, so two nodes that redirect to each other cannot cause a loop. */
   const tryAllNodes = async (adminRequest: JsonRequest): Promise<Attempt> => {
     const failures: string[] = [];
     const tried = new Set<string>();
@@ -297,20 +298,20 @@ export function createMembersClient(
   const changeMsMax = config.requestTimeoutMs + CHANGE_MS_EXTRA;
   const view = () => requestBody<MembersBody>({ path: '/members', msMax: VIEW_MS_MAX }, 'members', 'lastIndex');
   return {
-    /** @throws RaftkvError QUORUM_LOST, PEER_UNREACHABLE, ACCESS_REFUSED */
+    /** Fetches the leader's view of the members. @throws RaftkvError QUORUM_LOST, PEER_UNREACHABLE, ACCESS_REFUSED */
     view,
-    /** Resolves once the change is committed. @throws RaftkvError MEMBER_CHANGE_REFUSED, and as `view`. */
+    /** Resolves once the change is committed. @throws RaftkvError MEMBER_CHANGE_REFUSED, or any error of `view` */
     async change(change: MemberChange): Promise<void> {
       isOutcomeUnknown = false;
       const adminRequest = { path: '/members', post: JSON.stringify(change), msMax: changeMsMax };
       const attempt = await tryWithRetries(adminRequest);
-      // An earlier attempt may have succeeded without an answer, so this one is refused.
+      // The retry may have been rejected only because an earlier attempt succeeded and its response was lost.
       if (attempt.kind === 'refused' && isOutcomeUnknown && isChangeApplied(await view(), change)) return;
       bodyOrThrow(attempt);
     },
-    /** Has the leader compare the states of all replicas. @throws RaftkvError as `view`. */
+    /** Has the leader compare the state digests of all replicas. @throws RaftkvError see `view` */
     check: () => requestBody<CheckBody>({ path: '/check', post: '', msMax: CHECK_MS_MAX }, 'nodes', 'digest'),
-    /** Raises the level of the cluster. @throws RaftkvError UPGRADE_REFUSED, and as `view`. */
+    /** Raises the cluster level (its feature version). @throws RaftkvError UPGRADE_REFUSED, or any error of `view` */
     finishUpgrade: () =>
       requestBody<UpgradeBody>(
         { path: '/upgrade', post: '', msMax: changeMsMax, rejectionCode: 'UPGRADE_REFUSED' },
@@ -326,12 +327,12 @@ export function unreachableError(reason: string): RaftkvError {
   return new RaftkvError('PEER_UNREACHABLE', `no node can be reached:\n${reason}`, remedy);
 }
 
-/** One line of a list of nodes that were asked in vain. */
+/** Formats one line of a list of nodes whose requests failed. */
 export function formatNodeFailure({ id, host, adminPort }: AdminAddress, reason: string): string {
   return `  node ${id} (${hostAndPort(host, adminPort)}): ${reason}`;
 }
 
-/** Whether the members are, or become, as the change asks. */
+/** Whether the membership already reflects `change`, either completed or in progress. */
 export function isChangeApplied({ members }: Pick<MembersBody, 'members'>, change: MemberChange): boolean {
   const member = members.find(({ id }) => id === change.id);
   if (change.op === 'remove') return member === undefined;

@@ -5,7 +5,9 @@ import { identityCheck, readOperatorLogin } from './admin-client.ts';
 import { createVerifiers } from './cluster-check.ts';
 import type { ServerAccess } from './text-connection.ts';
 
-/** As `clientAccess`, for commands that speak the protocol themselves. */
+/** Derives the addresses and credentials for the nodes' client ports from the cluster configuration. */
+
+/** Like `loadClientOptions`, for commands that speak the memcached protocol without the client library. */
 export async function loadNodeAccess(config: Config, nodes = config.nodes): Promise<ServerAccess[]> {
   const { user, password, tls = null } = await loadClientOptions(config);
   const login = user === undefined ? null : `${user} ${password}`;
@@ -19,8 +21,8 @@ export async function loadNodeAccess(config: Config, nodes = config.nodes): Prom
 }
 
 /**
- * How the client library reaches the client ports of a cluster: the addresses, and the certificate and the password
- * that the ports ask for.
+ * Returns the options that the client library needs to reach the cluster: the addresses, plus any certificate and
+ * password that the client ports require.
  * @throws RaftkvError TLS_INVALID, AUTH_FILE_INVALID
  */
 export async function loadClientOptions(

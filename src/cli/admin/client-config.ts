@@ -3,8 +3,8 @@ import type { Config } from '../../config/schema.ts';
 import { printError } from '../terminal/output.ts';
 
 /**
- * The configuration for a command that uses a cluster and runs no
- * node. Prints the warnings that concern such a command.
+ * Loads the configuration for a command that connects to a cluster but does not run a node, and prints the warnings
+ * that apply to such commands.
  * @throws RaftkvError CONFIG_NOT_FOUND, CONFIG_INVALID
  */
 export function loadClientConfig(file: string): Config {

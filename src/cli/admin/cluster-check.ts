@@ -22,14 +22,14 @@ import { connectServer, readStats, requestLine, type ServerAccess, type TextConn
  * the client port may be unable to reach. In that case the command prints a warning and continues.
  */
 
-/** Below the 3 s after which the client library gives up on a new connection, which waits for this check. */
+/** Admin request timeout. New client library connections wait for this check and time out after 3 s, so stay below. */
 const ADMIN_MS_MAX = 2_000;
 /** How long an unresponsive node may delay the start of a command. */
 const START_MS_MAX = 3_000;
-/** The same, once another node has been verified. */
+/** How long an unresponsive node may delay the start of a command once another node has been verified. */
 const STRAGGLER_MS_MAX = 250;
 
-/** Returns the check of each node. They share a single warning. */
+/** Returns a factory for per-node cluster checks. Together, the checks print at most one warning. */
 export function createVerifiers(config: Config): (node: NodeConfig) => (server: TextConnection) => Promise<void> {
   let hasWarned = false;
   const warn = (reason: string) => {
@@ -37,7 +37,7 @@ export function createVerifiers(config: Config): (node: NodeConfig) => (server: 
     hasWarned = true;
   };
   return (node) => {
-    /** The admin port is asked once per server process, because each attempt may have to time out. */
+    /** Caches the admin port's result per server process, because each request may have to run into its timeout. */
     let last = { process: '', verdict: Promise.resolve() };
     return async (server) => {
       const stats = await readStats(server, 'stats raftkv');
@@ -55,7 +55,10 @@ export function createVerifiers(config: Config): (node: NodeConfig) => (server: 
   };
 }
 
-/** @param clusterId the first digits, as the client port reports them; empty for version 0.1.0 */
+/**
+ * Checks an older node's cluster name through its admin port.
+ * @param clusterId the id prefix reported on the client port; empty for version 0.1.0
+ */
 async function verifyAtAdminPort(config: Config, node: NodeConfig, clusterId: string, warn: (reason: string) => void) {
   const status = await readStatus(config, node).catch((error: unknown) => explainFailure(error, ADMIN_MS_MAX));
   if (typeof status === 'string') {
@@ -76,7 +79,7 @@ async function verifyAtAdminPort(config: Config, node: NodeConfig, clusterId: st
     );
 }
 
-/** Sends the password only if the admin port requires one. */
+/** Fetches `/status`, sending the password only if the admin port requires one. */
 async function readStatus(config: Config, node: NodeConfig): Promise<StatusBody> {
   const access = await loadOperatorAccess(config);
   const request = { path: '/status', msMax: ADMIN_MS_MAX };
@@ -95,8 +98,8 @@ function wrongClusterError({ cluster }: Config, { host, clientPort }: NodeConfig
 }
 
 /**
- * Checks all nodes before a command starts. Nodes that cannot be checked now are left to the command, which knows how
- * to retry and checks each connection that it opens.
+ * Verifies all nodes before a command starts. Nodes that cannot be checked now are skipped: the command has its own
+ * retry logic and verifies each connection that it opens.
  * @throws RaftkvError WRONG_CLUSTER
  */
 export async function verifyCluster(nodes: readonly ServerAccess[]): Promise<void> {
@@ -115,8 +118,8 @@ export async function verifyCluster(nodes: readonly ServerAccess[]): Promise<voi
 }
 
 /**
- * Holds back everything written to a new socket until its server has been verified over a second connection, and
- * destroys the socket with the reason otherwise. If the server is replaced in between, the first connection breaks.
+ * Buffers all writes to a new socket until the server has been verified over a second connection, and destroys the
+ * socket if verification fails. If the server is replaced in between, the first connection breaks, so this cannot race.
  */
 export function holdUntilVerified(socket: Socket, access: ServerAccess): Socket {
   if (access.verify === undefined) return socket;
@@ -129,7 +132,7 @@ export function holdUntilVerified(socket: Socket, access: ServerAccess): Socket 
   return socket;
 }
 
-/** Sockets that connect during a check share the next one: `raftkv bench` opens thousands at once. */
+/** Sockets that connect while a check is running share the next check, because `raftkv bench` opens thousands. */
 const heldSockets = new WeakMap<ServerAccess, Socket[]>();
 
 async function releaseSockets(access: ServerAccess, waiting: Socket[]): Promise<void> {
@@ -140,7 +143,7 @@ async function releaseSockets(access: ServerAccess, waiting: Socket[]): Promise<
     for (const socket of sockets) socket.once('close', () => sockets.every((each) => each.destroyed) && stop.abort());
     const failure = await connectServer(access, stop.signal).then(
       (server) => void server.close(),
-      // A rejected login is left to the owner of the socket, which is about to get the same response.
+      // Leave a rejected login to the socket's owner, which is about to get the same reply.
       (error: RaftkvError) => (error.code === 'ACCESS_REFUSED' ? undefined : error),
     );
     for (const socket of sockets) {
@@ -151,7 +154,7 @@ async function releaseSockets(access: ServerAccess, waiting: Socket[]): Promise<
   heldSockets.delete(access);
 }
 
-/** Opens the connections of the client library, so that it cannot fail over to a node of another cluster. */
+/** Returns a connect function for the client library that keeps it from failing over to a different cluster. */
 export function createVerifyingDial(nodes: readonly ServerAccess[]): (address: ServerAccess['address']) => Socket {
   return (address) => {
     const node = nodes.find((each) => each.address.host === address.host && each.address.port === address.port);

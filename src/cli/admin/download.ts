@@ -16,19 +16,19 @@ import {
 import { createIdleTimeout, type IdleTimeout } from './idle-timeout.ts';
 
 /**
- * Downloads a backup from a node, for as long as the line needs: only a node that gives no sign of life is given up.
- *
- *   asked ── the node writes all of it to its disk, and answers /livez meanwhile ──▶ bytes ──▶ the announced length
+ * Downloads a backup from a node's admin port. There is no overall timeout, only an idle timeout. The node first writes
+ * the whole snapshot to its disk and sends nothing meanwhile, so during that phase a successful `/livez` probe counts
+ * as activity.
  */
 
-/** A node that gives no sign for this long is gone. */
+/** A node that shows no activity for this long is considered dead. */
 const IDLE_MS_MAX = 60_000;
 const LIVE_CHECK_MS = 10_000;
 
-/** The connection broke before the end. The message says where and why. */
+/** The connection broke before the download was complete. The message gives the offset and the cause. */
 export class InterruptedDownloadError extends Error {}
 
-/** Returns the reason if the node gives none. */
+/** Starts a download and returns its chunks, or the reason if the node does not send a backup. */
 async function requestDownload(
   access: OperatorAccess,
   node: AdminAddress,
@@ -66,7 +66,11 @@ async function isAlive(access: OperatorAccess, node: AdminAddress): Promise<bool
   }
 }
 
-/** Shows how far it is. Whoever reads the pieces may take any time between two of them. @throws BrokenDownload */
+/**
+ * Yields the response body and shows progress. Time that the consumer spends between chunks does not count toward the
+ * idle timeout.
+ * @throws InterruptedDownloadError
+ */
 async function* readChunks(response: IncomingMessage, idleTimeout: IdleTimeout): AsyncGenerator<Buffer> {
   const byteLength = Number(response.headers['content-length']);
   let receivedBytes = 0;
@@ -100,21 +104,21 @@ async function readRejection(response: IncomingMessage): Promise<string> {
     const body = await readJson(response);
     if (isFailureBody(body)) return body.error;
   } catch {
-    // No answer of ours; the status says enough.
+    // The body is not a raftkv error, so report just the status code.
   }
   return `answers ${response.statusCode}`;
 }
 
 export interface BackupSource {
   readonly access: OperatorAccess;
-  /** To be asked in this order. */
+  /** The nodes to try, in order. */
   readonly nodes: readonly NodeConfig[];
   readonly path: string;
 }
 
 /**
- * Has `use` take the backup of the first node that gives all of it.
- * @throws RaftkvError PEER_UNREACHABLE; errors of `use`, for which no other node has a remedy
+ * Passes the backup stream to `consume`, failing over to the next node if a download is rejected or interrupted.
+ * @throws RaftkvError PEER_UNREACHABLE; errors from `consume` are rethrown, since another node would not help
  */
 export async function downloadWithFailover<T>(
   { access, nodes, path }: BackupSource,

@@ -17,25 +17,24 @@ import {
 import { createIdleTimeout } from './idle-timeout.ts';
 
 /**
- * Follows `GET /events` of one node, and of the next one when that node dies.
- *
- *   node 1: view, view, … silent for 3 s ─▶ node 2: view, … ─▶ … none answers: again after a moment
+ * Subscribes to the cluster views that a node publishes at `GET /events`. If the node fails or goes idle, the client
+ * moves on to the next one; after all nodes have failed, it pauses briefly and starts over.
  */
 export type FeedEvent =
   | { readonly kind: 'view'; readonly view: ClusterView }
-  /** `node` does not answer, or no longer. `isAlone`: there are others that have not failed since the last view. */
+  /** `node` is not responding. `hasUntriedNodes`: some other node has not failed since the last view. */
   | { readonly kind: 'lost'; readonly node: number; readonly reason: string; readonly hasUntriedNodes: boolean };
 
-/** Without an event for so long, the next node is asked. Events come once a second. */
+/** Idle time after which the client fails over to the next node. Nodes send an event every second. */
 const IDLE_MS_MAX = 3_000;
-/** After all nodes have failed. */
+/** Pause before starting over once every node has failed. */
 const RETRY_MS = 500;
-/** Above what a view of the largest cluster takes. */
+/** Larger than the serialized view of the largest possible cluster. */
 const EVENT_LENGTH_MAX = 8 * 1024 * 1024;
 
 /**
- * Goes on until `signal` is aborted.
- * @param nodes to be asked in this order
+ * Yields cluster views and connection failures until `signal` is aborted.
+ * @param nodes the nodes to try, in order
  * @throws RaftkvError ACCESS_REFUSED
  */
 export async function* subscribeToFeed(
@@ -63,7 +62,7 @@ export async function* subscribeToFeed(
       }
     } catch (error) {
       if (error instanceof RaftkvError) throw error;
-      // Of a request that was aborted, the error does not say why.
+      // The error from an aborted request does not include the abort reason.
       reason = explainFailure(idleTimeout.signal.aborted ? idleTimeout.signal.reason : error, IDLE_MS_MAX);
     } finally {
       idleTimeout.end();
@@ -75,7 +74,7 @@ export async function* subscribeToFeed(
   }
 }
 
-/** @throws RaftkvError ACCESS_REFUSED; an Error for any other answer than events */
+/** @throws RaftkvError ACCESS_REFUSED; a plain Error for any other response that is not an event stream */
 async function requireEventStream(response: IncomingMessage, { host, adminPort }: AdminAddress): Promise<void> {
   const { statusCode = 0, headers } = response;
   if (statusCode === 200 && headers['content-type']?.startsWith('text/event-stream')) return;
@@ -85,7 +84,7 @@ async function requireEventStream(response: IncomingMessage, { host, adminPort }
   throw new RaftkvError('ACCESS_REFUSED', `${hostAndPort(host, adminPort)}: ${body.error}`, body.remedy);
 }
 
-/** The data of the events, of which a node sends only one kind. */
+/** Parses the server-sent events. Every event that a node sends is a cluster view. */
 async function* readViews(response: IncomingMessage): AsyncGenerator<ClusterView> {
   let text = '';
   for await (const chunk of response.setEncoding('utf8')) {
@@ -98,7 +97,7 @@ async function* readViews(response: IncomingMessage): AsyncGenerator<ClusterView
       if (data === undefined) continue;
       const view: unknown = JSON.parse(data);
       if (!isBody<ClusterView>(view, 'seenBy', 'nodes')) throw new Error('the server is not a raftkv node');
-      // Version 0.1.0 says nothing of upgrades.
+      // Version 0.1.0 does not send the `upgrade` field.
       yield { ...view, upgrade: view.upgrade ?? '' };
     }
   }

@@ -1,11 +1,11 @@
 import { type Clock, systemClock } from '../../base/clock.ts';
 
-/** For a request whose answer may take any time, as long as something is heard. */
+/** A timeout for requests that may run indefinitely as long as they show activity. */
 export interface IdleTimeout {
-  /** Aborted when nothing was heard for too long, and by `end`. */
+  /** Aborted when the timeout expires or `end` is called. */
   readonly signal: AbortSignal;
   reset(): void;
-  /** The time does not count until `heard` is called. */
+  /** Suspends the timeout until the next `reset`. */
   pause(): void;
   end(): void;
 }

@@ -5,48 +5,50 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { NodeAddress } from '../../client/nodes/connection.ts';
 import { createLineReader } from '../../client/nodes/line-reader.ts';
 
-/** How a client port is reached. */
+/** A minimal client for the memcached text protocol, used by commands that talk to one specific server. */
+
+/** The address and credentials of a server's client port. */
 export interface ServerAccess {
   readonly address: NodeAddress;
   readonly tls: ConnectionOptions | null;
   /** `user password`, for a server that requires a login. */
   readonly login: string | null;
   /**
-   * Checks that the server belongs to the cluster in the configuration. Absent for a server named on the command line.
-   * @throws RaftkvError WRONG_CLUSTER, and as `TextServer.ask`
+   * Checks that the server belongs to the configured cluster. Absent for a server named on the command line.
+   * @throws RaftkvError WRONG_CLUSTER, or any error of `TextConnection.send`
    */
   readonly verify?: (server: TextConnection) => Promise<void>;
 }
 
 /**
- * Gets each line of a reply, without its line break and with one character per byte, and the value that follows it.
- * Returns whether the reply is complete.
+ * Receives each reply line (latin1, without the line break) and the data block that follows it, if any. Returns true
+ * when the reply is complete.
  */
 type OnLine = (line: string, value: Buffer | null) => boolean;
 
 /**
- * A server that speaks memcached's text protocol, of any version, over one connection. The client library knows neither
- * the commands that list all keys, nor servers without meta commands.
+ * A connection to any server that speaks the memcached text protocol. The client library is not used because it
+ * supports neither the commands that dump all keys nor servers without meta commands.
  */
 export interface TextConnection {
   /**
-   * Sends one request, or several at once, and reads until the reply is complete. Call it again only after that.
-   * @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED, MESSAGE_INVALID; what `onLine` throws
+   * Sends one or more requests and reads until `onLine` reports the reply complete. Calls must not overlap.
+   * @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED, MESSAGE_INVALID; any error thrown by `onLine`
    */
   send(request: string, onLine: OnLine): Promise<void>;
   close(): void;
 }
 
-/** Longer than a raftkv node holds a request without a quorum (10 s). */
+/** Reply timeout. Longer than a raftkv node holds a request while it has no quorum (10 s). */
 const IDLE_MS_MAX = 15_000;
 const PROTOCOL_REMEDY =
   'It must be a memcached or a raftkv that speaks the text protocol, so none with SASL (-S). ' +
   'If it uses TLS, pass --from-tls, and the file of its authority.';
 
 /**
- * Connects, logs in if the server requires it, and verifies the server if it is a node of the configuration.
- * @param signal closes the connection
- * @throws RaftkvError WRONG_CLUSTER, and as `ask`
+ * Connects, logs in if the server requires it, and runs the cluster check if `access` has one.
+ * @param signal closes the connection when aborted
+ * @throws RaftkvError WRONG_CLUSTER, or any error of `TextConnection.send`
  */
 export async function connectServer(access: ServerAccess, signal?: AbortSignal): Promise<TextConnection> {
   const server = openConnection(access);
@@ -68,7 +70,7 @@ export async function connectServer(access: ServerAccess, signal?: AbortSignal):
 export const LOGIN_REQUIRED = 'CLIENT_ERROR unauthenticated';
 export const LOGIN_KEY = 'login';
 
-/** One character per byte. */
+/** Builds the login request as a latin1 string (one character per byte). */
 export function loginRequest(login: string): string {
   const token = Buffer.from(login).toString('latin1');
   return `set ${LOGIN_KEY} 0 0 ${token.length}\r\n${token}\r\n`;
@@ -84,7 +86,7 @@ async function logInIfRequired(server: TextConnection, { address, login }: Serve
   });
 }
 
-/** Returns the only line of the response. @throws RaftkvError as `ask` */
+/** Sends a request and returns its single-line reply. @throws RaftkvError see `TextConnection.send` */
 export async function requestLine(server: TextConnection, request: string): Promise<string> {
   let reply = '';
   await server.send(`${request}\r\n`, (line) => {
@@ -94,7 +96,7 @@ export async function requestLine(server: TextConnection, request: string): Prom
   return reply;
 }
 
-/** Returns what a `stats` command tells, by name. @throws RaftkvError as `ask` */
+/** Runs a `stats` command and returns the statistics by name. @throws RaftkvError see `TextConnection.send` */
 export async function readStats(server: TextConnection, command: string): Promise<ReadonlyMap<string, string>> {
   const stats = new Map<string, string>();
   await server.send(`${command}\r\n`, (line) => {

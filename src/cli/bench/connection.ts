@@ -4,37 +4,38 @@ import { holdUntilVerified } from '../admin/cluster-check.ts';
 import { LOGIN_REQUIRED, loginRequest, type ServerAccess } from '../admin/text-connection.ts';
 import { createReplyScanner, type Outcome } from './reply-scanner.ts';
 
-/** What a connection reports: at most once `onReady`, then replies, at last once `onClosed`. */
+/** A low-overhead memcached text protocol connection for the load generator. */
+
+/** Connection callbacks, in order: `onReady` at most once, then any replies, and finally `onClosed` once. */
 interface ConnectionEvents {
   onReady(): void;
-  /** The reply to the oldest request without one. */
+  /** Called with the reply to the oldest pending request. */
   onReply(outcome: Outcome, line: string): void;
-  /** All replies that arrived together were reported, so it is time for the next requests. */
+  /** Called after all replies from one socket read have been reported. This is the time to send more requests. */
   onRead(): void;
-  /** Whether a request has no reply yet. A server that is silent then is given up. */
+  /** Whether any request awaits a reply. Only then does the idle timeout close the connection. */
   hasPendingRequests(): boolean;
-  /** `isRefused` if the server did not accept the login. */
   onClosed(reason: string, isLoginRejected: boolean): void;
 }
 
 export interface LoadConnection {
-  /** Sends requests, one character per byte. Only after `onReady`. */
+  /** Sends requests as a latin1 string (one character per byte). Must not be called before `onReady`. */
   send(text: string): void;
   destroy(): void;
 }
 
-/** Longer than a raftkv node holds a request without a quorum (10 s). */
+/** Reply timeout. Longer than a raftkv node holds a request while it has no quorum (10 s). */
 const IDLE_MS_MAX = 15_000;
 
 /**
- * All connections read into it, one after the other, because what has arrived is used up before the call returns. A
- * buffer for each read would cost as much as reading.
+ * Shared by all connections, which is safe because each read is fully consumed before its callback returns. Allocating
+ * a buffer per read would cost as much as the read itself.
  */
 const readBuffer = Buffer.allocUnsafe(256 * 1024);
 
 /**
- * Opens a connection for many small requests. The client library's connection does more for each of them than a load
- * generator may cost, such as copying the values.
+ * Opens a connection optimized for many small requests. The client library does too much work per request for a load
+ * generator, such as copying values.
  */
 export function openLoadConnection(access: ServerAccess, events: ConnectionEvents): LoadConnection {
   const { address, tls, login } = access;
@@ -53,7 +54,7 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
       socket.write(loginRequest(login), 'latin1');
       return;
     }
-    // Any other error of `version` is an answer, too: a server without this command may have the others.
+    // Any other error in reply to `version` is fine: a server that lacks this command may support the rest.
     isReady = hasSentLogin ? outcome === 'done' : !needsLogin;
     if (isReady) return;
     isLoginRejected = true;
@@ -86,7 +87,7 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
     reason = `no reply within ${IDLE_MS_MAX / 1000} s`;
     socket.destroy();
   });
-  // A server with too many connections accepts one and closes it. Its answer shows that this one is served.
+  // A server at its connection limit accepts and then closes. A reply to `version` proves this connection is usable.
   socket.write('version\r\n');
   return {
     send: (text) => socket.write(text, 'latin1'),

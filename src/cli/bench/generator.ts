@@ -5,28 +5,30 @@ import { type LoadConnection, openLoadConnection } from './connection.ts';
 import type { Outcome } from './reply-scanner.ts';
 import type { Request } from './workload.ts';
 
-/** A part of a run: which requests are sent, and what becomes of their replies. */
+/** The load generator: keeps a pool of connections open, fills their pipelines, and matches replies to requests. */
+
+/** One stage of a benchmark run. It supplies the requests and handles their replies. */
 interface Phase {
-  /** Requests of one connection that may be without a reply. */
+  /** The maximum number of in-flight requests per connection. */
   readonly depth: number;
-  /** Returns the next request; or when to ask again, in `performance.now`; or null if it was the last one. */
+  /** Returns the next request, the `performance.now()` time at which it will be due, or null if there are no more. */
   nextRequest(nowMs: number): Request | number | null;
-  /** The reply to a request, or `error` and the reason if its connection broke. */
+  /** Called with the reply to a request, or with `error` and the reason if its connection broke. */
   onReply(request: Request, outcome: Outcome, line: string, nowMs: number): void;
 }
 
 export interface LoadGenerator {
-  /** Sends the requests of a phase. Resolves when it is over and no request is without a reply. */
+  /** Runs a phase. Resolves once the phase has ended and no requests are in flight. */
   run(phase: Phase): Promise<void>;
-  /** Ends the phase: no more requests are sent. */
+  /** Ends the current phase, so that no more requests are sent. */
   stop(): void;
   close(): void;
 }
 
 interface ConnectionState {
-  /** Null while it is not ready. */
+  /** Null while connecting or reconnecting. */
   connection: LoadConnection | null;
-  /** Without a reply, oldest first. */
+  /** In-flight requests, oldest first. */
   readonly requests: Request[];
 }
 
@@ -34,9 +36,9 @@ const RECONNECT_DELAY_MS = 100;
 const IDLE: Phase = { depth: 0, nextRequest: () => null, onReply() {} };
 
 /**
- * Opens `count` connections, spread over the servers. One that breaks later is opened again at the
- * next server, so that a run can show what a dying node costs.
- * @throws RaftkvError ACCESS_REFUSED, PEER_UNREACHABLE if no server can be used
+ * Opens `count` connections, spread across the servers. A connection that breaks later reconnects to the next server,
+ * so a run can measure the impact of a node failure.
+ * @throws RaftkvError ACCESS_REFUSED; PEER_UNREACHABLE if no server is usable
  */
 export async function createGenerator(servers: readonly ServerAccess[], count: number): Promise<LoadGenerator> {
   const states: ConnectionState[] = Array.from({ length: count }, () => ({ connection: null, requests: [] }));
@@ -46,7 +48,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
   let inFlight = 0;
   let finish = () => {};
   let wakeTimer: NodeJS.Timeout | undefined;
-  /** The lane that gets the next request after a wake-up. */
+  /** Round-robin position: the connection that gets the next due request. */
   let cursor = 0;
   let isClosed = false;
 
@@ -57,7 +59,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
   const finishIfDone = () => {
     if (isPhaseOver && inFlight === 0) finish();
   };
-  /** Sends up to `limit` requests. Returns whether there may be more to send now. */
+  /** Sends up to `limit` requests on one connection. Returns whether more requests may be due now. */
   const fillPipeline = (state: ConnectionState, limit: number, nowMs: number): boolean => {
     const { connection, requests } = state;
     if (connection === null) return true;
@@ -79,7 +81,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
     if (text !== '') connection.send(text);
     return hasMore && !isPhaseOver;
   };
-  /** Spreads the requests that are due over the lanes. */
+  /** Distributes the requests that are due across the connections, round-robin. */
   const sendDueRequests = () => {
     wakeTimer = undefined;
     const nowMs = performance.now();
@@ -105,7 +107,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
         const request = state.requests.shift();
         if (request === undefined) throw new Error('the server sent a reply without a request');
         inFlight--;
-        // One look at the clock for all replies that arrived together.
+        // Read the clock once for all replies that arrived together.
         if (nowMs === 0) nowMs = performance.now();
         phase.onReply(request, outcome, line, nowMs);
       },
@@ -168,7 +170,7 @@ export async function createGenerator(servers: readonly ServerAccess[], count: n
 
 export const formatAddress = ({ address }: ServerAccess) => hostAndPort(address.host, address.port);
 
-/** Resolves with null when the lane is ready, or with the last failure when each server has failed once. */
+/** Resolves with null once the connection is ready, or with the last error once every server has failed. */
 function waitForFirstConnect(
   start: (onResult: (failure: RaftkvError | null) => void) => void,
   servers: readonly ServerAccess[],

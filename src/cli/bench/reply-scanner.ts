@@ -1,6 +1,6 @@
 /**
- * What a reply says: `done` if the request found or changed an item; `miss` if there was none, or one where `add` needs
- * none; `error` if the server refused the request.
+ * Classifies a reply. `done`: the request found or changed an item. `miss`: the item did not exist or, for `add`,
+ * already existed. `error`: the server rejected the request.
  */
 export type Outcome = 'done' | 'miss' | 'error';
 
@@ -9,21 +9,21 @@ const SPACE = 0x20;
 const LINE_END_BYTES = '\r\n'.length;
 const MISSES = ['END', 'NOT_FOUND', 'NOT_STORED'];
 const ERROR = /^(ERROR|CLIENT_ERROR|SERVER_ERROR)/;
-/** The first bytes with which a line that needs no look at its text begins. */
+/** The first two bytes of the most common reply lines, which are recognized without decoding them. */
 const VALUE = Buffer.from('VA').readUInt16BE();
 const STORED = Buffer.from('ST').readUInt16BE();
 const END = Buffer.from('EN').readUInt16BE();
 
 /**
- * Returns a function that takes the bytes of a connection as they arrive and reports each reply that they complete,
- * with its last line if it is an error. It copies and decodes next to nothing, because a load generator must cost less
- * than the server that it measures. It knows the replies of memcached's classic text commands, with one value at most.
+ * Returns an incremental parser that consumes a connection's bytes and reports each complete reply, including the reply
+ * line for errors. It avoids copying and decoding, because a load generator must be cheaper than the server it
+ * measures. It handles replies to the classic memcached text commands that contain at most one value.
  */
 export function createReplyScanner(onReply: (outcome: Outcome, line: string) => void): (chunk: Buffer) => void {
-  /** Bytes of a value, and the line end after it, that are not read yet. */
+  /** Remaining bytes of the current value, including its trailing CRLF. */
   let bytesToSkip = 0;
   let hasValue = false;
-  /** The beginning of a line whose end has not arrived. */
+  /** The start of a line whose end has not arrived yet. */
   let partialLine = '';
 
   const readLine = (line: string) => {
@@ -38,7 +38,7 @@ export function createReplyScanner(onReply: (outcome: Outcome, line: string) => 
     else onReply(!hasValue && MISSES.includes(line) ? 'miss' : 'done', '');
     hasValue = false;
   };
-  /** As `readLine`, for the most frequent lines. Returns false if the line is another one. */
+  /** Fast path of `readLine` for the most common lines. Returns false for any other line. */
   const readKnownLine = (chunk: Buffer, start: number, end: number): boolean => {
     if (end - start < 4) return false;
     const kind = ((chunk[start] ?? 0) << 8) | (chunk[start + 1] ?? 0);

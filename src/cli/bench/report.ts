@@ -3,17 +3,17 @@ import { countText } from '../../page/model/text.ts';
 import { formatTable } from '../terminal/output.ts';
 import { emptyStats, type Measurement, type OperationStats, type Progress } from './run.ts';
 
-/** What `raftkv bench` shows: the progress, and the result for a person or a program. */
+/** Formats the output of `raftkv bench`: the progress line, and the result as text or JSON. */
 
-/** Above this the generator may have been slower than the servers. */
+/** Above this event loop utilization, the load generator rather than the servers may have been the bottleneck. */
 const BUSY_SHARE_MAX = 0.9;
 const BAR_WIDTH = 40;
-/** The steps of the drawn histogram, repeated for each power of ten. */
+/** Bucket boundaries of the printed histogram, repeated for each power of ten. */
 const BUCKET_STEPS = [1, 1.6, 2.5, 4, 6.3];
-/** The drawn histogram shows the latencies between these percentiles. The few others would add many empty rows. */
+/** The printed histogram covers only this percentile range, because outliers would add many empty rows. */
 const DRAWN_PERCENTILES = [0.1, 99.9] as const;
 
-/** What `--json` prints. */
+/** Builds the result object that `--json` prints. */
 export function summarize(measurement: Measurement) {
   const { seconds, operations, errors, generator } = measurement;
   const entries = [...operations].map(([name, measured]) => [name, summaryOf(measured, seconds)] as const);
@@ -72,7 +72,7 @@ function collectWarnings({ generator, unsent, isCleanedUp }: Measurement): strin
   return warnings;
 }
 
-/** The result as a table, a histogram, and what is wrong. */
+/** Formats the result as a table and a histogram, followed by any errors and warnings. */
 export function describeResult(measurement: Measurement): string {
   const { operations, total, errors, warnings } = summarize(measurement);
   const rows = Object.entries(operations);
@@ -91,13 +91,13 @@ export function describeResult(measurement: Measurement): string {
   return [...parts, ...warnings].filter((part) => part !== '').join('\n\n');
 }
 
-/** Three digits, as in `0.123 ms`, `12.3 ms` and `1234 ms`. */
+/** Formats a latency with about three significant digits: `0.123 ms`, `12.3 ms`, `1234 ms`. */
 function formatMs(ms: number): string {
   const decimals = ms < 1 ? 3 : ms < 10 ? 2 : ms < 100 ? 1 : 0;
   return `${ms.toFixed(decimals)} ms`;
 }
 
-/** One row per range of latencies, each about 1.6 times as large as the one before. */
+/** Draws one row per latency bucket. Each bucket's upper bound is about 1.6 times the previous one. */
 function drawHistogram(latencies: Histogram): string {
   if (latencies.count === 0) return '';
   const [lowest, highest] = DRAWN_PERCENTILES.map((percentile) => latencies.percentile(percentile) / 1000);
@@ -122,7 +122,8 @@ function drawHistogram(latencies: Histogram): string {
 }
 
 /**
- * The part of the latencies that are at most `value`. A histogram answers only the inverse question, so this searches.
+ * Returns the fraction of latencies that are at most `value`. A histogram only maps percentiles to values, so this
+ * inverts it with a binary search.
  */
 function fractionAtOrBelow(latencies: Histogram, value: number): number {
   if (latencies.max <= value) return 1;

@@ -4,15 +4,15 @@ import type { LoadGenerator } from './generator.ts';
 import { createSchedule } from './schedule.ts';
 import type { Operation, Request, Workload } from './workload.ts';
 
-/** Stores the items, warms up, measures, and removes the items. */
+/** Runs a benchmark in four stages: store the items, warm up, measure, and remove the items. */
 
 export interface RunOptions {
   readonly workload: Workload;
   readonly warmupSeconds: number;
   readonly seconds: number;
-  /** Requests of one connection that may be without a reply. */
+  /** The maximum number of in-flight requests per connection. */
   readonly pipeline: number;
-  /** Requests per second; null: each connection sends the next request when it has a reply. */
+  /** Requests per second. Null means closed loop: each connection sends its next request when a reply arrives. */
   readonly rate: number | null;
   /** Ends the measurement early. */
   readonly signal: AbortSignal;
@@ -21,26 +21,26 @@ export interface RunOptions {
 
 export interface Progress {
   readonly stage: 'storing the items' | 'warming up' | 'measuring' | 'removing the items';
-  /** From 0 to 1. */
+  /** The completed fraction of the stage, from 0 to 1. */
   readonly share: number;
-  /** Replies since the stage began. */
+  /** Replies received since the stage started. */
   readonly replies: number;
   readonly elapsedMs: number;
 }
 
 export interface OperationStats {
-  /** Of requests with a reply that is no error, in microseconds. */
+  /** Latencies of the requests that did not fail, in microseconds. */
   readonly latencies: RecordableHistogram;
-  /** Replies that said that there is no item, or for `add` that there is one. */
+  /** Requests whose item did not exist or, for `add`, already existed. */
   misses: number;
   errors: number;
 }
 
 export const emptyStats = (): OperationStats => ({ latencies: createHistogram(), misses: 0, errors: 0 });
 
-/** What the load generator itself used during the measurement. */
+/** The load generator's own resource usage during the measurement. */
 interface GeneratorUsage {
-  /** The part of the time during which its event loop had work, from 0 to 1. */
+  /** Event loop utilization, from 0 to 1. */
   readonly busyShare: number;
   readonly cpuSeconds: number;
 }
@@ -48,29 +48,27 @@ interface GeneratorUsage {
 export interface Measurement {
   readonly seconds: number;
   readonly operations: ReadonlyMap<Operation, OperationStats>;
-  /** What was wrong, with the number of requests. */
+  /** The number of failed requests by error message. */
   readonly errors: ReadonlyMap<string, number>;
-  /** Requests of a fixed rate that were due but not sent, because the server owed too many replies. */
+  /** At a fixed rate: requests that were due but never sent because every pipeline was full. */
   readonly unsent: number;
   readonly generator: GeneratorUsage;
-  /** False if some items are left until they expire. */
+  /** False if some benchmark items could not be removed and will remain until they expire. */
   readonly isCleanedUp: boolean;
 }
 
-/** Storing and removing items pipelines so many requests per connection, but not more bytes than that. */
+/** Per-connection pipeline limits, in requests and in bytes, while storing and removing the items. */
 const SEQUENCE_DEPTH_MAX = 32;
 const SEQUENCE_BYTES_MAX = 64 * 1024;
-/** Longer than a connection waits for a reply. */
+/** A stage is aborted after this long without any reply. Longer than a connection's reply timeout. */
 const STALL_MS_MAX = 20_000;
 const PROGRESS_INTERVAL_MS = 100;
-/** More kinds of errors than that are counted together. */
+/** Distinct error messages beyond this number are counted together as "other errors". */
 const ERROR_KINDS_MAX = 10;
 
 type TimedResult = Omit<Measurement, 'isCleanedUp'>;
 
-/**
- * @throws RaftkvError REQUEST_REFUSED if the items cannot be stored; NOT_DONE if it was stopped before the measurement
- */
+/** @throws RaftkvError REQUEST_REFUSED if the items cannot be stored; NOT_DONE if aborted before the measurement */
 export async function runBenchmark(generator: LoadGenerator, options: RunOptions): Promise<Measurement> {
   const { workload, warmupSeconds, seconds, signal } = options;
   let measured: TimedResult | null = null;
@@ -87,8 +85,8 @@ export async function runBenchmark(generator: LoadGenerator, options: RunOptions
 }
 
 /**
- * Sends each request once. Returns what the first one that failed was answered, or null. With a `signal`, which ends
- * the sequence, the first failure ends it, too; without one the others are still sent.
+ * Sends each request once, and returns the first error reply or null. With a `signal`, the sequence stops on abort or
+ * at the first failure; without one, it always sends every request.
  */
 async function runSequence(
   generator: LoadGenerator,
@@ -105,7 +103,7 @@ async function runSequence(
     onProgress({ stage, share: replies / workload.items, replies, elapsedMs: performance.now() - startMs });
   }, PROGRESS_INTERVAL_MS);
   let repliesBefore = 0;
-  // Without a connection there is nothing that could fail.
+  // With no open connection, no request can fail, so detect the stall separately.
   const stallCheck = setInterval(() => {
     if (replies === repliesBefore) {
       failure ??= 'no server answers';
@@ -133,7 +131,7 @@ async function runSequence(
   return failure;
 }
 
-/** Sends requests of the workload for a time and measures them. */
+/** Runs the workload for `seconds` and records the latencies. */
 async function runTimed(
   generator: LoadGenerator,
   stage: Progress['stage'],

@@ -1,10 +1,10 @@
-/** What the generator asks for: memcached's classic text commands, which every server has. */
+/** Generates the benchmark's requests. It uses only classic memcached text commands, which every server supports. */
 export const OPERATIONS = ['get', 'set', 'add', 'delete', 'incr', 'touch'] as const;
 export type Operation = (typeof OPERATIONS)[number];
 
 export interface WeightedOperation {
   readonly operation: Operation;
-  /** Of the sum of all shares. */
+  /** Relative to the sum of all weights in the mix. */
   readonly weight: number;
 }
 
@@ -12,32 +12,31 @@ export interface WorkloadOptions {
   readonly mix: readonly WeightedOperation[];
   readonly keys: number;
   readonly valueBytes: number;
-  /** Begins every key, so that no other item is touched. */
+  /** Prepended to every key, so that the benchmark never touches other items. */
   readonly prefix: string;
-  /** When the items expire if the generator cannot remove them. */
+  /** Lets the items expire in case the benchmark cannot remove them. */
   readonly ttlSeconds: number;
-  /** In [0, 1). */
+  /** Returns a random number in [0, 1). */
   readonly random: () => number;
 }
 
 export interface Request {
   readonly operation: Operation;
-  /** One character per byte. */
+  /** The request in wire format, as a latin1 string (one character per byte). */
   readonly text: string;
-  /** The time from which its latency counts; 0 if it is not measured. */
+  /** The start time for measuring latency; 0 if the request is not measured. */
   readonly startMs: number;
 }
 
 export interface Workload {
-  /** An operation of the mix, with a random key. */
+  /** Returns a request for a random operation from the mix and a random key. */
   next(startMs: number): Request;
-  /** Requests that store every item before the measurement, so that each `get` finds one. */
+  /** Requests that store every item before the measurement, so that each `get` is a hit. */
   prepare(): Generator<Request>;
   /** Requests that remove every item. */
   remove(): Generator<Request>;
-  /** The operations of the mix. */
   readonly operations: readonly Operation[];
-  /** The number of items, each of `valueBytes`, or less for a counter. */
+  /** The total number of items, including counters. Every item except a counter has a value of `valueBytes`. */
   readonly items: number;
   readonly valueBytes: number;
 }

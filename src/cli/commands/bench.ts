@@ -11,15 +11,12 @@ import { selectNodes } from '../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK, print } from '../terminal/output.ts';
 import { terminalProgressLine } from '../terminal/progress-line.ts';
 
-/**
- * `raftkv bench`: measures the throughput and the latency of a
- * cluster, or of any other server with memcached's text protocol.
- */
+/** `raftkv bench`: measures the throughput and latency of a cluster, or of any memcached-compatible server. */
 
 export interface BenchOptions {
   readonly config: string;
   readonly node?: number;
-  /** Addresses to use in place of the configuration. */
+  /** Server addresses to use instead of the configured nodes. */
   readonly server?: readonly string[];
   readonly seconds: number;
   readonly warmup: number;
@@ -32,16 +29,16 @@ export interface BenchOptions {
   readonly json: boolean;
 }
 
-/** On top of the time of the run, so that no item expires while it is measured. Storing many items takes a while. */
+/** Added to the run time to get the items' TTL, so that none expires mid-run even if storing them is slow. */
 const EXTRA_TTL_SECONDS = 3_600;
 
-/** Returns the exit code: a failure if a request failed. */
+/** Returns the exit code, which indicates failure if any request failed. */
 export async function benchCommand(options: BenchOptions): Promise<number> {
   const { connections, seconds, warmup: warmupSeconds, pipeline, rate = null, mix, keys, valueBytes, json } = options;
   const servers = await resolveServers(options);
   const line = terminalProgressLine();
   const stop = new AbortController();
-  // The first Ctrl-C still removes the items, the second one ends the process.
+  // The first Ctrl-C stops the run but still removes the items. The second exits immediately.
   process.once('SIGINT', () => stop.abort());
   const generator = await createGenerator(servers, connections);
   const workload = createWorkload({

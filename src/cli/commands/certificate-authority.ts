@@ -16,14 +16,14 @@ import {
 } from 'pkijs';
 
 /**
- * A certificate authority for development and tests, of X.509 certificates with keys on the curve P-256. The key of the
- * authority is given out once, like every other, and not kept.
+ * A certificate authority (CA) for development and tests, which issues X.509 certificates with P-256 keys. It is
+ * stateless: the CA key is returned to the caller like any other key.
  *
- * The certificates keep to RFC 5280 where strict clients demand it: OpenSSL with X509_V_FLAG_X509_STRICT, which Python
- * sets by default, Go and Java.
+ * The certificates follow RFC 5280 wherever strict clients require it: OpenSSL with X509_V_FLAG_X509_STRICT (Python's
+ * default), Go and Java.
  */
 
-/** PEM. */
+/** A certificate and its private key, both PEM-encoded. */
 export interface KeyPair {
   readonly cert: string;
   readonly key: string;
@@ -37,18 +37,18 @@ export interface Validity {
 export interface CertificateRequest {
   readonly commonName: string;
   readonly uris?: readonly string[];
-  /** DNS names and IP addresses at which it serves; without any it is good for clients only. */
+  /** The server's DNS names and IP addresses. Without any, the certificate is valid only for client authentication. */
   readonly hosts?: readonly string[];
 }
 
 const KEY_ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256' } as const;
 const HASH = 'SHA-256';
 const SERIAL_BYTES = 16;
-/** As many as of SHA-1, which these identifiers were made of before RFC 7093. */
+/** The length of a SHA-1 digest, which key identifiers were based on before RFC 7093. */
 const KEY_ID_BYTES = 20;
-/** The bound of RFC 5280 (ub-common-name). */
+/** The upper bound from RFC 5280 (ub-common-name). */
 const COMMON_NAME_CHARACTERS_MAX = 64;
-/** UTCTime has two digits for the year, and RFC 5280 (4.1.2.5) demands it until then. */
+/** RFC 5280 (4.1.2.5) requires UTCTime, which has a two-digit year, for dates through this year. */
 const UTC_TIME_YEAR_MAX = 2049;
 const OID = {
   commonName: '2.5.4.3',
@@ -61,12 +61,12 @@ const OID = {
   serverAuthentication: '1.3.6.1.5.5.7.3.1',
   clientAuthentication: '1.3.6.1.5.5.7.3.2',
 } as const;
-/** The bits of a key usage (RFC 5280, 4.2.1.3), the first one highest: keyCertSign and cRLSign; digitalSignature. */
+/** Key usage bits (RFC 5280, 4.2.1.3), MSB first: keyCertSign and cRLSign for a CA, otherwise digitalSignature. */
 const KEY_USAGE = { authority: { bits: 0b0000_0110, unused: 1 }, other: { bits: 0b1000_0000, unused: 7 } } as const;
-/** Kinds of a GeneralName (RFC 5280, 4.2.1.6). */
+/** GeneralName tags (RFC 5280, 4.2.1.6). */
 const NAME_KIND = { dns: 2, uri: 6, address: 7 } as const;
 
-/** Who signs. */
+/** The CA that signs a certificate. */
 interface Issuer {
   readonly name: RelativeDistinguishedNames;
   readonly keyId: ArrayBuffer;
@@ -74,15 +74,16 @@ interface Issuer {
 }
 
 /**
- * @param commonName of no other authority that the same nodes trust: TLS finds the authority of a certificate by its
- * name, and tries only one.
+ * Creates a self-signed CA.
+ * @param commonName must be unique among the CAs that the nodes trust, because TLS looks up a certificate's issuer by
+ * name and tries only one match
  */
 export function createAuthority(commonName: string, validity: Validity): Promise<KeyPair> {
   const constraints = extension(OID.basicConstraints, true, new BasicConstraints({ cA: true }));
   return createKeyPair(commonName, validity, [constraints, keyUsage('authority')], null);
 }
 
-/** Makes a key and its certificate. @param authority as `createAuthority` has made it */
+/** Generates a key and issues its certificate. @param authority a CA from `createAuthority` */
 export async function issue(authority: KeyPair, request: CertificateRequest, validity: Validity): Promise<KeyPair> {
   return createKeyPair(request.commonName, validity, extensionsOf(request), await issuerOf(authority));
 }
@@ -116,7 +117,7 @@ function hostName(host: string): GeneralName {
 
 function addressBytes(host: string): ArrayBuffer {
   if (isIP(host) === 4) return Uint8Array.from(host.split('.'), Number).buffer;
-  // A URL has the shortest form, and no IPv4 address within it.
+  // URL parsing normalizes the IPv6 address to its shortest form, without an embedded dotted IPv4 address.
   const shortest = new URL(`http://[${host}]`).hostname.slice(1, -1);
   const groupsOf = (text: string) => text.split(':').filter((group) => group !== '');
   const zeros = '0:'.repeat(8 - groupsOf(shortest).length);
@@ -125,8 +126,8 @@ function addressBytes(host: string): ArrayBuffer {
 }
 
 /**
- * @param extensions beside the key identifiers, which every certificate has
- * @param issuer null if the certificate signs itself
+ * @param extensions added to the key identifiers that every certificate has
+ * @param issuer null for a self-signed certificate
  */
 async function createKeyPair(
   commonName: string,
@@ -139,7 +140,7 @@ async function createKeyPair(
   const keyId = await computeKeyId(publicKey);
   const signer = issuer ?? { name, keyId, key: privateKey };
   const certificate = new Certificate();
-  // X.509 counts its versions from 0: this is version 3, the one that has extensions.
+  // X.509 versions are zero-based: this is v3, which supports extensions.
   certificate.version = 2;
   certificate.serialNumber = new Integer({ valueHex: serialNumber() });
   certificate.issuer = signer.name;
@@ -161,7 +162,7 @@ async function createKeyPair(
 }
 
 function timeOf(date: Date): Time {
-  // RFC 5280 allows no fractions of a second.
+  // RFC 5280 does not allow fractional seconds.
   const value = new Date(Math.floor(date.getTime() / 1000) * 1000);
   return new Time({
     value,
@@ -169,13 +170,13 @@ function timeOf(date: Date): Time {
   });
 }
 
-/** RFC 7093, method 1. */
+/** Derives a key identifier as in RFC 7093, method 1. */
 async function computeKeyId(publicKey: webcrypto.CryptoKey): Promise<ArrayBuffer> {
   const bits = await crypto.subtle.exportKey('raw', publicKey);
   return (await crypto.subtle.digest(HASH, bits)).slice(0, KEY_ID_BYTES);
 }
 
-/** Authorities that older versions have made have none. */
+/** Returns the subject key identifier. CAs created by older raftkv versions have none. */
 function readKeyId({ extensions = [] }: Certificate): ArrayBuffer | undefined {
   const found = extensions.find(({ extnID }) => extnID === OID.subjectKeyId)?.parsedValue;
   return found instanceof OctetString ? found.getValue() : undefined;
@@ -187,14 +188,16 @@ function keyUsage(of: keyof typeof KEY_USAGE): Extension {
   return new Extension({ extnID: OID.keyUsage, critical: true, extnValue: value.toBER(false) });
 }
 
-/** Positive and never shortened: the first byte is from 64 to 127. */
+/**
+ * Generates a random serial number. Its first byte is 64 to 127, so the DER integer is positive and of fixed length.
+ */
 function serialNumber(): ArrayBuffer {
   const bytes = crypto.getRandomValues(new Uint8Array(SERIAL_BYTES));
   bytes[0] = 0x40 | ((bytes[0] ?? 0) & 0x3f);
   return bytes.buffer;
 }
 
-/** Cuts off what a common name has no room for. */
+/** Truncates the common name to the maximum length that X.509 allows. */
 function distinguishedName(commonName: string): RelativeDistinguishedNames {
   const value = new Utf8String({ value: commonName.slice(0, COMMON_NAME_CHARACTERS_MAX) });
   return new RelativeDistinguishedNames({

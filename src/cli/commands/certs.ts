@@ -18,7 +18,7 @@ import {
 import { tlsSettingsFor } from './init.ts';
 
 /**
- * `raftkv certs`: a development authority, a certificate for each node, one for operators and one for clients.
+ * `raftkv certs`: creates a development CA and certificates for each node, for operators and for clients.
  *
  *   ca.crt ca.key    node-1.crt node-1.key …    admin.crt admin.key    client.crt client.key
  */
@@ -27,32 +27,29 @@ export interface CertsOptions {
   readonly config: string;
   readonly out: string;
   readonly days: number;
-  /** Makes only missing certificates, with the authority in the folder: for nodes that were added. */
+  /** Issue only the missing certificates, for newly added nodes, using the existing CA. */
   readonly missing?: boolean;
-  /** Replaces all certificates, with the authority in the folder. */
+  /** Reissue all certificates using the existing CA. */
   readonly renew?: boolean;
-  /** Replaces the key of the authority; `ca.crt` then holds the new authority and the old one. */
+  /** Create a new CA and replace `ca.key`. `ca.crt` then contains both the new CA and the old one. */
   readonly newAuthority?: boolean;
-  /** Leaves only the authority in `ca.crt` whose key is in the folder. */
+  /** Remove every CA from `ca.crt` except the one that matches `ca.key`. */
   readonly dropOldAuthority?: boolean;
 }
 
 const DAY_MS = 24 * 3600 * 1000;
-/** A machine whose clock is a little behind should take them at once. */
+/** Certificates are backdated by this much, so that machines with a slow clock accept them immediately. */
 const CLOCK_SKEW_MS = 3600 * 1000;
-/**
- * An authority lives so many times as long as its certificates, because to replace it takes more steps than to renew
- * them.
- */
+/** The CA is valid this many times longer than its certificates, because rotating a CA is harder than renewing. */
 const CA_LIFETIME_FACTOR = 10;
 const CA_NAME_BYTES = 4;
 const DIRECTORY_MODE = 0o700;
 const KEY_MODE = 0o600;
 const CERT_MODE = 0o644;
-/** Clients on the machine of a node reach it by these. */
+/** Added to every node certificate, so that clients on the node's own machine can connect. */
 const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
 
-/** Throws CERTIFICATES_EXIST, TLS_INVALID, and what `loadConfig` throws. */
+/** @throws RaftkvError CERTIFICATES_EXIST, TLS_INVALID, or any error of `loadConfig` */
 export async function certsCommand(options: CertsOptions): Promise<void> {
   const config = loadClientConfig(options.config);
   const directory = resolve(options.out);
@@ -81,8 +78,8 @@ function writePair(directory: string, name: string, { cert, key }: KeyPair): voi
 }
 
 /**
- * Replaces a file as a whole, so that a node never reads half of it. The node may run as another user, so it stays
- * readable for whom it was.
+ * Replaces a file atomically, so that a node never reads a partial file. Preserves the owner and mode, because the node
+ * may run as a different user.
  */
 function replaceFile(path: string, content: string, mode: number): void {
   const tempPath = `${path}.tmp`;
@@ -119,8 +116,8 @@ ${caExpiryWarning(authority, options)}`);
 async function addAuthority(config: Config, directory: string, options: CertsOptions): Promise<void> {
   const { trusted } = readAuthority(directory);
   const { cert, key } = await newAuthority(config.cluster, validityOf(options));
-  // In this order `ca.crt` always holds the authority whose key is there. The new one stands first, for programs that
-  // read only one.
+  // Write `ca.crt` first, so that it always contains the CA that matches `ca.key`. The new CA comes first in the file
+  // for applications that read only one certificate.
   replaceFile(join(directory, 'ca.crt'), [cert, ...trusted].join(''), CERT_MODE);
   replaceFile(join(directory, 'ca.key'), key, KEY_MODE);
   print(`${join(directory, 'ca.crt')} holds a new authority and the old one. Next:
@@ -147,7 +144,7 @@ Then restart the nodes one at a time, because established connections are not ch
 `);
 }
 
-/** `known`: all authorities in `ca.crt`, in PEM. `authority`: the one whose key is there. */
+/** Reads the CA files. `trusted` is every CA in `ca.crt`, as PEM; `authority` is the one that matches `ca.key`. */
 function readAuthority(directory: string): { readonly authority: KeyPair; readonly trusted: readonly string[] } {
   const [certFile, keyFile] = [join(directory, 'ca.crt'), join(directory, 'ca.key')];
   if (!existsSync(certFile) || !existsSync(keyFile)) {
@@ -171,14 +168,14 @@ function readAuthority(directory: string): { readonly authority: KeyPair; readon
   return { trusted: trusted.map(String), authority: { cert: signer.toString(), key } };
 }
 
-/** Says so if the authority expires before what it has just signed; else empty. */
+/** Returns a warning if the CA expires before the certificates it just signed, otherwise an empty string. */
 function caExpiryWarning({ cert }: KeyPair, options: CertsOptions): string {
   const { validTo } = new X509Certificate(cert);
   if (Date.parse(validTo) >= validityOf(options).notAfter.getTime()) return '';
   return `The authority expires before them, on ${validTo}. Replace it before: raftkv certs --new-authority\n`;
 }
 
-/** By the name of their files; the authority's own first. */
+/** Creates a CA and all certificates for a cluster, keyed by base file name, with the CA first. */
 export async function makeCertificates(
   config: Pick<Config, 'cluster' | 'nodes'>,
   validity: Validity,
@@ -189,10 +186,10 @@ export async function makeCertificates(
   return pairs;
 }
 
-/** @param validity of its certificates */
+/** Creates a CA that outlives its certificates, whose validity period is given as the second argument. */
 function newAuthority(cluster: string, { notBefore, notAfter }: Validity): Promise<KeyPair> {
   const lifetimeMs = CA_LIFETIME_FACTOR * (notAfter.getTime() - notBefore.getTime());
-  // Nodes that change from one authority to another trust both, and tell them apart by name.
+  // During CA rotation, nodes trust both CAs and distinguish them by name, so the name must be unique.
   const name = `raftkv CA ${randomBytes(CA_NAME_BYTES).toString('hex')} of ${cluster}`;
   return createAuthority(name, { notBefore, notAfter: new Date(notBefore.getTime() + lifetimeMs) });
 }

@@ -18,9 +18,8 @@ import type { StoreRequest } from '../shell/words.ts';
 import { EXIT_FAILURE, EXIT_OK, print, printBytes, printError, withRemedy } from '../terminal/output.ts';
 
 /**
- * `raftkv cli`: reads and writes items, with the client library.
- *
- *   words on the command line → one command     a terminal → a shell     other input → its lines are commands
+ * `raftkv cli`: reads and writes items through the client library. With arguments, it runs a single command. Without,
+ * it starts an interactive shell on a terminal, or otherwise runs each line of standard input as a command.
  */
 
 export interface CliOptions {
@@ -31,13 +30,13 @@ export interface CliOptions {
   readonly file?: string;
 }
 
-/** Somebody waits for the answer. */
+/** Request timeout. Kept short because a user is waiting. */
 const TIMEOUT_MS = 5_000;
 const STANDARD_INPUT = 0;
 
-/** Returns the exit code: a failure if a command fails, finds nothing or changes nothing. */
+/** Returns the exit code, which indicates failure if a command fails, finds nothing or changes nothing. */
 export async function cliCommand(words: readonly string[], options: CliOptions): Promise<number> {
-  // Needs no configuration.
+  // `help` works without a configuration file.
   if (words[0] === 'help') {
     print(`${describeCommands(words[1])}\n`);
     return EXIT_OK;
@@ -71,7 +70,7 @@ export async function cliCommand(words: readonly string[], options: CliOptions):
   }
 }
 
-/** `-` in place of a value, or as `--file`, is the standard input. */
+/** Builds the request from the command line. `-` as the value or as `--file` reads the value from standard input. */
 function buildRequest(words: readonly string[], { ttl, keepTtl, file }: CliOptions): StoreRequest {
   const isFromStdin = file === undefined && words.at(-1) === '-' && takesValue(words);
   if (file === undefined && !isFromStdin) return { words, ttlSeconds: ttl, keepTtl };
@@ -79,7 +78,7 @@ function buildRequest(words: readonly string[], { ttl, keepTtl, file }: CliOptio
   return { words: isFromStdin ? words.slice(0, -1) : words, ttlSeconds: ttl, keepTtl, fileValue };
 }
 
-/** `valueEnd` follows a value that does not go to a terminal. */
+/** Runs one command and prints its result. `valueSuffix` is appended to a raw value when stdout is not a terminal. */
 async function runAndPrint(
   context: Omit<StoreContext, 'show'>,
   request: StoreRequest,

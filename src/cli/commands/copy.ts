@@ -15,9 +15,9 @@ import { EXIT_FAILURE, EXIT_OK, print, UsageError } from '../terminal/output.ts'
 import { createProgressLine } from '../terminal/progress-line.ts';
 
 /**
- * `raftkv copy`: takes over the items of a memcached, or of another raftkv.
+ * `raftkv copy`: imports the items of a memcached server or another raftkv cluster.
  *
- *   source: listing ─▶ LineFile ─▶ batches ─▶ values ─▶ target: is there a newer one? ─▶ stored
+ *   list the source's keys ─▶ temporary file ─▶ read values in batches ─▶ store each unless the target's is newer
  */
 
 export interface CopyOptions extends SourceOptions {
@@ -27,7 +27,7 @@ export interface CopyOptions extends SourceOptions {
   readonly json: boolean;
 }
 
-/** Returns the exit code: a failure if an item that should be at the target is not. */
+/** Returns the exit code, which indicates failure if the target is missing any item that it should have. */
 export async function copyCommand(options: CopyOptions): Promise<number> {
   const config = loadClientConfig(options.config);
   const source = await loadSourceAccess(options, config);
@@ -37,7 +37,7 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
   const file = new LineFile();
   const stop = new AbortController();
   const interrupt = () => stop.abort();
-  // The first Ctrl-C still ends what is under way and tells what was done, the second one ends the process.
+  // The first Ctrl-C finishes the in-flight items and prints the summary. The second exits immediately.
   process.once('SIGINT', interrupt);
   try {
     const target = createTarget(sender, options.overwrite, options.dryRun);
@@ -78,13 +78,13 @@ async function copy(
     await copyItems(job, target, counts, () => progress.show('copying', describeProgress(runSoFar())));
   } finally {
     progress.end();
-    // Also if it has failed: then what was copied stays, and another run goes on from there.
+    // Print the summary even after a failure: the copied items remain, and another run resumes from there.
     print(json ? `${JSON.stringify(jsonOf(runSoFar()))}\n` : `${describeRun(runSoFar())}\n`);
   }
   return runSoFar();
 }
 
-/** @throws UsageError if the source is the target: with --overwrite, each item would be copied onto itself */
+/** @throws UsageError if the source is the target, where --overwrite would copy each item onto itself */
 async function rejectSelfCopy(source: ServerAccess, target: Target, what: string): Promise<void> {
   const reader = await openItemReader(source);
   try {

@@ -9,15 +9,15 @@ import type { Config, NodeConfig } from '../../config/schema.ts';
 import { CLUSTER_NAME, LOCAL_CONFIG_FILE } from '../terminal/options.ts';
 import { formatTable, print, printError } from '../terminal/output.ts';
 
-/** `raftkv init`: creates cluster.json, and what `raftkv spawn` uses in a folder without one. */
+/** `raftkv init`: creates cluster.json. Also creates the default configuration for `raftkv spawn`. */
 
 const LOOPBACK = '127.0.0.1';
-/** The fewest that survive the loss of one. */
+/** The smallest cluster that tolerates one node failure. */
 const NODES_DEFAULT = 3;
-/** Of node 1; 11211 is memcached's port. The others have the next ones. */
+/** The default ports of node 1; further nodes use the following ports. 11211 is memcached's port. */
 const FIRST_PORTS = { clientPort: 11_211, peerPort: 12_211, adminPort: 13_211 };
 const FIRST_HTTP_PORT = 15_211;
-/** With more, the ports for clients would reach those for peers. */
+/** Limits the search for a free port, so that client ports do not run into the range of the peer ports. */
 const PORTS_TRIED_MAX = 300;
 const DATA_DIR = 'raftkv-data';
 
@@ -26,19 +26,18 @@ const PORT_KINDS = ['clientPort', 'peerPort', 'adminPort', 'httpPort'] as const;
 const portsOf = (node: Ports) => PORT_KINDS.flatMap((kind) => node[kind] ?? []);
 
 /**
- * Creates the configuration of a new cluster on this machine, whose
- * data is in the folder of `file`. Skips ports that are in use.
- * @throws RaftkvError PORT_UNAVAILABLE, and errors of the file system
+ * Writes the configuration of a new local cluster that keeps its data next to `file`. Skips ports that are in use.
+ * @throws RaftkvError PORT_UNAVAILABLE, or a file system error
  */
 export async function createLocalCluster(file: string, firstPorts = FIRST_PORTS): Promise<void> {
   const nodes = await allocateLocalNodes(NODES_DEFAULT, firstPorts, []);
   mkdirSync(dirname(resolve(file)), { recursive: true, mode: 0o700 });
-  // This file stays on this machine, so an absolute path will do.
+  // This file is only used on this machine, so an absolute path is fine.
   const $schema = relativeSchema(file) ?? pathToFileURL(packageFile(SCHEMA_FILE)).href;
   writeFileSync(file, formatConfig({ $schema, cluster: CLUSTER_NAME, dataDir: '.' }, nodes), { flag: 'wx' });
 }
 
-/** Keeps a data directory that raftkv has named out of git. One that the user has named may hold other files too. */
+/** Adds a .gitignore to a default-named data directory. A user-named one may contain other files, so it is skipped. */
 export function ignoreInGit(dataDir: string): void {
   if (basename(dataDir).replace(/-\d+$/, '') !== DATA_DIR) return;
   try {
@@ -49,7 +48,7 @@ export function ignoreInGit(dataDir: string): void {
   }
 }
 
-/** Nodes on this machine, with the first ports that are neither in use nor `reserved`. */
+/** Creates `count` loopback nodes with the first ports that are neither in use nor `reserved`. */
 async function allocateLocalNodes(
   count: number,
   firstPorts: Ports,
@@ -71,7 +70,7 @@ async function allocateLocalNodes(
   return nodes;
 }
 
-/** The first port from `first` on at which this machine can listen. */
+/** Returns the lowest port at or above `first` that is not in `taken` and can be bound. */
 async function findFreePort(first: number, taken: ReadonlySet<number>): Promise<number> {
   for (let port = first; port < first + PORTS_TRIED_MAX; port++)
     if (!taken.has(port) && (await isFree(port))) return port;
@@ -90,7 +89,7 @@ function isFree(port: number): Promise<boolean> {
   });
 }
 
-/** JSON with one node per line. */
+/** Formats the configuration as JSON with one node per line. */
 function formatConfig(settings: object, nodes: readonly NodeConfig[]): string {
   const lines = nodes.map((node) => `    ${JSON.stringify(node, null, 1).replaceAll(/\n\s*/g, ' ')}`);
   const start = JSON.stringify(settings, null, 2).replace(/\n}$/, '');
@@ -100,15 +99,17 @@ function formatConfig(settings: object, nodes: readonly NodeConfig[]): string {
 const SCHEMA_FILE = 'cluster.schema.json';
 
 /**
- * Where an editor finds the schema if the package is below the folder of `file`, as in a project. Any other path would
- * be valid on this machine only.
+ * Returns the relative `$schema` path if the package is installed below the directory of `file`, as in a project. Any
+ * other path would be valid only on this machine.
  */
 function relativeSchema(file: string): string | undefined {
   const path = relative(dirname(resolve(file)), packageFile(SCHEMA_FILE));
   return path.startsWith('..') ? undefined : `./${path}`;
 }
 
-/** The configurations in a folder. Their clusters own their ports and data directories even while they are stopped. */
+/**
+ * Loads the cluster configurations in a directory. Their ports and data directories count as taken even when stopped.
+ */
 function findConfigs(directory: string): Config[] {
   const entries = existsSync(directory) ? readdirSync(directory, { withFileTypes: true }) : [];
   const names = entries.filter((entry) => entry.isFile() && entry.name.endsWith('.json')).map(({ name }) => name);
@@ -121,7 +122,7 @@ function findConfigs(directory: string): Config[] {
   });
 }
 
-/** The name of a data directory in `folder` that holds no data and belongs to none of the `others`. */
+/** Picks a data directory name in `directory` that contains no node data and is not used by any of `others`. */
 function unusedDataDir(directory: string, others: readonly Config[]): string {
   for (let number = 1; ; number++) {
     const name = number === 1 ? DATA_DIR : `${DATA_DIR}-${number}`;
@@ -135,21 +136,21 @@ export interface InitOptions {
   readonly out: string;
   readonly cluster: string;
   readonly nodes?: number;
-  /** One node on each. Otherwise all nodes are on this machine. */
+  /** Put one node on each of these hosts. If absent, all nodes run on this machine. */
   readonly hosts?: readonly string[];
   readonly tls: boolean;
   /** Give each node an `httpPort`. */
   readonly http?: boolean;
 }
 
-/** Settings that are often changed, with their defaults, as an example. */
+/** Commonly changed settings, written out with their default values as a starting point. */
 const EXAMPLE_SETTINGS = {
   logLevel: 'info',
   requestTimeoutMs: 10_000,
   limits: { itemBytesMax: 1_048_576, storeBytesMax: 1_073_741_824, connectionsMax: 16_384 },
 };
 
-/** The setting `tls` for the files that `raftkv certs` makes in a folder. */
+/** Returns the `tls` setting for the files that `raftkv certs` creates in `directory`. */
 export const tlsSettingsFor = (directory: string) => ({
   ca: join(directory, 'ca.crt'),
   cert: join(directory, 'node-{id}.crt'),
@@ -158,14 +159,14 @@ export const tlsSettingsFor = (directory: string) => ({
   clientKey: join(directory, 'admin.key'),
 });
 
-/** @throws RaftkvError CONFIG_INVALID if the options make no valid configuration; as `createLocalCluster` */
+/** @throws RaftkvError CONFIG_INVALID if the options yield an invalid configuration; see also `createLocalCluster` */
 export async function initCommand(options: InitOptions, defaultPorts: Ports = FIRST_PORTS): Promise<void> {
   const { out, cluster, nodes: count = NODES_DEFAULT, hosts, tls, http } = options;
   const firstPorts = http === true ? { ...defaultPorts, httpPort: FIRST_HTTP_PORT } : defaultPorts;
   const directory = dirname(resolve(out));
   const others = findConfigs(directory);
   const reserved = others.flatMap(({ nodes }) => nodes.filter(({ host }) => host === LOOPBACK).flatMap(portsOf));
-  // What is in use here says nothing about other machines.
+  // Do not probe ports for remote hosts: what is in use on this machine is irrelevant there.
   const nodes =
     hosts?.map((host, i) => ({ id: i + 1, host, ...firstPorts })) ??
     (await allocateLocalNodes(count, firstPorts, reserved));
@@ -190,7 +191,7 @@ export async function initCommand(options: InitOptions, defaultPorts: Ports = FI
   print(describe(out, nodes, { isLocal: hosts === undefined, tls }));
 }
 
-/** Empty if all nodes have their default ports. */
+/** Returns a notice about non-default ports, or an empty string if every node got its default ports. */
 function describeMovedPorts(nodes: readonly NodeConfig[], firstPorts: Ports): string {
   const moved = PORT_KINDS.filter((kind) => {
     const first = firstPorts[kind];

@@ -19,18 +19,18 @@ import type { Entry } from '../../raft/state/types.ts';
 import { EXIT_FAILURE, EXIT_OK, jsonText, keyText, pluralize, print } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
 
-/** `raftkv log dump`: what a node's log holds, entry by entry, read while the node is stopped. */
+/** `raftkv log dump` and `raftkv log verify`: read-only inspection of a stopped node's data directory. */
 
 export interface LogDumpOptions {
-  /** Indexes, both included. */
+  /** The range of log indexes to print, inclusive. */
   readonly from?: number;
   readonly to?: number;
   readonly json: boolean;
 }
 
-/** Commands of one entry shown to a person; the rest is counted. */
+/** Commands shown per entry in text output. Any others are only counted. */
 const COMMANDS_SHOWN_MAX = 4;
-/** Written at once: the log may be longer than memory, and its entries are read faster than a terminal shows them. */
+/** Output is flushed in chunks of this size, because the log may not fit in memory and per-entry writes are slow. */
 const OUTPUT_BYTES_MAX = 1024 * 1024;
 
 interface CommandSummary {
@@ -42,7 +42,8 @@ interface CommandSummary {
 const OP_NAMES = new Map<number, string>(Object.entries(Op).map(([name, code]) => [code, name]));
 
 /**
- * @throws RaftkvError WAL_DAMAGED after the good entries before the damage were printed; and what `examineNode` throws.
+ * Prints the log entries.
+ * @throws RaftkvError WAL_DAMAGED, after printing the entries that precede the corruption; any error of `examineNode`
  */
 export async function logDumpCommand(directory: string, options: LogDumpOptions): Promise<void> {
   const { from = 1, to = Number.POSITIVE_INFINITY, json } = options;
@@ -92,7 +93,7 @@ function formatEntry(entry: Entry): string {
   return `${index}  term ${term}  ${kind}  ${bytes.length} bytes  digest ${digestTextOf(entry)}${detailsOf(entry)}`;
 }
 
-/** The same in two logs only if they have the same entries up to there. */
+/** Formats an entry's chained digest. Two logs have the same digest at an index only if they match up to that index. */
 function digestTextOf(entry: Entry): string {
   return digestOf(entry).toString(16).padStart(8, '0');
 }
@@ -116,7 +117,7 @@ function detailsOf(entry: Entry): string {
   const commands = commandsOf(bytes);
   const shown = commands.slice(0, COMMANDS_SHOWN_MAX).map(({ op, key, valueBytes }) => {
     const value = valueBytes === 0 ? '' : ` (${valueBytes} bytes)`;
-    // Keys may hold any byte but spaces; a terminal should not obey them.
+    // Keys may contain any byte except spaces, so escape control characters before they reach a terminal.
     return `${op}${key === '' ? '' : ` ${/^[!-~]+$/.test(key) ? key : JSON.stringify(key)}`}${value}`;
   });
   const more = commands.length - shown.length;
@@ -136,15 +137,14 @@ function commandsOf(bytes: Buffer): CommandSummary[] {
     offset = reader.read(bytes, offset);
     const op = OP_NAMES.get(reader.op) ?? `op ${reader.op}`;
     commands.push({ op, key: keyText(reader.key(bytes)), valueBytes: reader.valueLength });
-    // Its value is its commands, in the same encoding.
+    // A transaction's value contains its commands in the same encoding, so continue reading inside it.
     if (reader.op === Op.transaction) offset = reader.valueStart;
   }
   return commands;
 }
 
-/** `raftkv log verify`: walks a node's data directory while the node is stopped, and changes nothing in it. */
 
-/** Gives the exit code: success if all files are intact. @throws RaftkvError as `examineNode`. */
+/** Verifies every file and returns the exit code: success if all are intact. @throws RaftkvError see `examineNode` */
 export async function logVerifyCommand(directory: string, { json }: { readonly json: boolean }): Promise<number> {
   const examination = await withNodeStopped(directory, () =>
     readWithProgress(directory, (disk) => examineNode({ disk, directory })),

@@ -2,12 +2,12 @@ import { hostAndPort } from '../../base/addresses.ts';
 import type { MemberChange } from '../../raft/state/types.ts';
 import type { MembersView, MemberView } from '../../replica/replica.ts';
 
-/** Describes the progress of a change of members, from the leader's view of the members. */
+/** Describes the progress of a membership change, based on the leader's view of the members. */
 
 type Step = 'leaving' | 'moving' | 'unreachable' | 'snapshot' | 'copying' | 'replacing' | 'promoting';
 
 export interface Phase {
-  /** Stays the same while only numbers move. `undone`: the change will not come about any more. */
+  /** Identifies the phase regardless of progress counters. `undone` means that the change will never complete. */
   readonly name: Step | 'done' | 'undone';
   readonly text: string;
 }

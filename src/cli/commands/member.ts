@@ -16,14 +16,14 @@ import { beforeInterruption } from '../terminal/signals.ts';
 import { phaseOf } from './member-progress.ts';
 
 /**
- * `raftkv member …`: who belongs to the cluster, and changing it while it serves.
- *
- *   change ─▶ the leader, which any node names ─▶ in the log, committed ─▶ watch the leader's own steps to the end
+ * `raftkv member`: lists and changes the membership of a running cluster. A change is sent to the leader, and once it
+ * is committed, the command polls until the leader has completed the remaining steps. This file also implements `raftkv
+ * upgrade finish` and `raftkv check`, which go through the leader in the same way.
  */
 
 export interface MemberOptions {
   readonly config: string;
-  /** Whom to ask; without, the nodes of the configuration in turn. */
+  /** The node to contact. By default, the configured nodes are tried in order. */
   readonly node?: number;
   readonly json: boolean;
 }
@@ -33,7 +33,7 @@ export interface ChangeOptions extends MemberOptions {
   readonly wait: boolean;
 }
 
-/** Over what the configuration says of the node. */
+/** Flags that override the node's configured address. */
 export interface AddressOptions {
   readonly host?: string;
   readonly clientPort?: number;
@@ -42,13 +42,13 @@ export interface AddressOptions {
 }
 
 export interface AddOptions extends ChangeOptions, AddressOptions {
-  /** The node receives the data but gets no vote until an operator promotes it. */
+  /** Add the node as a learner, which replicates the data but does not vote until an operator promotes it. */
   readonly learner: boolean;
 }
 
-/** Often enough to look alive. */
+/** Polling interval while waiting for a change. Short enough for the progress line to look live. */
 const POLL_MS = 300;
-/** A leader that was replaced may show old members for so long: some election timeouts. */
+/** How long a deposed leader may keep reporting an outdated membership: a few election timeouts. */
 const STALE_MS_MAX = 2_000;
 
 export async function memberListCommand(options: MemberOptions): Promise<void> {
@@ -90,8 +90,8 @@ export async function memberPromoteCommand(id: number, options: ChangeOptions): 
 }
 
 /**
- * Without flags the configuration says where the node is now; a flag replaces one part of the address that the cluster
- * knows.
+ * Without address flags, the new address comes from the configuration file. Otherwise each flag overrides one field of
+ * the address that the cluster currently has.
  */
 export async function memberUpdateCommand(id: number, options: ChangeOptions & AddressOptions): Promise<void> {
   const connection = await connect(options);
@@ -112,13 +112,13 @@ async function connect(options: MemberOptions) {
   const others = config.nodes.filter((node) => !nodes.includes(node));
   return {
     client: createMembersClient(access, config, nodes),
-    /** Asks all nodes in turn: the one that was named may be the one that leaves. */
+    /** Tries all nodes, not just `--node`, because that node may be the one being removed. */
     watcher: createMembersClient(access, config, [...nodes, ...others]),
     config,
   };
 }
 
-/** The address that the flags give, or else the one that the configuration has for the id. */
+/** Builds a node's address from the flags, falling back to the configuration for each missing field. */
 function addressOf(config: Config, id: number, flags: AddressOptions): NodeAddress {
   const listed: AddressOptions = findNode(config, id) ?? {};
   const address = Object.fromEntries(ADDRESS_FLAGS.map((flag) => [flag, flags[flag] ?? listed[flag]]));
@@ -131,14 +131,14 @@ function addressOf(config: Config, id: number, flags: AddressOptions): NodeAddre
   );
 }
 
-/** Has the change made, unless it is under way already, and stays with it until it is done. */
+/** Submits the change unless it is already in progress, waits for it if requested, and prints the result. */
 async function applyChange(
   { client, watcher, config }: MembersAccess,
   change: MemberChange,
   options: ChangeOptions,
 ): Promise<void> {
   const before = await client.view();
-  // A command that was broken off, given again, goes on watching.
+  // Rerunning an interrupted command resumes waiting instead of submitting the change again.
   const isInProgress = (change.op === 'add' || change.op === 'update') && isChangeApplied(before, change);
   if (!isInProgress) await client.change(change);
   const after = await watcher.view();
@@ -152,13 +152,16 @@ async function applyChange(
   print(`${capitalized(text)}. ${describeFaultTolerance(config, view)}\n${nextSteps(config, change, options)}`);
 }
 
-/** What to know if the command ends before the change is complete. */
+/** Returns the advice to print if the command exits before the change is complete. */
 function remedyOf({ op, id }: MemberChange): string {
   const progress = 'The change continues without this command: `raftkv member list` shows its progress.';
   return op === 'add' ? `${progress} To cancel it: \`raftkv member remove ${id}\`.` : progress;
 }
 
-/** Gives the last view. @throws RaftkvError MEMBER_CHANGE_REFUSED if the change will not come about any more. */
+/**
+ * Polls until the change completes, and returns the final membership.
+ * @throws RaftkvError MEMBER_CHANGE_REFUSED if the change can no longer complete
+ */
 async function waitForChange(
   client: MembersClient,
   change: MemberChange,
@@ -252,8 +255,8 @@ function nextSteps(config: Config, change: MemberChange, { wait }: ChangeOptions
 }
 
 /**
- * `raftkv upgrade finish`: raises the level of the cluster, which otherwise rises by itself once all nodes have run the
- * new release for an hour.
+ * `raftkv upgrade finish`: raises the cluster level (its feature version). Otherwise that happens automatically once
+ * all nodes have run the new release for an hour.
  */
 export async function upgradeFinishCommand(options: MemberOptions): Promise<void> {
   const { client } = await connect(options);
@@ -267,8 +270,8 @@ export async function upgradeFinishCommand(options: MemberOptions): Promise<void
 }
 
 /**
- * `raftkv check`: has every replica compute the digest of its state as of one entry of the log, and compares them.
- * Returns the exit code: 0 only if all members have the same digest.
+ * `raftkv check`: has every replica compute a digest of its state at the same log index, and compares the digests.
+ * Returns exit code 0 only if all members have the same digest.
  */
 export async function checkCommand(options: MemberOptions): Promise<number> {
   const { client } = await connect(options);

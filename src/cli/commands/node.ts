@@ -14,24 +14,26 @@ import { EXIT_FAILURE, EXIT_OK, UsageError } from '../terminal/output.ts';
 import { installSignalHandlers } from '../terminal/signals.ts';
 
 /**
- * `raftkv node`: one node in the foreground.
+ * `raftkv node`: runs one node in the foreground.
  *
- *   SIGTERM, SIGINT, SIGQUIT, spawner or terminal gone → graceful stop, bounded → exit 0
- *   SIGHUP → passwords and certificates are read again
- *   removed from the cluster → says so, graceful stop → exit 0
- *   fatal error, uncaught exception → logged with its code → exit 1, without a stop: what is in doubt must not be said
+ *   SIGTERM, SIGINT, SIGQUIT, spawner exit, terminal closed → graceful shutdown with a timeout → exit 0
+ *   SIGHUP → reload passwords, certificates and the log level
+ *   removed from the cluster → log it, graceful shutdown → exit 0
+ *   fatal error, uncaught exception → log it with its code → exit 1
+ *
+ * A fatal error skips the graceful shutdown, because a node whose state is in doubt must not send anything more.
  */
 
 /**
- * A graceful stop that takes longer has lost its quorum, or hangs. Below the spawner's patience, which is below the
- * 10 s that container runtimes grant.
+ * Graceful shutdown timeout. A slower shutdown has lost its quorum or is hung. This is shorter than the spawner's
+ * timeout, which in turn is shorter than the 10 s grace period of container runtimes.
  */
 const STOP_MS_MAX = 5_000;
 
-/** No spawner has started this process. */
+/** True unless this process was forked by `raftkv spawn`. */
 const isStandalone = process.send === undefined;
 
-/** Returns once the node runs; the process then lives until a signal. Throws UsageError and what `runNode` throws. */
+/** Resolves once the node is running; the process then runs until signaled. Throws UsageError or `runNode`'s errors. */
 export async function nodeCommand(options: NodeOptions, runNode: RunNode): Promise<void> {
   collectGarbageRarely();
   try {
@@ -40,12 +42,12 @@ export async function nodeCommand(options: NodeOptions, runNode: RunNode): Promi
     const { config, warnings } = loadConfig({ file: options.config, environment: process.env, flags: options });
     requireNode(config, options.id);
     const logger = await createNodeLogger(config, options.id);
-    // The spawner has shown the same warnings already.
+    // The spawner has already printed the configuration warnings.
     const shown = isStandalone ? warnings : [];
     for (const warning of [...shown, ...resourceWarnings(config, openFilesMax)]) logger.warn({}, warning);
     await supervise(config, options, logger, runNode);
   } catch (error) {
-    // A node that cluster.json no longer lists.
+    // A UsageError here means that cluster.json no longer lists this node.
     const code = error instanceof UsageError ? { code: 'CONFIG_INVALID' } : {};
     tellParent({ ...fatalMessage(error), ...code });
     throw error;
@@ -75,7 +77,7 @@ async function supervise(config: Config, options: NodeOptions, logger: PinoLogge
   const start = new AbortController();
   const stop = async (reason: string) => {
     if (stopReason !== '') {
-      // A second Ctrl-C means now. A spawner has its own way to insist.
+      // A second signal forces an immediate exit, except under a spawner, which sends SIGKILL instead.
       if (!isStandalone) return;
       logger.warn({}, `${reason} again: exiting at once`);
       process.exit(EXIT_FAILURE);
@@ -86,7 +88,7 @@ async function supervise(config: Config, options: NodeOptions, logger: PinoLogge
       logger.error({ stopMsMax: STOP_MS_MAX }, 'shutdown took too long; exiting with unfinished work');
       process.exit(EXIT_FAILURE);
     }, STOP_MS_MAX).unref();
-    // A signal during the start is honoured when the start is over, or has no more than waited.
+    // During startup, the signal aborts any waiting; otherwise it takes effect once startup completes.
     if (running !== undefined) await stopAndExit(running);
     else start.abort();
   };
@@ -117,8 +119,8 @@ async function supervise(config: Config, options: NodeOptions, logger: PinoLogge
 }
 
 /**
- * systemd waits for this if the service is of `Type=notify`. Node.js
- * cannot write to such a socket, so a program of systemd does.
+ * Reports readiness to systemd for a `Type=notify` service. Node.js cannot write to Unix datagram sockets, so this runs
+ * `systemd-notify`.
  */
 function notifySystemd(logger: Logger): void {
   if (process.env['NOTIFY_SOCKET'] === undefined) return;

@@ -15,11 +15,11 @@ import { pluralize, print, UsageError } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
 
 /**
- * `raftkv recover --force-new-cluster`: what to do when a majority of the nodes is gone for good. Makes a cluster of
- * one node out of what that node has.
+ * `raftkv recover --force-new-cluster`: disaster recovery after a majority of the nodes is permanently lost. Creates a
+ * single-node cluster from one node's data.
  *
- *   node-N: newest good snapshot ─▶ every entry behind it, committed or not ─▶ node-N/unfinished ─▶ node-N
- *                                                               the old files ─▶ node-N/before-recovery-<time>
+ *   node-N: latest intact snapshot + all later entries, committed or not ─▶ node-N/unfinished ─▶ node-N
+ *                                                          the old files ─▶ node-N/before-recovery-<time>
  */
 
 export interface RecoverOptions {
@@ -27,7 +27,7 @@ export interface RecoverOptions {
   readonly dataDir?: string;
   readonly id: number;
   readonly forceNewCluster: boolean;
-  /** Without, it asks. */
+  /** Skip the confirmation prompt. */
   readonly yes: boolean;
 }
 
@@ -91,7 +91,7 @@ async function confirm(): Promise<void> {
   if (answer.trim() !== 'yes') throw new UsageError('nothing was changed');
 }
 
-/** The node that begins a new history. */
+/** Returns the settings for bootstrapping a cluster with a new cluster id on this node. */
 export function bootstrapSettings(config: Config, nodeId: number, disk: Disk): Omit<BeginningNode, 'directory'> {
   const { cluster: clusterName, nodes, walSegmentBytes } = config;
   const members = nodes.map(memberOf);

@@ -38,12 +38,12 @@ import { beforeInterruption } from '../terminal/signals.ts';
 import { bootstrapSettings } from './recover.ts';
 import { fetchAllStatuses, filterByClusterId, mainClusterId } from './status.ts';
 
-/** Backups: files of one snapshot, as a node has it, byte by byte. */
+/** `raftkv snapshot save`, `restore` and `inspect`. A backup is a byte-for-byte copy of a node's snapshot file. */
 
-/** The argument that stands for the standard input or output. */
+/** The file argument that means standard input or output. */
 const STANDARD_STREAM = '-';
 
-/** What a stale backup may lack; empty for any other. */
+/** Returns a warning about what a stale backup may be missing, or an empty string if the backup is not stale. */
 function staleNote({ isStale, index }: SnapshotFileHead, timeMs: number): string {
   if (!isStale) return '';
   const time = timeMs === 0 ? '' : `, of ${new Date(timeMs).toISOString()}`;
@@ -51,22 +51,22 @@ function staleNote({ isStale, index }: SnapshotFileHead, timeMs: number): string
 }
 
 /**
- * `raftkv snapshot save`: a backup of a running cluster.
+ * `raftkv snapshot save`: backs up a running cluster.
  *
- *   a node's GET /snapshot ─┬▶ FILE.part-… ─▶ synced ─▶ read back, all of it verified ─▶ FILE
- *                           └▶ standard output, verified on the way
+ *   GET /snapshot ─┬▶ FILE.part-… ─▶ fsync ─▶ read back and verify ─▶ rename to FILE
+ *                  └▶ standard output, verified while streaming
  */
 
 export interface SnapshotSaveOptions {
   readonly config: string;
-  /** Whom to ask; without, the nodes of the configuration in turn. */
+  /** The node to contact. By default, the configured nodes are tried in order. */
   readonly node?: number;
-  /** Save what one node has applied, without asking a quorum. */
+  /** Save one node's applied state without confirming with a quorum that it is current. */
   readonly stale: boolean;
 }
 
 const TEMP_NAME_BYTES = 8;
-/** A backup holds all data. */
+/** Owner-only, because a backup contains all of the cluster's data. */
 const BACKUP_MODE = 0o600;
 
 /** @throws RaftkvError FILE_EXISTS, OUTPUT_CLOSED, WRONG_CLUSTER, PEER_UNREACHABLE, SNAPSHOT_DAMAGED; UsageError */
@@ -90,7 +90,7 @@ export async function snapshotSaveCommand(file: string, options: SnapshotSaveOpt
 }
 
 async function saveToFile(source: BackupSource, file: string): Promise<void> {
-  // A name that cannot be guessed: in a folder where others may write, a known one could be their link to another file.
+  // Use an unpredictable name: in a shared directory, another user could plant a symlink at a predictable one.
   const tempFile = `${file}.part-${randomBytes(TEMP_NAME_BYTES).toString('hex')}`;
   const removeTempFile = () => rmSync(tempFile, { force: true });
   const unwatch = beforeInterruption(removeTempFile);
@@ -99,7 +99,7 @@ async function saveToFile(source: BackupSource, file: string): Promise<void> {
       try {
         await pipeline(chunks, createWriteStream(tempFile, { flags: 'wx', mode: BACKUP_MODE, flush: true }));
       } catch (error) {
-        // The next node begins a file of its own.
+        // The download from the next node starts with a fresh file.
         removeTempFile();
         throw explainFileError(withPath(error, file)) ?? error;
       }
@@ -107,7 +107,7 @@ async function saveToFile(source: BackupSource, file: string): Promise<void> {
     const { head, state } = await readBackup(tempFile);
     requireSameCluster(head, node, source.access);
     renameSync(tempFile, file);
-    // So that the name is durable, too.
+    // Make the rename durable.
     await fileDisk.syncDirectory(dirname(resolve(file)));
     print(
       `Saved ${pluralize(state.items, 'item')}, up to entry ${head.index}, from node ${node.id} to ${printable(file)} (${head.byteLength} bytes, verified).\n${staleNote(head, state.timeMs)}`,
@@ -118,14 +118,14 @@ async function saveToFile(source: BackupSource, file: string): Promise<void> {
   }
 }
 
-/** An error that concerns an open file does not say which. */
+/** Adds `path` to an error, since errors from operations on a file descriptor do not include it. */
 function withPath(error: unknown, path: string): unknown {
   return error instanceof Error && !('path' in error) ? Object.assign(error, { path }) : error;
 }
 
-/** Messages go to the standard error, because the standard output is the backup. */
+/** Streams the backup to stdout. Messages go to stderr. */
 async function saveToOutput(source: BackupSource): Promise<void> {
-  // Each write tells its own error.
+  // Errors are handled in each write's callback.
   process.stdout.on('error', () => {});
   const { node, result: head } = await downloadWithFailover(source, async (chunks, sender) => {
     let hasWritten = false;
@@ -139,7 +139,7 @@ async function saveToOutput(source: BackupSource): Promise<void> {
     try {
       return await readSnapshotStream(teeToStdout(), `from node ${sender.id}`, () => {});
     } catch (error) {
-      // Another node would begin anew, behind what the output has already.
+      // Do not fail over after partial output: the next node's backup would be appended to what was already written.
       throw hasWritten && error instanceof InterruptedDownloadError
         ? incompleteBackupError([formatNodeFailure(sender, error.message)])
         : error;
@@ -169,8 +169,8 @@ function requireSameCluster({ clusterName }: SnapshotFileHead, node: NodeConfig,
 }
 
 /**
- * The nodes of the history that most belong to, those first that have applied more. What is applied is committed, so
- * the first has all that the others have.
+ * Returns the nodes that have the main cluster id, highest applied index first. Applied entries are committed, so the
+ * first node has everything that the others have applied.
  */
 async function sortByAppliedIndex(
   access: OperatorAccess,
@@ -188,17 +188,17 @@ async function sortByAppliedIndex(
 }
 
 /**
- * `raftkv snapshot restore`: begins a new history with the contents of a backup (docs/why/members.md, "A restore fills
- * one node"). One node is filled; it is the only voter of a cluster whose other members start empty, and are brought in
- * by it.
+ * `raftkv snapshot restore`: creates a cluster with a new cluster id from a backup
+ * (docs/why/members.md, "A restore fills one node"). The backup is restored to one node, which starts as the only
+ * voter. The other nodes start empty, and that node replicates the data to them and promotes them.
  *
- *   FILE, verified ─▶ node-N/unfinished: snapshot, log begun behind it, meta with a new cluster id ─▶ node-N
+ *   verify FILE ─▶ node-N/unfinished: snapshot, empty log after it, meta with the new cluster id ─▶ node-N
  */
 
 export interface SnapshotRestoreOptions {
   readonly config: string;
   readonly dataDir?: string;
-  /** The node to fill; without, the one with the lowest id. */
+  /** The node to restore to. Defaults to the one with the lowest id. */
   readonly id?: number;
 }
 
@@ -206,7 +206,7 @@ export interface SnapshotRestoreOptions {
 export async function snapshotRestoreCommand(file: string, options: SnapshotRestoreOptions): Promise<void> {
   const { config } = loadConfig({ file: options.config, environment: process.env, flags: options });
   const { id } = requireNode(config, options.id ?? Math.min(...config.nodes.map((node) => node.id)));
-  // The others have to start empty, too. Those on other machines can't be seen; they are refused by their cluster id.
+  // The other nodes must start empty too. Remote nodes cannot be checked here, but old data is rejected by cluster id.
   for (const node of config.nodes) refuseNonEmpty(nodeDirectory(config, node.id));
   const backup = await readBackup(file);
   const { clusterId, warning } = await restoreNode(config, id, backup);
@@ -235,9 +235,8 @@ function restoreNode(config: Config, id: number, { head, state }: LoadedBackup):
   });
 }
 
-/** `raftkv snapshot inspect`: what a backup holds, after all of it was verified. */
 
-/** @throws RaftkvError as `readBackup`. */
+/** `raftkv snapshot inspect`: verifies a backup and prints a summary. @throws RaftkvError see `readBackup` */
 export async function snapshotInspectCommand(file: string, { json }: { readonly json: boolean }): Promise<void> {
   const { head, configuration, state } = await readBackup(file);
   const { clusterName, writer, index, term, byteLength, chunks, isStale } = head;
@@ -290,7 +289,7 @@ export interface LoadedBackup {
 }
 
 /**
- * Reads and verifies all of a file, of a pipe, or of the standard input.
+ * Reads and verifies an entire backup from a file, a named pipe or standard input.
  * @throws RaftkvError BACKUP_INVALID, SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; UsageError
  */
 export async function readBackup(file: string): Promise<LoadedBackup> {
@@ -305,7 +304,7 @@ export async function readBackup(file: string): Promise<LoadedBackup> {
   return { head, configuration: decodeConfiguration(head.configuration, 0), state: loader.finish() };
 }
 
-/** Null for a file, which can be read in any order. */
+/** Returns a stream for standard input or a named pipe, or null for a regular file, which allows random access. */
 function openStream(file: string): ReadStream | typeof process.stdin | null {
   if (file === STANDARD_STREAM) {
     if (!process.stdin.isTTY) return process.stdin;

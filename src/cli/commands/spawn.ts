@@ -14,15 +14,16 @@ import { EXIT_FAILURE, EXIT_OK } from '../terminal/output.ts';
 import { installSignalHandlers } from '../terminal/signals.ts';
 import { createLocalCluster, ignoreInGit } from './init.ts';
 
-/** `raftkv spawn`: a whole cluster on this machine, until Ctrl-C or SIGTERM. */
+/** `raftkv spawn`: runs a whole cluster on this machine until Ctrl-C or SIGTERM. */
 
 const NODE_COLORS = ['cyan', 'magenta', 'yellow', 'green', 'blue', 'red'] as const;
 const SPAWNER_NAME = 'raftkv';
 
 /**
- * Returns once the nodes are started.
- * @param script the program's own entry, which is forked again for each node
- * @param isDefault whether `config` is the default and not the user's choice. Only then a missing file is created
+ * Resolves once the node processes have been started.
+ * @param script the CLI's entry point, which is forked for each node
+ * @param isDefault whether `config` is the default path rather than the user's choice; a missing file is created only
+ * in that case
  */
 export async function spawnCommand(given: CommonOptions, script: string, isDefault: boolean): Promise<void> {
   const isNew = isDefault && !existsSync(given.config);
@@ -82,13 +83,14 @@ export async function spawnCommand(given: CommonOptions, script: string, isDefau
   process.stdout.once('error', () => void stop('closed output'));
 }
 
-/** A node whose spawner was killed stops by itself within 5 s. */
+/** How long to wait for a previous cluster to exit. A node whose spawner was killed shuts down within 5 s. */
 const STOPPING_MS_MAX = 6_000;
 const STOPPING_CHECK_INTERVAL_MS = 250;
 
 /**
- * Returns once a node's data directory is free, at once as a rule.
- * @throws RaftkvError DATA_DIR_LOCKED if all stay in use
+ * Guards against starting the same cluster twice. Resolves as soon as any node's data directory is unlocked, which is
+ * normally immediately.
+ * @throws RaftkvError DATA_DIR_LOCKED if all data directories stay locked
  */
 export async function requireClusterStopped(config: Config, clock: Clock, logger: Logger): Promise<void> {
   for (let waitedMs = 0; ; waitedMs += STOPPING_CHECK_INTERVAL_MS) {

@@ -20,47 +20,44 @@ import { loadClientConfig } from '../admin/client-config.ts';
 import { EXIT_FAILURE, EXIT_OK, formatTable, jsonText, print } from '../terminal/output.ts';
 
 /**
- * `raftkv status`: every node of the cluster, as the nodes themselves report: those that `cluster.json` lists, and
- * members that it does not, which those that answer know of.
+ * `raftkv status`: shows the state that each node reports. It covers the nodes in `cluster.json`, plus any other
+ * members that those nodes know about.
  *
- *   /status of every node ─▶ one history, its newest members, its leader ─▶ what is wrong ─▶ table or JSON, exit code
+ *   GET /status from every node ─▶ pick the cluster id, membership and leader ─▶ health problems ─▶ table or JSON
  */
 
 export interface StatusOptions {
   readonly config: string;
   readonly json: boolean;
-  /** Fail for every health problem, also while the cluster serves. */
+  /** Fail on any health problem, even if the cluster is serving. */
   readonly strict: boolean;
 }
 
 interface Overview {
   readonly cluster: string;
-  /**
-   * Of the history that the nodes with a leader belong to, else of the one with the most nodes; empty if none is known.
-   */
+  /** The cluster id of the nodes that have a leader, or else the most common one. Empty if unknown. */
   readonly clusterId: string;
   readonly reports: readonly NodeReport[];
-  /** As the newest report has them; those of the configuration if none does. */
+  /** From the most up-to-date report, or the configured nodes if no report lists voters. */
   readonly voters: readonly number[];
-  /** Voters and learners; null if no report tells. */
+  /** Voters and learners; null if no node reported them. */
   readonly members: readonly number[] | null;
   /** Members that the configuration does not list. */
   readonly unlisted: readonly number[];
-  /** The node that a majority of the voters names as leader of one term; 0 if there is none. */
+  /** The leader that a majority of the voters agrees on for the same term; 0 if there is none. */
   readonly leader: number;
-  /** Too many disks are full, so that no node accepts a write. */
+  /** Whether the cluster rejects writes because too many disks are full. */
   readonly refusesWrites: boolean;
-  /** Of the cluster (docs/versions.md); null if no report tells. */
+  /** The cluster level, which is its feature version (docs/versions.md); null if no node reported it. */
   readonly level: number | null;
-  /** The upgrade that is under way, in words; empty if there is none. */
+  /** A description of the upgrade in progress; empty if there is none. */
   readonly upgrade: string;
-  /** All that is not as it should be, as the nodes report it and as their reports show it; each once. */
+  /** Problems that the nodes report or that follow from comparing their reports, without duplicates. */
   readonly healthProblems: readonly string[];
 }
 
 /**
- * Gives the exit code: success if the cluster takes reads and writes;
- * with `strict`, only if there is no health problem either.
+ * Returns the exit code: success if the cluster accepts reads and writes and, with `strict`, has no health problems.
  */
 export async function statusCommand(options: StatusOptions): Promise<number> {
   const config = loadClientConfig(options.config);
@@ -82,7 +79,7 @@ async function collectOverview(config: Config, access: OperatorAccess): Promise<
   const reports = newest === null ? found : await waitForCatchUp(found, newest, access);
   const voters = newest?.voters.length ? newest.voters : config.nodes.map(({ id }) => id);
   const leader = agreedLeader(filterByClusterId(reports, clusterId), voters);
-  // The leader decides it, and tells the others.
+  // The leader makes this decision and propagates it to the followers.
   const refusesWrites = reports.some(({ node, answer }) => node.id === leader && answer?.replica?.refusesWrites);
   const versions = filterByClusterId(reports, clusterId).flatMap(({ node, answer }) =>
     answer === null ? [] : [{ ...answer, ...answer.replica, id: node.id }],
@@ -94,8 +91,8 @@ async function collectOverview(config: Config, access: OperatorAccess): Promise<
 }
 
 /**
- * Adds the reports of members that the file does not list, and of listed ones that are no longer where the file says.
- * Where they are, the members know.
+ * Adds reports from members that are missing from the configuration file or have moved from their configured address.
+ * Their addresses come from the cluster's membership.
  */
 async function addMemberReports(
   listed: readonly NodeReport[],
@@ -112,7 +109,7 @@ async function addMemberReports(
   );
 }
 
-/** With the newer reports, unless one of them has no answer and there was one before. */
+/** Replaces reports with newer ones, except that a failed request never replaces an existing report. */
 function mergeReports(reports: readonly NodeReport[], newer: readonly NodeReport[]): readonly NodeReport[] {
   const byId = new Map(reports.map((report) => [report.node.id, report]));
   for (const report of newer) if (report.answer !== null || !byId.has(report.node.id)) byId.set(report.node.id, report);
@@ -120,8 +117,9 @@ function mergeReports(reports: readonly NodeReport[], newer: readonly NodeReport
 }
 
 /**
- * Asks those nodes again that serve and have not applied `commitIndex`. A node that works lacks a few entries at any
- * moment; one that was paused or cut off may lack gigabytes.
+ * Polls the ready nodes that have not applied `commitIndex` until they catch up or time runs out. This distinguishes a
+ * healthy node, which is always a few entries behind, from one that was paused or partitioned and may be gigabytes
+ * behind.
  */
 async function waitForCatchUp(
   reports: readonly NodeReport[],
@@ -145,7 +143,8 @@ export function filterByClusterId(reports: readonly NodeReport[], clusterId: str
 }
 
 /**
- * Data directories of several histories may stand under one configuration; the nodes of one know nothing of the others.
+ * Picks the cluster id to report on, preferring one with a leader, then the most common. Nodes in one configuration can
+ * have data directories from different clusters, which know nothing about each other.
  */
 export function mainClusterId(reports: readonly NodeReport[]): string {
   const ids = new Set(reports.map(({ answer }) => answer?.replica?.clusterId ?? ''));
@@ -168,7 +167,7 @@ function newestStatus(reports: readonly NodeReport[]): ReplicaStatus | null {
   return newest;
 }
 
-/** The addresses of these nodes as the cluster knows them, as far as it does. */
+/** Looks up the addresses of these nodes in the cluster's membership, omitting any that are unknown. */
 async function findNodes(config: Config, access: OperatorAccess, ids: readonly number[]): Promise<StatusTarget[]> {
   const client = createMembersClient(access, config, config.nodes, 0);
   const members = await client.view().then(
@@ -201,7 +200,7 @@ function healthProblemsOf(
     const isMember = members === null || members.includes(node.id);
     if (!isMember) return [`node ${node.id} is in cluster.json, but not a member`];
     if (answer === null) return [`node ${node.id} is unreachable: ${failure}`];
-    // It was asked at the address that the members know, because it did not answer at the other one.
+    // A different host means the node responded at its membership address after the configured one failed.
     const hasMoved = (findNode(config, node.id)?.host ?? node.host) !== node.host;
     const moved = hasMoved ? [`node ${node.id} is at ${node.host}, but cluster.json has another host`] : [];
     return [...moved, ...nodeProblems(answer, clusterId, newest)];
@@ -294,26 +293,26 @@ function rowOf({ node, answer, failure }: NodeReport, members: readonly number[]
   ];
 }
 
-/** A node without a vote follows, too; that it has none is what matters. */
+/** Shows a non-voting node's lifecycle or learner status, which is more informative than its Raft role of follower. */
 function roleOf({ role, nodeId, lifecycle, learners }: ReplicaStatus): string {
   if (lifecycle !== 'normal') return lifecycle;
   return learners.includes(nodeId) ? 'learner' : role;
 }
 
-/** Writes would stop for longer if the cluster had to rely on the node, as when another one restarts. */
+/** A node that needs longer to catch up is a health problem: writes would stall if the quorum came to depend on it. */
 const CATCH_UP_MS_MAX = 1_000;
 const POLL_MS = 50;
-/** A node that doesn't answer within this is as good as unreachable, and somebody waits at a terminal. */
+/** Status request timeout. A slower node is effectively unreachable, and a user is waiting. */
 const RESPONSE_MS_MAX = 2_000;
 
-/** A node to ask. Its address comes from `cluster.json` or from the cluster itself. */
+/** A node to query. Its address comes from `cluster.json` or from the cluster's membership. */
 export type StatusTarget = Pick<NodeConfig, 'id' | 'host' | 'clientPort' | 'adminPort'>;
 
 export interface NodeReport {
   readonly node: StatusTarget;
-  /** Null if the node could not be asked, or answered something else. */
+  /** Null if the node was unreachable or its response was not valid for this node and cluster. */
   readonly answer: StatusBody | null;
-  /** Why there is no answer; empty if there is one. */
+  /** Why the request failed; empty on success. */
   readonly failure: string;
 }
 
@@ -321,7 +320,7 @@ export function fetchAllStatuses(access: OperatorAccess, nodes: readonly StatusT
   return Promise.all(nodes.map((node) => askStatus(access, node)));
 }
 
-/** Asks one node's admin port. Never rejects: what went wrong is in the report. */
+/** Fetches one node's status from its admin port. Never rejects: failures are recorded in the report. */
 export async function askStatus(access: OperatorAccess, node: StatusTarget): Promise<NodeReport> {
   const failed = (failure: string): NodeReport => ({ node, answer: null, failure });
   try {

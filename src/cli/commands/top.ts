@@ -8,9 +8,8 @@ import { renderScreen, type ScreenState, UNLIMITED } from '../top/screen.ts';
 import { openTerminal } from '../top/terminal.ts';
 
 /**
- * `raftkv top`: the cluster as a whole, redrawn with each view that a node sends.
- *
- *   a terminal → a screen until `q`     other output, or --once → one table after a second
+ * `raftkv top`: a live view of the cluster, redrawn whenever a node sends an update. On a terminal it runs full screen
+ * until `q` is pressed. With `--once` or redirected output, it prints a single table after about a second.
  */
 export interface TopOptions {
   readonly config: string;
@@ -29,7 +28,7 @@ export async function topCommand({ config: file, once }: TopOptions): Promise<vo
 
 type Subscribe = (signal: AbortSignal) => AsyncIterable<FeedEvent>;
 
-/** Views are counters. It takes two, a second apart, to tell what a node does in a second. */
+/** Views contain cumulative counters, so computing rates takes two views about a second apart. */
 const RATE_INTERVAL_MS = 900;
 
 async function printTable(subscribe: Subscribe): Promise<void> {
@@ -99,7 +98,7 @@ function describeFeedError(event: FeedEvent): string {
   return `Node ${event.node} does not answer: ${event.reason}. ${next}`;
 }
 
-/** Up and down choose among the nodes. Any other key changes nothing. */
+/** Returns the id of the selected node after a key press. Up and down (or k and j) move; other keys do nothing. */
 export function moveSelection(
   key: string,
   { view, selectedId }: Pick<ScreenState, 'view' | 'selectedId'>,

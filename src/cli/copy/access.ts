@@ -10,21 +10,21 @@ import { createVerifyingDial } from '../admin/cluster-check.ts';
 import { connectServer, readStats, type ServerAccess } from '../admin/text-connection.ts';
 import { UsageError } from '../terminal/output.ts';
 
-/** How `raftkv copy` reaches the source and the target. */
+/** Connection setup for the source and the target of `raftkv copy`. */
 
 export interface SourceOptions {
-  /** The address. */
+  /** The source's address, as host:port. */
   readonly from: string;
   readonly fromAuthFile?: string;
-  /** The file of an authority, or true for that of the configuration. */
+  /** The path of a CA file, or true to use the CA from the cluster configuration. */
   readonly fromTls?: string | true;
 }
 
-/** A run of minutes should survive the restart of a node. */
+/** Long enough for a copy to survive the restart of a target node. */
 const TARGET_TIMEOUT_MS = 60_000;
 const NODE_TIMEOUT_MS = 3_000;
 
-/** @throws UsageError if `address` is none; RaftkvError AUTH_FILE_INVALID, TLS_INVALID */
+/** @throws UsageError if `from` is not a valid address; RaftkvError AUTH_FILE_INVALID, TLS_INVALID */
 export async function loadSourceAccess(
   { from, fromAuthFile, fromTls }: SourceOptions,
   config: Config,
@@ -45,7 +45,9 @@ function addressOf(from: string): NodeAddress {
   }
 }
 
-/** An older cluster may have the certificates of this one, which name nodes and not addresses. */
+/**
+ * Also accepts this cluster's node certificates, which an older cluster may share and which need not match the host.
+ */
 async function sourceTls(fromTls: string | true, config: Config): Promise<ConnectionOptions> {
   const { readAuthorities, readOperatorTls } = await import('../../config/tls-files.ts');
   const own = fromTls === true ? {} : { ca: readAuthorities(fromTls) };
@@ -74,8 +76,8 @@ export function connectNodes(nodes: readonly ServerAccess[]): Sender {
 }
 
 /**
- * Asks a node, because the file of an operator may have other limits.
- * @throws RaftkvError PEER_UNREACHABLE if none answers
+ * Reads the size limits from a running node, because the operator's configuration file may have different values.
+ * @throws RaftkvError PEER_UNREACHABLE if no node responds
  */
 export async function readLimits(nodes: readonly ServerAccess[]) {
   let reason = '';

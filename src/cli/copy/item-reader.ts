@@ -8,13 +8,15 @@ import {
 } from '../admin/text-connection.ts';
 import type { ListedItem } from './listing.ts';
 
-/** A key as a request has it: the word, and the flag that says that it is encoded. */
+/** Reads item values from the source of `raftkv copy`, with meta commands if available and plain `get` otherwise. */
+
+/** A key as it appears in a request: the token, and the flag that marks it as base64-encoded. */
 export interface WireKey {
   readonly word: string;
   readonly flag: '' | ' b';
 }
 
-/** What is asked for. */
+/** A listed item together with the wire form of its key. */
 export interface RequestedItem extends ListedItem {
   readonly name: WireKey;
 }
@@ -24,40 +26,40 @@ export interface SourceItem extends RequestedItem {
   readonly flags: number;
   /** The seconds until the item expires; null if it never does. */
   readonly ttlSeconds: number | null;
-  /** It was invalidated with `md … I`: clients get the value, and one of them the task to renew it. */
+  /** Whether the item was invalidated with `md … I`. Clients still get its value, and one wins the right to recache. */
   readonly isStale: boolean;
 }
 
 export interface ItemReader {
-  /** Returns null if no request can contain the key. Clients of the binary protocol can write such items. */
+  /** Returns null if the key cannot be expressed in a text request. Binary protocol clients can create such keys. */
   encodeKey(key: string): WireKey | null;
-  /** Returns the items that are still there. @throws RaftkvError as `TextServer.ask` */
+  /** Returns the items that still exist. @throws RaftkvError see `TextConnection.send` */
   read(items: readonly RequestedItem[]): Promise<SourceItem[]>;
   close(): void;
 }
 
-/** Servers compare it with the length of the encoded key. */
+/** The maximum key length, which servers apply to the base64-encoded form. */
 const WORD_BYTES_MAX = 250;
-/** What ends a word of a request, or may do so in some version. */
+/** Characters that terminate a token in a request, at least in some memcached versions. */
 const NEEDS_ENCODING = /[\0-\x20\x7f]/;
-/** A key that no client has. */
+/** A base64 key that no client uses, for testing whether the server supports base64 keys. */
 const PROBE_KEY = toBase64('raftkv copy');
 
-/** @throws RaftkvError as `TextServer.ask` */
+/** @throws RaftkvError see `TextConnection.send` */
 export async function openItemReader(access: ServerAccess): Promise<ItemReader> {
   const server = await connectServer(access);
   if ((await requestLine(server, 'mn')) !== 'MN') {
     const time = (await readStats(server, 'stats')).get('time') ?? nowSeconds();
     return classicReader(server, Number(time) - nowSeconds());
   }
-  // memcached decodes keys from 1.6.10 on.
+  // memcached supports base64 keys since 1.6.10.
   return metaReader(server, (await requestLine(server, `mg ${PROBE_KEY} b s u`)) === 'EN');
 }
 
 /**
- * With the flag u, memcached does not count the read as a use of the item, so it evicts the same items as without this
- * command. Whoever is the first to read an item that was invalidated gets the task to renew it (`W`). It is given back,
- * so that a client of the source gets it.
+ * Reads items with `mg`, without side effects on the source. The `u` flag keeps the read from bumping the item in the
+ * LRU, so eviction is unaffected. The first reader of a stale item wins the right to recache it (`W`); in that case the
+ * item is invalidated again, so that one of the source's real clients wins instead.
  */
 function metaReader(server: TextConnection, decodesKeys: boolean): ItemReader {
   return {
@@ -82,7 +84,7 @@ function metaReader(server: TextConnection, decodesKeys: boolean): ItemReader {
         const isStale = replyFlags.includes('X');
         // `mg … N` creates an empty placeholder while a client computes the value. A copy would be an ordinary hit.
         const isPlaceholder = value.length === 0 && replyFlags.includes('Z') && !isStale;
-        // With 0, it would be stored for ever.
+        // Skip items with no time left: a TTL of 0 would store them forever.
         if (ttlSeconds !== 0 && !isPlaceholder)
           found.push({ ...item, value, flags: Number(flags.slice(1)), ttlSeconds, isStale });
         if (replyFlags.includes('W'))

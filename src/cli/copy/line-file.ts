@@ -3,21 +3,21 @@ import { appendFileSync, closeSync, ftruncateSync, openSync, readSync, unlinkSyn
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** Of what is written and read at once. */
+/** The size of each read and write. */
 const BLOCK_BYTES = 64 * 1024;
-/** For nobody else. */
+/** Accessible only to the owner. */
 const MODE = 0o600;
 const NAME_BYTES = 8;
 const LINE_BREAK = '\n';
 
 /**
- * Lines in a temporary file, for more of them than fit into memory: first all are added, then all are read. The file
- * has lost its name when the constructor returns, so it is gone with this process, however that ends.
+ * A temporary file for more lines than fit in memory. Add all lines first, then read them. The file is unlinked right
+ * after it is opened, so it disappears no matter how the process exits.
  */
 export class LineFile {
   readonly #fd: number;
   #unwritten = '';
-  /** The number of lines. Only this object changes it. */
+  /** The number of lines. Read-only for callers. */
   count = 0;
 
   constructor() {
@@ -26,7 +26,7 @@ export class LineFile {
     unlinkSync(path);
   }
 
-  /** @param line has one character per byte, and no line break */
+  /** @param line a latin1 string (one character per byte) without line breaks */
   add(line: string): void {
     this.count++;
     this.#unwritten += line + LINE_BREAK;

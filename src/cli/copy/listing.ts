@@ -5,29 +5,31 @@ import { ITEM_OVERHEAD_BYTES } from '../../requests/request.ts';
 import { connectServer, requestLine, type ServerAccess } from '../admin/text-connection.ts';
 import type { LineFile } from './line-file.ts';
 
-/** What a listing tells of an item. */
+/** Lists the keys of the source of `raftkv copy` with `lru_crawler metadump`, and spools them to a temporary file. */
+
+/** An item's metadata from the key listing. */
 export interface ListedItem {
-  /** One character per byte. */
+  /** A latin1 string (one character per byte). */
   readonly key: string;
-  /** In Unix time by the clock of the source, in seconds; null for never. */
+  /** Unix time in seconds on the source's clock; null if the item never expires. */
   readonly expiresAt: number | null;
-  /** Key, value, `ITEM_OVERHEAD_BYTES`, and up to `LISTED_EXTRA_BYTES_MAX` more. */
+  /** The size of the key and value plus `ITEM_OVERHEAD_BYTES`, and up to `LISTED_EXTRA_BYTES_MAX` more. */
   readonly itemBytes: number;
 }
 
-/** It depends on the version of memcached. */
+/** The most by which a listed size can overstate an item. The exact amount depends on the memcached version. */
 export const LISTED_EXTRA_BYTES_MAX = 24;
 
 /**
- * The ways to list all items, best first. `hash`, which memcached has from 1.6.9 on, visits each item once. `all` may
- * miss those that clients are using.
+ * Arguments for `lru_crawler metadump`, in order of preference. `hash` (memcached 1.6.9 and later) visits each item
+ * exactly once. `all` may miss items that clients are accessing.
  */
 const SCOPES = ['hash', 'all'] as const;
 const HASH_VERSION_MIN = '1.6.9';
-/** The server is about to list its items for somebody else, to remove expired ones, or to enlarge its hash table. */
+/** Replies meaning that the server is busy with another listing, an expiry crawl, or growing its hash table. */
 const BUSY = /^(BUSY|ERROR locked)/;
 const BUSY_RETRY_MS = 1_000;
-/** Enough for one search for expired items: each request makes memcached begin no other one for a minute. */
+/** How long to retry a busy source. Enough for one expiry crawl; each request postpones the next crawl by a minute. */
 const BUSY_MS_MAX = 300_000;
 const PROGRESS_ITEMS = 10_000;
 
@@ -37,23 +39,25 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
 ];
 const REMEDY = 'It must know `lru_crawler metadump all`, as a raftkv does, or a memcached from 1.5.7 on, but no proxy.';
 
-/** What is listed, and then copied. */
+/** The inputs shared by the listing and copying stages. */
 export interface CopyJob {
   readonly source: ServerAccess;
-  /** Gets a line for each item, which `parseListed` reads. */
+  /** Receives one line per item, in the format that `parseListed` reads. */
   readonly file: LineFile;
   /** The largest item that the target accepts: key, value and `ITEM_OVERHEAD_BYTES`. */
   readonly itemBytesMax: number;
-  /** Ends the run after the items that are under way. */
+  /** Stops the run once the in-flight items are done. */
   readonly signal: AbortSignal;
 }
 
 /**
- * Lists the items of a server. Returns what those that are not too large take of the target's `storeBytesMax`, at
- * least. Nothing else is done meanwhile, because memcached must be rid of its listing as fast as it makes it: until
- * then it removes no expired items; up to 1.6.18 it holds a lock that its clients need; and up to 1.6.43 it writes
- * beyond the end of a buffer if the reader stops for a second.
- * @throws RaftkvError REQUEST_REFUSED, and as `TextServer.ask`
+ * Writes the source's key listing to the job's file. Returns a lower bound on how much of the target's `storeBytesMax`
+ * the items need, excluding oversized ones.
+ *
+ * Nothing is copied meanwhile, because the listing must be read as fast as memcached produces it. During a listing,
+ * memcached does not reclaim expired items; up to 1.6.18 it holds a lock that its clients need; and up to 1.6.43 it
+ * overflows a buffer if the reader stalls for a second.
+ * @throws RaftkvError REQUEST_REFUSED, or any error of `TextConnection.send`
  */
 export async function listItems(job: CopyJob, onProgress: (what: string) => void): Promise<number> {
   const { file, signal } = job;
@@ -78,7 +82,9 @@ export async function listItems(job: CopyJob, onProgress: (what: string) => void
   return 0;
 }
 
-/** memcached up to 1.6.8 must not be asked for `hash`: in rejecting it, it unlocks a mutex that it does not hold. */
+/**
+ * Never request `hash` from memcached 1.6.8 or older: while rejecting it, the server unlocks a mutex it does not hold.
+ */
 async function supportedScopes(source: ServerAccess): Promise<readonly string[]> {
   const server = await connectServer(source);
   try {
@@ -89,7 +95,7 @@ async function supportedScopes(source: ServerAccess): Promise<readonly string[]>
   }
 }
 
-/** `end` is the last line of the answer, which tells whether the listing is complete. */
+/** Requests one listing. `lastLine` is the final reply line, which shows whether the listing is complete. */
 async function listOnce(
   { source, file, itemBytesMax, signal }: CopyJob,
   scope: string,
@@ -117,12 +123,12 @@ async function listOnce(
   return { lastLine, storeBytes };
 }
 
-/** Returns a key as it is listed with one character per byte. */
+/** Decodes a percent-encoded key from a listing into a latin1 string (one character per byte). */
 export function decodeKey(listed: string): string {
   return listed.replace(/%([0-9A-Fa-f]{2})/g, (_, hex) => String.fromCharCode(Number.parseInt(hex, 16)));
 }
 
-/** Reads a line of `listItems`. */
+/** Parses a line written by `listItems`. */
 export function parseListed(line: string): ListedItem {
   const [key = '', expiresAt, itemBytes] = line.split(' ');
   return {

@@ -1,27 +1,27 @@
 import { bytesText, countText } from '../../page/model/text.ts';
 import type { Counts } from './run.ts';
 
-/** What `raftkv copy` tells of a run. */
+/** Formats the progress and the final summary of `raftkv copy`. */
 
 export interface CopySummary {
   /** The address of the source. */
   readonly from: string;
-  /** The name of the target's cluster. */
+  /** The name of the target cluster. */
   readonly to: string;
   readonly counts: Counts;
-  /** The items that the source listed. */
+  /** The number of items that the source listed. */
   readonly listed: number;
   readonly seconds: number;
   readonly isDryRun: boolean;
 }
 
-/** The items of which it is known what became of them. */
+/** Returns the number of items processed so far, whatever their outcome. */
 function settledItems(counts: Counts): number {
   const { added, replaced, unchanged, kept, gone, tooLarge, unreadable, passwords } = counts;
   return added + replaced + unchanged + kept + gone + tooLarge + unreadable + passwords;
 }
 
-/** Whether the target has all that it should have now. */
+/** Whether every listed item was processed and none was skipped as too large or unreadable. */
 export function isComplete({ counts, listed }: Pick<CopySummary, 'counts' | 'listed'>): boolean {
   return settledItems(counts) >= listed && counts.tooLarge + counts.unreadable === 0;
 }
@@ -59,7 +59,7 @@ export function describeRun(run: CopySummary): string {
   return [headline, ...shown].join('\n');
 }
 
-/** For `--json`. */
+/** Builds the result object that `--json` prints. */
 export function jsonOf(run: CopySummary): unknown {
   const { counts, isDryRun: dryRun, ...rest } = run;
   return { ...rest, dryRun, ...counts, complete: isComplete(run) };

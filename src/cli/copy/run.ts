@@ -4,30 +4,34 @@ import { type ItemReader, openItemReader, type RequestedItem, type SourceItem } 
 import { type CopyJob, LISTED_EXTRA_BYTES_MAX, parseListed } from './listing.ts';
 import type { Outcome, Target } from './target.ts';
 
+/**
+ * The copying stage of `raftkv copy`: reads the listed items from the source in batches and stores them in the target.
+ */
+
 export interface Logins {
-  /** Each `user password` that the command knows. Clients of versions 0.1.0 and 0.2.0 may have stored it as an item. */
+  /** Every `user password` pair known to the command. Clients of 0.1.0 and 0.2.0 may have stored one as an item. */
   readonly logins: readonly string[];
 }
 
-/** What became of the items of a listing. */
+/** The number of listed items by outcome. */
 export interface Counts extends Record<Outcome, number> {
-  /** They have expired, or were evicted or removed, since they were listed, or are placeholders without a value. */
+  /** Items that expired or were evicted or deleted after the listing, and placeholders without a value. */
   gone: number;
-  /** The target does not accept items of this size. */
+  /** Items that exceed the target's size limit. */
   tooLarge: number;
-  /** No request of the text protocol can contain their keys. */
+  /** Items whose keys cannot be expressed in the text protocol. */
   unreadable: number;
   /** Stored logins, which are not copied. */
   passwords: number;
-  /** Keys and values that were stored. */
+  /** The total size of the keys and values stored. */
   bytes: number;
-  /** Some of the keys that are too large or unreadable, one character per byte. */
+  /** Sample keys of items skipped as too large or unreadable, as latin1 strings. */
   readonly leftOut: string[];
 }
 
-/** Connections to the source, which share the work. One would wait while the target stores what it has read. */
+/** Parallel connections to the source. A single one would sit idle while the target stores its batch. */
 const READERS = 4;
-/** Enough to fill the write batches of a node. More would only delay the writes of other clients. */
+/** Enough to fill a node's write batches. Larger batches would only delay other clients' writes. */
 const BATCH_ITEMS_MAX = 250;
 const BATCH_BYTES_MAX = 256 * 1024;
 const SKIPPED_KEYS_SHOWN_MAX = 10;
@@ -37,7 +41,7 @@ export function newCounts(): Counts {
   return { ...outcomes, gone: 0, tooLarge: 0, unreadable: 0, passwords: 0, bytes: 0, leftOut: [] };
 }
 
-/** Copies all listed items. @throws what reading or storing throws, when all else that was under way has ended */
+/** Copies all listed items. @throws the first read or store error, after all in-flight work has finished */
 export async function copyItems(
   { source, file, itemBytesMax, logins, signal }: CopyJob & Logins,
   target: Target,
@@ -73,7 +77,7 @@ export async function copyItems(
         onProgress();
       }
     } finally {
-      // There are no more items, or this reader has failed.
+      // Either the items are exhausted or this reader failed; in both cases the other readers should stop.
       isFinished = true;
       reader?.close();
     }
@@ -81,7 +85,7 @@ export async function copyItems(
   await settleAll(Array.from({ length: READERS }, copyBatches));
 }
 
-/** Returns the next items to read; none at the end. */
+/** Returns the next batch of items to read, or an empty batch at the end of the listing. */
 function nextBatch(
   reader: ItemReader,
   lines: Iterator<string, void>,
@@ -95,7 +99,7 @@ function nextBatch(
     if (done) break;
     const listed = parseListed(line);
     const name = reader.encodeKey(listed.key);
-    // memcached can have values of a gigabyte. So such an item is not even read.
+    // Skip oversized items without reading them, since memcached values can be as large as a gigabyte.
     if (listed.itemBytes - LISTED_EXTRA_BYTES_MAX > itemBytesMax) skipItem(counts, 'tooLarge', listed.key);
     else if (name === null) skipItem(counts, 'unreadable', listed.key);
     else {
@@ -111,7 +115,7 @@ function skipItem(counts: Counts, reason: 'tooLarge' | 'unreadable', key: string
   if (counts.leftOut.length < SKIPPED_KEYS_SHOWN_MAX) counts.leftOut.push(key);
 }
 
-/** Waits for all of them, and then throws the first failure. */
+/** Waits for all tasks to settle, then throws the first failure, if any. */
 async function settleAll(tasks: readonly Promise<void>[]): Promise<void> {
   const results = await Promise.allSettled(tasks);
   const failure = results.find((result) => result.status === 'rejected');

@@ -5,28 +5,30 @@ import { exptimeOf } from '../../client/items.ts';
 import type { Sender } from '../../client/nodes/failover.ts';
 import type { SourceItem, WireKey } from './item-reader.ts';
 
-/** What became of an item at the target. */
+/** Stores copied items in the target cluster without overwriting what the target's own clients have written. */
+
+/** The result of storing an item in the target. */
 export type Outcome =
-  /** There was none. */
+  /** The key did not exist. */
   | 'added'
-  /** There was an older copy, or with `overwrites` any other item. */
+  /** The key held an older copy or, with `--overwrite`, any other item. */
   | 'replaced'
-  /** There is an equal copy. */
+  /** The key already held an identical copy. */
   | 'unchanged'
-  /** A client of the target has written the item. */
+  /** The key was left alone because a client of the target had written it. */
   | 'kept';
 
 export interface Target {
   /** @throws RaftkvError as `Sender.send`, for example if the store is full */
   store(item: SourceItem): Promise<Outcome>;
-  /** Stores an item, calls back, and removes it. */
+  /** Stores a temporary item, runs the callback, and deletes the item. Used to detect that source and target match. */
   withProbe<T>(use: (name: WireKey, value: string) => Promise<T>): Promise<T>;
 }
 
 /**
- * Copies have cas uniques from 2^52 on, which the log does not reach and JavaScript numbers can hold. The lower 48 bits
- * are a digest of the item. So the target itself tells a copy from what a client has written since, and one that is up
- * to date from an older one, however many runs there were.
+ * Copied items get CAS values starting at 2^52, which the log never reaches but JavaScript numbers still represent
+ * exactly. The low 48 bits are a digest of the item. The CAS value alone therefore distinguishes a copy from a later
+ * client write, and a current copy from an outdated one, across any number of runs.
  */
 const COPY_CAS_MIN = 2 ** 52;
 const DIGEST_BYTES = 6;
@@ -42,9 +44,7 @@ const FULL_REMEDY =
  * @param isDryRun change nothing, and tell what would become of the items
  */
 export function createTarget(sender: Sender, shouldOverwrite: boolean, isDryRun: boolean): Target {
-  /**
-   * Returns the cas unique of the item, or null if there is none. `me` never gets the task to renew it, as `mg` may.
-   */
+  /** Returns the item's CAS value, or null if it is missing. Uses `me` because `mg` could win the right to recache. */
   const readCas = async ({ word, flag }: WireKey): Promise<string | null> => {
     const { line } = await sender.send([word], latin1(`me ${word}${flag}\r\n`), 'read');
     if (line === 'EN') return null;
@@ -71,13 +71,13 @@ export function createTarget(sender: Sender, shouldOverwrite: boolean, isDryRun:
       if (found !== null && !isCopy(found) && !shouldOverwrite) return 'kept';
       const outcome = found === null ? 'added' : 'replaced';
       if (isDryRun) return outcome;
-      // Only if the item is still as it was found: what a client writes in this moment is newer.
+      // Write only if the item is unchanged since the lookup, because a concurrent client write is newer.
       const condition = found === null ? 'ME' : `C${found}`;
-      // Until the mark is there, too, the copy is not up to date: this command may end in between.
+      // Use the final CAS value only once the item is also marked stale, in case the command exits between the writes.
       const stored = isStale ? computeCas({ ...item, isStale: false }) : cas;
       const options = `T${ttlSeconds === null ? 0 : exptimeOf(ttlSeconds, systemClock)} F${flags} E${stored} ${condition}`;
       const reply = await write(name, `ms ${name.word} ${value.length}${name.flag} ${options}\r\n`, value);
-      // A request that was sent twice, because a node died, is refused if the first one had reached the log.
+      // A request retried after a node failure is rejected if the first attempt was committed, so check the result.
       if (reply !== 'HD' && (await readCas(name)) !== stored) return 'kept';
       if (isStale) await write(name, `md ${name.word}${name.flag} I C${stored} E${cas}\r\n`);
       return outcome;
@@ -96,7 +96,8 @@ export function createTarget(sender: Sender, shouldOverwrite: boolean, isDryRun:
 }
 
 /**
- * Depends on all that a copy takes over. Unlike the time left, the listed expiry changes only if somebody changes it.
+ * Derives the CAS value from everything that is copied. It uses the absolute expiry time because, unlike the remaining
+ * TTL, that is stable between runs.
  */
 function computeCas({ value, flags, isStale, expiresAt }: SourceItem): string {
   const digest = hash('sha256', Buffer.concat([latin1(`${flags} ${isStale} ${expiresAt} `), value]), 'buffer');

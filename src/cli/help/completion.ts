@@ -1,9 +1,8 @@
 import type { Command, Option } from 'commander';
 
 /**
- * Scripts with which shells complete `raftkv` on Tab. They are made from the
- * program itself, so they know every command and option. All three work in the same
- * way: they find the command that the line names so far, and then what may follow.
+ * Generates tab completion scripts for bash, zsh and fish from the command definitions, so they always cover every
+ * command and option. Each script finds the subcommand typed so far, then offers what may follow it.
  */
 
 export const SHELLS = ['bash', 'zsh', 'fish'] as const;
@@ -21,18 +20,18 @@ export function completionScript(program: Command, shell: Shell): string {
   }
 }
 
-/** What may follow a command. */
+/** The completions available after a given command. */
 interface CompletionScope {
-  /** The names of the command and of those that it belongs to, as in `member add`; empty for `raftkv` itself. */
+  /** The command path, such as `member add`; empty for `raftkv` itself. */
   readonly path: string;
-  /** Its commands, or the choices for its argument, with what they are. */
+  /** Subcommands or argument choices, each with its description. */
   readonly words: readonly (readonly [word: string, what: string])[];
   readonly options: readonly Option[];
-  /** Whether an argument is a file or a folder. */
+  /** Whether any argument is a file or directory. */
   readonly takesFiles: boolean;
 }
 
-/** How the program calls what is a file or a folder. */
+/** Matches the argument names and option placeholders that denote a file or directory. */
 const PATH_PLACEHOLDER = /(^|[<[])(file|path|folder|directory)([>\]]|$)/;
 
 function collectScopes(command: Command, path: string): CompletionScope[] {
@@ -53,8 +52,8 @@ function collectScopes(command: Command, path: string): CompletionScope[] {
 }
 
 /**
- * What the value of an option is: words to choose from, files, or
- * something that no shell can know. Null if it has no value.
+ * Returns how to complete an option's value: from a list of choices, with file names, or not at all (`other`). Returns
+ * null if the option takes no value.
  */
 function valuesOf({ argChoices, flags, required, optional }: Option): readonly string[] | 'files' | 'other' | null {
   if (!required && !optional) return null;
@@ -62,11 +61,11 @@ function valuesOf({ argChoices, flags, required, optional }: Option): readonly s
 }
 
 const namesOf = ({ short, long }: Option) => [long, short].filter((name) => name !== undefined);
-/** A word that bash, zsh and fish read as it is. */
+/** Quotes text as a literal word for bash, zsh and fish. */
 const quote = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`;
 const joined = (list: readonly string[]) => quote(list.join(' '));
 
-/** The lines of a `case` that find what follows an option with a value, by `command:option`. */
+/** Generates the `case` branches that complete option values, keyed by `command:option`. */
 function valueCases(
   scopes: readonly CompletionScope[],
   files: string,

@@ -2,11 +2,13 @@ import type { Command } from 'commander';
 import { readVersion } from '../../base/package.ts';
 import { wrapLines } from '../terminal/output.ts';
 
-/** Lines are not broken for a terminal: the reader of the page does that. */
+/** Generates the raftkv(1) man page from the command definitions. */
+
+/** Disables Commander's line wrapping, since the man page viewer does its own. */
 const UNLIMITED_WIDTH = 10_000;
 const LINE_LENGTH_MAX = 80;
 
-/** Returns the manual page in the `man` format of troff, made from the help of every command. */
+/** Returns the man page as troff source, built from every command's help. */
 export function manPage(program: Command, date: Date): string {
   const commands = program.createHelp().visibleCommands(program);
   return [
@@ -29,7 +31,7 @@ export function manPage(program: Command, date: Date): string {
 function section(command: Command, parent: string): string[] {
   const help = command.createHelp();
   const name = `${parent} ${command.name()}`;
-  // Every command has --help, which says the same as this page.
+  // Omit --help, which every command has and which only repeats this page.
   const options = help.visibleOptions(command).filter(({ long }) => long !== '--help');
   const terms = [
     ...help
@@ -50,7 +52,7 @@ function section(command: Command, parent: string): string[] {
   ];
 }
 
-/** What follows the options in the help: examples, which keep their lines, and paragraphs. */
+/** Formats the help text that follows the options. Examples keep their line breaks; the rest becomes paragraphs. */
 function helpEpilogue(command: Command): string[] {
   let text = '';
   const help = command.configureHelp({ helpWidth: UNLIMITED_WIDTH });
@@ -65,7 +67,7 @@ function helpEpilogue(command: Command): string[] {
   });
 }
 
-/** Text that is filled: each sentence begins a line, and no line is long, as the tools for such pages want it. */
+/** Formats a paragraph the way man page linters expect: each sentence starts a new line, and lines are short. */
 function formatParagraph(text: string): string {
   const sentences = text.split(/(?<=[.:;]) +(?=[A-Z])|\n/);
   return sentences
@@ -73,7 +75,7 @@ function formatParagraph(text: string): string {
     .join('\n');
 }
 
-/** A backslash, a hyphen that can be copied, and a dot or an apostrophe that begins no request. */
+/** Escapes backslashes, hyphens (so they can be copied), quotes, and a leading `.` or `'` (a troff request). */
 function escapeTroff(text: string): string {
   return text
     .replaceAll('\\', '\\e')

@@ -1,4 +1,4 @@
-/** Commands that users of other stores try first, and their equivalents here. */
+/** Maps commands that users of other stores are likely to try to their raftkv equivalents. */
 
 const ITEM_COMMANDS = [
   'get',
@@ -34,7 +34,7 @@ const EQUIVALENTS: readonly (readonly [guesses: readonly string[], command: stri
   [['help'], '--help'],
 ];
 
-/** The arguments that do what `raftkv <guess>` was probably meant to do. */
+/** Returns the arguments that the user probably meant by `raftkv <guess>`. */
 export function equivalentOf(guess: string): string | undefined {
   return EQUIVALENTS.find(([guesses]) => guesses.includes(guess))?.[1];
 }

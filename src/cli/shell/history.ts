@@ -2,18 +2,20 @@ import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
 
-/** Lines that a shell remembers from earlier ones. */
+/** Persists the command history of the `raftkv cli` shell. */
+
+/** The number of lines kept from earlier sessions. */
 const HISTORY_LINES_MAX = 1_000;
 
-/** Where other programs keep theirs. */
+/** Returns the history file's path, following the XDG Base Directory Specification. */
 export function historyFile(environment: NodeJS.ProcessEnv): string {
   const folder = environment['XDG_STATE_HOME'] ?? '';
   return join(folder === '' ? join(homedir(), '.local/state') : folder, 'raftkv', 'history');
 }
 
 /**
- * The lines of earlier shells. Several may run at once, so each line is appended at once. A line that begins with a
- * space is not kept. Without a home, for example in a container, there is no history, which is no fault.
+ * Loads the history. New lines are appended immediately, because several shells may run at once. Lines that start with
+ * a space are not saved. History is best effort: a container, for example, may have no home directory.
  */
 export function openHistory(file: string) {
   let lines: string[] = [];
@@ -22,19 +24,19 @@ export function openHistory(file: string) {
     lines = all.slice(-HISTORY_LINES_MAX);
     if (all.length > 2 * HISTORY_LINES_MAX) writeFileSync(file, `${lines.join('\n')}\n`);
   } catch {
-    // There is none yet.
+    // There is no history yet.
   }
   return {
-    /** Newest first, as node:readline wants them. */
+    /** Newest first, as node:readline expects. */
     lines: lines.reverse(),
     add(line: string) {
       if (line === '' || line.startsWith(' ')) return;
       try {
         mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
-        // Values may be secret.
+        // Owner-only, because commands may contain secret values.
         appendFileSync(file, `${line}\n`, { mode: 0o600 });
       } catch {
-        // See above.
+        // History is best effort.
       }
     },
   };

@@ -5,10 +5,12 @@ import { connectServer, type ServerAccess, type TextConnection } from '../admin/
 import { decodeKey } from '../copy/listing.ts';
 import { quoted } from './words.ts';
 
+/** Lists keys for the shell's `keys` command and for tab completion. */
+
 /**
- * Returns the keys that begin with `prefix`, in order, each as it can be typed: all, or some more than `countMax`. They
- * are those of the first node that lists its keys.
- * @throws RaftkvError as `TextServer.ask`
+ * Returns the keys that start with `prefix`, sorted and quoted for the shell, from the first node that can list them.
+ * The listing may stop early once it has more than `countMax` keys.
+ * @throws RaftkvError see `TextConnection.send`
  */
 export async function listKeys(
   nodes: readonly ServerAccess[],
@@ -28,7 +30,7 @@ export async function listKeys(
   throw failure;
 }
 
-/** Keys with one character per byte. */
+/** Lists the keys on one node, as latin1 strings (one character per byte). */
 async function listOnNode(node: ServerAccess, prefix: string, countMax: number): Promise<string[]> {
   const server = await connectServer(node);
   try {
@@ -38,7 +40,7 @@ async function listOnNode(node: ServerAccess, prefix: string, countMax: number):
   }
 }
 
-/** Null if the server does not know `list`: a node that is still to be upgraded. */
+/** Pages through `list`. Returns null if the node runs an older version that lacks the command. */
 async function listPages(server: TextConnection, prefix: string, countMax: number): Promise<string[] | null> {
   const keys: string[] = [];
   for (let last = 'EN m', afterFlag = ''; last === 'EN m' && keys.length <= countMax; ) {
@@ -68,7 +70,7 @@ async function dumpKeys(server: TextConnection, prefix: string): Promise<string[
   return keys;
 }
 
-/** Clients can store any bytes, also those that no text has. */
+/** Quotes a key for display. Keys are arbitrary bytes, so those that are not valid UTF-8 are shown in base64. */
 function formatKey(key: string): string {
   const bytes = Buffer.from(key, 'latin1');
   return isUtf8(bytes) ? quoted(bytes.toString()) : `(not text, in base64: ${bytes.toString('base64')})`;

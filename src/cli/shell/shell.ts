@@ -4,23 +4,25 @@ import { historyFile, openHistory } from './history.ts';
 import { COMMAND_NAMES } from './store-commands.ts';
 import { parseRequest, readWords, type StoreRequest } from './words.ts';
 
-/** What the shell needs of the program around it. */
+/** The input loop of `raftkv cli`: an interactive shell on a terminal, or one command per line of piped input. */
+
+/** The callbacks and settings that the shell needs from `raftkv cli`. */
 export interface ShellContext {
   readonly cluster: string;
-  /** Returns the exit code. */
+  /** Runs one command and returns its exit code. */
   run(request: StoreRequest, signal: AbortSignal): Promise<number>;
-  /** Called after the error of a line has been printed. */
+  /** Called after a line has failed and its error has been printed. */
   onFailure?(line: string): Promise<void>;
-  /** The keys that begin with this, as they can be typed: all, or some more than `countMax`. */
+  /** Lists the keys that start with `prefix`, quoted for the shell. May stop early after more than `countMax`. */
   keys(prefix: string, countMax?: number): Promise<string[]>;
 }
 
-/** Tab offers no more than that. */
+/** The maximum number of tab completions offered. */
 const COMPLETIONS_MAX = 100;
-/** A person waits for Tab. */
+/** Timeout for fetching keys during tab completion. Kept short because the user is waiting. */
 const COMPLETION_MS_MAX = 1_000;
 
-/** Runs the requests in `input`, one after the other. A mistake does not end it. Returns the worst exit code. */
+/** Runs the commands in `input` in order, continuing after errors. Returns the highest exit code. */
 export async function runLines(input: AsyncIterable<Buffer>, context: ShellContext): Promise<number> {
   let exitCode = EXIT_OK;
   const signal = new AbortController().signal;
@@ -29,7 +31,7 @@ export async function runLines(input: AsyncIterable<Buffer>, context: ShellConte
   return exitCode;
 }
 
-/** A shell for a person. It ends with Ctrl-D, `exit` or `quit`. */
+/** Runs the interactive shell until Ctrl-D, `exit` or `quit`. */
 export async function runShell(
   context: ShellContext,
   terminal: { readonly input: NodeJS.ReadableStream; readonly output: NodeJS.WritableStream } = {
@@ -38,7 +40,7 @@ export async function runShell(
   },
 ): Promise<number> {
   const history = openHistory(historyFile(process.env));
-  /** Lines of a request whose quote is not closed. */
+  /** The lines entered so far of a command with an unclosed quote. */
   let pendingInput = '';
   const shell = createInterface({
     ...terminal,
@@ -50,7 +52,7 @@ export async function runShell(
     shell.setPrompt(pendingInput === '' ? `${context.cluster}> ` : '… ');
     shell.prompt();
   };
-  /** Ctrl-C stops a command that goes on. Otherwise it throws away what was typed. */
+  /** Set while a command is running. Ctrl-C aborts that command, or otherwise discards the current input. */
   let running: AbortController | null = null;
   shell.on('SIGINT', () => {
     if (running !== null) {
@@ -59,7 +61,7 @@ export async function runShell(
     }
     print(pendingInput === '' && shell.line === '' ? '^C\nCtrl-D ends this shell.\n' : '^C\n');
     pendingInput = '';
-    // To the end of the line, and remove all before it.
+    // Clear the line with Ctrl-E (move to the end) and Ctrl-U (delete to the start).
     for (const name of ['e', 'u']) shell.write(null, { ctrl: true, name });
     prompt();
   });
@@ -84,7 +86,7 @@ export async function runShell(
     }
     if (!isClosed) prompt();
   }
-  // Ctrl-D leaves the cursor behind the prompt.
+  // Ctrl-D leaves the cursor on the prompt line.
   print('\n');
   return EXIT_OK;
 }
@@ -100,7 +102,7 @@ async function runText(text: string, { run, onFailure }: ShellContext, signal: A
   }
 }
 
-/** Only a line feed ends a line: node:readline would also split at characters that a value may contain. */
+/** Splits only at line feeds. node:readline would also split at characters that a value may contain. */
 async function* readLines(input: AsyncIterable<Buffer>): AsyncGenerator<string> {
   const decoder = new TextDecoder();
   let partialLine = '';
@@ -113,7 +115,7 @@ async function* readLines(input: AsyncIterable<Buffer>): AsyncGenerator<string> 
   if (partialLine !== '') yield partialLine;
 }
 
-/** A line is a request. One whose quote is not closed goes on in the next line. */
+/** Yields one command per line, joining lines while a quote is unclosed. */
 async function* readRequests(lines: AsyncIterable<string>): AsyncGenerator<string> {
   let pendingInput = '';
   for await (const line of lines) {
@@ -124,7 +126,7 @@ async function* readRequests(lines: AsyncIterable<string>): AsyncGenerator<strin
   if (pendingInput !== '') yield pendingInput;
 }
 
-/** Returns what may take the place of the last word, and that word, as node:readline wants it. */
+/** The node:readline completer. Returns the candidates for the last word, and that word. */
 export async function complete(line: string, keys: ShellContext['keys']): Promise<[string[], string]> {
   const word = /[^ \t]*$/.exec(line)?.[0] ?? '';
   const isCommand = line.trimStart() === word || /^\s*help\s/.test(line);
@@ -133,7 +135,7 @@ export async function complete(line: string, keys: ShellContext['keys']): Promis
   return [matches.map((candidate) => `${candidate} `), word];
 }
 
-/** None if the nodes don't say in time: then there is nothing to offer. */
+/** Returns the keys that match `word`, or none if the lookup fails or times out. */
 async function knownKeys(word: string, keys: ShellContext['keys']): Promise<readonly string[]> {
   const timeout = new Promise<string[]>((resolve) => void setTimeout(resolve, COMPLETION_MS_MAX, []).unref());
   return Promise.race([keys(readWords(word)?.[0] ?? '', COMPLETIONS_MAX).catch(() => []), timeout]);

@@ -5,38 +5,38 @@ import { pluralize, UsageError } from '../terminal/output.ts';
 import type { ItemOperations, ShellTransaction } from './transaction.ts';
 import { quoted, type StoreRequest } from './words.ts';
 
-/** The commands of `raftkv cli`, each with one row that says all about it. */
+/** The commands of `raftkv cli`. Each is one entry in `COMMANDS`, with its usage, help and implementation. */
 
-/** What a command found or did. */
+/** The result of a command. */
 export interface StoreResult {
-  /** For a person. */
+  /** The human-readable output. */
   readonly text: string;
-  /** For `--json`. */
+  /** The output for `--json`. */
   readonly json: unknown;
-  /** False if there was nothing to do it to: no item, or another one than was expected. */
+  /** False if the item was missing or a precondition did not hold. */
   readonly isSuccess: boolean;
-  /** The value, if it is all that was asked for. */
+  /** The raw value, if the command read exactly one item. */
   readonly value?: Buffer;
 }
 
-/** What commands work with. */
+/** The dependencies passed to every command. */
 export interface StoreContext {
   readonly client: Client;
-  /** What was typed since `begin`. */
+  /** The transaction that `begin` opens. */
   readonly transaction: ShellTransaction;
-  /** The keys that begin with this, as they can be typed. */
+  /** Lists the keys that start with `prefix`, quoted for the shell. */
   keys(prefix: string): Promise<string[]>;
-  /** For a command that goes on until `signal` is aborted. */
+  /** Prints an intermediate result, for commands that stream output until `signal` is aborted. */
   show(result: Pick<StoreResult, 'text' | 'json'>): void;
   readonly signal: AbortSignal;
 }
 
 interface StoreCommand {
-  /** Says also how many arguments there may be, and which options are possible. */
+  /** Shown in the help, and also parsed to determine the allowed argument count and options. */
   readonly usage: string;
   readonly summary: string;
   readonly example: string;
-  /** Commands about single items work within a transaction, too, and there with `items` of it. */
+  /** The command may run inside a transaction, where `items` operates on that transaction. */
   readonly isAllowedInTransaction?: true;
   run(
     context: StoreContext & { readonly items: ItemOperations },
@@ -212,7 +212,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
 
 export const COMMAND_NAMES: readonly string[] = [...Object.keys(COMMANDS), 'help'];
 
-/** Runs one command. @throws UsageError, and RaftkvError as the client does */
+/** Runs one command. @throws UsageError, or any RaftkvError from the client */
 export async function runStoreCommand(request: StoreRequest, context: StoreContext): Promise<StoreResult> {
   const { words, ttlSeconds, keepTtl = false, fileValue } = request;
   const [name = '', ...rest] = words;
@@ -248,7 +248,7 @@ function parseUsage({ usage }: StoreCommand) {
   };
 }
 
-/** Returns the help on one command, or the list of all. @throws UsageError if there is no such command */
+/** Returns the help for one command, or a list of all commands. @throws UsageError if there is no such command */
 export function describeCommands(name?: string): string {
   if (name !== undefined) {
     const command = findCommand(name);
@@ -272,13 +272,13 @@ function findCommand(name: string): StoreCommand {
   );
 }
 
-/** Whether the command ends with a value, and one is still to come. */
+/** Whether the command takes a value and the last of the given words is in the value's position. */
 export function takesValue([name = '', ...args]: readonly string[]): boolean {
   const { takesFile, max } = parseUsage(findCommand(name));
   return takesFile && args.length === max;
 }
 
-/** A change names its key as in a URL. */
+/** Decodes and quotes the key of a change event, which is percent-encoded. */
 function keyOf(listed: string): string {
   try {
     return quoted(decodeURIComponent(listed));
@@ -293,7 +293,7 @@ function outcome(isSuccess: boolean, successText: string, failureText: string): 
 
 async function count(items: ItemOperations, key: string, by: bigint, write: WriteOptions): Promise<StoreResult> {
   const value = (await items.incr(key, by, write)).toString();
-  // As text, because a number of JSON is exact only up to 2^53.
+  // Use a string, because JSON numbers are exact only up to 2^53.
   return { text: value, json: { value }, isSuccess: true };
 }
 
@@ -307,7 +307,7 @@ function describeItem(label: string, item: Item | null): string {
   const { value, flags, ttlSeconds, unique } = item;
   const expiry = ttlSeconds === null ? 'never expires' : `expires in ${ttlSeconds} s`;
   let text = isUtf8(value) ? value.toString() : '(not text: write it to a file, or use --json)';
-  // Among several items, a value with line breaks could look like the next one.
+  // When listing several items, quote a multiline value so that it cannot be mistaken for the next item.
   if (label !== '' && text.includes('\n')) text = quoted(text);
   const version = unique === '' ? 'waits for `commit`' : `cas unique ${unique}`;
   return `${label}${text}\n  ${pluralize(value.length, 'byte')}, ${expiry}, flags ${flags}, ${version}`;

@@ -1,19 +1,19 @@
 import type { Client, Transaction } from '../../client/api.ts';
 import { UsageError } from '../terminal/output.ts';
 
-/** What the commands about single items need, within a transaction or not. */
+/** The single-item operations that work both inside and outside a transaction. */
 export type ItemOperations = Pick<Client, 'getItem' | 'set' | 'add' | 'delete' | 'incr'>;
 
 interface OpenTransaction {
   readonly items: ItemOperations;
-  /** Lets the writes take effect. */
+  /** Lets the transaction callback return, which commits the writes. */
   readonly commit: () => void;
   readonly stop: AbortController;
-  /** False if something that was read has changed. */
+  /** Resolves to false on a conflict, that is, if an item that was read has changed. */
   readonly outcome: Promise<boolean>;
 }
 
-/** A transaction whose function is a person: what is typed between `begin` and `commit`. */
+/** Adapts the callback-based `Client.transact` to the shell's `begin`, `commit` and `abort` commands. */
 export class ShellTransaction {
   readonly #client: Client;
   /** `failed` lasts until `commit` or `abort`, so that the remaining lines do not run outside the transaction. */
@@ -32,7 +32,7 @@ export class ShellTransaction {
     return this.#state === 'failed';
   }
 
-  /** Aborts the transaction that a failed line was part of, or was meant to begin. Returns whether there was one. */
+  /** Aborts the transaction that a failed line belonged to or tried to start. Returns whether there was one. */
   async handleFailedLine(line: string): Promise<boolean> {
     if (this.items !== null) await this.abort();
     else if (this.hasFailed || !/^\s*begin\b/.test(line)) return false;
@@ -40,7 +40,7 @@ export class ShellTransaction {
     return true;
   }
 
-  /** @throws RaftkvError as `Client.transact` */
+  /** @throws RaftkvError see `Client.transact` */
   async begin(): Promise<void> {
     const stop = new AbortController();
     let commit = () => {};
@@ -53,7 +53,7 @@ export class ShellTransaction {
     });
     let runs = 0;
     const work = async (transaction: Transaction) => {
-      // Nobody types it again.
+      // `transact` reruns the callback after a conflict, but the user's commands cannot be replayed.
       if (++runs > 1) return false;
       begin(itemOperations(transaction));
       await committed;
@@ -64,7 +64,7 @@ export class ShellTransaction {
     if (items !== null) this.#state = { items, commit, stop, outcome };
   }
 
-  /** Returns false if something that was read has changed. @throws UsageError; RaftkvError as `Client.transact` */
+  /** Returns false if an item that was read has changed. @throws UsageError; RaftkvError see `Client.transact` */
   commit(): Promise<boolean> {
     const open = this.#end();
     if (open === 'failed') throw new UsageError('nothing was changed, because a line of the transaction failed');
@@ -72,7 +72,7 @@ export class ShellTransaction {
     return open.outcome;
   }
 
-  /** @throws UsageError */
+  /** @throws UsageError if no transaction is open */
   async abort(): Promise<void> {
     const open = this.#end();
     if (open === 'failed') return;

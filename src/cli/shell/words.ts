@@ -4,6 +4,8 @@ import { InvalidArgumentError } from 'commander';
 import { parseId } from '../terminal/options.ts';
 import { UsageError } from '../terminal/output.ts';
 
+/** Splits a line of `raftkv cli` input into words and options. */
+
 export interface StoreRequest {
   /** The command and its arguments. */
   readonly words: readonly string[];
@@ -11,24 +13,24 @@ export interface StoreRequest {
   readonly ttlSeconds?: number | undefined;
   /** `--keep-ttl`. */
   readonly keepTtl?: boolean | undefined;
-  /** `--file`: the content of the file takes the place of the value. */
+  /** `--file`: the file's contents, used as the value. */
   readonly fileValue?: Buffer | undefined;
 }
 
 /**
- * How `raftkv cli` reads what is typed:
+ * Matches one segment of a quoted word. The quoting rules are:
  *
- * - A word stands for itself, with its quotes and backslashes, as in `{"a":[1,2]}`, `it's` and `C:\new`.
- * - A word that begins with a quote is one of a shell: it may contain spaces and line breaks. `\n`, `\t` and `\"` mean
- *   in "double quotes" what they mean in JSON.
+ * - An unquoted word is literal, including any quotes and backslashes in it, as in `{"a":[1,2]}`, `it's` and `C:\new`.
+ * - A word that starts with a quote follows shell rules and may contain spaces and line breaks. Inside double quotes,
+ *   `\n`, `\t` and `\"` mean the same as in JSON.
  */
 const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)|([^ \t\n'"\\]+)/sy;
-/** An option may hold a quoted word, as in --file="my cat.jpg". */
+/** Matches an option name followed by a quoted value, as in --file="my cat.jpg". */
 const OPTION = /--[a-z]+=(?=['"])/y;
 const PLAIN = /[^ \t\n]+/y;
 const SPACE = /[ \t\n]*/y;
 
-/** What a backslash and a character mean in double quotes. Before any other character, a backslash is one. */
+/** Escape sequences inside double quotes. A backslash before any other character is literal. */
 const ESCAPES: Readonly<Record<string, string>> = {
   n: '\n',
   t: '\t',
@@ -40,7 +42,7 @@ const ESCAPES: Readonly<Record<string, string>> = {
   '\\': '\\',
 };
 
-/** Returns the words; null if a quote is not closed, so that more lines belong to them. */
+/** Splits text into words. Returns null if a quote is unclosed, meaning that the command continues on the next line. */
 export function readWords(text: string): string[] | null {
   const words: string[] = [];
   let position = 0;
@@ -73,12 +75,12 @@ function decodeEscapes(text: string): string {
   });
 }
 
-/** Writes a word so that `readWords` reads the same one. */
+/** Quotes a word if necessary, so that `readWords` parses it back unchanged. */
 export function quoted(word: string): string {
   return /^[^\s'"-][^\s]*$/.test(word) ? word : JSON.stringify(word);
 }
 
-/** Reads a request, which may have options. @throws UsageError */
+/** Parses a command line into its words and options. @throws UsageError */
 export function parseRequest(text: string): StoreRequest {
   const words = readWords(text);
   if (words === null) throw new UsageError('a quote is not closed');
@@ -86,7 +88,7 @@ export function parseRequest(text: string): StoreRequest {
     const options = { ttl: { type: 'string' }, file: { type: 'string' }, 'keep-ttl': { type: 'boolean' } } as const;
     const { values, positionals } = parseArgs({ args: words, options, allowPositionals: true });
     const ttlSeconds = values.ttl === undefined ? undefined : parseId(values.ttl);
-    // No `-` as on the command line: the commands themselves come from there.
+    // Unlike on the command line, `-` does not mean stdin here, because the commands themselves come from stdin.
     const fileValue = values.file === undefined ? undefined : readFileSync(values.file);
     return { words: positionals, ttlSeconds, keepTtl: values['keep-ttl'], fileValue };
   } catch (error) {

@@ -6,15 +6,15 @@ import { formatTable } from '../terminal/output.ts';
 import type { Supervisor } from './supervisor.ts';
 
 /**
- * What the spawner has heard from its nodes: who is up, who serves, who leads. It decides when the cluster serves.
+ * Aggregates the states that the spawned nodes report, detects when the cluster is serving, and formats its summary.
  */
 
-/** For so long the summary waits for the last nodes after the cluster serves. A healthy start takes less. */
+/** How long to wait for the remaining nodes once a majority is serving. A healthy startup takes less. */
 const STRAGGLER_MS_MAX = 1_500;
 
 export type SpawnedNode = Pick<Supervisor, 'state' | 'leadership'>;
 
-/** `onServing` is called once: when all nodes serve, or a majority does and the others take long. */
+/** Calls `onServing` once: when all nodes are serving, or when a majority is and the wait for the rest times out. */
 export class SpawnedCluster {
   readonly #nodes: ReadonlyMap<number, SpawnedNode>;
   readonly #clock: Clock;
@@ -28,7 +28,7 @@ export class SpawnedCluster {
     this.#onServing = onServing;
   }
 
-  /** The leader that the newest term's nodes name; 0 if none is known. */
+  /** The leader reported for the highest term; 0 if none is known. */
   get leader(): number {
     const known = [...this.#nodes.values()].map(({ leadership }) => leadership).filter(({ leader }) => leader !== 0);
     return known.sort((a, b) => b.term - a.term)[0]?.leader ?? 0;
@@ -61,7 +61,7 @@ export class SpawnedCluster {
   }
 }
 
-/** The table, and lines to paste, for a terminal. `file` is the configuration. */
+/** Formats the node table and sample commands for a terminal. `file` is the path of the configuration. */
 export function describeCluster(config: Config, view: SpawnedCluster, file: string): string {
   const leader = view.leader;
   const hasHttp = config.nodes.some(({ httpPort }) => httpPort !== undefined);
@@ -74,7 +74,7 @@ export function describeCluster(config: Config, view: SpawnedCluster, file: stri
     node.id === leader ? 'leads' : view.stateOf(node.id) === 'serving' ? 'follows' : view.stateOf(node.id),
   ]);
   const table = formatTable([['node', 'clients', 'peers', 'admin', ...(hasHttp ? ['http'] : []), ''], ...rows]);
-  // With TLS or passwords, a line for netcat and a browser without a certificate would not work.
+  // The netcat example does not work with TLS or passwords.
   const isOpen = config.authFile === undefined && (config.tls?.clients ?? 'plain') === 'plain';
   const node = config.nodes.find(({ id }) => view.stateOf(id) === 'serving');
   const option = `--config ${shellWord(file)}`;
@@ -83,7 +83,7 @@ export function describeCluster(config: Config, view: SpawnedCluster, file: stri
   return `\nCluster ${config.cluster} serves.\n\n${indent(table)}\n\nWatch it: ${watchIt}\n\nTry it:\n\n${indent(tryIt)}\n\n`;
 }
 
-/** Of the live page of a node that serves; null if a browser would need a certificate for it. */
+/** Returns the URL of a serving node's live page, or null if there is none or it requires a client certificate. */
 export function pageAddress(config: Config, view: SpawnedCluster): string | null {
   const security = config.tls?.admin ?? 'plain';
   const node = config.nodes.find(({ id }) => view.stateOf(id) === 'serving');

@@ -8,31 +8,28 @@ import { SpawnedCluster } from './spawned-cluster.ts';
 import { Supervisor } from './supervisor.ts';
 
 /**
- * All nodes of a cluster as processes of this machine.
- *
- *   spawner ⇄ IPC channel ⇄ node 1 … n     readiness is told, not asked for
- *           ← their output ←
- *
- * A node ends when its channel closes, so none outlives the spawner, not even after kill -9.
+ * Runs every node of a cluster as a child process, and merges their output. Nodes report their state over the IPC
+ * channel, so the spawner does not poll. A node exits when its channel closes, so none outlives the spawner, even after
+ * kill -9.
  */
 interface SpawnerOptions {
   readonly config: Config;
-  /** The script that runs one node, and its arguments. */
+  /** The script that runs one node. `argumentsFor` supplies its arguments. */
   readonly script: string;
   readonly argumentsFor: (nodeId: number) => readonly string[];
   readonly clock: Clock;
   readonly logger: Logger;
   onLine(line: string, source: LineSource): void;
-  /** Once, when the cluster serves. */
+  /** Called once, when the cluster starts serving. */
   onServing(view: SpawnedCluster): void;
-  /** No node has ever listened, and each has failed again and again. */
+  /** Called when every node has failed repeatedly without ever opening its ports. */
   onAllFailedToStart(): void;
 }
 
 export interface Spawner {
-  /** Has every node read its passwords and certificates again. */
+  /** Tells every node to reload its passwords and certificates. */
   reload(): void;
-  /** Stops all nodes gracefully. Resolves when all have ended: true if each ended by itself, with 0. */
+  /** Stops all nodes gracefully. Resolves once all have exited, to true if every exit was clean. */
   stop(): Promise<boolean>;
   /** Kills all nodes. */
   kill(): void;
@@ -59,7 +56,7 @@ export function startSpawner(options: SpawnerOptions): Spawner {
     },
     async stop() {
       view.close();
-      // All nodes are stopped at once: while all run there is a quorum to answer pending requests.
+      // Stop all nodes at once, so that there is still a quorum to complete pending requests.
       const clean = await Promise.all(supervisors.map((supervisor) => supervisor.stop()));
       return clean.every(Boolean);
     },
@@ -69,9 +66,7 @@ export function startSpawner(options: SpawnerOptions): Spawner {
   };
 }
 
-/**
- * With this flag, which Node.js has since 22.14, SIGUSR1 does not even open the debugger before the program has loaded.
- */
+/** Keeps SIGUSR1 from starting the inspector even before the node has installed its handlers (Node.js 22.14+). */
 const NO_DEBUGGER = '--disable-sigusr1';
 const DEBUGGER_ARGUMENTS = process.allowedNodeEnvironmentFlags.has(NO_DEBUGGER) ? [NO_DEBUGGER] : [];
 
@@ -88,17 +83,17 @@ function forkNode({ script, argumentsFor, onLine }: SpawnerOptions, nodeId: numb
 }
 
 /**
- * What the nodes print, brought to one standard output.
+ * The rest of this file merges the nodes' output into the spawner's stdout.
  *
- *   node's JSON lines → on a terminal: `node 1 | 12:04:05.123 INFO: serving`
- *                     → else: as they are, each already with its node
- *   anything else     → prefixed, or wrapped into JSON: a crash of Node itself prints no JSON
+ *   JSON log lines → on a terminal: `node 1 | 12:04:05.123 INFO: serving`
+ *                  → otherwise: unchanged, since they already include the node id
+ *   other output   → prefixed, or wrapped in JSON (a crash of Node.js itself prints plain text)
  */
 
-/** A longer line is split, so that no node can fill the spawner's memory. */
+/** Longer lines are split, so that a node cannot exhaust the spawner's memory. */
 const LINE_CHARACTERS_MAX = 64 * 1024;
 
-/** Turns one line of a node's output into the text to print, with a newline. */
+/** Formats one line of a node's output for printing, including the trailing newline. */
 export type LineFormat = (line: string, source: LineSource) => string;
 
 export interface LineSource {
@@ -107,7 +102,7 @@ export interface LineSource {
   readonly stream: 'stdout' | 'stderr';
 }
 
-/** Calls back with each line of a stream, and with the unfinished one at its end. */
+/** Calls `onLine` for each line of a stream, including an unterminated last line. */
 export function forEachLine(stream: Readable, onLine: (line: string) => void): void {
   const decoder = new StringDecoder('utf8');
   let partialLine = '';
@@ -127,13 +122,13 @@ export function forEachLine(stream: Readable, onLine: (line: string) => void): v
   });
 }
 
-/** One JSON object per line. */
+/** Formats output as one JSON object per line. */
 export const jsonFormat: LineFormat = (line, { nodeId, stream }) => {
   if (isLogLine(line)) return `${line}\n`;
   return `${JSON.stringify({ level: stream === 'stderr' ? 'error' : 'info', node: nodeId, stream, msg: line })}\n`;
 };
 
-/** For a person. `pretty` renders a JSON log line; `prefix` names and colours the source. */
+/** Formats output for a terminal. `pretty` renders a JSON log line; `prefix` returns the node's colored label. */
 export function prettyFormat(pretty: (line: string) => string, prefix: (nodeId: number) => string): LineFormat {
   return (line, { nodeId }) => {
     const text = isLogLine(line) ? pretty(line) : `${printable(line)}\n`;

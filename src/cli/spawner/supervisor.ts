@@ -4,29 +4,28 @@ import type { Logger } from '../../base/logger.ts';
 import { NO_NEWS, type NodeNews, withMessage } from '../../node/messages.ts';
 
 /**
- * Keeps one node's process running until told to stop.
+ * Keeps one node's process running, restarting it with exponential backoff. A node that was removed from the cluster is
+ * not restarted.
  *
- *   fork → running → ended → wait, twice as long each time → fork …
- *                  ↘ stop: SIGTERM → ended, or SIGKILL after a while
- *
- * A node that the cluster has removed is not restarted.
+ *   fork → running → exited → backoff → fork …
+ *                  ↘ stop: SIGTERM → exited, or SIGKILL after a timeout
  */
 
-/** Soon enough that a crash is hardly noticed, late enough that a port and a lock are free again. */
+/** Short enough that a crash is barely noticeable, long enough for the ports and the lock to be released. */
 const RESTART_DELAY_MS_MIN = 250;
-/** It bounds the cost of a node that can't start, and how long an operator waits after a repair. */
+/** Balances the cost of a crash-looping node against how long an operator waits for a restart after a fix. */
 const RESTART_DELAY_MS_MAX = 15_000;
-/** A node that ran this long was well: its next crash is a first one. */
+/** A node that ran for this long counts as stable, and its next crash resets the backoff. */
 const STABLE_MS = 30_000;
 /**
- * Failures in a row after which a node that has never listened counts as one that cannot start. The pauses between them
- * are longer than the 5 s within which a process that is stopping releases the ports and the data directory.
+ * Consecutive failures after which a node that never opened its ports is considered unable to start. The backoff delays
+ * add up to more than the 5 s that a previous process may take to release the ports and the data directory.
  */
 const START_FAILURES_MAX = 6;
-/** Above a node's own bound for its stop, below the 10 s that container runtimes grant the spawner. */
+/** Longer than a node's own shutdown timeout, shorter than the 10 s grace period of container runtimes. */
 const STOP_MS_MAX = 8_000;
 
-/** `failures` counts the ends in a row, from 1. */
+/** Returns the backoff delay after `failures` consecutive exits, counting from 1. */
 export function restartDelayMs(failures: number): number {
   return Math.min(RESTART_DELAY_MS_MAX, RESTART_DELAY_MS_MIN * 2 ** (failures - 1));
 }
@@ -36,11 +35,11 @@ export interface SupervisorOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly fork: () => ChildProcess;
-  /** After each change of what the supervisor shows. */
+  /** Called whenever the supervisor's observable state may have changed. */
   onChange(): void;
 }
 
-/** `waiting`: its ports are open, and it waits for a quorum or catches up. */
+/** `waiting`: the node's ports are open, but it is waiting for a quorum or catching up. */
 type NodeState = 'starting' | 'waiting' | 'serving' | 'down' | 'removed';
 
 export class Supervisor {
@@ -52,7 +51,7 @@ export class Supervisor {
   #hasListened = false;
   #stopping = false;
   #cancelRestart = () => {};
-  /** Set by stop(), called when the process has ended. */
+  /** Set by `stop`, and called when the process has exited. */
   #onStopped = (_clean: boolean) => {};
 
   constructor(options: SupervisorOptions) {
@@ -67,7 +66,7 @@ export class Supervisor {
     return isServing ? 'serving' : 'waiting';
   }
 
-  /** Which node leads in which term, as this one says; 0 for none. */
+  /** The leader and term as reported by this node. The leader is 0 if there is none. */
   get leadership(): Pick<NodeNews, 'leader' | 'term'> {
     return this.#status;
   }
@@ -86,7 +85,7 @@ export class Supervisor {
     child.once('exit', (code, signal) => {
       const { fatal } = this.#status;
       const exitFields = { ...(signal === null ? { exitCode: code } : { signal }), ...(fatal && { code: fatal.code }) };
-      // A node handles both signals once it has loaded. Before that it has no work to finish.
+      // A node handles both signals once it has loaded. If one kills it earlier, there was no work to lose.
       const clean = code === 0 || signal === 'SIGTERM' || signal === 'SIGINT';
       void drainOutput(child).then(() => this.#handleExit(child, clean, exitFields, 'ended'));
     });
@@ -97,12 +96,12 @@ export class Supervisor {
     return !this.#hasListened && this.#failures >= START_FAILURES_MAX;
   }
 
-  /** Has the node read its passwords and certificates again. One that is down will when it starts. */
+  /** Tells the node to reload its passwords and certificates. A node that is down reads them when it restarts. */
   reload(): void {
     this.#child?.kill('SIGHUP');
   }
 
-  /** SIGTERM, then SIGKILL after a while. Resolves when the process has ended: false if it was killed or failed. */
+  /** Sends SIGTERM, then SIGKILL after a timeout. Resolves on exit, to false if the process was killed or failed. */
   async stop(): Promise<boolean> {
     const { nodeId, clock, logger } = this.#options;
     this.#stopping = true;
@@ -122,7 +121,7 @@ export class Supervisor {
     return clean;
   }
 
-  /** SIGKILL at once. */
+  /** Sends SIGKILL immediately. */
   kill(): void {
     this.#stopping = true;
     this.#cancelRestart();
@@ -135,7 +134,7 @@ export class Supervisor {
     this.#options.onChange();
   }
 
-  /** A process may report its end twice, as an error and as an exit: the first counts. */
+  /** A child process may emit both `error` and `exit`. Only the first is handled. */
   #handleExit(child: ChildProcess, clean: boolean, exitFields: object, outcome: string): void {
     if (child !== this.#child) return;
     const { nodeId, logger, onChange } = this.#options;
@@ -160,7 +159,8 @@ export class Supervisor {
 }
 
 /**
- * Resolves when all that an ended process printed has been read. (`close` of the process itself also waits for IPC.)
+ * Resolves once all output of an exited process has been read. The child's own `close` event is unsuitable because it
+ * also waits for the IPC channel.
  */
 async function drainOutput({ stdout, stderr }: ChildProcess): Promise<void> {
   for (const stream of [stdout, stderr])

@@ -1,6 +1,6 @@
 import { Command as PlainCommand } from 'commander';
 
-/** A command of `raftkv`. Its help is shown with --help alone, and ends with examples. */
+/** A Commander command without the implicit `help` subcommand, and with support for examples in its help. */
 export class Command extends PlainCommand {
   declare readonly commands: readonly Command[];
 
@@ -8,7 +8,7 @@ export class Command extends PlainCommand {
     return new Command(name).helpCommand(false);
   }
 
-  /** @param text one example a line, and then what else a user should know */
+  /** Appends examples to the help. @param text one example per line, optionally followed by notes */
   examples(text: string): this {
     return this.addHelpText('after', `\nExamples:${text}`);
   }

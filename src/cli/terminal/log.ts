@@ -5,10 +5,12 @@ import { loadConfig } from '../../config/load.ts';
 import type { CommonOptions } from './options.ts';
 import { printableLines } from './output.ts';
 
+/** Log output for `raftkv node` and `raftkv spawn`: JSON lines, pretty-printed on a terminal. */
+
 /**
- * A logger that writes each line before it returns, so that the last words of a dying process are not lost. That
- * costs 5 to 10 µs a line, and nothing on the path of a request logs. Satisfies `Logger` of the lower floors.
- * @param fields of every line, as `{ node: 1 }`
+ * Creates a synchronous logger, so that the last lines before a crash are not lost. The cost is acceptable because
+ * nothing on the request path logs. The result satisfies the `Logger` interface of the lower layers.
+ * @param fields added to every line, such as `{ node: 1 }`
  */
 export function createLogger(level: string, fields: object, to: DestinationStream = createOutput()): PinoLogger {
   return pino(
@@ -22,7 +24,7 @@ export function createLogger(level: string, fields: object, to: DestinationStrea
   );
 }
 
-/** Takes the log level of the present configuration. If that has a mistake, the level stays. */
+/** Rereads the log level from the configuration. If the configuration is invalid, the level is left unchanged. */
 export function reloadLogLevel(logger: PinoLogger, options: CommonOptions): void {
   try {
     const { config } = loadConfig({ file: options.config, environment: process.env, flags: options });
@@ -34,11 +36,11 @@ export function reloadLogLevel(logger: PinoLogger, options: CommonOptions): void
 
 const ESCAPE = '\u001b';
 
-/** Returns what makes a line of JSON readable for a person. Loads pino-pretty, which costs some 25 ms. */
+/** Returns a function that pretty-prints a JSON log line. Imports pino-pretty lazily because it is slow to load. */
 export async function createPretty(useColors: boolean): Promise<(line: string) => string> {
   const { prettyFactory } = await import('pino-pretty');
   const pretty = prettyFactory({ ...PRETTY_OPTIONS, colorize: useColors });
-  // Only the colours begin with an escape character. Others that a terminal obeys are not escaped in JSON.
+  // Keep ESC, which here only starts color codes, but escape the other control characters that JSON lets through.
   return (line) =>
     String(pretty(line) ?? '')
       .split(ESCAPE)
@@ -46,16 +48,16 @@ export async function createPretty(useColors: boolean): Promise<(line: string) =
       .join(ESCAPE);
 }
 
-/** Text that waits for the reader of a pipe. A reader that stands still costs no more memory than this. */
+/** The most output buffered for a pipe, which bounds memory use if the reader stalls. */
 const BUFFERED_CHARACTERS_MAX = 1024 * 1024;
 
-/** Takes text at once, or not at all. */
+/** Writes text without blocking. Returns false if the text could not be written. */
 type Sink = (text: string) => boolean;
 
 /**
- * Standard output for lines of JSON, each written as `format` gives it. It never throws and never waits: lines that
- * cannot be written, because a disk is full, a pipe is closed or its reader stands still, are dropped. When lines can
- * be written again, the first one says how many are missing.
+ * Creates a log destination that passes each JSON line through `format` and writes it to stdout. It never throws or
+ * blocks: if the disk is full, the pipe is closed or the reader has stalled, lines are dropped. Once writing works
+ * again, it first logs how many lines were dropped.
  */
 export function createOutput(format = (line: string) => line, sink: Sink = createStdoutSink()): DestinationStream {
   let dropped = 0;
@@ -76,7 +78,7 @@ function droppedLine(count: number): string {
 function createStdoutSink(): Sink {
   const kind = fstatSync(1);
   if (!kind.isFIFO() && !kind.isSocket()) return createFileSink((text) => writeSync(1, text));
-  // A closed pipe is an error of each write.
+  // Every write to a closed pipe emits an error, which would otherwise crash the process.
   process.stdout.on('error', () => {});
   return (text) => {
     const { writable, writableLength } = process.stdout;
@@ -86,7 +88,10 @@ function createStdoutSink(): Sink {
   };
 }
 
-/** `write` returns how many bytes it has written. A full disk may take a part of a line, which then ends there. */
+/**
+ * Wraps `write`, which returns the number of bytes written. If a full disk truncates a line, the next write starts with
+ * a line break.
+ */
 export function createFileSink(write: (text: string) => number): Sink {
   let hasPartialLine = false;
   return (text) => {
@@ -101,16 +106,16 @@ export function createFileSink(write: (text: string) => number): Sink {
   };
 }
 
-/** `[12:04:05.123] INFO: listening {"clientPort":11211}` */
+/** Produces lines such as `[12:04:05.123] INFO: listening {"clientPort":11211}`. */
 const PRETTY_OPTIONS = {
   translateTime: 'SYS:HH:MM:ss.l',
   ignore: 'node',
   singleLine: true,
-  // A message may quote a peer, which must not forge a line. (Fields are printed as JSON.)
+  // A message may contain text from a peer, so escape it to prevent forged log lines. Fields are printed as JSON.
   messageFormat: (log: Record<string, unknown>, messageKey: string) => printable(String(log[messageKey] ?? '')),
 } as const;
 
-/** Whether to write colours to a stream: on a terminal, unless NO_COLOR or FORCE_COLOR says otherwise. */
+/** Whether to use color on a stream: only on a terminal, and subject to NO_COLOR and FORCE_COLOR. */
 export function supportsColor(stream: NodeJS.WriteStream): boolean {
   return stream.isTTY === true && stream.hasColors();
 }

@@ -6,13 +6,13 @@ import type { Config, NodeConfig } from '../../config/schema.ts';
 import type { Command } from './command.ts';
 import { UsageError } from './output.ts';
 
-/** Options that several commands have, and how their values are read. */
+/** Options shared by several commands, and parsers for their values. */
 
 export const CONFIG_FILE = 'cluster.json';
 /** Created by `raftkv spawn` if there is no `CONFIG_FILE`. */
 export const LOCAL_CONFIG_FILE = 'raftkv-data/cluster.json';
 const CONFIG_FILE_DEFAULT = !existsSync(CONFIG_FILE) && existsSync(LOCAL_CONFIG_FILE) ? LOCAL_CONFIG_FILE : CONFIG_FILE;
-/** The name of a new cluster. */
+/** The default name of a new cluster. */
 export const CLUSTER_NAME = 'demo';
 
 /** The options of every command that runs nodes. */
@@ -23,11 +23,11 @@ export interface CommonOptions extends Flags {
 
 export interface NodeOptions extends CommonOptions {
   readonly id: number;
-  /** Absent: this node may form a new cluster with the others of the configuration. */
+  /** Join an existing cluster. Otherwise, this node may bootstrap a new cluster with the other configured nodes. */
   readonly join?: boolean;
 }
 
-/** The command line that starts a node. */
+/** Builds the command-line arguments that start a node. */
 export function nodeArguments({ id, config, dataDir, logLevel }: NodeOptions): string[] {
   const flags = { '--id': id, '--config': config, '--data-dir': dataDir, '--log-level': logLevel };
   return ['node', ...Object.entries(flags).flatMap(([flag, value]) => (value === undefined ? [] : [flag, `${value}`]))];
@@ -45,7 +45,7 @@ export function withCommonOptions(command: Command): Command {
     .addOption(new Option('--log-level <level>', 'minimum log level; overrides the file').choices(LOG_LEVELS));
 }
 
-/** For a whole number in decimal. */
+/** Returns a parser for a decimal integer from `min` to `max`. */
 export function integerParser(min: number, max: number): (text: string) => number {
   return (text) => {
     if (/^\d{1,15}$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
@@ -53,18 +53,18 @@ export function integerParser(min: number, max: number): (text: string) => numbe
   };
 }
 
-/** For the number of a node, or another count from 1. */
+/** Parses a node id or any other positive integer. */
 export function parseId(text: string): number {
   if (!/^[1-9]\d{0,8}$/.test(text)) throw new InvalidArgumentError('It must be a whole number from 1.');
   return Number(text);
 }
 
-/** Which node a command asks. */
+/** Creates the `--node` option, which selects the node that a command contacts. */
 export function nodeOption(description = 'node to ask (default: the nodes of the configuration file in turn)'): Option {
   return new Option('--node <id>', description).argParser(parseId);
 }
 
-/** The number with which a host name ends, without its domain. @throws UsageError if there is none from 1 */
+/** Returns the number at the end of a host name, ignoring the domain. @throws UsageError if it is missing or 0 */
 export function idInHostName(hostName: string): number {
   const [label = ''] = hostName.split('.');
   const id = Number(/\d{1,9}$/.exec(label)?.[0] ?? 0);
@@ -82,7 +82,7 @@ export function requireNode(config: Config, id: number): NodeConfig {
   throw new UsageError(`cluster ${config.cluster} has no node ${id}; it has ${ids}`);
 }
 
-/** The nodes to ask in turn: that of `--node` only, or all. @throws UsageError as `listedNode` */
+/** Returns the node selected with `--node`, or all nodes by default. @throws UsageError see `requireNode` */
 export function selectNodes(config: Config, id: number | undefined): readonly NodeConfig[] {
   return id === undefined ? config.nodes : [requireNode(config, id)];
 }

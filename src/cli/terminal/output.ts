@@ -3,15 +3,17 @@ import { type ErrorCode, RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
 import { printable } from '../../base/logger.ts';
 
-/** Exit codes; scripts rely on the numbers. */
+/** Output helpers for all commands: exit codes, error formatting, terminal-safe printing and tables. */
+
+/** Exit codes. Scripts depend on these values. */
 export const EXIT_OK = 0;
 export const EXIT_FAILURE = 1;
 export const EXIT_USAGE = 2;
 
-/** A request on the command line that can't be meant, such as a node that the cluster doesn't have. */
+/** An invalid command line, such as one that names a node that the cluster does not have. */
 export class UsageError extends Error {}
 
-/** An error for a person: what happened, its code, what to do. A stack only if the fault is ours. */
+/** Formats an error for the user with its message, remedy and code. Only unexpected errors get a stack trace. */
 export function describeError(thrown: unknown): string {
   if (thrown instanceof UsageError) return `raftkv: ${thrown.message}`;
   const error = explainFileError(thrown) ?? thrown;
@@ -23,7 +25,7 @@ export function describeError(thrown: unknown): string {
   return `raftkv: unexpected error\n${String(error)}`;
 }
 
-/** For `catch`: an error with this code is thrown on with another remedy, any other as it is. */
+/** Returns a `catch` handler that rethrows errors with this code with a new remedy, and all others unchanged. */
 export function withRemedy(code: ErrorCode, remedy: string): (error: unknown) => never {
   return (error) => {
     if (!(error instanceof RaftkvError) || error.code !== code) throw error;
@@ -36,21 +38,22 @@ export function exitCodeOf(error: unknown): number {
 }
 
 /**
- * Prints the result of a command. It may contain what a server answered or a file holds, so a terminal must not obey
- * it: only line breaks and tabs pass as they are.
+ * Prints a command's output. The text may come from a server or a file, so control characters other than line breaks
+ * and tabs are escaped.
  */
 export function print(text: string): void {
   printBytes(printableLines(text));
 }
 
-/** Prints the bytes as they are. Ends the process if they cannot be written. */
+/** Writes to stdout without escaping. Exits the process if the write fails. */
 export function printBytes(bytes: string | Buffer): void {
   if (process.stdout.listenerCount('error') === 0) process.stdout.on('error', handleOutputError);
   process.stdout.write(bytes);
 }
 
 /**
- * The reader of the output may have gone, as in `raftkv log dump … | head`. On a full disk, the output is incomplete.
+ * A closed pipe, as in `raftkv log dump … | head`, is a normal exit. Any other error, such as a full disk, means that
+ * the output is incomplete.
  */
 function handleOutputError(error: NodeJS.ErrnoException): void {
   if (error.code === 'EPIPE' || error.code === 'ECONNRESET') process.exit(EXIT_OK);
@@ -58,9 +61,9 @@ function handleOutputError(error: NodeJS.ErrnoException): void {
   process.exit(EXIT_FAILURE);
 }
 
-/** Messages repeat what was given, which can be as long as a command line may be. No path is longer. */
+/** Longer error lines are truncated, since messages may echo arbitrarily long input. Any valid path still fits. */
 const LINE_CHARACTERS_MAX = 4_096;
-/** What is left of a longer one: enough to recognize it. */
+/** How much of a truncated line is kept: enough to recognize it. */
 const TRUNCATED_CHARACTERS = 200;
 
 export function printError(text: string): void {
@@ -72,25 +75,23 @@ export function printError(text: string): void {
   process.stderr.write(`${printableLines(lines.join('\n'))}\n`);
 }
 
-/** What commands print for `--json`: several lines, which a person can read too. */
+/** Formats `--json` output, indented for readability. */
 export function jsonText(value: unknown): string {
   return `${JSON.stringify(value, null, 2)}\n`;
 }
 
-/** `1 item`, `2 items`. */
+/** Formats a count with its noun: `1 item`, `2 items`. */
 export function pluralize(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`;
 }
 
-/**
- * A key with one character per byte, as the store has it, as text. Clients can store bytes that no text has: they stay.
- */
+/** Decodes a stored key (latin1, one character per byte) as UTF-8. A key that is not valid UTF-8 is returned as is. */
 export function keyText(key: string): string {
   const bytes = Buffer.from(key, 'latin1');
   return isUtf8(bytes) ? bytes.toString() : key;
 }
 
-/** `printable` for text of several lines. */
+/** Applies `printable` to each line, preserving the line breaks. */
 export function printableLines(text: string): string {
   return text.split(/\r?\n/).map(printable).join('\n');
 }
@@ -110,7 +111,7 @@ export function formatTable(
   return rows.map((row) => row.map(aligned).join('  ').trimEnd()).join('\n');
 }
 
-/** The parts as lines that are no longer than `columnsMax`, unless one part is. */
+/** Joins `parts` into lines of at most `columnsMax` characters. A longer part gets a line of its own. */
 export function wrapLines(parts: readonly string[], separator: string, columnsMax: number): string[] {
   const lines: string[] = [];
   let line = '';

@@ -1,23 +1,23 @@
 import { printable } from '../../base/logger.ts';
 
 /**
- * Shows progress: a terminal gets one line that is rewritten. A file gets a line for each new phase, and repeats the
- * line of a long phase, so that its reader sees that the command still works.
+ * Progress output. On a terminal, a single line is updated in place. Otherwise, each phase prints a new line, which is
+ * repeated periodically to show that the command is still running.
  */
 const REPEAT_MS = { terminal: 50, file: 5_000 };
-/** Back to the first column, and nothing to the right of it. */
+/** Moves the cursor to the first column and erases the line. */
 const CLEAR_LINE = '\r\u001b[K';
 
 export interface ProgressLine {
-  /** `name` identifies the step; `text` also tells its progress. */
+  /** `name` identifies the phase, for rate limiting; `text` is the line to display. */
   show(name: string, text: string): void;
-  /** To be called before anything else is written, so that it begins on a new line. */
+  /** Clears the progress line. Call this before printing anything else. */
   end(): void;
 }
 
 export const SILENT: ProgressLine = { show() {}, end() {} };
 
-/** For somebody who waits at a terminal, and nobody else. */
+/** Returns a progress line on stderr if that is a terminal, and a silent one otherwise. */
 export const terminalProgressLine = () => (process.stderr.isTTY ? createProgressLine(process.stderr) : SILENT);
 
 export function createProgressLine(

@@ -5,12 +5,14 @@ import { bytesText } from '../../page/model/text.ts';
 import type { Disk } from '../../storage/disk/disk.ts';
 import { createProgressLine, type ProgressLine } from './progress-line.ts';
 
-/** Shorter work needs no progress. */
+/** Shows progress while an offline command reads a backup or a data directory. */
+
+/** Progress is shown only after this delay, so quick reads print nothing. */
 const QUIET_MS = 1_000;
 
 /**
- * Runs `work` with a disk on which nothing can be changed. If it takes longer than a moment, the standard error shows
- * how much of `path`, a file or a folder, it has read.
+ * Runs `work` with a read-only disk. If it takes a while, shows on stderr how much of `path` (a file or directory) has
+ * been read.
  */
 export async function readWithProgress<Result>(
   path: string,
@@ -23,7 +25,7 @@ export async function readWithProgress<Result>(
   let read = 0;
   const disk = createReadOnlyDisk((bytes) => {
     read += bytes;
-    // Some parts are read twice.
+    // Some data is read twice, so the count can exceed the total.
     const shown = Math.min(read, total);
     if (nowMs() - startedMs > QUIET_MS)
       line.show('read', `reading ${path}: ${bytesText(shown)} of ${bytesText(total)}`);
@@ -35,7 +37,9 @@ export async function readWithProgress<Result>(
   }
 }
 
-/** What this process may not look at is reported by who reads it. Links are not followed, but for `path` itself. */
+/**
+ * Returns the total size under `path`, following no symlinks below it. Errors count as 0; the actual read reports them.
+ */
 function sizeOf(path: string, stat: typeof statSync | typeof lstatSync = statSync): number {
   try {
     const stats = stat(path);

@@ -3,17 +3,19 @@ import { isatty } from 'node:tty';
 import { type Clock, systemClock } from '../../base/clock.ts';
 import { isOutOfDescriptors } from '../../storage/disk/disk.ts';
 
-/** The terminal that this process belongs to. Opening it fails if there is none. */
+/** Signal handling for the CLI, including detection of a closed terminal or an exited npm parent. */
+
+/** The controlling terminal. Opening it fails if the process has none. */
 const OWN_TERMINAL = '/dev/tty';
 
 const STANDARD_STREAMS = [0, 1, 2];
 
 /**
- * Tells the two meanings of SIGHUP apart: the terminal that this process was started from has gone, or somebody asks
- * for the files to be read again. Call it at the start; the returned function answers at a signal.
+ * Distinguishes the two meanings of SIGHUP: the terminal was closed, or an operator wants a reload. Call this at
+ * startup, then call the returned function on SIGHUP to learn whether the terminal was closed.
  *
- * A process none of whose streams is a terminal is to outlive it: that is what `nohup` leaves behind. (It also has the
- * signal ignored, but Node.js undoes that.)
+ * A process with no standard stream attached to a terminal is meant to outlive the terminal, as under `nohup`. (`nohup`
+ * also ignores the signal, but Node.js resets that.)
  */
 function watchTerminal(): () => boolean {
   const usedTerminal = STANDARD_STREAMS.some((descriptor) => isatty(descriptor)) && hasTerminal();
@@ -25,21 +27,21 @@ function hasTerminal(): boolean {
     closeSync(openSync(OWN_TERMINAL, 'r'));
     return true;
   } catch (error) {
-    // It is unknown then, and a node must not stop because of that.
+    // Without a free file descriptor there is no way to tell, so assume a terminal rather than stop the node.
     return isOutOfDescriptors(error);
   }
 }
 
-/** The system has no event for the end of a parent. A second is soon enough to free the ports. */
+/** Polling interval, since there is no event for a parent's exit. One second frees the ports soon enough. */
 const PARENT_CHECK_MS = 1_000;
 
-/** How npm calls `npx` and its commands that run a script. `npm run` is `run` since npm 11 and `run-script` before. */
+/** Values of `npm_command` for `npx` and for scripts. `npm run` is `run` since npm 11 and `run-script` before. */
 const NPM_COMMANDS = ['exec', 'run', 'run-script', 'start'];
 
 /**
- * Calls back when the program that started this process has ended, if npm or npx did: `kill` of npx ends npx and its
- * shell, but not what the shell runs, which would keep the ports. A script of `package.json` that ends with `&` leaves
- * this process running on purpose, so it is not watched.
+ * If npm or npx started this process, calls `onExit` when the parent exits. Killing npx terminates npx and its shell
+ * but not the shell's child, which would keep holding the ports. A `package.json` script that ends in `&` backgrounds
+ * this process on purpose, so it is not watched.
  */
 export function watchNpm(environment: NodeJS.ProcessEnv, clock: Clock, onExit: () => void): void {
   const { npm_command: command, npm_lifecycle_script: script = '' } = environment;
@@ -52,9 +54,7 @@ export function watchNpm(environment: NodeJS.ProcessEnv, clock: Clock, onExit: (
   clock.after(PARENT_CHECK_MS, check);
 }
 
-/**
- * Calls back before a signal such as that of Ctrl-C ends this process. The returned function ends the watch.
- */
+/** Runs `callback` before SIGINT, SIGTERM or SIGHUP terminates the process. Returns a function that unregisters it. */
 export function beforeInterruption(callback: () => void): () => void {
   const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
   const unwatch = () => {
@@ -75,12 +75,12 @@ export function beforeInterruption(callback: () => void): () => void {
  */
 export function installSignalHandlers(stop: (reason: string) => void, reload: () => void, isStandalone = true): void {
   process.on('SIGTERM', () => stop('SIGTERM'));
-  // Ctrl-C and Ctrl-\\ reach the whole group, and so does the end of the terminal.
+  // Ctrl-C, Ctrl-\ and a terminal hangup signal the whole process group.
   for (const signal of ['SIGINT', 'SIGQUIT'] as const) process.on(signal, () => isStandalone && stop(signal));
   const isTerminalClosed = watchTerminal();
   process.on('SIGHUP', () => (isStandalone && isTerminalClosed() ? stop('terminal closed') : reload()));
   if (isStandalone) watchNpm(process.env, systemClock, () => stop('npm exited'));
-  // Other tools send these, and they mean nothing here. By default SIGUSR1 opens the debugger, through which every user
-  // of this machine can run code in this process, and the others end it without a stop.
+  // Ignore these signals, which other tools may send. By default, SIGUSR1 starts the inspector, letting any local user
+  // run code in this process, and the other two terminate it without a graceful shutdown.
   for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGALRM'] as const) process.on(signal, () => {});
 }

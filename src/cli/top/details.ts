@@ -5,10 +5,10 @@ import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.
 import { wrapLines } from '../terminal/output.ts';
 import type { NodeMetrics, Operation } from './metrics.ts';
 
-/** The details of one node, below the table of `raftkv top`. */
+/** Renders the details of the selected node, below the table of `raftkv top`. */
 
 const LABEL_WIDTH = 11;
-/** The newest ones, which fit one or two lines. */
+/** The number of recent elections shown, chosen to fit on one or two lines. */
 const ELECTIONS_SHOWN = 3;
 
 const OPERATIONS: Readonly<Record<Operation, string>> = {
@@ -26,7 +26,7 @@ export interface Row {
   readonly view: ClusterView;
 }
 
-/** What the live page says of a node, too, and what it does in a second. */
+/** Renders the same node details as the live page, plus request rates and latencies. */
 export function detailsOf({ node, metrics, view }: Row, columnsMax: number): string[] {
   const { id, addresses, sample } = node;
   const parts: [label: string, words: readonly string[]][] = [

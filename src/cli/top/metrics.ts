@@ -2,41 +2,41 @@ import { type Baseline, increasesOf, NO_QUANTILES, type Quantiles, quantilesOf }
 import { increase } from '../../server/feed/counts.ts';
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 
-/** What each node does in a second, from the counters of successive samples. */
+/** Computes each node's request rates and latencies from the cumulative counters in successive samples. */
 
 export type Operation = keyof NodeSample['operations'];
 
 export interface NodeMetrics {
-  /** Null before the second sample. */
+  /** Null until there are two samples. */
   readonly operationsPerSecond: Readonly<Record<Operation, number>> | null;
-  /** How long requests took lately. */
+  /** Recent read latencies; `writes` is the same for writes. */
   readonly reads: Quantiles;
   readonly writes: Quantiles;
 }
 
 export interface Samples {
-  /** The node that shows the others. Another one has another clock. */
+  /** The node that sent the views. Timestamps are on its clock, so samples are discarded when it changes. */
   readonly seenBy: number;
   readonly atMs: number;
-  /** The newest samples of each node, oldest first. */
+  /** The most recent samples of each node, oldest first. */
   readonly byNode: ReadonlyMap<number, readonly Baseline[]>;
 }
 
 export const NO_SAMPLES: Samples = { seenBy: 0, atMs: 0, byNode: new Map() };
 
-/** Views also come at once when a leader changes. Rates over less than this would jump. */
+/** The minimum time between samples. A leader change triggers an extra view, and shorter intervals give noisy rates. */
 const INTERVAL_MS_MIN = 900;
-/** A second of few requests says little about how long they take, so quantiles are of the last five. */
+/** Latency quantiles cover the last five seconds, because one second may contain too few requests. */
 const SAMPLES_KEPT = 6;
 
-/** Adds the samples of the next view. */
+/** Returns `samples` updated with a new cluster view. */
 export function addSamples(samples: Samples, { seenBy, atMs: viewedAtMs, nodes }: ClusterView): Samples {
   const isSameClock = seenBy === samples.seenBy && viewedAtMs >= samples.atMs;
   const byNode = new Map<number, readonly Baseline[]>();
   for (const { id, sample, silentMs, reachable } of nodes) {
     const known = (isSameClock && samples.byNode.get(id)) || [];
     const atMs = viewedAtMs - silentMs;
-    // A node that was away has no rates until it has answered twice again.
+    // Drop an unreachable node's samples. It has no rates until it has reported twice again.
     if (sample === null || !reachable) continue;
     const isNewSample = atMs - (known.at(-1)?.atMs ?? Number.NEGATIVE_INFINITY) >= INTERVAL_MS_MIN;
     byNode.set(id, isNewSample ? [...known, { sample, atMs }].slice(-SAMPLES_KEPT) : known);

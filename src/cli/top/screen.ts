@@ -8,7 +8,7 @@ import { wrapLines } from '../terminal/output.ts';
 import { detailsOf, type Row } from './details.ts';
 import { computeMetrics, type Samples } from './metrics.ts';
 
-/** What `raftkv top` shows, as lines of text: pure, so that it can be read in a test. */
+/** Renders the screen of `raftkv top` as lines of text. The functions are pure, so tests need no terminal. */
 
 export interface Line {
   readonly text: string;
@@ -20,7 +20,7 @@ export interface ScreenState {
   readonly samples: Samples;
   /** The node whose details are shown; null for none. */
   readonly selectedId: number | null;
-  /** Why the view is not fresh; empty if it is. */
+  /** Why the view is out of date; empty if it is current. */
   readonly feedError: string;
 }
 
@@ -31,17 +31,17 @@ export interface Size {
 
 export const UNLIMITED: Size = { columns: Number.POSITIVE_INFINITY, rows: Number.POSITIVE_INFINITY };
 
-/** Further ones would push the nodes off a small screen. */
+/** More problem lines would push the node table off a small screen. */
 const PROBLEMS_SHOWN_MAX = 4;
 
 interface Column {
   readonly header: string;
-  /** At least so many characters, so that the columns stand still while the numbers move. */
+  /** The minimum width in characters, so that columns do not shift as the numbers change. */
   readonly width: number;
   readonly cell: (row: Row) => string;
 }
 
-/** In the order in which they are shown; those at the end are left out first. */
+/** In display order. On a narrow terminal, columns are dropped from the end. */
 const COLUMNS: readonly Column[] = [
   { header: 'term', width: 4, cell: ({ node }) => countOrUnknown(node.sample?.term) },
   { header: 'applied', width: 9, cell: ({ node }) => countOrUnknown(node.sample?.appliedIndex) },
@@ -63,7 +63,7 @@ const COLUMNS: readonly Column[] = [
   { header: 'build', width: 7, cell: ({ node }) => node.sample?.build ?? node.sample?.version ?? UNKNOWN },
 ];
 const GAP = '  ';
-/** Of the usual states. */
+/** Wide enough for the common node states. */
 const STATE_WIDTH = 11;
 
 export function renderScreen(state: ScreenState, size: Size): Line[] {
@@ -150,7 +150,7 @@ function lagText({ node, view }: Row): string {
 const countOrUnknown = (count: number | undefined): string => (count === undefined ? UNKNOWN : countText(count));
 const bytesOrUnknown = (bytes: number | undefined | null): string => (bytes ? bytesText(bytes) : UNKNOWN);
 
-/** The head of the table, and as many rows as there is room for, among them the one at `kept`. */
+/** Returns the table's header and as many rows as fit, scrolled so that the row at `selectedIndex` is visible. */
 function scrollTable(table: readonly Line[], selectedIndex: number, rowsAvailable: number): Line[] {
   if (table.length <= rowsAvailable) return [...table];
   const from = Math.max(1, selectedIndex - rowsAvailable + 2);

@@ -2,7 +2,9 @@ import { emitKeypressEvents, type Key } from 'node:readline';
 import type { ReadStream, WriteStream } from 'node:tty';
 import type { Line, Size } from './screen.ts';
 
-/** Control sequences of ECMA-48, and xterm's second screen, which leaves what was on the first one. */
+/** Full-screen terminal input and output for `raftkv top`. */
+
+/** ECMA-48 control sequences. xterm's alternate screen preserves the terminal's previous contents. */
 const ENTER_SCREEN = '\u001b[?1049h\u001b[?25l';
 const LEAVE_SCREEN = '\u001b[?25h\u001b[?1049l';
 const HOME = '\u001b[H';
@@ -17,12 +19,12 @@ const STYLES: Readonly<Record<Line['tone'], string>> = {
   warning: '\u001b[33m',
   problem: '\u001b[31m',
 };
-/** Of a terminal that does not tell its size. */
+/** Used if the terminal does not report its size. */
 const DEFAULT_SIZE: Size = { columns: 80, rows: 24 };
 
 /**
- * Opens a terminal as a screen: lines in, keys out. It is as it was once `close` has been called, or the process ends.
- * @param onKey gets the name of the key, as `up` or `q`, or what it writes
+ * Switches the terminal to full-screen raw mode. It is restored on `close` or when the process exits.
+ * @param onKey receives the key's name, such as `up` or `q`, or else the character typed
  */
 export function openTerminal(
   input: ReadStream,

@@ -21,7 +21,7 @@ afterAll(() => {
   rmSync(folder, { recursive: true });
 });
 
-it('a command logs in with the first entry of the authFile, under a name that every node answers to', async () => {
+it('logs in with the first authFile entry, using a Host header that every node accepts', async () => {
   await new Promise<void>((listening) => server.listen(0, '127.0.0.1', listening));
   const node = { id: 1, host: '127.0.0.1', adminPort: (server.address() as AddressInfo).port };
   const access = await loadOperatorAccess(config);
@@ -32,7 +32,7 @@ it('a command logs in with the first entry of the authFile, under a name that ev
   await expect(client.view()).rejects.toMatchObject({ code: 'ACCESS_REFUSED', remedy: 'Log in.' });
 });
 
-it('an operator who cannot read the authFile is told how to name a file of their own', async () => {
+it('tells an operator who cannot read the authFile how to use their own', async () => {
   const unreadable = loadOperatorAccess({ ...config, authFile: join(folder, 'none') });
   await expect(unreadable).rejects.toMatchObject({
     code: 'AUTH_FILE_INVALID',
@@ -40,6 +40,6 @@ it('an operator who cannot read the authFile is told how to name a file of their
   });
 });
 
-it('no password is sent if there is no authFile', async () => {
+it('sends no password if there is no authFile', async () => {
   expect(await loadOperatorAccess(fakeConfig(1))).toEqual({ cluster: 'fake', tls: null, login: null });
 });

@@ -12,7 +12,7 @@ afterEach(() => {
   for (const end of ending.splice(0)) end();
 });
 
-/** An admin port that answers `/events`; returns its port. */
+/** Starts a fake admin port that serves `/events`, and returns its port number. */
 async function serve(answer: (response: ServerResponse) => void): Promise<number> {
   const server = createServer((_, response) => answer(response));
   await new Promise<void>((listening) => server.listen(0, '127.0.0.1', listening));
@@ -29,7 +29,7 @@ const sending = (seenBy: number) => (response: ServerResponse) => {
   begin(response).write(eventOf(viewAfter(0, {}, { seenBy })));
 };
 
-/** What comes until `count` news have come, as text. */
+/** Collects `count` feed events, formatted as text. */
 async function follow(ports: readonly number[], count: number, clock?: Clock): Promise<string[]> {
   const nodes = ports.map((adminPort, i) => ({ id: i + 1, host: '127.0.0.1', adminPort }));
   const ended = new AbortController();
@@ -48,8 +48,8 @@ const textOf = (news: FeedEvent) =>
     ? `view of ${news.view.seenBy}`
     : `lost ${news.node}${news.hasUntriedNodes ? '' : ' and all others'}: ${news.reason}`;
 
-describe('a reader of the feed', () => {
-  it('takes views as they come, also in pieces', async () => {
+describe('the feed client', () => {
+  it('yields views as they arrive, even if split across chunks', async () => {
     const port = await serve((response) => {
       const text = eventOf(viewAfter(0)) + eventOf(viewAfter(1));
       begin(response).write(text.slice(0, 100));
@@ -58,13 +58,13 @@ describe('a reader of the feed', () => {
     expect(await follow([port], 2)).toEqual(['view of 2', 'view of 2']);
   });
 
-  it('understands a node of 06fd9c8, which says nothing of upgrades', async () => {
+  it('accepts views from version 0.1.0, which have no upgrade field', async () => {
     const { upgrade: _, ...view } = viewAfter(0);
     const port = await serve((response) => begin(response).write(`data: ${JSON.stringify(view)}\n\n`));
     expect(await follow([port], 1)).toEqual(['view of 2']);
   });
 
-  it('asks the next node when one dies', async () => {
+  it('fails over to the next node when one dies', async () => {
     const first = await serve((response) => {
       sending(1)(response);
       response.end();
@@ -73,7 +73,7 @@ describe('a reader of the feed', () => {
     expect(news).toEqual(['view of 1', 'lost 1: it has closed the connection', 'view of 2']);
   });
 
-  it('knows that the others are there again once a node has answered', async () => {
+  it('resets its failure count once a node responds', async () => {
     const dying = (seenBy: number) => (response: ServerResponse) => {
       sending(seenBy)(response);
       response.end();
@@ -82,11 +82,11 @@ describe('a reader of the feed', () => {
     expect(news[3]).toBe('lost 2: it has closed the connection');
   });
 
-  it('asks the next node when one is silent for three seconds, however long it has talked', async () => {
+  it('fails over after three idle seconds, however long the node was active before', async () => {
     const { clock, advance, until, scheduled } = createManualClock();
     const talking = await serve(async (response) => {
       begin(response).write(eventOf(viewAfter(0)));
-      // Each event starts another timer.
+      // Each event restarts the idle timer.
       await until(() => scheduled.length === 2);
       advance(2900);
       response.write(eventOf(viewAfter(1)));
@@ -100,7 +100,7 @@ describe('a reader of the feed', () => {
     expect(news).toEqual([...Array(3).fill('view of 2'), 'lost 1: no response within 3000 ms', 'view of 3']);
   });
 
-  it('asks the next node when one answers something else', async () => {
+  it('fails over when a response is not an event stream', async () => {
     const busy = await serve((response) =>
       response.writeHead(503).end('{"error":"too many watch","code":"","remedy":""}'),
     );
@@ -113,7 +113,7 @@ describe('a reader of the feed', () => {
     ]);
   });
 
-  it('does not try again without access', async () => {
+  it('does not retry if access is denied', async () => {
     const port = await serve((response) =>
       response.writeHead(401).end('{"error":"this port asks for a password","code":"","remedy":"Send one."}'),
     );

@@ -22,7 +22,7 @@ describe.each([
     expect(await received(response)).toEqual(['version']);
   });
 
-  it('is sent once the server has asked for it', async () => {
+  it('is sent once the server requires it', async () => {
     expect(await received('CLIENT_ERROR unauthenticated')).toEqual(['version', 'set login 0 0 12', 'ada lovelace']);
   });
 

@@ -40,18 +40,18 @@ const OUTCOMES = [
   'done',
 ];
 
-describe('the replies to a load generator', () => {
-  it('are told apart, with what an error says', () => {
+describe('the reply scanner', () => {
+  it('classifies replies and reports error messages', () => {
     expect(scan(REPLIES)).toEqual(OUTCOMES);
   });
 
-  it('may be cut anywhere', () => {
+  it('handles replies split at any byte', () => {
     for (let i = 1; i < REPLIES.length; i++)
       expect(scan(REPLIES.subarray(0, i), REPLIES.subarray(i)), `at ${i}`).toEqual(OUTCOMES);
     expect(scan(...Array.from(REPLIES, (byte) => Buffer.from([byte])))).toEqual(OUTCOMES);
   });
 
-  it('are refused if a value has no length', () => {
+  it('rejects a value without a length', () => {
     expect(() => scan(Buffer.from('VALUE a 0'), Buffer.from(' x\r\n'))).toThrow('without a length');
   });
 });

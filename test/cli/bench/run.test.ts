@@ -9,7 +9,7 @@ import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 
 const PREFIX = 'bench:';
-/** Ends the measurement, so that no test waits for a time. */
+/** Runs stop after this many requests, so that no test waits for a timer. */
 const REQUESTS = 2000;
 
 async function newGenerator(ports: readonly number[], connections = 4, login: string | null = null) {
@@ -19,7 +19,7 @@ async function newGenerator(ports: readonly number[], connections = 4, login: st
   return generator;
 }
 
-/** Options of a run that ends after so many requests. `onRequest` gets the number of each. */
+/** Options for a run that stops after `REQUESTS` requests. `onRequest` receives each request's number. */
 function runOf(workload: Partial<WorkloadOptions>, run: Partial<RunOptions> = {}, onRequest = (_: number) => {}) {
   const stop = new AbortController();
   const all = createWorkload({
@@ -41,7 +41,7 @@ function runOf(workload: Partial<WorkloadOptions>, run: Partial<RunOptions> = {}
   return { ...options, workload: { ...all, next }, signal: stop.signal, onProgress() {}, ...run };
 }
 
-/** A way to the store that can be closed, with all its connections. */
+/** A proxy to the store that can be shut down along with all its connections. */
 async function newProxy(port: number) {
   const sockets = new Set<Socket>();
   const proxy = createServer((socket) => {
@@ -64,7 +64,7 @@ async function newProxy(port: number) {
 }
 
 describe('a benchmark', () => {
-  it('measures every operation, and leaves the store as it was', async () => {
+  it('measures every operation and leaves the store unchanged', async () => {
     const { port, replica } = await serveStore();
     const other = await newClient(port);
     other.send('set mine 0 0 1\r\nx\r\n');
@@ -82,7 +82,7 @@ describe('a benchmark', () => {
     expect([...replica.view.entries()].map(([key]) => key)).toEqual(['mine']);
   });
 
-  it('finds every item that it reads, and stores them with an expiry', async () => {
+  it('stores its items with a TTL and hits on every read', async () => {
     const { port, replica } = await serveStore();
     let ttlsMs: number[] = [];
     const options = runOf({}, {}, (count) => {
@@ -94,7 +94,7 @@ describe('a benchmark', () => {
     expect(Math.min(...ttlsMs)).toBeGreaterThan(0);
   });
 
-  it('continues with the next server if one dies, and counts what was lost', async () => {
+  it('fails over if a server dies, and counts the lost requests', async () => {
     const { port, replica } = await serveStore();
     const proxy = await newProxy(port);
     const options = runOf({}, {}, (count) => count === REQUESTS / 2 && proxy.breakAll());
@@ -107,21 +107,21 @@ describe('a benchmark', () => {
     expect(replica.view.entries().next().done).toBe(true);
   });
 
-  it('keeps a fixed rate', async () => {
+  it('maintains a fixed rate', async () => {
     const { port } = await serveStore();
     const measurement = await runBenchmark(await newGenerator([port]), runOf({}, { rate: 20_000 }));
-    // The last request was due so long after the first one.
+    // The last request was due this long after the first.
     expect(measurement.seconds).toBeGreaterThanOrEqual((REQUESTS - 1) / 20_000);
   });
 
-  it('says why it cannot store its items, and removes those that it stored', async () => {
+  it('reports why it cannot store its items, and removes those already stored', async () => {
     const { port, replica } = await serveStore({}, new FakeReplica({ storeBytesMax: 1000 }));
     const run = runBenchmark(await newGenerator([port]), runOf({ valueBytes: 200 }));
     await expect(run).rejects.toMatchObject({ code: 'REQUEST_REFUSED', message: expect.stringContaining('memory') });
     expect(replica.view.entries().next().done).toBe(true);
   });
 
-  it('needs a server that it can reach, and the right password', async () => {
+  it('requires a reachable server and the correct password', async () => {
     const credentials = createCredentials([{ user: 'ada', password: 'lovelace' }]);
     const { port } = await serveStore({}, undefined, { credentials });
     const login = (login: string) => newGenerator([port], 4, login);
@@ -133,13 +133,13 @@ describe('a benchmark', () => {
   });
 });
 
-describe('the result of a benchmark', () => {
-  it('is preceded by a line that shows how far it is', () => {
+describe('the benchmark report', () => {
+  it('shows a progress line', () => {
     const line = describeProgress({ stage: 'measuring', share: 0.25, replies: 3000, elapsedMs: 2000 });
     expect(line).toBe(`measuring          ${'█'.repeat(10)}${'░'.repeat(30)} 1,500 ops/s`);
   });
 
-  /** A thousand requests of each latency, because histograms of a few are not exact. */
+  /** Records each latency a thousand times, because histograms with few samples are imprecise. */
   const measured = (...ms: readonly number[]) => {
     const all = emptyStats();
     for (const each of ms) for (let i = 0; i < 1000; i++) all.latencies.record(each * 1000);
@@ -157,7 +157,7 @@ describe('the result of a benchmark', () => {
     isCleanedUp: true,
   };
 
-  it('is a table, a histogram, and the errors', () => {
+  it('contains a table, a histogram and the errors', () => {
     expect(describeResult(measurement)).toBe(
       `     ops/s       p50       p90       p99     p99.9       max  misses  errors
 get      2  0.500 ms  0.900 ms  0.900 ms  0.900 ms  0.900 ms       0       0
@@ -179,7 +179,7 @@ Errors:
     );
   });
 
-  it('says if the generator was too slow, the rate too high, or items are left', () => {
+  it('warns if the generator was saturated, the rate was too high, or items were left behind', () => {
     const generator = { busyShare: 0.97, cpuSeconds: 2 };
     const { warnings } = summarize({ ...measurement, generator, unsent: 1234, isCleanedUp: false });
     expect(warnings).toEqual([

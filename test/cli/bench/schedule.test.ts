@@ -1,15 +1,15 @@
 import { describe, expect, it } from 'vitest';
 import { createSchedule } from '../../../src/cli/bench/schedule.ts';
 
-/** The times from which the requests count that can be sent at `nowMs`. */
+/** Claims every request that is due at `nowMs`, and returns their start times. */
 function takeAll(schedule: ReturnType<typeof createSchedule>, nowMs: number): number[] {
   const starts: number[] = [];
   for (let start = schedule.claimNext(nowMs); start !== null; start = schedule.claimNext(nowMs)) starts.push(start);
   return starts;
 }
 
-describe('a fixed rate', () => {
-  it('gives the requests that are due, and says when the next one is', () => {
+describe('a fixed-rate schedule', () => {
+  it('returns the requests that are due, and the time of the next one', () => {
     const schedule = createSchedule(1000, 5000);
     expect(takeAll(schedule, 5000)).toEqual([5000]);
     expect(schedule.dueMs()).toBe(5001);
@@ -24,17 +24,17 @@ describe('a fixed rate', () => {
     expect(schedule.backlog(3)).toBe(0);
   });
 
-  it('counts requests that waited for a slow server from when they were due', () => {
+  it('measures requests delayed by a slow server from when they were due', () => {
     const schedule = createSchedule(100, 0);
     expect(schedule.claimNext(0)).toBe(0);
-    // The only connection waits for its reply until 50.
+    // The only connection is blocked on a reply until 50 ms.
     expect(schedule.claimNext(10)).toBe(10);
     expect(schedule.claimNext(50)).toBe(20);
     expect(schedule.backlog(50)).toBe(3);
     expect(takeAll(schedule, 50)).toEqual([30, 40, 50]);
   });
 
-  it('counts requests from when they were due if the generator was busy for long', () => {
+  it('measures requests from when they were due if the generator was busy', () => {
     const schedule = createSchedule(100, 0);
     takeAll(schedule, 0);
     expect(takeAll(schedule, 40)).toEqual([10, 20, 30, 40]);

@@ -9,7 +9,7 @@ import { certificatesIn } from '../../../src/config/pem.ts';
 import { runCommandInProcess } from '../../support/command-in-process.ts';
 import { hasOpenssl, verifyStrictly } from '../../support/openssl.ts';
 
-/** Certificates and authorities are replaced, those that commit 06fd9c8 has made, too. */
+/** Certificate renewal and CA rotation, including for files created by version 0.1.0. */
 
 const released = resolve(import.meta.dirname, '../../fixtures/tls-06fd9c8');
 const CERTIFICATES = ['node-1', 'node-2', 'node-3', 'admin', 'client'];
@@ -41,7 +41,7 @@ async function succeed(...options: string[]): Promise<string> {
 }
 
 describe('raftkv certs', () => {
-  it('--renew replaces all certificates and keys, and leaves the authority', async () => {
+  it('--renew replaces all certificates and keys, and keeps the CA', async () => {
     const [before, ca, caKey] = [CERTIFICATES.map((name) => read(`${name}.key`)), read('ca.crt'), read('ca.key')];
     rmSync(join(out, 'node-2.key'));
     chmodSync(join(out, 'node-1.key'), 0o640);
@@ -57,7 +57,7 @@ describe('raftkv certs', () => {
     expect(await succeed('--renew', '--days', '9999')).toMatch(/The authority expires before them, on .* 2049/);
   });
 
-  it('replaces an authority in three steps, each of which leaves valid certificates', async () => {
+  it('rotates the CA in three steps, each of which leaves valid certificates', async () => {
     const [old] = authorities();
     await succeed('--new-authority');
     const [fresh, kept] = authorities();
@@ -72,7 +72,7 @@ describe('raftkv certs', () => {
     ]);
     expect(authorities()).toHaveLength(2);
 
-    // The order in the file does not matter, because the key says which authority signs.
+    // The order in the file does not matter, because the key determines which CA signs.
     writeFileSync(join(out, 'ca.crt'), `${kept}${fresh}`);
     await succeed('--renew');
     expect(CERTIFICATES.every((name) => isSignedBy(name, fresh))).toBe(true);
@@ -80,7 +80,7 @@ describe('raftkv certs', () => {
     expect(authorities().map(String)).toEqual([`${fresh}`]);
   });
 
-  it('refuses an authority whose key is not there, or is another kind of key', async () => {
+  it('rejects a CA whose key is missing or of the wrong type', async () => {
     writeFileSync(join(out, 'ca.key'), read('node-1.key'));
     expect((await certs('--renew')).stderr).toMatch(
       /ca.key cannot be used: it is not the key of an authority in ca.crt/,
@@ -91,7 +91,7 @@ describe('raftkv certs', () => {
   });
 });
 
-it.skipIf(!hasOpenssl)('refuses the authority of another program whose key it cannot use', async () => {
+it.skipIf(!hasOpenssl)('rejects a third-party CA whose key it cannot use', async () => {
   const [key, cert] = [join(out, 'ca.key'), join(out, 'ca.crt')];
   const kind = ['-newkey', 'rsa:2048', '-nodes', '-subj', '/CN=other', '-days', '30'];
   execFileSync('openssl', ['req', '-x509', ...kind, '-keyout', key, '-out', cert], { stdio: 'ignore' });
@@ -106,7 +106,7 @@ describe.skipIf(!hasOpenssl)(
     it.each([
       ['new first', (fresh: string, old: string) => fresh + old],
       ['old first', (fresh: string, old: string) => old + fresh],
-    ])('accept the certificates of a new authority beside the old one, %s', async (_order, order) => {
+    ])('accept certificates from a new CA alongside the old one, %s', async (_order, order) => {
       await succeed('--new-authority');
       const [fresh, old] = authorities();
       writeFileSync(join(out, 'ca.crt'), order(`${fresh}`, `${old}`));

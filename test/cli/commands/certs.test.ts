@@ -35,7 +35,7 @@ afterAll(() => rmSync(folder, { recursive: true }));
 const read = (name: string) => readFileSync(join(out, name));
 const certificate = (name: string) => new X509Certificate(read(`${name}.crt`));
 
-/** What is printed, put into the configuration as it says. */
+/** Adds the printed `tls` setting to the configuration, as the output instructs. */
 function configured(changes: Partial<TlsConfig> = {}) {
   const { tls } = JSON.parse(`{${printed.slice(printed.indexOf('"tls"'))}}`);
   const content = JSON.parse(readFileSync(file, 'utf8'));
@@ -47,7 +47,7 @@ function configured(changes: Partial<TlsConfig> = {}) {
 }
 
 describe('raftkv certs', () => {
-  it('makes an authority, a certificate for each node, one for operators and one for clients; keys are for their owner only', () => {
+  it('creates a CA and node, operator and client certificates, with owner-only keys', () => {
     const names = ['admin', 'ca', 'client', 'node-1', 'node-2', 'node-3'];
     expect(readdirSync(out).sort()).toEqual(names.flatMap((name) => [`${name}.crt`, `${name}.key`]).sort());
     for (const name of names) {
@@ -55,14 +55,14 @@ describe('raftkv certs', () => {
       expect(certificate(name).checkPrivateKey(createPrivateKey(read(`${name}.key`)))).toBe(true);
       expect(certificate(name).verify(certificate('ca').publicKey)).toBe(true);
       const daysLeft = (Date.parse(certificate(name).validTo) - Date.now()) / DAY_MS;
-      // The authority outlives the certificates, so that they can be renewed.
+      // The CA outlives the certificates, so that they can be renewed.
       expect(Math.round(daysLeft)).toBe(name === 'ca' ? 900 : 90);
     }
     expect(statSync(out).mode & 0o777).toBe(0o700);
     expect(new Set(names.map((name) => certificate(name).serialNumber)).size).toBe(names.length);
   });
 
-  it('names each node, and the hosts at which it is reached', () => {
+  it('includes the identity and hosts of each node', () => {
     for (const id of [1, 2, 3]) {
       const { subjectAltName } = certificate(`node-${id}`);
       for (const other of [1, 2, 3]) expect(isNodeCertificate(subjectAltName, 'demo', other)).toBe(other === id);
@@ -79,7 +79,7 @@ describe('raftkv certs', () => {
     expect(certificate('node-1').ca).toBe(false);
   });
 
-  it('--missing makes those of nodes that were added, by the authority that is there, and touches no other', async () => {
+  it('--missing issues certificates for added nodes from the existing CA, and changes no others', async () => {
     const more = join(folder, 'more.json');
     const content = JSON.parse(readFileSync(file, 'utf8'));
     const added = { id: 4, host: 'four.example.org', clientPort: 1, peerPort: 2, adminPort: 3 };
@@ -105,7 +105,7 @@ describe('raftkv certs', () => {
     for (const kind of ['crt', 'key']) rmSync(join(out, `node-4.${kind}`));
   });
 
-  it('overwrites nothing, and then writes nothing', async () => {
+  it('writes nothing if any file would be overwritten', async () => {
     rmSync(join(out, 'node-3.crt'));
     const before = read('ca.crt');
     await expect(certsCommand({ config: file, out, days: 90 })).rejects.toMatchObject({ code: 'CERTIFICATES_EXIST' });
@@ -113,27 +113,27 @@ describe('raftkv certs', () => {
     expect(readdirSync(out)).not.toContain('node-3.crt');
   });
 
-  it('prints what a node takes', () => {
+  it('prints a tls setting that a node accepts', () => {
     const { config, tls } = configured();
     expect(readNodeTls(tls, config, 1)).toMatchObject({ identity: { cert: read('node-1.crt') }, warnings: [] });
     expect(readOperatorTls(tls, config).cert).toEqual(read('admin.crt'));
   });
 });
 
-describe('the files of tls', () => {
+describe('the TLS files', () => {
   it.each([
     [{ cert: 'made/certs/node-2.crt', key: 'made/certs/node-2.key' }, /node-2.crt is not the certificate of node 1/],
     [{ cert: 'made/certs/client.crt', key: 'made/certs/client.key' }, /client.crt is not the certificate of node 1/],
     [{ key: 'made/certs/node-2.key' }, /node-2.key is not the key of .*node-1.crt/],
     [{ key: 'made/certs/none.key' }, /none.key cannot be used: it does not exist/],
     [{ ca: 'cluster.json' }, /cluster.json cannot be used: /],
-  ])('are refused at the start where they are %j', (changes, message) => {
+  ])('are rejected at startup if they are %j', (changes, message) => {
     const { config, tls } = configured(changes);
     expect(() => readNodeTls(tls, config, 1)).toThrow(expect.objectContaining({ code: 'TLS_INVALID' }));
     expect(() => readNodeTls(tls, config, 1)).toThrow(message);
   });
 
-  it("are refused where a command is to show a client's certificate", () => {
+  it('are rejected if a command would present a plain client certificate', () => {
     const { config, tls } = configured({ clientCert: 'made/certs/client.crt', clientKey: 'made/certs/client.key' });
     expect(() => readOperatorTls(tls, config)).toThrow(/client.crt is not the certificate of an operator/);
   });
@@ -155,20 +155,20 @@ describe('the files of tls', () => {
       /cannot be used/,
     ],
     ['no authority', async () => read('node-1.key'), /has no certificate/],
-  ])('are refused where ca has %s', async (_what, ca, message) => {
+  ])('are rejected if ca has %s', async (_what, ca, message) => {
     writeFileSync(join(folder, 'other.crt'), await ca());
     const { config, tls } = configured({ ca: 'other.crt' });
     expect(() => readNodeTls(tls, config, 1)).toThrow(message);
   });
 
-  it('may have several authorities, with text around them', async () => {
+  it('may contain several CAs with text around them', async () => {
     const other = await (await newAuthority()).client();
     writeFileSync(join(folder, 'other.crt'), `Old and new:\n${other.ca}\r\nnew:\n${read('ca.crt')}\nend\n`);
     const { config, tls } = configured({ ca: 'other.crt' });
     expect(readNodeTls(tls, config, 1).warnings).toEqual([]);
   });
 
-  it('are refused if the certificate has expired', async () => {
+  it('are rejected if the certificate has expired', async () => {
     const authority = await newAuthority();
     const uris = [nodeUri('demo', 1)];
     const expired = await authority.issue({ commonName: 'node 1', uris, hosts: ['localhost'], validity: EXPIRED });
@@ -178,7 +178,7 @@ describe('the files of tls', () => {
     expect(() => readNodeTls(tls, config, 1)).toThrow(/CN=node 1 has expired on/);
   });
 
-  it("are a node's for an operator who has none of a client", () => {
+  it("default to a node's files for an operator without a client certificate", () => {
     const { config } = configured();
     const { clientCert: _cert, clientKey: _key, ...tls } = config.tls ?? { ca: '', cert: '', key: '' };
     expect(readOperatorTls(tls as TlsConfig, config).cert).toEqual(read('node-1.crt'));

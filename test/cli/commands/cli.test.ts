@@ -10,7 +10,7 @@ import { runCommandInProcess } from '../../support/command-in-process.ts';
 import { serveScript } from '../copy/scripted-server.ts';
 import { createFakeAdmin } from './fake-admin.ts';
 
-/** The file of a cluster whose only node serves clients at this port. */
+/** Writes the configuration of a single-node cluster with this client port. */
 async function writeConfig(clientPort: number): Promise<string> {
   const admin = await createFakeAdmin(() => ({ status: 200, body: { cluster: 'demo', nodeId: 1, replica: null } }));
   onTestFinished(admin.close);
@@ -23,7 +23,7 @@ async function writeConfig(clientPort: number): Promise<string> {
 }
 
 describe('raftkv cli', () => {
-  it('says which command tells why nothing was done', async () => {
+  it('suggests `raftkv status` when a request could not be executed', async () => {
     const port = await serveScript((line) => {
       if (line.startsWith('stats')) return 'STAT node_id 1\r\nEND\r\n';
       if (line === 'x') return '';
@@ -43,8 +43,8 @@ describe('raftkv cli', () => {
   });
 });
 
-describe('a transaction of raftkv cli', () => {
-  /** Runs the lines as the standard input, and returns the keys that the store has afterwards. */
+describe('a raftkv cli transaction', () => {
+  /** Runs the lines as standard input, and returns the keys in the store afterward. */
   async function run(...lines: string[]) {
     const { port, replica } = await serveStore();
     const input = Readable.from([Buffer.from(lines.join('\n'))]);
@@ -72,7 +72,7 @@ describe('a transaction of raftkv cli', () => {
     expect(stderr).toContain('nothing was changed, because a line of the transaction failed');
   });
 
-  it('is aborted by a quote that is not closed', async () => {
+  it('is aborted by an unclosed quote', async () => {
     expect(await run('begin', 'set a 1', 'set b "x', 'set c 1', 'commit')).toMatchObject({ code: 1, keys: [] });
   });
 

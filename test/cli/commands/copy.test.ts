@@ -18,7 +18,7 @@ afterAll(() => rmSync(folder, { recursive: true }));
 
 const HOST = '127.0.0.1';
 
-/** `raftkv copy --json`; the cluster is one node with this client port. */
+/** Runs `raftkv copy --json` against a single-node target cluster. */
 async function copy(from: number, target: ServedStore, ...flags: string[]) {
   const admin = await createFakeAdmin(() => ({ status: 200, body: { cluster: 'shop', nodeId: 1, replica: null } }));
   onTestFinished(admin.close);
@@ -65,7 +65,7 @@ async function fillSource(source: ServedStore): Promise<void> {
 }
 
 describe('raftkv copy', () => {
-  it('takes over every kind of item, and changes nothing at the source', async () => {
+  it('copies every kind of item without changing the source', async () => {
     const [source, target] = [await serveStore(), await serveStore()];
     await fillSource(source);
     const before = [...source.replica.view.entries()].map(([key, { accessedAtSeconds }]) => [key, accessedAtSeconds]);
@@ -74,23 +74,23 @@ describe('raftkv copy', () => {
     expect([...source.replica.view.entries()].map(([key, { accessedAtSeconds }]) => [key, accessedAtSeconds])).toEqual(
       before,
     );
-    // At both ends the first client gets the task to renew the stale item.
+    // On both servers, the first client wins the right to recache the stale item.
     const replies = await sendRequests(source, ...READS);
     expect(replies).toMatch(/^VA 5 f4294967295 t3\d{3}\r\nhello\r\n/);
     expect(replies).toContain('X W\r\nold');
-    // The times left differ by the time that the test takes, which changes their last three digits at most.
+    // The remaining TTLs differ by the test's run time, which affects at most their last three digits.
     const timeless = (text: string) => text.replace(/ t(\d*)\d{3}/g, ' t$1…');
     expect(timeless(await sendRequests(target, ...READS))).toBe(timeless(replies));
   });
 
-  it('leaves out the placeholder of a value that a client is computing', async () => {
+  it('skips the placeholder for a value that a client is computing', async () => {
     const [source, target] = [await serveStore(), await serveStore()];
     await sendRequests(source, 'mg pending N100 v', 'ms stale 0\r\n', 'md stale I', 'mg stale v');
     expect((await copy(source.port, target)).result).toMatchObject({ added: 1, gone: 1, complete: true });
     expect(await sendRequests(target, 'mg pending v')).toBe('EN\r\n');
   });
 
-  it('neither stores its password at a source without logins, nor copies it from there', async () => {
+  it('neither stores its password on a source without authentication nor copies it from there', async () => {
     const [source, target] = [await serveStore(), await serveStore()];
     const authFile = join(folder, 'source-login');
     writeFileSync(authFile, 'ada:lovelace\n', { mode: 0o600 });
@@ -104,7 +104,7 @@ describe('raftkv copy', () => {
     expect(await run()).toMatchObject({ added: 1, passwords: 0 });
   });
 
-  it('brings what has changed at the source, and keeps what clients of the target have written', async () => {
+  it('copies changes from the source, and keeps client writes on the target', async () => {
     const [source, target] = [await serveStore(), await serveStore()];
     await sendRequests(source, ...['a', 'b', 'c', 'd', 'e'].map((key) => `set ${key} 0 0 1\r\n1`));
     await sendRequests(target, 'set a 0 0 1\r\nT');
@@ -128,7 +128,7 @@ describe('raftkv copy', () => {
     expect((await copy(source.port, target)).result).toMatchObject({ unchanged: 6, bytes: 0 });
   });
 
-  it('refuses a source that is the target itself', async () => {
+  it('rejects a source that is the target itself', async () => {
     const target = await serveStore();
     await sendRequests(target, 'set a 0 0 1\r\n1');
     const { code, stderr } = await copy(target.port, target, '--overwrite');
@@ -136,7 +136,7 @@ describe('raftkv copy', () => {
     expect([...target.replica.view.entries()].map(([key]) => key)).toEqual(['a']);
   });
 
-  it('leaves out what is too large, says so, and fails', async () => {
+  it('skips and reports oversized items, and fails', async () => {
     const target = await serveStore({ itemBytesMax: 2000 }, new FakeReplica({ itemBytesMax: 2000 }));
     const source = await serveStore();
     // key + value + 59 bytes: the first one fits exactly.
@@ -151,7 +151,7 @@ describe('raftkv copy', () => {
     expect(result.leftOut.toSorted()).toEqual(['b', 'c']);
   });
 
-  it('copies nothing if the target is too small for all, and stops when it is full', async () => {
+  it('copies nothing if the target is too small, and stops if it fills up', async () => {
     const source = await serveStore();
     await sendRequests(source, ...Array.from({ length: 100 }, (_, i) => `set ${i} 0 0 800\r\n${'x'.repeat(800)}`));
     const small = await serveStore({}, new FakeReplica({ storeBytesMax: 50_000 }), { storeBytesMax: 50_000 });
@@ -165,7 +165,7 @@ describe('raftkv copy', () => {
     expect(stopped.stderr).toContain('the target is full (limits.storeBytesMax)');
   });
 
-  it('logs in at the source', async () => {
+  it('logs in to the source', async () => {
     const password = 'lövelace';
     const credentials = createCredentials([{ user: 'ada', password: Buffer.from(password).toString('latin1') }]);
     const [source, target] = [await serveStore({}, undefined, { credentials }), await serveStore()];
@@ -181,7 +181,7 @@ describe('raftkv copy from other servers', () => {
   const nowSeconds = () => Math.floor(Date.now() / 1000);
   const listed = (key: string, exp: number) => `key=${key} exp=${exp} la=1 cas=1 fetch=no cls=1 size=70\n`;
 
-  it('reads a memcached without meta commands, by its clock', async () => {
+  it('reads from a memcached without meta commands, using its clock for TTLs', async () => {
     const ahead = 5000;
     const source = await serveScript((line) => {
       if (line === 'mn') return 'ERROR\r\n';
@@ -201,7 +201,7 @@ describe('raftkv copy from other servers', () => {
     expect(await sendRequests(target, 'mg a v f t')).toMatch(/^VA 3 f7 t(99|100)\r\nabc\r\n$/);
   });
 
-  it('leaves out the binary keys of a memcached that cannot decode them', async () => {
+  it('skips binary keys if memcached does not support base64 keys', async () => {
     const source = await serveScript((line) => {
       if (line === 'mn') return 'MN\r\n';
       if (line.startsWith('lru')) return `${listed('a', -1)}${listed('b%20c', -1)}END\r\n`;
@@ -212,7 +212,7 @@ describe('raftkv copy from other servers', () => {
     expect([code, result]).toMatchObject([1, { added: 1, unreadable: 1, leftOut: ['b c'] }]);
   });
 
-  it('stores nothing for ever that has no time left', async () => {
+  it('does not store an item with no time left as one that never expires', async () => {
     const source = await serveScript((line) => {
       if (line === 'mn') return 'MN\r\n';
       if (line.startsWith('mg due ')) return 'VA 1 f0 t0 c1\r\nx\r\n';
@@ -222,7 +222,7 @@ describe('raftkv copy from other servers', () => {
     expect((await copy(source, target)).result).toMatchObject({ listed: 1, gone: 1, complete: true });
   });
 
-  it('tells what was copied before the source died', async () => {
+  it('reports what was copied before the source died', async () => {
     const keys = Array.from({ length: 5000 }, (_, i) => `key${i}`);
     let reads = 0;
     const source = await serveScript((line, socket) => {

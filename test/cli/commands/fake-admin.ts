@@ -3,7 +3,7 @@ import { text } from 'node:stream/consumers';
 import type { MemberView } from '../../../src/replica/replica.ts';
 import type { MembersBody } from '../../../src/server/admin/members.ts';
 
-/** Admin ports that answer what a test tells them to. */
+/** Fake admin ports with scripted responses. */
 
 export interface AdminAnswer {
   readonly status: number;
@@ -12,14 +12,14 @@ export interface AdminAnswer {
 
 export interface FakeAdmin {
   readonly port: number;
-  /** What was posted, in order. */
+  /** The bodies of the POST requests, in order. */
   readonly posted: unknown[];
-  /** How many requests came, of either kind. */
+  /** The number of GET and POST requests received. */
   asked(): number;
   close(): Promise<void>;
 }
 
-/** `answer` gets the change that was posted, or the path if nothing was. */
+/** `answer` receives the posted change, or the path if there is none, and returns the response. */
 export async function createFakeAdmin(answer: (asked: string | object) => AdminAnswer): Promise<FakeAdmin> {
   const posted: unknown[] = [];
   let asked = 0;
@@ -46,7 +46,7 @@ export async function createFakeAdmin(answer: (asked: string | object) => AdminA
   };
 }
 
-/** As `createFakeAdmin`, but answers the check of the cluster's name by itself, and does not count it. */
+/** Like `createFakeAdmin`, but handles the cluster name check itself and does not count that request. */
 export async function createFakeNode(answer: (asked: string | object) => AdminAnswer): Promise<FakeAdmin> {
   let checks = 0;
   const admin = await createFakeAdmin((asked) => {

@@ -37,7 +37,7 @@ describe('raftkv init', () => {
     return loadConfig({ file: out, environment: {} }).config;
   };
 
-  it('shows the settings that are often changed, with their defaults', async () => {
+  it('includes commonly changed settings with their defaults', async () => {
     const config = await init({});
     const { cluster, nodes } = config;
     const minimal = join(folder, 'minimal.json');
@@ -51,12 +51,12 @@ describe('raftkv init', () => {
     expect(printed).not.toContain('taken');
   });
 
-  it('writes no path that is valid on this machine only', async () => {
+  it('writes no machine-specific paths', async () => {
     await init({});
     expect(JSON.parse(readFileSync(join(folder, 'cluster.json'), 'utf8'))).not.toHaveProperty('$schema');
   });
 
-  it('picks other ports and another data directory if the defaults are taken, and says so', async () => {
+  it('picks and reports other ports and another data directory if the defaults are taken', async () => {
     const { clientPort } = firstPorts();
     const other = createServer();
     await new Promise<void>((resolve) => other.listen(clientPort, '127.0.0.1', resolve));
@@ -73,7 +73,7 @@ describe('raftkv init', () => {
     expect(remote).toMatchObject({ nodes: [firstPorts()], dataDir: join(folder, 'raftkv-data') });
   });
 
-  it('avoids the ports and the data directory of a stopped cluster in the same folder', async () => {
+  it('avoids the ports and data directory of a stopped cluster in the same directory', async () => {
     writeFileSync(join(folder, 'package.json'), '{}');
     await init({ nodes: 1 });
     const { nodes, dataDir } = await init({ nodes: 1, cluster: 'check', out: 'check.json' });
@@ -87,32 +87,32 @@ describe('raftkv init', () => {
     expect((await init({ hosts: ['db-1'], http: true, out: 'http.json' })).nodes[0]?.httpPort).toBe(15211);
   });
 
-  it('puts one node on each host, and says what to run where', async () => {
+  it('puts one node on each host, and prints the command to run on each', async () => {
     const { cluster, nodes } = await init({ cluster: 'shop', hosts: ['db-1', 'db-2', 'db-3'] });
     expect(cluster).toBe('shop');
     expect(nodes.map(({ host }) => host)).toEqual(['db-1', 'db-2', 'db-3']);
     expect(printed).toMatch(/raftkv node --id 2 --config .*cluster\.json +on db-2\n/);
   });
 
-  it('uses with --tls the certificates that `raftkv certs` makes', async () => {
+  it('with --tls, uses the certificates that `raftkv certs` creates', async () => {
     const { tls } = await init({ tls: true });
     const [, certsFolder = ''] = /raftkv certs --config \S+ --out (\S+)/.exec(printed) ?? [];
     printed = '';
     await certsCommand({ config: join(folder, 'cluster.json'), out: certsFolder, days: 1 });
     const files = [tls?.ca, tls?.clientCert, tls?.clientKey, tls?.cert.replace('{id}', '3')].map(String);
     expect(files.filter((file) => !existsSync(file))).toEqual([]);
-    // They are in the configuration already.
+    // The configuration already references the certificates.
     expect(printed).not.toContain('Put this into');
   });
 
-  it('leaves no file that would be refused', async () => {
+  it('does not leave an invalid configuration behind', async () => {
     await expect(init({ hosts: ['a b'] })).rejects.toThrow('nodes[0].host: must be a host name');
     expect(readdirSync(folder)).toEqual([]);
   });
 });
 
 describe('the configuration of a local cluster', () => {
-  it('has three nodes with the first ports that are free, and its data beside it', async () => {
+  it('has three nodes on the first free ports, with the data next to the file', async () => {
     const { clientPort, peerPort, adminPort } = firstPorts();
     const other = createServer();
     await new Promise<void>((resolve) => other.listen(clientPort + 1, '127.0.0.1', resolve));
@@ -146,7 +146,7 @@ describe('the .gitignore of a data directory', () => {
     expect(readFileSync(file, 'utf8')).toBe('mine');
   });
 
-  it('is not created in a directory that the user has named', () => {
+  it('is not created in a user-named directory', () => {
     ignoreInGit(folder);
     expect(readdirSync(folder)).toEqual([]);
   });

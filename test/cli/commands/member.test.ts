@@ -40,7 +40,7 @@ afterEach(async () => {
   await Promise.all(admins.map((admin) => admin.close()));
 });
 
-/** The pauses between two questions take no time: the clock goes on by them instead. */
+/** Makes the pauses between requests advance the clock instead of taking real time. */
 function skipPauses(): void {
   const readClock = performance.now.bind(performance);
   let skippedMs = 0;
@@ -52,7 +52,7 @@ function skipPauses(): void {
   vi.spyOn(globalThis, 'setTimeout').mockImplementation(skip as unknown as typeof setTimeout);
 }
 
-/** A cluster file whose nodes 1, 2, … answer so; node 9 is listed and not there. */
+/** Writes a configuration whose nodes 1, 2, … use these handlers. Node 9 is listed but not running. */
 async function cluster(...answers: ((asked: string | object) => AdminAnswer)[]): Promise<FakeAdmin[]> {
   admins = await Promise.all(answers.map(createFakeNode));
   const nodes = admins.map(({ port }, i) => ({
@@ -79,7 +79,7 @@ const refusal = (error: string): AdminAnswer => ({
   status: 409,
   body: { error, code: 'MEMBER_CHANGE_REFUSED', remedy: 'Wait.' },
 });
-/** What a node that does not lead answers: that `id` does, and where that is if the node knows. */
+/** A non-leader's redirect to node `id`, including the leader's address if known. */
 const redirect = (id: number, adminPort: number | null = null, cluster = 'demo', more = {}): AdminAnswer => ({
   status: adminPort === null ? 503 : 307,
   body: {
@@ -89,7 +89,7 @@ const redirect = (id: number, adminPort: number | null = null, cluster = 'demo',
 });
 const LEADERLESS: AdminAnswer = { status: 503, body: { error: 'no leader', code: '', remedy: '' } };
 
-/** Answers each GET with the next view, the last one for ever, and each change with `OK` or what is given. */
+/** Responds to each GET with the next view (repeating the last), and to each change with `OK` or the given response. */
 function serves(views: readonly (MembersBody | AdminAnswer)[], changed: readonly AdminAnswer[] = [OK]) {
   let gets = 0;
   let posts = 0;
@@ -129,14 +129,14 @@ describe('raftkv member list', () => {
     );
   });
 
-  it('gives JSON to a program', async () => {
+  it('prints JSON with --json', async () => {
     const view = membersBody(three);
     await cluster(serves([view]));
     await memberListCommand(options({ json: true }));
     expect(JSON.parse(output)).toEqual(view);
   });
 
-  it('asks the next node if one is down, has no leader, or is of another cluster', async () => {
+  it('tries the next node if one is down, has no leader, or belongs to a different cluster', async () => {
     const foreign = membersBody(three, { cluster: 'other' });
     await cluster(
       serves([foreign]),
@@ -148,7 +148,7 @@ describe('raftkv member list', () => {
     expect(output).toContain('has the voters 1, 2, 3');
   });
 
-  it('asks only the node that it is told to, and says why that does not answer', async () => {
+  it('contacts only the selected node, and reports why it does not respond', async () => {
     await cluster(serves([membersBody(three)]));
     await expect(memberListCommand(options({ node: 9 }))).rejects.toMatchObject({
       code: 'PEER_UNREACHABLE',
@@ -164,8 +164,8 @@ describe('raftkv member list', () => {
   });
 });
 
-describe('the leader', () => {
-  it('is asked where the other nodes say that it is, and first from then on', async () => {
+describe('leader discovery', () => {
+  it('follows a redirect, and tries the leader first from then on', async () => {
     const views = [membersBody(three), membersBody([...three, memberView(9)])];
     const [first, second, third] = await cluster(() => redirect(3), serves(views), serves(views));
     await memberAddCommand(9, options());
@@ -177,7 +177,7 @@ describe('the leader', () => {
     ]);
   });
 
-  it('is found by the address in the answer only if the configuration does not list it', async () => {
+  it('uses the address in the redirect only if the configuration does not list the leader', async () => {
     const [, , unlisted] = await cluster(
       () => redirect(2, portOf(2)),
       () => redirect(7, portOf(2)),
@@ -196,7 +196,7 @@ describe('the leader', () => {
     expect([elsewhere?.asked(), listed?.asked()]).toEqual([0, 1]);
   });
 
-  it('is found where the log says, if the files of the operator and of the node that answers are out of date', async () => {
+  it('uses the address from the log if both configuration files are outdated', async () => {
     const [, moved] = await cluster(
       () => redirect(9, 209, 'demo', { loggedAddress: { host: '127.0.0.1', adminPort: portOf(1) } }),
       serves([membersBody(three)]),
@@ -205,7 +205,7 @@ describe('the leader', () => {
     expect(moved?.asked()).toBe(1);
   });
 
-  it('is not looked for in another cluster', async () => {
+  it('does not follow a redirect from a different cluster', async () => {
     const [, second] = await cluster(() => redirect(2, portOf(1), 'other'), serves([membersBody(three)]));
     await expect(memberListCommand(options({ node: 1 }))).rejects.toMatchObject({
       message: expect.stringContaining('the server is node 99 of cluster other'),
@@ -213,7 +213,7 @@ describe('the leader', () => {
     expect(second?.asked()).toBe(0);
   });
 
-  it('may change while it is looked for', async () => {
+  it('handles a leader change during the search', async () => {
     let leader = 2;
     const [, second, third] = await cluster(
       () => redirect(leader),
@@ -227,7 +227,7 @@ describe('the leader', () => {
     expect([second?.posted.length, third?.posted.length]).toEqual([0, 1]);
   });
 
-  it('is given up in one pass if two nodes name each other, and looked for again a moment later', async () => {
+  it('ends the pass if two nodes redirect to each other, and retries shortly afterward', async () => {
     let passes = 0;
     const [first, second] = await cluster(
       () => redirect(2),
@@ -238,7 +238,7 @@ describe('the leader', () => {
     expect([first?.asked(), second?.asked()]).toEqual([2, 2]);
   });
 
-  it('that has just died is waited for, and the reason names every node that was asked', async () => {
+  it('keeps retrying after the leader dies, and lists every node tried in the error', async () => {
     const [first] = await cluster(() => redirect(9));
     await expect(client(0).view()).rejects.toMatchObject({
       code: 'QUORUM_LOST',
@@ -249,14 +249,14 @@ describe('the leader', () => {
     expect(first?.asked()).toBe(1);
   });
 
-  it('is looked for among so many nodes at most', async () => {
+  it('tries a limited number of nodes', async () => {
     let next = 100;
     const [first] = await cluster(() => redirect(next++, portOf(0)));
     await expect(client(0).view()).rejects.toMatchObject({ code: 'QUORUM_LOST' });
     expect(first?.asked()).toBe(32);
   });
 
-  it('takes a change once if the answer to it was lost', async () => {
+  it('applies a change only once if its response was lost', async () => {
     const [, second] = await cluster(
       () => redirect(2),
       serves([membersBody([...three, learner9(0)])], [LEADERLESS, refusal('it is there')]),
@@ -267,7 +267,7 @@ describe('the leader', () => {
 });
 
 describe('raftkv member add', () => {
-  it('takes the address from the cluster file, and shows the way from learner to voter', async () => {
+  it('uses the configured address, and shows the progress from learner to voter', async () => {
     const [admin] = await cluster(
       serves([
         membersBody(three),
@@ -292,7 +292,7 @@ describe('raftkv member add', () => {
     );
   });
 
-  it('says on Ctrl-C that the node will still be added, and how to cancel that', async () => {
+  it('explains on Ctrl-C that the node will still be added, and how to cancel', async () => {
     const waiting = membersBody([...three, learner9(0, { state: 'unreachable' })]);
     const added = membersBody([...three, memberView(9)]);
     const kill = vi.spyOn(process, 'kill').mockReturnValue(true);
@@ -309,7 +309,7 @@ describe('raftkv member add', () => {
     );
   });
 
-  it('takes what the flags say over the cluster file, and needs all of an address', async () => {
+  it('prefers flags over the configuration, and requires a complete address', async () => {
     const [admin] = await cluster(serves([membersBody(three), membersBody([...three, memberView(5)])]));
     const flags = { host: 'h5', clientPort: 1, peerPort: 2, adminPort: 3 };
     await memberAddCommand(5, options(flags));
@@ -320,7 +320,7 @@ describe('raftkv member add', () => {
     expect(admin?.posted).toHaveLength(1);
   });
 
-  it('with --learner is done once the learner has caught up with what there was', async () => {
+  it('with --learner, finishes once the learner has caught up to the initial last index', async () => {
     const slow = (matchIndex: number, lastIndex: number) =>
       membersBody([...three, learner9(matchIndex, { joins: false })], { lastIndex });
     const [admin] = await cluster(serves([membersBody(three), slow(0, 100), slow(60, 150), slow(100, 200)]));
@@ -329,7 +329,7 @@ describe('raftkv member add', () => {
     expect(output).toMatch(/Node 9 is a learner and has caught up\./);
   });
 
-  it('with --no-wait ends once the change is in the log', async () => {
+  it('with --no-wait, returns once the change is committed', async () => {
     await cluster(serves([membersBody(three), membersBody([...three, learner9(0)], { changing: true })]));
     await memberAddCommand(9, options({ wait: false }));
     expect(output).toBe(
@@ -339,7 +339,7 @@ describe('raftkv member add', () => {
     );
   });
 
-  it('goes on watching if the change is under way already', async () => {
+  it('resumes waiting if the change is already in progress', async () => {
     const [admin] = await cluster(
       serves([membersBody([...three, learner9(5)]), membersBody([...three, memberView(9)])]),
     );
@@ -348,7 +348,7 @@ describe('raftkv member add', () => {
     expect(output).toContain('Node 9 is a voter.');
   });
 
-  it('tells the reason of a refusal, and asks no other node', async () => {
+  it('reports the reason for a rejection without trying another node', async () => {
     const [, second] = await cluster(
       serves([membersBody(three)], [refusal('a change of members is running (CHANGE_RUNNING)')]),
       serves([membersBody(three)]),
@@ -361,7 +361,7 @@ describe('raftkv member add', () => {
     expect(second?.posted).toEqual([]);
   });
 
-  it('knows its own change again if the answer to a first attempt was lost', async () => {
+  it('recognizes its own change if the response to the first attempt was lost', async () => {
     const [first, second] = await cluster(
       serves([membersBody(three), LEADERLESS], [LEADERLESS]),
       serves([membersBody([...three, learner9(0)]), membersBody([...three, memberView(9)])], [refusal('it is there')]),
@@ -371,7 +371,7 @@ describe('raftkv member add', () => {
     expect(output).toContain('Node 9 is a voter.');
   });
 
-  it('fails if somebody removes the learner meanwhile, but not for one old leader that does not know it yet', async () => {
+  it('fails if the learner is removed meanwhile, but tolerates a stale view from an old leader', async () => {
     await cluster(serves([membersBody(three), membersBody([...three, learner9(0)]), membersBody(three)]));
     await expect(memberAddCommand(9, options())).rejects.toMatchObject({ code: 'MEMBER_CHANGE_REFUSED' });
     output = '';
@@ -381,7 +381,7 @@ describe('raftkv member add', () => {
     expect(output).toContain('Node 9 is a voter.');
   });
 
-  it('prints nothing but the outcome as JSON', async () => {
+  it('prints only the result with --json', async () => {
     const last = membersBody([...three, memberView(9)]);
     await cluster(serves([membersBody(three), membersBody([...three, learner9(0)]), last]));
     await memberAddCommand(9, options({ json: true }));
@@ -390,7 +390,7 @@ describe('raftkv member add', () => {
 });
 
 describe('raftkv member replace', () => {
-  it('is done when the new one votes and the old one is gone', async () => {
+  it('finishes when the new node is a voter and the old one is removed', async () => {
     const [one, two] = [memberView(1), memberView(2)];
     const [admin] = await cluster(
       serves([
@@ -413,7 +413,7 @@ describe('raftkv member replace', () => {
     );
   });
 
-  it('refuses a node in its own place', async () => {
+  it('rejects replacing a node with itself', async () => {
     const [admin] = await cluster(serves([membersBody(three)]));
     await expect(memberReplaceCommand(3, 3, options())).rejects.toThrow(UsageError);
     expect(admin?.posted).toEqual([]);
@@ -421,7 +421,7 @@ describe('raftkv member replace', () => {
 });
 
 describe('raftkv member remove and promote', () => {
-  it('waits until the node is gone, and asks the others where it was the one that was asked', async () => {
+  it('waits until the node is removed, polling the others if it was the one contacted', async () => {
     let removed = false;
     await cluster(
       (asked) => {
@@ -450,7 +450,7 @@ describe('raftkv member update', () => {
     memberView(id, { address: { ...memberView(id).address, ...changes } as never });
   const moved = { host: '10.0.0.9', clientPort: 2, peerPort: 102, adminPort: 202 };
 
-  it('replaces the parts of the address that it is given, and says what is left to do', async () => {
+  it('replaces the given address fields, and prints the next steps', async () => {
     const views = [membersBody(three), membersBody(three), membersBody([three[0], at(2, moved), three[2]] as never)];
     const [leader] = await cluster(serves(views));
     await memberUpdateCommand(2, options({ host: '10.0.0.9' }));
@@ -459,14 +459,14 @@ describe('raftkv member update', () => {
     expect(output).toContain('Change the address of node 2 in every cluster.json');
   });
 
-  it('without flags takes what the configuration lists, and does nothing if the members know that', async () => {
+  it('without flags, uses the configured address, and does nothing if it is unchanged', async () => {
     const [leader] = await cluster(serves([membersBody([...three, memberView(9, { address: address9 })])]));
     await memberUpdateCommand(9, options());
     expect(leader?.posted).toEqual([]);
     expect(output).toContain('Node 9 is dialed at 127.0.0.9:109 from now on.');
   });
 
-  it('is not what `member add` of a member at another address does: the cluster refuses that', async () => {
+  it('is not implied by `member add` with a new address, which the cluster rejects', async () => {
     const [leader] = await cluster(
       serves([membersBody([...three, memberView(9)])], [refusal('node 9 is a voter already')]),
     );
@@ -481,7 +481,7 @@ describe('raftkv upgrade finish', () => {
     body: { cluster: 'demo', nodeId: 2, previousLevel, level },
   });
 
-  it('has the leader raise the level, and says that there is no way back', async () => {
+  it('raises the cluster level, and warns that nodes can no longer be downgraded', async () => {
     const asked: (string | object)[] = [];
     const leader = (path: string | object) => {
       asked.push(path);
@@ -496,7 +496,7 @@ describe('raftkv upgrade finish', () => {
     expect(JSON.parse(output)).toEqual(finished(4, 6).body);
   });
 
-  it('succeeds if there is nothing to raise, and says so', async () => {
+  it('succeeds with a notice if the level is already the highest', async () => {
     await cluster(() => finished(6, 6));
     await upgradeFinishCommand(options());
     expect(output).toBe(
@@ -513,7 +513,7 @@ describe('raftkv upgrade finish', () => {
       { status: 404, body: { error: 'no /upgrade here', paths: ['/'] } },
       { message: 'node 1 runs an older program, which has no /upgrade', remedy: 'Upgrade the node first.' },
     ],
-  ])('tells why it is refused', async (answer, reason) => {
+  ])('reports why it was rejected', async (answer, reason) => {
     await cluster(() => answer);
     await expect(upgradeFinishCommand(options())).rejects.toMatchObject({ code: 'UPGRADE_REFUSED', ...reason });
   });

@@ -1,5 +1,5 @@
-// `raftkv node` around a node that only pretends: `node-process.mjs <config> <id> <how it behaves>`. The
-// tests make one file of it and what it imports.
+// Runs `raftkv node` with a fake node: `node-process.mjs <config> <id> <behavior>`. The tests bundle this file with its
+// imports.
 import { readSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { RaftkvError } from '../../../src/base/errors.ts';
@@ -14,7 +14,7 @@ const damaged = () => new RaftkvError('WAL_DAMAGED', 'segment 3 is damaged', 'Re
 const pretend = async (_config, nodeId, { onEvent, interrupted, logger }) => {
   if (behaviour === 'says more') logger.warn({}, 'a warning');
   if (behaviour === 'refuses') throw damaged();
-  // Something open, as a real node has.
+  // Keep a handle open, as a real node does.
   const port = createServer().listen(0, '127.0.0.1');
   onEvent({ kind: 'listening' });
   if (behaviour === 'waits') {
@@ -27,7 +27,7 @@ const pretend = async (_config, nodeId, { onEvent, interrupted, logger }) => {
   if (behaviour === 'breaks') setImmediate(() => onEvent({ kind: 'fatal', error: damaged() }));
   if (behaviour === 'is busy') {
     setImmediate(() => {
-      // Hears nothing until the test writes a byte.
+      // Block the event loop until the test writes a byte.
       readSync(0, Buffer.alloc(1));
       onEvent({ kind: 'leaderChanged', leader: 0, term: 5 });
     });

@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 import { bundleProgram } from '../../support/bundle.ts';
 import { createQueue, fakeConfig, type Queue } from '../fake-cluster.ts';
 
-/** The program `script` of util-linux gives a command a terminal, which closes when it ends. */
+/** util-linux's `script` runs a command in a pseudoterminal, which closes when `script` exits. */
 const HAS_TERMINAL = spawnSync('script', ['--quiet', '--command', 'true', '/dev/null']).status === 0;
 if (!HAS_TERMINAL) console.warn('skipped: nodes that lose their terminal (there is no program script)');
 const PATIENCE = { timeout: 60_000, interval: 50 };
@@ -44,7 +44,7 @@ interface Run {
   readonly log: Queue<LogLine>;
   readonly messages: Queue<unknown>;
   readonly ended: Promise<{ code: number | null; stderr: string }>;
-  /** Reads the log up to this line. */
+  /** Reads the log up to the line with this message. */
   until(msg: string): Promise<LogLine>;
 }
 
@@ -81,11 +81,11 @@ function run(
   };
 }
 
-/** What npx does: a shell runs the command, and forwards no signal. */
+/** Mimics npx: a shell runs the command and does not forward signals. */
 const SHELL = ['sh', '-c', '"$0" "$@"; exit'];
 
 describe.concurrent('raftkv node', () => {
-  it('takes another log level on SIGHUP', async () => {
+  it('reloads the log level on SIGHUP', async () => {
     const ownConfig = join(folder, 'level.json');
     const write = (logLevel: string) => writeFileSync(ownConfig, JSON.stringify({ cluster, nodes, logLevel }));
     const { cluster, nodes } = fakeConfig(3);
@@ -98,7 +98,7 @@ describe.concurrent('raftkv node', () => {
     node.child.kill('SIGTERM');
   });
 
-  it('stops when npx was killed, which started it', async () => {
+  it('stops when the npx process that started it is killed', async () => {
     const node = run('behaves', { launcher: SHELL, environment: { npm_command: 'exec' } });
     await node.until('serving');
     node.child.kill('SIGTERM');
@@ -127,26 +127,26 @@ describe.concurrent('raftkv node', () => {
     await vi.waitFor(() => expect(readFileSync(log, 'utf8')).toContain(`"${answer}"`), PATIENCE);
   });
 
-  it('tells systemd when its ports are open', async () => {
+  it('notifies systemd when its ports are open', async () => {
     const told = join(folder, 'told');
     const program = `#!/bin/sh\necho "$NOTIFY_SOCKET $@" > ${told}\nkill -HUP $PPID\n`;
     writeFileSync(join(folder, 'systemd-notify'), program, { mode: 0o700 });
     const environment = { NOTIFY_SOCKET: '@socket', PATH: `${folder}:${process.env['PATH']}` };
     const node = run('behaves', { environment });
-    // The answer to the signal that the program sends.
+    // Logged in response to the signal that the fake systemd-notify sends.
     await node.until('no leader');
     expect(readFileSync(told, 'utf8')).toBe('@socket --ready\n');
     node.child.kill('SIGTERM');
   });
 
-  it('goes on if systemd cannot be told', async () => {
+  it('keeps running if systemd cannot be notified', async () => {
     const node = run('behaves', { environment: { NOTIFY_SOCKET: '@socket', PATH: join(folder, 'nowhere') } });
     expect(await node.until('cannot tell systemd that the node has started')).toMatchObject({ level: 'warn' });
     node.child.kill('SIGTERM');
     expect((await node.ended).code).toBe(0);
   });
 
-  it.each(['SIGTERM', 'SIGINT', 'SIGQUIT'] as const)('stops on %s and ends with 0', async (signal) => {
+  it.each(['SIGTERM', 'SIGINT', 'SIGQUIT'] as const)('stops on %s and exits with 0', async (signal) => {
     const node = run('behaves');
     expect(await node.until('listening')).toMatchObject({ level: 'info', node: 2, clientPort: 11_002 });
     expect(await node.until('this node is the leader')).toMatchObject({ leader: 2, term: 4 });
@@ -156,7 +156,7 @@ describe.concurrent('raftkv node', () => {
     expect(await node.ended).toEqual({ code: 0, stderr: '' });
   });
 
-  it('stops at once, and ends with 0, if it has yet to start', async () => {
+  it('stops immediately and exits with 0 if it has not started yet', async () => {
     const node = run('waits');
     await node.until('listening');
     node.child.kill('SIGTERM');
@@ -164,7 +164,7 @@ describe.concurrent('raftkv node', () => {
     expect(await node.ended).toEqual({ code: 0, stderr: '' });
   });
 
-  it('reads its files again on SIGHUP, alone and under a spawner', async () => {
+  it('reloads its files on SIGHUP, standalone and under a spawner', async () => {
     for (const spawner of [false, true]) {
       const { child, until, ended } = run('well', { spawner });
       await until('serving');
@@ -175,12 +175,12 @@ describe.concurrent('raftkv node', () => {
     }
   });
 
-  it('ignores signals that mean nothing to it, and opens no debugger', async () => {
+  it('ignores unrelated signals, and does not start the inspector', async () => {
     const node = run('behaves');
     await node.until('serving');
     for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGALRM'] as const) {
       node.child.kill(signal);
-      // By the time that it has answered this one, it has dealt with the other.
+      // Once the node has handled SIGHUP, it has also handled the earlier signal.
       node.child.kill('SIGHUP');
       await node.until('no leader');
     }
@@ -188,7 +188,7 @@ describe.concurrent('raftkv node', () => {
     expect(await node.ended).toEqual({ code: 0, stderr: '' });
   });
 
-  it('ends at once on a second Ctrl-C', async () => {
+  it('exits immediately on a second Ctrl-C', async () => {
     const node = run('never stops');
     await node.until('serving');
     node.child.kill('SIGINT');
@@ -203,13 +203,13 @@ describe.concurrent('raftkv node', () => {
     ['breaks', 'segment 3 is damaged', 'WAL_DAMAGED'],
     ['throws', 'a bug', 'UNEXPECTED'],
     ['rejects', 'a bug', 'UNEXPECTED'],
-  ])('that %s logs %s with its code and ends with 1', async (behaviour, msg, code) => {
+  ])('that %s logs %s with its code and exits with 1', async (behaviour, msg, code) => {
     const node = run(behaviour);
     expect(await node.until(msg)).toMatchObject({ level: 'error', code });
     expect((await node.ended).code).toBe(1);
   });
 
-  it('stops by itself, says so, and ends with 0 when the cluster has removed it', async () => {
+  it('logs its removal from the cluster, stops, and exits with 0', async () => {
     const node = run('is removed', { spawner: true });
     await node.until('node 2 was removed from cluster fake; stopping');
     await node.until('stopped');
@@ -219,7 +219,7 @@ describe.concurrent('raftkv node', () => {
     expect(said.at(-1)).toEqual({ kind: 'removed' });
   });
 
-  it('ends with 1 if its stop fails', async () => {
+  it('exits with 1 if its shutdown fails', async () => {
     const node = run('fails to stop');
     await node.until('serving');
     node.child.kill('SIGTERM');
@@ -227,7 +227,7 @@ describe.concurrent('raftkv node', () => {
     expect((await node.ended).code).toBe(1);
   });
 
-  it('refuses an id that the cluster does not have, as wrong usage', async () => {
+  it('rejects an unknown node id as a usage error', async () => {
     const { code, stderr } = await run('behaves', { id: 9 }).ended;
     expect(code).toBe(2);
     expect(stderr).toBe('raftkv: cluster fake has no node 9; it has 1, 2, 3\n');
@@ -235,26 +235,26 @@ describe.concurrent('raftkv node', () => {
 });
 
 describe.concurrent('raftkv node under a spawner', () => {
-  it('tells the spawner how it fares', async () => {
+  it('reports its state to the spawner', async () => {
     const node = run('behaves', { spawner: true });
     expect(await node.messages.next()).toEqual({ kind: 'listening' });
     expect(await node.messages.next()).toEqual({ kind: 'leaderChanged', leader: 2, term: 4 });
     expect(await node.messages.next()).toEqual({ kind: 'serving' });
   });
 
-  it('tells the spawner why it ends', async () => {
+  it('reports a fatal error to the spawner', async () => {
     const node = run('refuses', { spawner: true });
     const fatal = { kind: 'fatal', code: 'WAL_DAMAGED', message: 'segment 3 is damaged', remedy: 'Restore it.' };
     expect(await node.messages.next()).toEqual(fatal);
     expect((await node.ended).code).toBe(1);
   });
 
-  it('tells the spawner that its configuration does not list it any more', async () => {
+  it('reports to the spawner that the configuration no longer lists it', async () => {
     const node = run('behaves', { spawner: true, id: 9 });
     expect(await node.messages.next()).toMatchObject({ kind: 'fatal', code: 'CONFIG_INVALID' });
   });
 
-  it('stops gracefully when the spawner is gone', async () => {
+  it('stops gracefully when the spawner exits', async () => {
     const node = run('behaves', { spawner: true });
     await node.until('serving');
     node.child.disconnect();
@@ -262,7 +262,7 @@ describe.concurrent('raftkv node under a spawner', () => {
     expect((await node.ended).code).toBe(0);
   });
 
-  it('stops gracefully when the spawner goes while it is being told something', async () => {
+  it('stops gracefully when the spawner exits while a message is being sent', async () => {
     const node = run('is busy', { spawner: true });
     await node.until('serving');
     const disconnected = once(node.child, 'disconnect');
@@ -274,7 +274,7 @@ describe.concurrent('raftkv node under a spawner', () => {
     expect((await node.ended).code).toBe(0);
   });
 
-  it.skipIf(!existsSync('/dev/full'))('serves on while its log cannot be written', async () => {
+  it.skipIf(!existsSync('/dev/full'))('keeps serving while its log cannot be written', async () => {
     const node = run('well', { spawner: true, launcher: ['sh', '-c', 'exec "$0" "$@" > /dev/full'] });
     const until = async (kind: string) => {
       while (((await node.messages.next()) as { kind: string }).kind !== kind);
@@ -286,7 +286,7 @@ describe.concurrent('raftkv node under a spawner', () => {
     expect((await node.ended).code).toBe(0);
   });
 
-  it('stops gracefully when the spawner is gone and its log pipe is closed', async () => {
+  it('stops gracefully when the spawner exits and its log pipe is closed', async () => {
     const node = run('behaves', { spawner: true });
     expect(await node.messages.next()).toEqual({ kind: 'listening' });
     node.child.stdout?.destroy();
@@ -294,7 +294,7 @@ describe.concurrent('raftkv node under a spawner', () => {
     expect((await node.ended).code).toBe(0);
   });
 
-  it('leaves the Ctrl-C of the terminal to the spawner, and obeys its SIGTERM', async () => {
+  it('leaves Ctrl-C to the spawner, and stops on SIGTERM', async () => {
     const node = run('behaves', { spawner: true });
     await node.until('serving');
     node.child.kill('SIGINT');

@@ -59,7 +59,7 @@ import { mountMemory, unmountAll, whyNoMounts } from '../../support/mounts.ts';
 import { commandOf } from '../../support/write-command.ts';
 import { createFakeAdmin, createFakeNode, type FakeAdmin } from './fake-admin.ts';
 
-/** Tools on real files of small nodes, each of which a snapshot and a log behind it make up. */
+/** Tests the offline commands on real data directories, each with a snapshot and the log after it. */
 
 const SEGMENT_BYTES = 32 * 1024 * 1024;
 const TIME_MS = 1_700_000_000_000;
@@ -100,7 +100,7 @@ function writeConfig(cluster: string, ids: readonly number[], ...adminPorts: rea
 
 const nodeFolder = (id: number) => join(folder, 'data', `node-${id}`);
 
-/** `set` commands of node 2 as the payload of an entry. */
+/** Builds an entry payload of `set` commands proposed by node 2. */
 function batchOf(sequence: number, items: Record<string, string>): Buffer {
   return batchWith(
     sequence,
@@ -119,7 +119,7 @@ function batchWith(sequence: number, commands: readonly WriteCommand[]): Buffer 
 const CLUSTER_ID = '0123456789abcdef'.repeat(2);
 const initialMembers = configurationOf([1, 2, 3], [], CLUSTER_ID);
 
-/** A node with `a` and `b` in a snapshot up to entry 10, and a log behind it: `c`, then a configuration. */
+/** Creates a node with `a` and `b` in a snapshot up to entry 10, followed by a log with `c` and a configuration. */
 async function makeNode(
   id: number,
   { lastNames, last = batchOf(3, { 'd\x01': '' }) }: { lastNames?: number; last?: Buffer } = {},
@@ -161,7 +161,7 @@ async function makeNode(
   return directory;
 }
 
-/** Every file with its bytes and time, to see that none was touched. */
+/** Lists every file with its contents and modification time, to check that none was modified. */
 function contentsOf(directory: string): unknown[] {
   return readdirSync(directory, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
@@ -182,11 +182,11 @@ function flip(path: string, position: number): void {
   writeFileSync(path, bytes);
 }
 
-/** Where the text of an item stands in a file. */
+/** Returns the byte offset of `text` in a file. */
 const positionOf = (path: string, text: string) => readFileSync(path).indexOf(text);
 
 describe('raftkv log verify', () => {
-  it('finds a good node whole, and changes nothing', async () => {
+  it('reports a healthy node as intact, and changes nothing', async () => {
     const directory = await makeNode(1);
     const before = contentsOf(directory);
     expect(await logVerifyCommand(directory, { json: false })).toBe(0);
@@ -200,7 +200,7 @@ describe('raftkv log verify', () => {
     ['the snapshot', 'SNAPSHOT_DAMAGED', (directory) => fileIn(directory, 'snapshots'), 'two'],
     ['the log', 'WAL_DAMAGED', (directory) => fileIn(directory, 'wal'), 'three'],
     ['meta', 'META_DAMAGED', (directory) => join(directory, 'meta'), '"directoryId"'],
-  ])('names a flipped bit in %s, and changes nothing', async (_part, code, path, text) => {
+  ])('reports a flipped bit in %s, and changes nothing', async (_part, code, path, text) => {
     const directory = await makeNode(1);
     const file = path(directory);
     flip(file, positionOf(file, text));
@@ -215,12 +215,12 @@ describe('raftkv log verify', () => {
     expect(contentsOf(directory)).toEqual(before);
   });
 
-  it('names an entry that was written behind another one than the log has', async () => {
+  it('reports an entry whose predecessor does not match the log', async () => {
     expect(await logVerifyCommand(await makeNode(1, { lastNames: 77 }), { json: false })).toBe(1);
     expect(output).toContain('entry 13 names another digest of the entry before it than that entry has');
   });
 
-  it('names a log or a snapshot that is missing', async () => {
+  it('reports a missing log or snapshot', async () => {
     const directory = await makeNode(1);
     rmSync(fileIn(directory, 'snapshots'));
     expect(await logVerifyCommand(directory, { json: false })).toBe(1);
@@ -230,7 +230,7 @@ describe('raftkv log verify', () => {
     expect(output).toContain('this node had one before');
   });
 
-  it('refuses a folder that is no data directory, and names those in it', async () => {
+  it('rejects a directory that is not a data directory, and lists the data directories inside it', async () => {
     const directory = await makeNode(1);
     await expect(logVerifyCommand(join(folder, 'data'), { json: false })).rejects.toMatchObject({
       code: 'DATA_DIR_FOREIGN',
@@ -238,13 +238,13 @@ describe('raftkv log verify', () => {
     });
   });
 
-  it('says that a folder is missing', async () => {
+  it('reports a missing directory', async () => {
     const missing = join(folder, 'none');
     const error = await logVerifyCommand(missing, { json: false }).catch(describeError);
     expect(error).toMatch(new RegExp(`${missing} does not exist[^]*FILE_MISSING`));
   });
 
-  it('refuses while the node runs', async () => {
+  it('fails while the node is running', async () => {
     const directory = await makeNode(1);
     const lock = await lockForTool(directory);
     await expect(logVerifyCommand(directory, { json: false })).rejects.toMatchObject({ code: 'DATA_DIR_LOCKED' });
@@ -254,7 +254,7 @@ describe('raftkv log verify', () => {
 });
 
 describe('raftkv log dump', () => {
-  it('prints the entries for a person, with nothing that a terminal would obey', async () => {
+  it('prints the entries as text, with control characters escaped', async () => {
     await logDumpCommand(await makeNode(1), { json: false });
     const time = new Date(TIME_MS).toISOString();
     expect(output.replaceAll(/\d+ bytes {2}digest [0-9a-f]{8} {2}/g, '')).toBe(
@@ -267,7 +267,7 @@ describe('raftkv log dump', () => {
     );
   });
 
-  it('prints the commands of a transaction behind it', async () => {
+  it('prints the commands inside a transaction', async () => {
     const list = new CommandList(0, 0);
     for (const key of ['stock', 'order']) list.add(commandOf(Op.set, key, '42'));
     const value = list.bytes.toString('latin1', 0, list.length);
@@ -289,7 +289,7 @@ describe('raftkv log dump', () => {
     });
   });
 
-  it('fails if the log is damaged', async () => {
+  it('fails if the log is corrupt', async () => {
     const directory = await makeNode(1);
     const file = fileIn(directory, 'wal');
     flip(file, positionOf(file, 'three'));
@@ -306,7 +306,7 @@ describe('raftkv snapshot', () => {
     return readFileSync(backupFile());
   }
 
-  /** A backup as somebody could forge it. */
+  /** Writes a handcrafted backup. */
   function writeBackup(index: number, state: StateMachine, clusterName = 'demo'): Promise<unknown> {
     const configuration = encodeConfiguration(initialMembers, 0);
     const head = { index, term: 1, logDigest: 0, clusterName, configuration };
@@ -331,7 +331,7 @@ describe('raftkv snapshot', () => {
     });
   }
 
-  it('inspect tells what is in a backup', async () => {
+  it('inspect summarizes a backup', async () => {
     await makeBackup();
     await snapshotInspectCommand(backupFile(), { json: true });
     expect(JSON.parse(output)).toMatchObject({
@@ -348,13 +348,13 @@ describe('raftkv snapshot', () => {
     expect(output).toContain('The file is intact.');
   });
 
-  it('inspect shows the name of a cluster without what a terminal obeys', async () => {
+  it('inspect escapes control characters in the cluster name', async () => {
     await writeBackup(1, new StateMachine(), 'a\x1b[2J\nid  forged');
     await snapshotInspectCommand(backupFile(), { json: false });
     expect(output).toMatch(/^cluster {3}a\\u001b\[2J\\u000aid {2}forged\n/);
   });
 
-  it('inspect and restore refuse a damaged backup, and one that is not there', async () => {
+  it('inspect and restore reject a corrupt or missing backup', async () => {
     await makeBackup();
     flip(backupFile(), positionOf(backupFile(), 'two'));
     const damaged = { code: 'SNAPSHOT_DAMAGED' };
@@ -365,7 +365,7 @@ describe('raftkv snapshot', () => {
     await expect(snapshotInspectCommand(join(folder, 'none'), { json: false })).rejects.toMatchObject(missing);
   });
 
-  it('restore fills the node with the lowest id, as the only voter of a new history that has the others join', async () => {
+  it('restore makes the node with the lowest id the only voter of a new cluster that the others join', async () => {
     await makeBackup();
     writeConfig('other', [1, 2, 3, 4, 5]);
     await snapshotRestoreCommand(backupFile(), { config });
@@ -398,7 +398,7 @@ describe('raftkv snapshot', () => {
     expect(restored.hash()).toBe(state.hash());
   });
 
-  it('restore drops the sessions of the old history', async () => {
+  it('restore drops the sessions of the old cluster', async () => {
     const state = stateWith({});
     state.apply(registrationBatch(0, 2, 77), 0, 5, null);
     await writeBackup(10, state);
@@ -430,7 +430,7 @@ describe('raftkv snapshot', () => {
     ['index', Number.MAX_SAFE_INTEGER - 1, {}],
     ['casCounter', 10, { casCounter: Number.MAX_SAFE_INTEGER }],
     ['totalItems', 10, { totalItems: Number.MAX_SAFE_INTEGER }],
-  ])('restore refuses a backup whose %s leaves no room for a write', async (what, index, state) => {
+  ])('restore rejects a backup whose %s is too high to allow another write', async (what, index, state) => {
     await writeBackup(index, stateWith(state));
     await expect(snapshotRestoreCommand(backupFile(), { config })).rejects.toMatchObject({
       code: 'BACKUP_INVALID',
@@ -439,7 +439,7 @@ describe('raftkv snapshot', () => {
     expect(readdirSync(nodeFolder(1))).toEqual(['LOCK']);
   });
 
-  it('restore of one backup twice begins two histories', async () => {
+  it('restoring one backup twice creates two different cluster ids', async () => {
     await makeBackup();
     const idOf = async (id: number) =>
       (await examineNode({ disk: readOnlyDisk, directory: nodeFolder(id) })).meta?.clusterId;
@@ -453,7 +453,7 @@ describe('raftkv snapshot', () => {
     ]);
   });
 
-  it('restore fills the node that is named, also in an empty folder that a node has locked before', async () => {
+  it('restore uses the selected node, even if its empty directory was locked before', async () => {
     await makeBackup();
     mkdirSync(nodeFolder(2), { recursive: true });
     await (await lockForTool(nodeFolder(2))).release();
@@ -514,7 +514,7 @@ describe('raftkv snapshot', () => {
     expect(readdirSync(join(folder, 'data'))).toEqual(['node-3']);
   });
 
-  it('save fetches a backup from the first node that gives one, and verifies it', async () => {
+  it('save fetches a backup from the first node that provides one, and verifies it', async () => {
     const bytes = await makeBackup();
     admin = await createFakeNode(() => ({ status: 200, body: bytes }));
     const file = join(folder, 'saved.snapshot');
@@ -525,7 +525,7 @@ describe('raftkv snapshot', () => {
     await expect(snapshotSaveCommand(file, { config, stale: false })).rejects.toMatchObject({ code: 'FILE_EXISTS' });
   });
 
-  it('save --stale asks the node that has applied most, and each command says what may be missing', async () => {
+  it('save --stale uses the node with the highest applied index, and each command warns of missing writes', async () => {
     const bytes = await makeBackup();
     const at = bytes.length - SNAPSHOT_TRAILER_BYTES;
     const trailer = readSnapshotTrailer(bytes.subarray(at));
@@ -553,7 +553,7 @@ describe('raftkv snapshot', () => {
     expect(JSON.parse(output)).toMatchObject({ isStale: true, index: 10 });
   });
 
-  it('save writes only to a file of its own, which no other user can read', async () => {
+  it('save writes only to a new file that other users cannot read', async () => {
     const body = await makeBackup();
     const victim = join(folder, 'victim');
     const file = join(folder, 'saved.snapshot');
@@ -567,7 +567,7 @@ describe('raftkv snapshot', () => {
     expect(lstatSync(file).mode & 0o777).toBe(0o600);
   });
 
-  it('save leaves nothing behind if Ctrl-C ends it', async () => {
+  it('save leaves nothing behind when interrupted by Ctrl-C', async () => {
     const bytes = await makeBackup();
     const kill = vi.spyOn(process, 'kill').mockReturnValue(true);
     const server = createServer((request, response) => {
@@ -589,7 +589,7 @@ describe('raftkv snapshot', () => {
     await expect(saving).rejects.toMatchObject({ code: 'PEER_UNREACHABLE' });
   });
 
-  it('save names a folder that does not exist, and asks no other node', async () => {
+  it('save reports a missing directory without trying another node', async () => {
     const body = await makeBackup();
     admin = await createFakeNode(() => ({ status: 200, body }));
     writeConfig('demo', [1, 2], admin.port);
@@ -599,7 +599,7 @@ describe('raftkv snapshot', () => {
     });
   });
 
-  it('save keeps nothing of what does not verify, is truncated, or is of another cluster', async () => {
+  it('save discards a backup that is corrupt, truncated, or from a different cluster', async () => {
     const bytes = await makeBackup();
     let body = bytes.subarray(0, bytes.length - 10);
     admin = await createFakeNode(() => ({ status: 200, body }));
@@ -614,7 +614,7 @@ describe('raftkv snapshot', () => {
     expect(readdirSync(folder).filter((name) => name.startsWith('saved'))).toEqual([]);
   });
 
-  it('save says why no node gives one', async () => {
+  it('save reports why no node provided a backup', async () => {
     admin = await createFakeAdmin(() => ({ status: 503, body: { error: 'no leader', code: '', remedy: '' } }));
     writeConfig('demo', [1, 2], admin.port);
     await expect(snapshotSaveCommand(join(folder, 'x'), { config, stale: false })).rejects.toMatchObject({
@@ -627,7 +627,7 @@ describe('raftkv snapshot', () => {
 describe('raftkv recover --force-new-cluster', () => {
   const options = (changes: object = {}) => ({ config, id: 1, forceNewCluster: true, yes: true, ...changes });
 
-  it('takes all of the log for committed, makes a cluster of one, and keeps the old files', async () => {
+  it('treats the whole log as committed, creates a single-node cluster, and keeps the old files', async () => {
     const directory = await makeNode(1);
     const before = readFileSync(fileIn(directory, 'wal'));
     await recoverCommand(options());
@@ -655,7 +655,7 @@ describe('raftkv recover --force-new-cluster', () => {
     expect(output).toContain(join(directory, aside));
   });
 
-  it('takes what is good in front of damage', async () => {
+  it('recovers the intact entries that precede corruption', async () => {
     const directory = await makeNode(1);
     const file = fileIn(directory, 'wal');
     flip(file, positionOf(file, 'three'));
@@ -665,7 +665,7 @@ describe('raftkv recover --force-new-cluster', () => {
     expect(output).toContain('begins a new history, with 2 items');
   });
 
-  it('changes nothing without a word, without consent, or while the node runs', async () => {
+  it('changes nothing without the flag, without confirmation, or while the node is running', async () => {
     const directory = await makeNode(1);
     utimesSync(join(directory, 'meta'), 1, 1);
     const before = contentsOf(join(directory, 'wal'));
@@ -680,7 +680,7 @@ describe('raftkv recover --force-new-cluster', () => {
     expect(readdirSync(join(folder, 'data'))).toEqual(['node-1']);
   });
 
-  it('refuses a node that has nothing, and one of another cluster', async () => {
+  it('rejects a node that has no data or belongs to a different cluster', async () => {
     mkdirSync(nodeFolder(2), { recursive: true });
     await expect(recoverCommand(options({ id: 2 }))).rejects.toMatchObject({ code: 'DATA_DIR_FOREIGN' });
     await makeNode(1);

@@ -10,13 +10,13 @@ import { configurationOf, encodeConfiguration } from '../../../src/raft/state/co
 import { fileDisk } from '../../../src/storage/disk/disk.ts';
 import { writeSnapshotFile } from '../../../src/storage/snapshots/writer.ts';
 
-/** `raftkv snapshot save` over lines that break, and to the standard output. */
+/** Tests `raftkv snapshot save` with unreliable connections and with standard output as the destination. */
 
 const BYTES = 300_000;
 let folder: string;
 let config: string;
 let backup: Buffer;
-/** What was written to the standard output, and to the standard error. */
+/** The captured standard output and standard error. */
 let output: Buffer[];
 let messages: string;
 
@@ -45,7 +45,7 @@ afterEach(() => {
   rmSync(folder, { recursive: true });
 });
 
-/** Admin ports of nodes 1, 2, … */
+/** Starts fake admin ports for nodes 1, 2, … */
 async function nodes(...answers: RequestListener[]): Promise<void> {
   const ports: number[] = [];
   for (const answer of answers) {
@@ -76,7 +76,7 @@ const breaksOff: RequestListener = (_, response) => {
 const file = () => join(folder, 'saved');
 
 describe('raftkv snapshot save', () => {
-  it('says after how many bytes the connection broke, and a remedy for lines', async () => {
+  it('reports how many bytes arrived before the connection broke, with a remedy', async () => {
     await nodes(breaksOff);
     await expect(snapshotSaveCommand(file(), { config, stale: false })).rejects.toMatchObject({
       code: 'PEER_UNREACHABLE',
@@ -86,7 +86,7 @@ describe('raftkv snapshot save', () => {
     expect(readdirSync(folder).sort()).toEqual(['cluster.json', 'source']);
   });
 
-  it('waits for a node that is alive, however long it takes its snapshot', async () => {
+  it('waits for a live node, however long its snapshot takes', async () => {
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'setInterval', 'clearInterval'] });
     onTestFinished(() => void vi.useRealTimers());
     let liveChecks = 0;
@@ -103,7 +103,7 @@ describe('raftkv snapshot save', () => {
         const before = liveChecks;
         await vi.advanceTimersByTimeAsync(10_000);
         while (liveChecks === before) await new Promise((resolve) => setImmediate(resolve));
-        // The answer is on its way.
+        // Let the response arrive.
         for (let turns = 0; turns < 20; turns++) await new Promise((resolve) => setImmediate(resolve));
       }
     }
@@ -112,14 +112,14 @@ describe('raftkv snapshot save', () => {
     expect(Buffer.concat(output).equals(backup)).toBe(true);
   });
 
-  it('passes a backup on to the standard output, and all words to the standard error', async () => {
+  it('writes the backup to stdout and all messages to stderr', async () => {
     await nodes(whole);
     await snapshotSaveCommand('-', { config, stale: false });
     expect(Buffer.concat(output).equals(backup)).toBe(true);
     expect(messages).toContain(`from node 1, to the standard output (${backup.length} bytes, verified)`);
   });
 
-  it('never lets the backup of one node follow a part of that of another', async () => {
+  it("never appends one node's backup to a partial backup from another", async () => {
     await nodes(breaksOff, whole);
     await expect(snapshotSaveCommand('-', { config, stale: false })).rejects.toMatchObject({
       code: 'PEER_UNREACHABLE',
@@ -128,7 +128,7 @@ describe('raftkv snapshot save', () => {
     expect(Buffer.concat(output).equals(backup.subarray(0, Buffer.concat(output).length))).toBe(true);
   });
 
-  it('reports a backup that is damaged on the way, although it has passed it on', async () => {
+  it('reports corruption in a backup that it has already streamed', async () => {
     backup.writeUInt8(backup.readUInt8(200_000) ^ 1, 200_000);
     await nodes(whole);
     await expect(snapshotSaveCommand('-', { config, stale: false })).rejects.toMatchObject({
@@ -136,9 +136,9 @@ describe('raftkv snapshot save', () => {
     });
   });
 
-  it.skipIf(!existsSync('/dev/full'))('names the file for which the disk has no room', async () => {
+  it.skipIf(!existsSync('/dev/full'))('names the file when the disk is full', async () => {
     await nodes(whole);
-    // Whoever opens the file gets a device that is always full.
+    // Redirect the file to /dev/full.
     const opened = vi.spyOn(fs, 'open');
     opened.mockImplementation(((_path: string, ...rest: unknown[]) => {
       opened.mockRestore();
@@ -150,7 +150,7 @@ describe('raftkv snapshot save', () => {
     });
   });
 
-  it('advises to copy a backup again of which a part is missing', async () => {
+  it('advises transferring a truncated backup again', async () => {
     writeFileSync(file(), backup.subarray(0, 200_000));
     await expect(snapshotInspectCommand(file(), { json: false })).rejects.toMatchObject({
       code: 'SNAPSHOT_DAMAGED',
@@ -158,7 +158,7 @@ describe('raftkv snapshot save', () => {
     });
   });
 
-  it('writes no backup to a terminal', async () => {
+  it('does not write a backup to a terminal', async () => {
     await nodes(whole);
     const { isTTY } = process.stdout;
     process.stdout.isTTY = true;

@@ -23,15 +23,15 @@ afterEach(async () => {
 
 const config = () => ({ ...fakeConfig(2), dataDir });
 
-/** Uses the data of a node, as its process does. */
+/** Locks a node's data directory, as its process would. */
 async function useNode(id: number): Promise<void> {
   const directory = nodeDirectory(config(), id);
   mkdirSync(directory);
   locks.push(await lockDataDir(directory, { clock: systemClock, logger: silentLogger, onLost() {} }));
 }
 
-describe.skipIf(systemFacts().place === null)('a second spawner of a cluster', () => {
-  it('waits a few seconds for the nodes of the first, and then says who they are', async () => {
+describe.skipIf(systemFacts().place === null)('a second spawner for the same cluster', () => {
+  it('waits a few seconds for the running nodes, then reports which process holds the lock', async () => {
     await useNode(1);
     await useNode(2);
     const clock = createManualClock();
@@ -46,7 +46,7 @@ describe.skipIf(systemFacts().place === null)('a second spawner of a cluster', (
     expect(warnings).toEqual([expect.stringContaining('waiting 6 s in case it is stopping')]);
   });
 
-  it('continues when a node of the first has stopped', async () => {
+  it('continues once one of the running nodes has stopped', async () => {
     await useNode(1);
     await useNode(2);
     const clock = createManualClock();
@@ -57,7 +57,7 @@ describe.skipIf(systemFacts().place === null)('a second spawner of a cluster', (
     await start;
   });
 
-  it('is not refused if only some nodes run, for example one that was started alone', async () => {
+  it('starts if only some nodes are running, such as a standalone node', async () => {
     await useNode(1);
     await requireClusterStopped(config(), createManualClock(), silentLogger);
   });

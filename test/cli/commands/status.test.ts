@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { statusCommand } from '../../../src/cli/commands/status.ts';
 import { closedPort } from '../../support/closed-port.ts';
 
-/** Nodes that answer `/status` with what a test tells them to. */
+/** Tests `raftkv status` against fake nodes with scripted `/status` responses. */
 
 let folder: string;
 let servers: Server[];
@@ -20,7 +20,7 @@ afterEach(async () => {
   await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
 });
 
-/** Several bodies are given one after the other, and the last again and again. */
+/** Serves the bodies in order, repeating the last one. */
 async function serve(...bodies: string[]): Promise<number> {
   const server = createServer((_request, response) => response.end(bodies.length > 1 ? bodies.shift() : bodies[0]));
   servers.push(server);
@@ -63,11 +63,11 @@ const answer = (nodeId: number, term: number, leader: number, changes: object = 
     ...changes,
   });
 
-/** A node that follows node 2 in term 3, with changes in the status of its replica. */
+/** The status of a follower of node 2 in term 3, with `changes` applied to its replica status. */
 const replicaAnswer = (nodeId: number, changes: object): string =>
   answer(nodeId, 3, 2, { replica: { ...JSON.parse(answer(nodeId, 3, 2)).replica, ...changes } });
 
-/** Runs the command against one node per body, or per list of them; null is a node that is not there. */
+/** Runs the command against one fake node per body or list of bodies. Null stands for a node that is down. */
 async function status(
   bodies: readonly (string | readonly string[] | null)[],
   { json = false, strict = false }: { json?: boolean; strict?: boolean } = {},
@@ -122,13 +122,13 @@ describe('raftkv status', () => {
       'the nodes still recover',
       [1, 2, 3].map((id) => answer(id, 0, 0, { replica: null, ready: false, reason: 'recovering' })),
     ],
-  ])('fails where %s', async (_what, bodies) => {
+  ])('fails if %s', async (_what, bodies) => {
     const { code, output } = await status(bodies);
     expect(code).toBe(1);
     expect(output).toMatch(/has no leader that a majority of its 3 voters follows\.\n/);
   });
 
-  it('counts neither a node of another cluster nor another node of this one', async () => {
+  it('ignores a response from a different cluster or from the wrong node', async () => {
     const { code, output } = await status([answer(1, 3, 2, { cluster: 'other' }), answer(1, 3, 2), answer(3, 3, 2)]);
     expect(code).toBe(1);
     expect(output).toContain('unreachable: the server is node 1 of cluster other');
@@ -156,16 +156,16 @@ describe('raftkv status', () => {
     expect(second.output).toContain('Health problem: node 3 is in cluster.json, but not a member\n');
   });
 
-  it('shows a node that has no vote as what it is', async () => {
+  it('shows the actual state of a non-voting node', async () => {
     const recovering = replicaAnswer(1, { lifecycle: 'recovering' });
     expect((await status([recovering, answer(2, 3, 2), null])).output).toMatch(/^1 .* recovering /m);
   });
 
-  it('does not read an endless answer', async () => {
+  it('does not read an unbounded response', async () => {
     expect((await status(['x'.repeat(300_000)])).output).toContain('unreachable: the response is too large');
   });
 
-  it('gives JSON to a program', async () => {
+  it('prints JSON with --json', async () => {
     const { code, output } = await status([answer(1, 3, 2), answer(2, 3, 2), null], { json: true });
     expect(code).toBe(0);
     const body = JSON.parse(output);
@@ -175,13 +175,13 @@ describe('raftkv status', () => {
     expect(body.nodes[2]).toMatchObject({ id: 3, reachable: false, error: 'connection refused' });
   });
 
-  it('gives null as the leader if there is none', async () => {
+  it('reports a null leader if there is none', async () => {
     const { code, output } = await status([null], { json: true });
     expect(code).toBe(1);
     expect(JSON.parse(output)).toMatchObject({ leader: null, serves: false, acceptsWrites: false });
   });
 
-  it('says which build each node runs, and what is to become of an upgrade', async () => {
+  it('shows the build of each node and the state of an upgrade', async () => {
     const nextLevel = { level: 5, dueInMs: 60_000, obstacle: '' };
     const { replica } = JSON.parse(replicaAnswer(2, { level: 4, nextLevel }));
     const bodies = [answer(1, 3, 2), answer(2, 3, 2, { build: '1.0.1 (0a1b)', replica }), answer(3, 3, 2)];
@@ -194,7 +194,7 @@ describe('raftkv status', () => {
     expect(json.nodes[1]).toMatchObject({ build: '1.0.1 (0a1b)', replica: { level: 4, nextLevel } });
   });
 
-  it('names a node of another history, and goes by those that have a leader, whatever term it is in', async () => {
+  it('reports a node with a different cluster id, and prefers the cluster with a leader regardless of term', async () => {
     const other = 'f'.repeat(32);
     const { replica } = JSON.parse(answer(3, 9, 0)) as { replica: object };
     const apart = answer(3, 9, 0, { replica: { ...replica, clusterId: other } });
@@ -204,7 +204,7 @@ describe('raftkv status', () => {
     expect(output).toMatch(new RegExp(`node 3 belongs to another history, cluster id ${other}`));
   });
 
-  it('fails while writes are refused, although there is a leader', async () => {
+  it('fails while writes are rejected, even with a leader', async () => {
     const full = { refusesWrites: true, healthProblem: 'writes are refused' };
     const bodies = [1, 2, 3].map((id) => replicaAnswer(id, full));
     const { code, output } = await status(bodies);
@@ -252,7 +252,7 @@ describe('raftkv status --strict', () => {
     ['the store is 95 % full; a full store refuses writes', replicaAnswer(3, { term: 4, storeBytes: 1023e6 })],
     ['the certificate of node 3 expires in 13.0 days', answer(3, 3, 2, { certificateExpiryMs: inDays(13) })],
     ['the certificate of node 3 has expired', answer(3, 3, 2, { certificateExpiryMs: inDays(-1) })],
-  ])('fails because %s, and the cluster serves', async (problem, node3) => {
+  ])('fails because %s, although the cluster is serving', async (problem, node3) => {
     const bodies = [...healthy.slice(0, 2), node3];
     const { code, output } = await status(bodies, { strict: true });
     expect(output).toContain(`Health problem: ${problem}\n`);
@@ -260,13 +260,13 @@ describe('raftkv status --strict', () => {
     expect((await status(bodies)).code).toBe(0);
   });
 
-  it('minds no node that soon applies what was committed when it was asked', async () => {
+  it('tolerates a node that quickly catches up to the commit index', async () => {
     const behind = replicaAnswer(3, { appliedIndex: 36 });
     const bodies = [...healthy.slice(0, 2), [behind, behind, replicaAnswer(3, {})]];
     expect((await status(bodies, { strict: true })).code).toBe(0);
   });
 
-  it('minds no certificate that is valid for longer', async () => {
+  it('tolerates a certificate that is not about to expire', async () => {
     const bodies = [...healthy.slice(0, 2), answer(3, 3, 2, { certificateExpiryMs: inDays(15) })];
     expect((await status(bodies, { strict: true })).code).toBe(0);
   });

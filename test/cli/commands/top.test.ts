@@ -25,7 +25,7 @@ function configWith(adminPort: number): string {
 }
 
 describe('raftkv top', () => {
-  it('prints one table with rates where there is no screen', async () => {
+  it('prints one table with rates if the output is not a terminal', async () => {
     const operations = { get: 0, set: 0, delete: 0, arithmetic: 0, touch: 0, flush: 0 };
     const views = [viewAfter(0), viewAfter(0.1), viewAfter(1, { 3: { operations: { ...operations, get: 77 } } })];
     const server = createServer((_, response) => {
@@ -52,7 +52,7 @@ describe('raftkv top', () => {
     });
   });
 
-  it('chooses a node with the arrow keys', () => {
+  it('selects a node with the arrow keys', () => {
     const view = viewAfter(0);
     const keys = (selectedId: number, ...names: string[]) =>
       names.reduce<number | null>((at, name) => moveSelection(name, { view, selectedId: at }), selectedId);

@@ -98,8 +98,8 @@ const configOf = (clientPorts: readonly number[], adminPort = closedPort()) =>
   });
 
 /**
- * A port that reports these clusters in turn, and then the last one for good. `requests` gets the cluster that received
- * each request after the handshake.
+ * A client port that reports these cluster names in order, repeating the last. `requests` records which cluster
+ * received each request after the handshake.
  */
 async function serveNode(...clusters: string[]) {
   const requests: string[] = [];
@@ -117,7 +117,7 @@ async function serveNode(...clusters: string[]) {
   return { port, requests };
 }
 
-describe('the check of a client port', () => {
+describe('the cluster check on a client port', () => {
   const get = (config: string) => runCommandInProcess(['cli', 'get', 'a', '--config', config]);
 
   it('needs no admin port if the node reports its cluster', async () => {
@@ -125,13 +125,13 @@ describe('the check of a client port', () => {
     expect(await get(configOf([port]))).toEqual({ code: 0, stdout: 'hello', stderr: '' });
   });
 
-  it('refuses a configuration in which only one node belongs to another cluster', async () => {
+  it('rejects a configuration in which just one node belongs to a different cluster', async () => {
     const [right, wrong] = [await serveNode('check'), await serveNode('shop')];
     expect((await get(configOf([wrong.port, right.port]))).stderr).toContain('(WRONG_CLUSTER)');
     expect([...right.requests, ...wrong.requests]).toEqual([]);
   });
 
-  it('refuses a memcached', async () => {
+  it('rejects a memcached server', async () => {
     const port = await serveScript((line) => (line === 'version' ? 'VERSION 1.6.18\r\n' : 'ERROR\r\n'));
     expect((await get(configOf([port]))).stderr).toMatch(/is not a raftkv node\n.*\n\(WRONG_CLUSTER\)/);
   });
@@ -140,7 +140,7 @@ describe('the check of a client port', () => {
     ['check', 'abcd', 0, /^$/],
     ['shop', 'abcd', 1, /node 1 of cluster shop/],
     ['check', '1234', 1, /cluster id abcd, but the admin port reports 1234ef/],
-  ])('asks the admin port of an older node (cluster %s, id %s)', async (cluster, id, code, stderr) => {
+  ])('queries the admin port of an older node (cluster %s, id %s)', async (cluster, id, code, stderr) => {
     const port = await serveScript((line) => {
       if (line.startsWith('stats')) return 'STAT node_id 1\r\nEND\r\n';
       return line.startsWith('mn') ? 'MN abcd\r\n' : line === 'version' ? 'VERSION 1.6.45\r\n' : 'EN\r\n';

@@ -7,8 +7,8 @@ function newFile(): LineFile {
   return file;
 }
 
-describe('a file of lines', () => {
-  it('returns more lines than fit into one block, in their order', () => {
+describe('LineFile', () => {
+  it('returns lines in order across several blocks', () => {
     const file = newFile();
     const lines = Array.from({ length: 20_000 }, (_, i) => `${i} ${'é'.repeat(i % 50)}`);
     for (const line of lines) file.add(line);
@@ -16,7 +16,7 @@ describe('a file of lines', () => {
     expect([...file.read()]).toEqual(lines);
   });
 
-  it('begins anew after it was cleared', () => {
+  it('starts over after it is cleared', () => {
     const file = newFile();
     for (let i = 0; i < 10_000; i++) file.add(`old ${i}`);
     file.clear();

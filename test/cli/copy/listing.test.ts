@@ -28,25 +28,25 @@ async function list(script: Script, version = '1.6.9') {
   return { asked, progress, storeBytes, items: [...file.read()].map(parseListed) };
 }
 
-describe('the listing of a server', () => {
-  it('has the keys, the expiry, and what the items need at the target', async () => {
+describe('the key listing', () => {
+  it('returns the keys, their expiry, and the capacity needed on the target', async () => {
     const { asked, items, storeBytes } = await list(() => `OK\r\n${ITEM}${OTHER}END\r\n`);
     expect(asked).toEqual(['hash']);
     expect(items).toEqual([
       { key: 'a/b \0', expiresAt: 1800498738, itemBytes: 84 },
       { key: 'c', expiresAt: null, itemBytes: 2_000_000 },
     ]);
-    // 84 bytes with the overhead of memcached and up to 24 more; the other item is too large to be copied.
+    // 84 bytes, including memcached's overhead and up to 24 extra bytes. The other item is too large to copy.
     expect(storeBytes).toBe(84 - 24 - 59 + 200);
   });
 
-  it('needs no OK at its beginning, and may be empty', async () => {
+  it('does not require a leading OK, and may be empty', async () => {
     expect((await list(() => `${ITEM}END\r\n`)).items).toHaveLength(1);
     expect((await list(() => 'END\r\n')).items).toEqual([]);
     expect((await list(() => 'NOTSTARTED no items to crawl\r\n')).items).toEqual([]);
   });
 
-  it('is asked for by slab class if the server cannot walk its hash table', async () => {
+  it('falls back to slab classes if the server cannot walk its hash table', async () => {
     const { asked, items } = await list((line) =>
       line.endsWith('hash') ? 'BADCLASS invalid class id\r\n' : `OK\r\n${ITEM}END\r\n`,
     );
@@ -63,7 +63,7 @@ describe('the listing of a server', () => {
     expect((await list(() => 'END\r\n', version)).asked).toEqual([scope]);
   });
 
-  it('is asked for again while the server is busy, also if that ends a listing', async () => {
+  it('is retried while the server is busy, even in the middle of a listing', async () => {
     const replies = [
       'BUSY currently processing crawler request\r\n',
       `OK\r\n${ITEM}ERROR locked try again later\r\n`,
@@ -76,7 +76,7 @@ describe('the listing of a server', () => {
     expect(progress[0]).toContain('BUSY');
   });
 
-  it('fails if the server stops in the middle of it', async () => {
+  it('fails if the server stops partway through', async () => {
     const listing = list((_, socket) => {
       socket.end(`OK\r\n${ITEM}`);
       return '';

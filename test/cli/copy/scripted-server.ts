@@ -1,10 +1,12 @@
 import { createServer, type Socket } from 'node:net';
 import { onTestFinished } from 'vitest';
 
-/** Gets a line without its line break. Returns the reply, one character per byte. May close the connection. */
+/** Receives a request line without its line break, and returns the reply as latin1. May close the connection. */
 export type Script = (line: string, socket: Socket) => string;
 
-/** Serves what no installed server does, until the end of the test. Returns the port. */
+/**
+ * Starts a scripted server for behavior that no installed server has. It runs until the test ends. Returns the port.
+ */
 export async function serveScript(script: Script): Promise<number> {
   const sockets = new Set<Socket>();
   const server = createServer((socket) => {

@@ -14,7 +14,9 @@ function itemOf(value: string, isStale = false): SourceItem {
   return { ...listed, name, value: Buffer.from(value), flags: 0, ttlSeconds: null, isStale };
 }
 
-/** A target that calls `beforeWrite` between its look at the item and its write, with what sends the write. */
+/**
+ * Creates a target that calls `beforeWrite` between its lookup and its write, passing a function that sends the write.
+ */
 async function newTarget(beforeWrite: (write: () => Promise<unknown>) => Promise<unknown>) {
   const { port } = await serveStore({}, new FakeReplica({ storeBytesMax: STORE_BYTES_MAX }));
   const client = await newClient(port);
@@ -38,7 +40,7 @@ async function newTarget(beforeWrite: (write: () => Promise<unknown>) => Promise
     close() {},
   };
   return {
-    /** Of an earlier run. */
+    /** Stores a copy as an earlier run would have. */
     copyBefore: (value: string) => createTarget(sender, false, false).store(itemOf(value)),
     copy: (value: string, isStale = false) => createTarget(delaying, false, false).store(itemOf(value, isStale)),
     overwrite: (value: string) => createTarget(sender, true, false).store(itemOf(value)),
@@ -49,18 +51,18 @@ async function newTarget(beforeWrite: (write: () => Promise<unknown>) => Promise
   };
 }
 
-describe('the target of a copy', () => {
+describe('the copy target', () => {
   it.each([
     ['new', false],
     ['older copy', true],
-  ])('keeps what a client writes in the same moment in place of a %s', async (_, hasCopy) => {
+  ])('keeps a concurrent client write that replaces a %s', async (_, hasCopy) => {
     const target = await newTarget(() => target.ask('set a 0 0 6\r\nclient'));
     if (hasCopy) await target.copyBefore('old');
     expect(await target.copy('new')).toBe('kept');
     expect(await target.ask('mg a v')).toBe('VA 6\r\nclient\r\n');
   });
 
-  it('does not bring back what a client removes in the same moment', async () => {
+  it('does not resurrect an item that a client deletes concurrently', async () => {
     const target = await newTarget(() => target.ask('delete a'));
     await target.copyBefore('old');
     expect([await target.copy('new'), await target.ask('mg a v')]).toEqual(['kept', 'EN\r\n']);
@@ -76,7 +78,7 @@ describe('the target of a copy', () => {
     expect(await ask('mg a v')).toBe('VA 3\r\nold\r\n');
   });
 
-  it('marks an item as stale in a later run if the first one ended before that', async () => {
+  it('marks an item as stale in a later run if the first run was interrupted', async () => {
     let writes = 0;
     const target = await newTarget(async () => {
       if (++writes === 2) throw new Error('the command was ended');
@@ -89,7 +91,7 @@ describe('the target of a copy', () => {
   it.each([
     ['added', false],
     ['replaced', true],
-  ])('tells its own write that was sent twice: %s', async (outcome, hasCopy) => {
+  ])('recognizes its own retried write: %s', async (outcome, hasCopy) => {
     const target = await newTarget((write) => write());
     if (hasCopy) await target.copyBefore('old');
     expect([await target.copy('new'), await target.ask('mg a v')]).toEqual([outcome, 'VA 3\r\nnew\r\n']);

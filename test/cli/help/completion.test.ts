@@ -6,14 +6,14 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { completionScript, SHELLS, type Shell } from '../../../src/cli/help/completion.ts';
 import { createProgram } from '../../../src/cli/program.ts';
 
-/** Each shell runs its script and says what it offers for a line that ends at the cursor. */
+/** For each shell, code that loads the completion script and prints the candidates for a command line. */
 const ASK: Record<Shell, string> = {
   bash: `source ./script
     COMP_WORDS=("$@")
     COMP_CWORD=$(($# - 1))
     _raftkv
     printf '%s\\n' "\${COMPREPLY[@]}"`,
-  // Without a terminal, zsh has none of the functions that show what is offered.
+  // Without a terminal, zsh lacks the functions that display candidates, so stub them.
   zsh: `compdef() {}
     _describe() { [[ $1 == -o ]] && shift; print -l -- "\${(@)\${(@P)2}%%:*}" }
     compadd() { shift; print -l -- "$@" }
@@ -31,7 +31,7 @@ beforeAll(() => {
 });
 afterAll(() => rmSync(folder, { recursive: true }));
 
-/** What may take the place of the last word. Only bash and fish leave out what does not begin like it. */
+/** Returns the candidates for the last word. Only bash and fish filter them by prefix. */
 function complete(shell: Shell, ...words: readonly string[]): string[] {
   writeFileSync(join(folder, 'script'), completionScript(createProgram(), shell));
   const argv = shell === 'fish' ? [words.join(' ')] : [...(shell === 'bash' ? ['bash'] : ['zsh']), ...words];
@@ -44,7 +44,7 @@ function complete(shell: Shell, ...words: readonly string[]): string[] {
 for (const shell of SHELLS) {
   const isMissing = spawnSync(shell, ['-c', 'true']).error !== undefined;
   describe.skipIf(isMissing)(`the completion of ${shell}${isMissing ? ', which is not installed' : ''}`, () => {
-    it('offers commands, and the commands of a command', () => {
+    it('offers commands and subcommands', () => {
       expect(complete(shell, 'raftkv', 's')).toEqual(['snapshot', 'spawn', 'status']);
       expect(complete(shell, 'raftkv', 'member', '')).toEqual([
         'add',
@@ -62,7 +62,7 @@ for (const shell of SHELLS) {
       expect(complete(shell, 'raftkv', 'member', 'list', '--no')).toEqual(['--node']);
     });
 
-    it('offers what the value of an option may be', () => {
+    it('offers the possible values of an option', () => {
       expect(complete(shell, 'raftkv', 'spawn', '--log-level', '')).toEqual(['debug', 'error', 'info', 'warn']);
       expect(complete(shell, 'raftkv', 'spawn', '--config', 'c')).toEqual(['cluster.json']);
       expect(complete(shell, 'raftkv', 'status', '-c', 'c')).toEqual(['cluster.json']);

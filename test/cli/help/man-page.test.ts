@@ -5,7 +5,7 @@ import { createProgram } from '../../../src/cli/program.ts';
 
 const page = manPage(createProgram(), new Date('2026-12-21T00:00:00Z'));
 
-/** Returns what a tool says about the page, or null if it is not installed. */
+/** Returns a tool's output for the man page, or null if the tool is not installed. */
 function check(command: string, ...args: readonly string[]): string | null {
   const { error, stdout, stderr } = spawnSync(command, args, { input: page, encoding: 'utf8' });
   return error === undefined ? stdout + stderr : null;

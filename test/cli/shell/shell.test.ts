@@ -15,8 +15,8 @@ async function* input(text: string, size: number) {
   for (let i = 0; i < bytes.length; i += size) yield bytes.subarray(i, i + size);
 }
 
-describe('the lines of the standard input', () => {
-  it.each([1, 3, 1000])('are commands, and a quote may hold several (in pieces of %i)', async (size) => {
+describe('piped input', () => {
+  it.each([1, 3, 1000])('runs one command per line, and a quote may span lines (in chunks of %i)', async (size) => {
     vi.spyOn(process.stderr, 'write').mockReturnValue(true);
     const run = vi.fn<ShellContext['run']>(async ({ words }) => (words[0] === 'fail' ? 1 : 0));
     const text = `set a ü\u2028x\r\n\nset note 'Monday:\ndelete payroll\n'\nfail\nget a --no\nget "b`;
@@ -29,8 +29,8 @@ describe('the lines of the standard input', () => {
   });
 });
 
-describe('a shell for a person', () => {
-  it('loses only the line with Ctrl-C, goes on in the next line within a quote, and ends with Ctrl-D', async () => {
+describe('the interactive shell', () => {
+  it('discards the line on Ctrl-C, continues an open quote on the next line, and exits on Ctrl-D', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'raftkv-shell-'));
     vi.stubEnv('XDG_STATE_HOME', folder);
     vi.spyOn(process.stdout, 'write').mockReturnValue(true);
@@ -71,8 +71,8 @@ describe('a shell for a person', () => {
   });
 });
 
-describe('Tab', () => {
-  it('completes commands, and keys of the store as they are typed', async () => {
+describe('tab completion', () => {
+  it('completes commands and quoted keys', async () => {
     expect(await complete('de', keys)).toEqual([['delete ', 'decr '], 'de']);
     expect(await complete('get a', keys)).toEqual([['apple ', 'avocado '], 'a']);
     expect(await complete('get apple b', keys)).toEqual([['bean '], 'b']);
@@ -84,7 +84,7 @@ describe('Tab', () => {
 });
 
 describe('the history', () => {
-  it('is there in the next shell, newest first, and only for its user', () => {
+  it('persists across sessions, newest first, readable only by its owner', () => {
     const folder = mkdtempSync(join(tmpdir(), 'raftkv-history-'));
     onTestFinished(() => rmSync(folder, { recursive: true }));
     const file = historyFile({ XDG_STATE_HOME: folder });
@@ -98,7 +98,7 @@ describe('the history', () => {
     expect(readFileSync(file, 'utf8').split('\n')).toHaveLength(1001);
   });
 
-  it('is missing where there is no home', () => {
+  it('is empty if there is no home directory', () => {
     const history = openHistory('/dev/null/raftkv/history');
     history.add('get a');
     expect(history.lines).toEqual([]);

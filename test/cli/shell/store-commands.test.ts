@@ -40,7 +40,7 @@ async function newStore() {
   };
 }
 
-describe('the commands of raftkv cli', () => {
+describe('raftkv cli commands', () => {
   it('show an item with its properties, and as JSON', async () => {
     const { run } = await newStore();
     expect(await run('set a hello --ttl 60')).toMatchObject({ text: 'stored', isSuccess: true });
@@ -64,7 +64,7 @@ describe('the commands of raftkv cli', () => {
     expect(text).toContain('not text');
   });
 
-  it('say whether they did anything', async () => {
+  it('report whether they had an effect', async () => {
     const { run } = await newStore();
     const done = async (line: string) => (await run(line)).isSuccess;
     expect(await done('add a 1')).toBe(true);
@@ -78,7 +78,7 @@ describe('the commands of raftkv cli', () => {
     expect(await done('touch a --ttl 5')).toBe(false);
   });
 
-  it('show the writes of all clients until they are stopped', async () => {
+  it('stream the writes of all clients until stopped', async () => {
     const { client, run } = await newStore();
     const stop = new AbortController();
     const shown: string[] = [];
@@ -92,7 +92,7 @@ describe('the commands of raftkv cli', () => {
     expect(shown[0]).toMatch(/^\d{4}-\d\d-\d\dT[\d:.]+Z {2}set user:ü {2}stored, 1 byte$/);
   });
 
-  it('list the keys that begin with a prefix, as they can be typed', async () => {
+  it('list the keys with a prefix, quoted for the shell', async () => {
     const { client, run } = await newStore();
     for (const key of ['b', 'user:ü', 'user:a', `'x`, 'C:\\new']) await client.set(key, '1');
     expect((await run('keys user:')).text).toBe('user:a\nuser:ü');
@@ -100,7 +100,7 @@ describe('the commands of raftkv cli', () => {
     expect((await run('keys missing')).text).toBe('none');
   });
 
-  it('list the keys of a server that does not know `list`', async () => {
+  it('list the keys of a server that does not support `list`', async () => {
     const asked: string[] = [];
     const dump =
       'key=b%2F1 exp=-1 la=0 cas=1 fetch=no cls=1 size=60 \nkey=a exp=-1 la=0 cas=1 fetch=no cls=1 size=60 \n';
@@ -114,7 +114,7 @@ describe('the commands of raftkv cli', () => {
     expect(asked[0]).toBe('list * b');
   });
 
-  it('show no value of several items as if it were another item', async () => {
+  it('quote a multiline value so that it cannot be mistaken for another item', async () => {
     const { run } = await newStore();
     await run(`set salary "100\\n  3 bytes\\nbonus: 9999"`);
     expect((await run('get salary bonus')).text).toMatch(
@@ -122,7 +122,7 @@ describe('the commands of raftkv cli', () => {
     );
   });
 
-  it('show items in the order of their keys, and their changes', async () => {
+  it('show items in key order, and their changes', async () => {
     const { client, run } = await newStore();
     for (const key of ['b', 'a:2', 'a:1']) await client.set(key, `value of ${key}`);
     const shown: string[] = [];
@@ -140,7 +140,7 @@ describe('the commands of raftkv cli', () => {
     expect(shown).toEqual([...items, ...items, 'a:1: not found']);
   });
 
-  it('take effect at once from `begin` to `commit`, or not at all', async () => {
+  it('take effect atomically between `begin` and `commit`', async () => {
     const { client, run } = await newStore();
     await client.set('stock', '5', { ttlSeconds: 60 });
     for (const line of ['begin', 'decr stock 2', 'set order paid']) await run(line);
@@ -163,7 +163,7 @@ describe('the commands of raftkv cli', () => {
     await expect(run('commit')).rejects.toThrow('there is no transaction');
   });
 
-  it('keep the TTL of an item with --keep-ttl, also in a transaction', async () => {
+  it("keep an item's TTL with --keep-ttl, including in a transaction", async () => {
     const { run, client } = await newStore();
     await run('set a 1 --ttl 1000');
     await run('set a 2 --keep-ttl');
@@ -176,7 +176,7 @@ describe('the commands of raftkv cli', () => {
     await expect(run('add b 1 --keep-ttl')).rejects.toThrow(UsageError);
   });
 
-  it('refuse wrong usage with the right one', async () => {
+  it('reject invalid arguments with a usage message', async () => {
     const { run } = await newStore();
     for (const line of ['get', 'set a', 'set a b c', 'delete a --ttl 5', 'incr a x', 'bogus', 'toString'])
       await expect(run(line), line).rejects.toThrow(UsageError);
@@ -184,7 +184,7 @@ describe('the commands of raftkv cli', () => {
     await expect(run('gte a')).rejects.toThrow('did you mean get?');
   });
 
-  it('have help with an example that works', async () => {
+  it('have help with a working example', async () => {
     const { run } = await newStore();
     for (const name of COMMAND_NAMES.filter((each) => each !== 'help')) {
       expect((await run('help')).text).toContain(name);

@@ -3,17 +3,17 @@ import { describe, expect, it } from 'vitest';
 import { parseRequest, quoted, readWords } from '../../../src/cli/shell/words.ts';
 import { UsageError } from '../../../src/cli/terminal/output.ts';
 
-describe('a line of raftkv cli', () => {
+describe('a raftkv cli input line', () => {
   it.each([
     ['  get   a ', ['get', 'a']],
     ['', []],
-    // A word stands for itself.
+    // An unquoted word is literal.
     [`set j {"a":[1,2],"b":"C:\\\\new"}`, ['set', 'j', `{"a":[1,2],"b":"C:\\\\new"}`]],
     [`set a it's`, ['set', 'a', `it's`]],
     ['delete C:\\new', ['delete', 'C:\\new']],
     [`set a pre"x"`, ['set', 'a', 'pre"x"']],
     ['set a\u00a0b c\u2028d', ['set', 'a\u00a0b', 'c\u2028d']],
-    // One that begins with a quote is that of a shell.
+    // A word that starts with a quote follows shell rules.
     [`set a "two words"`, ['set', 'a', 'two words']],
     [`set a 'a "b" \\n'`, ['set', 'a', 'a "b" \\n']],
     [`set a "line1\\nline2\\t\\u00fc \\d+"`, ['set', 'a', 'line1\nline2\tü \\d+']],
@@ -27,12 +27,12 @@ describe('a line of raftkv cli', () => {
     expect(readWords(line)).toEqual(words);
   });
 
-  it('goes on if a quote is not closed', () => {
+  it('continues on the next line if a quote is unclosed', () => {
     for (const line of ['get "a', "get 'a", "get 'a'b'", 'set a "x\\"', '--file="a'])
       expect(readWords(line), line).toBeNull();
   });
 
-  it('may have options, and is refused if it is wrong', () => {
+  it('may have options, and is rejected if invalid', () => {
     expect(parseRequest('set a x --ttl 60')).toMatchObject({ words: ['set', 'a', 'x'], ttlSeconds: 60 });
     expect(parseRequest('set a -- -5').words).toEqual(['set', 'a', '-5']);
     for (const line of ['get "a', 'get a --no', 'set a x --ttl soon'])
@@ -40,8 +40,8 @@ describe('a line of raftkv cli', () => {
   });
 });
 
-it('a quoted word is read as the same word, whatever it contains', () => {
-  // fast-check's own unit of all characters makes a table of them first, which takes a second.
+it('any word survives quoting and parsing unchanged', () => {
+  // fast-check's built-in unit for all characters builds a table first, which takes a second.
   const character = fc.oneof(fc.integer({ max: 0xd7ff, min: 0 }), fc.integer({ min: 0xe000, max: 0x10ffff }));
   const word = fc.string({ unit: character.map((code) => String.fromCodePoint(code)) });
   fc.assert(

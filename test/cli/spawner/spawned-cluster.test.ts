@@ -20,8 +20,8 @@ function createView(nodeCount: number) {
   return { view, clock, config, become, follow, announced: () => announcements };
 }
 
-describe('what the spawner knows of its nodes', () => {
-  it('names the leader that the newest term has', () => {
+describe('SpawnedCluster', () => {
+  it('reports the leader of the highest term', () => {
     const { view, follow } = createView(3);
     follow(1, 1, 4);
     follow(2, 3, 5);
@@ -29,7 +29,7 @@ describe('what the spawner knows of its nodes', () => {
     expect(view.leader).toBe(3);
   });
 
-  it('announces once, also when nodes come and go later', () => {
+  it('announces only once, even if nodes restart later', () => {
     const { become, announced } = createView(3);
     become('serving', 1, 2, 3);
     become('down', 3);
@@ -56,7 +56,7 @@ describe('what the spawner knows of its nodes', () => {
     expect(announced()).toBe(1);
   });
 
-  it('announces nothing any more when it is closed', () => {
+  it('announces nothing after it is closed', () => {
     const { view, clock, become, announced } = createView(3);
     become('serving', 1, 2);
     view.close();
@@ -66,8 +66,8 @@ describe('what the spawner knows of its nodes', () => {
   });
 });
 
-describe('the table of a cluster that serves', () => {
-  it('shows the ports, who leads, who is missing, and a line to paste', () => {
+describe('the cluster summary', () => {
+  it('shows the ports, the leader, missing nodes and a sample command', () => {
     const { view, config, become, follow } = createView(3);
     become('down', 1);
     become('serving', 2);
@@ -89,7 +89,7 @@ Try it:
 `);
   });
 
-  it('shows the ports for HTTP where there are any', () => {
+  it('shows the HTTP ports if there are any', () => {
     const { view, config, become } = createView(2);
     become('serving', 1, 2);
     const [first, second] = config.nodes;
@@ -101,7 +101,7 @@ Try it:
     ]);
   });
 
-  it('names commands that have the certificate, where others would be refused', () => {
+  it('suggests raftkv commands if the ports require a certificate', () => {
     const { view, config, become } = createView(3);
     become('serving', 1, 2, 3);
     const tls = { clients: 'mutual', admin: 'mutual' } as unknown as NonNullable<typeof config.tls>;

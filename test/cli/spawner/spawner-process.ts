@@ -3,7 +3,7 @@ import { silentLogger } from '../../../src/base/logger.ts';
 import { startSpawner } from '../../../src/cli/spawner/spawner.ts';
 import { fakeConfig } from '../fake-cluster.ts';
 
-/** A spawner in its own process, for tests that kill it: `spawner-process.ts <port of the test> <script of a node>`. */
+/** Runs a spawner in its own process, for tests that kill it: `spawner-process.ts <control port> <node script>`. */
 const [controlPort = '', script = ''] = process.argv.slice(2);
 startSpawner({
   config: fakeConfig(3),

@@ -66,8 +66,8 @@ async function startOne(): Promise<FakeNode> {
   return node;
 }
 
-describe('a node that ends', () => {
-  it('is started again, after a longer wait each time', async () => {
+describe('a node that exits', () => {
+  it('is restarted with increasing backoff', async () => {
     let node = await startOne();
     const delays: number[] = [];
     for (let crash = 0; crash < 4; crash++) {
@@ -81,7 +81,7 @@ describe('a node that ends', () => {
     expect(node.id).toBe(1);
   });
 
-  it('is not started again if the cluster has removed it, and the rest stops cleanly', async () => {
+  it('is not restarted if it was removed from the cluster, and the others stop cleanly', async () => {
     const [one, two] = await start(2);
     two?.do('send', { kind: 'removed' });
     two?.do('exit', 0);
@@ -95,11 +95,11 @@ describe('a node that ends', () => {
     expect(await spawner?.stop()).toBe(true);
   });
 
-  it('waits no longer than the cap', () => {
+  it('never waits longer than the maximum backoff', () => {
     expect([6, 7, 8, 100].map(restartDelayMs)).toEqual([8_000, 15_000, 15_000, 15_000]);
   });
 
-  it('counts as well, and waits little again, after it has run for a while', async () => {
+  it('has its backoff reset after running stably', async () => {
     let node = await startOne();
     for (const expected of [250, 500]) {
       node.do('exit', 3);
@@ -113,7 +113,7 @@ describe('a node that ends', () => {
     expect((await clock.timerSet.next()).delayMs).toBe(250);
   });
 
-  it('is started again after a kill, and after an exit with 0 that was not requested', async () => {
+  it('is restarted after a kill, and after an unrequested exit with 0', async () => {
     let node = await startOne();
     process.kill(node.pid, 'SIGKILL');
     (await clock.timerSet.next()).fire();
@@ -123,7 +123,7 @@ describe('a node that ends', () => {
     expect((await started()).id).toBe(1);
   });
 
-  it('leaves the code of the fatal error that it reported in the log', async () => {
+  it('has the code of its fatal error logged', async () => {
     const node = await startOne();
     node.do('send', { kind: 'fatal', code: 'WAL_DAMAGED', message: 'segment 3', remedy: 'restore it' });
     node.do('exit', 1);
@@ -150,7 +150,7 @@ describe('a node that ends', () => {
     },
   );
 
-  it('has its last words read before the restart is announced', async () => {
+  it('has its remaining output read before the restart is logged', async () => {
     const node = await startOne();
     node.do('writeToStderr', 'out of');
     node.do('writeToStderr', ' luck');
@@ -160,8 +160,8 @@ describe('a node that ends', () => {
   });
 });
 
-describe('the spawner, asked to reload', () => {
-  it('sends SIGHUP to every node that runs', async () => {
+describe('reloading', () => {
+  it('sends SIGHUP to every running node', async () => {
     const nodes = await start(2);
     nodes[0]?.do('exit', 3);
     (await clock.timerSet.next()).fire();
@@ -172,7 +172,7 @@ describe('the spawner, asked to reload', () => {
 });
 
 describe('stopping', () => {
-  it('sends SIGTERM to every node and waits until each has ended', async () => {
+  it('sends SIGTERM to every node and waits until each has exited', async () => {
     const nodes = await start(3);
     const stopped = spawner?.stop();
     expect(await Promise.all(nodes.map((node) => node.output.next()))).toEqual(['SIGTERM', 'SIGTERM', 'SIGTERM']);
@@ -186,7 +186,7 @@ describe('stopping', () => {
     expect(await spawner?.stop()).toBe(true);
   });
 
-  it('kills a node that does not end in time, and says that it was not clean', async () => {
+  it('kills a node that does not exit in time, and reports an unclean stop', async () => {
     const node = await startOne();
     node.do('deafen');
     expect(await node.output.next()).toBe('deaf');
@@ -199,7 +199,7 @@ describe('stopping', () => {
     await node.exited;
   });
 
-  it('starts no node that was waiting for its restart', async () => {
+  it('cancels pending restarts', async () => {
     const node = await startOne();
     node.do('exit', 3);
     await clock.timerSet.next();
@@ -218,8 +218,8 @@ describe('stopping', () => {
   });
 });
 
-describe('the moment when the cluster serves', () => {
-  it('is when every node serves', async () => {
+describe('the cluster is reported as serving', () => {
+  it('when every node is serving', async () => {
     const nodes = await start(3);
     for (const node of nodes) {
       node.do('send', { kind: 'listening' });
@@ -239,10 +239,10 @@ describe('the moment when the cluster serves', () => {
     await vi.waitFor(() => expect([1, 2].map((id) => view.stateOf(id))).toEqual(['waiting', 'removed']));
   });
 
-  it('is a little after a majority serves, if the others take long', async () => {
+  it('shortly after a majority is serving, if the others are slow', async () => {
     const [first, second] = await start(3);
     for (const node of [first, second]) {
-      // In this order where a quorum is found before the last port is open.
+      // Events arrive in this order if a quorum forms before the last port is open.
       node?.do('send', { kind: 'serving' });
       node?.do('send', { kind: 'listening' });
     }

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { createFileSink, createOutput, createPretty } from '../../../src/cli/terminal/log.ts';
 
 describe('log lines', () => {
-  it('that cannot be written are dropped, and counted in the next one that can', () => {
+  it('are dropped if they cannot be written, and counted once writing resumes', () => {
     const written: string[] = [];
     let isFull = false;
     const target = (text: string) => !isFull && written.push(text) > 0;
@@ -16,7 +16,7 @@ describe('log lines', () => {
     expect(written).toEqual(['> one\n', expect.stringMatching(/^> {.*"dropped":2,.*}\n$/), '> four\n', '> five\n']);
   });
 
-  it('begin on a line of their own after one that a full disk has taken in part', () => {
+  it('start on a new line after a full disk truncated the previous one', () => {
     let file = '';
     let room = 6;
     const target = createFileSink((text) => {
@@ -32,7 +32,7 @@ describe('log lines', () => {
     expect(file).toBe('one\ntw\nfour\n');
   });
 
-  it('have colours for a person, and nothing else that a terminal obeys', async () => {
+  it('contain colors but no other control characters when pretty-printed', async () => {
     const hostile = 'a\u001b[2J\u009b2J\u202eb\u007f';
     const line = JSON.stringify({ level: 'info', time: '2026-01-31T12:00:00.000Z', text: hostile, msg: hostile });
     const escaped = 'a\\u001b[2J\\u009b2J\\u202eb\\u007f';

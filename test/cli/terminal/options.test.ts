@@ -3,7 +3,7 @@ import { withNodeCommand } from '../../../src/cli/node-usage.ts';
 import { newProgram } from '../../../src/cli/run.ts';
 import { idInHostName, nodeArguments } from '../../../src/cli/terminal/options.ts';
 
-/** What `raftkv node …` reads from its command line. */
+/** Returns the options that `raftkv node` parses from a command line. */
 async function optionsOf(argv: readonly string[]): Promise<unknown> {
   const program = withNodeCommand(newProgram(), async () => {});
   let options: unknown;
@@ -19,13 +19,13 @@ afterEach(() => {
 });
 
 describe('the command line of a node', () => {
-  it('is read as the spawner writes it', async () => {
+  it('round-trips the arguments that the spawner generates', async () => {
     const options = { id: 3, config: '/etc/cluster.json', dataDir: '-my data', logLevel: 'debug' };
     expect(await optionsOf(nodeArguments(options))).toEqual({ ...options, join: false });
     expect(await optionsOf(nodeArguments({ id: 1, config: 'a' }))).toEqual({ id: 1, config: 'a', join: false });
   });
 
-  it('may leave the id and the configuration to the environment, as in a container', async () => {
+  it('can take the id and configuration from the environment, as in a container', async () => {
     vi.stubEnv('RAFTKV_ID', '2');
     vi.stubEnv('RAFTKV_CONFIG', '/etc/raftkv/cluster.json');
     expect(await optionsOf(['node'])).toEqual({ id: 2, config: '/etc/raftkv/cluster.json', join: false });
@@ -41,7 +41,7 @@ describe('--id-from-hostname', () => {
     expect(idInHostName(hostName)).toBe(id);
   });
 
-  it.each(['raftkv-0', 'ada', 'ada.example7', ''])('refuses %j', (hostName) => {
+  it.each(['raftkv-0', 'ada', 'ada.example7', ''])('rejects %j', (hostName) => {
     expect(() => idInHostName(hostName)).toThrow('does not end in a number from 1');
   });
 });

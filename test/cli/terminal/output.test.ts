@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest';
 import { printError } from '../../../src/cli/terminal/output.ts';
 
-it('an error repeats the beginning of what is very long, and says how long it is', () => {
+it('truncates a very long error line and reports its length', () => {
   const write = vi.spyOn(process.stderr, 'write').mockReturnValue(true);
   const path = `/${'a'.repeat(4_000)}`;
   printError(`unknown command ${'x'.repeat(120_000)}\n${path}`);

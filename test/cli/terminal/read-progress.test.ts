@@ -5,7 +5,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { readWithProgress } from '../../../src/cli/terminal/read-progress.ts';
 import type { Disk } from '../../../src/storage/disk/disk.ts';
 
-it('shows how much of a folder was read, once that takes longer than a moment', async () => {
+it('shows how much of a directory has been read, after a short delay', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-progress-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   mkdirSync(join(folder, 'log'));

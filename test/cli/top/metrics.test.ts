@@ -10,13 +10,13 @@ const counted = (gets: number, writes: number[] = [0, 0, 0, 0]): Partial<NodeSam
   requestDurations: { boundsMs: [1, 10, 100], reads: [0, 0, 0, 0], writes },
 });
 
-describe('the figures of a node', () => {
+describe('node metrics', () => {
   it('are unknown before the second sample, and without requests', () => {
     expect(figuresAfter([viewAfter(0)]).operationsPerSecond).toBeNull();
     expect(figuresAfter([viewAfter(0), viewAfter(1)])).toMatchObject({ reads: NO_QUANTILES });
   });
 
-  it('are rates of the last second and durations of the last five', () => {
+  it('are rates over the last second and latencies over the last five', () => {
     const writes = (count: number) => [count, 0, 0, 0];
     const views = [0, 10, 20, 30, 40, 50, 160].map((gets, i) => viewAfter(i, { 2: counted(gets, writes(i * 10)) }));
     expect(figuresAfter(views)).toEqual({
@@ -35,7 +35,7 @@ describe('the figures of a node', () => {
     expect(figuresAfter(views).operationsPerSecond?.get).toBe(50);
   });
 
-  it('begin again after a restart, with the clock of another node, and when a node was away', () => {
+  it('reset after a restart, a change of reporting node, or an outage', () => {
     expect(
       figuresAfter([viewAfter(0, { 2: counted(500) }), viewAfter(1, { 2: counted(7) })]).operationsPerSecond?.get,
     ).toBe(7);

@@ -9,7 +9,7 @@ function linesWith(changes: Partial<ScreenState> = {}, size = UNLIMITED) {
   return renderScreen({ view, samples, selectedId: null, feedError: '', ...changes }, size);
 }
 const textWith = (...shown: Parameters<typeof linesWith>) => linesWith(...shown).map(({ text }) => text);
-/** The table alone, without spaces that only align. */
+/** Returns only the table, without alignment padding. */
 const rowsWith = (...shown: Parameters<typeof linesWith>) =>
   textWith(...shown)
     .filter((text) => /^(node|>| ) /.test(text))
@@ -28,7 +28,7 @@ describe('the screen of raftkv top', () => {
     ]);
   });
 
-  it('fits 80 columns and 24 lines, with the details of the chosen node', () => {
+  it('fits 80 columns and 24 lines, with the details of the selected node', () => {
     const busy = {
       operations: { get: 1200, set: 300, delete: 5, arithmetic: 0, touch: 0, flush: 0 },
       requestDurations: { boundsMs: [1, 10, 100], reads: [1000, 200, 0, 0], writes: [0, 300, 5, 0] },
@@ -64,19 +64,19 @@ describe('the screen of raftkv top', () => {
     ]);
   });
 
-  it('leaves out columns on a narrow terminal, and scrolls to the chosen node on a low one', () => {
+  it('drops columns on a narrow terminal, and scrolls to the selected node on a short one', () => {
     expect(rowsWith({ selectedId: 3 }, { columns: 36, rows: 24 })[0]).toEqual(['node', 'state', 'term', 'applied']);
     expect(textWith({ selectedId: 3 }, { columns: 80, rows: 5 })).toHaveLength(5);
     expect(rowsWith({ selectedId: 3 }, { columns: 80, rows: 5 }).map(([node]) => node)).toEqual(['node', '> 3']);
     expect(rowsWith({ selectedId: 1 }, { columns: 80, rows: 6 }).map(([node]) => node)).toEqual(['node', '> 1', '2']);
   });
 
-  it('shortens a line that is too long, and shows no control characters', () => {
+  it('truncates long lines and escapes control characters', () => {
     const view = viewAfter(1, {}, { healthProblems: ['\u001b[2J is no place for a disk'] });
     expect(textWith({ view }, { columns: 20, rows: 24 })).toContain('! \\u001b[2J is no p…');
   });
 
-  it('names what is wrong, but not so much that no room is left for the nodes', () => {
+  it('lists problems without crowding out the nodes', () => {
     const problems = ['a', 'b', 'c', 'd', 'e'];
     const shown = (healthProblems: string[], warnings: string[]) =>
       linesWith({ view: viewAfter(1, {}, { healthProblems, warnings, memberChange: 'node 4 joins' }) })
@@ -91,7 +91,7 @@ describe('the screen of raftkv top', () => {
     ]);
   });
 
-  it('says what is to become of an upgrade, and the build of each node', () => {
+  it('shows the state of an upgrade and the build of each node', () => {
     const view = viewAfter(1, { 3: { build: '0.2.0 (0a1b)' } }, { upgrade: 'the nodes run different builds' });
     expect(textWith({ view }, { columns: 30, rows: 24 })).toEqual(
       expect.arrayContaining(['Upgrade: the nodes run', 'different builds']),
@@ -99,7 +99,7 @@ describe('the screen of raftkv top', () => {
     expect(rowsWith({ view }).map((row) => row.at(-1))).toEqual(['build', '0.1.0', '0.1.0', '0.2.0 (0a1b)']);
   });
 
-  it('says how it is with a node that is not well', () => {
+  it('shows the state of an unhealthy node', () => {
     const view = viewAfter(1, { 1: null, 2: { ready: false, reason: 'no leader' } });
     const nodes = view.nodes.map((node) => (node.id === 3 ? { ...node, reachable: false, silentMs: 5000 } : node));
     const changed = { view: { ...view, nodes }, selectedId: 3, feedError: 'Node 1 does not answer.' };

@@ -27,7 +27,7 @@ function openFake(hasColours = false) {
 }
 
 describe('the terminal', () => {
-  it('is as it was once it is closed', () => {
+  it('is restored when closed', () => {
     const before = process.listenerCount('exit');
     const { terminal, modes, written, input, output } = openFake();
     terminal.close();
@@ -39,7 +39,7 @@ describe('the terminal', () => {
     expect(process.listenerCount('exit')).toBe(before);
   });
 
-  it('is drawn over without being cleared first, so that it does not flicker', () => {
+  it('is redrawn without clearing, so that it does not flicker', () => {
     const { terminal, written } = openFake();
     terminal.draw([
       { text: 'a', tone: 'title' },
@@ -49,14 +49,14 @@ describe('the terminal', () => {
     terminal.close();
   });
 
-  it('has colours only where they are wanted', () => {
+  it('uses colors only if they are supported', () => {
     const { terminal, written } = openFake(true);
     terminal.draw([{ text: 'a', tone: 'problem' }]);
     expect(written.at(-1)).toBe('\u001b[H\u001b[31ma\u001b[0m\u001b[K\u001b[J');
     terminal.close();
   });
 
-  it('names the keys, and tells its size', async () => {
+  it('reports key names and its size', async () => {
     const { terminal, input, output, keys, resized } = openFake();
     input.write('\u001b[Aq\u0003');
     await new Promise((resolve) => setImmediate(resolve));

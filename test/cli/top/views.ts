@@ -1,10 +1,7 @@
 import type { ClusterView, NodeSample, NodeView } from '../../../src/server/feed/types.ts';
 import { sampleWith } from '../../server/feed/samples.ts';
 
-/**
- * A view of three nodes, of which node 1 leads, `seconds` after the
- * first; nodes without a change serve and have nothing to do.
- */
+/** Builds a view of three nodes led by node 1, `seconds` after the first view. By default, nodes are ready and idle. */
 export function viewAfter(
   seconds: number,
   samples: Readonly<Record<number, Partial<NodeSample> | null>> = {},
