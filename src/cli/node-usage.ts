@@ -7,24 +7,29 @@ import { idInHostName, type NodeOptions, parseId, withCommonOptions } from './te
 export function withNodeCommand(program: Command, run: (options: NodeOptions) => Promise<void>): Command {
   withCommonOptions(program.command('node'))
     .summary('run one node in the foreground')
-    .description('Runs one node of the cluster in this process: for one node per machine, under your service manager.')
+    .description(
+      'Runs one node of the cluster in this process. Use it to run one node per machine under a service manager.',
+    )
     .addOption(
-      new Option('--id <number>', 'which node of the configuration this is')
+      new Option('--id <number>', 'id of this node in the configuration')
         .env('RAFTKV_ID')
         .argParser(parseId)
         .makeOptionMandatory(),
     )
     .addOption(
-      new Option('--id-from-hostname', 'take the id from the end of the host name: 3 on db-3').implies({ id: 0 }),
+      new Option(
+        '--id-from-hostname',
+        'use the number at the end of the host name as the id, such as 3 on db-3',
+      ).implies({ id: 0 }),
     )
     .option('--join', 'join an existing cluster: wait to be added to it, and never bootstrap a new one', false)
     .examples(`
   $ raftkv node --id 1
   $ raftkv node --id 2 --config /etc/raftkv/cluster.json --data-dir /var/lib/raftkv
-  $ raftkv node --id-from-hostname                 on the machines or pods raftkv-1, raftkv-2 and raftkv-3
+  $ raftkv node --id-from-hostname                 on machines or pods named raftkv-1, raftkv-2 and raftkv-3
   $ raftkv node --id 4 --join                      then, anywhere: raftkv member add 4
 
-SIGTERM and Ctrl-C hand over leadership, finish what is in flight, and end with exit code 0.`)
+SIGTERM and Ctrl-C transfer leadership, finish in-flight requests, and exit with 0.`)
     .action(({ idFromHostname, ...options }: NodeOptions & { readonly idFromHostname?: true }) =>
       run({ ...options, id: idFromHostname ? idInHostName(hostname()) : options.id }),
     );

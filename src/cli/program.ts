@@ -39,10 +39,10 @@ const DAYS_DEFAULT = 365;
 export function createProgram(): Command {
   const program = newProgram().examples(`
   $ raftkv spawn                                   start a cluster on this machine
-  $ raftkv status                                  show how it fares
+  $ raftkv status                                  show the state of the cluster
   $ raftkv cli set a hello                         read and write items
 
-Exit codes: 0 done, 1 failure, 2 wrong usage`);
+Exit codes: 0 success, 1 failure, 2 usage error`);
   addSpawnCommand(program);
   withNodeCommand(program, async (options) => {
     const { nodeCommand } = await import('./commands/node.ts');
@@ -62,7 +62,7 @@ function addSpawnCommand(program: Command): void {
     .summary('start every node of a cluster on this machine')
     .description(
       'Starts one process per node of the cluster, shows their logs, restarts a node that crashes, and stops them all ' +
-        'on Ctrl-C. A second Ctrl-C kills them. In a folder without cluster.json it creates a cluster of three nodes on ' +
+        'on Ctrl-C. A second Ctrl-C kills them. If there is no cluster.json, it creates a three-node cluster on ' +
         '127.0.0.1, with its data and its configuration in raftkv-data.',
     )
     .examples(`
@@ -83,56 +83,56 @@ function addClusterCommands(program: Command): void {
   withConfigOption(program.command('status'))
     .summary('show the state of every node')
     .description(
-      'Asks every node for its role, term, leader, and how far its log is committed and applied, and names what is wrong.',
+      "Shows each node's role, term, leader, commit index and applied index, and reports any health problems.",
     )
-    .option('--json', 'print JSON for a program', false)
-    .option('--strict', 'fail for every health problem, also while the cluster serves', false)
+    .option('--json', 'print the output as JSON', false)
+    .option('--strict', 'fail on any health problem, even if the cluster is serving', false)
     .examples(`
   $ raftkv status
   $ raftkv status --json | jq .leader
-  $ raftkv status --strict || echo "look after the cluster"
+  $ raftkv status --strict || echo "the cluster needs attention"
 
-Ends with exit code 0 if the cluster takes reads and writes, else 1. With --strict, also a health problem gives 1.`)
+Exits with 0 if the cluster accepts reads and writes, otherwise 1. With --strict, any health problem also exits with 1.`)
     .action(lazyAction(async () => (await import('./commands/status.ts')).statusCommand));
 
   withConfigOption(program.command('top'))
-    .summary('watch the whole cluster')
+    .summary('monitor the cluster live')
     .description(
-      'Shows every second what each node does: its role, how far its log is applied, requests a second and how long they take, disk ' +
-        'and memory, and what is wrong. Up and down choose the node whose details are shown; q ends.',
+      "Shows each node's role, applied index, request rates and latencies, disk and memory usage, and health problems, updated " +
+        'every second. Use the up and down keys to select a node and see its details, and q to quit.',
     )
-    .option('--once', 'print one table, as always if the output is not a terminal', false)
+    .option('--once', 'print one table and exit (the default if the output is not a terminal)', false)
     .examples(`
   $ raftkv top
   $ raftkv top --once
 
-It asks one node, which knows the others, and the next one if that node dies.`)
+It gets the whole cluster's state from one node, and fails over to the next if that node goes down.`)
     .action(lazyAction(async () => (await import('./commands/top.ts')).topCommand));
 
   withConfigOption(program.command('cli'))
     .summary('read and write items')
     .description(
-      'Runs one command on the store, through any node that serves. Without a command it is a shell, or runs the lines of the ' +
+      'Runs one command against the store through any available node. Without a command, it starts a shell or reads commands from ' +
         'standard input.',
     )
     .argument(
       '[command...]',
       'get, set, add, cas, delete, incr, decr, touch, keys, list, follow, watch or help, and its arguments',
     )
-    .option('--json', 'print JSON for a program', false)
-    .option('--ttl <seconds>', 'when the item expires; by default never', parseId)
+    .option('--json', 'print the output as JSON', false)
+    .option('--ttl <seconds>', 'time until the item expires (default: never)', parseId)
     .option('--keep-ttl', 'for set and cas: keep the expiration time of the existing item', false)
-    .option('--file <path>', 'store the content of a file, or with - of the standard input')
+    .option('--file <path>', 'read the value from a file; - for standard input')
     .examples(`
-  $ raftkv cli                                     a shell
+  $ raftkv cli                                     start an interactive shell
   $ raftkv cli set a hello --ttl 60
   $ raftkv cli get a
   $ raftkv cli set photo --file cat.jpg
-  $ raftkv cli get photo > copy.jpg                the bytes and nothing else
-  $ raftkv cli watch                               the writes of all clients
+  $ raftkv cli get photo > copy.jpg                write only the raw value
+  $ raftkv cli watch                               stream the writes of all clients
   $ raftkv cli help set
 
-Ends with exit code 0 if the command did it, and 1 if it failed, found nothing or changed nothing.`)
+Exits with 0 if the command succeeded, and 1 if it failed, found nothing or changed nothing.`)
     .action(lazyAction(async () => (await import('./commands/cli.ts')).cliCommand));
 
   addCopyCommand(program);
@@ -141,15 +141,15 @@ Ends with exit code 0 if the command did it, and 1 if it failed, found nothing o
   withMemberOptions(program.command('check'))
     .summary('compare the states of all replicas')
     .description(
-      'Has every replica compute the digest of its state as of one entry of the log, while the cluster serves, and compares ' +
-        'them. A replica that differs from a majority takes itself out of service. The nodes also do this by themselves, every ' +
+      'Has every replica compute a digest of its state at the same log index, without interrupting service, and compares the ' +
+        'digests. A replica that differs from the majority takes itself out of service. The nodes also run this check every ' +
         'ten minutes (checkpointIntervalMs).',
     )
     .examples(`
   $ raftkv check
   $ raftkv check --json | jq .nodes
 
-Ends with exit code 0 if all members have the same digest, else 1.`)
+Exits with 0 if all members have the same digest, otherwise 1.`)
     .action(lazyAction(async () => (await import('./commands/member.ts')).checkCommand));
 }
 
@@ -158,35 +158,35 @@ function addBenchCommand(program: Command): void {
     .summary('measure throughput and latency')
     .description(
       "Sends requests over many connections to all nodes of the cluster, or to any other server that speaks memcached's text " +
-        'protocol, and measures them. It uses keys of its own, which it removes at the end.',
+        'protocol, and measures throughput and latency. It uses its own keys and removes them afterward.',
     )
     .addOption(nodeOption('use only this node').conflicts('server'))
-    .option('--server <host:port>', 'use this server in place of the configuration; can be repeated', append)
+    .option('--server <host:port>', 'use this server instead of the configured nodes; can be repeated', append)
     .option('--seconds <number>', 'duration of the measurement', integerParser(1, 86_400), 10)
-    .option('--warmup <seconds>', 'duration of the load before the measurement', integerParser(0, 3_600), 2)
-    .option('--connections <number>', 'connections, spread over the servers', integerParser(1, 10_000), 64)
-    .option('--pipeline <number>', 'requests that a connection sends without a reply', integerParser(1, 1_000), 1)
+    .option('--warmup <seconds>', 'duration of the warm-up before the measurement', integerParser(0, 3_600), 2)
+    .option('--connections <number>', 'number of connections, spread across the servers', integerParser(1, 10_000), 64)
+    .option('--pipeline <number>', 'maximum in-flight requests per connection', integerParser(1, 1_000), 1)
     .option(
       '--rate <number>',
-      'requests per second (default: as many as the servers answer)',
+      'requests per second (default: as fast as the servers respond)',
       integerParser(1, 10_000_000),
     )
     .addOption(
-      new Option('--mix <list>', 'operations and their shares: get, set, add, delete, incr, touch')
+      new Option('--mix <list>', 'operations and their weights: get, set, add, delete, incr, touch')
         .argParser(parseMix)
         .default(parseMix('get=9,set=1'), 'get=9,set=1'),
     )
     .option('--keys <number>', 'number of items', integerParser(1, 100_000_000), 10_000)
-    .option('--value-bytes <number>', 'size of a value', integerParser(1, 128 * 1024 * 1024), 100)
-    .option('--json', 'print JSON for a program', false)
+    .option('--value-bytes <number>', 'size of each value in bytes', integerParser(1, 128 * 1024 * 1024), 100)
+    .option('--json', 'print the output as JSON', false)
     .examples(`
   $ raftkv bench                                   nine reads for each write, through all nodes
   $ raftkv bench --mix set=1 --pipeline 16
   $ raftkv bench --rate 5000 --seconds 60          latency at a fixed rate
-  $ raftkv bench --server 127.0.0.1:11211          a memcached
+  $ raftkv bench --server 127.0.0.1:11211          benchmark a memcached server
 
-With --rate, the time that a request waits because the servers are slow counts, also before it is sent.
-Ends with exit code 1 if a request failed. docs/benchmarks.md explains how it measures.`)
+With --rate, latency includes the time that a request waits to be sent because the servers are slow.
+Exits with 1 if any request failed. See docs/benchmarks.md for the methodology.`)
     .action(lazyAction(async () => (await import('./commands/bench.ts')).benchCommand));
 }
 
@@ -196,7 +196,7 @@ function addSetupCommands(program: Command): void {
     .command('init')
     .summary('create a cluster.json')
     .description(
-      'Creates the configuration of a new cluster, with the settings that are often changed. For a cluster on this ' +
+      'Creates the configuration of a new cluster, including commonly changed settings. For a cluster on this ' +
         'machine, it picks other ports and another data directory if the defaults are taken.',
     )
     .addOption(
@@ -204,8 +204,8 @@ function addSetupCommands(program: Command): void {
         .argParser(parseId)
         .conflicts('hosts'),
     )
-    .option('--hosts <names>', 'one node on each of these hosts, as in a,b,c', parseHosts)
-    .option('--cluster <name>', 'name of the cluster; its nodes refuse those of another name', CLUSTER_NAME)
+    .option('--hosts <names>', 'comma-separated hosts, with one node on each', parseHosts)
+    .option('--cluster <name>', 'name of the cluster; nodes reject peers with a different cluster name', CLUSTER_NAME)
     .option('--tls', 'encrypt every port and require certificates', false)
     .option('--http', 'give each node a port for HTTP clients', false)
     .option('-o, --out <file>', 'output file; it must not exist', CONFIG_FILE)
@@ -215,21 +215,21 @@ function addSetupCommands(program: Command): void {
     .action(async (options: InitOptions) => (await import('./commands/init.ts')).initCommand(options));
 
   withConfigOption(program.command('certs'))
-    .summary('make certificates for development')
+    .summary('create TLS certificates for development')
     .description(
-      'Makes a certificate authority, a certificate for each node of the configuration, one for operators and one for clients.',
+      'Creates a certificate authority (CA) and certificates for each configured node, for operators and for clients.',
     )
-    .option('-o, --out <folder>', 'output folder; existing files are not overwritten', 'certs')
-    .option('--missing', 'issue only missing certificates, signed by the existing authority, for added nodes', false)
-    .addOption(new Option('--renew', 'replace all certificates, signed by the existing authority').conflicts('missing'))
+    .option('-o, --out <directory>', 'output directory; existing files are not overwritten', 'certs')
+    .option('--missing', 'issue only missing certificates, signed by the existing CA, for added nodes', false)
+    .addOption(new Option('--renew', 'replace all certificates, signed by the existing CA').conflicts('missing'))
     .addOption(
-      new Option('--new-authority', 'put a new authority beside the old one into ca.crt').conflicts([
+      new Option('--new-authority', 'create a new CA and add it to ca.crt alongside the old one').conflicts([
         'missing',
         'renew',
       ]),
     )
     .addOption(
-      new Option('--drop-old-authority', 'leave only the new authority in ca.crt').conflicts([
+      new Option('--drop-old-authority', 'remove the old CA from ca.crt').conflicts([
         'missing',
         'renew',
         'newAuthority',
@@ -239,10 +239,10 @@ function addSetupCommands(program: Command): void {
     .examples(`
   $ raftkv certs
   $ raftkv certs --config examples/secure.json --out examples/certs
-  $ raftkv certs --missing                         after another node was listed in cluster.json
+  $ raftkv certs --missing                         after adding a node to cluster.json
   $ raftkv certs --renew                           before the certificates expire
 
-The output says what to put into the configuration. docs/security.md tells what certificates of your own must hold.`)
+The output shows what to add to the configuration. To use your own certificates, see docs/security.md.`)
     .action(lazyAction(async () => (await import('./commands/certs.ts')).certsCommand));
 }
 
@@ -254,9 +254,9 @@ function parseHosts(text: string): string[] {
 function addHelpCommands(program: Command): void {
   program
     .command('completion')
-    .summary('print a script that completes commands on Tab')
-    .description('Prints a script with which a shell completes commands and options on Tab.')
-    .addArgument(new Argument('<shell>', 'the shell').choices(SHELLS))
+    .summary('print a shell completion script')
+    .description('Prints a script that enables tab completion of commands and options.')
+    .addArgument(new Argument('<shell>', 'the shell to generate the script for').choices(SHELLS))
     .examples(`
   $ source <(raftkv completion bash)               in ~/.bashrc
   $ source <(raftkv completion zsh)                in ~/.zshrc, after compinit
@@ -280,6 +280,8 @@ function parseMix(text: string): readonly WeightedOperation[] {
     const [, name, weight] = /^([a-z]+)=([1-9]\d{0,5})$/.exec(part) ?? [];
     const operation = OPERATIONS.find((each) => each === name);
     if (operation !== undefined) return { operation, weight: Number(weight) };
-    throw new InvalidArgumentError(`"${part}" is no share such as get=9. Operations: ${OPERATIONS.join(', ')}.`);
+    throw new InvalidArgumentError(
+      `"${part}" is not of the form operation=weight, such as get=9. Operations: ${OPERATIONS.join(', ')}.`,
+    );
   });
 }

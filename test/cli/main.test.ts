@@ -69,7 +69,7 @@ it('runs a node in strict mode, with constants and classes that V8 can treat as 
 
 describe('the help', () => {
   it.each([
-    [[], ['spawn', 'node', 'status', 'Exit codes: 0 done, 1 failure, 2 wrong usage']],
+    [[], ['spawn', 'node', 'status', 'Exit codes: 0 success, 1 failure, 2 usage error']],
     [['spawn'], ['--config', '--data-dir', '--log-level', '$ raftkv spawn --config examples/five-nodes.json']],
     [['node'], ['--id <number>', 'RAFTKV_ID', '$ raftkv node --id 1']],
     [['init'], ['--nodes <number>', '--hosts <names>', '--tls', '$ raftkv init --nodes 5 && raftkv spawn']],
@@ -84,7 +84,7 @@ describe('the help', () => {
       ['log', 'dump'],
       ['--from <index>', '$ raftkv log dump data/node-1'],
     ],
-    [['log', 'verify'], ['Ends with exit code 0 if all of it verifies']],
+    [['log', 'verify'], ['Exits with 0 if all files are intact']],
     [['snapshot'], ['save', 'restore', 'inspect']],
     [
       ['snapshot', 'restore'],
@@ -140,15 +140,15 @@ describe('an invalid command line', () => {
     [['spawn', 'x'], 'too many arguments'],
     [['init', '--nodes', '3', '--hosts', 'a'], 'cannot be used with'],
     [['node'], "required option '--id <number>' not specified"],
-    [['node', '--id', 'one'], 'It must be a whole number from 1.'],
+    [['node', '--id', 'one'], 'It must be a positive integer.'],
     [['member'], 'Usage: raftkv member'],
     [['member', 'add'], "missing required argument 'id'"],
     [['member', 'replace', '1'], "missing required argument 'new'"],
-    [['member', 'add', '4', '--peer-port', '70000'], 'It must be a whole number from 1 to 65535.'],
-    [['log', 'dump', 'x', '--from', '0'], 'It must be a whole number from 1 to '],
+    [['member', 'add', '4', '--peer-port', '70000'], 'It must be an integer from 1 to 65535.'],
+    [['log', 'dump', 'x', '--from', '0'], 'It must be an integer from 1 to '],
     [['recover', '--force-new-cluster'], "required option '--id <number>' not specified"],
-    [['bench', '--mix', 'get=9,put=1'], '"put=1" is no share such as get=9'],
-    [['bench', '--seconds', '0'], 'It must be a whole number from 1 to 86400.'],
+    [['bench', '--mix', 'get=9,put=1'], '"put=1" is not of the form operation=weight, such as get=9'],
+    [['bench', '--seconds', '0'], 'It must be an integer from 1 to 86400.'],
     [['spawn', '--log-level', 'loud'], 'Allowed choices are debug, info, warn, error.'],
   ])('rejects %j as a usage error with exit code 2', async (args, message) => {
     const { code, stdout, stderr } = await runCommandInProcess(args);

@@ -67,7 +67,7 @@ export async function loadOperatorAccess(config: Config): Promise<OperatorAccess
 /** Returns the first login in the configured `authFile`. @throws RaftkvError AUTH_FILE_INVALID */
 export function readOperatorLogin(authFile: string): Promise<Login> {
   const remedy =
-    'The nodes ask for a user and a password. Name a file of your own with one line, user:password, in RAFTKV_AUTH_FILE.';
+    'The nodes require a user and password. Set RAFTKV_AUTH_FILE to a readable file containing one line, user:password.';
   return readLogin(authFile).catch(withRemedy('AUTH_FILE_INVALID', remedy));
 }
 
@@ -119,7 +119,7 @@ export function identityCheck(cluster: string, nodes: readonly Pick<NodeConfig, 
   return (_host: string, { subjectaltname }: { subjectaltname?: string }): Error | undefined => {
     if (nodes.some(({ id }) => isNodeCertificate(subjectaltname, cluster, id))) return undefined;
     const ids = nodes.map(({ id }) => id).join(' or ');
-    return new Error(`the server's certificate is not that of node ${ids} of cluster ${cluster}`);
+    return new Error(`the server's certificate does not belong to node ${ids} of cluster ${cluster}`);
   };
 }
 
@@ -234,8 +234,9 @@ interface JsonRequest extends Omit<AdminRequest, 'signal'> {
 }
 
 /**
- * @param nodes to be asked in this order, until the leader answers
- * @param retryWindowMs for so long a command repeats its request while no node answers
+ * Creates a client for the admin requests that only the leader handles.
+ * @param nodes tried in this order until the leader responds
+ * @param retryWindowMs how long to keep retrying while no node can handle the request
  */
 export function createMembersClient(
   access: OperatorAccess,
@@ -321,9 +322,9 @@ export function createMembersClient(
   };
 }
 
-/** @param reason as `failureAt` says it of each node */
+/** @param reason one line per node, from `formatNodeFailure` */
 export function unreachableError(reason: string): RaftkvError {
-  const remedy = 'Start the nodes, or pass with --config the file that lists the running ones.';
+  const remedy = 'Start the nodes, or use --config to select the configuration of the running cluster.';
   return new RaftkvError('PEER_UNREACHABLE', `no node can be reached:\n${reason}`, remedy);
 }
 
@@ -369,7 +370,7 @@ async function tryNode(access: OperatorAccess, node: AdminAddress, adminRequest:
   const code =
     status === 401 || status === 403 ? 'ACCESS_REFUSED' : (adminRequest.rejectionCode ?? 'MEMBER_CHANGE_REFUSED');
   if (status === 404) {
-    const what = `node ${node.id} runs an older program, which has no ${adminRequest.path}`;
+    const what = `node ${node.id} runs an older version that does not support ${adminRequest.path}`;
     return { kind: 'refused', error: new RaftkvError(code, what, 'Upgrade the node first.') };
   }
   return { kind: 'refused', error: new RaftkvError(code, body.error, body.remedy) };
@@ -386,7 +387,7 @@ function bodyOrThrow(attempt: Attempt): unknown {
       throw new RaftkvError(
         'QUORUM_LOST',
         `the cluster did not respond:\n${attempt.reason}`,
-        'This takes a majority of the members: `raftkv status` shows which are up.',
+        'A majority of the voters must be up. Run `raftkv status` to see which nodes are.',
       );
     case 'down':
       throw unreachableError(attempt.reason);

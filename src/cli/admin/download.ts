@@ -91,7 +91,7 @@ async function* readChunks(response: IncomingMessage, idleTimeout: IdleTimeout):
     const reason =
       longestPauseMs < IDLE_MS_MAX
         ? explainFailure(error, IDLE_MS_MAX)
-        : `the output took nothing for ${Math.round(longestPauseMs / 1000)} s, so the node gave up`;
+        : `the output was blocked for ${Math.round(longestPauseMs / 1000)} s, so the node closed the connection`;
     throw new InterruptedDownloadError(`${reason}, after ${receivedBytes} of ${byteLength} bytes`, { cause: error });
   } finally {
     idleTimeout.end();
@@ -106,7 +106,7 @@ async function readRejection(response: IncomingMessage): Promise<string> {
   } catch {
     // The body is not a raftkv error, so report just the status code.
   }
-  return `answers ${response.statusCode}`;
+  return `HTTP status ${response.statusCode}`;
 }
 
 export interface BackupSource {
@@ -144,15 +144,15 @@ export async function downloadWithFailover<T>(
   throw new RaftkvError(
     'PEER_UNREACHABLE',
     `no node could send a snapshot:\n${failures.join('\n')}`,
-    '`raftkv status` shows which nodes are up, and whether they can serve. If a majority is lost, --stale saves what one node has.',
+    'Run `raftkv status` to see which nodes are up and ready. If the majority is lost, use --stale to back up the data of a single node.',
   );
 }
 
 export function incompleteBackupError(failures: readonly string[]): RaftkvError {
   return new RaftkvError(
     'PEER_UNREACHABLE',
-    `the backup did not arrive as a whole:\n${failures.join('\n')}`,
-    'The log of the node says what it saw. Run the command again. If the line breaks each time, run it on the machine of a node, ' +
+    `the backup download was interrupted:\n${failures.join('\n')}`,
+    "Check the node's log, and run the command again. If the connection keeps breaking, run the command on a node's machine " +
       'and copy the file from there.',
   );
 }

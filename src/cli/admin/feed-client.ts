@@ -48,7 +48,7 @@ export async function* subscribeToFeed(
     const node = nodes[attempt % nodes.length];
     if (node === undefined) return;
     const idleTimeout = createIdleTimeout(IDLE_MS_MAX, clock);
-    let reason = 'it has closed the connection';
+    let reason = 'it closed the connection';
     try {
       const combinedSignal = AbortSignal.any([signal, idleTimeout.signal]);
       const response = await requestAdmin(access, node, { path: '/events', signal: combinedSignal });

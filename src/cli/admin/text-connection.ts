@@ -42,8 +42,8 @@ export interface TextConnection {
 /** Reply timeout. Longer than a raftkv node holds a request while it has no quorum (10 s). */
 const IDLE_MS_MAX = 15_000;
 const PROTOCOL_REMEDY =
-  'It must be a memcached or a raftkv that speaks the text protocol, so none with SASL (-S). ' +
-  'If it uses TLS, pass --from-tls, and the file of its authority.';
+  'The server must be memcached or raftkv and accept the text protocol, which rules out SASL (-S). ' +
+  'If it uses TLS, pass --from-tls with its CA file.';
 
 /**
  * Connects, logs in if the server requires it, and runs the cluster check if `access` has one.
@@ -82,7 +82,7 @@ async function logInIfRequired(server: TextConnection, { address, login }: Serve
   if (login === null) throw loginError(`${endpoint} requires a login`);
   await server.send(loginRequest(login), (line) => {
     if (line === 'STORED') return true;
-    throw loginError(`${endpoint} refused the login: ${line}`);
+    throw loginError(`${endpoint} rejected the login: ${line}`);
   });
 }
 
@@ -120,7 +120,7 @@ function openConnection({ address, tls }: ServerAccess): TextConnection {
     socket.destroy();
   };
   const read = createLineReader('latin1', (line, value) => {
-    if (pending === null) throw protocolError(`${endpoint} sent a line that was not asked for: "${line}"`);
+    if (pending === null) throw protocolError(`${endpoint} sent an unexpected line: "${line}"`);
     if (!pending.onLine(line, value)) return;
     const { resolve } = pending;
     pending = null;
@@ -144,7 +144,7 @@ function openConnection({ address, tls }: ServerAccess): TextConnection {
     closeReason = error.message.trim();
   });
   socket.on('close', () => {
-    failure ??= new RaftkvError('PEER_UNREACHABLE', `${endpoint} does not answer: ${closeReason}`, PROTOCOL_REMEDY);
+    failure ??= new RaftkvError('PEER_UNREACHABLE', `${endpoint} is not responding: ${closeReason}`, PROTOCOL_REMEDY);
     pending?.reject(failure);
     pending = null;
   });
@@ -168,6 +168,6 @@ function protocolError(message: string): RaftkvError {
 }
 
 function loginError(message: string): RaftkvError {
-  const remedy = 'Name a file with one line, user:password, in --from-auth-file.';
+  const remedy = 'Pass --from-auth-file with a file containing one line, user:password.';
   return new RaftkvError('ACCESS_REFUSED', message, remedy);
 }

@@ -185,9 +185,13 @@ function waitForFirstConnect(
 }
 
 function loginError(cause: string): RaftkvError {
-  return new RaftkvError('ACCESS_REFUSED', `the login was refused: ${cause}`, 'Check the user and the password.');
+  return new RaftkvError('ACCESS_REFUSED', `the login was rejected: ${cause}`, 'Check the user and the password.');
 }
 
 function unreachableError(cause: string): RaftkvError {
-  return new RaftkvError('PEER_UNREACHABLE', `no server can be used: ${cause}`, 'Start one, or name others.');
+  return new RaftkvError(
+    'PEER_UNREACHABLE',
+    `no server is available: ${cause}`,
+    'Start a server, or select a different one with --server or --config.',
+  );
 }

@@ -60,15 +60,16 @@ function collectWarnings({ generator, unsent, isCleanedUp }: Measurement): strin
   if (generator.busyShare > BUSY_SHARE_MAX) {
     const percent = Math.round(generator.busyShare * 100);
     warnings.push(
-      `The load generator was busy for ${percent} % of the time, so the servers may be faster than this. ` +
-        'Run several at once and add up their operations, or use --pipeline.',
+      `The load generator was busy for ${percent}% of the time, so it may be the bottleneck. ` +
+        'Run several instances in parallel and add up their throughput, or use --pipeline.',
     );
   }
   if (unsent > 0)
     warnings.push(
-      `${countText(unsent)} requests were due but not sent, because every connection waited for replies: the rate is too high.`,
+      `${countText(unsent)} requests were due but not sent, because every connection was waiting for replies: the rate is too high.`,
     );
-  if (!isCleanedUp) warnings.push('Some items could not be removed. They expire an hour after the planned end.');
+  if (!isCleanedUp)
+    warnings.push('Some items could not be removed. They will expire one hour after the scheduled end of the run.');
   return warnings;
 }
 

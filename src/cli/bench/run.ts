@@ -80,8 +80,8 @@ export async function runBenchmark(generator: LoadGenerator, options: RunOptions
   const removeFailure = await runSequence(generator, 'removing the items', workload.remove(), options, null);
   if (measured !== null) return { ...measured, isCleanedUp: removeFailure === null };
   if (storeFailure === null || signal.aborted) throw new RaftkvError('NOT_DONE', 'stopped before the measurement');
-  const remedy = 'The store needs room for all items: see --keys and --value-bytes.';
-  throw new RaftkvError('REQUEST_REFUSED', `the items of the benchmark could not be stored: ${storeFailure}`, remedy);
+  const remedy = 'The store must have capacity for all items. Reduce --keys or --value-bytes.';
+  throw new RaftkvError('REQUEST_REFUSED', `the benchmark items could not be stored: ${storeFailure}`, remedy);
 }
 
 /**
@@ -106,7 +106,7 @@ async function runSequence(
   // With no open connection, no request can fail, so detect the stall separately.
   const stallCheck = setInterval(() => {
     if (replies === repliesBefore) {
-      failure ??= 'no server answers';
+      failure ??= 'no server is responding';
       stop();
     }
     repliesBefore = replies;

@@ -99,7 +99,7 @@ async function issueMissing(config: Config, directory: string, options: CertsOpt
   for (const [name, request] of missing)
     writePair(directory, name, await issue(authority, request, validityOf(options)));
   const outcome = missing.length === 0 ? 'Nothing was missing' : `Created ${missing.map(([name]) => name).join(', ')}`;
-  print(`${outcome} in ${directory}, signed by the existing authority.\n${caExpiryWarning(authority, options)}`);
+  print(`${outcome} in ${directory}, signed by the existing CA.\n${caExpiryWarning(authority, options)}`);
 }
 
 async function renew(config: Config, directory: string, options: CertsOptions): Promise<void> {
@@ -108,8 +108,8 @@ async function renew(config: Config, directory: string, options: CertsOptions): 
   for (const [name, request] of requestsFor(config))
     pairs.push([name, await issue(authority, request, validityOf(options))]);
   for (const [name, pair] of pairs) writePair(directory, name, pair);
-  print(`Renewed ${pairs.map(([name]) => name).join(', ')} in ${directory}, good for ${options.days} days.
-Copy the .crt and the .key of each node to its machine. A node takes them within two seconds.
+  print(`Renewed ${pairs.map(([name]) => name).join(', ')} in ${directory}, valid for ${options.days} days.
+Copy each node's .crt and .key files to its machine. Nodes reload them within two seconds.
 ${caExpiryWarning(authority, options)}`);
 }
 
@@ -120,7 +120,7 @@ async function addAuthority(config: Config, directory: string, options: CertsOpt
   // for applications that read only one certificate.
   replaceFile(join(directory, 'ca.crt'), [cert, ...trusted].join(''), CERT_MODE);
   replaceFile(join(directory, 'ca.key'), key, KEY_MODE);
-  print(`${join(directory, 'ca.crt')} holds a new authority and the old one. Next:
+  print(`${join(directory, 'ca.crt')} now contains a new CA and the old one. Next:
 
   1. Copy it to every node and every client, and wait until each node has logged "reloaded certificate and authority".
   2. raftkv certs --renew, and copy the certificates. Wait again.
@@ -135,10 +135,10 @@ function dropOldAuthority(config: Config, directory: string): void {
   const old = files.find((file) => !checked(file, () => certificatesIn(readPem(file))[0]?.verify(publicKey)));
   if (old !== undefined) {
     const remedy = 'Run `raftkv certs --renew`, and copy the certificates to the nodes first.';
-    throw new RaftkvError('TLS_INVALID', `${old} is signed by an authority that would be dropped`, remedy);
+    throw new RaftkvError('TLS_INVALID', `${old} is signed by a CA that would be dropped`, remedy);
   }
   replaceFile(join(directory, 'ca.crt'), authority.cert, CERT_MODE);
-  print(`${join(directory, 'ca.crt')} holds one authority; ${trusted.length - 1} dropped.
+  print(`${join(directory, 'ca.crt')} now contains one CA; ${trusted.length - 1} dropped.
 Copy it to every node and every client.
 Then restart the nodes one at a time, because established connections are not checked again.
 `);
@@ -151,7 +151,7 @@ function readAuthority(directory: string): { readonly authority: KeyPair; readon
     throw new RaftkvError(
       'TLS_INVALID',
       `${directory} has no certificate authority (ca.crt and ca.key)`,
-      'Pass with --out the folder in which `raftkv certs` created the authority.',
+      'Use --out to select the directory in which `raftkv certs` created the CA.',
     );
   }
   const cert = checked(certFile, () => readPem(certFile));
@@ -160,9 +160,8 @@ function readAuthority(directory: string): { readonly authority: KeyPair; readon
   const signer = checked(keyFile, () => {
     const privateKey = createPrivateKey(key);
     const found = trusted.find((each) => each.checkPrivateKey(privateKey));
-    if (found === undefined) throw new Error('it is not the key of an authority in ca.crt');
-    if (privateKey.asymmetricKeyDetails?.namedCurve !== 'prime256v1')
-      throw new Error('it is no key of the curve P-256');
+    if (found === undefined) throw new Error('it does not match any CA in ca.crt');
+    if (privateKey.asymmetricKeyDetails?.namedCurve !== 'prime256v1') throw new Error('it is not a P-256 key');
     return found;
   });
   return { trusted: trusted.map(String), authority: { cert: signer.toString(), key } };
@@ -172,7 +171,7 @@ function readAuthority(directory: string): { readonly authority: KeyPair; readon
 function caExpiryWarning({ cert }: KeyPair, options: CertsOptions): string {
   const { validTo } = new X509Certificate(cert);
   if (Date.parse(validTo) >= validityOf(options).notAfter.getTime()) return '';
-  return `The authority expires before them, on ${validTo}. Replace it before: raftkv certs --new-authority\n`;
+  return `The CA expires before these certificates, on ${validTo}. Replace it before then: raftkv certs --new-authority\n`;
 }
 
 /** Creates a CA and all certificates for a cluster, keyed by base file name, with the CA first. */
@@ -212,20 +211,20 @@ function requireAbsent(file: string): void {
   throw new RaftkvError(
     'CERTIFICATES_EXIST',
     `${file} already exists; nothing was written`,
-    'For added nodes, use --missing; before certificates expire, --renew; for another authority, --new-authority. ' +
-      'For another cluster, choose another folder with --out.',
+    'Use --missing for added nodes, --renew for expiring certificates, or --new-authority to replace the CA. ' +
+      'For a different cluster, choose another directory with --out.',
   );
 }
 
 function summary(directory: string, names: readonly string[], { days }: CertsOptions): string {
-  return `Made ${names.length} certificates in ${directory}, good for ${days} days,
-that of the authority for ${CA_LIFETIME_FACTOR * days}. They are for development: who has ca.key can make more.`;
+  return `Created ${names.length} certificates in ${directory}, good for ${days} days,
+that of the authority for ${CA_LIFETIME_FACTOR * days}. They are meant for development: anyone who has ca.key can issue more.`;
 }
 
 function describe(directory: string, names: readonly string[], options: CertsOptions): string {
   const { config } = options;
   const tls = tlsSettingsFor(relative(resolve(config, '..'), directory));
-  return `${summary(directory, names, options)} Put this into ${config}, and start the nodes again:
+  return `${summary(directory, names, options)} Add this to ${config}, and restart the nodes:
 
   "tls": ${JSON.stringify(tls, null, 2).replaceAll('\n', '\n  ')}
 `;

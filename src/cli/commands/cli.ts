@@ -88,7 +88,7 @@ async function runAndPrint(
   const show = ({ text, json }: Pick<StoreResult, 'text' | 'json'>) =>
     print(`${asJson ? JSON.stringify(json) : text}\n`);
   const result = await runStoreCommand(request, { ...context, show }).catch(
-    withRemedy('NOT_DONE', '`raftkv status` shows what is wrong.'),
+    withRemedy('NOT_DONE', 'Run `raftkv status` to diagnose the problem.'),
   );
   const { text, value, isSuccess } = result;
   if (asJson) show(result);

@@ -212,7 +212,7 @@ function describe(
     ? [[`raftkv spawn${config}`, '']]
     : nodes.map(({ id, host }) => [`raftkv node --id ${id}${config}`, `on ${host}`]);
   const steps = tls
-    ? [[certs, isLocal ? '' : 'once; each machine needs ca.crt and the files of its node'], ...commands]
+    ? [[certs, isLocal ? '' : "run once; each machine needs ca.crt and its own node's files"], ...commands]
     : commands;
   const copy = isLocal ? '' : ' Copy it to every machine.';
   const table = formatTable(steps).replaceAll(/^/gm, '  ');

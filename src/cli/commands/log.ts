@@ -58,7 +58,12 @@ export async function logDumpCommand(directory: string, options: LogDumpOptions)
   out.end();
   const fault = findings.find((finding) => finding.fault?.code === 'WAL_DAMAGED')?.fault;
   if (fault !== null && fault !== undefined) {
-    throw new RaftkvError(fault.code, fault.message, '`raftkv log verify` reports everything that is damaged.', fault);
+    throw new RaftkvError(
+      fault.code,
+      fault.message,
+      'Run `raftkv log verify` for a full report of the corruption.',
+      fault,
+    );
   }
 }
 
@@ -143,7 +148,6 @@ function commandsOf(bytes: Buffer): CommandSummary[] {
   return commands;
 }
 
-
 /** Verifies every file and returns the exit code: success if all are intact. @throws RaftkvError see `examineNode` */
 export async function logVerifyCommand(directory: string, { json }: { readonly json: boolean }): Promise<number> {
   const examination = await withNodeStopped(directory, () =>
@@ -158,7 +162,7 @@ function describe(directory: string, examination: Examination): string {
   const lines: string[] = [];
   if (meta !== null) {
     const lifecycle = meta.lifecycle === 'normal' ? 'normal' : `${meta.lifecycle}, without a vote`;
-    const identity = meta.clusterId === '' ? 'no history yet' : `cluster id ${meta.clusterId}`;
+    const identity = meta.clusterId === '' ? 'no cluster id yet' : `cluster id ${meta.clusterId}`;
     lines.push(
       `meta       ok: node ${meta.nodeId} of cluster ${printable(meta.clusterName)}, ${identity}, ${lifecycle}`,
     );
@@ -173,7 +177,7 @@ function describe(directory: string, examination: Examination): string {
     const range = lastIndex < firstIndex ? `empty, after entry ${lastIndex}` : `entries ${firstIndex} to ${lastIndex}`;
     const torn =
       report.tornBytes > 0
-        ? `; an unfinished last write of ${report.tornBytes} bytes, which the next start truncates`
+        ? `; an incomplete last write of ${report.tornBytes} bytes, which the next start truncates`
         : '';
     lines.push(`log        ok: ${range}, the last of term ${lastTerm}, in ${report.segments} files${torn}`);
   }
@@ -181,11 +185,11 @@ function describe(directory: string, examination: Examination): string {
   for (const { code, message } of faults) lines.push(`DAMAGED    ${message} (${code})`);
   const damagedDirectory = join(directory, 'damaged');
   if (existsSync(damagedDirectory))
-    lines.push(`note       files that were found damaged earlier are in ${damagedDirectory}`);
+    lines.push(`note       files previously found to be corrupt are in ${damagedDirectory}`);
   const verdict =
     faults.length === 0
       ? 'All files are intact.'
-      : 'Nothing was changed. A member of a cluster repairs itself when it is started: see docs/operations.md.';
+      : 'Nothing was changed. A cluster member repairs itself automatically when it starts: see docs/operations.md.';
   return `${lines.join('\n')}\n\n${verdict}\n`;
 }
 

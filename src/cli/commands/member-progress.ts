@@ -14,20 +14,20 @@ export interface Phase {
 
 export type ProgressView = Pick<MembersView, 'lastIndex' | 'changing' | 'members'>;
 
-/** @param targetIndex the entry up to which a learner must have the log */
+/** @param targetIndex the log index that a learner must reach to count as caught up */
 export function phaseOf(view: ProgressView, change: MemberChange, targetIndex: number): Phase {
   const { op, id } = change;
   const member = view.members.find((each) => each.id === id);
   if (op === 'remove') {
-    if (member !== undefined || view.changing) return { name: 'leaving', text: `node ${id} leaves` };
+    if (member !== undefined || view.changing) return { name: 'leaving', text: `node ${id} is being removed` };
     return { name: 'done', text: `node ${id} is no longer a member` };
   }
   if (member === undefined)
     return { name: 'undone', text: `node ${id} is no longer a member: another command removed it` };
   if (op === 'update') {
-    if (view.changing) return { name: 'moving', text: `the members learn the address of node ${id}` };
+    if (view.changing) return { name: 'moving', text: `updating the address of node ${id}` };
     const { host, peerPort } = change.address;
-    return { name: 'done', text: `node ${id} is dialed at ${hostAndPort(host, peerPort)} from now on` };
+    return { name: 'done', text: `node ${id} now has the peer address ${hostAndPort(host, peerPort)}` };
   }
   if (op === 'add' && !change.joins) {
     if (member.matchIndex < targetIndex) return catchUpPhase(view, member);
@@ -40,8 +40,8 @@ export function phaseOf(view: ProgressView, change: MemberChange, targetIndex: n
 function joinPhase(view: ProgressView, id: number, replaces: number): Phase {
   const isReplacedStillMember = replaces !== 0 && view.members.some((member) => member.id === replaces);
   if (isReplacedStillMember)
-    return { name: 'replacing', text: `node ${id} has caught up; it becomes a voter and node ${replaces} is removed` };
-  if (view.changing) return { name: 'promoting', text: `node ${id} has caught up and becomes a voter` };
+    return { name: 'replacing', text: `node ${id} has caught up; promoting it and removing node ${replaces}` };
+  if (view.changing) return { name: 'promoting', text: `node ${id} has caught up and is being promoted to voter` };
   return { name: 'done', text: `node ${id} is a voter${replaces === 0 ? '' : ` and replaced node ${replaces}`}` };
 }
 
@@ -52,8 +52,8 @@ function catchUpPhase({ lastIndex }: ProgressView, { id, state, matchIndex, prob
       return { name: 'unreachable', text: `waiting for node ${id}: ${reason}` };
     }
     case 'snapshot':
-      return { name: 'snapshot', text: `node ${id} receives a snapshot` };
+      return { name: 'snapshot', text: `node ${id} is receiving a snapshot` };
     default:
-      return { name: 'copying', text: `node ${id} receives the log: entry ${matchIndex} of ${lastIndex}` };
+      return { name: 'copying', text: `node ${id} is receiving the log: entry ${matchIndex} of ${lastIndex}` };
   }
 }

@@ -72,7 +72,7 @@ export async function memberReplaceCommand(
 ): Promise<void> {
   if (oldId === id) {
     throw new UsageError(
-      `node ${id} cannot replace itself; for another disk, see "A lost or damaged disk" in docs/operations.md`,
+      `node ${id} cannot replace itself; to replace its disk, see "A lost or damaged disk" in docs/operations.md`,
     );
   }
   const connection = await connect(options);
@@ -239,17 +239,17 @@ function nextSteps(config: Config, change: MemberChange, { wait }: ChangeOptions
   if (!wait) steps.push('`raftkv member list` shows its progress.');
   const isListed = (id: number) => findNode(config, id) !== undefined;
   if (change.op === 'add' && !isListed(change.id)) {
-    steps.push(`Add node ${change.id} to cluster.json, so that \`raftkv status\` and new nodes know it.`);
+    steps.push(`Add node ${change.id} to cluster.json, so that \`raftkv status\` and new nodes know about it.`);
   }
   if (change.op === 'update') {
     steps.push(
-      `Change the address of node ${change.id} in every cluster.json, then start the node there. The other nodes need no restart.`,
+      `Change the address of node ${change.id} in every cluster.json, then start the node there. The other nodes do not need a restart.`,
     );
   }
   const removedId = change.op === 'remove' ? change.id : change.op === 'add' ? change.replaces : 0;
   if (removedId !== 0) {
     const listed = isListed(removedId) ? ' Remove it from cluster.json.' : '';
-    steps.push(`The process of node ${removedId} exits by itself; its data directory can be deleted.${listed}`);
+    steps.push(`The process of node ${removedId} exits automatically; its data directory can be deleted.${listed}`);
   }
   return steps.map((step) => `${step}\n`).join('');
 }
@@ -264,8 +264,8 @@ export async function upgradeFinishCommand(options: MemberOptions): Promise<void
   const { cluster, previousLevel, level } = body;
   const text =
     level === previousLevel
-      ? `There is nothing to finish: the level of cluster ${cluster} is ${level}, the highest that its nodes know.\n`
-      : `The level of cluster ${cluster} was ${previousLevel} and is ${level} now. Its nodes can't go back to an older release.\n`;
+      ? `There is nothing to finish: cluster ${cluster} is at level ${level}, the highest that its nodes support.\n`
+      : `Cluster ${cluster} was upgraded from level ${previousLevel} to level ${level}. Its nodes can no longer be downgraded.\n`;
   print(options.json ? jsonText(body) : text);
 }
 
@@ -298,12 +298,12 @@ function summarizeCheck(body: CheckBody): string {
   if (allDigestsMatch(body)) return 'All replicas hold the same state.';
   const differing = nodes.filter(({ differs }) => differs).map(({ id }) => id);
   if (differing.length > 0 && digest === '')
-    return `The states of nodes ${differing.join(', ')} differ, and no majority of the voters has the same: it is not known which is right.`;
+    return `The states of nodes ${differing.join(', ')} differ, and no majority of the voters agrees, so the correct state is unknown.`;
   if (differing.length > 0)
     return (
       `The state of node ${differing.join(', ')} differs from that of the majority. It takes itself out of service; ` +
-      'docs/operations.md says what to do.'
+      'see docs/operations.md for what to do.'
     );
   const unresponsive = nodes.filter((node) => node.digest === null).map(({ id }) => id);
-  return `No difference was found, but node ${unresponsive.join(', ')} has told no digest. \`raftkv status\` shows which nodes are up.`;
+  return `No difference was found, but node ${unresponsive.join(', ')} did not report a digest. \`raftkv status\` shows which nodes are up.`;
 }

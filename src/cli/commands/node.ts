@@ -79,7 +79,7 @@ async function supervise(config: Config, options: NodeOptions, logger: PinoLogge
     if (stopReason !== '') {
       // A second signal forces an immediate exit, except under a spawner, which sends SIGKILL instead.
       if (!isStandalone) return;
-      logger.warn({}, `${reason} again: exiting at once`);
+      logger.warn({}, `${reason} again: exiting immediately`);
       process.exit(EXIT_FAILURE);
     }
     stopReason = reason;
@@ -125,7 +125,7 @@ async function supervise(config: Config, options: NodeOptions, logger: PinoLogge
 function notifySystemd(logger: Logger): void {
   if (process.env['NOTIFY_SOCKET'] === undefined) return;
   execFile('systemd-notify', ['--ready'], (err) => {
-    if (err !== null) logger.warn({ err }, 'cannot tell systemd that the node has started');
+    if (err !== null) logger.warn({ err }, 'cannot notify systemd that the node has started');
   });
 }
 

@@ -37,7 +37,7 @@ export async function recoverCommand(options: RecoverOptions): Promise<void> {
   const { id } = options;
   if (!options.forceNewCluster) {
     throw new UsageError(
-      '--force-new-cluster is required: it makes a new cluster of one node from the data of node --id',
+      '--force-new-cluster is required: this command creates a new single-node cluster from the data of node --id',
     );
   }
   requireNode(config, id);
@@ -68,16 +68,16 @@ async function describeRecoveryPlan(config: Config, id: number, directory: strin
   lines.push(
     `  the log ends with entry ${lastIndex} of term ${lastTerm}; entries up to ${committed} are known to be committed`,
   );
-  for (const { fault } of findings) if (fault !== null) lines.push(`  damaged: ${fault.message}`);
+  for (const { fault } of findings) if (fault !== null) lines.push(`  problem: ${fault.message}`);
   if (meta !== null && meta.lifecycle !== 'normal') {
-    lines.push('  the node had lost data and was recovering: another node probably has more');
+    lines.push('  the node had lost data and was recovering: another node is probably more up to date');
   }
   lines.push(
     '',
-    'This makes a new cluster from this one node. Writes that other nodes had and this node had not are lost,',
-    'acknowledged ones included. Writes that were never acknowledged may appear. Compare the other nodes first with',
-    '`raftkv log verify`: take the one whose last entry has the highest term, and of those the one with the highest entry.',
-    'Afterwards the old data of all other nodes belongs to another history: such a node is refused.',
+    'This creates a new cluster from this node alone. Writes that reached only other nodes will be lost,',
+    'even if they were acknowledged. Writes that were never acknowledged may appear. First compare the nodes with',
+    '`raftkv log verify`: choose the one whose last entry has the highest term, breaking ties by the highest index.',
+    'The new cluster gets a new cluster id and will reject any node that still has its old data.',
     '',
   );
   return `${lines.join('\n')}\n`;
@@ -85,7 +85,7 @@ async function describeRecoveryPlan(config: Config, id: number, directory: strin
 
 async function confirm(): Promise<void> {
   if (process.stdin.isTTY !== true)
-    throw new UsageError('stdin is not a terminal, so the question cannot be asked: give --yes');
+    throw new UsageError('stdin is not a terminal, so confirmation is not possible: pass --yes');
   const prompt = createInterface({ input: process.stdin, output: process.stdout });
   const answer = await prompt.question('Type "yes" to continue: ').finally(() => prompt.close());
   if (answer.trim() !== 'yes') throw new UsageError('nothing was changed');
@@ -110,7 +110,7 @@ async function recover(config: Config, id: number, directory: string, disk: Disk
   const { items } = beginning.state;
   const others = config.nodes.filter((other) => other.id !== id).map((other) => other.id);
   print(
-    `Node ${id} begins a new history, with ${pluralize(items, 'item')}. Its old files are in ${aside}.\n${result.warning}${nextSteps(id, others)}`,
+    `Node ${id} now forms a new cluster with ${pluralize(items, 'item')}. Its old files are in ${aside}.\n${result.warning}${nextSteps(id, others)}`,
   );
 }
 
@@ -118,5 +118,5 @@ function nextSteps(id: number, others: readonly number[]): string {
   const next = `Next: start node ${id} (raftkv node --id ${id}) and check its data.\n`;
   if (others.length === 0) return next;
   const otherNodes = `node${others.length === 1 ? '' : 's'} ${others.join(', ')}`;
-  return `${next}Then move the data directories of ${otherNodes} away, and start them as usual: they are filled and become voters by themselves.\n`;
+  return `${next}Then move the data directories of ${otherNodes} away, and start them as usual: they will catch up and become voters automatically.\n`;
 }

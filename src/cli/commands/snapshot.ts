@@ -46,8 +46,8 @@ const STANDARD_STREAM = '-';
 /** Returns a warning about what a stale backup may be missing, or an empty string if the backup is not stale. */
 function staleNote({ isStale, index }: SnapshotFileHead, timeMs: number): string {
   if (!isStale) return '';
-  const time = timeMs === 0 ? '' : `, of ${new Date(timeMs).toISOString()}`;
-  return `This backup is stale: no majority was asked, so it may lack acknowledged writes after entry ${index}${time}.\n`;
+  const time = timeMs === 0 ? '' : `, dated ${new Date(timeMs).toISOString()}`;
+  return `This backup is stale: it was taken without a quorum, so it may be missing acknowledged writes after entry ${index}${time}.\n`;
 }
 
 /**
@@ -74,14 +74,14 @@ export async function snapshotSaveCommand(file: string, options: SnapshotSaveOpt
   const isStream = file === STANDARD_STREAM;
   if (isStream && process.stdout.isTTY)
     throw new UsageError(
-      'a backup is no text for a terminal: name a file, or pass it on, as in `raftkv snapshot save - | gzip > FILE`',
+      'cannot write a binary backup to a terminal: specify a file or use a pipe, as in `raftkv snapshot save - | gzip > FILE`',
     );
   const config = loadClientConfig(options.config);
   const access = await loadOperatorAccess(config);
   const listed = selectNodes(config, options.node);
   const nodes = options.stale ? await sortByAppliedIndex(access, listed) : listed;
   if (!isStream && existsSync(file)) {
-    const remedy = 'Name another file, or `-` for the standard output.';
+    const remedy = 'Choose another file name, or use `-` for standard output.';
     throw new RaftkvError('FILE_EXISTS', `${printable(file)} already exists; nothing was written`, remedy);
   }
   const source = { access, nodes, path: options.stale ? '/snapshot?stale' : '/snapshot' };
@@ -147,7 +147,7 @@ async function saveToOutput(source: BackupSource): Promise<void> {
   });
   requireSameCluster(head, node, source.access);
   printError(
-    `Sent a backup up to entry ${head.index}, from node ${node.id}, to the standard output (${head.byteLength} bytes, verified).\n${staleNote(head, 0)}`.trimEnd(),
+    `Sent a backup up to entry ${head.index}, from node ${node.id}, to standard output (${head.byteLength} bytes, verified).\n${staleNote(head, 0)}`.trimEnd(),
   );
 }
 
@@ -159,8 +159,8 @@ function writeToStdout(bytes: Buffer): Promise<void> {
 
 function outputError(error: NodeJS.ErrnoException): Error {
   if (error.code !== 'EPIPE') return explainFileError(error, 'the output') ?? error;
-  const remedy = 'See what the program behind the pipe says. What it has received is no complete backup.';
-  return new RaftkvError('OUTPUT_CLOSED', 'the program that reads the backup has ended', remedy, error);
+  const remedy = 'Check the errors of the command that reads the pipe. The backup that it received is incomplete.';
+  return new RaftkvError('OUTPUT_CLOSED', 'the process reading the backup closed the pipe', remedy, error);
 }
 
 function requireSameCluster({ clusterName }: SnapshotFileHead, node: NodeConfig, { cluster }: OperatorAccess): void {
@@ -214,10 +214,10 @@ export async function snapshotRestoreCommand(file: string, options: SnapshotRest
   const nextSteps =
     others.length === 0
       ? 'Start the node.'
-      : `Start all nodes. Nodes ${others.join(', ')} start with empty data directories; node ${id} fills them and makes them voters.`;
+      : `Start all nodes. Nodes ${others.join(', ')} start with empty data directories; node ${id} replicates the data to them and promotes them to voters.`;
   const what = `${pluralize(backup.state.items, 'item')}, as of entry ${backup.head.index}`;
   print(
-    `Restored ${what}, into node ${id} of cluster ${config.cluster}, which has the cluster id ${clusterId} now.\n${staleNote(backup.head, backup.state.timeMs)}${warning}${nextSteps}\n`,
+    `Restored ${what}, into node ${id} of cluster ${config.cluster}, which now has the cluster id ${clusterId}.\n${staleNote(backup.head, backup.state.timeMs)}${warning}${nextSteps}\n`,
   );
 }
 
@@ -234,7 +234,6 @@ function restoreNode(config: Config, id: number, { head, state }: LoadedBackup):
     return result;
   });
 }
-
 
 /** `raftkv snapshot inspect`: verifies a backup and prints a summary. @throws RaftkvError see `readBackup` */
 export async function snapshotInspectCommand(file: string, { json }: { readonly json: boolean }): Promise<void> {
@@ -268,7 +267,7 @@ export async function snapshotInspectCommand(file: string, { json }: { readonly 
     ['up to', `entry ${index} of term ${term}`],
     [
       'taken at',
-      timeMs === 0 ? 'unknown: there was no write before' : `${new Date(timeMs).toISOString()} (the cluster's time)`,
+      timeMs === 0 ? 'unknown: the cluster had no writes' : `${new Date(timeMs).toISOString()} (the cluster's time)`,
     ],
     ['items', `${items}, which take ${storeBytes} bytes in memory`],
     ['file', `${byteLength} bytes in ${chunks} chunks`],
@@ -280,7 +279,7 @@ export async function snapshotInspectCommand(file: string, { json }: { readonly 
 }
 
 const DAMAGED_REMEDY =
-  'If the file was copied or downloaded, do that again: a part may be missing. Otherwise use another backup, and check the disk.';
+  'If the file was copied or downloaded, transfer it again: it may be incomplete. Otherwise use another backup, and check the disk.';
 
 export interface LoadedBackup {
   readonly head: SnapshotFileHead;
@@ -299,7 +298,7 @@ export async function readBackup(file: string): Promise<LoadedBackup> {
   const reading =
     stream === null
       ? readWithProgress(file, (disk) => readSnapshotFile(disk, file, onChunk))
-      : readSnapshotStream(stream, stream === process.stdin ? 'at the standard input' : file, onChunk);
+      : readSnapshotStream(stream, stream === process.stdin ? 'on standard input' : file, onChunk);
   const head = await reading.catch(withRemedy('SNAPSHOT_DAMAGED', DAMAGED_REMEDY));
   return { head, configuration: decodeConfiguration(head.configuration, 0), state: loader.finish() };
 }
@@ -308,9 +307,7 @@ export async function readBackup(file: string): Promise<LoadedBackup> {
 function openStream(file: string): ReadStream | typeof process.stdin | null {
   if (file === STANDARD_STREAM) {
     if (!process.stdin.isTTY) return process.stdin;
-    throw new UsageError(
-      'a backup is expected at the standard input, as in `gunzip -c FILE | raftkv snapshot restore -`',
-    );
+    throw new UsageError('expected a backup on standard input, as in `gunzip -c FILE | raftkv snapshot restore -`');
   }
   const stats = statSync(file, { throwIfNoEntry: false });
   if (stats?.isFile()) return null;
@@ -318,6 +315,6 @@ function openStream(file: string): ReadStream | typeof process.stdin | null {
   throw new RaftkvError(
     'BACKUP_INVALID',
     `${printable(file)} ${stats === undefined ? 'does not exist' : 'is not a file'}`,
-    'Pass a file that `raftkv snapshot save` has written.',
+    'Pass a file written by `raftkv snapshot save`.',
   );
 }

@@ -98,7 +98,7 @@ export async function requireClusterStopped(config: Config, clock: Clock, logger
     if (holders.includes(null)) return;
     const what = `cluster ${config.cluster} is already running with the data in ${config.dataDir}: node ${config.nodes[0]?.id} is ${holders[0]}`;
     if (waitedMs >= STOPPING_MS_MAX) {
-      const remedy = 'Use it as it is (`raftkv status` shows it), or stop it first.';
+      const remedy = 'Use the running cluster (see `raftkv status`), or stop it first.';
       throw new RaftkvError('DATA_DIR_LOCKED', what, remedy);
     }
     if (waitedMs === 0) logger.warn({}, `${what}; waiting ${STOPPING_MS_MAX / 1000} s in case it is stopping`);

@@ -202,13 +202,13 @@ function healthProblemsOf(
     if (answer === null) return [`node ${node.id} is unreachable: ${failure}`];
     // A different host means the node responded at its membership address after the configured one failed.
     const hasMoved = (findNode(config, node.id)?.host ?? node.host) !== node.host;
-    const moved = hasMoved ? [`node ${node.id} is at ${node.host}, but cluster.json has another host`] : [];
+    const moved = hasMoved ? [`node ${node.id} is at ${node.host}, but cluster.json lists a different host`] : [];
     return [...moved, ...nodeProblems(answer, clusterId, newest)];
   });
   if (unlisted.length > 0) {
     problems.push(`not in cluster.json, but ${unlisted.length === 1 ? 'a member' : 'members'}: ${unlisted.join(', ')}`);
   }
-  if (newest?.memberChange) problems.push(`the members change: ${newest.memberChange}`);
+  if (newest?.memberChange) problems.push(`membership change in progress: ${newest.memberChange}`);
   problems.push(...problemsOfStore(newest?.storeBytes ?? 0, config.limits.storeBytesMax));
   const connected = reports.flatMap(({ node, answer }) =>
     members?.includes(node.id) && answer?.replica?.clusterId === clusterId ? [{ id: node.id, ...answer.replica }] : [],
@@ -220,7 +220,7 @@ function nodeProblems(answer: StatusBody, clusterId: string, newest: ReplicaStat
   const { nodeId: id, ready, reason, replica, certificateExpiryMs } = answer;
   if (replica !== null && replica.clusterId !== '' && replica.clusterId !== clusterId) {
     return [
-      `node ${id} belongs to another history, cluster id ${replica.clusterId}: it takes no part; see "Two histories" in docs/operations.md`,
+      `node ${id} belongs to a different cluster (cluster id ${replica.clusterId}) and is not participating; see "Two histories" in docs/operations.md`,
     ];
   }
   const reported = replica === null ? [] : [replica.healthProblem, ...replica.warnings].filter((text) => text !== '');
@@ -263,7 +263,7 @@ function describeAsTable(overview: Overview): string {
     ...(clusterId === '' ? [] : [`Cluster id: ${clusterId}${level === null ? '' : `, level ${level}`}.`]),
     leader === 0
       ? `Cluster ${cluster} has no leader that a majority of its ${voters.length} voters follows.`
-      : `Cluster ${cluster}: node ${leader} leads${refusesWrites ? ', but writes are refused' : ''}.`,
+      : `Cluster ${cluster}: node ${leader} leads${refusesWrites ? ', but writes are rejected' : ''}.`,
     ...(upgrade === '' ? [] : [`Upgrade: ${upgrade}.`]),
     ...overview.healthProblems.map((problem) => `Health problem: ${problem}`),
   ];

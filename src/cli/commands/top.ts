@@ -62,7 +62,7 @@ async function showScreen(subscribe: Subscribe): Promise<void> {
   const stop = new AbortController();
   const end = () => stop.abort();
   let state: ScreenState | null = null;
-  let feedError = 'Waiting for a node to answer.';
+  let feedError = 'Waiting for a node to respond.';
   const draw = () => {
     const waiting = [{ text: feedError, tone: 'plain' }] as const;
     terminal.draw(state === null ? waiting : renderScreen({ ...state, feedError }, terminal.size));
@@ -94,8 +94,8 @@ function withView(state: ScreenState | null, view: ClusterView): ScreenState {
 
 function describeFeedError(event: FeedEvent): string {
   if (event.kind === 'view') return '';
-  const next = event.hasUntriedNodes ? 'Asking the next one.' : 'No other node answers either. Trying again.';
-  return `Node ${event.node} does not answer: ${event.reason}. ${next}`;
+  const next = event.hasUntriedNodes ? 'Trying the next node.' : 'No other node is responding either. Retrying.';
+  return `Node ${event.node} is not responding: ${event.reason}. ${next}`;
 }
 
 /** Returns the id of the selected node after a key press. Up and down (or k and j) move; other keys do nothing. */

@@ -41,7 +41,7 @@ function addressOf(from: string): NodeAddress {
   try {
     return parseAddress(from);
   } catch {
-    throw new UsageError(`--from: "${from}" is no address; write it as in 10.0.0.1:11211`);
+    throw new UsageError(`--from: "${from}" is not a valid address; use host:port, as in 10.0.0.1:11211`);
   }
 }
 
@@ -97,7 +97,7 @@ export async function readLimits(nodes: readonly ServerAccess[]) {
   }
   throw new RaftkvError(
     'PEER_UNREACHABLE',
-    `the target cannot be used: ${reason}`,
-    '`raftkv status` shows what is wrong.',
+    `the target is unavailable: ${reason}`,
+    'Run `raftkv status` to diagnose the problem.',
   );
 }

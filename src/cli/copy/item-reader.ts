@@ -99,7 +99,10 @@ function metaReader(server: TextConnection, decodesKeys: boolean): ItemReader {
   };
 }
 
-/** For memcached before 1.6. @param clockOffsetSeconds how much the clock of the source is ahead of this one */
+/**
+ * Reads items with `get`, for memcached before 1.6.
+ * @param clockOffsetSeconds how far the source's clock is ahead of the local clock
+ */
 function classicReader(server: TextConnection, clockOffsetSeconds: number): ItemReader {
   return {
     encodeKey: (key) => (NEEDS_ENCODING.test(key) ? null : { word: key, flag: '' }),
@@ -132,5 +135,5 @@ function nowSeconds(): number {
 }
 
 function readError(line: string): RaftkvError {
-  return new RaftkvError('REQUEST_REFUSED', `the source does not give its items: it answers "${line}"`);
+  return new RaftkvError('REQUEST_REFUSED', `cannot read items from the source: it replied "${line}"`);
 }

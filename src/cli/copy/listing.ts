@@ -35,9 +35,13 @@ const PROGRESS_ITEMS = 10_000;
 
 const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/lru crawler disabled/, 'Send it the command `lru_crawler enable`, then try again.'],
-  [/not allowed/, 'It was started with -X (--disable-dumping). Without that, it can list its keys.'],
+  [
+    /not allowed/,
+    'It was started with -X (--disable-dumping). Listing its keys requires a restart without that option.',
+  ],
 ];
-const REMEDY = 'It must know `lru_crawler metadump all`, as a raftkv does, or a memcached from 1.5.7 on, but no proxy.';
+const REMEDY =
+  'The source must support `lru_crawler metadump all`. raftkv and memcached 1.5.7 or later do; proxies do not.';
 
 /** The inputs shared by the listing and copying stages. */
 export interface CopyJob {
@@ -69,14 +73,14 @@ export async function listItems(job: CopyJob, onProgress: (what: string) => void
     const { lastLine, storeBytes } = await listOnce(job, scopes[scope] ?? 'all', onProgress);
     if (lastLine === 'END' || lastLine.startsWith('NOTSTARTED')) return storeBytes;
     if (BUSY.test(lastLine) && waitedMs < BUSY_MS_MAX) {
-      onProgress(`waiting for the source, which answers "${lastLine}"`);
+      onProgress(`waiting for the source, which replied "${lastLine}"`);
       await pause(BUSY_RETRY_MS);
       waitedMs += BUSY_RETRY_MS;
     } else if (scope + 1 < scopes.length) {
       scope++;
     } else if (!signal.aborted) {
       const [, remedy = REMEDY] = REMEDIES.find(([pattern]) => pattern.test(lastLine)) ?? [];
-      throw new RaftkvError('REQUEST_REFUSED', `the source does not list its keys: it answers "${lastLine}"`, remedy);
+      throw new RaftkvError('REQUEST_REFUSED', `cannot list the source's keys: it replied "${lastLine}"`, remedy);
     }
   }
   return 0;

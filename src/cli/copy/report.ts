@@ -34,7 +34,7 @@ export function describeProgress({
   const settled = settledItems(counts);
   const perSecond = settled / Math.max(seconds, 0.001);
   const secondsLeft = Math.ceil((listed - settled) / Math.max(perSecond, 1));
-  return `${countText(settled)} of ${countText(listed)} items, ${countText(perSecond)} a second, ${secondsLeft} s left`;
+  return `${countText(settled)} of ${countText(listed)} items, ${countText(perSecond)} per second, ${secondsLeft} s left`;
 }
 
 export function describeRun(run: CopySummary): string {
@@ -45,17 +45,17 @@ export function describeRun(run: CopySummary): string {
     ? `Would copy ${copied} from ${from} to cluster ${to}. Nothing was changed.`
     : `Copied ${copied} from ${from} to cluster ${to} in ${seconds.toFixed(1)} s.`;
   const rows: readonly (readonly [number, string])[] = [
-    [replaced, 'of them in place of an older copy'],
-    [unchanged, 'already there'],
-    [kept, 'kept as clients of the cluster have written them (--overwrite replaces them)'],
-    [gone, 'expired or removed at the source meanwhile, or placeholders without a value'],
+    [replaced, 'of them replaced an older copy'],
+    [unchanged, 'already up to date'],
+    [kept, 'kept because clients wrote them to the cluster (--overwrite replaces them)'],
+    [gone, 'expired or deleted at the source during the copy, or placeholders without a value'],
     [tooLarge, 'too large for the cluster (limits.itemBytesMax)'],
-    [unreadable, 'with keys that the text protocol cannot name'],
-    [counts.passwords, 'left out: the item `login` holds a password; delete it at the source and change the password'],
+    [unreadable, 'with keys that the text protocol cannot express'],
+    [counts.passwords, 'skipped: the item `login` holds a password; delete it at the source and change the password'],
     [listed - settledItems(counts), 'not copied yet: run the command again'],
   ];
   const shown = rows.filter(([count]) => count > 0).map(([count, what]) => `${countText(count).padStart(11)}  ${what}`);
-  if (leftOut.length > 0) shown.push(`Left out, for example: ${leftOut.join(' ')}`);
+  if (leftOut.length > 0) shown.push(`Skipped keys include: ${leftOut.join(' ')}`);
   return [headline, ...shown].join('\n');
 }
 

@@ -36,12 +36,12 @@ const COPY_CAS_MAX = COPY_CAS_MIN + 2 ** (8 * DIGEST_BYTES) - 1;
 
 const PROBE_TTL_SECONDS = 60;
 const FULL_REMEDY =
-  'Its other clients can store nothing either. Raise limits.storeBytesMax on all nodes, or remove items. Then run ' +
+  'Other clients cannot store items either. Raise limits.storeBytesMax on all nodes, or remove items. Then run ' +
   'the command again.';
 
 /**
- * @param shouldOverwrite replace also what clients of the target have written
- * @param isDryRun change nothing, and tell what would become of the items
+ * @param shouldOverwrite also replace items that the target's clients have written
+ * @param isDryRun report each outcome without changing anything
  */
 export function createTarget(sender: Sender, shouldOverwrite: boolean, isDryRun: boolean): Target {
   /** Returns the item's CAS value, or null if it is missing. Uses `me` because `mg` could win the right to recache. */

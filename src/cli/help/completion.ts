@@ -93,7 +93,7 @@ function bashScript(scopes: readonly CompletionScope[]): string {
   return `# Completion of raftkv for bash. In ~/.bashrc:  source <(raftkv completion bash)
 _raftkv_files() {
   local IFS=$'\\n'
-  # bash 3 has no compopt, and then adds a space after a folder.
+  # bash 3 has no compopt, so it adds a space after a directory.
   compopt -o filenames 2>/dev/null
   COMPREPLY=($(compgen -f -- "$1"))
 }
@@ -156,7 +156,7 @@ ${lists.join('\n')}
     _describe command commands
   fi
 }
-# A file of $fpath is the function itself.
+# When autoloaded from $fpath, this file is the body of the function.
 if [[ \${funcstack[1]} == _raftkv ]]; then _raftkv "$@"; else compdef _raftkv raftkv; fi
 `;
 }

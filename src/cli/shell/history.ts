@@ -24,7 +24,7 @@ export function openHistory(file: string) {
     lines = all.slice(-HISTORY_LINES_MAX);
     if (all.length > 2 * HISTORY_LINES_MAX) writeFileSync(file, `${lines.join('\n')}\n`);
   } catch {
-    // There is no history yet.
+    // There is no cluster id yet.
   }
   return {
     /** Newest first, as node:readline expects. */

@@ -59,7 +59,7 @@ export async function runShell(
       running.abort();
       return;
     }
-    print(pendingInput === '' && shell.line === '' ? '^C\nCtrl-D ends this shell.\n' : '^C\n');
+    print(pendingInput === '' && shell.line === '' ? '^C\nPress Ctrl-D to exit.\n' : '^C\n');
     pendingInput = '';
     // Clear the line with Ctrl-E (move to the end) and Ctrl-U (delete to the start).
     for (const name of ['e', 'u']) shell.write(null, { ctrl: true, name });
@@ -69,7 +69,7 @@ export async function runShell(
   shell.once('close', () => {
     isClosed = true;
   });
-  print('help lists the commands, Tab completes commands and keys, Ctrl-D ends.\n');
+  print('Type help to list the commands. Tab completes commands and keys. Ctrl-D exits.\n');
   prompt();
   for await (const line of shell) {
     history.add(line);

@@ -51,7 +51,7 @@ const textOf = (arg: string | Buffer | undefined) => (arg ?? '').toString();
 const COMMANDS: Readonly<Record<string, StoreCommand>> = {
   get: {
     usage: 'get <key>...',
-    summary: 'show the value of an item, or of several',
+    summary: 'show the value of one or more items',
     example: 'get a',
     isAllowedInTransaction: true,
     async run({ items: store }, args) {
@@ -78,7 +78,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
   },
   add: {
     usage: 'add <key> <value> [--ttl <seconds>]',
-    summary: 'store a value if the key has none',
+    summary: 'store a value only if the key does not exist',
     example: 'add a hello',
     isAllowedInTransaction: true,
     run: async ({ items }, [key, value = ''], write) =>
@@ -86,7 +86,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
   },
   cas: {
     usage: 'cas <key> <unique> <value> [--ttl <seconds> | --keep-ttl]',
-    summary: 'store a value if the item has not changed since `get` showed its cas unique',
+    summary: 'store a value only if the item still has the cas unique that `get` showed',
     example: 'cas a 1234 hello',
     run: async ({ client }, [key, unique, value = ''], write) =>
       outcome(
@@ -104,28 +104,28 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
   },
   incr: {
     usage: 'incr <key> [<by>] [--ttl <seconds>]',
-    summary: 'add to a counter, which begins at 0',
+    summary: 'increment a counter, which starts at 0',
     example: 'incr visits 10',
     isAllowedInTransaction: true,
     run: ({ items }, [key, by = '1'], write) => count(items, textOf(key), parseAmount(textOf(by)), write),
   },
   decr: {
     usage: 'decr <key> [<by>] [--ttl <seconds>]',
-    summary: 'subtract from a counter, down to 0',
+    summary: 'decrement a counter, but not below 0',
     example: 'decr stock',
     isAllowedInTransaction: true,
     run: ({ items }, [key, by = '1'], write) => count(items, textOf(key), -parseAmount(textOf(by)), write),
   },
   touch: {
     usage: 'touch <key> [--ttl <seconds>]',
-    summary: 'let an item expire after this time from now; without --ttl, never',
+    summary: 'set the TTL of an item; without --ttl, the item never expires',
     example: 'touch a --ttl 60',
     run: async ({ client }, [key], { ttlSeconds }) =>
       outcome(await client.touch(textOf(key), ttlSeconds), 'touched', 'not found'),
   },
   keys: {
     usage: 'keys [<prefix>]',
-    summary: 'list the keys that begin with this, or all',
+    summary: 'list all keys, or those with a prefix',
     example: 'keys session:',
     async run({ keys }, [prefix]) {
       const found = await keys(textOf(prefix));
@@ -134,7 +134,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
   },
   list: {
     usage: 'list [<prefix>]',
-    summary: 'show the items whose keys begin with this, or all, in the order of their keys',
+    summary: 'show all items, or those with a key prefix, in key order',
     example: 'list config:',
     async run({ client, show, signal }, [prefix]) {
       let count = 0;
@@ -150,7 +150,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
   },
   follow: {
     usage: 'follow [<prefix>]',
-    summary: 'show the items whose keys begin with this, or all, and then each change of them, until Ctrl-C',
+    summary: 'show all items, or those with a key prefix, then stream their changes until Ctrl-C',
     example: 'follow config:',
     async run({ client, show, signal }, [prefix]) {
       try {
@@ -164,7 +164,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
   },
   begin: {
     usage: 'begin',
-    summary: 'let the commands up to `commit` take effect at once, or none of them',
+    summary: 'start a transaction: the commands up to `commit` take effect atomically',
     example: 'begin',
     async run({ transaction }) {
       await transaction.begin();
@@ -173,7 +173,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
   },
   commit: {
     usage: 'commit',
-    summary: 'write all since `begin`, if nothing of what was read has changed',
+    summary: 'commit the transaction, unless an item that it read has changed',
     example: 'commit',
     isAllowedInTransaction: true,
     run: async ({ transaction }) =>
@@ -185,7 +185,7 @@ const COMMANDS: Readonly<Record<string, StoreCommand>> = {
   },
   abort: {
     usage: 'abort',
-    summary: 'forget all since `begin`',
+    summary: 'discard the transaction',
     example: 'abort',
     isAllowedInTransaction: true,
     async run({ transaction }) {
@@ -229,7 +229,7 @@ export async function runStoreCommand(request: StoreRequest, context: StoreConte
   if (transaction.hasFailed && name !== 'commit' && name !== 'abort')
     throw new UsageError(`${name} was skipped, because the transaction is aborted; end it with \`abort\``);
   if (transaction.items !== null && !command.isAllowedInTransaction)
-    throw new UsageError(`${name} is not possible before \`commit\``);
+    throw new UsageError(`${name} is not allowed in a transaction`);
   const items = transaction.items ?? client;
   return command.run({ ...context, items }, args, {
     ...(ttlSeconds !== undefined && { ttlSeconds }),
@@ -253,9 +253,7 @@ export function describeCommands(name?: string): string {
   if (name !== undefined) {
     const command = findCommand(name);
     const { usage, summary, example } = command;
-    const file = parseUsage(command).takesFile
-      ? '\n--file <path> in place of the value stores the content of a file.'
-      : '';
+    const file = parseUsage(command).takesFile ? '\n--file <path> reads the value from a file instead.' : '';
     return `${usage}\n${summary}${file}\nExample: ${example}`;
   }
   const rows = Object.values(COMMANDS).map(({ usage, summary }) => [usage, summary] as const);
@@ -298,7 +296,7 @@ async function count(items: ItemOperations, key: string, by: bigint, write: Writ
 }
 
 function parseAmount(text: string): bigint {
-  if (!/^\d{1,20}$/.test(text)) throw new UsageError(`a counter changes by a whole number from 0, not "${text}"`);
+  if (!/^\d{1,20}$/.test(text)) throw new UsageError(`the amount must be a non-negative integer, not "${text}"`);
   return BigInt(text);
 }
 

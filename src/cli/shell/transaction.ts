@@ -82,7 +82,7 @@ export class ShellTransaction {
 
   #end(): OpenTransaction | 'failed' {
     const open = this.#state;
-    if (open === 'none') throw new UsageError('there is no transaction; `begin` begins one');
+    if (open === 'none') throw new UsageError('no transaction is open; start one with `begin`');
     this.#state = 'none';
     return open;
   }
@@ -108,7 +108,7 @@ function itemOperations(transaction: Transaction): ItemOperations {
     async incr(key, by = 1, options) {
       const item = await getItem(key);
       const text = item?.value.toString() ?? '0';
-      if (!/^\d{1,20} *$/.test(text)) throw new UsageError(`the value of ${key} is no number`);
+      if (!/^\d{1,20} *$/.test(text)) throw new UsageError(`the value of ${key} is not a number`);
       const sum = BigInt(text.trim()) + BigInt(by);
       const value = sum < 0n ? 0n : BigInt.asUintN(64, sum);
       const { flags, ttlSeconds } = item ?? { flags: 0, ttlSeconds: options?.ttlSeconds ?? null };

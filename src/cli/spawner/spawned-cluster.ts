@@ -44,8 +44,8 @@ export class SpawnedCluster {
   }
 
   /**
-   * To be called when a node has changed.
-   * @param hasTimedOut it has waited for the last nodes
+   * Calls `onServing` if the cluster is now serving. Must be called whenever a node's state changes.
+   * @param hasTimedOut whether the wait for the remaining nodes has expired
    */
   checkServing(hasTimedOut = false): void {
     if (hasTimedOut) this.#cancelWait = undefined;
@@ -80,7 +80,7 @@ export function describeCluster(config: Config, view: SpawnedCluster, file: stri
   const option = `--config ${shellWord(file)}`;
   const tryIt = isOpen && node !== undefined ? sampleLine(node) : `raftkv cli set a hello ${option}`;
   const watchIt = pageAddress(config, view) ?? `raftkv top ${option}`;
-  return `\nCluster ${config.cluster} serves.\n\n${indent(table)}\n\nWatch it: ${watchIt}\n\nTry it:\n\n${indent(tryIt)}\n\n`;
+  return `\nCluster ${config.cluster} is serving.\n\n${indent(table)}\n\nWatch it: ${watchIt}\n\nTry it:\n\n${indent(tryIt)}\n\n`;
 }
 
 /** Returns the URL of a serving node's live page, or null if there is none or it requires a client certificate. */

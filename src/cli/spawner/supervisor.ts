@@ -87,7 +87,7 @@ export class Supervisor {
       const exitFields = { ...(signal === null ? { exitCode: code } : { signal }), ...(fatal && { code: fatal.code }) };
       // A node handles both signals once it has loaded. If one kills it earlier, there was no work to lose.
       const clean = code === 0 || signal === 'SIGTERM' || signal === 'SIGINT';
-      void drainOutput(child).then(() => this.#handleExit(child, clean, exitFields, 'ended'));
+      void drainOutput(child).then(() => this.#handleExit(child, clean, exitFields, 'exited'));
     });
     logger.info({ node: nodeId, nodePid: child.pid }, `node ${nodeId} started`);
   }

@@ -30,7 +30,7 @@ export function reloadLogLevel(logger: PinoLogger, options: CommonOptions): void
     const { config } = loadConfig({ file: options.config, environment: process.env, flags: options });
     logger.level = config.logLevel;
   } catch (error) {
-    logger.error({ err: error }, 'the log level could not be read again');
+    logger.error({ err: error }, 'cannot reload the log level');
   }
 }
 

@@ -41,26 +41,28 @@ export function withConfigOption(command: Command): Command {
 
 export function withCommonOptions(command: Command): Command {
   return withConfigOption(command)
-    .option('--data-dir <folder>', 'data directory of the nodes; overrides the file')
-    .addOption(new Option('--log-level <level>', 'minimum log level; overrides the file').choices(LOG_LEVELS));
+    .option('--data-dir <directory>', 'data directory of the nodes; overrides the configuration file')
+    .addOption(
+      new Option('--log-level <level>', 'minimum log level; overrides the configuration file').choices(LOG_LEVELS),
+    );
 }
 
 /** Returns a parser for a decimal integer from `min` to `max`. */
 export function integerParser(min: number, max: number): (text: string) => number {
   return (text) => {
     if (/^\d{1,15}$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
-    throw new InvalidArgumentError(`It must be a whole number from ${min} to ${max}.`);
+    throw new InvalidArgumentError(`It must be an integer from ${min} to ${max}.`);
   };
 }
 
 /** Parses a node id or any other positive integer. */
 export function parseId(text: string): number {
-  if (!/^[1-9]\d{0,8}$/.test(text)) throw new InvalidArgumentError('It must be a whole number from 1.');
+  if (!/^[1-9]\d{0,8}$/.test(text)) throw new InvalidArgumentError('It must be a positive integer.');
   return Number(text);
 }
 
 /** Creates the `--node` option, which selects the node that a command contacts. */
-export function nodeOption(description = 'node to ask (default: the nodes of the configuration file in turn)'): Option {
+export function nodeOption(description = 'node to contact (default: try each configured node in order)'): Option {
   return new Option('--node <id>', description).argParser(parseId);
 }
 
@@ -70,7 +72,7 @@ export function idInHostName(hostName: string): number {
   const id = Number(/\d{1,9}$/.exec(label)?.[0] ?? 0);
   if (id > 0) return id;
   throw new UsageError(
-    `--id-from-hostname: the host name "${label}" does not end in a number from 1; for a StatefulSet, set ordinals.start to 1`,
+    `--id-from-hostname: the host name "${label}" does not end in a positive number; for a StatefulSet, set ordinals.start to 1`,
   );
 }
 

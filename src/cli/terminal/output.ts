@@ -97,8 +97,8 @@ export function printableLines(text: string): string {
 }
 
 /**
- * Rows as columns of equal width, the first row being the head; two spaces between, none at the end of a line.
- * @param rightAlignFrom columns of numbers, from this one on
+ * Formats rows as aligned columns, separated by two spaces and without trailing whitespace.
+ * @param rightAlignFrom the index of the first right-aligned (numeric) column
  */
 export function formatTable(
   untrusted: readonly (readonly string[])[],

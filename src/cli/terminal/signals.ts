@@ -70,8 +70,8 @@ export function beforeInterruption(callback: () => void): () => void {
 }
 
 /**
- * How a command that runs nodes follows what asks it to stop, or to read its files again.
- * @param isStandalone false under a spawner, which has started this process and answers what reaches the whole group
+ * Installs the shutdown and reload signal handlers for a command that runs nodes.
+ * @param isStandalone false under a spawner, which handles the signals sent to the whole process group
  */
 export function installSignalHandlers(stop: (reason: string) => void, reload: () => void, isStandalone = true): void {
   process.on('SIGTERM', () => stop('SIGTERM'));

@@ -99,7 +99,7 @@ function renderHeader({ view, feedError }: ScreenState, columnsMax: number): Lin
     ...(view.memberChange === '' ? [] : [{ text: `Members: ${view.memberChange}`, tone: 'warning' } as const]),
     ...(view.upgrade === '' ? [] : paragraph(`Upgrade: ${view.upgrade}`, 'warning')),
     ...(isShort ? all : all.slice(0, PROBLEMS_SHOWN_MAX - 1)),
-    ...(isShort ? [] : [{ text: `! ${hidden} more, which raftkv status lists`, tone: 'problem' } as const]),
+    ...(isShort ? [] : [{ text: `! ${hidden} more; see raftkv status`, tone: 'problem' } as const]),
   ];
 }
 

@@ -70,7 +70,7 @@ describe('the feed client', () => {
       response.end();
     });
     const news = await follow([first, await serve(sending(2))], 3);
-    expect(news).toEqual(['view of 1', 'lost 1: it has closed the connection', 'view of 2']);
+    expect(news).toEqual(['view of 1', 'lost 1: it closed the connection', 'view of 2']);
   });
 
   it('resets its failure count once a node responds', async () => {
@@ -79,7 +79,7 @@ describe('the feed client', () => {
       response.end();
     };
     const news = await follow([await serve(dying(1)), await serve(dying(2))], 4);
-    expect(news[3]).toBe('lost 2: it has closed the connection');
+    expect(news[3]).toBe('lost 2: it closed the connection');
   });
 
   it('fails over after three idle seconds, however long the node was active before', async () => {

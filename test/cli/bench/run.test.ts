@@ -183,7 +183,7 @@ Errors:
     const generator = { busyShare: 0.97, cpuSeconds: 2 };
     const { warnings } = summarize({ ...measurement, generator, unsent: 1234, isCleanedUp: false });
     expect(warnings).toEqual([
-      expect.stringContaining('busy for 97 % of the time'),
+      expect.stringContaining('busy for 97% of the time'),
       expect.stringContaining('1,234 requests were due but not sent'),
       expect.stringContaining('could not be removed'),
     ]);

@@ -54,7 +54,7 @@ describe('raftkv certs', () => {
     expect(readdirSync(out).filter((name) => name.endsWith('.tmp'))).toEqual([]);
     const modes = ['node-1', 'node-2'].map((name) => statSync(join(out, `${name}.key`)).mode & 0o777);
     expect(modes).toEqual([0o640, 0o600]);
-    expect(await succeed('--renew', '--days', '9999')).toMatch(/The authority expires before them, on .* 2049/);
+    expect(await succeed('--renew', '--days', '9999')).toMatch(/The CA expires before these certificates, on .* 2049/);
   });
 
   it('rotates the CA in three steps, each of which leaves valid certificates', async () => {
@@ -68,7 +68,7 @@ describe('raftkv certs', () => {
     const tooEarly = await certs('--drop-old-authority');
     expect([tooEarly.code, tooEarly.stderr]).toEqual([
       expect.any(Number),
-      expect.stringMatching(/node-1.crt is signed by an authority that would be dropped/),
+      expect.stringMatching(/node-1.crt is signed by a CA that would be dropped/),
     ]);
     expect(authorities()).toHaveLength(2);
 
@@ -82,9 +82,7 @@ describe('raftkv certs', () => {
 
   it('rejects a CA whose key is missing or of the wrong type', async () => {
     writeFileSync(join(out, 'ca.key'), read('node-1.key'));
-    expect((await certs('--renew')).stderr).toMatch(
-      /ca.key cannot be used: it is not the key of an authority in ca.crt/,
-    );
+    expect((await certs('--renew')).stderr).toMatch(/ca.key cannot be used: it does not match any CA in ca.crt/);
     rmSync(join(out, 'ca.key'));
     expect((await certs('--new-authority')).stderr).toMatch(/has no certificate authority/);
     expect((await certs('--renew', '--missing')).stderr).toMatch(/cannot be used with/);
@@ -95,9 +93,7 @@ it.skipIf(!hasOpenssl)('rejects a third-party CA whose key it cannot use', async
   const [key, cert] = [join(out, 'ca.key'), join(out, 'ca.crt')];
   const kind = ['-newkey', 'rsa:2048', '-nodes', '-subj', '/CN=other', '-days', '30'];
   execFileSync('openssl', ['req', '-x509', ...kind, '-keyout', key, '-out', cert], { stdio: 'ignore' });
-  expect((await certs('--renew')).stderr).toMatch(
-    /ca.key cannot be used: it is no key of the curve P-256[\s\S]*TLS_INVALID/,
-  );
+  expect((await certs('--renew')).stderr).toMatch(/ca.key cannot be used: it is not a P-256 key[\s\S]*TLS_INVALID/);
 });
 
 describe.skipIf(!hasOpenssl)(
@@ -117,7 +113,7 @@ describe.skipIf(!hasOpenssl)(
     });
 
     it.each(['a', 'prod.', 'a..b', 'x'.repeat(64)])(
-      'accept those of cluster %s, also beyond the year 2049',
+      'accept the certificates of cluster %s, even if valid beyond 2049',
       async (cluster) => {
         writeConfig(cluster);
         rmSync(out, { recursive: true });

@@ -32,7 +32,7 @@ describe('raftkv cli', () => {
     const config = await writeConfig(port);
     await expect(cliCommand(['set', 'a', 'x'], { config, json: false })).rejects.toMatchObject({
       code: 'NOT_DONE',
-      remedy: '`raftkv status` shows what is wrong.',
+      remedy: 'Run `raftkv status` to diagnose the problem.',
     });
   });
 

@@ -102,7 +102,7 @@ describe('raftkv init', () => {
     const files = [tls?.ca, tls?.clientCert, tls?.clientKey, tls?.cert.replace('{id}', '3')].map(String);
     expect(files.filter((file) => !existsSync(file))).toEqual([]);
     // The configuration already references the certificates.
-    expect(printed).not.toContain('Put this into');
+    expect(printed).not.toContain('Add this to');
   });
 
   it('does not leave an invalid configuration behind', async () => {

@@ -283,9 +283,9 @@ describe('raftkv member add', () => {
     expect(output).toBe(
       [
         'waiting for node 9: start it with `raftkv node --id 9 --join`',
-        'node 9 receives a snapshot',
-        'node 9 receives the log: entry 60 of 100',
-        'node 9 has caught up and becomes a voter',
+        'node 9 is receiving a snapshot',
+        'node 9 is receiving the log: entry 60 of 100',
+        'node 9 has caught up and is being promoted to voter',
         'Node 9 is a voter. Cluster demo has the voters 1, 2, 3, 9 and survives 1 failure.',
         '',
       ].join('\n'),
@@ -333,7 +333,7 @@ describe('raftkv member add', () => {
     await cluster(serves([membersBody(three), membersBody([...three, learner9(0)], { changing: true })]));
     await memberAddCommand(9, options({ wait: false }));
     expect(output).toBe(
-      'Node 9 receives the log: entry 0 of 100. ' +
+      'Node 9 is receiving the log: entry 0 of 100. ' +
         'Cluster demo has the voters 1, 2, 3 and survives 1 failure. A change is in progress.\n' +
         '`raftkv member list` shows its progress.\n',
     );
@@ -404,10 +404,10 @@ describe('raftkv member replace', () => {
     expect(admin?.posted).toEqual([{ op: 'add', id: 9, address: address9, joins: true, replaces: 3 }]);
     expect(output).toBe(
       [
-        'node 9 receives the log: entry 10 of 100',
-        'node 9 has caught up; it becomes a voter and node 3 is removed',
+        'node 9 is receiving the log: entry 10 of 100',
+        'node 9 has caught up; promoting it and removing node 3',
         'Node 9 is a voter and replaced node 3. Cluster demo has the voters 1, 2, 9 and survives 1 failure.',
-        'The process of node 3 exits by itself; its data directory can be deleted.',
+        'The process of node 3 exits automatically; its data directory can be deleted.',
         '',
       ].join('\n'),
     );
@@ -455,7 +455,7 @@ describe('raftkv member update', () => {
     const [leader] = await cluster(serves(views));
     await memberUpdateCommand(2, options({ host: '10.0.0.9' }));
     expect(leader?.posted).toEqual([{ op: 'update', id: 2, address: moved }]);
-    expect(output).toContain('Node 2 is dialed at 10.0.0.9:102 from now on.');
+    expect(output).toContain('Node 2 now has the peer address 10.0.0.9:102.');
     expect(output).toContain('Change the address of node 2 in every cluster.json');
   });
 
@@ -463,7 +463,7 @@ describe('raftkv member update', () => {
     const [leader] = await cluster(serves([membersBody([...three, memberView(9, { address: address9 })])]));
     await memberUpdateCommand(9, options());
     expect(leader?.posted).toEqual([]);
-    expect(output).toContain('Node 9 is dialed at 127.0.0.9:109 from now on.');
+    expect(output).toContain('Node 9 now has the peer address 127.0.0.9:109.');
   });
 
   it('is not implied by `member add` with a new address, which the cluster rejects', async () => {
@@ -490,7 +490,7 @@ describe('raftkv upgrade finish', () => {
     await cluster(() => redirect(2, portOf(1)), leader);
     await upgradeFinishCommand(options());
     expect(asked).toEqual(['/upgrade']);
-    expect(output).toBe("The level of cluster demo was 4 and is 6 now. Its nodes can't go back to an older release.\n");
+    expect(output).toBe('Cluster demo was upgraded from level 4 to level 6. Its nodes can no longer be downgraded.\n');
     output = '';
     await upgradeFinishCommand(options({ json: true }));
     expect(JSON.parse(output)).toEqual(finished(4, 6).body);
@@ -500,7 +500,7 @@ describe('raftkv upgrade finish', () => {
     await cluster(() => finished(6, 6));
     await upgradeFinishCommand(options());
     expect(output).toBe(
-      'There is nothing to finish: the level of cluster demo is 6, the highest that its nodes know.\n',
+      'There is nothing to finish: cluster demo is at level 6, the highest that its nodes support.\n',
     );
   });
 
@@ -511,7 +511,7 @@ describe('raftkv upgrade finish', () => {
     ],
     [
       { status: 404, body: { error: 'no /upgrade here', paths: ['/'] } },
-      { message: 'node 1 runs an older program, which has no /upgrade', remedy: 'Upgrade the node first.' },
+      { message: 'node 1 runs an older version that does not support /upgrade', remedy: 'Upgrade the node first.' },
     ],
   ])('reports why it was rejected', async (answer, reason) => {
     await cluster(() => answer);

@@ -49,10 +49,10 @@ interface Run {
 }
 
 function run(
-  behaviour: string,
+  behavior: string,
   { spawner = false, id = 2, launcher = [] as string[], environment = {}, file = config } = {},
 ): Run {
-  const [command = '', ...args] = [...launcher, process.execPath, program, file, String(id), behaviour];
+  const [command = '', ...args] = [...launcher, process.execPath, program, file, String(id), behavior];
   const child = spawn(command, args, {
     env: { ...process.env, ...environment },
     stdio: ['pipe', 'pipe', 'pipe', ...(spawner ? (['ipc'] as const) : [])],
@@ -141,7 +141,7 @@ describe.concurrent('raftkv node', () => {
 
   it('keeps running if systemd cannot be notified', async () => {
     const node = run('behaves', { environment: { NOTIFY_SOCKET: '@socket', PATH: join(folder, 'nowhere') } });
-    expect(await node.until('cannot tell systemd that the node has started')).toMatchObject({ level: 'warn' });
+    expect(await node.until('cannot notify systemd that the node has started')).toMatchObject({ level: 'warn' });
     node.child.kill('SIGTERM');
     expect((await node.ended).code).toBe(0);
   });
@@ -194,7 +194,7 @@ describe.concurrent('raftkv node', () => {
     node.child.kill('SIGINT');
     await node.until('stopping');
     node.child.kill('SIGINT');
-    await node.until('SIGINT again: exiting at once');
+    await node.until('SIGINT again: exiting immediately');
     expect((await node.ended).code).toBe(1);
   });
 
@@ -203,8 +203,8 @@ describe.concurrent('raftkv node', () => {
     ['breaks', 'segment 3 is damaged', 'WAL_DAMAGED'],
     ['throws', 'a bug', 'UNEXPECTED'],
     ['rejects', 'a bug', 'UNEXPECTED'],
-  ])('that %s logs %s with its code and exits with 1', async (behaviour, msg, code) => {
-    const node = run(behaviour);
+  ])('that %s logs %s with its code and exits with 1', async (behavior, msg, code) => {
+    const node = run(behavior);
     expect(await node.until(msg)).toMatchObject({ level: 'error', code });
     expect((await node.ended).code).toBe(1);
   });

@@ -370,7 +370,7 @@ describe('raftkv snapshot', () => {
     writeConfig('other', [1, 2, 3, 4, 5]);
     await snapshotRestoreCommand(backupFile(), { config });
     expect(output).toMatch(
-      /^Restored 2 items, as of entry 10, into node 1 of cluster other, .* cluster id [0-9a-f]{32} now\./,
+      /^Restored 2 items, as of entry 10, into node 1 of cluster other, .* now has the cluster id [0-9a-f]{32}\./,
     );
     expect(output).toContain('Nodes 2, 3, 4, 5 start with empty data directories');
     expect(readdirSync(join(folder, 'data'))).toEqual(['node-1']);
@@ -546,7 +546,7 @@ describe('raftkv snapshot', () => {
     writeConfig('demo', [1, 2, 3]);
     await snapshotInspectCommand(join(folder, 'saved.snapshot'), { json: false });
     await snapshotRestoreCommand(join(folder, 'saved.snapshot'), { config });
-    const note = `may lack acknowledged writes after entry 10, of ${new Date(TIME_MS).toISOString()}.\n`;
+    const note = `may be missing acknowledged writes after entry 10, dated ${new Date(TIME_MS).toISOString()}.\n`;
     expect(output.split(note)).toHaveLength(4);
     output = '';
     await snapshotInspectCommand(join(folder, 'saved.snapshot'), { json: true });
@@ -632,7 +632,7 @@ describe('raftkv recover --force-new-cluster', () => {
     const before = readFileSync(fileIn(directory, 'wal'));
     await recoverCommand(options());
     expect(output).toContain('the log ends with entry 13 of term 4; entries up to 11 are known to be committed');
-    expect(output).toContain('begins a new history, with 4 items');
+    expect(output).toContain('now forms a new cluster with 4 items');
     expect(output).toContain('move the data directories of nodes 2, 3 away');
     const { findings, meta, snapshots, log } = await examineNode({ disk: readOnlyDisk, directory });
     expect(findings.filter(({ fault }) => fault !== null)).toEqual([]);
@@ -661,8 +661,8 @@ describe('raftkv recover --force-new-cluster', () => {
     flip(file, positionOf(file, 'three'));
     rmSync(join(directory, 'meta'));
     await recoverCommand(options());
-    expect(output).toContain('damaged: the log file');
-    expect(output).toContain('begins a new history, with 2 items');
+    expect(output).toContain('problem: the log file');
+    expect(output).toContain('now forms a new cluster with 2 items');
   });
 
   it('changes nothing without the flag, without confirmation, or while the node is running', async () => {

@@ -81,7 +81,7 @@ describe('raftkv snapshot save', () => {
     await expect(snapshotSaveCommand(file(), { config, stale: false })).rejects.toMatchObject({
       code: 'PEER_UNREACHABLE',
       message: expect.stringMatching(/node 1 \(.*\): connection lost, after \d+ of \d+ bytes/),
-      remedy: expect.stringMatching(/log of the node .* run it on the machine of a node/),
+      remedy: expect.stringMatching(/node's log.* run the command on a node's machine/),
     });
     expect(readdirSync(folder).sort()).toEqual(['cluster.json', 'source']);
   });
@@ -116,14 +116,14 @@ describe('raftkv snapshot save', () => {
     await nodes(whole);
     await snapshotSaveCommand('-', { config, stale: false });
     expect(Buffer.concat(output).equals(backup)).toBe(true);
-    expect(messages).toContain(`from node 1, to the standard output (${backup.length} bytes, verified)`);
+    expect(messages).toContain(`from node 1, to standard output (${backup.length} bytes, verified)`);
   });
 
   it("never appends one node's backup to a partial backup from another", async () => {
     await nodes(breaksOff, whole);
     await expect(snapshotSaveCommand('-', { config, stale: false })).rejects.toMatchObject({
       code: 'PEER_UNREACHABLE',
-      message: expect.stringContaining('did not arrive as a whole'),
+      message: expect.stringContaining('download was interrupted'),
     });
     expect(Buffer.concat(output).equals(backup.subarray(0, Buffer.concat(output).length))).toBe(true);
   });
@@ -154,7 +154,7 @@ describe('raftkv snapshot save', () => {
     writeFileSync(file(), backup.subarray(0, 200_000));
     await expect(snapshotInspectCommand(file(), { json: false })).rejects.toMatchObject({
       code: 'SNAPSHOT_DAMAGED',
-      remedy: expect.stringMatching(/copied or downloaded, do that again/),
+      remedy: expect.stringMatching(/copied or downloaded, transfer it again/),
     });
   });
 
@@ -165,7 +165,9 @@ describe('raftkv snapshot save', () => {
     onTestFinished(() => {
       process.stdout.isTTY = isTTY;
     });
-    await expect(snapshotSaveCommand('-', { config, stale: false })).rejects.toThrow('no text for a terminal');
+    await expect(snapshotSaveCommand('-', { config, stale: false })).rejects.toThrow(
+      'cannot write a binary backup to a terminal',
+    );
     expect(output).toEqual([]);
   });
 });

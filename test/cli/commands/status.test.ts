@@ -201,7 +201,7 @@ describe('raftkv status', () => {
     const { code, output } = await status([answer(1, 3, 2), answer(2, 3, 2), apart]);
     expect(code).toBe(0);
     expect(output).toContain(`Cluster id: ${CLUSTER_ID}.`);
-    expect(output).toMatch(new RegExp(`node 3 belongs to another history, cluster id ${other}`));
+    expect(output).toMatch(new RegExp(`node 3 belongs to a different cluster \\(cluster id ${other}\\)`));
   });
 
   it('fails while writes are rejected, even with a leader', async () => {
@@ -210,7 +210,7 @@ describe('raftkv status', () => {
     const { code, output } = await status(bodies);
     expect(code).toBe(1);
     expect(output).toContain(
-      'Cluster demo: node 2 leads, but writes are refused.\nHealth problem: writes are refused\n',
+      'Cluster demo: node 2 leads, but writes are rejected.\nHealth problem: writes are refused\n',
     );
     expect(JSON.parse((await status(bodies, { json: true })).output)).toMatchObject({
       serves: true,
@@ -246,7 +246,7 @@ describe('raftkv status --strict', () => {
     ],
     [
       // With the other two as the only voters, none of them can be restarted.
-      'the members change: node 3 receives all data, then it votes',
+      'membership change in progress: node 3 receives all data, then it votes',
       replicaAnswer(3, { term: 4, memberChange: 'node 3 receives all data, then it votes' }),
     ],
     ['the store is 95 % full; a full store refuses writes', replicaAnswer(3, { term: 4, storeBytes: 1023e6 })],

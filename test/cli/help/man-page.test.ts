@@ -15,12 +15,12 @@ describe('the manual page', () => {
   it('has every command with its options and examples', () => {
     expect(page).toMatch(/^\.TH RAFTKV 1 2026-12-21 "raftkv \d+\.\d+\.\d+"/);
     expect(page).toContain('.SS "raftkv member add [options] <id>"');
-    expect(page).toContain('.B "\\-\\-learner"\nreplicate to it without a vote until');
+    expect(page).toContain('.B "\\-\\-learner"\nkeep the node a non\\-voting learner until');
     expect(page).toContain('\n  $ raftkv member remove 3\n');
   });
 
   const lint = check('mandoc', '-T', 'lint');
-  it.skipIf(lint === null)(`has no fault that mandoc finds${lint === null ? ', which is not installed' : ''}`, () => {
+  it.skipIf(lint === null)(`passes the mandoc linter${lint === null ? ', which is not installed' : ''}`, () => {
     expect(lint).toBe('');
   });
 

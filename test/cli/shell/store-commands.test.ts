@@ -146,7 +146,7 @@ describe('raftkv cli commands', () => {
     for (const line of ['begin', 'decr stock 2', 'set order paid']) await run(line);
     expect((await run('get stock order')).text).toMatch(/^stock: 3\n.*waits for `commit`\norder: paid\n/);
     expect(await client.getMany(['stock', 'order'])).toEqual(new Map([['stock', '5']]));
-    await expect(run('touch stock')).rejects.toThrow('touch is not possible before `commit`');
+    await expect(run('touch stock')).rejects.toThrow('touch is not allowed in a transaction');
     expect(await run('commit')).toMatchObject({ isSuccess: true, text: 'committed' });
     expect(await client.getMany(['stock', 'order'])).toEqual(
       new Map([
@@ -160,7 +160,7 @@ describe('raftkv cli commands', () => {
     expect(await run('commit')).toMatchObject({ isSuccess: false });
     for (const line of ['begin', 'set stock 0', 'abort']) await run(line);
     expect(await client.get('stock')).toBe('9');
-    await expect(run('commit')).rejects.toThrow('there is no transaction');
+    await expect(run('commit')).rejects.toThrow('no transaction is open');
   });
 
   it("keep an item's TTL with --keep-ttl, including in a transaction", async () => {

@@ -73,7 +73,7 @@ describe('the cluster summary', () => {
     become('serving', 2);
     follow(3, 3, 1);
     expect(describeCluster(config, view, 'cluster.json')).toBe(`
-Cluster fake serves.
+Cluster fake is serving.
 
   node  clients          peers  admin
   1     127.0.0.1:11001  12001  13001  down

@@ -130,7 +130,7 @@ describe('a node that exits', () => {
     await clock.timerSet.next();
     expect(logged.at(-1)).toEqual({
       fields: { node: 1, exitCode: 1, code: 'WAL_DAMAGED', delayMs: 250 },
-      message: 'node 1 ended; restarting in 250 ms',
+      message: 'node 1 exited; restarting in 250 ms',
     });
   });
 

@@ -42,6 +42,6 @@ describe('--id-from-hostname', () => {
   });
 
   it.each(['raftkv-0', 'ada', 'ada.example7', ''])('rejects %j', (hostName) => {
-    expect(() => idInHostName(hostName)).toThrow('does not end in a number from 1');
+    expect(() => idInHostName(hostName)).toThrow('does not end in a positive number');
   });
 });

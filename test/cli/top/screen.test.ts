@@ -87,7 +87,7 @@ describe('the screen of raftkv top', () => {
       'problem ! a',
       'problem ! b',
       'problem ! c',
-      'problem ! 3 more, which raftkv status lists',
+      'problem ! 3 more; see raftkv status',
     ]);
   });
 
