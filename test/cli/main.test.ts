@@ -158,7 +158,7 @@ describe('an invalid command line', () => {
   });
 
   it.each(['member list', 'snapshot save x', 'snapshot restore x', 'recover --id 1'])(
-    '%s says which file it missed, and what to do',
+    '%s names the missing file and suggests a remedy',
     async (command) => {
       const file = join(folder, 'none.json');
       const { code, stderr } = await runCommandInProcess([...command.split(' '), '--config', file]);

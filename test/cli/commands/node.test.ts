@@ -107,8 +107,8 @@ describe.concurrent('raftkv node', () => {
   });
 
   it.skipIf(!HAS_TERMINAL).each([
-    ['stops when the terminal closes that it was started from', '', '< /dev/tty', 'terminal closed'],
-    ['goes on under nohup, and reads its files again', 'nohup', '', 'no leader'],
+    ['stops when its terminal closes', '', '< /dev/tty', 'terminal closed'],
+    ['keeps running under nohup, and reloads its files', 'nohup', '', 'no leader'],
   ])('%s', async (_, launcher, input, answer) => {
     const log = join(folder, `terminal ${launcher}`);
     const command = `${launcher} "${process.execPath}" "${program}" "${config}" 2 behaves ${input} > "${log}" & echo $! > "${log} pid"; sleep 60`;
