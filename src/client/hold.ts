@@ -119,8 +119,9 @@ class HoldLease {
   /** Returns false if the item has changed since it was read. */
   async #extend(item: Item): Promise<boolean> {
     const isOwner = item.unique === this.#unique;
-    // Another holder may use a longer TTL, and would not renew in time if this one shortened it.
-    if (!isOwner && item.ttlSeconds !== null && item.ttlSeconds > this.#ttlSeconds) return true;
+    // Renewing is the owner's job, and its TTL may be longer. Another holder steps in only when expiry is near, which
+    // allows one second for rounding.
+    if (!isOwner && item.ttlSeconds !== null && item.ttlSeconds > this.#ttlSeconds / 2 + 1) return true;
     const unique = await renewItem(this.#client, this.#key, item, this.#ttlSeconds);
     if (isOwner && unique !== null) this.#unique = unique;
     return unique !== null;

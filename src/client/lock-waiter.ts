@@ -66,7 +66,7 @@ class Contender {
     this.#client = client;
     this.#key = key;
     this.#turns = new TurnQueue(() => {
-      this.#watch?.stop();
+      this.#stopWatching();
       onIdle();
     });
   }
@@ -88,6 +88,8 @@ class Contender {
   }
 
   #keepTurnWhileHeld(lock: Lock): Lock {
+    // A leader may hold its lock for days, and needs no subscription meanwhile.
+    if (!this.#turns.hasWaiters) this.#stopWatching();
     let hasTurn = true;
     const leave = () => {
       if (hasTurn) this.#turns.leave();
@@ -96,6 +98,11 @@ class Contender {
     onAbort(lock.signal, leave);
     const release = () => lock.release().finally(leave);
     return { ...lock, release, [Symbol.asyncDispose]: release };
+  }
+
+  #stopWatching(): void {
+    this.#watch?.stop();
+    this.#watch = null;
   }
 
   async #compete(request: LockRequest, signal: AbortSignal, clock: Clock): Promise<Lock> {

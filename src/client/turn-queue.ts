@@ -12,6 +12,10 @@ export class TurnQueue {
     this.#onIdle = onIdle;
   }
 
+  get hasWaiters(): boolean {
+    return this.#waiters.size > 0;
+  }
+
   /** Takes the turn if it is free. The caller must then call `leave` exactly once. */
   tryEnter(): boolean {
     if (this.#isTaken) return false;

@@ -85,6 +85,16 @@ describe('a hold', () => {
     expect(await store.get('service')).toBeNull();
   });
 
+  it('leaves the renewals to a newer holder, which would otherwise lose its item to a rewrite', async () => {
+    const { store, advance } = await newStore();
+    const [older, newer] = [await newHold(asReleasedWrapper(store)), await newHold(store)];
+    await advance(RENEWAL_MS);
+    await older.renew();
+    await older.held.release();
+    await newer.held.release();
+    expect(await store.get('service')).toBeNull();
+  });
+
   it('keeps the item of a newer holder alive without shortening its TTL', async () => {
     const { store, advance } = await newStore();
     const { renew } = await newHold(store);

@@ -117,6 +117,16 @@ describe('calls that queue in one client', () => {
     expect(await tryLock(store, 'job', TTL)).toBeNull();
   });
 
+  it('end their subscription once the last one has the lock', async () => {
+    const { store, newClient } = await newStore();
+    const first = await lock(newClient(), 'job', TTL);
+    const follow = vi.spyOn(store, 'follow');
+    const waiting = lock(store, 'job', TTL);
+    await vi.waitUntil(() => follow.mock.calls.length > 0, { timeout: 60_000 });
+    await Promise.all([first.release(), waiting]);
+    expect(follow.mock.calls[0]?.[1]?.signal?.aborted).toBe(true);
+  });
+
   it('fail together if no node is reachable, and do not affect later calls', async () => {
     const { store } = await newStore();
     const getItem = vi.fn(store.getItem).mockRejectedValueOnce(new RaftkvError('NOT_DONE', 'no node'));
