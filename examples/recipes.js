@@ -83,8 +83,8 @@ export async function findServices(store, name, signal) {
 }
 
 export async function followConfig(store, key, onChange, signal) {
-  const copy = await store.follow(key, { exact: true, signal });
-  for await (const changes of copy) onChange(JSON.parse(changes.get(key)?.value ?? 'null'));
+  const mirror = await store.followJson(key, { exact: true, signal });
+  for await (const changes of mirror) onChange(changes.get(key) ?? null);
 }
 
 export async function openNearCache(store, prefix) {

@@ -30,6 +30,25 @@ it('examples/client.js prints what it says, and ends', async () => {
   ]);
 });
 
+it('a process exits after close, although it holds, leads, waits, follows and watches', async () => {
+  // Any timer or connection that survived would keep the process alive for far longer than the test may take.
+  const program = `
+    import { once } from 'node:events';
+    import { connect, hold, lead, lock } from 'raftkv';
+    const store = connect('raftkv://${cluster.addresses.join(',')}', { keyPrefix: 'exit:', timeoutMs: 1e9 });
+    const options = { ttlSeconds: 1e6 };
+    await Promise.all([lock(store, 'lock', options), hold(store, 'hold', 'x', options), store.follow('')]);
+    await store.set('busy', 'x');
+    const waiting = lock(store, 'busy', options).catch((error) => error.code);
+    const watching = store.watch(() => {}, new AbortController().signal);
+    await lead(store, 'leader', options, async ({ signal }) => {
+      await Promise.all([once(signal, 'abort'), store.close()]);
+    });
+    console.log(await waiting, await watching);`;
+  const { stdout } = await run(process.execPath, ['--input-type=module', '--eval', program], { cwd: root });
+  expect(stdout).toBe('NOT_DONE undefined\n');
+});
+
 it('raftkv cli runs the lines of its input, and goes on after a mistake', async () => {
   const shell = run(process.execPath, ['bin/raftkv.js', 'cli', '--config', cluster.file], { cwd: root });
   shell.child.stdin?.end('set line "first one"\nget line\nbogus\n\nincr lines 5\n');
