@@ -1,87 +1,69 @@
+/**
+ * The storage layer shared by the framework adapters. A keyspace maps arbitrary names to valid keys under a prefix.
+ *
+ * A key is the prefix followed by the name, with spaces, line breaks and `%` percent-encoded, so other clients can find
+ * the item. If that is too long, the key is truncated and ends with a digest of the name. The full name is then stored
+ * in front of the value, and the item's flags hold its length in bytes. Stored data depends on this format.
+ */
 import { createHash } from 'node:crypto';
 import { RaftkvError, shown } from '../base/errors.ts';
 import { checkClient, checkKey, KEY_BYTES_MAX, type Rules, TEXT } from '../client/arguments.ts';
+import { isUnwrapped } from '../client/lifecycle.ts';
 import type { Client, Item, WriteOptions } from '../client/main.ts';
+import { renewItem } from '../client/renewal.ts';
 
-/**
- * The adapters for frameworks of Node.js: `keyv.ts`, `rate-limit.ts`, `session.ts` and `unstorage.ts` are exports of
- * the package. All of them keep their items in a keyspace.
- */
 export interface KeyspaceOptions {
-  /** What the keys of all items begin with. Two stores that share no items need two prefixes. */
+  /** The prefix of all keys. Stores that must not share items need different prefixes. */
   readonly prefix?: string;
 }
 
-/** Items whose names are any text, even text that is not a valid key. Other values, such as numbers, are converted. */
+/** Items addressed by name. A name is any string; other values, such as numbers, are converted. */
 export interface Keyspace {
+  /** The prefix as it appears in the cluster, including the client's `keyPrefix`. */
+  readonly fullPrefix: string;
   keyOf(name: string): string;
   get(name: string): Promise<Item | null>;
   set(name: string, value: string | Uint8Array, options: WriteOptions): Promise<void>;
-  /** Replaces the text of an item, if there is one, also while other programs change it. */
-  update(name: string, change: (text: string) => string, options: WriteOptions): Promise<void>;
+  /** Atomically replaces the value of an existing item. Does nothing if the item is missing. */
+  update(name: string, change: (item: Item) => Promise<string>, options: WriteOptions): Promise<void>;
+  /** Sets the TTL of an item returned by `get`, unless the item has been written or deleted since. */
+  renew(name: string, item: Item, options: WriteOptions): Promise<void>;
   delete(name: string): Promise<boolean>;
-  /** Yields the items whose names begin with `beginning`. */
   entries(namePrefix: string): AsyncGenerator<readonly [name: string, item: Item]>;
-  /** Deletes the items whose names begin with `beginning` and, if there is a `filter`, pass it. */
+  /** Lists names without transferring values, except for names that are too long for a key. */
+  names(namePrefix: string): Promise<string[]>;
+  /** Deletes the items whose names start with `namePrefix` and pass `filter`, if one is given. */
   clear(namePrefix: string, filter?: (name: string) => boolean): Promise<void>;
-  /** Calls back for each change after this call has resolved, until `signal` is aborted. */
+  /** Reports the changes made after the returned promise resolves, until `signal` is aborted. */
   follow(onChange: (name: string, isRemoved: boolean) => void, signal: AbortSignal): Promise<void>;
 }
 
 export const KEYSPACE_RULES: Rules<KeyspaceOptions> = { prefix: TEXT };
 
-/** The key of a long name has its first bytes, so that listings find it. The rest is room for the digest. */
+/** How much of an overlong key is kept, so that prefix listings still find it. The remainder holds the digest. */
 const KEY_HEAD_BYTES_MAX = 200;
-/** The end of such a key. In other keys, a digit follows each `%`. */
+/** Cannot match a regular key, in which every `%` is followed by a digit. */
 const DIGEST_SUFFIX = /%~[\w-]{43}$/;
+/** Bounds the number of deletes that a filtered `clear` has in flight. */
+const DELETE_BATCH_KEYS = 1_000;
 
 /**
- * Keeps items under keys that begin with `prefix`. Behind it is the name as it is, so that other clients find it, but
- * for what no key may contain. Of a name that is too long, the key has a digest, and the item has the name in front of
- * its value. The flags say how many bytes that is.
- * @param section follows the user's prefix in all keys, unescaped
+ * @param section inserted after `prefix` in every key, without escaping
  * @throws RaftkvError REQUEST_INVALID
  */
 export function openKeyspace(client: Client, prefix: string, section = ''): Keyspace {
   checkClient(client);
-  if (checkKey(prefix) !== keyHead(prefix))
-    throw new RaftkvError(
-      'REQUEST_INVALID',
-      `a prefix has at most ${KEY_HEAD_BYTES_MAX} bytes, unlike ${shown(prefix)}`,
-    );
-  const base = prefix + section;
-  const escapeName = (name: string) => base + name.replace(/[% \r\n]/g, (character) => encodeURIComponent(character));
-  const keyOf = (given: string) => {
-    const name = toName(given);
-    const key = escapeName(name);
-    if (Buffer.byteLength(key) <= KEY_BYTES_MAX) return key;
-    return `${keyHead(key)}%~${createHash('sha256').update(name, 'utf16le').digest('base64url')}`;
-  };
-  const decode = (key: string, item: Item): readonly [name: string, item: Item] => {
-    const { value, flags } = item;
-    if (DIGEST_SUFFIX.test(key))
-      return [value.subarray(0, flags).toString(), { ...item, value: value.subarray(flags) }];
-    return [key.slice(base.length).replace(/%(20|25|0D|0A)/g, decodeURIComponent), item];
-  };
-  const encode = (name: string, value: string | Uint8Array, options: WriteOptions): Parameters<Client['set']> => {
-    const key = keyOf(name);
-    if (!DIGEST_SUFFIX.test(key)) return [key, value, options];
-    const head = Buffer.from(toName(name));
-    return [key, Buffer.concat([head, Buffer.from(value)]), { ...options, flags: head.length }];
-  };
-  async function* pages(namePrefix: string) {
-    const keyStart = keyHead(escapeName(namePrefix));
-    for (let page = await client.list(keyStart); page.size > 0; ) {
-      const entries = Array.from(page, ([key, stored]) => {
-        const [name, item] = decode(key, stored);
-        return { key, name, item };
-      });
-      yield entries.filter(({ name }) => name.startsWith(namePrefix));
-      page = await client.list(keyStart, { after: entries.at(-1)?.key ?? '' });
+  const { fullPrefix, keyOf, keyPrefixOf, encode, decode, nameInKey } = createCodec(client, prefix, section);
+
+  async function* keysAndNames(namePrefix: string) {
+    for await (const key of listKeys(client, keyPrefixOf(namePrefix).head)) {
+      const name = nameInKey(key) ?? (await client.getItem(key).then((item) => item && decode(key, item)[0]));
+      if (name?.startsWith(namePrefix)) yield { key, name };
     }
   }
 
   return {
+    fullPrefix,
     keyOf,
     async get(name) {
       const key = keyOf(name);
@@ -93,25 +75,42 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
       const key = keyOf(name);
       await client.transact(async (transaction) => {
         const item = await transaction.getItem(key);
-        if (item !== null) transaction.set(...encode(name, change(decode(key, item)[1].value.toString()), options));
+        if (item !== null) transaction.set(...encode(name, await change(decode(key, item)[1]), options));
       });
+    },
+    async renew(name, item, { ttlSeconds }) {
+      const [key, value] = encode(name, item.value, {});
+      await renewItem(client, key, { ...item, value: Buffer.from(value) }, ttlSeconds);
     },
     delete: async (name) => client.delete(keyOf(name)),
     async *entries(namePrefix) {
-      for await (const page of pages(namePrefix)) for (const { name, item } of page) yield [name, item];
-    },
-    async clear(namePrefix, filter) {
-      const keyStart = escapeName(namePrefix);
-      if (filter === undefined && keyStart === keyHead(keyStart)) return void (await client.deleteAll(keyStart));
-      for await (const page of pages(namePrefix)) {
-        const matches = page.filter(({ name }) => filter?.(name) ?? true);
-        await Promise.all(matches.map(({ key, item }) => client.delete(key, item.unique)));
+      for await (const [key, item] of listEntries(client, keyPrefixOf(namePrefix).head)) {
+        const entry = decode(key, item);
+        if (entry[0].startsWith(namePrefix)) yield entry;
       }
     },
+    async names(namePrefix) {
+      const names: string[] = [];
+      for await (const { name } of keysAndNames(namePrefix)) names.push(name);
+      return names;
+    },
+    async clear(namePrefix, filter) {
+      const { head, isTruncated } = keyPrefixOf(namePrefix);
+      if (filter === undefined && !isTruncated) return void (await client.deleteAll(head));
+      const batch: string[] = [];
+      const flush = () => Promise.all(batch.splice(0).map((key) => client.delete(key)));
+      for await (const { key, name } of keysAndNames(namePrefix)) {
+        if (filter?.(name) ?? true) batch.push(key);
+        if (batch.length === DELETE_BATCH_KEYS) await flush();
+      }
+      await flush();
+    },
     async follow(onChange, signal) {
-      const subscription = await client.follow(base, { signal });
-      /** Of an item that is gone, only the key comes. */
+      const subscription = await client.follow(keyPrefixOf('').head, { signal });
+      // A removal reports only the key, which does not contain an overlong name.
       const names = new Map<string, string>();
+      // Async, so that a listener's exception surfaces as an unhandled rejection without ending the subscription.
+      const notify = async (name: string, isRemoved: boolean) => onChange(name, isRemoved);
       const dispatch = async () => {
         let hasSnapshot = false;
         for await (const changes of subscription) {
@@ -119,7 +118,7 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
             const name = item === null ? names.get(key) : decode(key, item)[0];
             if (item === null) names.delete(key);
             else if (name !== undefined) names.set(key, name);
-            if (hasSnapshot && name !== undefined) onChange(name, item === null);
+            if (hasSnapshot && name !== undefined) void notify(name, item === null);
           }
           hasSnapshot = true;
         }
@@ -127,6 +126,67 @@ export function openKeyspace(client: Client, prefix: string, section = ''): Keys
       void dispatch();
     },
   };
+}
+
+/** Converts between names and stored items, in the format described at the top of this file. */
+function createCodec(client: Client, prefix: string, section: string) {
+  // The client prepends its own prefix, which counts toward the key length. A wrapper of a client may not have one.
+  const { keyPrefix: clientPrefix = '' } = client;
+  const reservedBytes = Buffer.byteLength(clientPrefix);
+  const headOf = (key: string) => truncateUtf8(key, Math.max(0, KEY_HEAD_BYTES_MAX - reservedBytes));
+  const fullPrefix = clientPrefix + checkKey(prefix);
+  if (headOf(prefix) !== prefix) {
+    const message = `the prefix ${shown(fullPrefix)} is longer than ${KEY_HEAD_BYTES_MAX} bytes`;
+    throw new RaftkvError('REQUEST_INVALID', message, "Shorten the prefix or the client's keyPrefix.");
+  }
+  const base = prefix + section;
+  const escapeName = (name: string) => base + name.replace(/[% \r\n]/g, (character) => encodeURIComponent(character));
+  const keyOf = (given: string) => {
+    const name = toName(given);
+    const key = escapeName(name);
+    if (reservedBytes + Buffer.byteLength(key) <= KEY_BYTES_MAX) return key;
+    return `${headOf(key)}%~${createHash('sha256').update(name, 'utf16le').digest('base64url')}`;
+  };
+  /** Returns null if the name is stored in the value. */
+  const nameInKey = (key: string) =>
+    DIGEST_SUFFIX.test(key) ? null : key.slice(base.length).replace(/%(20|25|0D|0A)/g, decodeURIComponent);
+
+  return {
+    fullPrefix,
+    keyOf,
+    nameInKey,
+    /** The key prefix shared by all names that start with `namePrefix`. If truncated, it also matches other names. */
+    keyPrefixOf(namePrefix: string) {
+      const escaped = escapeName(namePrefix);
+      const head = headOf(escaped);
+      return { head, isTruncated: head !== escaped };
+    },
+    encode(name: string, value: string | Uint8Array, options: WriteOptions): Parameters<Client['set']> {
+      const key = keyOf(name);
+      if (!DIGEST_SUFFIX.test(key)) return [key, value, options];
+      const header = Buffer.from(toName(name));
+      return [key, Buffer.concat([header, Buffer.from(value)]), { ...options, flags: header.length }];
+    },
+    decode(key: string, item: Item): readonly [name: string, item: Item] {
+      const name = nameInKey(key);
+      if (name !== null) return [name, item];
+      const { value, flags } = item;
+      return [value.subarray(0, flags).toString(), { ...item, value: value.subarray(flags) }];
+    },
+  };
+}
+
+/** Pages with `list`, which also works through an application's wrapper that was written before `entries` existed. */
+async function* listEntries(client: Client, keyPrefix: string): AsyncGenerator<[key: string, item: Item]> {
+  for (let page = await client.list(keyPrefix); page.size > 0; ) {
+    yield* page;
+    page = await client.list(keyPrefix, { after: [...page.keys()].at(-1) ?? '' });
+  }
+}
+
+async function* listKeys(client: Client, keyPrefix: string): AsyncGenerator<string> {
+  if (isUnwrapped(client)) yield* client.keys(keyPrefix);
+  else for await (const [key] of listEntries(client, keyPrefix)) yield key;
 }
 
 /**
@@ -140,10 +200,10 @@ export function toName(key: unknown): string {
   return name;
 }
 
-/** What the keys of all names that begin so have in common, without half a character at its end. */
-function keyHead(key: string): string {
-  return Buffer.from(key)
-    .subarray(0, KEY_HEAD_BYTES_MAX)
+/** Truncates to at most `bytesMax` bytes without leaving a partial character. */
+function truncateUtf8(text: string, bytesMax: number): string {
+  return Buffer.from(text)
+    .subarray(0, bytesMax)
     .toString()
     .replace(/\uFFFD$/, '');
 }
@@ -153,7 +213,7 @@ export function ttlOptions(ms: number): WriteOptions {
   return ms === Number.POSITIVE_INFINITY ? {} : { ttlSeconds: Math.max(1, Math.ceil(ms / 1000)) };
 }
 
-/** The same for the `ttl` of a cache, where 0 means no expiry, as does a missing value. */
+/** Like `ttlOptions`, but for a cache's `ttl`, where 0 or a missing value means no expiry. */
 export function cacheTtlOptions(ms: number | null | undefined): WriteOptions {
   return ms === undefined || ms === null || ms === 0 ? {} : ttlOptions(ms);
 }

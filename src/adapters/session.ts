@@ -1,78 +1,234 @@
-import { callbackify } from 'node:util';
+/**
+ * The express-session store (`raftkv/session`), with the options of connect-redis.
+ *
+ * express-session calls `touch` after every request that leaves the session data unchanged. Normally that only extends
+ * the item's TTL, so the `cookie.expires` in the stored value goes stale, and reads derive it from the TTL instead. The
+ * value is rewritten only if the request changed the cookie itself, which express-session does not count as a change.
+ */
+import { callbackify, isDeepStrictEqual } from 'node:util';
 import session, { type SessionData } from 'express-session';
-import { checkOptions, type Rules, SECONDS } from '../client/arguments.ts';
+import { RaftkvError, shown } from '../base/errors.ts';
+import { BOOLEAN, checkOptions, type Rules, SECONDS } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
 import { KEYSPACE_RULES, type KeyspaceOptions, openKeyspace, ttlOptions } from './keyspace.ts';
 
 export interface SessionStoreOptions extends KeyspaceOptions {
-  /** How long an unused session lasts whose cookie ends with the browser; a day by default. */
+  /**
+   * As a number: the idle timeout, in seconds, of a session whose cookie has no expiration date. Default: one day.
+   * As a function: returns the TTL of every session, in seconds, regardless of its cookie.
+   */
+  readonly ttl?: number | ((session: SessionData) => number);
+  /** The same as a numeric `ttl`. */
   readonly ttlSeconds?: number;
+  /** Store sessions without a TTL, so that they stay until they are destroyed. Implies `disableTouch`. */
+  readonly disableTTL?: boolean;
+  /** Do not renew a session on requests that leave it unchanged. */
+  readonly disableTouch?: boolean;
+  /** Default: `JSON`. */
+  readonly serializer?: {
+    stringify(session: SessionData): string;
+    parse(text: string): SessionData | Promise<SessionData>;
+  };
 }
 
 type Callback<Result = unknown> = (error: unknown, result?: Result) => void;
 
-const OPTION_RULES: Rules<SessionStoreOptions> = { ...KEYSPACE_RULES, ttlSeconds: SECONDS };
+/** Each method takes a callback, and also returns a promise of the same result. */
+export interface SessionStore extends session.Store {
+  get(id: string, callback?: Callback<SessionData | null>): Promise<SessionData | null>;
+  set(id: string, data: SessionData, callback?: Callback): Promise<void>;
+  touch(id: string, data: SessionData, callback?: Callback): Promise<void>;
+  destroy(id: string, callback?: Callback): Promise<void>;
+  all(callback?: Callback<Record<string, SessionData>>): Promise<Record<string, SessionData>>;
+  /** Lists session ids without reading the sessions. */
+  ids(callback?: Callback<string[]>): Promise<string[]>;
+  length(callback?: Callback<number>): Promise<number>;
+  clear(callback?: Callback): Promise<void>;
+}
+
+const OPTION_RULES: Rules<SessionStoreOptions> = {
+  ...KEYSPACE_RULES,
+  ttl: { is: `${SECONDS.is}, or a function`, holds: (value) => SECONDS.holds(value) || typeof value === 'function' },
+  ttlSeconds: SECONDS,
+  disableTTL: BOOLEAN,
+  disableTouch: BOOLEAN,
+  serializer: {
+    is: 'an object with the methods stringify and parse',
+    holds: (value) => ['stringify', 'parse'].every((method) => typeof Object(value)[method] === 'function'),
+  },
+};
 const DAY_SECONDS = 24 * 3600;
+/**
+ * TTLs are rounded up to whole seconds, so an item can outlive its cookie by up to a second, and must then be treated as
+ * expired. A renewed item also has an expired cookie in its value. To tell the two apart, a renewal adds this margin to
+ * the TTL, and reads subtract it.
+ */
+const RENEWAL_MARGIN_MS = 1_000;
+/** express-session recomputes `originalMaxAge` from two clock readings on every request, so it drifts slightly. */
+const MAX_AGE_TOLERANCE_MS = 1_000;
 
 /**
- * Returns a store for the sessions of express-session, whose keys are below `prefix`, `session:` by default.
+ * Returns a store for express-session. The default `prefix` is `session:`.
  * @throws RaftkvError REQUEST_INVALID
  */
-export function sessionStore(client: Client, options: SessionStoreOptions = {}): session.Store {
+export function sessionStore(client: Client, options: SessionStoreOptions = {}): SessionStore {
   checkOptions(options, OPTION_RULES);
-  const { prefix = 'session:', ttlSeconds = DAY_SECONDS } = options;
-  const items = openKeyspace(client, prefix);
-  const ttlOptionsOf = (data: SessionData) => ttlOptions(cookieMsLeft(data) ?? ttlSeconds * 1000);
-  const readAll = async () => {
-    const sessions: Record<string, SessionData> = {};
-    for await (const [id, item] of items.entries('')) {
-      const data = read(item);
-      if (data !== null) sessions[id] = data;
-    }
-    return sessions;
-  };
+  if (options.ttl !== undefined && options.ttlSeconds !== undefined)
+    throw new RaftkvError('REQUEST_INVALID', 'ttl cannot be combined with ttlSeconds', 'Pass only one of them.');
+  const sessions = openSessions(client, options);
 
   return new (class extends session.Store {
-    get(id: string, callback: Callback<SessionData | null>) {
-      settle(callback, async () => read(await items.get(id)));
+    override createSession(...args: Parameters<session.Store['createSession']>) {
+      return sessions.track(super.createSession(...args));
+    }
+    get(id: string, callback?: Callback<SessionData | null>) {
+      return withCallback(sessions.get(id), callback);
     }
     set(id: string, data: SessionData, callback?: Callback) {
-      settle(callback, () => items.set(id, JSON.stringify(data), ttlOptionsOf(data)));
+      return withCallback(sessions.set(id, data), callback);
     }
-    /** Changes only the cookie, because another request may have changed the rest. */
     override touch(id: string, data: SessionData, callback?: Callback) {
-      const { cookie } = data;
-      settle(callback, () =>
-        items.update(id, (text) => JSON.stringify({ ...JSON.parse(text), cookie }), ttlOptionsOf(data)),
-      );
+      return withCallback(sessions.touch(id, data), callback);
     }
     destroy(id: string, callback?: Callback) {
-      settle(callback, () => items.delete(id));
+      return withCallback(sessions.destroy(id), callback);
     }
-    override all(callback: Callback<Record<string, SessionData>>) {
-      settle(callback, readAll);
+    override all(callback?: Callback<Record<string, SessionData>>) {
+      return withCallback(sessions.all(), callback);
     }
-    override length(callback: Callback<number>) {
-      settle(callback, async () => Object.keys(await readAll()).length);
+    ids(callback?: Callback<string[]>) {
+      return withCallback(sessions.ids(), callback);
+    }
+    override length(callback?: Callback<number>) {
+      return withCallback(sessions.count(), callback);
     }
     override clear(callback?: Callback) {
-      settle(callback, () => items.clear(''));
+      return withCallback(sessions.clear(), callback);
     }
   })();
 }
 
-function settle<Result>(callback: Callback<Result> = () => {}, work: () => Promise<Result>): void {
-  callbackify(work)(callback);
+/** Attaches a callback even if none is given, so that ignoring the result never causes an unhandled rejection. */
+function withCallback<Result>(result: Promise<Result>, callback: Callback<Result> = () => {}): Promise<Result> {
+  callbackify(() => result)(callback);
+  return result;
 }
 
-/** An item lives for whole seconds, and may outlive its session by a part of one. */
-function read(item: Item | null): SessionData | null {
-  const data: SessionData | null = item && JSON.parse(item.value.toString());
-  return data === null || (cookieMsLeft(data) ?? 1) <= 0 ? null : data;
+function openSessions(client: Client, options: SessionStoreOptions) {
+  const { prefix = 'session:', ttlSeconds = DAY_SECONDS, ttl = ttlSeconds, serializer = JSON } = options;
+  const { disableTTL = false, disableTouch = false } = options;
+  const items = openKeyspace(client, prefix);
+  const expiresWithCookie = !disableTTL && typeof ttl === 'number';
+  /** The cookie that each request's session object had when it was loaded or last saved. */
+  const knownCookies = new WeakMap<object, CookieSettings>();
+
+  const track = <Data extends SessionData>(data: Data): Data => {
+    knownCookies.set(data, settingsOf(data));
+    return data;
+  };
+  const parse = async (item: Item): Promise<SessionData> => serializer.parse(item.value.toString());
+  const load = async (item: Item) => (expiresWithCookie ? withCurrentExpiry(await parse(item), item) : parse(item));
+  const lifetimeMs = (data: SessionData): number => {
+    if (typeof ttl === 'number') return cookieMsLeft(data) ?? ttl * 1000;
+    const seconds: unknown = ttl(data);
+    if (typeof seconds === 'number' && !Number.isNaN(seconds)) return seconds * 1000;
+    throw new RaftkvError('REQUEST_INVALID', `the ttl function must return a number of seconds, not ${shown(seconds)}`);
+  };
+  const destroy = async (id: string) => void (await items.delete(id));
+  async function* entries() {
+    for await (const [id, item] of items.entries('')) {
+      const data = await load(item);
+      if (data !== null) yield [id, data] as const;
+    }
+  }
+
+  return {
+    track,
+    destroy,
+    ids: () => items.names(''),
+    clear: () => items.clear(''),
+    async get(id: string) {
+      const item = await items.get(id);
+      const data = item && (await load(item));
+      return data && track(data);
+    },
+    async set(id: string, data: SessionData) {
+      const ms = lifetimeMs(track(data));
+      if (ms <= 0) return destroy(id);
+      await items.set(id, serializer.stringify(data), disableTTL ? {} : ttlOptions(ms));
+    },
+    async touch(id: string, data: SessionData) {
+      const item = disableTouch || disableTTL ? null : await items.get(id);
+      if (item === null) return;
+      // `data` is as old as its request. Only its cookie is used, because another request may have changed the rest.
+      const stored = await parse(item);
+      const { cookie } = data;
+      const ms = lifetimeMs({ ...stored, cookie });
+      const renewal = ttlOptions(expiresWithCookie && cookieMsLeft(data) !== null ? ms + RENEWAL_MARGIN_MS : ms);
+      const isExtension = ms > 0 && (renewal.ttlSeconds ?? Number.POSITIVE_INFINITY) >= (item.ttlSeconds ?? 0);
+
+      // A cookie that differs from the stored one was either changed by this request, or is outdated because another
+      // request changed it. For a session object of unknown origin, accept the cookie only if it extends the session.
+      const [given, current, known] = [settingsOf(data), settingsOf(stored), knownCookies.get(data)];
+      const isChanged = !isSameCookie(given, current) && (known ? !isSameCookie(given, known) : isExtension);
+      if (isChanged) {
+        if (ms <= 0) return destroy(id);
+        const replaceCookie = async (latest: Item) => serializer.stringify({ ...(await parse(latest)), cookie });
+        await items.update(id, replaceCookie, ttlOptions(ms));
+      } else if (isExtension && isSameMaxAge(given, current)) {
+        // No retry is needed: a write that gets in first sets a fresh TTL itself.
+        await items.renew(id, item, renewal);
+      }
+    },
+    async all() {
+      const found: (readonly [string, SessionData])[] = [];
+      for await (const entry of entries()) found.push(entry);
+      return Object.fromEntries(found);
+    },
+    async count() {
+      let count = 0;
+      for await (const _ of entries()) count++;
+      return count;
+    },
+  };
 }
 
-/** Until the cookie expires; null if it ends with the browser or has no valid date. In stored data, it is text. */
+/** Brings `cookie.expires` up to date with any renewals. Returns null if the session has expired. */
+function withCurrentExpiry(data: SessionData, item: Item): SessionData | null {
+  const storedMs = cookieMsLeft(data);
+  if (storedMs === null) return data;
+  const renewedMs = (item.ttlSeconds ?? 0) * 1000 - RENEWAL_MARGIN_MS;
+  if (Math.max(storedMs, renewedMs) <= 0) return null;
+  // A string, as in parsed JSON. express-session converts it to a Date.
+  if (renewedMs > storedMs) Object.assign(data.cookie, { expires: new Date(Date.now() + renewedMs).toISOString() });
+  return data;
+}
+
+/** Returns null if the cookie has no valid expiration date. In stored data, the date is a string. */
 function cookieMsLeft({ cookie }: SessionData): number | null {
   const expiresMs = cookie?.expires ? Number(new Date(cookie.expires)) : Number.NaN;
   return Number.isNaN(expiresMs) ? null : expiresMs - Date.now();
+}
+
+/** The parts of a cookie that a renewal does not change. */
+interface CookieSettings {
+  readonly maxAgeMs: number | null;
+  /** `path`, `secure` and so on. */
+  readonly attributes: object;
+}
+
+function settingsOf({ cookie }: SessionData): CookieSettings {
+  // The round trip gives a live Cookie and a stored one the same shape.
+  const { expires: _, originalMaxAge, ...attributes } = JSON.parse(JSON.stringify(cookie ?? {}));
+  return { maxAgeMs: typeof originalMaxAge === 'number' ? originalMaxAge : null, attributes };
+}
+
+function isSameMaxAge({ maxAgeMs: a }: CookieSettings, { maxAgeMs: b }: CookieSettings): boolean {
+  if (a === null || b === null) return a === b;
+  // Setting `maxAge` to 0 ends a session, however short it was.
+  return a > 0 === b > 0 && Math.abs(a - b) < MAX_AGE_TOLERANCE_MS;
+}
+
+function isSameCookie(a: CookieSettings, b: CookieSettings): boolean {
+  return isSameMaxAge(a, b) && isDeepStrictEqual(a.attributes, b.attributes);
 }

@@ -1,7 +1,8 @@
 import fc from 'fast-check';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { cacheTtlOptions, type Keyspace, openKeyspace, ttlOptions } from '../../src/adapters/keyspace.ts';
-import { newLibraryClient } from '../support/client-port.ts';
+import { type Client, connect } from '../../src/client/main.ts';
+import { newLibraryClient, serveStore } from '../support/client-port.ts';
 
 async function entriesOf(items: Keyspace, namePrefix = ''): Promise<Record<string, string>> {
   const entries: Record<string, string> = {};
@@ -9,8 +10,16 @@ async function entriesOf(items: Keyspace, namePrefix = ''): Promise<Record<strin
   return entries;
 }
 
-it('accepts any string as a name and keeps prefixes separate', async () => {
-  const client = await newLibraryClient();
+async function newClients(keyPrefix: string) {
+  const nodes = [`127.0.0.1:${(await serveStore()).port}`];
+  const [plain, prefixed] = [connect({ nodes }), connect({ nodes, keyPrefix })];
+  for (const client of [plain, prefixed]) onTestFinished(() => client.close());
+  return { plain, prefixed };
+}
+
+it.each([0, 60])('accepts any string as a name and keeps prefixes separate (keyPrefix: %i bytes)', async (bytes) => {
+  const { plain, prefixed } = await newClients('p'.repeat(bytes || 1));
+  const client = bytes === 0 ? plain : prefixed;
   const part = fc.constantFrom('a', ':', ' ', '%', '%~', '%20', '\r\n', 'ö', '😀', 'x'.repeat(99), '漢'.repeat(66));
   const name = fc.array(part, { minLength: 1, maxLength: 5 }).map((parts) => parts.join(''));
   let runs = 0;
@@ -22,6 +31,7 @@ it('accepts any string as a name and keeps prefixes separate', async () => {
     const expected = (kept: string[]) => Object.fromEntries(kept.map((text) => [text, `value of ${text}`]));
     expect(await entriesOf(items)).toEqual(expected(names));
     expect(await entriesOf(items, namePrefix)).toEqual(expected(names.filter((text) => text.startsWith(namePrefix))));
+    expect((await items.names(namePrefix)).sort()).toEqual(names.filter((text) => text.startsWith(namePrefix)).sort());
     for (const text of names) expect((await items.get(text))?.value.toString()).toBe(`value of ${text}`);
     await items.clear(namePrefix);
     expect(await entriesOf(items)).toEqual(expected(names.filter((text) => !text.startsWith(namePrefix))));
@@ -32,11 +42,14 @@ it('accepts any string as a name and keeps prefixes separate', async () => {
   await fc.assert(check, { numRuns: 50 });
 });
 
-it('lists items across several pages', async () => {
+it('lists and clears items across several pages', async () => {
   const items = openKeyspace(await newLibraryClient(), 'many:');
   const names = Array.from({ length: 1100 }, (_, i) => `${i}`);
   await Promise.all(names.map((name) => items.set(name, '', {})));
   expect(Object.keys(await entriesOf(items))).toHaveLength(1100);
+  expect(await items.names('')).toHaveLength(1100);
+  await items.clear('', (name) => name !== '7');
+  expect(await items.names('')).toEqual(['7']);
 });
 
 it('stores ordinary names unescaped, so other clients can read them', async () => {
@@ -77,4 +90,31 @@ it('keeps an item whose TTL is a century or longer', async () => {
     await items.set(`${ms}`, 'x', ttlOptions(ms));
     expect((await items.get(`${ms}`))?.value.toString()).toBe('x');
   }
+});
+
+it("treats the client's keyPrefix as part of its prefix", async () => {
+  const { plain, prefixed } = await newClients('tenant:');
+  const items = openKeyspace(prefixed, 'p:');
+  const changed: string[] = [];
+  await items.follow((name) => changed.push(name), new AbortController().signal);
+  // The longest name that fits into a key, and the shortest that does not.
+  const names = ['x'.repeat(241), 'x'.repeat(242)];
+  for (const name of names) await items.set(name, 'value', {});
+  const equivalent = openKeyspace(plain, 'tenant:p:');
+  for (const name of names) expect((await equivalent.get(name))?.value.toString()).toBe('value');
+  await vi.waitFor(() => expect(changed.toSorted()).toEqual(names), { timeout: 10_000 });
+  expect(() => openKeyspace(prefixed, 'x'.repeat(194))).toThrow('longer than 200 bytes');
+});
+
+it('lists and renews through a wrapper that has only the methods of 0.2.0', async () => {
+  const client = await newLibraryClient();
+  const { getItem, set, cas, list } = client;
+  const touch: Client['touch'] = (key, ttlSeconds) => client.touch(key, ttlSeconds);
+  const items = openKeyspace({ getItem, set, cas, list, touch } as Client, 'p:');
+  const name = 'x'.repeat(300);
+  await items.set(name, 'value', {});
+  const item = await items.get(name);
+  if (item !== null) await items.renew(name, item, { ttlSeconds: 600 });
+  expect(await items.get(name)).toMatchObject({ value: Buffer.from('value'), ttlSeconds: expect.closeTo(600, -2) });
+  expect(await items.names('')).toEqual([name]);
 });

@@ -1,8 +1,14 @@
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
 import { promisify } from 'node:util';
+import express from 'express';
 import session, { type SessionData } from 'express-session';
-import { expect, it } from 'vitest';
-import { sessionStore } from '../../src/adapters/session.ts';
-import { newLibraryClient } from '../support/client-port.ts';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { type SessionStoreOptions, sessionStore } from '../../src/adapters/session.ts';
+import { systemClock } from '../../src/base/clock.ts';
+import { connect } from '../../src/client/main.ts';
+import { newLibraryClient, serveStore } from '../support/client-port.ts';
+import { FakeReplica } from '../support/fake-replica.ts';
 
 async function newStore() {
   const client = await newLibraryClient();
@@ -27,7 +33,6 @@ it('expires sessions with their cookies', async () => {
   expect([...items].map(([key, { ttlSeconds }]) => [key, ttlSeconds])).toEqual([
     ['session:browser', 600],
     ['session:day', 86_400],
-    ['session:over', 1],
   ]);
   expect(await get('day')).toMatchObject({ user: 'ada', cookie: { originalMaxAge: 86_400_000 } });
   expect([await get('over'), await get('none')]).toEqual([null, null]);
@@ -67,4 +72,192 @@ it('replaces the TTL on touch, even for a numeric or very long id', async () => 
   }
   const ttls = [...(await client.list('session:')).values()].map(({ ttlSeconds }) => ttlSeconds);
   expect(ttls).toEqual([expect.closeTo(600, -2), expect.closeTo(600, -2)]);
+});
+
+const MINUTE_MS = 60_000;
+const DAY_MS = 86_400_000;
+
+/** A store whose wall clock, shared by the node and the application, moves only with `advance`. */
+async function newClockedStore(options: SessionStoreOptions = {}) {
+  let nowMs = Date.now();
+  vi.spyOn(Date, 'now').mockImplementation(() => nowMs);
+  const clock = { ...systemClock, wallMs: () => nowMs };
+  const replica = new FakeReplica({ clock });
+  const { port } = await serveStore({}, replica, { clock });
+  const client = connect({ nodes: [`127.0.0.1:${port}`] });
+  onTestFinished(() => client.close());
+  const advance = (ms: number) => {
+    nowMs += ms;
+  };
+  const ttlOf = async (id: string) => (await client.getItem(`session:${id}`))?.ttlSeconds;
+  return { client, replica, advance, ttlOf, store: sessionStore(client, options) };
+}
+
+/** Serves a logged-in session through express-session. `/slow` responds only after `slow.finish()`. */
+async function newApp(maxAge = MINUTE_MS) {
+  const clocked = await newClockedStore();
+  const app = express();
+  const options = { secret: 'test', resave: false, saveUninitialized: false, rolling: true, genid: () => 'id' };
+  app.use(session({ ...options, store: clocked.store, cookie: { maxAge } }));
+  const slow = { finish: null as (() => void) | null };
+  app.get('/login', (request, response) => {
+    Object.assign(request.session, { user: 'ada' });
+    response.end();
+  });
+  app.get('/max-age/:ms', (request, response) => {
+    request.session.cookie.maxAge = Number(request.params.ms);
+    response.end();
+  });
+  app.get('/slow', (_, response) => {
+    slow.finish = () => response.end();
+  });
+  app.get('/', (request, response) => void response.end(Reflect.get(request.session, 'user') ?? 'nobody'));
+  const server = app.listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  onTestFinished(() => void server.close().closeAllConnections());
+  const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const login = await fetch(`${origin}/login`);
+  await login.text();
+  const headers = { cookie: login.headers.get('set-cookie')?.split(';')[0] ?? '' };
+  const request = async (path = '/') => (await fetch(origin + path, { headers })).text();
+  /** Resolves once a request has loaded the session, with a function that lets that request finish. */
+  const startSlowRequest = async () => {
+    const response = request('/slow');
+    const finish = await vi.waitUntil(() => slow.finish, { timeout: 60_000 });
+    return () => {
+      finish();
+      return response;
+    };
+  };
+  return { ...clocked, request, startSlowRequest };
+}
+
+describe('renewing a session', () => {
+  it('costs at most one write per request and notifies no subscriber', async () => {
+    const { client, replica, advance, ttlOf, request } = await newApp();
+    const subscription = await client.follow('session:');
+    const before = subscription.items.get('session:id');
+    advance(30_000);
+    replica.proposals = [];
+    const users = await Promise.all(Array.from({ length: 100 }, () => request()));
+    expect(new Set(users)).toEqual(new Set(['ada']));
+    expect(replica.proposals.filter((write) => write.startsWith('touch')).length).toBeLessThanOrEqual(100);
+    expect(replica.proposals.filter((write) => /^(set|cas)/.test(write))).toEqual([]);
+    expect(await ttlOf('id')).toBe(61);
+    await subscription.current();
+    expect(subscription.items.get('session:id')).toBe(before);
+  });
+
+  it.each([1_000, MINUTE_MS, 40 * DAY_MS])('keeps a session of %i ms alive only while it is used', async (maxAge) => {
+    const { store, advance, request } = await newApp(maxAge);
+    for (let i = 0; i < 4; i++) {
+      advance(0.9 * maxAge);
+      expect(await request()).toBe('ada');
+    }
+    const expiresMs = Number(new Date((await store.get('id'))?.cookie.expires ?? 0));
+    expect(Math.abs(expiresMs - Date.now() - maxAge)).toBeLessThanOrEqual(1_000);
+    advance(maxAge);
+    expect(await request()).toBe('nobody');
+  });
+
+  it('is needed to outlive the cookie, even by less than a second', async () => {
+    const { store, advance, ttlOf } = await newClockedStore();
+    await store.set('a', dataOf(1_200));
+    advance(1_199);
+    expect(await store.length()).toBe(1);
+    advance(1);
+    expect([await ttlOf('a'), await store.get('a'), await store.length()]).toEqual([1, null, 0]);
+  });
+
+  it.each([30 * DAY_MS, 10_000])('keeps a maxAge of %i ms that was set during a slower request', async (maxAge) => {
+    const { store, ttlOf, request, startSlowRequest } = await newApp();
+    const finishSlowRequest = await startSlowRequest();
+    await request(`/max-age/${maxAge}`);
+    await finishSlowRequest();
+    expect(await store.get('id')).toMatchObject({ user: 'ada', cookie: { originalMaxAge: maxAge } });
+    expect(await ttlOf('id')).toBe(maxAge / 1000);
+  });
+
+  it('does not bring back a session that was ended during a slower request', async () => {
+    const { request, startSlowRequest } = await newApp();
+    const finishSlowRequest = await startSlowRequest();
+    await request('/max-age/0');
+    await finishSlowRequest();
+    expect(await request()).toBe('nobody');
+  });
+
+  it('never shortens the session with an older cookie', async () => {
+    const { store, advance, ttlOf } = await newClockedStore();
+    const older = dataOf(MINUTE_MS);
+    advance(30_000);
+    await store.set('same', dataOf(MINUTE_MS));
+    await store.set('longer', dataOf(DAY_MS));
+    await Promise.all([store.touch('same', older), store.touch('longer', dataOf(MINUTE_MS))]);
+    expect([await ttlOf('same'), await ttlOf('longer')]).toEqual([60, 86_400]);
+  });
+
+  it('keeps the TTL of a write that lands between its read and its touch', async () => {
+    const { client, store, ttlOf } = await newClockedStore();
+    await store.set('a', dataOf(MINUTE_MS));
+    const stale = await client.getItem('session:a');
+    await store.set('a', dataOf(DAY_MS));
+    vi.spyOn(client, 'getItem').mockResolvedValueOnce(stale);
+    await store.touch('a', dataOf(MINUTE_MS));
+    expect(await ttlOf('a')).toBe(86_400);
+  });
+});
+
+describe('the options of connect-redis', () => {
+  it('uses a numeric ttl only for cookies without an expiration date', async () => {
+    const { store, ttlOf } = await newClockedStore({ ttl: 100 });
+    await Promise.all([store.set('browser', dataOf(null)), store.set('minute', dataOf(MINUTE_MS))]);
+    expect([await ttlOf('browser'), await ttlOf('minute')]).toEqual([100, 60]);
+  });
+
+  it('lets a ttl function override the cookie', async () => {
+    const { store, advance, ttlOf } = await newClockedStore({ ttl: (data) => Reflect.get(data, 'seconds') });
+    await store.set('a', dataOf(MINUTE_MS, { seconds: 500 }));
+    advance(2 * MINUTE_MS);
+    expect(await store.get('a')).toMatchObject({ seconds: 500 });
+    await store.touch('a', dataOf(MINUTE_MS, { seconds: 9_000 }));
+    expect(await ttlOf('a')).toBe(500);
+    await expect(store.set('a', dataOf(MINUTE_MS))).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
+    await store.set('a', dataOf(MINUTE_MS, { seconds: 0 }));
+    expect(await store.get('a')).toBeNull();
+  });
+
+  it.each([
+    { options: { disableTTL: true }, ttl: null, isKept: true },
+    { options: { disableTouch: true }, ttl: 30, isKept: false },
+  ])('does not renew with $options', async ({ options, ttl, isKept }) => {
+    const { store, advance, ttlOf } = await newClockedStore(options);
+    await store.set('a', dataOf(MINUTE_MS));
+    advance(30_000);
+    await store.touch('a', dataOf(MINUTE_MS));
+    expect(await ttlOf('a')).toBe(ttl);
+    advance(DAY_MS);
+    expect((await store.get('a')) !== null).toBe(isKept);
+  });
+
+  it('uses a serializer with an asynchronous parse', async () => {
+    const stringify = (data: SessionData) => `v1 ${JSON.stringify(data)}`;
+    const parse = async (text: string) => JSON.parse(text.slice(3));
+    const { client, store } = await newClockedStore({ serializer: { stringify, parse } });
+    await store.set('a', dataOf(MINUTE_MS, { user: 'ada' }));
+    await store.touch('a', dataOf(DAY_MS));
+    expect(await client.get('session:a')).toMatch(/^v1 \{/);
+    expect(await store.all()).toMatchObject({ a: { user: 'ada', cookie: { originalMaxAge: DAY_MS } } });
+  });
+
+  it('lists ids', async () => {
+    const { store } = await newClockedStore();
+    await Promise.all(['a b', 'x'.repeat(300)].map((id) => store.set(id, dataOf(null))));
+    expect(await new Promise((resolve) => store.ids((_, ids) => resolve(ids)))).toEqual(['a b', 'x'.repeat(300)]);
+  });
+
+  it.each([{ ttl: 0 }, { ttl: 1, ttlSeconds: 1 }, { serializer: {} }, { disableTTL: 1 }])('rejects %j', async (bad) => {
+    const client = await newLibraryClient();
+    const open = () => sessionStore(client, bad as SessionStoreOptions);
+    expect(open).toThrow(expect.objectContaining({ code: 'REQUEST_INVALID' }));
+  });
 });
