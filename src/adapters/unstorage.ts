@@ -1,30 +1,44 @@
+/** The unstorage driver (`raftkv/unstorage`), with the options of unstorage's Redis driver. */
 import { isAnyArrayBuffer } from 'node:util/types';
 import type { Driver } from 'unstorage';
-import { checkOptions } from '../client/arguments.ts';
+import { RaftkvError } from '../base/errors.ts';
+import { BOOLEAN, checkOptions, TEXT } from '../client/arguments.ts';
 import { type Client, type ClientOptions, connect } from '../client/main.ts';
 import { cacheTtlOptions, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
 
-/** Either `client`, or the options of `connect`, which fit into a configuration file. */
+/** Pass either `client`, or `url` or `nodes` with any other options of `connect`. */
 export interface UnstorageOptions extends KeyspaceOptions, Partial<ClientOptions> {
-  /** What `connect` returned. The program closes it. */
+  /** An existing client. The driver does not close it. */
   readonly client?: Client;
-  /** The time to live of items that are stored without one, in seconds. With 0, or by default, they never expire. */
+  /** A connection URL, as for `connect`. */
+  readonly url?: string;
+  /** An alternative to `prefix`: `base: 'app'` is the same as `prefix: 'app:'`. */
+  readonly base?: string;
+  /** The default TTL in seconds. With 0, or by default, items never expire. */
   readonly ttl?: number | null;
-  /** Nitro gives the driver the whole entry of its configuration, in which this names the module. */
+  /** Connect right away instead of on the first call. */
+  readonly preConnect?: boolean;
+  /** Ignored. Nitro passes its whole configuration entry to the driver, including this module name. */
   readonly driver?: string;
 }
 
 /**
- * Returns a driver for one storage, or for one mount of it, whose keys are below `prefix`, `unstorage:` by default.
+ * Returns a driver for one storage or mount point. The default `prefix` is `unstorage:`.
  * @throws RaftkvError REQUEST_INVALID, CONFIG_INVALID
  */
 export default function raftkvDriver(options: UnstorageOptions): Driver<UnstorageOptions, Client> {
-  const { client: sharedClient, prefix = 'unstorage:', ttl: ttlSeconds, driver: _, ...connection } = options;
+  const { client: sharedClient, prefix, base, ttl: ttlSeconds, preConnect, driver: _, ...connection } = options;
+  checkOptions({ base, preConnect }, { base: TEXT, preConnect: BOOLEAN });
+  if (base && prefix !== undefined)
+    throw new RaftkvError('REQUEST_INVALID', 'base cannot be combined with prefix', 'Pass only one of them.');
   if (sharedClient !== undefined) checkOptions(connection, {});
-  const client = sharedClient ?? connect({ nodes: [], ...connection });
-  const items = openKeyspace(client, prefix);
+  const client = sharedClient ?? openClient(connection);
+  const items = openKeyspace(client, prefix ?? prefixOfBase(base || 'unstorage'));
+  const watchers = new Set<AbortController>();
   const store = async (key: string, value: string | Uint8Array, write?: Pick<UnstorageOptions, 'ttl'>) =>
     items.set(key, value, cacheTtlOptions((write?.ttl ?? ttlSeconds ?? 0) * 1000));
+  // Any read opens the connection. If it fails, the first real call reports the error.
+  if (preConnect) items.get('').catch(() => {});
 
   return {
     name: 'raftkv',
@@ -40,19 +54,36 @@ export default function raftkvDriver(options: UnstorageOptions): Driver<Unstorag
       const item = await items.get(key);
       return item && { size: item.value.length, ...(item.ttlSeconds !== null && { ttl: item.ttlSeconds }) };
     },
-    async getKeys(base = '') {
-      const keys: string[] = [];
-      for await (const [key] of items.entries(base)) keys.push(key);
-      return keys;
-    },
-    clear: async (base = '') => items.clear(base),
+    getKeys: async (keyBase = '') => items.names(keyBase),
+    clear: async (keyBase = '') => items.clear(keyBase),
     async watch(callback) {
-      const stop = new AbortController();
-      await items.follow((key, isRemoved) => callback(isRemoved ? 'remove' : 'update', key), stop.signal);
-      return () => stop.abort();
+      const watcher = new AbortController();
+      const unwatch = () => {
+        watchers.delete(watcher);
+        watcher.abort();
+      };
+      watchers.add(watcher);
+      try {
+        await items.follow((key, isRemoved) => callback(isRemoved ? 'remove' : 'update', key), watcher.signal);
+      } catch (error) {
+        unwatch();
+        throw error;
+      }
+      return unwatch;
     },
-    dispose() {
-      if (sharedClient === undefined) client.close();
+    async dispose() {
+      // `storage.dispose()` does not unwatch, and a shared client would keep the subscriptions open.
+      for (const watcher of watchers) watcher.abort();
+      if (sharedClient === undefined) await client.close();
     },
   };
+}
+
+function openClient({ url, ...options }: Partial<ClientOptions> & Pick<UnstorageOptions, 'url'>): Client {
+  return url === undefined ? connect({ nodes: [], ...options }) : connect(url, options);
+}
+
+/** unstorage treats `/` and `\` as the separator `:`, and ignores leading and trailing separators. */
+function prefixOfBase(base: string): string {
+  return `${base.replace(/[/\\]/g, ':').replace(/^:+|:+$/g, '')}:`;
 }

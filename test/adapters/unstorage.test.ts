@@ -1,3 +1,5 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import type { Socket } from 'node:net';
 import { createStorage, type WatchEvent } from 'unstorage';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import raftkvDriver from '../../src/adapters/unstorage.ts';
@@ -91,4 +93,77 @@ it.each([
   await storage.setItem('text', 1, { ttl: ttl.item });
   await storage.setItemRaw('raw', Buffer.from('1'), { ttl: ttl.item });
   expect(set.mock.calls.map(([, , options]) => options?.ttlSeconds ?? null)).toEqual([ttl.expected, ttl.expected]);
+});
+
+it('keeps reporting changes after a listener throws', async () => {
+  const { client, storage } = await newStorage();
+  const testRunnerListeners = process.listeners('unhandledRejection');
+  const unhandled: unknown[] = [];
+  process.removeAllListeners('unhandledRejection').on('unhandledRejection', (error) => unhandled.push(error));
+  onTestFinished(() => {
+    process.removeAllListeners('unhandledRejection');
+    for (const listener of testRunnerListeners) process.on('unhandledRejection', listener);
+  });
+  const keys: string[] = [];
+  const failure = new Error('a bug in the listener');
+  await storage.watch((_, key) => {
+    if (keys.push(key) === 1) throw failure;
+  });
+  await client.set('unstorage:first', 'x');
+  await expect.poll(() => unhandled, { timeout: 10_000 }).toEqual([failure]);
+  await client.set('unstorage:second', 'x');
+  await expect.poll(() => keys, { timeout: 10_000 }).toEqual(['first', 'second']);
+});
+
+it('lists keys without transferring values', async () => {
+  const { port } = await serveStore();
+  const storage = createStorage({ driver: raftkvDriver({ nodes: [`127.0.0.1:${port}`] }) });
+  onTestFinished(() => storage.dispose());
+  const keys = Array.from({ length: 10 }, (_, i) => `${i}`);
+  await Promise.all(keys.map((key) => storage.setItem(key, 'x'.repeat(200_000))));
+  const sockets: Socket[] = [];
+  const onSocket = (message: unknown) => sockets.push((message as { socket: Socket }).socket);
+  subscribe('net.server.socket', onSocket);
+  onTestFinished(() => void unsubscribe('net.server.socket', onSocket));
+  // A listing opens its own connection.
+  expect(await storage.getKeys()).toEqual(keys);
+  const sentBytes = sockets.reduce((sum, { bytesWritten }) => sum + bytesWritten, 0);
+  expect(sentBytes).toBeGreaterThan(0);
+  expect(sentBytes).toBeLessThan(10_000);
+});
+
+it('closes its subscriptions on dispose, even with a shared client', async () => {
+  const client = await newLibraryClient();
+  const follow = vi.spyOn(client, 'follow');
+  const storage = createStorage({ driver: raftkvDriver({ client }) });
+  await storage.watch(() => {});
+  await storage.dispose();
+  const subscription = await follow.mock.results[0]?.value;
+  await expect(subscription?.current()).rejects.toMatchObject({ name: 'AbortError' });
+});
+
+it.each([
+  { base: 'app', key: 'app:a' },
+  { base: 'app:', key: 'app:a' },
+  { base: '/app/cache/', key: 'app:cache:a' },
+  { base: '', key: 'unstorage:a' },
+])('stores an item as $key with the base $base', async ({ base, key }) => {
+  const client = await newLibraryClient();
+  const storage = createStorage({ driver: raftkvDriver({ client, base }) });
+  await storage.setItem('a', 'x');
+  expect([await client.get(key), await storage.getKeys()]).toEqual(['x', ['a']]);
+});
+
+it('rejects base together with prefix', async () => {
+  const client = await newLibraryClient();
+  expect(() => raftkvDriver({ client, base: 'a', prefix: 'b:' })).toThrow('base cannot be combined with prefix');
+});
+
+it('connects to a url, before the first call with preConnect', async () => {
+  const { port, replica } = await serveStore();
+  const storage = createStorage({ driver: raftkvDriver({ url: `raftkv://127.0.0.1:${port}`, preConnect: true }) });
+  onTestFinished(() => storage.dispose());
+  await vi.waitUntil(() => replica.reads > 0, { timeout: 10_000 });
+  await storage.setItem('a', 'x');
+  expect(await storage.getItem('a')).toBe('x');
 });
