@@ -1,64 +1,85 @@
+/**
+ * The express-rate-limit store (`raftkv/rate-limit`). Each visitor has one counter, which is created by the first hit
+ * and whose TTL is the window. `incr` does not return the TTL, so reset times are read separately and cached.
+ */
 import type { Store } from 'express-rate-limit';
 import { checkOptions } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
 import { KEYSPACE_RULES, type KeyspaceOptions, openKeyspace, ttlOptions } from './keyspace.ts';
 
-/** That of express-rate-limit. */
+/** The default of express-rate-limit. */
 const DEFAULT_WINDOW_MS = 60_000;
+/** A TTL is rounded up to whole seconds, so a window can end this much earlier than its cached reset time. */
+const TTL_ROUNDING_MS = 1_000;
+
+/** What this process last saw of a visitor's window. */
+interface Window {
+  hits: number;
+  readonly resetMs: number;
+}
 
 /**
- * Returns a store for one limiter of express-rate-limit, whose counts are below `prefix`, `limit:` by default. The
- * window of a count begins with its first hit, and has whole seconds.
+ * Returns a store for one express-rate-limit limiter. The default `prefix` is `limit:`.
  * @throws RaftkvError REQUEST_INVALID
  */
 export function rateLimitStore(client: Client, options: KeyspaceOptions = {}): Store {
   checkOptions(options, KEYSPACE_RULES);
   const { prefix = 'limit:' } = options;
   const items = openKeyspace(client, prefix);
-  let window = ttlOptions(DEFAULT_WINDOW_MS);
-  /** When the counts end that were hit lately, so that a further hit is one request and not two. */
-  const resetTimes = new Map<string, number>();
+  let windowTtl = ttlOptions(DEFAULT_WINDOW_MS);
+  /** By key, oldest first. */
+  const windows = new Map<string, Window>();
 
   const resetTimeOf = (item: Item | null) => Date.now() + (item?.ttlSeconds ?? 0) * 1000;
-  const findResetTime = async (key: string): Promise<number> => {
+  const readResetTime = async (key: string) => resetTimeOf(await client.getItem(key));
+  const remember = (key: string, window: Window) => {
     const nowMs = Date.now();
-    const knownMs = resetTimes.get(key) ?? 0;
-    if (knownMs > nowMs) return knownMs;
-    const resetMs = resetTimeOf(await client.getItem(key));
-    for (const [old, oldMs] of resetTimes) {
-      if (oldMs > nowMs) break;
-      resetTimes.delete(old);
+    for (const [oldKey, { resetMs }] of windows) {
+      if (resetMs > nowMs) break;
+      windows.delete(oldKey);
     }
-    // Behind all others, so that the oldest come first.
-    resetTimes.delete(key);
-    resetTimes.set(key, resetMs);
-    return resetMs;
+    windows.delete(key);
+    windows.set(key, window);
+    return window;
+  };
+  const countHit = async (key: string): Promise<Window> => {
+    const cached = windows.get(key);
+    const counted = client.incr(key, 1, windowTtl).then(Number);
+    if (cached === undefined || cached.resetMs - TTL_ROUNDING_MS <= Date.now()) {
+      const [hits, resetMs] = await Promise.all([counted, readResetTime(key)]);
+      return remember(key, { hits, resetMs });
+    }
+    const hits = await counted;
+    // If the count has not grown, another process may have reset the counter, which starts a new window.
+    if (hits <= cached.hits) return remember(key, { hits, resetMs: await readResetTime(key) });
+    cached.hits = hits;
+    return { ...cached };
   };
 
   return {
-    prefix,
+    // express-rate-limit compares prefixes to detect a request that is counted twice.
+    prefix: items.fullPrefix,
     localKeys: false,
     init({ windowMs }) {
-      window = ttlOptions(windowMs);
+      windowTtl = ttlOptions(windowMs);
     },
     async get(key) {
       const item = await items.get(key);
       return item === null ? undefined : { totalHits: Number(item.value), resetTime: new Date(resetTimeOf(item)) };
     },
-    async increment(name) {
-      const key = items.keyOf(name);
-      const [hits, resetMs] = await Promise.all([client.incr(key, 1, window), findResetTime(key)]);
-      return { totalHits: Number(hits), resetTime: new Date(resetMs) };
+    async increment(key) {
+      const { hits, resetMs } = await countHit(items.keyOf(key));
+      return { totalHits: hits, resetTime: new Date(resetMs) };
     },
     async decrement(key) {
-      await client.incr(items.keyOf(key), -1, window);
+      await client.incr(items.keyOf(key), -1, windowTtl);
     },
     async resetKey(key) {
-      resetTimes.delete(items.keyOf(key));
+      windows.delete(items.keyOf(key));
       await items.delete(key);
     },
     async resetAll() {
-      resetTimes.clear();
+      windows.clear();
       await items.clear('');
     },
   };

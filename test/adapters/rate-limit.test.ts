@@ -1,7 +1,11 @@
-import type { Options } from 'express-rate-limit';
-import { expect, it, vi } from 'vitest';
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
+import express, { type RequestHandler } from 'express';
+import { type Options, rateLimit } from 'express-rate-limit';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { rateLimitStore } from '../../src/adapters/rate-limit.ts';
-import { newLibraryClient } from '../support/client-port.ts';
+import { connect } from '../../src/client/main.ts';
+import { newLibraryClient, serveStore } from '../support/client-port.ts';
 
 async function newStore(windowMs: number) {
   const client = await newLibraryClient();
@@ -65,4 +69,63 @@ it('counts a numeric key like its string form', async () => {
   expect((await store.get?.(id))?.totalHits).toBe(1);
   await store.resetKey(id);
   expect(await client.get('login:42')).toBeNull();
+});
+
+it.each([
+  { event: 'resets the counter', otherHits: 0 },
+  { event: 'resets the counter and starts a new window', otherHits: 1 },
+])('reports the new reset time after another process $event', async ({ otherHits }) => {
+  const { client, store } = await newStore(3_600_000);
+  await client.set('login:a', '5', { ttlSeconds: 600 });
+  await store.increment('a');
+  await client.delete('login:a');
+  if (otherHits > 0) await client.incr('login:a', otherHits, { ttlSeconds: 3600 });
+  const { totalHits, resetTime } = await store.increment('a');
+  expect(totalHits).toBe(otherHits + 1);
+  expect(Number(resetTime) - Date.now()).toBeGreaterThan(3_000_000);
+});
+
+it('does not trust a cached reset time in its last second, when the window may have ended already', async () => {
+  const { client, store } = await newStore(3_600_000);
+  const { resetTime } = await store.increment('a');
+  vi.spyOn(Date, 'now').mockReturnValue(Number(resetTime) - 500);
+  await client.set('login:a', '5', { ttlSeconds: 3600 });
+  expect(Number((await store.increment('a')).resetTime) - Date.now()).toBeGreaterThan(3_000_000);
+});
+
+it('keeps the reset time when a decrement takes the count back to zero', async () => {
+  const { client, store } = await newStore(3_600_000);
+  await client.set('login:a', '0', { ttlSeconds: 600 });
+  await store.increment('a');
+  await store.decrement('a');
+  expect(Number((await store.increment('a')).resetTime) - Date.now()).toBeLessThanOrEqual(600_000);
+});
+
+async function statusBehind(...limiters: RequestHandler[]): Promise<number> {
+  const server = express()
+    .use(...limiters, (_, response) => void response.end())
+    .listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  onTestFinished(() => void server.close().closeAllConnections());
+  return (await fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}`)).status;
+}
+
+it("lets a request pass after the client's timeoutMs with passOnStoreError", async () => {
+  const { port, server } = await serveStore();
+  await server.stop();
+  const client = connect({ nodes: [`127.0.0.1:${port}`], timeoutMs: 100 });
+  onTestFinished(() => client.close());
+  const logged = vi.spyOn(console, 'error').mockImplementation(() => {});
+  expect(await statusBehind(rateLimit({ store: rateLimitStore(client), passOnStoreError: true }))).toBe(200);
+  expect(logged.mock.calls.flat()).toContainEqual(expect.objectContaining({ code: 'NOT_DONE' }));
+});
+
+it('keeps the limiters of clients with different key prefixes apart', async () => {
+  const nodes = [`127.0.0.1:${(await serveStore()).port}`];
+  const clients = ['a:', 'b:'].map((keyPrefix) => connect({ nodes, keyPrefix }));
+  for (const client of clients) onTestFinished(() => client.close());
+  const logged = vi.spyOn(console, 'error');
+  const limiters = clients.map((client) => rateLimit({ limit: 1, store: rateLimitStore(client) }));
+  expect(await statusBehind(...limiters)).toBe(200);
+  expect(logged).not.toHaveBeenCalled();
 });
