@@ -1,34 +1,41 @@
-import type { Client, Item } from '../client/main.ts';
-import { type Keyspace, openKeyspace, toName } from './keyspace.ts';
-
 /**
- * Maps the keys that Keyv passes to its store to item names. Stored data depends on these:
+ * Maps the keys that Keyv passes to its store to item names. Stored data depends on these layouts:
  *
  *   users:42      Keyv 5, which adds the namespace itself
  *   users::42     Keyv 6, which does the same unless the store has claimed the namespace
  *   42            either version without a namespace
  *   %/users::42   Keyv 5 with `useKeyPrefix: false`, which leaves the namespace to the store
  */
+import type { Client, Item } from '../client/main.ts';
+import { type Keyspace, openKeyspace, toName } from './keyspace.ts';
+
 export interface Layout extends Pick<Keyspace, 'get' | 'set' | 'delete'> {
   entries(namespace: string | undefined): AsyncGenerator<readonly [key: string, item: Item]>;
   clear(): Promise<void>;
+}
+
+export interface LayoutOptions {
+  readonly prefix: string;
+  /** Separates the namespace from the key. */
+  readonly separator: string;
+  /** Whether a Keyv without a namespace lists and clears the items of all namespaces. */
+  readonly noNamespaceAffectsAll: boolean;
 }
 
 /** What a store knows about the Keyv instances that use it. */
 interface Usage {
   /** Only Keyv 5 reports it. */
   readonly namespace: string | undefined;
-  /** Whether they have different namespaces. */
+  /** Whether Keyv instances with different namespaces use the store. */
   readonly isShared: boolean;
 }
 
-const SEPARATOR = '::';
-/** A keyspace escapes `%` in names, so no key that Keyv passes can address an item below this. */
+/** A keyspace escapes `%` in names, so no key that Keyv passes can address an item under this prefix. */
 const STORE_MANAGED = '%/';
 
 /** Keeps all items in `namespace`, under the names that Keyv 6 would give them. */
-export function fixedLayout(items: Keyspace, namespace: string): Layout {
-  const namePrefix = namespace + SEPARATOR;
+export function fixedLayout(items: Keyspace, namespace: string, separator: string): Layout {
+  const namePrefix = namespace + separator;
   return {
     get: async (key) => items.get(namePrefix + toName(key)),
     set: async (key, value, options) => items.set(namePrefix + toName(key), value, options),
@@ -46,16 +53,18 @@ export function fixedLayout(items: Keyspace, namespace: string): Layout {
  * may belong to any namespace.
  * @throws RaftkvError REQUEST_INVALID
  */
-export function layoutFromKeyv(client: Client, prefix: string, usage: () => Usage): Layout {
+export function layoutFromKeyv(client: Client, options: LayoutOptions, usage: () => Usage): Layout {
+  const { prefix, separator, noNamespaceAffectsAll } = options;
   const items = openKeyspace(client, prefix);
   const managed = openKeyspace(client, prefix, STORE_MANAGED);
+  const managedLayout = (namespace: string) => fixedLayout(managed, namespace, separator);
   /** Null if `key` is the complete name. A shared store cannot tell which Keyv calls, so it never adds a namespace. */
   const managedLayoutOf = (key: string): Layout | null => {
     const { namespace, isShared } = usage();
-    return !namespace || isShared || toName(key).startsWith(`${namespace}:`) ? null : fixedLayout(managed, namespace);
+    return !namespace || isShared || toName(key).startsWith(`${namespace}:`) ? null : managedLayout(namespace);
   };
   // The same rule as in Keyv's Redis store.
-  const hasNoNamespace = (name: string) => !name.includes(SEPARATOR);
+  const hasNoNamespace = (name: string) => !name.includes(separator);
 
   return {
     async get(key) {
@@ -72,17 +81,17 @@ export function layoutFromKeyv(client: Client, prefix: string, usage: () => Usag
     delete: async (key) => (await Promise.all([items.delete(key), managedLayoutOf(key)?.delete(key)])).includes(true),
     async *entries(namespace) {
       if (!namespace) {
-        for await (const entry of items.entries('')) if (hasNoNamespace(entry[0])) yield entry;
+        for await (const entry of items.entries('')) if (noNamespaceAffectsAll || hasNoNamespace(entry[0])) yield entry;
         return;
       }
       yield* items.entries(`${namespace}:`);
-      yield* fixedLayout(managed, namespace).entries(namespace);
+      yield* managedLayout(namespace).entries(namespace);
     },
     // Keyv 6 calls this only without a namespace. It clears a namespace with `entries` and `delete`.
     async clear() {
       const { namespace } = usage();
-      if (!namespace) return items.clear('', hasNoNamespace);
-      await Promise.all([items.clear(`${namespace}:`), fixedLayout(managed, namespace).clear()]);
+      if (!namespace) return items.clear('', noNamespaceAffectsAll ? undefined : hasNoNamespace);
+      await Promise.all([items.clear(`${namespace}:`), managedLayout(namespace).clear()]);
     },
   };
 }

@@ -1,6 +1,11 @@
+/**
+ * The Keyv store (`raftkv/keyv`), with the options of @keyv/redis. It supports Keyv 5 and 6, which handle namespaces
+ * differently; see `keyv-layout.ts`.
+ */
+import { EventEmitter } from 'node:events';
 import type { KeyvStoreAdapter } from 'keyv';
 import { RaftkvError, shown } from '../base/errors.ts';
-import { checkOptions, type Rules, TEXT } from '../client/arguments.ts';
+import { BOOLEAN, checkOptions, type Rules, TEXT } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
 import { cacheTtlOptions, KEYSPACE_RULES, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
 import { fixedLayout, type Layout, layoutFromKeyv } from './keyv-layout.ts';
@@ -8,54 +13,102 @@ import { fixedLayout, type Layout, layoutFromKeyv } from './keyv-layout.ts';
 export interface KeyvStoreOptions extends KeyspaceOptions {
   /** For Keyv 6: binds the store to this namespace, so that `clear()` can delete in batches. Keys stay the same. */
   readonly namespace?: string;
+  /** Separates the namespace from the key, wherever the store adds or recognizes a namespace. Default: `::`. */
+  readonly keyPrefixSeparator?: string;
+  /** Makes `clear()` and `iterator()` of a Keyv without a namespace cover everything under `prefix`. */
+  readonly noNamespaceAffectsAll?: boolean;
+  /** If false, a failed call emits `error` and returns a cache miss or `false` instead of rejecting. Default: true. */
+  readonly throwOnErrors?: boolean;
 }
 
-const OPTION_RULES: Rules<KeyvStoreOptions> = { ...KEYSPACE_RULES, namespace: TEXT };
+interface Entry {
+  readonly key: string;
+  readonly value: string;
+  readonly ttl?: number | undefined;
+}
+
+const OPTION_RULES: Rules<KeyvStoreOptions> = {
+  ...KEYSPACE_RULES,
+  namespace: TEXT,
+  keyPrefixSeparator: { is: 'a non-empty string', holds: (value) => TEXT.holds(value) && value !== '' },
+  noNamespaceAffectsAll: BOOLEAN,
+  throwOnErrors: BOOLEAN,
+};
 
 /**
- * Returns a store for one `Keyv`, whose namespaces are below `prefix`, `keyv:` by default.
+ * Returns a store for one `Keyv`. The default `prefix` is `keyv:`.
  * @throws RaftkvError REQUEST_INVALID
  */
 export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvStoreAdapter {
   checkOptions(options, OPTION_RULES);
-  const { prefix = 'keyv:', namespace } = options;
+  const { prefix = 'keyv:', namespace, keyPrefixSeparator: separator = '::' } = options;
+  const { noNamespaceAffectsAll = false, throwOnErrors = true } = options;
   let hasKeyv = false;
   const earlierNamespaces = new Set<string | undefined>();
   const isShared = () => [...earlierNamespaces].some((earlier) => earlier !== store.namespace);
   const layout: Layout = namespace
-    ? fixedLayout(openKeyspace(client, prefix), namespace)
-    : layoutFromKeyv(client, prefix, () => ({ namespace: store.namespace, isShared: isShared() }));
+    ? fixedLayout(openKeyspace(client, prefix), namespace, separator)
+    : layoutFromKeyv(client, { prefix, separator, noNamespaceAffectsAll }, () => ({
+        namespace: store.namespace,
+        isShared: isShared(),
+      }));
+  const events = new EventEmitter().setMaxListeners(0);
+  const report = (error: unknown) => events.listenerCount('error') > 0 && events.emit('error', error);
+  /** Applies `throwOnErrors` to a whole call, so that a batch reports at most one error. */
+  const orFallback = <Result>(call: Promise<Result>, fallback: Result): Promise<Result> =>
+    call.catch((error: unknown) => {
+      if (throwOnErrors) throw error;
+      report(error);
+      return fallback;
+    });
+  const callEach = <Input, Result>(inputs: Input[], call: (input: Input) => Promise<Result>, fallback: Result) =>
+    orFallback(
+      Promise.all(inputs.map((input) => call(input))),
+      inputs.map(() => fallback),
+    );
+  const get = async <Value>(key: string) => (await layout.get(key))?.value.toString() as Value | undefined;
   const has = async (key: string) => isLive(await layout.get(key));
+  const set = async ({ key, value, ttl }: Entry) => {
+    await layout.set(key, value, cacheTtlOptions(ttl));
+    return true;
+  };
 
   const store: KeyvStoreAdapter = {
     // Keyv 5 offers `iterator` only if it knows the dialect of the store.
     opts: { dialect: 'etcd' },
-    // Each Keyv calls this once, before it assigns its namespace. Nothing is emitted: a call that fails rejects.
-    on() {
+    // Each Keyv calls this once, before it assigns its namespace.
+    on(event, listener) {
+      events.on(event, listener);
       if (hasKeyv) earlierNamespaces.add(store.namespace);
       hasKeyv = true;
       return store;
     },
-    get: async <Value>(key: string) => (await layout.get(key))?.value.toString() as Value | undefined,
-    getMany: async <Value>(keys: string[]) => Promise.all(keys.map((key) => store.get<Value>(key))),
-    async set(key, value, ttl) {
-      await layout.set(key, value, cacheTtlOptions(ttl));
-      return true;
+    async get<Value>(key: string) {
+      try {
+        return await get<Value>(key);
+      } catch (error) {
+        // Keyv 5 turns a rejected `get` into a cache miss without emitting anything, which would hide an outage.
+        report(error);
+        if (throwOnErrors) throw error;
+        return undefined;
+      }
     },
-    has,
-    hasMany: async (keys) => Promise.all(keys.map(has)),
-    delete: layout.delete,
+    getMany: async <Value>(keys: string[]) => callEach(keys, get<Value>, undefined),
+    set: (key, value, ttl) => orFallback(set({ key, value, ttl }), false),
+    has: (key) => orFallback(has(key), false),
+    hasMany: async (keys) => callEach(keys, has, false),
+    delete: (key) => orFallback(layout.delete(key), false),
     async deleteMany(keys) {
-      const results = await Promise.all(keys.map(layout.delete));
+      const results = await callEach(keys, layout.delete, false);
       // Keyv 5, which always assigns `namespace`, expects one result. Keyv 6 expects one per key.
       return !namespace && 'namespace' in store ? results.includes(true) : (results as unknown as boolean);
     },
-    clear: layout.clear,
+    clear: () => orFallback(layout.clear(), undefined),
     async *iterator<Value>(wanted?: string) {
       for await (const [key, { value }] of layout.entries(wanted)) yield [key, value.toString() as Value];
     },
   };
-  if (namespace) claimNamespace(store, namespace);
+  if (namespace) claimNamespace(store, namespace, async (entries) => callEach(entries, set, false));
   return store;
 }
 
@@ -63,9 +116,11 @@ export function keyvStore(client: Client, options: KeyvStoreOptions = {}): KeyvS
  * Keyv 6 leaves the namespace to a store that has `setMany` and `namespace`. That cannot be the default: Keyv instances
  * that share a store would then all use the namespace of the last one, and no longer find their items.
  */
-function claimNamespace(store: KeyvStoreAdapter, namespace: string): void {
-  const setMany = async (entries: { key: string; value: string; ttl?: number }[]) =>
-    Promise.all(entries.map(({ key, value, ttl }) => store.set(key, value, ttl)));
+function claimNamespace(
+  store: KeyvStoreAdapter,
+  namespace: string,
+  setMany: (entries: Entry[]) => Promise<boolean[]>,
+): void {
   const set = (assigned: string | undefined) => {
     if (assigned === undefined || assigned === namespace) return;
     throw new RaftkvError(

@@ -1,6 +1,6 @@
 import { Keyv } from 'keyv';
 import { expect, it, vi } from 'vitest';
-import { keyvStore } from '../../src/adapters/keyv.ts';
+import { type KeyvStoreOptions, keyvStore } from '../../src/adapters/keyv.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 
 async function newNamespaces() {
@@ -111,4 +111,51 @@ it('keeps recognizable namespaces when a Keyv without a namespace is cleared', a
 it('rejects a Keyv whose namespace differs from that of its store', async () => {
   const store = keyvStore(await newLibraryClient(), { namespace: 'users' });
   expect(() => new Keyv({ store })).toThrow(expect.objectContaining({ code: 'REQUEST_INVALID' }));
+});
+
+it('lists and clears everything under its prefix with noNamespaceAffectsAll', async () => {
+  const client = await newLibraryClient();
+  const store = keyvStore(client, { noNamespaceAffectsAll: true });
+  const cache = new Keyv({ store, namespace: '', useKeyPrefix: false });
+  for (const key of ['keyv:1', 'keyv:users::1', 'other']) await client.setJson(key, { value: 'x' });
+  expect(await entriesOf(cache)).toEqual({ 1: 'x', 'users::1': 'x' });
+  await cache.clear();
+  expect([...(await client.list('')).keys()]).toEqual(['other']);
+});
+
+it('adds and recognizes namespaces with keyPrefixSeparator', async () => {
+  const { client, open } = await newUnprefixed();
+  const openWithSeparator = (namespace: string) => open(namespace, keyvStore(client, { keyPrefixSeparator: '|' }));
+  const [users, cache] = [openWithSeparator('users'), openWithSeparator('')];
+  await users.set('1', 'Ada');
+  await cache.set('a::b', 'x');
+  await cache.clear();
+  expect([...(await client.list('')).keys()]).toEqual(['keyv:%/users|1']);
+  expect(await entriesOf(users)).toEqual({ 1: 'Ada' });
+});
+
+async function newDisconnected(options: KeyvStoreOptions) {
+  const client = await newLibraryClient();
+  await client.close();
+  const keyv = new Keyv({ store: keyvStore(client, options) });
+  const codes: string[] = [];
+  keyv.on('error', ({ code }) => codes.push(code));
+  return { keyv, codes };
+}
+
+it('emits an error for a failed get, which Keyv reports as a miss', async () => {
+  const { keyv, codes } = await newDisconnected({});
+  expect([await keyv.get('a'), await keyv.set('a', 1)]).toEqual([undefined, false]);
+  expect(codes).toEqual(['NOT_DONE', 'NOT_DONE']);
+  await expect(keyv.has('a')).rejects.toMatchObject({ code: 'NOT_DONE' });
+});
+
+it('emits one error per call instead of rejecting with throwOnErrors: false', async () => {
+  const { keyv, codes } = await newDisconnected({ throwOnErrors: false });
+  const keys = ['a', 'b'];
+  const reads = await Promise.all([keyv.get('a'), keyv.getMany(keys), keyv.has('a'), keyv.hasMany(keys)]);
+  expect(reads).toEqual([undefined, [undefined, undefined], false, [false, false]]);
+  const writes = await Promise.all([keyv.set('a', 1), keyv.delete('a'), keyv.deleteMany(keys), keyv.clear()]);
+  expect(writes).toEqual([false, false, false, undefined]);
+  expect(codes).toEqual(Array(8).fill('NOT_DONE'));
 });
