@@ -40,8 +40,8 @@ export async function startLocalCluster({ nodes: count = 3, settings = {} }: Clu
   const children = createChildren(folder);
   const clients = new Set<Client>();
   const closeAll = async () => {
-    for (const client of clients) client.close();
-    await children.killAll();
+    // Concurrently, because a client would otherwise wait for a paused node to acknowledge the end of its session.
+    await Promise.all([...[...clients].map((client) => client.close()), children.killAll()]);
     rmSync(folder, { recursive: true, force: true });
     block.release();
   };
