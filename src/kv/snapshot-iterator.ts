@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import { copyOutOf, recentView } from '../base/bytes.ts';
+import { copyBytes, recentView } from '../base/bytes.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { writeUint64 } from '../base/uint64.ts';
 import { checkLevel, FIRST_LEVEL } from '../base/versions.ts';
@@ -198,7 +198,7 @@ export class SnapshotIterator {
     const { segment, keyAt, valueAt, valueLength, longValue } = item;
     const isWhole = longValue === null && at + valueAt - keyAt + valueLength <= chunk.length;
     const end = isWhole ? valueAt + valueLength : valueAt;
-    copyOutOf(segment, keyAt, end, chunk, at);
+    copyBytes(segment.bytes, keyAt, end, chunk, at);
     const keyEnd = at + end - keyAt;
     // The rest may be written after the item has changed.
     return isWhole ? keyEnd : this.#writeValue(chunk, longValue?.bytes ?? Buffer.from(item.bytes), keyEnd);

@@ -1,21 +1,15 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { copyBytes, copyInto, copyOutOf, recentView, viewOf } from '../../src/base/bytes.ts';
+import { copyBytes, recentView } from '../../src/base/bytes.ts';
 
-const viewed = (bytes: Buffer) => ({ bytes, view: viewOf(bytes) });
-
-it.each<[name: string, copy: (source: Buffer, start: number, end: number, target: Buffer, at: number) => void]>([
-  ['copyBytes', copyBytes],
-  ['copyInto', (source, start, end, target, at) => copyInto(source, start, end, viewed(target), at)],
-  ['copyOutOf', (source, start, end, target, at) => copyOutOf(viewed(source), start, end, target, at)],
-])('%s copies ranges of each length between views as Buffer.copy does, and nothing else', (_, copy) => {
+it('copies ranges of any length between views like Buffer.copy, and writes nothing else', () => {
   const all = Buffer.from(Array.from({ length: 600 }, (_, i) => i % 251));
   fc.assert(
     fc.property(fc.nat(20), fc.nat(20), fc.nat(20), (viewAt, start, at) => {
       for (let length = 0; length <= 520; length++) {
         const source = all.subarray(viewAt, viewAt + start + length);
         const [target, expected] = [Buffer.alloc(600, 255), Buffer.alloc(600, 255)];
-        copy(source, start, start + length, target.subarray(viewAt), at);
+        copyBytes(source, start, start + length, target.subarray(viewAt), at);
         source.copy(expected, viewAt + at, start);
         if (!target.equals(expected)) expect.fail(`${length} bytes`);
       }

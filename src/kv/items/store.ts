@@ -1,4 +1,4 @@
-import { copyBytes, copyInto } from '../../base/bytes.ts';
+import { copyBytes } from '../../base/bytes.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { type BatchHeader, KEY_BYTES_MAX } from '../operations/batch.ts';
 import type { Cas } from '../operations/operations.ts';
@@ -365,7 +365,7 @@ export class Store {
     segment.setWord(at, Word.valueLength, value.length);
     // Without tokens.
     segment.setWord(at, Word.lengths, isLong ? keyLength | LONG : keyLength);
-    if (!isLong) copyInto(bytes, start, end, segment, item.valueAt);
+    if (!isLong) copyBytes(bytes, start, end, segment.bytes, item.valueAt);
     item.flags = flags;
     item.cas = cas;
     item.accessedAtSeconds = -Math.trunc(nowMs / 1000);

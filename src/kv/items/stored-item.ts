@@ -1,4 +1,4 @@
-import { copyOutOf } from '../../base/bytes.ts';
+import { copyBytes } from '../../base/bytes.ts';
 import { casOf } from '../operations/meta.ts';
 import type { Cas, Item } from '../operations/operations.ts';
 import type { LongValue } from '../records/long-value.ts';
@@ -79,7 +79,7 @@ export class ItemInPlace implements Item {
   copyValue(target: Buffer, at: number): void {
     const { segment, valueAt, valueLength, longValue } = this;
     if (longValue !== null) longValue.bytes.copy(target, at);
-    else copyOutOf(segment, valueAt, valueAt + valueLength, target, at);
+    else copyBytes(segment.bytes, valueAt, valueAt + valueLength, target, at);
   }
 
   get flags(): number {
