@@ -232,8 +232,6 @@ function becomeLeader(core: Core): void {
     firstIndex: log.lastIndex + 1,
     readableFrom: log.lastIndex + 1,
     reads: [],
-    quickest: NO_NODE,
-    askedOneAt: Number.POSITIVE_INFINITY,
     transfer: null,
     heartbeatDueAt: now + heartbeatIntervalTicks,
     // The followers have an election timeout to answer for the first time; only then is it checked who does.

@@ -3,7 +3,7 @@ import { leaderLinkLost, ownVotePersisted, tickElection } from './election.ts';
 import { changeMembers, continueChange, promoteCaughtUp } from './membership.ts';
 import { receive } from './messages.ts';
 import { acceptsProposals, appendOwnEntry } from './own-log.ts';
-import { confirmReads, readLocally, releaseHeldReads, tickReads } from './reads.ts';
+import { confirmReads, readLocally, releaseHeldReads } from './reads.ts';
 import {
   advanceCommit,
   broadcastAppends,
@@ -322,7 +322,6 @@ function tickLeader(core: Core, leading: Leadership): void {
     }
   }
   tickTransfer(core, leading);
-  tickReads(core, leading);
   // Rounds that reads begin do not put this off. However many there are, lost appends must be found.
   if (now < leading.heartbeatDueAt) return;
   leading.heartbeatDueAt = now + options.heartbeatIntervalTicks;

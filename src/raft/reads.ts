@@ -13,12 +13,6 @@ import { NO_NODE, type ReadIndex, type ReadIndexReply } from './state/types.ts';
  */
 
 /**
- * A follower has so many ticks to answer a round for reads, at least
- * one of them whole. Within a data center it takes less than 1 ms.
- */
-const ANSWER_TICKS = 2;
-
-/**
  * A client of this node reads. A follower passes the question on to
  * the leader; without one, the caller asks again later.
  */
@@ -71,7 +65,7 @@ export function releaseHeldReads(core: Core): void {
   const roundInFlight = newest !== undefined && newest.round >= core.round;
   const round = core.round + 1;
   for (const read of leading.reads.splice(held)) answerOrWait(core, leading, read, round);
-  if (leading.reads.length > 0 && !roundInFlight) beginReadRound(core, leading);
+  if (leading.reads.length > 0 && !roundInFlight) broadcastHeartbeat(core);
 }
 
 /** A read that may go on is answered at once, or as soon as a quorum has answered `round`. */
@@ -91,7 +85,7 @@ function admit(core: Core, leading: Leadership, read: PendingRead): void {
   const roundInFlight = newest !== undefined && newest.round >= core.round;
   answerOrWait(core, leading, read, core.round + 1);
   const isWaiting = leading.reads.at(-1) === read;
-  if (isWaiting && !roundInFlight) beginReadRound(core, leading);
+  if (isWaiting && !roundInFlight) broadcastHeartbeat(core);
 }
 
 /**
@@ -114,22 +108,6 @@ function isAcknowledgement(leading: Leadership, { from, directoryId }: PendingRe
 }
 
 /**
- * Begins a round for reads. Each message wakes the process of a follower, so only the one that answers soonest is
- * asked, if it and the leader are a quorum (docs/why/raft.md, "A leader of three asks one follower"). If it does not
- * answer, `tickReads` asks all.
- */
-function beginReadRound(core: Core, leading: Leadership): void {
-  const { quickest, progress } = leading;
-  const isEnough = isQuorum(core, (id) => id === core.id || (id === quickest && progress.get(id)?.hasRights === true));
-  broadcastHeartbeat(core, isEnough ? quickest : NO_NODE);
-}
-
-/** To be called with each tick of a leader: asks all followers if the one that was asked is silent. */
-export function tickReads(core: Core, leading: Leadership): void {
-  if (core.now - leading.askedOneAt >= ANSWER_TICKS && leading.reads.length > 0) broadcastHeartbeat(core);
-}
-
-/**
  * A round was answered: serves the reads that a quorum has confirmed, and begins the next round if reads wait for it.
  */
 export function confirmReads(core: Core): void {
@@ -145,7 +123,7 @@ export function confirmReads(core: Core): void {
   if (confirmed === 0) return;
   leading.reads.splice(0, confirmed);
   const next = leading.reads[0];
-  if (next !== undefined && next.round > core.round) beginReadRound(core, leading);
+  if (next !== undefined && next.round > core.round) broadcastHeartbeat(core);
 }
 
 function roundIsConfirmed(core: Core, leading: Leadership, read: PendingRead): boolean {

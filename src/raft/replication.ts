@@ -155,17 +155,12 @@ function sendCommit(core: Core, to: NodeId, progress: Progress): void {
   send(core, { kind: 'commit', from: core.id, to, term, index, indexTerm, commitIndex: log.commitIndex });
 }
 
-/**
- * Begins a round: a node that answers it follows this leader now. Reads and CheckQuorum rely on that. `only`: the one
- * follower that is asked; NO_NODE for all.
- */
-export function broadcastHeartbeat(core: Core, only = NO_NODE): void {
+/** Begins a round: a node that answers it follows this leader now. Reads and CheckQuorum rely on that. */
+export function broadcastHeartbeat(core: Core): void {
   const { leading, log, term, id: from, clusterFull } = core;
   if (leading === null) return;
   const round = ++core.round;
-  leading.askedOneAt = only === NO_NODE ? Number.POSITIVE_INFINITY : core.now;
   for (const [to, { hasRights, matchIndex, directoryId }] of leading.progress) {
-    if (only !== NO_NODE && to !== only) continue;
     // `matchIndex` may describe another directory than the one that reads this. Without rights a follower learns of
     // commitment from appends alone, which compare the logs.
     // Why not simply the commit index? Node 3 still has entry 7@2 of a deposed leader,
@@ -184,7 +179,6 @@ export function handleHeartbeatReply(core: Core, message: HeartbeatReply): void 
   const progress = recordReply(core, leading, message.from, message);
   if (progress === undefined) return;
   if (progress !== before) sendAppends(core, message.from, progress);
-  if (message.round > (leading.progress.get(leading.quickest)?.ackedRound ?? 0)) leading.quickest = message.from;
   progress.ackedRound = Math.max(progress.ackedRound, message.round);
   progress.heartbeatAnswered();
 }

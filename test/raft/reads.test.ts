@@ -13,47 +13,13 @@ function deliverOnce(cluster: CoreCluster): void {
 }
 
 describe('reads', () => {
-  it('take the answer of the quickest follower at the leader of three', () => {
+  it.each([2, 3])('are confirmed by one follower of three while node %i is silent', (silent) => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
-    tick(cluster, 1, HEARTBEAT_INTERVAL_TICKS);
-    deliverOnce(cluster);
-    cluster.deliver(1);
-    cluster.deliver(0);
     const read = cluster.read(1);
-    expect(cluster.wire).toMatchObject([{ kind: 'heartbeat', to: 3 }]);
+    expect(sentOf(cluster, 'heartbeat')).toBe(2);
     expect(answerOf(cluster, 1, read)).toBeUndefined();
-    stabilize(cluster);
-    expect(answerOf(cluster, 1, read)).toBe(1);
-  });
-
-  it('ask all followers two ticks later if the quickest is silent, and then the one that has answered', () => {
-    const cluster = smallCluster(votersOf(3));
-    elect(cluster, 1);
-    const read = cluster.read(1);
-    const silent = cluster.wire[0]?.to ?? 0;
-    expect(cluster.wire).toMatchObject([{ kind: 'heartbeat' }]);
-    const isLost = ({ to }: Message) => to === silent;
-    stabilize(cluster, isLost);
-    tick(cluster, 1);
-    expect(cluster.wire).toEqual([]);
-    tick(cluster, 1);
-    stabilize(cluster, isLost);
-    expect(answerOf(cluster, 1, read)).toBe(1);
-    cluster.read(1);
-    expect(cluster.wire).toMatchObject([{ kind: 'heartbeat', to: 5 - silent }]);
-  });
-
-  it('ask all followers at the leader of three while a learner is the quickest', () => {
-    const cluster = smallCluster(configurationWith({ voters: [1, 2, 3], learners: [4] }));
-    elect(cluster, 1);
-    tick(cluster, 1, HEARTBEAT_INTERVAL_TICKS);
-    deliverOnce(cluster);
-    cluster.deliver(2);
-    stabilize(cluster);
-    const read = cluster.read(1);
-    expect(sentOf(cluster, 'heartbeat')).toBe(3);
-    stabilize(cluster);
+    stabilize(cluster, ({ to }: Message) => to === silent);
     expect(answerOf(cluster, 1, read)).toBe(1);
   });
 

@@ -97,12 +97,6 @@ export interface Leadership {
    * Reads that wait for their heartbeat round to be answered by a quorum, and then those that wait for `readableFrom`.
    */
   readonly reads: PendingRead[];
-  /**
-   * The follower that was the first to answer the newest round that has been answered; NO_NODE before the first answer.
-   */
-  quickest: NodeId;
-  /** The tick at which the newest round began, if only one follower was asked to answer it; otherwise Infinity. */
-  askedOneAt: number;
   /** Leadership is being handed over; no proposals are taken meanwhile. */
   transfer: Transfer | null;
   heartbeatDueAt: number;
