@@ -1,7 +1,6 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../base/clock.ts';
 import { type ErrorCode, RaftkvError } from '../base/errors.ts';
-import { receiveDirectly } from '../base/sockets/receive.ts';
 import { FRAME_BYTES_MAX, FrameDecoder, type FrameType } from './frame.ts';
 import {
   type Channel,
@@ -102,7 +101,8 @@ export class Connection {
         ? this.#closeAfter(limits.handshakeMsMax, 'no handshake')
         : this.#closeAfter(limits.connectMsMax, 'not connected');
     const end = (error: Error | null) => this.close(this.#partingWith ?? error);
-    receiveDirectly(socket, this.#decoder, (chunk) => this.#received(chunk), end);
+    socket.on('data', (chunk: Buffer) => this.#received(chunk));
+    socket.on('end', () => end(null));
     socket.on('error', end);
     socket.on('close', () => end(null));
   }

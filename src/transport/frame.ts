@@ -1,6 +1,5 @@
 import { checksumOfFinal, checksumOfShort } from '../base/checksum.ts';
 import { RaftkvError } from '../base/errors.ts';
-import { type Assembly, isInPlace, ROOM_BYTES_MIN } from '../base/sockets/receive.ts';
 
 /**
  * A frame: the unit that peers send to each other (little-endian):
@@ -54,9 +53,7 @@ export function writeFrameHeader(
  * that spans chunks, a buffer of its length is allocated when the header was read. So the limit must be small until the
  * sender is authenticated.
  */
-export class FrameDecoder implements Assembly {
-  /** Entries of the log are views of chunks. */
-  readonly keepsChunks = true;
+export class FrameDecoder {
   /** The length of the longest payload, for all frames whose header was not read yet. */
   payloadBytesMax: number;
   readonly #onFrame: (type: FrameType, payload: Buffer) => void;
@@ -100,15 +97,6 @@ export class FrameDecoder implements Assembly {
     }
   }
 
-  /**
-   * Where a long payload goes on: a chunk that is read to there needs no copy. Null if little or nothing is missing.
-   */
-  room(): Buffer | null {
-    const payload = this.#partial;
-    if (payload === null || payload.length - this.#partialBytes < ROOM_BYTES_MIN) return null;
-    return payload.subarray(this.#partialBytes);
-  }
-
   /** Ignores all further bytes, including those of the present chunk. */
   close(): void {
     this.#closed = true;
@@ -150,8 +138,7 @@ export class FrameDecoder implements Assembly {
 
   /** Appends to the payload that spans chunks. Returns where the next frame starts. */
   #fillPartial(payload: Buffer, chunk: Buffer): number {
-    const isThere = isInPlace(chunk, payload, this.#partialBytes);
-    const copied = isThere ? chunk.length : chunk.copy(payload, this.#partialBytes);
+    const copied = chunk.copy(payload, this.#partialBytes);
     this.#partialBytes += copied;
     if (this.#partialBytes === payload.length) {
       this.#partial = null;

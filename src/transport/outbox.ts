@@ -1,7 +1,6 @@
 import type { Socket } from 'node:net';
 import { endOfCallback } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
-import { sendAll } from '../base/sockets/send.ts';
 import { FRAME_BYTES_MAX, FRAME_HEADER_BYTES, type FrameType, writeFrameHeader } from './frame.ts';
 
 /**
@@ -75,7 +74,11 @@ export class Outbox {
     if (ready.length === 0) return;
     this.#pieces = [];
     this.#queuedBytes = 0;
-    if (this.#socket.writable) sendAll(this.#socket, ready);
+    const socket = this.#socket;
+    if (!socket.writable) return;
+    socket.cork();
+    for (const piece of ready) socket.write(piece);
+    socket.uncork();
   }
 
   /** Adds the copied bytes that wait in the slab to the queue. */

@@ -1,8 +1,7 @@
-import { createServer, type Server, type Socket } from 'node:net';
+import { connect, createServer, type Server, type Socket } from 'node:net';
 import { RaftkvError } from '../base/errors.ts';
 import { lookupHost } from '../base/names.ts';
 import { isNodeCertificate } from '../base/node-names.ts';
-import { connectDirectly } from '../base/sockets/receive.ts';
 import {
   contextOptions,
   type HandshakeGuard,
@@ -28,9 +27,8 @@ const TLS_VERSION_MIN = 'TLSv1.3';
 
 export const plainSockets: Sockets = {
   ...PLAIN,
-  dial: ({ host, port }, onOpen) => connectDirectly({ host, port, lookup: lookupHost }, onOpen).setNoDelay(true),
-  // Not as an option of the server: `acceptDirectly` makes its sockets without it.
-  createListener: (onSocket) => createServer((socket) => onSocket(socket.setNoDelay(true))),
+  dial: ({ host, port }, onOpen) => connect({ host, port, lookup: lookupHost, noDelay: true }, onOpen),
+  createListener: (onSocket) => createServer({ noDelay: true }, onSocket),
   proves: () => true,
 };
 

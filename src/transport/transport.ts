@@ -3,7 +3,6 @@ import { listen } from '../base/addresses.ts';
 import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { createRateLimitedLog, type Logger, type RateLimitedLog } from '../base/logger.ts';
-import { acceptDirectly } from '../base/sockets/receive.ts';
 import type { TlsIdentity } from '../base/tls.ts';
 import { FIRST_LEVEL } from '../base/versions.ts';
 import { Connection, type ConnectionContext, type ConnectionOwner } from './connection.ts';
@@ -132,7 +131,7 @@ export class TcpTransport implements Transport {
     const sockets = this.#sockets;
     const context = { local: this.#local, clock, limits, sockets, random, logger, rateLimitedLog, events };
     const listener = sockets.createListener((socket) => this.#accept(socket, context));
-    const place = { ...this.#options.listen, backlog: limits.backlog, onListening: tls ? undefined : acceptDirectly };
+    const place = { ...this.#options.listen, backlog: limits.backlog };
     await listen(listener, { ...place, portName: 'peer port', setting: 'peerPort', clock, logger, signal });
     this.#listener = listener;
     this.#listener.on('error', (error) => rateLimitedLog.warn('listener', error, {}));
