@@ -31,13 +31,6 @@ export function collectGarbageRarely(): void {
   setFlagsFromString(`--heap-growing-percent=${HEAP_GROWTH_PERCENT}`);
 }
 
-const NEVER_NOTIFIED = new Int32Array(new SharedArrayBuffer(4));
-
-/** Blocks the process. So this, too, is only for one that runs nothing but a node. */
-export function nap(ms: number): void {
-  Atomics.wait(NEVER_NOTIFIED, 0, 0, ms);
-}
-
 export function resourceWarnings(config: Config, openFilesMax: number): string[] {
   const connectionsMax = clientConnectionsMax(config, openFilesMax);
   if (connectionsMax === config.limits.connectionsMax) return [];

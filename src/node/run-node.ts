@@ -22,7 +22,7 @@ import type { ClientLimits } from '../server/sharing/limits.ts';
 import { diskSpace, fileDisk, patientDisk } from '../storage/disk/disk.ts';
 import { guardedDisk, lockDataDir } from '../storage/lock/lock.ts';
 import { TcpTransport } from '../transport/transport.ts';
-import { clientConnectionsMax, nap, readOpenFilesMax } from './resources.ts';
+import { clientConnectionsMax, readOpenFilesMax } from './resources.ts';
 import { loadSecrets, type Secrets } from './secrets.ts';
 import type { NodeContext, RunNode, RunningNode } from './types.ts';
 
@@ -195,7 +195,6 @@ async function openData(assembly: Assembly): Promise<{ opened: OpenedReplica; tr
     }),
     clock: systemClock,
     mayAct: isLocked,
-    ...(assembly.context.ownsProcess && { nap }),
     random: systemRandom,
     logger,
     createTransport(incarnation, clusterId) {

@@ -1,10 +1,8 @@
 import type { Loop } from './node-loop.ts';
 
-/** A turn in which nothing comes takes some 10 µs, or a nap. Others may be long, so the time has a limit, too. */
+/** A turn in which nothing comes takes some 10 µs. Others may be long, so the time has a limit, too. */
 const TURNS_MAX = 3;
 const DELAY_MS_MAX = 0.5;
-/** With fewer requests under way a node is not busy: a nap would save little, and be much of their time. */
-export const NAP_REQUESTS_MIN = 8;
 
 /**
  * Lets a batch wait a few turns of the event loop for requests that are likely to come. Clients that were answered
@@ -14,12 +12,12 @@ export const NAP_REQUESTS_MIN = 8;
 export class BatchDelay {
   /** How many requests are likely to be under way again. */
   expected = 0;
-  readonly #loop: Pick<Loop, 'scheduleTurn' | 'napIfIdle'>;
+  readonly #loop: Pick<Loop, 'scheduleTurn'>;
   /** How many were under way when the batch last waited, and for how many turns in a row. */
   #count = 0;
   #turns = 0;
 
-  constructor(loop: Pick<Loop, 'scheduleTurn' | 'napIfIdle'>) {
+  constructor(loop: Pick<Loop, 'scheduleTurn'>) {
     this.#loop = loop;
   }
 
@@ -36,7 +34,6 @@ export class BatchDelay {
     }
     this.#count = count;
     this.#loop.scheduleTurn();
-    if (this.#turns > 1 && this.expected >= NAP_REQUESTS_MIN) this.#loop.napIfIdle();
     return true;
   }
 }

@@ -8,9 +8,6 @@ import { Outcomes } from './outcomes.ts';
 import type { Parts } from './parts.ts';
 import { Ticker } from './ticker.ts';
 
-/** Time for some clients to send their next requests. Linux adds about 0.05 ms. */
-const NAP_MS = 0.1;
-
 /** How a replica has ended. It never goes on: its process ends too, or opens another replica. */
 export type End =
   | { readonly kind: 'stopping' }
@@ -70,9 +67,6 @@ export class NodeLoop {
   readonly #steps: Effects[] = [];
   readonly #background = new Set<Promise<void>>();
   #turnScheduled = false;
-  /** What has happened in this turn. */
-  #hasStepped = false;
-  #mayNap = false;
   /** An action is on the stack. */
   #isActing = false;
   #ended: End | null = null;
@@ -103,7 +97,6 @@ export class NodeLoop {
     if (!this.#isActing) throw new RaftkvError('INVARIANT_BROKEN', `the input "${input.kind}" came outside an action`);
     if (this.#ended !== null) return emptyEffects();
     for (const observer of this.observers) observer.stepping?.(input);
-    this.#hasStepped = true;
     const effects = this.#raft.step(input);
     for (const observer of this.observers) observer.stepped(input, effects);
     this.#steps.push(effects);
@@ -163,22 +156,11 @@ export class NodeLoop {
     this.#parts.clock.endOfTurn(this.#turnEnds);
   }
 
-  /**
-   * Within `endTurn`: has the process sleep for a moment before the next turn, which leaves the processor to others. It
-   * does not after a step of the core, because the messages of that step are yet to leave, and more may follow.
-   */
-  napIfIdle(): void {
-    this.#mayNap = true;
-  }
-
   readonly #turnEnds = (): void => {
     this.#turnScheduled = false;
     // A connection that is itself being closed may still have asked for something.
     if (this.#ended !== null) this.#handler().failAll(this.#ended);
     else this.#act(this.#endTurn);
-    if (this.#mayNap && !this.#hasStepped) this.#parts.nap?.(NAP_MS);
-    this.#mayNap = false;
-    this.#hasStepped = false;
   };
 
   /**

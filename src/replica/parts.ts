@@ -28,8 +28,6 @@ export interface Parts {
    * it acts on what it knew: another one may have voted with its node id since.
    */
   readonly mayAct: () => boolean;
-  /** Blocks the process for a part of a millisecond, which no timer can. Absent if it runs more than the node. */
-  readonly nap?: (ms: number) => void;
   readonly longWork: LongWork;
   /** Uniform in [0, 1). */
   readonly random: () => number;

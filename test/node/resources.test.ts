@@ -3,7 +3,6 @@ import { describe, expect, it } from 'vitest';
 import { platformOf } from '../../src/base/platform.ts';
 import {
   clientConnectionsMax,
-  nap,
   readOpenFilesMax,
   requireOpenFiles,
   resourceWarnings,
@@ -11,14 +10,6 @@ import {
 import { fakeConfig } from '../cli/fake-cluster.ts';
 
 const config = fakeConfig(1);
-
-describe('a nap', () => {
-  it('blocks for its time, and then returns', () => {
-    const beganMs = performance.now();
-    for (let i = 0; i < 50; i++) nap(0.1);
-    expect(performance.now() - beganMs).toBeGreaterThan(4);
-  });
-});
 
 describe('what a configuration needs of its process', () => {
   it('is a file descriptor for every connection', () => {

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { BatchDelay, NAP_REQUESTS_MIN } from '../../src/replica/batch-delay.ts';
+import { BatchDelay } from '../../src/replica/batch-delay.ts';
 
 /** What a batch does in each turn, with so many requests under way, after one that left with `before`. */
 function turnsAfter(before: number, counts: readonly number[], turnMs = 0): string[] {
   let asked: string[] = [];
-  const delay = new BatchDelay({ scheduleTurn: () => asked.push('waits'), napIfIdle: () => asked.push('naps') });
+  const delay = new BatchDelay({ scheduleTurn: () => asked.push('waits') });
   expect(delay.waits(before, 0)).toBe(false);
   return counts.map((count, turn) => {
     asked = [];
@@ -33,10 +33,5 @@ describe('a batch', () => {
 
   it('leaves after half a millisecond, however many keep coming', () => {
     expect(turnsAfter(100, [1, 2, 3, 4], 0.25)).toEqual(['waits', 'waits', 'waits', 'leaves']);
-  });
-
-  it('naps only after a turn that brought nothing, and only if the node is busy', () => {
-    expect(turnsAfter(NAP_REQUESTS_MIN, [1, 1, 2, 2])).toEqual(['waits', 'waits, naps', 'waits', 'waits, naps']);
-    expect(turnsAfter(NAP_REQUESTS_MIN - 1, [1, 1])).toEqual(['waits', 'waits']);
   });
 });

@@ -23,7 +23,6 @@ describe('the loop of a node', () => {
   /** After the first. */
   let turnsWanted: number;
   let mayAct: boolean;
-  let onEndTurn: () => void;
   /** So long it takes to look after things. */
   let tickTakesMs: number;
 
@@ -53,14 +52,12 @@ describe('the loop of a node', () => {
     deadlineMs = () => NEVER;
     turnsWanted = 0;
     onApply = () => {};
-    onEndTurn = () => {};
     mayAct = true;
     tickTakesMs = 0;
     const parts = partsOf({
       clock: clock.forProcess(() => true),
       timing: { tickMs: TICK_MS },
       mayAct: () => mayAct,
-      nap: () => void events.push('nap'),
       onFatal: (error: unknown) => fatal.push(error),
     });
     const handler = {
@@ -78,7 +75,6 @@ describe('the loop of a node', () => {
       deadlineMs: () => deadlineMs(),
       endTurn() {
         events.push('end of turn');
-        onEndTurn();
         if (turnsWanted-- > 0) loop.scheduleTurn();
       },
       applyCommitted: () => onApply(),
@@ -87,22 +83,6 @@ describe('the loop of a node', () => {
     };
     loop = new NodeLoop(raftOf(2), parts, () => handler);
     loop.observers.push({ stepped: (input) => stepped.push(input) });
-  });
-
-  it('naps after a turn for which it was asked to, unless the core was stepped in it', () => {
-    const step = () => loop.step({ kind: 'linkUp', peer: 3 });
-    const napsOfTurn = (within: () => void, atItsEnd: () => void) => {
-      events = [];
-      onEndTurn = atItsEnd;
-      loop.run(within);
-      clock.endTurns();
-      return events.filter((event) => event === 'nap').length;
-    };
-    const [nothing, ask] = [() => {}, () => loop.napIfIdle()];
-    expect(napsOfTurn(step, ask)).toBe(0);
-    expect(napsOfTurn(nothing, ask)).toBe(1);
-    expect(napsOfTurn(nothing, nothing)).toBe(0);
-    expect(napsOfTurn(nothing, () => [ask(), step()])).toBe(0);
   });
 
   it('steps the core and has the effects carried out', () => {

@@ -101,7 +101,6 @@ export function loopOf(
     },
     longWorkTurn: () => Promise.resolve(),
     scheduleTurn() {},
-    napIfIdle() {},
     end() {},
     fail(error) {
       throw error;
