@@ -12,9 +12,10 @@ import type { Disk } from '../../storage/disk/disk.ts';
 import { type Meta, openMeta, SNAPSHOTS_FOLDER, WAL_FOLDER } from '../../storage/meta.ts';
 import { openSnapshots } from '../../storage/snapshots/files.ts';
 import type { Snapshots } from '../../storage/snapshots/types.ts';
+import type { Wal } from '../../storage/wal/types.ts';
 import { openWal, type WalLimits } from '../../storage/wal/wal.ts';
 import type { Transport } from '../../transport/types.ts';
-import { DEFAULT_LIMITS, type GivenLimits } from '../limits.ts';
+import { DEFAULT_LIMITS, type GivenLimits, type ReplicaLimits } from '../limits.ts';
 import { LogRecovery, type Recovered, type RecoveryBase } from '../log/recovery.ts';
 import { newDirectoryId, newIncarnation } from '../membership/new-ids.ts';
 import { ReplicaMetrics } from '../metrics.ts';
@@ -60,50 +61,10 @@ export interface OpenedReplica {
  * `Transport.start` do; what was opened is closed again.
  */
 export async function openReplica(options: OpenReplicaOptions): Promise<OpenedReplica> {
-  const { disk, clock, random, logger, directory, clusterName, nodeId, onFatal } = options;
-  const moveAside = (error: RaftkvError) => folderForDamaged(error, options);
-  const meta = await openMeta({
-    disk,
-    directory,
-    clusterName,
-    nodeId,
-    onDamage: isOnlyNode(options) ? null : moveAside,
-    newDirectoryId: () => newDirectoryId(random),
-  });
-  if (meta.divergence !== '') throw new RaftkvError('DIVERGED', meta.divergence, DIVERGED_REMEDY);
-  const isAlone = meta.onlyVoter ?? isOnlyNode(options);
-  const snapshots = await openSnapshots({
-    disk,
-    clusterName,
-    logger,
-    directory: join(directory, SNAPSHOTS_FOLDER),
-    // To lose a snapshot breaks no promise: it only repeats committed entries.
-    onDamage: isAlone ? null : moveAside,
-  });
+  const { clock, random } = options;
   const limits = { ...DEFAULT_LIMITS, ...options.limits };
-  const hasLostEntries = () => meta.lifecycle === 'recovering';
   let replica: NodeReplica | null = null;
-  const { wal, sink: recovery } = await openWal({
-    disk,
-    clock,
-    clusterName,
-    random,
-    logger,
-    newSink: async () =>
-      new LogRecovery(await loadBase(options, meta, snapshots), limits.logCacheBytesMax, hasLostEntries),
-    directory: join(directory, WAL_FOLDER),
-    mustExist: meta.logCreated,
-    writer: meta.writer,
-    onDamage: isAlone ? null : (error) => loseVote(meta, random).then(() => moveAside(error)),
-    onFatal(error) {
-      onFatal(error);
-      replica?.logFailed();
-    },
-    onFull: (full) => replica?.diskFull(full),
-    // At the first level, every node may go back to an older program, which reads only version 1.
-    version: () => ((replica?.stateMachine.level ?? FIRST_LEVEL) > FIRST_LEVEL ? 2 : 1),
-    limits,
-  });
+  const { meta, snapshots, wal, recovery } = await openDataDirectory(options, limits, () => replica);
   try {
     const recovered = recovery.finish();
     // Only now, because a start that refuses the log promises that it has changed nothing.
@@ -125,6 +86,60 @@ export async function openReplica(options: OpenReplicaOptions): Promise<OpenedRe
     await (replica ?? wal).close();
     throw error;
   }
+}
+
+/**
+ * Opens the metadata, the snapshots and the log, and replays the log.
+ * @param replica returns the replica that uses the log, or null until it exists
+ */
+async function openDataDirectory(
+  options: OpenReplicaOptions,
+  limits: ReplicaLimits & Partial<WalLimits>,
+  replica: () => NodeReplica | null,
+): Promise<{ meta: Meta; snapshots: Snapshots; wal: Wal; recovery: LogRecovery }> {
+  const { disk, clock, random, logger, directory, clusterName, nodeId, onFatal } = options;
+  const moveAside = (error: RaftkvError) => folderForDamaged(error, options);
+  const meta = await openMeta({
+    disk,
+    directory,
+    clusterName,
+    nodeId,
+    onDamage: isOnlyNode(options) ? null : moveAside,
+    newDirectoryId: () => newDirectoryId(random),
+  });
+  if (meta.divergence !== '') throw new RaftkvError('DIVERGED', meta.divergence, DIVERGED_REMEDY);
+  const isAlone = meta.onlyVoter ?? isOnlyNode(options);
+  const snapshots = await openSnapshots({
+    disk,
+    clusterName,
+    logger,
+    directory: join(directory, SNAPSHOTS_FOLDER),
+    // To lose a snapshot breaks no promise: it only repeats committed entries.
+    onDamage: isAlone ? null : moveAside,
+  });
+  const hasLostEntries = () => meta.lifecycle === 'recovering';
+  const { wal, sink: recovery } = await openWal({
+    disk,
+    clock,
+    clusterName,
+    random,
+    logger,
+    newSink: async () =>
+      new LogRecovery(await loadBase(options, meta, snapshots), limits.logCacheBytesMax, hasLostEntries),
+    directory: join(directory, WAL_FOLDER),
+    mustExist: meta.logCreated,
+    writer: meta.writer,
+    onDamage: isAlone ? null : (error) => loseVote(meta, random).then(() => moveAside(error)),
+    onFatal(error) {
+      onFatal(error);
+      replica()?.logFailed();
+    },
+    onFull: (full) => replica()?.diskFull(full),
+    // At the first level, every node may go back to an older program, which reads only version 1.
+    version: () => ((replica()?.stateMachine.level ?? FIRST_LEVEL) > FIRST_LEVEL ? 2 : 1),
+    limits,
+  });
+  return { meta, snapshots, wal, recovery };
 }
 
 /** The core as the data directory has it. */
