@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { highestLevel } from '../../src/base/versions.ts';
 import type { ChangeObserver } from '../../src/kv/changes.ts';
 import { registrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
-import { BatchBuilder } from '../../src/kv/operations/batch-builder.ts';
+import { BatchBuilder } from '../../src/kv/operations/command-list.ts';
 import { Op, type SessionPlace } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { sampleOf } from '../support/sweep.ts';

@@ -1,6 +1,5 @@
 import { clockBatch, readBatchHeader, registrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
-import { BatchBuilder } from '../../src/kv/operations/batch-builder.ts';
-import { CommandList } from '../../src/kv/operations/command-list.ts';
+import { BatchBuilder, CommandList } from '../../src/kv/operations/command-list.ts';
 import { META_BLOCK_BYTES, MetaBlock } from '../../src/kv/operations/meta.ts';
 import {
   type ApplyOutcome,

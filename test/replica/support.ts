@@ -3,7 +3,7 @@ import { silentLogger } from '../../src/base/logger.ts';
 import { LongWork } from '../../src/base/long-work.ts';
 import { DurationHistogram } from '../../src/base/metrics.ts';
 import { registrationBatch } from '../../src/kv/operations/batch.ts';
-import { BatchBuilder } from '../../src/kv/operations/batch-builder.ts';
+import { BatchBuilder } from '../../src/kv/operations/command-list.ts';
 import { type Item, Op, type ResultCode } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { emptyEffects } from '../../src/raft/state/core.ts';

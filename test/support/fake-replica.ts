@@ -3,7 +3,7 @@ import { RaftkvError } from '../../src/base/errors.ts';
 import { LongWork } from '../../src/base/long-work.ts';
 import { highestLevel } from '../../src/base/versions.ts';
 import { registrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
-import { BatchBuilder } from '../../src/kv/operations/batch-builder.ts';
+import { BatchBuilder } from '../../src/kv/operations/command-list.ts';
 import {
   type Item,
   Op,

@@ -4,7 +4,7 @@ import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { Bootstrap } from '../membership/bootstrap.ts';
-import type { Neighbors } from '../membership/neighbors.ts';
+import type { Neighbors } from '../membership/peer-selection.ts';
 import type { Loop } from '../node-loop.ts';
 import type { InitialCluster, Parts } from '../parts.ts';
 

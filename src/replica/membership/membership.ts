@@ -1,6 +1,6 @@
 import { createRateLimitedLog } from '../../base/logger.ts';
 import { comesFromLeader } from '../../raft/messages.ts';
-import { type ClusterId, type Input, type Message, NO_CLUSTER, NO_NODE, type NodeId } from '../../raft/state/types.ts';
+import { type ClusterId, type Input, type Message, NO_CLUSTER, NO_NODE, type NodeId, type Configuration } from '../../raft/state/types.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { MetaState } from '../../storage/meta.ts';
 import { Component, NEVER } from '../component.ts';
@@ -9,9 +9,9 @@ import type { Mutating } from '../parts.ts';
 import type { LifecycleMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { Bootstrap } from './bootstrap.ts';
-import type { Neighbors } from './neighbors.ts';
+import type { Neighbors, PeerSelection } from './peer-selection.ts';
 import { newDirectoryId } from './new-ids.ts';
-import type { PeerSelection } from './peer-selection.ts';
+import { isJoint, isMember, leaveJoint } from '../../raft/state/configuration.ts';
 
 interface Collaborators {
   readonly neighbors: Neighbors;
@@ -221,5 +221,56 @@ export class MetaWriter extends Component<Mutating<'meta'>> {
       if (isDiskFull(error)) return false;
       throw error;
     }
+  }
+}
+
+/**
+ * How a member notices that it is being removed, and that it was.
+ *
+ *   a change without it is committed ─▶ `onLeaving`: its clients go elsewhere while it can still answer them
+ *   a majority refuses its links     ─▶ `onRemoved`: its process ends
+ */
+export class Removal extends Component {
+  /** The committed configuration that was looked at last. */
+  #seen: Configuration | null = null;
+  #isLeaving = false;
+  /** Members that say that this node was removed. */
+  readonly #saidBy = new Set<NodeId>();
+  #isReported = false;
+
+  override entriesApplied(): void {
+    const { configurations, id } = this.core;
+    const { configuration } = configurations.committed;
+    if (configuration === this.#seen) return;
+    this.#seen = configuration;
+    // A committed joint configuration is left for its new half, whoever leads (§4.3).
+    const next = isJoint(configuration) ? leaveJoint(configuration) : configuration;
+    const isLeaving = !isMember(next, id) && (this.#isLeaving || isMember(configuration, id));
+    if (isLeaving === this.#isLeaving) return;
+    this.#isLeaving = isLeaving;
+    this.parts.onLeaving(isLeaving);
+  }
+
+  /** A peer that accepts a link does not take this node for removed any more. */
+  override linkUp(peer: NodeId): void {
+    this.#saidBy.delete(peer);
+  }
+
+  /**
+   * A peer refused a link because its committed configuration says that this node was removed. This is the only way in
+   * which a node learns of its removal. It ends once a majority of the voters that it knows say so: a single one may
+   * have an older configuration than this node, from before this node was added again.
+   */
+  saysRemoved(peer: NodeId): void {
+    const { id: self, rights, configurations } = this.core;
+    // A node without rights may be a new one under an id that was used before, and wait to be added. The addition may
+    // be in its own log already while the nodes that refuse it still lack that entry.
+    if (rights.lifecycle !== 'normal') return;
+    this.#saidBy.add(peer);
+    const others = configurations.current.voters.filter((id) => id !== self);
+    const agreeing = others.filter((id) => this.#saidBy.has(id));
+    if (agreeing.length * 2 <= others.length || this.#isReported) return;
+    this.#isReported = true;
+    this.parts.onRemoved();
   }
 }

@@ -1,11 +1,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import { detailOf, members } from '../../raft/state/configuration.ts';
-import { type Configuration, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
+import { type Configuration, NO_NODE, type NodeAddress, type NodeId, type ClusterId, NO_CLUSTER } from '../../raft/state/types.ts';
 import type { PeerAddress } from '../../transport/types.ts';
-import { Component } from '../component.ts';
+import { Component, type PeerHello } from '../component.ts';
 import type { Mutating } from '../parts.ts';
-import type { MembersNews } from '../peers/messages.ts';
+import type { MembersNews, LifecycleMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
+import { configuredDirectoryOf } from '../../raft/rights.ts';
 
 /**
  * A member that has heard no leader for this long also asks the nodes of its configuration file. Longer than several
@@ -117,4 +118,39 @@ export class PeerSelection extends Component<Mutating<'transport'>> {
 
 function placeOf({ host, peerPort }: NodeAddress): { readonly host: string; readonly port: number } {
   return { host, port: peerPort };
+}
+
+/** The linked nodes, and what each has said of its data directory. */
+export class Neighbors extends Component {
+  /** By linked node: the cluster id of the directory at the other end. */
+  readonly links = new Map<NodeId, ClusterId>();
+  /** The last lifecycle message of each linked node. */
+  readonly heard = new Map<NodeId, LifecycleMessage>();
+
+  override linkUp(peer: NodeId, { clusterId }: PeerHello): void {
+    this.links.set(peer, clusterId);
+  }
+
+  override linkLost(peer: NodeId): void {
+    this.links.delete(peer);
+    this.heard.delete(peer);
+  }
+
+  receive(peer: NodeId, message: LifecycleMessage): void {
+    this.heard.set(peer, message);
+  }
+
+  /** The history to which the directory of a linked node belongs; `NO_CLUSTER` if none. */
+  clusterIdOf(peer: NodeId): ClusterId {
+    return this.links.get(peer) ?? NO_CLUSTER;
+  }
+
+  /** Those that have lost data, as they say. */
+  lostData(): ReadonlySet<NodeId> {
+    // An empty directory that the configuration does not name has lost what the node had.
+    const isLost = ([id, { lifecycle, directoryId }]: [NodeId, LifecycleMessage]) =>
+      lifecycle === 'recovering' ||
+      (lifecycle === 'uninitialized' && configuredDirectoryOf(this.core, id) !== directoryId);
+    return new Set([...this.heard].filter(isLost).map(([id]) => id));
+  }
 }

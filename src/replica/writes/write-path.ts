@@ -1,4 +1,4 @@
-import { BatchBuilder } from '../../kv/operations/batch-builder.ts';
+import { BatchBuilder } from '../../kv/operations/command-list.ts';
 import type { WriteCommand } from '../../kv/operations/operations.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { BatchDelay } from '../batch-delay.ts';
