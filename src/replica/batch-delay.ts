@@ -1,19 +1,28 @@
 import type { Loop } from './node-loop.ts';
 
-/** A turn in which nothing comes takes some 10 µs. Others may be long, so the time has a limit, too. */
-const TURNS_MAX = 3;
+/** An event loop iteration without input takes about 10 µs. Others may be long, so the time is limited, too. */
+const IDLE_TURNS_MAX = 3;
 const DELAY_MS_MAX = 0.5;
+/** The limit while a client connects in every iteration: enough time to accept about sixteen of them. */
+export const CONNECTING_MS_MAX = 2;
 
 /**
- * Lets a batch wait a few turns of the event loop for requests that are likely to come. Clients that were answered
- * together ask again at about the same time, and each batch costs messages (docs/why/raft.md, "A batch waits for those
- * who ask together"). This only saves CPU time: no promise depends on it.
+ * Decides whether a batch of reads or writes stays open for another event loop iteration. Every batch costs messages,
+ * so a batch waits while more requests are likely to arrive (docs/why/raft.md, "A batch waits for those who ask
+ * together"). No guarantee depends on this. The first rule that applies decides:
+ *
+ *   1. A client has just connected: wait. Node.js accepts one connection per iteration, so more may be queued.
+ *   2. One client has sent the whole batch and the request before it: close. There is nobody to wait for.
+ *   3. Fewer requests are pending than before: wait. Clients that got their replies together return together.
  */
 export class BatchDelay {
-  /** How many requests are likely to be under way again. */
+  /** How many requests are likely to be pending again. */
   expected = 0;
   readonly #loop: Pick<Loop, 'scheduleTurn'>;
-  /** How many were under way when the batch last waited, and for how many turns in a row. */
+  #hasNewConnection = false;
+  #lastClient: unknown;
+  #isSingleClient = false;
+  /** How many requests were pending when the batch last waited, and for how many iterations in a row. */
   #count = 0;
   #turns = 0;
 
@@ -21,19 +30,41 @@ export class BatchDelay {
     this.#loop = loop;
   }
 
+  /** Enables rule 1 for this iteration, which must end with a call of `waits` or `skipTurn`. */
+  clientConnected(): void {
+    this.#hasNewConnection = true;
+    this.#loop.scheduleTurn();
+  }
+
+  /** Records the sender of a request, for rule 2. */
+  requestAdded(client: unknown, isFirstOfBatch: boolean): void {
+    this.#isSingleClient = (isFirstOfBatch || this.#isSingleClient) && client === this.#lastClient;
+    this.#lastClient = client;
+  }
+
+  /** Ends an iteration without an open batch. */
+  skipTurn(): void {
+    this.#hasNewConnection = false;
+  }
+
   /**
-   * To be asked once in each turn: whether the batch that was begun `ageMs` ago waits for the next one, which is then
-   * scheduled. @param count the requests that are under way, with those of the batch
+   * Ends an iteration with an open batch. Returns whether the batch waits for the next one, which is then scheduled.
+   * @param count the pending requests, including those of the batch
+   * @param ageMs the time since the batch was opened
    */
   waits(count: number, ageMs: number): boolean {
+    const isAccepting = this.#hasNewConnection && ageMs < CONNECTING_MS_MAX;
+    this.#hasNewConnection = false;
+    const waits = isAccepting || (!this.#isSingleClient && this.#expectsMore(count, ageMs));
+    if (waits) this.#loop.scheduleTurn();
+    return waits;
+  }
+
+  #expectsMore(count: number, ageMs: number): boolean {
     this.#turns = count === this.#count ? this.#turns + 1 : 1;
-    if (count >= this.expected || this.#turns > TURNS_MAX || ageMs > DELAY_MS_MAX) {
-      this.expected = count;
-      this.#count = 0;
-      return false;
-    }
-    this.#count = count;
-    this.#loop.scheduleTurn();
-    return true;
+    const expectsMore = count < this.expected && this.#turns <= IDLE_TURNS_MAX && ageMs <= DELAY_MS_MAX;
+    this.#count = expectsMore ? count : 0;
+    if (!expectsMore) this.expected = count;
+    return expectsMore;
   }
 }

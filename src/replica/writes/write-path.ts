@@ -7,9 +7,6 @@ import type { Failure } from '../failure.ts';
 import type { WriteCompletion } from '../replica.ts';
 import { OwnBatch, SessionQueue } from './proposer.ts';
 
-/** So long a batch stays open while a client connects in each turn: time for about sixteen of them. */
-export const CONNECTING_MS_MAX = 2;
-
 /**
  * Gathers the writes of this node's clients in batches, fails those that take too long, and pushes back if too many
  * wait.
@@ -27,11 +24,6 @@ export class WritePath extends Component {
   /** The end of the turn in which it was begun; `NEVER` before that. */
   #openSinceMs = NEVER;
   readonly #delay = new BatchDelay(this.loop);
-  /** The client that has written last, and whether it has done so since before the open batch. */
-  #lastOwner: unknown;
-  #isAlone = true;
-  /** A client has connected in this turn. */
-  #hasConnected = false;
   /** Writes that were refused in this turn. They are told at its end, because `propose` must not call back. */
   readonly #refused: WriteCompletion[] = [];
   readonly #waitingForRoom: (() => void)[] = [];
@@ -46,31 +38,24 @@ export class WritePath extends Component {
     const isFull = this.#builder.length >= this.parts.limits.batchBytesMax;
     // The commands of one request stay in one batch, so that nothing comes between them.
     if (isFull && this.#completions.at(-1) !== completion) this.#closeBatch(this.parts.clock.monotonicMs());
+    this.#delay.requestAdded(completion.owner, this.#builder.count === 0);
     this.#builder.add(command);
     this.#completions.push(completion);
-    this.#isAlone &&= completion.owner === this.#lastOwner;
-    this.#lastOwner = completion.owner;
   }
 
-  /**
-   * Node.js accepts one client in a turn, so more may be waiting, each with a write (docs/why/speed.md, "Clients that
-   * connect together share a batch").
-   */
   clientConnected(): void {
-    this.#hasConnected = true;
-    this.loop.scheduleTurn();
+    this.#delay.clientConnected();
   }
 
   /** Makes a batch of the writes that have come, unless more are about to. */
   closeTurn(nowMs: number): void {
     this.#tellRefused();
-    const hasConnected = this.#hasConnected;
-    this.#hasConnected = false;
-    if (this.#builder.count === 0) return;
+    if (this.#builder.count === 0) {
+      this.#delay.skipTurn();
+      return;
+    }
     this.#openSinceMs = Math.min(this.#openSinceMs, nowMs);
-    const ageMs = nowMs - this.#openSinceMs;
-    if (hasConnected && ageMs < CONNECTING_MS_MAX) this.loop.scheduleTurn();
-    else if (this.#isAlone || !this.#delay.waits(this.pendingCommands, ageMs)) this.#closeBatch(nowMs);
+    if (!this.#delay.waits(this.pendingCommands, nowMs - this.#openSinceMs)) this.#closeBatch(nowMs);
   }
 
   #tellRefused(): void {
@@ -84,7 +69,6 @@ export class WritePath extends Component {
     const bytes = this.#builder.seal(nodeId, 0, 0, limits.itemBytesMax, limits.storeBytesMax);
     this.batches.add(new OwnBatch(bytes, Math.min(this.#openSinceMs, nowMs), this.#completions));
     this.#openSinceMs = NEVER;
-    this.#isAlone = true;
     this.#completions = [];
   }
 
