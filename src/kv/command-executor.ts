@@ -47,25 +47,13 @@ export class CommandExecutor {
     this.#transactions = new Transactions(state, this.#command, this.#classic, this.#tell);
   }
 
-  /** Prepares the store for so many commands from `start` on: no more than `PREFETCHED_MAX`. */
-  prefetch(payload: Buffer, start: number, count: number): void {
-    const { store } = this.#state;
-    const command = this.#command;
-    for (let at = start, left = count; left > 0; left--) {
-      at = command.read(payload, at);
-      store.expect(payload, command.keyStart, command.valueStart);
-    }
-    store.prefetch();
-  }
-
   /** Reads the command at `at`, which `execute` then executes. Returns where it ends. */
   read(payload: Buffer, at: number): number {
     tidyStore(this.#state);
     return this.#command.read(payload, at);
   }
 
-  /** @param prefetched the position of the command among those that were prefetched together */
-  execute(payload: Buffer, limits: BatchHeader, prefetched: number): ResultCode {
+  execute(payload: Buffer, limits: BatchHeader): ResultCode {
     const { op, sessionId, way, number } = this.#command;
     const { clients, timeMs } = this.#state;
     this.item = null;
@@ -78,7 +66,7 @@ export class CommandExecutor {
     let code: ResultCode;
     if (op === Op.transaction) code = this.#report(this.#transactions.execute(payload, limits));
     else if (op === Op.flushAll) code = this.#flushAll();
-    else code = this.#executeOnItem(op, payload, limits, prefetched);
+    else code = this.#executeOnItem(op, payload, limits);
     if (sessionId > 0) clients.remember(sessionId, code, rememberedText(this.text, this.detail));
     return code;
   }
@@ -90,10 +78,8 @@ export class CommandExecutor {
     const whole = sessions.gather(limits.proposer, total, offset, payload, valueStart, valueStart + valueLength);
     // What is malformed here is malformed on all nodes, and has no effect.
     if (whole === null || (levelOfWhole(whole) ?? Number.POSITIVE_INFINITY) > level) return 'ok';
-    // It takes the first place among the commands that were prefetched, which none behind it needs.
-    this.prefetch(whole, 0, 1);
     this.read(whole, 0);
-    return this.execute(whole, limits, 0);
+    return this.execute(whole, limits);
   }
 
   /** Reports what a session has answered instead of executing the command. */
@@ -107,10 +93,10 @@ export class CommandExecutor {
     return code;
   }
 
-  #executeOnItem(op: ClassicOp | MetaOp, payload: Buffer, limits: BatchHeader, prefetched: number): ResultCode {
+  #executeOnItem(op: ClassicOp | MetaOp, payload: Buffer, limits: BatchHeader): ResultCode {
     const { store } = this.#state;
     const { keyStart, valueStart } = this.#command;
-    const item = unexpired(store.findExpected(prefetched, payload, keyStart, valueStart), this.#state);
+    const item = unexpired(store.find(payload, keyStart, valueStart), this.#state);
     const bytesBefore = item?.valueLength ?? 0;
     const commands = isMetaOp(op) ? this.#meta : this.#classic;
     const code = isMetaOp(op)

@@ -12,7 +12,6 @@ import {
 } from './operations/batch.ts';
 import { validateBatch } from './operations/batch-validation.ts';
 import type { ApplyOutcome, Item, Pace, ResultSink } from './operations/operations.ts';
-import { PREFETCHED_MAX } from './records/prefetcher.ts';
 import { ClientSessions, type SessionProgress, Sessions } from './sessions.ts';
 import { SnapshotIterator } from './snapshot-iterator.ts';
 import { digestOf, StateDigest } from './state-digest.ts';
@@ -186,8 +185,6 @@ export class StateMachine {
     const { payload, header, sink } = batch;
     let { at } = batch;
     let stepEnd = pace === null ? Number.POSITIVE_INFINITY : at + pace.stepBytes;
-    let prefetchedFrom = batch.position;
-    let prefetchedTo = batch.position;
     for (let { position } = batch; position < header.count; position++) {
       if (at >= stepEnd && pace !== null) {
         if (pace.isOver()) {
@@ -196,13 +193,8 @@ export class StateMachine {
         }
         stepEnd = at + pace.stepBytes;
       }
-      if (position === prefetchedTo) {
-        prefetchedFrom = position;
-        prefetchedTo = Math.min(header.count, position + PREFETCHED_MAX);
-        executor.prefetch(payload, at, prefetchedTo - position);
-      }
       at = executor.read(payload, at);
-      const code = executor.execute(payload, header, position - prefetchedFrom);
+      const code = executor.execute(payload, header);
       if (sink !== null) sink.result(position, code, executor.item, executor.text, executor.detail);
     }
     executor.item = null;

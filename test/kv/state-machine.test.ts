@@ -435,8 +435,6 @@ describe('a batch that is applied with pauses', () => {
       const onPause = () => {
         pauses++;
         expect(() => paused.beginSnapshot()).toThrow(expect.objectContaining({ code: 'INVARIANT_BROKEN' }));
-        for (const key of ['read', 'in', 'between']) paused.store.expectGet(key);
-        paused.store.prefetch();
       };
       for (const batch of [FILLING, ...turns].map((each) => log.batch(each))) {
         expect(applyTo(paused, batch, pace, onPause)).toEqual(applyTo(whole, batch));

@@ -105,19 +105,7 @@ export class Store {
 
   /** Returns the item whose key is in `bytes` from `start` to `end`. */
   find(bytes: Buffer, start: number, end: number): StoredItem | undefined {
-    return this.#find(hashOf(this.#secret, bytes, start, end), bytes, start, end);
-  }
-
-  /**
-   * The same for the key of the command that was expected at `position`
-   * before the last call of `prefetch`, whose hash is known.
-   */
-  findExpected(position: number, bytes: Buffer, start: number, end: number): StoredItem | undefined {
-    return this.#find(this.#prefetcher.hashAt(position), bytes, start, end);
-  }
-
-  #find(hash: number, bytes: Buffer, start: number, end: number): StoredItem | undefined {
-    const location = this.#table.find(hash, bytes, start, end);
+    const location = this.#table.find(hashOf(this.#secret, bytes, start, end), bytes, start, end);
     return location === NOWHERE ? undefined : this.#itemAt(location);
   }
 
