@@ -11,7 +11,10 @@ export function viewOf(bytes: Buffer): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
-let recent: { readonly bytes: Buffer; readonly view: DataView } = { bytes: Buffer.alloc(0), view: new DataView(new ArrayBuffer(0)) };
+let recent: { readonly bytes: Buffer; readonly view: DataView } = {
+  bytes: Buffer.alloc(0),
+  view: new DataView(new ArrayBuffer(0)),
+};
 
 /** Like `viewOf`, and nearly free if the last call was for the same buffer. That one stays in memory until the next. */
 export function recentView(bytes: Buffer): DataView {

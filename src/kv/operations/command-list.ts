@@ -1,7 +1,13 @@
 import { copyBytes, viewOf } from '../../base/bytes.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { writeUint64 } from '../../base/uint64.ts';
-import { COMMAND_HEADER_BYTES, KEY_BYTES_MAX, SESSION_BLOCK_BYTES, BATCH_HEADER_BYTES, writeBatchHeader } from './batch.ts';
+import {
+  BATCH_HEADER_BYTES,
+  COMMAND_HEADER_BYTES,
+  KEY_BYTES_MAX,
+  SESSION_BLOCK_BYTES,
+  writeBatchHeader,
+} from './batch.ts';
 import { Op, type SessionPlace, type WriteCommand } from './operations.ts';
 
 /** So many commands a transaction has at most: all are applied without a pause. */

@@ -1,14 +1,14 @@
 import { RaftkvError } from '../../base/errors.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
-import { RaftLog } from '../../raft/state/log.ts';
-import { type HardState, NO_NODE, type Configuration, type Entry } from '../../raft/state/types.ts';
-import type { LogBase, RecoverySink } from '../../storage/wal/types.ts';
-import { applyEntry } from '../applying/apply-entry.ts';
-import { decodeHardState } from './hard-state.ts';
 import { decodeConfiguration } from '../../raft/state/configuration.ts';
 import type { IndexedConfiguration } from '../../raft/state/configuration-tracker.ts';
 import { digestOf, ENTRY_HEADER_BYTES, NO_DIGEST, readEntry } from '../../raft/state/entry.ts';
+import { RaftLog } from '../../raft/state/log.ts';
+import { type Configuration, type Entry, type HardState, NO_NODE } from '../../raft/state/types.ts';
+import type { LogBase, RecoverySink } from '../../storage/wal/types.ts';
+import { applyEntry } from '../applying/apply-entry.ts';
 import { EntryMemory } from './entry-memory.ts';
+import { decodeHardState } from './hard-state.ts';
 
 /** The start of a node before it reads its log: its newest snapshot, or an empty state at index 0. */
 export interface RecoveryBase extends SnapshotEnd {

@@ -4,8 +4,8 @@ import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { notConnected } from '../../transport/link-problems.ts';
 import type { InitialMember, Parts } from '../parts.ts';
-import type { Neighbors, PeerSelection } from './peer-selection.ts';
 import { newClusterId } from './new-ids.ts';
+import type { Neighbors, PeerSelection } from './peer-selection.ts';
 
 /**
  * How a cluster begins, and how a node with an empty data directory finds out whether to begin one

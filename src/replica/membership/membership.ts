@@ -1,6 +1,15 @@
 import { createRateLimitedLog } from '../../base/logger.ts';
 import { comesFromLeader } from '../../raft/messages.ts';
-import { type ClusterId, type Input, type Message, NO_CLUSTER, NO_NODE, type NodeId, type Configuration } from '../../raft/state/types.ts';
+import { isJoint, isMember, leaveJoint } from '../../raft/state/configuration.ts';
+import {
+  type ClusterId,
+  type Configuration,
+  type Input,
+  type Message,
+  NO_CLUSTER,
+  NO_NODE,
+  type NodeId,
+} from '../../raft/state/types.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { MetaState } from '../../storage/meta.ts';
 import { Component, NEVER } from '../component.ts';
@@ -9,9 +18,8 @@ import type { Mutating } from '../parts.ts';
 import type { LifecycleMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { Bootstrap } from './bootstrap.ts';
-import type { Neighbors, PeerSelection } from './peer-selection.ts';
 import { newDirectoryId } from './new-ids.ts';
-import { isJoint, isMember, leaveJoint } from '../../raft/state/configuration.ts';
+import type { Neighbors, PeerSelection } from './peer-selection.ts';
 
 interface Collaborators {
   readonly neighbors: Neighbors;

@@ -1,12 +1,19 @@
 import { isDeepStrictEqual } from 'node:util';
+import { configuredDirectoryOf } from '../../raft/rights.ts';
 import { detailOf, members } from '../../raft/state/configuration.ts';
-import { type Configuration, NO_NODE, type NodeAddress, type NodeId, type ClusterId, NO_CLUSTER } from '../../raft/state/types.ts';
+import {
+  type ClusterId,
+  type Configuration,
+  NO_CLUSTER,
+  NO_NODE,
+  type NodeAddress,
+  type NodeId,
+} from '../../raft/state/types.ts';
 import type { PeerAddress } from '../../transport/types.ts';
 import { Component, type PeerHello } from '../component.ts';
 import type { Mutating } from '../parts.ts';
-import type { MembersNews, LifecycleMessage } from '../peers/messages.ts';
+import type { LifecycleMessage, MembersNews } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
-import { configuredDirectoryOf } from '../../raft/rights.ts';
 
 /**
  * A member that has heard no leader for this long also asks the nodes of its configuration file. Longer than several

@@ -12,8 +12,8 @@ import {
   setBatchSession,
   stampBatchTime,
 } from '../../../src/kv/operations/batch.ts';
-import { BatchBuilder } from '../../../src/kv/operations/command-list.ts';
 import { validateBatch } from '../../../src/kv/operations/batch-validation.ts';
+import { BatchBuilder } from '../../../src/kv/operations/command-list.ts';
 import { CommandReader } from '../../../src/kv/operations/command-reader.ts';
 import { Op, opTraits } from '../../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';

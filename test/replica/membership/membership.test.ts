@@ -7,8 +7,8 @@ import type { Configuration, Input, LifecycleStatus, Message, NodeAddress } from
 import { HealthReporter } from '../../../src/replica/health/health.ts';
 import { Bootstrap } from '../../../src/replica/membership/bootstrap.ts';
 import { Membership, MetaWriter, Removal } from '../../../src/replica/membership/membership.ts';
-import { Neighbors, PeerSelection } from '../../../src/replica/membership/peer-selection.ts';
 import { newDirectoryId } from '../../../src/replica/membership/new-ids.ts';
+import { Neighbors, PeerSelection } from '../../../src/replica/membership/peer-selection.ts';
 import type { LifecycleMessage } from '../../../src/replica/peers/messages.ts';
 import type { MetaState } from '../../../src/storage/meta.ts';
 import { NO_PROBLEM, type PeerAddress } from '../../../src/transport/types.ts';
