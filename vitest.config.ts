@@ -9,22 +9,6 @@ delete process.env['NODE_EXTRA_CA_CERTS'];
 /** Tests that take minutes: `npm run test:long`. */
 const LONG = ['test/**/*.long.test.ts'];
 
-/** Those that compare measured times or memory. Nothing else may run beside them. */
-const MEASURED = [
-  'test/cluster/bounded-work.long.test.ts',
-  'test/cluster/compaction.long.test.ts',
-  'test/cluster/costs.long.test.ts',
-  'test/cluster/expiry.long.test.ts',
-  'test/cluster/failover.long.test.ts',
-  'test/cluster/hostile-clients.long.test.ts',
-  'test/cluster/large-store.long.test.ts',
-  'test/cluster/large-values.long.test.ts',
-  'test/cluster/ending-clients.long.test.ts',
-  'test/cluster/neighbours.long.test.ts',
-  'test/cluster/soak.long.test.ts',
-  'test/server/clients/binary.long.test.ts',
-];
-
 /** Tests that start the program as a process, and show that it starts, survives a crash and keeps what was released. */
 const PROCESSES = [
   'test/cli/main.test.ts',
@@ -107,13 +91,6 @@ const withProcesses = {
   hookTimeout: 180_000,
 };
 
-const long = {
-  isolate: true,
-  testTimeout: 900_000,
-  hookTimeout: 180_000,
-  sequence: { groupOrder: 2 },
-} as const;
-
 /** Projects of different `groupOrder` run one after the other. */
 export default defineConfig({
   test: {
@@ -136,34 +113,14 @@ export default defineConfig({
       {
         test: {
           ...common,
-          ...long,
-          name: 'long',
+          name: 'long-running',
           include: LONG,
-          fileParallelism: false,
-        },
-      },
-      // `npm run test:long` runs the same files as the next two projects.
-      {
-        test: {
-          ...common,
-          ...long,
-          name: 'long-in-pairs',
-          include: LONG,
-          exclude: MEASURED,
-          // Some of them wait for minutes: for slow lines, for alerts, for a lock.
+          isolate: true,
+          testTimeout: 900_000,
+          hookTimeout: 180_000,
+          // Each runs several busy processes that write to one disk.
           maxWorkers: 2,
-        },
-      },
-      {
-        test: {
-          ...common,
-          ...long,
-          name: 'long-measured',
-          include: MEASURED,
-          fileParallelism: false,
-          // They compare times, and others work on the machine, too. What a node does is the same the second time.
-          retry: 1,
-          sequence: { groupOrder: 3 },
+          sequence: { groupOrder: 2 },
         },
       },
     ],

@@ -1,87 +1,42 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
-import { COSTLY_COMMANDS, sendCostly } from './bounded-work.ts';
+import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
+import { probe } from '../support/probe.ts';
+import { COSTLY_COMMANDS, expireAll, MOVABLE_CLOCK_FLAGS, sendCostly, storeExpiring } from './bounded-work.ts';
 
-/**
- * How long the clients of other nodes are held up by what one client sends: 30 to 110 ms on two quiet cores, where the
- * disk alone holds them up for 15 to 40 ms, and seconds if an entry is applied in one go. A busy machine holds them up
- * too, so some times the longest stall of a time without an attack is allowed on top.
- */
-const STALL_MS_MAX = 250;
-const QUIET_STALLS_MAX = 3;
-const QUIET_MS = 5000;
+/** Work that every replica has to do. The benchmarks `costly-commands` and `mass-expiry` measure the stalls. */
 const COMMANDS = 10_000;
-const EXPIRING = 1_000_000;
-const SETS_AT_ONCE = 5000;
+const EXPIRING_ITEMS = 100_000;
+/** An entry frees 256 expired items plus one per command, and the two probing clients add at most one command each. */
+const FREED_PER_ENTRY_MAX = 256 + 2;
+/** The large value and the keys of the probing clients. */
+const LASTING_ITEMS = 3;
 
 let cluster: Cluster;
 showLogOfFailure(() => cluster);
 beforeAll(async () => {
-  cluster = await startCluster();
+  cluster = await startCluster({ nodeFlags: () => MOVABLE_CLOCK_FLAGS });
 });
 afterAll(() => cluster?.stop());
 
-/** The longest time that a write or a read took at the two other nodes while `work` ran. */
-async function longestStall(work: () => Promise<void>): Promise<number> {
-  let over = false;
-  const watch = async (id: number) => {
-    const client = await cluster.connect(id);
-    let longestMs = 0;
-    while (!over) {
-      const sentMs = performance.now();
-      expect(await client.set(`innocent${id}`, 'x')).toBe('STORED');
-      const storedMs = performance.now();
-      expect(await client.get(`innocent${id}`)).toBe('x');
-      longestMs = Math.max(longestMs, storedMs - sentMs, performance.now() - storedMs);
-    }
-    client.destroy();
-    return longestMs;
-  };
-  const watching = Promise.all([2, 3].map(watch));
-  await work();
-  over = true;
-  return Math.max(...(await watching));
-}
+const probeOtherNodes = (work: () => Promise<void>) =>
+  probe({ ports: [2, 3].map((id) => cluster.node(id).clientPort), pauseMs: 20, requestsAfter: 4 }, work);
 
-const pause = (ms: number) => new Promise<void>((resolve) => setTimeout(resolve, ms));
+describe('clients of other nodes are served', () => {
+  it.each(COSTLY_COMMANDS)('during a burst of $what on a large value', async (costly) => {
+    await probeOtherNodes(() => sendCostly(cluster, costly, COMMANDS));
+    const [first, ...others] = await Promise.all(
+      cluster.running().map(async (id) => (await cluster.connect(id)).get('large')),
+    );
+    expect(first?.length).toBe(costly.value.length + COMMANDS * costly.addedBytes);
+    for (const value of others) expect(value === first).toBe(true);
+  });
 
-async function expectNoStall(what: string, work: () => Promise<void>): Promise<void> {
-  const quietMs = await longestStall(() => pause(QUIET_MS));
-  const attackedMs = await longestStall(work);
-  console.log(`${what}: others waited for ${attackedMs.toFixed(1)} ms at most, ${quietMs.toFixed(1)} ms without`);
-  expect(attackedMs).toBeLessThan(STALL_MS_MAX + QUIET_STALLS_MAX * quietMs);
-}
-
-describe('the clients of other nodes', () => {
-  for (const costly of COSTLY_COMMANDS) {
-    it(`do not notice ${costly.what} on a large value`, async () => {
-      await expectNoStall(costly.what, async () => {
-        await sendCostly(cluster, costly, COMMANDS);
-        await cluster.caughtUp();
-      });
-    });
-  }
-
-  it('do not notice a million items that expire at one moment', async () => {
-    const client = await cluster.connect(1);
-    const startMs = performance.now();
-    const store = async (from: number, exptime: number) => {
-      let text = '';
-      for (let i = from; i < from + SETS_AT_ONCE; i++) text += `set due${i} 0 ${exptime} 1 noreply\r\nx\r\n`;
-      expect(await client.request(`${text}mn\r\n`)).toBe('MN');
-    };
-    // The moment must be the same for all, and after the last is stored.
-    for (let i = 0; i < 10; i++) await store(i * SETS_AT_ONCE, 0);
-    const perSetMs = (performance.now() - startMs) / (10 * SETS_AT_ONCE);
-    const dueSeconds = Math.ceil((Date.now() + 2 * perSetMs * EXPIRING) / 1000) + 5;
-    for (let i = 0; i < EXPIRING; i += SETS_AT_ONCE) await store(i, dueSeconds);
-    expect(Date.now()).toBeLessThan(dueSeconds * 1000);
-    const items = async () => (await cluster.status(2))?.items ?? 0;
-    await cluster.caughtUp();
-    expect(await items()).toBeGreaterThanOrEqual(EXPIRING);
-    await pause(Math.max(0, dueSeconds * 1000 - Date.now() - QUIET_MS - 2000));
-    await expectNoStall('a million items expire', async () => {
-      await until('them to be gone', async () => (await items()) < 10 || undefined);
-    });
+  it('while items that expire at the same moment are freed, a few with each log entry', async () => {
+    await storeExpiring(cluster, EXPIRING_ITEMS);
+    expect(await cluster.metric(1, 'raftkv_store_items')).toBeGreaterThanOrEqual(EXPIRING_ITEMS);
+    const before = await cluster.metric(1, 'raftkv_applied_index');
+    await probeOtherNodes(() => expireAll(cluster, LASTING_ITEMS));
+    const entries = (await cluster.metric(1, 'raftkv_applied_index')) - before;
+    expect(entries).toBeGreaterThanOrEqual(EXPIRING_ITEMS / FREED_PER_ENTRY_MAX);
   });
 });

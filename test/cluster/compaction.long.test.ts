@@ -2,55 +2,28 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
-import {
-  differencesAt,
-  diskBytes,
-  filesBelow,
-  fill,
-  itemsHeldBy,
-  logged,
-  measureSets,
-  percentile,
-} from '../support/stored-data.ts';
+import { differencesAt, diskBytes, filesBelow, fill, itemsHeldBy, logged } from '../support/stored-data.ts';
 
 /**
- * A log that is many times as long as what it says: it is compacted under load, and what is left fits a bounded disk,
- * is read back quickly and is the same on every node.
+ * A log many times the size of the store is compacted under load. What remains takes bounded disk space and restores
+ * the same state on every node. The benchmark `snapshots` measures the effect on latency.
  */
 const MIB = 1024 * 1024;
 const NODES = [1, 2, 3];
 const mib = (bytes: number) => Math.round(bytes / MIB);
 
-/** The most that each node's folder took, looked at all the time. */
-function watchDisks(cluster: Cluster, intervalMs: number) {
-  const most = NODES.map(() => 0);
-  const look = () => {
-    for (const [i, id] of NODES.entries()) most[i] = Math.max(most[i] ?? 0, diskBytes(cluster.directory(id)));
-  };
-  const timer = setInterval(look, intervalMs);
-  return {
-    stop() {
-      clearInterval(timer);
-      look();
-      return most;
-    },
-  };
-}
-
-async function restartAll(cluster: Cluster): Promise<number> {
+async function restartAll(cluster: Cluster): Promise<void> {
   await Promise.all(NODES.map((id) => cluster.kill(id)));
-  const startMs = performance.now();
   await Promise.all(NODES.map((id) => cluster.start(id)));
   await Promise.all(NODES.map((id) => cluster.serving(id)));
-  return Math.round(performance.now() - startMs);
 }
 
 describe('a log of many times the size of the store', () => {
   const KEYS = 300;
   const VALUE_BYTES = 8 * 1024;
-  /** A node keeps 16 MiB of log behind its snapshot, so these must come to more. */
+  /** A node keeps 16 MiB of log before its snapshot, so these sets must add up to more. */
   const SETS = 13_000;
-  /** The tail that is kept, in segments that it may only touch, and the next one, made ahead. */
+  /** The retained tail may straddle two segments, and the next segment is preallocated. */
   const SEGMENTS_MAX = 3;
   let cluster: Cluster;
   showLogOfFailure(() => cluster);
@@ -60,7 +33,6 @@ describe('a log of many times the size of the store', () => {
   afterAll(() => cluster?.stop());
 
   it('is compacted while it is written, and a restart reads the rest', async () => {
-    const disks = watchDisks(cluster, 200);
     const values = Array.from({ length: 10 }, (_, i) => String(i).repeat(VALUE_BYTES));
     const expected = new Map<string, string>();
     const itemOf = (i: number) => ({ key: `compact.${i % KEYS}`, value: values[i % 7] ?? '' });
@@ -69,32 +41,26 @@ describe('a log of many times the size of the store', () => {
     // Pipelines of several clients overtake each other, so the last round goes through one after the other.
     for (let i = 0; i < KEYS; i++) expected.set(`compact.${i}`, `${i} ${values[i % 10]}`);
     await fill(ports, KEYS, (i) => ({ key: `compact.${i}`, value: expected.get(`compact.${i}`) ?? '' }));
-    const most = disks.stop();
     await cluster.caughtUp();
     const snapshotsOf = (id: number) => logged(cluster, 'took a snapshot').filter(({ node }) => node === id).length;
     for (const id of NODES) {
-      // The last snapshot may still be under way.
+      // The last snapshot may still be in progress.
       await until(`node ${id} to compact its log`, async () => {
         const segments = filesBelow(join(cluster.directory(id), 'wal')).length;
         const firstLogIndex = (await cluster.status(id))?.firstLogIndex ?? 0;
         return (snapshotsOf(id) > 1 && segments <= SEGMENTS_MAX && firstLogIndex > 1) || undefined;
       });
     }
-    console.log(
-      `${mib(SETS * VALUE_BYTES)} MiB of log: at most ${most.map(mib)} MiB on the nodes' disks; ` +
-        `${NODES.map(snapshotsOf)} snapshots`,
-    );
     const held = await itemsHeldBy(cluster, 1);
     expect(held).toHaveLength(KEYS);
-    const tookMs = await restartAll(cluster);
-    console.log(`all nodes serve ${tookMs} ms after their restart`);
+    await restartAll(cluster);
     for (const id of NODES) {
       expect(await differencesAt(cluster, id, expected)).toEqual([]);
       expect(await itemsHeldBy(cluster, id)).toEqual(held);
     }
   });
 
-  it('is replaced by a snapshot for a node that was away for longer than the log goes back', async () => {
+  it('is replaced by a snapshot for a node that missed entries that were compacted', async () => {
     const [away = 0] = await cluster.followers();
     const before = cluster.lines().length;
     await cluster.kill(away);
@@ -117,7 +83,7 @@ describe('a log of many times the size of the store', () => {
     expect((await cluster.status(away))?.firstLogIndex).toBeGreaterThan(appliedBefore);
   });
 
-  it('heals a node whose disk was wiped, by a snapshot, too', async () => {
+  it('is replaced by a snapshot for a node whose disk was wiped', async () => {
     const [wiped = 0, other = 0] = await cluster.followers();
     const before = cluster.lines().length;
     await cluster.kill(wiped);
@@ -134,88 +100,45 @@ describe('a log of many times the size of the store', () => {
   });
 });
 
-describe('more than a million sets over 100,000 keys with a log limit of 64 MiB', () => {
-  const SETS = 1_200_000;
-  const KEYS = 100_000;
-  const CLIENTS = 64;
-  const VALUE = 'x'.repeat(100);
-  const POLL_MS = 50;
-  /** What log, tail, spare segment and two snapshots take, with room; without compaction it would be some 550. */
-  const DISK_MIB_MAX = 400;
-  /** Below 2 on an idle machine; a busy one says little. */
-  const P99_RATIO_MAX = 10;
+describe('a store of many keys that are overwritten repeatedly', () => {
+  const KEYS = 20_000;
+  const VALUE_BYTES = 1_000;
+  /** Each round overwrites all keys, which adds 20 MiB of log. */
+  const ROUNDS = 16;
+  /** Five segments of 32 MiB and three snapshots. Without compaction, the log alone would take over 320 MiB. */
+  const DISK_MIB_MAX = 230;
   let cluster: Cluster;
   showLogOfFailure(() => cluster);
   beforeAll(async () => {
-    cluster = await startCluster({ settings: { snapshotLogBytes: 64 * MIB } });
+    cluster = await startCluster({ settings: { snapshotLogBytes: 16 * MIB } });
   });
   afterAll(() => cluster?.stop());
 
-  it('take a bounded disk, and snapshots hardly slow them down', async () => {
-    /** Moments at which the nodes were asked, whether any was writing a snapshot, and the newest term. */
-    const asked: { atMs: number; writing: boolean; term: number }[] = [];
-    const poll = async () => {
-      const statuses = await Promise.all(NODES.map((id) => cluster.status(id)));
-      asked.push({
-        atMs: performance.now(),
-        writing: statuses.some((status) => status?.snapshotting === true),
-        term: Math.max(asked.at(-1)?.term ?? 0, ...statuses.map((status) => status?.term ?? 0)),
-      });
-    };
-    await poll();
-    let over = false;
-    const polling = (async () => {
-      while (!over) {
-        await poll();
-        await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+  it('takes bounded disk space, and survives a restart', async () => {
+    const ports = NODES.map((id) => cluster.node(id).clientPort);
+    const itemIn = (round: number) => (i: number) => ({ key: `key${i}`, value: `${round} ${i}`.padEnd(VALUE_BYTES) });
+    let peakMib = 0;
+    for (let round = 1; round <= ROUNDS; round++) {
+      await fill(ports, KEYS, itemIn(round));
+      peakMib = Math.max(peakMib, ...NODES.map((id) => mib(diskBytes(cluster.directory(id)))));
+      // Otherwise the peak would depend on how fast snapshots are compared with writes.
+      await cluster.caughtUp();
+      for (const id of NODES) {
+        await until(
+          'the snapshot to finish',
+          async () => (await cluster.status(id))?.snapshotting === false || undefined,
+        );
       }
-    })();
-    const disks = watchDisks(cluster, 500);
-    const startMs = performance.now();
-    const { doneMs, tookMs, failures } = await measureSets(
-      NODES.map((id) => cluster.node(id).clientPort),
-      {
-        clients: CLIENTS,
-        total: SETS,
-        itemOf: () => ({ key: `key${Math.floor(Math.random() * KEYS)}`, value: VALUE }),
-      },
-    );
-    const seconds = (performance.now() - startMs) / 1000;
-    over = true;
-    await polling;
-    const most = disks.stop();
-    const [during, without]: [number[], number[]] = [[], []];
-    for (let i = 0, at = 0; i < doneMs.length; i++) {
-      while (at < asked.length - 2 && (asked[at + 1]?.atMs ?? 0) <= (doneMs[i] ?? 0)) at++;
-      const writing = asked[at]?.writing || asked[at + 1]?.writing;
-      (writing ? during : without).push(tookMs[i] ?? 0);
     }
-    const elections = asked.filter(({ term }, i) => i > 0 && term > (asked[i - 1]?.term ?? 0));
-    const p99 = [during, without].map((values) => percentile(values, 0.99));
-    const ratio = (p99[0] ?? 0) / (p99[1] ?? 1);
-    console.log(
-      `${doneMs.length} sets in ${seconds.toFixed(1)} s (${Math.round(doneMs.length / seconds)}/s); disk at most ${most.map(mib)} MiB on nodes 1, 2, 3\n` +
-        [during, without]
-          .map((values, i) => {
-            const [p50, p999, max] = [0.5, 0.999, 1].map((share) => percentile(values, share).toFixed(1));
-            return `  ${i === 0 ? 'while a snapshot runs' : 'without'}: ${values.length} sets, p50 ${p50} p99 ${p99[i]?.toFixed(1)} p99.9 ${p999} max ${max} ms`;
-          })
-          .join('\n') +
-        `\n  ratio of p99: ${ratio.toFixed(2)}; elections: ${elections.length}; snapshots: ${logged(cluster, 'took a snapshot').length}`,
+    console.log(`at most ${peakMib} MiB on disk; ${logged(cluster, 'took a snapshot').length} snapshots`);
+    expect(peakMib).toBeLessThan(DISK_MIB_MAX);
+    await restartAll(cluster);
+    const expected = new Map(
+      Array.from({ length: KEYS }, (_, i) => itemIn(ROUNDS)(i)).map(({ key, value }) => [key, value]),
     );
-    expect(failures).toEqual([]);
-    expect(doneMs.length).toBe(SETS);
-    expect(during.length).toBeGreaterThan(0);
-    for (const bytes of most) expect(mib(bytes)).toBeLessThan(DISK_MIB_MAX);
-    expect(ratio).toBeLessThan(P99_RATIO_MAX);
-    await cluster.caughtUp();
-    const statuses = await Promise.all(NODES.map((id) => cluster.status(id)));
-    expect(statuses.map((status) => status?.items)).toEqual(NODES.map(() => statuses[0]?.items));
-    const restartMs = await restartAll(cluster);
-    console.log(`  all nodes serve ${restartMs} ms after their restart`);
-    await until('all items on every node', async () => {
-      const after = await Promise.all(NODES.map((id) => cluster.status(id)));
-      return after.every((status) => status?.items === statuses[0]?.items) || undefined;
-    });
+    for (const id of NODES) {
+      expect(await differencesAt(cluster, id, expected)).toEqual([]);
+      expect((await cluster.status(id))?.items).toBe(KEYS);
+    }
   });
 });

@@ -43,7 +43,7 @@ const pods = new Map<number, Pod>();
 const names = new Map<number, NameAnswer>();
 const startsOf = new Map<number, number>();
 
-function openNetwork(nameServers: readonly string[]): void {
+function openNetwork({ nameServers, resolverTimeoutSeconds = 5 }: Scenario): void {
   // The names of namespaces are files in /run: those of the machine stay as they are.
   execFileSync('mount', ['-t', 'tmpfs', 'tmpfs', '/run']);
   ip('link', 'set', 'lo', 'up');
@@ -51,7 +51,8 @@ function openNetwork(nameServers: readonly string[]): void {
   for (const address of [NAME_SERVER, SLOW_NAME_SERVER]) ip('address', 'add', `${address}/16`, 'dev', 'pods');
   ip('link', 'set', 'pods', 'up');
   const servers = nameServers.map((address) => `nameserver ${address}\n`).join('');
-  writeFileSync('/run/resolv.conf', `${servers}search ${DOMAIN} svc.cluster.local cluster.local\noptions ndots:5\n`);
+  const options = `options ndots:5 timeout:${resolverTimeoutSeconds}\n`;
+  writeFileSync('/run/resolv.conf', `${servers}search ${DOMAIN} svc.cluster.local cluster.local\n${options}`);
   writeFileSync('/run/hosts', '127.0.0.1 localhost\n');
 }
 
@@ -198,9 +199,16 @@ async function formAndReconnect() {
   return { formedMs, restartMs: await ready(2) };
 }
 
-const SCENARIOS: Record<string, { nameServers: string[]; run: () => Promise<object> }> = {
+interface Scenario {
+  readonly nameServers: readonly string[];
+  /** The timeout of the system resolver, which allows at most 30. */
+  readonly resolverTimeoutSeconds?: number;
+  readonly run: () => Promise<object>;
+}
+
+const SCENARIOS: Record<string, Scenario> = {
   'rolling restart': { nameServers: [NAME_SERVER], run: rollingRestart },
-  'hanging name': { nameServers: [NAME_SERVER], run: hangingName },
+  'hanging name': { nameServers: [NAME_SERVER], resolverTimeoutSeconds: 30, run: hangingName },
   'dead first name server': { nameServers: [DEAD_NAME_SERVER, NAME_SERVER], run: formAndReconnect },
   'slow first name server': { nameServers: [SLOW_NAME_SERVER, NAME_SERVER], run: formAndReconnect },
   'slow name server': { nameServers: [SLOW_NAME_SERVER], run: formAndReconnect },
@@ -209,7 +217,7 @@ const SCENARIOS: Record<string, { nameServers: string[]; run: () => Promise<obje
 const chosen = SCENARIOS[scenario];
 if (chosen === undefined) throw new Error(`no scenario ${scenario}`);
 mkdirSync(folder, { recursive: true });
-openNetwork(chosen.nameServers);
+openNetwork(chosen);
 await startNameServer(answerTo, DNS_PORT, NAME_SERVER);
 await startNameServer((name) => sleep(SLOW_ANSWER_MS).then(() => answerTo(name)), DNS_PORT, SLOW_NAME_SERVER);
 console.log(JSON.stringify(await chosen.run()));

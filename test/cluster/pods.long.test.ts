@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it } from 'vitest';
 
 /**
  * The configuration for Kubernetes, run as three pods with their own addresses, host names and name servers
@@ -22,11 +22,14 @@ const SCENARIO_MS_MAX = 300_000;
 
 async function run(scenario: string) {
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-pods-'));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
   const args = [...(UNSHARE ?? []), ...WORLD, scenario, folder];
-  const { stdout } = await promisify(execFile)('unshare', args, { timeout: SCENARIO_MS_MAX, maxBuffer: 2 ** 28 });
-  console.log(`${scenario}: ${stdout.trim()}`);
-  return JSON.parse(stdout);
+  try {
+    const { stdout } = await promisify(execFile)('unshare', args, { timeout: SCENARIO_MS_MAX, maxBuffer: 2 ** 28 });
+    console.log(`${scenario}: ${stdout.trim()}`);
+    return JSON.parse(stdout);
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
 }
 
 describe.skipIf(UNSHARE === undefined)('three pods', () => {
@@ -35,12 +38,13 @@ describe.skipIf(UNSHARE === undefined)('three pods', () => {
     expect({ errors, unknown, stored }).toEqual({ errors: [], unknown: 0, stored: acknowledged });
   });
 
-  it('have a quorum soon after a restart while the name of a dead one hangs', async () => {
-    // 2.6 s with 38 busy processes on two cores. The system needs 5 s and more to give up a name.
-    expect((await run('hanging name')).quorumMs).toBeLessThan(5_000);
+  it('regain a quorum after a restart without waiting for the hanging DNS lookup of a dead pod', async () => {
+    // In this scenario, the system resolver waits 30 s per attempt, and makes two.
+    expect((await run('hanging name')).quorumMs).toBeLessThan(30_000);
   });
 
-  it.each(['dead first name server', 'slow first name server', 'slow name server'])(
+  // These mostly wait for DNS timeouts, and each has its own network.
+  it.concurrent.each(['dead first name server', 'slow first name server', 'slow name server'])(
     'form a cluster and reconnect with a %s',
     async (scenario) => {
       expect(await run(scenario)).toEqual({ formedMs: expect.any(Number), restartMs: expect.any(Number) });

@@ -6,7 +6,8 @@ import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from 
 /** Programs that write through nodes which die, stop or freeze: what they see, and what the store then holds. */
 
 const PROGRAMS = 12;
-const ROUNDS = 4;
+/** Three rounds apply each of the three faults to each node. */
+const ROUNDS = 3;
 /** Longer than a client waits for a node that is silent. */
 const FREEZE_MS = Number(process.env['RAFTKV_FREEZE_MS'] ?? 4_000);
 const FREEZES = Number(process.env['RAFTKV_RUNS'] ?? 1);

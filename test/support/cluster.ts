@@ -108,6 +108,8 @@ export interface Cluster {
   resume(id: number): void;
   /** What the node's admin port says; null if it does not answer in time. */
   status(id: number): Promise<ReplicaStatus | null>;
+  /** The value of a metric without labels, from the node's admin port. Not for secure clusters. */
+  metric(id: number, name: string): Promise<number>;
   /** The node that leads in the newest term, once a running node says that it does. `other` is not accepted. */
   leader(other?: number): Promise<number>;
   followers(): Promise<number[]>;
@@ -297,6 +299,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     running,
     isRunning,
     status,
+    metric: (id, name) => readMetric(node(id), name),
     leader,
     start,
     serving,
@@ -385,6 +388,13 @@ export async function until<T>(what: string, ask: () => Promise<T | undefined>, 
 function isAwake(pid: number): boolean {
   const file = `/proc/${pid}/stat`;
   return existsSync(file) && !/^\d+ \(.*\) [TZ] /.test(readFileSync(file, 'latin1'));
+}
+
+async function readMetric({ host, adminPort }: NodeAddress, name: string): Promise<number> {
+  const response = await fetch(`http://${host}:${adminPort}/metrics`);
+  const line = (await response.text()).split('\n').find((each) => each.startsWith(`${name} `));
+  if (line === undefined) throw new Error(`there is no metric ${name}`);
+  return Number(line.slice(name.length));
 }
 
 async function askStatus({ host, adminPort }: NodeAddress): Promise<ReplicaStatus | null> {

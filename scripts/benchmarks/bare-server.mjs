@@ -1,7 +1,6 @@
 import { createServer } from 'node:net';
 
-// What Node.js itself needs for its clients: a server that answers each chunk with the same line, and does nothing
-// else.
+// The baseline for what Node.js itself spends on connections: answers every chunk with the same line.
 
 const server = createServer({ noDelay: true, backlog: 1024 }, (socket) => {
   socket.on('data', () => socket.write('VERSION 0\r\n'));

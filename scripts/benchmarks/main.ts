@@ -1,0 +1,62 @@
+/**
+ * Latency benchmarks on local clusters of the current build. They print figures and set no limits, so they are not
+ * part of CI. Run them on an otherwise idle Linux machine.
+ */
+import { parseArgs } from 'node:util';
+import type { Size } from './benchmark.ts';
+import { hostileClients, massDisconnect, noisyNeighbors } from './clients.ts';
+import { costs } from './costs.ts';
+import { costlyCommands, expiryDelay, failover, largeValues, massExpiry } from './replication.ts';
+import { largeStore, snapshots } from './storage.ts';
+
+interface Benchmark {
+  readonly name: string;
+  readonly summary: string;
+  readonly run: (size: Size) => Promise<void>;
+}
+
+const BENCHMARKS: readonly Benchmark[] = [
+  { name: 'hostile-clients', summary: 'latency beside clients that hog memory or CPU time', run: hostileClients },
+  { name: 'noisy-neighbors', summary: 'latency beside idle, slow and reconnecting clients', run: noisyNeighbors },
+  {
+    name: 'mass-disconnect',
+    summary: 'latency while 10,000 connections end, against a bare server',
+    run: massDisconnect,
+  },
+  { name: 'costly-commands', summary: 'latency during bursts of small commands on a large value', run: costlyCommands },
+  { name: 'large-values', summary: 'latency beside a stream of values of up to 8 MiB', run: largeValues },
+  { name: 'mass-expiry', summary: 'latency while many items expire at the same moment', run: massExpiry },
+  { name: 'expiry-delay', summary: 'how late items expire', run: expiryDelay },
+  { name: 'failover', summary: 'the pause in writes when the leader is killed or stopped', run: failover },
+  { name: 'snapshots', summary: 'write latency during snapshots and between them', run: snapshots },
+  { name: 'large-store', summary: 'memory, snapshot, restart and a new member with many items', run: largeStore },
+  { name: 'costs', summary: 'system calls and heap allocation per round trip', run: costs },
+];
+
+const USAGE = [
+  'Usage: npm run bench:latency -- [--quick] [name...]',
+  '',
+  'Runs the named benchmarks, or all of them. --quick uses tiny sizes, only to check that they work.',
+  '',
+  ...BENCHMARKS.map(({ name, summary }) => `  ${name.padEnd(17)}${summary}`),
+].join('\n');
+
+const { values, positionals: names } = parseArgs({
+  options: { quick: { type: 'boolean' }, help: { type: 'boolean' } },
+  allowPositionals: true,
+});
+const unknown = names.find((name) => !BENCHMARKS.some((benchmark) => benchmark.name === name));
+if (unknown !== undefined) {
+  console.error(`There is no benchmark named ${unknown}.\n\n${USAGE}`);
+  process.exitCode = 2;
+} else if (values.help) {
+  console.log(USAGE);
+} else {
+  // Exiting runs the handlers that kill the nodes and remove their data.
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(130));
+  for (const { name, summary, run } of BENCHMARKS) {
+    if (names.length > 0 && !names.includes(name)) continue;
+    console.log(`${name}: ${summary}`);
+    await run((full, quick) => (values.quick ? quick : full));
+  }
+}

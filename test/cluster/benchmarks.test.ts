@@ -1,0 +1,21 @@
+import { spawnSync } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { expect, it } from 'vitest';
+
+/** The benchmarks are not part of CI, but their command must keep working. */
+const MAIN = fileURLToPath(new URL('../../scripts/benchmarks/main.ts', import.meta.url));
+
+const run = (...args: string[]) =>
+  spawnSync(process.execPath, ['--import', 'tsx', MAIN, ...args], { encoding: 'utf8' });
+
+it('runs only the named benchmark, and prints its figures', () => {
+  const { status, stdout, stderr } = run('--quick', 'expiry-delay');
+  expect(status, stderr).toBe(0);
+  expect(stdout).toMatch(/^expiry-delay: .*\n {2}.*: p50 -?[\d.]+, p99 .* \(1 samples\)\n$/);
+});
+
+it('rejects an unknown name, and lists the benchmarks', () => {
+  const { status, stderr } = run('bogus');
+  expect(status).toBe(2);
+  expect(stderr).toMatch(/no benchmark named bogus[\s\S]*\n {2}failover /);
+});
