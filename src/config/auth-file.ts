@@ -13,36 +13,36 @@ import { readTextFile } from './text-files.ts';
 const ENTRIES_MAX = 256;
 const LINE_END = /\r\n|\n|\r/;
 
-interface Entry {
+interface Credential {
   readonly user: string;
   readonly password: string;
 }
 
 interface AuthFile {
   /** One character per byte, because credentials from the network are compared byte by byte. */
-  readonly credentials: readonly Entry[];
+  readonly credentials: readonly Credential[];
   readonly warnings: readonly string[];
 }
 
 /** Throws AUTH_FILE_INVALID. */
 export function readAuthFile(path: string): AuthFile {
-  const credentials: Entry[] = [];
+  const credentials: Credential[] = [];
   const warnings: string[] = [];
   for (const [i, line] of readLines(path).entries()) {
     if (line.trim() === '') continue;
     const colon = line.indexOf(':');
     const [user, password] = [line.slice(0, colon), line.slice(colon + 1)];
-    const fault = colon === -1 ? 'has no colon' : faultOf(user, password);
-    if (fault !== '') throw invalid(path, `line ${i + 1} ${fault}`);
+    const problem = colon === -1 ? 'has no colon' : findCredentialProblem(user, password);
+    if (problem !== '') throw authFileError(path, `line ${i + 1} ${problem}`);
     if (password.trim() !== password)
       warnings.push(
         `authFile: the password in line ${i + 1} of ${path} begins or ends with a space, which belongs to it`,
       );
-    credentials.push({ user: asBytes(user), password: asBytes(password) });
+    credentials.push({ user: toByteString(user), password: toByteString(password) });
   }
-  if (credentials.length === 0) throw invalid(path, 'is empty: no client could log in');
+  if (credentials.length === 0) throw authFileError(path, 'is empty: no client could log in');
   if (credentials.length > ENTRIES_MAX)
-    throw invalid(path, `has ${credentials.length} entries; at most ${ENTRIES_MAX} are allowed`);
+    throw authFileError(path, `has ${credentials.length} entries; at most ${ENTRIES_MAX} are allowed`);
   return { credentials, warnings: [...warnings, ...exposureWarnings('authFile', path)] };
 }
 
@@ -50,12 +50,12 @@ function readLines(path: string): string[] {
   try {
     return readTextFile(path).split(LINE_END);
   } catch (cause) {
-    throw invalid(path, `cannot be read: ${messageOf(cause, path)}`, cause);
+    throw authFileError(path, `cannot be read: ${messageOf(cause, path)}`, cause);
   }
 }
 
 /** Why the line is no entry, in words that do not betray it; empty if it is one. */
-function faultOf(user: string, password: string): string {
+function findCredentialProblem(user: string, password: string): string {
   if (user === '') return 'has no user before the colon';
   if (password === '') return 'has no password after the colon';
   if (user.includes(' ')) return 'has a space before the colon, which clients cannot send in a user';
@@ -65,14 +65,14 @@ function faultOf(user: string, password: string): string {
   return '';
 }
 
-function asBytes(text: string): string {
+function toByteString(text: string): string {
   return Buffer.from(text).toString('latin1');
 }
 
-function invalid(path: string, what: string, cause?: unknown): RaftkvError {
+function authFileError(path: string, problem: string, cause?: unknown): RaftkvError {
   return new RaftkvError(
     'AUTH_FILE_INVALID',
-    `the authFile ${path} ${what}`,
+    `the authFile ${path} ${problem}`,
     'Write one user:password per line, without comments.',
     cause,
   );

@@ -8,20 +8,20 @@ export function parseJson(text: string, name: string): unknown {
   try {
     return JSON.parse(text);
   } catch (cause) {
-    const fault = findFault(text);
-    const { line, column } = positionOf(text, fault.offset);
+    const problem = findSyntaxProblem(text);
+    const { line, column } = positionOf(text, problem.offset);
     throw new RaftkvError(
       'CONFIG_INVALID',
-      `${name} is not valid JSON: line ${line}, column ${column}: ${fault.what}`,
+      `${name} is not valid JSON: line ${line}, column ${column}: ${problem.description}`,
       'JSON needs double quotes around names and strings, no comma after the last element, and no comments.',
       cause,
     );
   }
 }
 
-interface Fault {
+interface SyntaxProblem {
   readonly offset: number;
-  readonly what: string;
+  readonly description: string;
 }
 
 function positionOf(text: string, offset: number): { line: number; column: number } {
@@ -30,66 +30,71 @@ function positionOf(text: string, offset: number): { line: number; column: numbe
 }
 
 /** The position of the first error in a text that `JSON.parse` refused. */
-function findFault(text: string): Fault {
-  const after = scanValue(text, skipBlanks(text, 0), 0);
+function findSyntaxProblem(text: string): SyntaxProblem {
+  const after = scanValue(text, skipWhitespace(text, 0), 0);
   if (typeof after !== 'number') return after;
-  return expected(text, skipBlanks(text, after), 'the end of the file');
+  return expected(text, skipWhitespace(text, after), 'the end of the file');
 }
 
 /** Each scanner returns the offset behind the text that it read, or the fault. */
-type Scanned = number | Fault;
+type ScanResult = number | SyntaxProblem;
 
-function scanValue(text: string, at: number, depth: number): Scanned {
-  if (depth > DEPTH_MAX) return { offset: at, what: `nested more than ${DEPTH_MAX} deep` };
-  const first = text[at];
-  if (first === '{') return scanList(text, at, depth, '}', scanMember);
-  if (first === '[') return scanList(text, at, depth, ']', scanValue);
-  if (first === '"') return scanString(text, at);
-  return scanPattern(text, at, /(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)(?![\w.])/y, 'a value');
+function scanValue(text: string, index: number, depth: number): ScanResult {
+  if (depth > DEPTH_MAX) return { offset: index, description: `nested more than ${DEPTH_MAX} deep` };
+  const first = text[index];
+  if (first === '{') return scanList(text, index, depth, '}', scanMember);
+  if (first === '[') return scanList(text, index, depth, ']', scanValue);
+  if (first === '"') return scanString(text, index);
+  return scanPattern(
+    text,
+    index,
+    /(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)(?![\w.])/y,
+    'a value',
+  );
 }
 
-function scanMember(text: string, at: number, depth: number): Scanned {
-  if (text[at] !== '"') return expected(text, at, 'a name in double quotes');
-  const afterName = scanString(text, at);
+function scanMember(text: string, index: number, depth: number): ScanResult {
+  if (text[index] !== '"') return expected(text, index, 'a name in double quotes');
+  const afterName = scanString(text, index);
   if (typeof afterName !== 'number') return afterName;
-  const colon = skipBlanks(text, afterName);
+  const colon = skipWhitespace(text, afterName);
   if (text[colon] !== ':') return expected(text, colon, 'a colon');
-  return scanValue(text, skipBlanks(text, colon + 1), depth);
+  return scanValue(text, skipWhitespace(text, colon + 1), depth);
 }
 
-type ScanElement = (text: string, at: number, depth: number) => Scanned;
+type ScanElement = (text: string, index: number, depth: number) => ScanResult;
 
-function scanList(text: string, start: number, depth: number, close: string, element: ScanElement): Scanned {
-  let at = skipBlanks(text, start + 1);
-  if (text[at] === close) return at + 1;
+function scanList(text: string, start: number, depth: number, close: string, element: ScanElement): ScanResult {
+  let index = skipWhitespace(text, start + 1);
+  if (text[index] === close) return index + 1;
   for (;;) {
-    const after = element(text, at, depth + 1);
+    const after = element(text, index, depth + 1);
     if (typeof after !== 'number') return after;
-    at = skipBlanks(text, after);
-    if (text[at] === close) return at + 1;
-    if (text[at] !== ',') return expected(text, at, `a comma or ${close}`);
-    at = skipBlanks(text, at + 1);
+    index = skipWhitespace(text, after);
+    if (text[index] === close) return index + 1;
+    if (text[index] !== ',') return expected(text, index, `a comma or ${close}`);
+    index = skipWhitespace(text, index + 1);
   }
 }
 
-function scanString(text: string, at: number): Scanned {
+function scanString(text: string, index: number): ScanResult {
   // biome-ignore lint/suspicious/noControlCharactersInRegex: JSON forbids exactly these inside a text.
   const pattern = /"(?:[^"\\\u0000-\u001f]|\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4}))*"/y;
-  return scanPattern(text, at, pattern, 'a string that ends with a double quote on the same line');
+  return scanPattern(text, index, pattern, 'a string that ends with a double quote on the same line');
 }
 
-function scanPattern(text: string, at: number, pattern: RegExp, what: string): Scanned {
-  pattern.lastIndex = at;
-  return pattern.test(text) ? pattern.lastIndex : expected(text, at, what);
+function scanPattern(text: string, index: number, pattern: RegExp, description: string): ScanResult {
+  pattern.lastIndex = index;
+  return pattern.test(text) ? pattern.lastIndex : expected(text, index, description);
 }
 
-function expected(text: string, offset: number, what: string): Fault {
+function expected(text: string, offset: number, description: string): SyntaxProblem {
   const found = offset >= text.length ? 'the end of the file' : JSON.stringify(text[offset]);
-  return { offset, what: `expected ${what}, found ${found}` };
+  return { offset, description: `expected ${description}, found ${found}` };
 }
 
-function skipBlanks(text: string, at: number): number {
-  let end = at;
+function skipWhitespace(text: string, index: number): number {
+  let end = index;
   while (end < text.length && ' \t\r\n'.includes(text.charAt(end))) end++;
   return end;
 }

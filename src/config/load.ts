@@ -4,7 +4,7 @@ import { isError, nearest, RaftkvError } from '../base/errors.ts';
 import { messageOf } from '../base/file-errors.ts';
 import type { ClusterConfig } from './cluster-config.ts';
 import { parseJson } from './json.ts';
-import { crossProblems, crossWarnings, type Problem, schemaProblems, showPath } from './problems.ts';
+import { crossFieldProblems, crossFieldWarnings, formatPath, type Problem, schemaProblems } from './problems.ts';
 import { type Config, configSchema, type NodeConfig } from './schema.ts';
 import { readTextFile } from './text-files.ts';
 
@@ -56,17 +56,18 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
 
   const override = (fieldPath: readonly string[], value: EnvironmentSetting['value'], origin: string) => {
     if (!setAt(raw, fieldPath, value)) return;
-    origins.set(showPath(fieldPath), origin);
+    origins.set(formatPath(fieldPath), origin);
   };
   for (const { name, path: fieldPath, value } of fromEnvironment.settings) override(fieldPath, value, name);
   if (flags.dataDir !== undefined) override(['dataDir'], flags.dataDir, '--data-dir');
   if (flags.logLevel !== undefined) override(['logLevel'], flags.logLevel, '--log-level');
 
   // A path in the file is relative to the file, one from elsewhere to the working directory.
-  const located = (field: string, value: string) => resolve(origins.has(field) ? process.cwd() : dirname(path), value);
-  const config = checkConfig(raw, file, origins, located);
+  const resolvePath = (field: string, value: string) =>
+    resolve(origins.has(field) ? process.cwd() : dirname(path), value);
+  const config = checkConfig(raw, file, origins, resolvePath);
   const usageWarnings = fromEnvironment.warnings;
-  return { config, file: path, warnings: [...usageWarnings, ...crossWarnings(config)], usageWarnings };
+  return { config, file: path, warnings: [...usageWarnings, ...crossFieldWarnings(config)], usageWarnings };
 }
 
 /**
@@ -76,22 +77,22 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
  */
 export function configOf(settings: ClusterConfig): Pick<LoadedConfig, 'config' | 'warnings'> {
   const config = checkConfig(settings, 'the given configuration', new Map(), (_, value) => resolve(value));
-  return { config, warnings: crossWarnings(config) };
+  return { config, warnings: crossFieldWarnings(config) };
 }
 
 function checkConfig(
   raw: unknown,
-  shown: string,
+  displayName: string,
   origins: ReadonlyMap<string, string>,
-  located: (field: string, value: string) => string,
+  resolvePath: (field: string, value: string) => string,
 ): Config {
-  const refuse = (problems: readonly Problem[]) => {
-    if (problems.length > 0) throw invalid(shown, problems, origins);
+  const throwIfAny = (problems: readonly Problem[]) => {
+    if (problems.length > 0) throw invalidConfigError(displayName, problems, origins);
   };
-  refuse(schemaProblems(raw));
+  throwIfAny(schemaProblems(raw));
   const parsed = configSchema.parse(raw);
-  refuse(crossProblems(parsed));
-  return deepFreeze(withPaths(parsed, located));
+  throwIfAny(crossFieldProblems(parsed));
+  return deepFreeze(withAbsolutePaths(parsed, resolvePath));
 }
 
 const TLS_PATHS = ['ca', 'cert', 'key', 'clientCert', 'clientKey'];
@@ -99,14 +100,14 @@ const TLS_PATHS = ['ca', 'cert', 'key', 'clientCert', 'clientKey'];
 type Parsed = ReturnType<typeof configSchema.parse>;
 
 /** With every path absolute. */
-function withPaths(parsed: Parsed, located: (field: string, value: string) => string): Parsed {
+function withAbsolutePaths(parsed: Parsed, resolvePath: (field: string, value: string) => string): Parsed {
   const { authFile, tls } = parsed;
   const files = Object.entries(tls ?? {}).filter(([name]) => TLS_PATHS.includes(name));
-  const tlsPaths = Object.fromEntries(files.map(([name, value]) => [name, located(`tls.${name}`, String(value))]));
+  const tlsPaths = Object.fromEntries(files.map(([name, value]) => [name, resolvePath(`tls.${name}`, String(value))]));
   return {
     ...parsed,
-    dataDir: located('dataDir', parsed.dataDir),
-    ...(authFile !== undefined && { authFile: located('authFile', authFile) }),
+    dataDir: resolvePath('dataDir', parsed.dataDir),
+    ...(authFile !== undefined && { authFile: resolvePath('authFile', authFile) }),
     ...(tls !== undefined && { tls: { ...tls, ...tlsPaths } }),
   };
 }
@@ -115,7 +116,7 @@ export function findNode(config: Pick<Config, 'nodes'>, id: number): NodeConfig 
   return config.nodes.find((node) => node.id === id);
 }
 
-function readConfigFile(path: string, shown: string): string {
+function readConfigFile(path: string, displayName: string): string {
   try {
     return readTextFile(path);
   } catch (cause) {
@@ -123,22 +124,26 @@ function readConfigFile(path: string, shown: string): string {
     if (code === 'ENOENT' || code === 'ENOTDIR') {
       throw new RaftkvError(
         'CONFIG_NOT_FOUND',
-        `${shown} does not exist${shown === path ? '' : ` (${path})`}`,
+        `${displayName} does not exist${displayName === path ? '' : ` (${path})`}`,
         'Pass the file with --config or RAFTKV_CONFIG, or create one with `raftkv init`.',
         cause,
       );
     }
-    const why = code === 'EISDIR' ? 'it is a folder' : messageOf(cause, path);
-    throw new RaftkvError('CONFIG_INVALID', `${shown} cannot be read: ${why}`, 'Pass a readable file.', cause);
+    const reason = code === 'EISDIR' ? 'it is a folder' : messageOf(cause, path);
+    throw new RaftkvError('CONFIG_INVALID', `${displayName} cannot be read: ${reason}`, 'Pass a readable file.', cause);
   }
 }
 
 /** Whoever has more than these has given the wrong file, or begins at the top. */
 const PROBLEMS_SHOWN_MAX = 20;
 
-function invalid(file: string, problems: readonly Problem[], origins: ReadonlyMap<string, string>): RaftkvError {
+function invalidConfigError(
+  file: string,
+  problems: readonly Problem[],
+  origins: ReadonlyMap<string, string>,
+): RaftkvError {
   const lines = problems.slice(0, PROBLEMS_SHOWN_MAX).map(({ path, message }) => {
-    const field = showPath(path);
+    const field = formatPath(path);
     const origin = origins.get(field);
     if (origin !== undefined) return `  ${origin} (${field}): ${message}`;
     return field === '' ? `  ${message}` : `  ${field}: ${message}`;
@@ -183,7 +188,7 @@ const PREFIX = 'RAFTKV_';
 /** Read by the command line, not by the configuration. */
 const COMMAND_LINE_NAMES = ['RAFTKV_CONFIG', 'RAFTKV_ID'];
 
-interface Variable {
+interface EnvironmentVariable {
   readonly name: string;
   readonly path: readonly string[];
   /** Converts the text to the field's type. Text of another form is returned as it is, for the schema to reject. */
@@ -196,7 +201,7 @@ export interface EnvironmentSetting {
   readonly value: string | number | boolean;
 }
 
-export const VARIABLES: readonly Variable[] = variablesOf(configSchema, []);
+export const VARIABLES: readonly EnvironmentVariable[] = variablesOf(configSchema, []);
 
 export function readEnvironment(environment: Readonly<Record<string, string | undefined>>): {
   readonly settings: readonly EnvironmentSetting[];
@@ -220,16 +225,16 @@ export function readEnvironment(environment: Readonly<Record<string, string | un
 /** Compared without the prefix, which would make every name look near. */
 function suggestion(name: string): string {
   const known = [...VARIABLES.map((variable) => variable.name), ...COMMAND_LINE_NAMES];
-  const near = nearest(
+  const closest = nearest(
     name.slice(PREFIX.length),
     known.map((knownName) => knownName.slice(PREFIX.length)),
   );
-  return near === undefined ? '' : `; did you mean ${PREFIX}${near}?`;
+  return closest === undefined ? '' : `; did you mean ${PREFIX}${closest}?`;
 }
 
-function variablesOf(schema: z.ZodMiniObject, path: readonly string[]): Variable[] {
+function variablesOf(schema: z.ZodMiniObject, path: readonly string[]): EnvironmentVariable[] {
   return Object.entries(schema.shape).flatMap(([key, field]) => {
-    const inner = unwrapped(field);
+    const inner = unwrapSchema(field);
     const fieldPath = [...path, key];
     if (inner instanceof z.ZodMiniObject) return variablesOf(inner, fieldPath);
     if (inner instanceof z.ZodMiniArray) return [];
@@ -237,16 +242,16 @@ function variablesOf(schema: z.ZodMiniObject, path: readonly string[]): Variable
   });
 }
 
-function parserFor(field: unknown): Variable['parse'] {
+function parserFor(field: unknown): EnvironmentVariable['parse'] {
   if (field instanceof z.ZodMiniNumber) return (text) => (/^-?\d+(\.\d+)?$/.test(text) ? Number(text) : text);
   if (field instanceof z.ZodMiniBoolean) return (text) => (/^(true|false)$/.test(text) ? text === 'true' : text);
   return (text) => text;
 }
 
-function unwrapped(field: unknown): unknown {
-  const wrapped =
+function unwrapSchema(field: unknown): unknown {
+  const isWrapped =
     field instanceof z.ZodMiniDefault || field instanceof z.ZodMiniPrefault || field instanceof z.ZodMiniOptional;
-  return wrapped ? field.def.innerType : field;
+  return isWrapped ? field.def.innerType : field;
 }
 
 function variableName(path: readonly string[]): string {

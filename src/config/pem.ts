@@ -11,7 +11,7 @@ const BLOCK = /-----BEGIN ([A-Z0-9 ]+)-----((?:(?!-----)[\s\S])*)-----END \1----
 /**
  * The border of a block, or a full line of its content. Comments may have borders, rulers and fingerprints, too.
  */
-const PART_OF_BLOCK =
+const BLOCK_FRAGMENT =
   /-{2,}\s*(?:BEGIN|END)[A-Z0-9 ]*(?:CERTIFICATE|KEY)\b|^\s*(?=\S*[a-z])(?=\S*[A-Z])[A-Za-z0-9+/]{60,}\s*$/m;
 const LINE = /.{1,64}/g;
 
@@ -22,13 +22,15 @@ const LINE = /.{1,64}/g;
  */
 export function readPem(path: string, wanted: 'certificates' | 'key' = 'certificates'): string {
   const text = readTextFile(path, 'latin1');
-  if (PART_OF_BLOCK.test(text.replaceAll(BLOCK, '')))
+  if (BLOCK_FRAGMENT.test(text.replaceAll(BLOCK, '')))
     throw new Error('it has something else than whole PEM blocks: a part of one');
   const all = [...text.matchAll(BLOCK)];
-  const open = all.filter(([, kind, content]) => !content?.includes('Proc-Type') && kind !== 'ENCRYPTED PRIVATE KEY');
-  if (open.length < all.length && (open.length === 0 || wanted === 'key'))
+  const unencrypted = all.filter(
+    ([, kind, content]) => !content?.includes('Proc-Type') && kind !== 'ENCRYPTED PRIVATE KEY',
+  );
+  if (unencrypted.length < all.length && (unencrypted.length === 0 || wanted === 'key'))
     throw new Error('it has a passphrase; remove it with `openssl pkey`');
-  const blocks = open.map(([, kind, content = '']) => {
+  const blocks = unencrypted.map(([, kind, content = '']) => {
     const lines = content.replaceAll(/\s/g, '').match(LINE) ?? [];
     return [`-----BEGIN ${kind}-----`, ...lines, `-----END ${kind}-----`, ''].join('\n');
   });

@@ -27,7 +27,7 @@ export function schemaProblems(raw: unknown): Problem[] {
 }
 
 /** `nodes[1].clientPort` */
-export function showPath(path: readonly (string | number)[]): string {
+export function formatPath(path: readonly (string | number)[]): string {
   return printable(path.map((key, i) => (typeof key === 'number' ? `[${key}]` : i === 0 ? key : `.${key}`)).join(''));
 }
 
@@ -40,7 +40,7 @@ function fieldsAt(path: readonly (string | number)[]): string[] {
 }
 
 /** Reading a file, or listing or entering a folder. */
-const OPEN_TO_OTHERS = 0o005;
+const WORLD_ACCESS_BITS = 0o005;
 
 /**
  * Warns if every user of this machine can read what must be private. A group is not looked at: a service manager or a
@@ -48,7 +48,7 @@ const OPEN_TO_OTHERS = 0o005;
  */
 export function exposureWarnings(field: string, path: string): string[] {
   const stats = statSync(path);
-  if ((stats.mode & OPEN_TO_OTHERS) === 0) return [];
+  if ((stats.mode & WORLD_ACCESS_BITS) === 0) return [];
   const mode = stats.isDirectory() ? '700' : '600';
   return [`${field}: ${path} can be read by every user of this machine; chmod ${mode} it`];
 }
@@ -63,12 +63,12 @@ const ITEMS_MIN = 2;
 const PORT_KINDS = ['clientPort', 'peerPort', 'adminPort', 'probePort', 'httpPort'] as const;
 
 /** @param config each field is valid by itself */
-export function crossProblems(config: Config): Problem[] {
+export function crossFieldProblems(config: Config): Problem[] {
   return [...nodeProblems(config.nodes), ...tunableProblems(config)];
 }
 
 /** Warns of settings that are allowed but most likely a mistake. */
-export function crossWarnings(config: Config): string[] {
+export function crossFieldWarnings(config: Config): string[] {
   const warnings: string[] = [];
   const count = config.nodes.length;
   if (count % 2 === 0) {
@@ -121,16 +121,16 @@ function nodeProblems(nodes: Config['nodes']): Problem[] {
   const fieldOfAddress = new Map<string, string>();
   nodes.forEach((node, i) => {
     const { id, host } = node;
-    const other = fieldOfId.get(id);
-    if (other === undefined) fieldOfId.set(id, `nodes[${i}].id`);
-    else problems.push({ path: ['nodes', i, 'id'], message: `is ${id}, the same as ${other}` });
+    const firstUse = fieldOfId.get(id);
+    if (firstUse === undefined) fieldOfId.set(id, `nodes[${i}].id`);
+    else problems.push({ path: ['nodes', i, 'id'], message: `is ${id}, the same as ${firstUse}` });
     for (const kind of PORT_KINDS) {
       const port = node[kind];
       if (port === undefined) continue;
       const address = `${canonicalHost(host)}:${port}`;
-      const user = fieldOfAddress.get(address);
-      if (user === undefined) fieldOfAddress.set(address, `nodes[${i}].${kind}`);
-      else problems.push({ path: ['nodes', i, kind], message: `${host}:${port} is already used by ${user}` });
+      const usedBy = fieldOfAddress.get(address);
+      if (usedBy === undefined) fieldOfAddress.set(address, `nodes[${i}].${kind}`);
+      else problems.push({ path: ['nodes', i, kind], message: `${host}:${port} is already used by ${usedBy}` });
     }
   });
   return problems;
@@ -138,25 +138,25 @@ function nodeProblems(nodes: Config['nodes']): Problem[] {
 
 function tunableProblems({ heartbeatIntervalMs, electionTimeoutMs, tls, limits }: Config): Problem[] {
   const problems: Problem[] = [];
-  const leastTimeoutMs = HEARTBEATS_PER_ELECTION_TIMEOUT_MIN * heartbeatIntervalMs;
-  if (electionTimeoutMs < leastTimeoutMs) {
+  const minimumTimeoutMs = HEARTBEATS_PER_ELECTION_TIMEOUT_MIN * heartbeatIntervalMs;
+  if (electionTimeoutMs < minimumTimeoutMs) {
     problems.push({
       path: ['electionTimeoutMs'],
       message:
-        `must be at least ${HEARTBEATS_PER_ELECTION_TIMEOUT_MIN} times heartbeatIntervalMs (${leastTimeoutMs}), ` +
+        `must be at least ${HEARTBEATS_PER_ELECTION_TIMEOUT_MIN} times heartbeatIntervalMs (${minimumTimeoutMs}), ` +
         `not ${electionTimeoutMs}: one lost heartbeat must not cause an election`,
     });
   }
   if ((tls?.clientCert === undefined) !== (tls?.clientKey === undefined)) {
     problems.push({ path: ['tls'], message: 'must have both clientCert and clientKey, or neither' });
   }
-  const leastRoom = ITEMS_MIN * limits.itemBytesMax;
+  const minimumBytes = ITEMS_MIN * limits.itemBytesMax;
   for (const name of ['storeBytesMax', 'pendingWriteBytesMax'] as const) {
     const bytes = limits[name];
-    if (bytes >= leastRoom) continue;
+    if (bytes >= minimumBytes) continue;
     problems.push({
       path: ['limits', name],
-      message: `must be at least ${ITEMS_MIN} times limits.itemBytesMax (${leastRoom}), not ${bytes}`,
+      message: `must be at least ${ITEMS_MIN} times limits.itemBytesMax (${minimumBytes}), not ${bytes}`,
     });
   }
   return problems;

@@ -22,35 +22,35 @@ interface Bounds {
   readonly max: number;
   readonly stepBytes?: number;
   /** Why the bounds are where they are, for the reader of the error. */
-  readonly because?: string;
+  readonly reason?: string;
 }
 
-function whole(what: string, { min, max, stepBytes = 1, because }: Bounds) {
-  const error = `must be ${what} from ${min} to ${max}${because ? ` (${because})` : ''}`;
+function boundedInteger(description: string, { min, max, stepBytes = 1, reason }: Bounds) {
+  const error = `must be ${description} from ${min} to ${max}${reason ? ` (${reason})` : ''}`;
   const steps = stepBytes === 1 ? [] : [z.multipleOf(stepBytes, { error })];
   return z.int({ error }).check(z.minimum(min, { error }), z.maximum(max, { error }), ...steps);
 }
 
 /** Where the file says nothing, `byDefault`. */
-function wholeOr(byDefault: number, what: string, bounds: Bounds) {
-  return z._default(whole(what, bounds), byDefault);
+function boundedIntegerWithDefault(defaultValue: number, description: string, bounds: Bounds) {
+  return z._default(boundedInteger(description, bounds), defaultValue);
 }
 
-function text(rule: string, accepts: (value: string) => boolean) {
+function checkedString(rule: string, accepts: (value: string) => boolean) {
   const error = `must be ${rule}`;
   return z.string({ error }).check(z.refine(accepts, { error }));
 }
 
-const port = () => whole('a port number', { min: 1, max: PORT_MAX });
+const port = () => boundedInteger('a port number', { min: 1, max: PORT_MAX });
 
-const listenHostSchema = () => z.optional(text('a host name or an IP address', isHost));
+const listenHostSchema = () => z.optional(checkedString('a host name or an IP address', isHost));
 
 export const nodeSchema = z.strictObject(
   {
     /** Never changes, and is never used again for another node. */
-    id: whole('a whole number', { min: 1, max: NODE_ID_MAX }),
+    id: boundedInteger('a whole number', { min: 1, max: NODE_ID_MAX }),
     /** At which the other nodes, clients and tools reach the node. */
-    host: text('a host name or an IP address', isHost).check(
+    host: checkedString('a host name or an IP address', isHost).check(
       z.refine((host) => !isWildcard(host), {
         error: 'must be an address at which others can reach this node; to listen at all addresses, use listenHost',
       }),
@@ -89,67 +89,67 @@ export const nodeSchema = z.strictObject(
 const limitsSchema = z.strictObject(
   {
     /** The largest item: key, value and 59 bytes of overhead, as memcached's -I. */
-    itemBytesMax: wholeOr(MIB, 'a whole number of bytes', {
+    itemBytesMax: boundedIntegerWithDefault(MIB, 'a whole number of bytes', {
       min: KIB,
       max: 8 * MIB,
-      because: 'an item is one log entry, which must not delay heartbeats for long',
+      reason: 'an item is one log entry, which must not delay heartbeats for long',
     }),
     /** Keys, values and overhead of all items. At the limit writes are refused: nothing is evicted. */
-    storeBytesMax: wholeOr(GIB, 'a whole number of bytes', {
+    storeBytesMax: boundedIntegerWithDefault(GIB, 'a whole number of bytes', {
       min: MIB,
       max: 32 * GIB,
-      because: 'the store is held in memory',
+      reason: 'the store is held in memory',
     }),
     /** Open client connections. Each costs a file descriptor and some 10 KiB. */
-    connectionsMax: wholeOr(16_384, 'a whole number of connections', {
+    connectionsMax: boundedIntegerWithDefault(16_384, 'a whole number of connections', {
       min: 1,
       max: 1_000_000,
-      because: 'each uses a file descriptor',
+      reason: 'each uses a file descriptor',
     }),
     /** Writes accepted from clients and not yet applied. At the limit the node stops reading its sockets. */
-    pendingWriteBytesMax: wholeOr(64 * MIB, 'a whole number of bytes', {
+    pendingWriteBytesMax: boundedIntegerWithDefault(64 * MIB, 'a whole number of bytes', {
       min: MIB,
       max: GIB,
-      because: 'it limits memory, and must fit at least one batch',
+      reason: 'it limits memory, and must fit at least one batch',
     }),
     /** A client connection that sends nothing for so long is closed (memcached's idle_timeout); 0 for never. */
-    connectionIdleMsMax: wholeOr(0, 'a whole number of milliseconds', {
+    connectionIdleMsMax: boundedIntegerWithDefault(0, 'a whole number of milliseconds', {
       min: 0,
       max: 7 * 24 * 3600 * 1000,
-      because: '0 disables it; the largest value is about a week',
+      reason: '0 disables it; the largest value is about a week',
     }),
     /** Reply bytes that one client has not taken. At the limit nothing more is executed for it. */
-    unsentBytesMax: wholeOr(256 * KIB, 'a whole number of bytes', {
+    unsentBytesMax: boundedIntegerWithDefault(256 * KIB, 'a whole number of bytes', {
       min: 4 * KIB,
       max: GIB,
-      because: 'less would block at every reply, and each client may use this much memory',
+      reason: 'less would block at every reply, and each client may use this much memory',
     }),
     /** The longest line of a `get` of many keys. Every other line ends within 2048 bytes, as memcached's. */
-    multiGetLineBytesMax: wholeOr(MIB, 'a whole number of bytes', {
+    multiGetLineBytesMax: boundedIntegerWithDefault(MIB, 'a whole number of bytes', {
       min: 4 * KIB,
       max: 64 * MIB,
-      because: 'a line is kept in memory until it is complete',
+      reason: 'a line is kept in memory until it is complete',
     }),
     /** Connections of one node that `watch`, as memcached's limit. */
-    watchersMax: wholeOr(20, 'a whole number of connections', {
+    watchersMax: boundedIntegerWithDefault(20, 'a whole number of connections', {
       min: 0,
       max: 1_000,
-      because: 'each change costs work for every watcher',
+      reason: 'each change costs work for every watcher',
     }),
     /** Lines that wait for one watcher. Beyond it lines are lost, and it is told how many. */
-    watchedBytesMax: wholeOr(MIB, 'a whole number of bytes', {
+    watchedBytesMax: boundedIntegerWithDefault(MIB, 'a whole number of bytes', {
       min: 4 * KIB,
       max: GIB,
-      because: 'less would not fit a few lines, and each watcher may use this much memory',
+      reason: 'less would not fit a few lines, and each watcher may use this much memory',
     }),
   },
   { error: 'must be an object' },
 );
 
-const path = (of: string) => text(`the path of a ${of}`, (value) => value !== '' && !value.includes('\0'));
+const path = (kind: string) => checkedString(`the path of a ${kind}`, (value) => value !== '' && !value.includes('\0'));
 
 const origin = () =>
-  text('an origin as browsers write it, such as https://shop.example', (value) => {
+  checkedString('an origin as browsers write it, such as https://shop.example', (value) => {
     return URL.canParse(value) && new URL(value).origin === value;
   });
 
@@ -186,8 +186,9 @@ const tlsSchema = z.strictObject(
 export const configSchema = z.strictObject(
   {
     /** Keeps the nodes of two clusters from talking to each other, or opening each other's data. */
-    cluster: text('1 to 64 letters, digits, dots, dashes and underscores, beginning with a letter or a digit', (name) =>
-      /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(name),
+    cluster: checkedString(
+      '1 to 64 letters, digits, dots, dashes and underscores, beginning with a letter or a digit',
+      (name) => /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(name),
     ),
     /** Contains the data directory of each node, such as `node-1`. Relative to this file. */
     dataDir: z._default(path('folder'), './data'),
@@ -212,44 +213,44 @@ export const configSchema = z.strictObject(
       }),
     ),
     /** The interval of the leader's heartbeats. */
-    heartbeatIntervalMs: wholeOr(100, 'a whole number of milliseconds', {
+    heartbeatIntervalMs: boundedIntegerWithDefault(100, 'a whole number of milliseconds', {
       min: 5,
       max: 10_000,
-      because: 'timers of a busy process are not more precise',
+      reason: 'timers of a busy process are not more precise',
     }),
     /**
      * A follower that hears from no leader for so long asks for an election. Each wait is random, between this and
      * twice this.
      */
-    electionTimeoutMs: wholeOr(300, 'a whole number of milliseconds', {
+    electionTimeoutMs: boundedIntegerWithDefault(300, 'a whole number of milliseconds', {
       min: 30,
       max: 60_000,
-      because: 'a pause of the garbage collector or of a disk must not cause an election',
+      reason: 'a pause of the garbage collector or of a disk must not cause an election',
     }),
     /** Without a quorum, a request is held for so long before it is answered with an error. */
-    requestTimeoutMs: wholeOr(10_000, 'a whole number of milliseconds', {
+    requestTimeoutMs: boundedIntegerWithDefault(10_000, 'a whole number of milliseconds', {
       min: 100,
       max: 600_000,
-      because: 'requests must survive an election',
+      reason: 'requests must survive an election',
     }),
     /** Size of one file of the write-ahead log. */
-    walSegmentBytes: wholeOr(64 * MIB, 'a whole number of bytes, in steps of 4096,', {
+    walSegmentBytes: boundedIntegerWithDefault(64 * MIB, 'a whole number of bytes, in steps of 4096,', {
       min: 32 * MIB,
       max: GIB,
       stepBytes: 4 * KIB,
-      because: 'a segment holds at least one of the largest entries, in whole sectors',
+      reason: 'a segment holds at least one of the largest entries, in whole sectors',
     }),
     /** Log since the last snapshot that makes a node take one, and then give old log back. */
-    snapshotLogBytes: wholeOr(128 * MIB, 'a whole number of bytes', {
+    snapshotLogBytes: boundedIntegerWithDefault(128 * MIB, 'a whole number of bytes', {
       min: MIB,
       max: 64 * GIB,
-      because: 'less would write snapshots all the time; more makes a restart read more log',
+      reason: 'less would write snapshots all the time; more makes a restart read more log',
     }),
     /** The replicas compare their states so long after they did so last. */
-    checkpointIntervalMs: wholeOr(600_000, 'a whole number of milliseconds', {
+    checkpointIntervalMs: boundedIntegerWithDefault(600_000, 'a whole number of milliseconds', {
       min: 1_000,
       max: 86_400_000,
-      because: 'each time every node reads its whole state',
+      reason: 'each time every node reads its whole state',
     }),
     /** The least severe lines that are logged. */
     logLevel: z._default(z.enum(LOG_LEVELS, { error: `must be one of ${LOG_LEVELS.join(', ')}` }), 'info'),

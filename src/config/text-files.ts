@@ -11,24 +11,24 @@ import { isError } from '../base/errors.ts';
 const TEXT_BYTES_MAX = 1024 * 1024;
 
 /** The byte-order marks that Windows writes; that of UTF-8 changes nothing. */
-const UTF16_MARKS = [
+const UTF16_BOMS = [
   { encoding: 'utf-16le', mark: Buffer.of(0xff, 0xfe) },
   { encoding: 'utf-16be', mark: Buffer.of(0xfe, 0xff) },
 ] as const;
 
 /**
  * Returns the text without its byte-order mark. Lines may end in `\r\n`.
- * @param unmarked the encoding of a file without a mark. `latin1` takes every byte, for formats in which only comments
+ * @param defaultEncoding the encoding of a file without a mark. `latin1` takes every byte, for formats in which only comments
  * are not ASCII.
  * @throws Error with a message that says what is wrong with "it", for `messageOf`
  */
-export function readTextFile(path: string, unmarked: 'utf-8' | 'latin1' = 'utf-8'): string {
+export function readTextFile(path: string, defaultEncoding: 'utf-8' | 'latin1' = 'utf-8'): string {
   const bytes = readBounded(path);
-  const marked = UTF16_MARKS.find(({ mark }) => bytes.subarray(0, mark.length).equals(mark));
-  const encoding = marked?.encoding ?? unmarked;
+  const detected = UTF16_BOMS.find(({ mark }) => bytes.subarray(0, mark.length).equals(mark));
+  const encoding = detected?.encoding ?? defaultEncoding;
   if (encoding === 'latin1') return bytes.toString('latin1').replaceAll('\xef\xbb\xbf', '');
   const text = decode(bytes, encoding);
-  if (text === null) throw new Error(`${faultyLine(bytes, encoding)}; save it as UTF-8`);
+  if (text === null) throw new Error(`${describeEncodingError(bytes, encoding)}; save it as UTF-8`);
   if (text.includes('\0'))
     throw new Error('it contains NUL, as UTF-16 without a byte-order mark does; save it as UTF-8');
   // Files that were joined have one in the middle, too.
@@ -62,7 +62,7 @@ function decode(bytes: Buffer, encoding: string): string | null {
   }
 }
 
-function faultyLine(bytes: Buffer, encoding: string): string {
+function describeEncodingError(bytes: Buffer, encoding: string): string {
   if (encoding !== 'utf-8') return 'it begins as UTF-16 and goes on as something else';
   const lines = bytes.toString('latin1').split('\n');
   const index = lines.findIndex((line) => decode(Buffer.from(line, 'latin1'), encoding) === null);

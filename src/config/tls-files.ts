@@ -17,7 +17,7 @@ const DAY_MS = 24 * 3600 * 1000;
  * The object identifiers of server and client authentication. A node is one end of a link to some nodes, and the other
  * end to the rest.
  */
-const LINK_PURPOSES = ['1.3.6.1.5.5.7.3.1', '1.3.6.1.5.5.7.3.2'];
+const PEER_KEY_USAGES = ['1.3.6.1.5.5.7.3.1', '1.3.6.1.5.5.7.3.2'];
 
 export interface TlsFiles {
   readonly identity: TlsIdentity;
@@ -36,7 +36,7 @@ interface DatedCertificate {
 
 /** The paths of the authority, of the certificate of a node and of its key. */
 export function nodeTlsPaths(tls: TlsConfig, nodeId: number): readonly [ca: string, cert: string, key: string] {
-  return [tls.ca, forNode(tls.cert, nodeId), forNode(tls.key, nodeId)];
+  return [tls.ca, substituteNodeId(tls.cert, nodeId), substituteNodeId(tls.key, nodeId)];
 }
 
 /** The certificate of a node. @throws RaftkvError TLS_INVALID */
@@ -45,15 +45,15 @@ export function readNodeTls(tls: TlsConfig, { cluster, nodes }: Config, nodeId: 
   const files = readTls(ca, certFile, key);
   const certificate = new X509Certificate(files.identity.cert);
   if (!isNodeCertificate(certificate.subjectAltName, cluster, nodeId)) {
-    throw invalid(
+    throw tlsFileError(
       certFile,
       `is not the certificate of node ${nodeId}: it lacks the subject alternative name URI:${nodeUri(cluster, nodeId)}`,
     );
   }
   const purposes: readonly string[] | undefined = certificate.keyUsage;
-  const hasLinks = nodes.length > 1 && tls.peers === 'mutual';
-  if (hasLinks && purposes !== undefined && !LINK_PURPOSES.every((purpose) => purposes.includes(purpose))) {
-    throw invalid(
+  const hasPeerTls = nodes.length > 1 && tls.peers === 'mutual';
+  if (hasPeerTls && purposes !== undefined && !PEER_KEY_USAGES.every((purpose) => purposes.includes(purpose))) {
+    throw tlsFileError(
       certFile,
       'would be refused by every other node: its extended key usage lacks client or server authentication',
     );
@@ -67,7 +67,7 @@ export function readOperatorTls(tls: TlsConfig, { cluster, nodes }: Config): Tls
     const { identity } = readTls(tls.ca, tls.clientCert, tls.clientKey);
     if (isOperatorCertificate(new X509Certificate(identity.cert).subjectAltName, cluster)) return identity;
     const missing = `URI:${operatorUri(cluster)}`;
-    throw invalid(
+    throw tlsFileError(
       tls.clientCert,
       `is not the certificate of an operator: it lacks the subject alternative name ${missing}`,
     );
@@ -88,7 +88,7 @@ export function readAuthorities(file: string): Buffer {
   return Buffer.from(checked(file, () => readPem(file)));
 }
 
-function forNode(path: string, nodeId: number): string {
+function substituteNodeId(path: string, nodeId: number): string {
   return path.replaceAll('{id}', String(nodeId));
 }
 
@@ -96,20 +96,20 @@ function readTls(caFile: string, certFile: string, keyFile: string): TlsFiles {
   const ca = checked(caFile, () => readPem(caFile));
   const cert = checked(certFile, () => readPem(certFile));
   const key = checked(keyFile, () => readPem(keyFile, 'key'));
-  const authorities = checked(caFile, () => certificatesIn(ca));
+  const caCertificates = checked(caFile, () => certificatesIn(ca));
   const chain = checked(certFile, () => certificatesIn(cert));
   const privateKey = checked(keyFile, () => createPrivateKey(key));
-  if (!chain[0]?.checkPrivateKey(privateKey)) throw invalid(keyFile, `is not the key of ${certFile}`);
+  if (!chain[0]?.checkPrivateKey(privateKey)) throw tlsFileError(keyFile, `is not the key of ${certFile}`);
   const identity = { ca: Buffer.from(ca), cert: Buffer.from(cert), key: Buffer.from(key) };
   // Everything else that TLS may refuse must be found here, while the old certificates are still in use.
   checked(certFile, () => createSecureContext({ ...identity }));
-  const fault = faultOf(chain, authorities);
-  if (fault !== '') throw invalid(certFile, `would be refused by every other node: ${fault} (ca: ${caFile})`);
+  const problem = findChainProblem(chain, caCertificates);
+  if (problem !== '') throw tlsFileError(certFile, `would be refused by every other node: ${problem} (ca: ${caFile})`);
   const certificates = [
     ...chain.map((own) => datedCertificate(certFile, own)),
-    ...authorities.map((authority) => datedCertificate(caFile, authority)),
+    ...caCertificates.map((caCertificate) => datedCertificate(caFile, caCertificate)),
   ];
-  const warnings = [...exposureWarnings('tls', keyFile), ...hiddenAuthorities(caFile, authorities)];
+  const warnings = [...exposureWarnings('tls', keyFile), ...shadowedCaWarnings(caFile, caCertificates)];
   return { identity, certificates, warnings };
 }
 
@@ -122,17 +122,18 @@ function nameOf(subject: string): string {
 }
 
 /** Follows a certificate to an authority, as TLS does. Returns what is wrong on the way; empty if nothing is. */
-function faultOf(chain: readonly X509Certificate[], authorities: readonly X509Certificate[]): string {
+function findChainProblem(chain: readonly X509Certificate[], caCertificates: readonly X509Certificate[]): string {
   let [current] = chain;
-  for (let i = 0; current !== undefined && i <= chain.length + authorities.length; i++) {
+  for (let i = 0; current !== undefined && i <= chain.length + caCertificates.length; i++) {
     const { subject, validFrom, validTo } = current;
     const name = nameOf(subject);
     if (Date.parse(validTo) < Date.now()) return `${name} has expired on ${validTo}`;
     if (Date.parse(validFrom) > Date.now()) return `${name} is not valid before ${validFrom}`;
     const signed: X509Certificate = current;
-    if (authorities.some((authority) => authority.raw.equals(signed.raw)) && signed.checkIssued(signed)) return '';
-    current = issuerOf(signed, authorities) ?? issuerOf(signed, chain.slice(1));
-    if (isHidden(signed, authorities))
+    if (caCertificates.some((caCertificate) => caCertificate.raw.equals(signed.raw)) && signed.checkIssued(signed))
+      return '';
+    current = issuerOf(signed, caCertificates) ?? issuerOf(signed, chain.slice(1));
+    if (isIssuerShadowed(signed, caCertificates))
       return `ca has several authorities named ${nameOf(signed.issuer)}, and TLS tries only the first, which has not signed ${name}`;
     if (!current?.ca || !signed.verify(current.publicKey)) return `no authority in ca has signed ${name}`;
   }
@@ -151,18 +152,22 @@ function issuerOf(signed: X509Certificate, candidates: readonly X509Certificate[
 }
 
 /** Whether one of the authorities has signed it, but TLS takes another one for the issuer. */
-function isHidden(signed: X509Certificate, authorities: readonly X509Certificate[]): boolean {
-  const issuer = issuerOf(signed, authorities);
+function isIssuerShadowed(signed: X509Certificate, caCertificates: readonly X509Certificate[]): boolean {
+  const issuer = issuerOf(signed, caCertificates);
   if (issuer === undefined || signed.verify(issuer.publicKey)) return false;
-  return authorities.some((authority) => signed.checkIssued(authority) && signed.verify(authority.publicKey));
+  return caCertificates.some(
+    (caCertificate) => signed.checkIssued(caCertificate) && signed.verify(caCertificate.publicKey),
+  );
 }
 
 /**
  * Warns of authorities whose certificates are refused. They have signed themselves, so they show what happens to the
  * others.
  */
-function hiddenAuthorities(caFile: string, authorities: readonly X509Certificate[]): string[] {
-  const names = authorities.filter((each) => isHidden(each, authorities)).map(({ subject }) => nameOf(subject));
+function shadowedCaWarnings(caFile: string, caCertificates: readonly X509Certificate[]): string[] {
+  const names = caCertificates
+    .filter((each) => isIssuerShadowed(each, caCertificates))
+    .map(({ subject }) => nameOf(subject));
   return [...new Set(names)].map(
     (name) =>
       `tls: ${caFile} has several authorities named ${name}; TLS tries only the first, so certificates of the others are refused`,
@@ -184,14 +189,14 @@ export function checked<T>(file: string, read: () => T): T {
   try {
     return read();
   } catch (cause) {
-    throw invalid(file, `cannot be used: ${messageOf(cause, file)}`, cause);
+    throw tlsFileError(file, `cannot be used: ${messageOf(cause, file)}`, cause);
   }
 }
 
-function invalid(file: string, what: string, cause?: unknown): RaftkvError {
+function tlsFileError(file: string, problem: string, cause?: unknown): RaftkvError {
   return new RaftkvError(
     'TLS_INVALID',
-    `${file} ${what}`,
+    `${file} ${problem}`,
     'List PEM files in tls: `raftkv certs` creates a set, and with --missing the files of added nodes; docs/security.md says what your own must contain.',
     cause,
   );

@@ -28,7 +28,7 @@ import { chooseCasStart } from './cas-counter.ts';
  * node"): by a restore, or by a recovery.
  */
 
-export interface Beginning {
+export interface InitialState {
   /** The last entry in the state that the new history begins with. */
   readonly index: number;
   readonly term: number;
@@ -61,7 +61,7 @@ export interface NewHistory {
   readonly warning: string;
 }
 
-const COUNTER_AHEAD_OF_CLOCK =
+const COUNTER_AHEAD_WARNING =
   "Warning: the data's CAS values are ahead of this machine's clock. Either this clock is slow, or the clock of an " +
   'earlier restore was fast. New CAS values and fencing tokens exceed those of the cluster that the data came from, ' +
   'but may repeat those of another restore.\n';
@@ -70,19 +70,19 @@ const COUNTER_AHEAD_OF_CLOCK =
  * Fills the data directory, which is valid once this has returned.
  * @throws RaftkvError BACKUP_INVALID if a counter in the state is about to overflow; CLOCK_WRONG. Nothing was written.
  */
-export async function beginHistory(beginning: Beginning, node: BeginningNode): Promise<NewHistory> {
-  const { index, currentTerm, state } = beginning;
+export async function beginHistory(initial: InitialState, node: BeginningNode): Promise<NewHistory> {
+  const { index, currentTerm, state } = initial;
   const { nodeId, members, random, clock } = node;
-  refuseFullCounters({ index, currentTerm, casCounter: state.casCounter, totalItems: state.totalItems });
+  checkCounterHeadroom({ index, currentTerm, casCounter: state.casCounter, totalItems: state.totalItems });
   const { casCounter, isAheadOfClock } = chooseCasStart(state.casCounter, clock.wallMs());
   state.beginHistory(casCounter);
   const directoryId = newDirectoryId(random);
-  const configuration = beginningAt(nodeId, directoryId, members, random);
-  await buildNode(node, beginning, configuration, directoryId);
-  return { clusterId: configuration.clusterId, warning: isAheadOfClock ? COUNTER_AHEAD_OF_CLOCK : '' };
+  const configuration = initialConfiguration(nodeId, directoryId, members, random);
+  await buildNode(node, initial, configuration, directoryId);
+  return { clusterId: configuration.clusterId, warning: isAheadOfClock ? COUNTER_AHEAD_WARNING : '' };
 }
 
-function refuseFullCounters(counters: Readonly<Record<string, number>>): void {
+function checkCounterHeadroom(counters: Readonly<Record<string, number>>): void {
   for (const [name, value] of Object.entries(counters)) {
     // It grows with each write, and is exact only up to twice this: a
     // file that was made to harm could leave no room for the first.
@@ -99,7 +99,7 @@ function refuseFullCounters(counters: Readonly<Record<string, number>>): void {
  * The configuration with which one node begins a history of its own. It is the only voter. The other members start
  * empty: the leader brings them in, and promotes each once it has caught up.
  */
-function beginningAt(
+function initialConfiguration(
   nodeId: NodeId,
   directoryId: number,
   members: readonly InitialMember[],
@@ -108,17 +108,17 @@ function beginningAt(
   const others = members.filter(({ id }) => id !== nodeId);
   const address = members.find(({ id }) => id === nodeId)?.address ?? null;
   const self = { id: nodeId, address, directoryId, joins: false, replaces: NO_NODE };
-  const alone = configurationOf([nodeId], [self], newClusterId(random));
+  const singleVoter = configurationOf([nodeId], [self], newClusterId(random));
   return others.reduce(
-    (configuration, { id, address: where }) =>
+    (configuration, { id, address: memberAddress }) =>
       withDetail(simple(configuration, [{ op: 'learner', id }]), {
         id,
-        address: where,
+        address: memberAddress,
         directoryId: DIRECTORY_UNKNOWN,
         joins: true,
         replaces: NO_NODE,
       }),
-    alone,
+    singleVoter,
   );
 }
 
@@ -129,12 +129,12 @@ function beginningAt(
  */
 export async function buildNode(
   node: Omit<BeginningNode, 'members'>,
-  beginning: Beginning,
+  initial: InitialState,
   configuration: Configuration,
   directoryId: number,
 ): Promise<void> {
   const { disk, directory, clusterName, nodeId } = node;
-  const { index, term, state } = beginning;
+  const { index, term, state } = initial;
   await disk.makeDirectory(directory);
   const newDirectoryId = () => directoryId;
   const meta = await openMeta({ disk, directory, clusterName, nodeId, newDirectoryId });
@@ -147,14 +147,14 @@ export async function buildNode(
     const iterator = state.beginSnapshot();
     for (let chunk = iterator.next(SLICE_BYTES); chunk !== null; chunk = iterator.next(SLICE_BYTES)) await write(chunk);
   });
-  await beginLog(node, beginning);
+  await createLog(node, initial);
   const { clusterId, voters } = configuration;
   await meta.persist({ logCreated: true, lifecycle: 'normal', clusterId, onlyVoter: voters.length === 1 });
 }
 
-async function beginLog(node: Omit<BeginningNode, 'members'>, beginning: Beginning): Promise<void> {
+async function createLog(node: Omit<BeginningNode, 'members'>, initial: InitialState): Promise<void> {
   const { disk, clock, random, directory, clusterName, walSegmentBytes } = node;
-  const { index, term, currentTerm } = beginning;
+  const { index, term, currentTerm } = initial;
   let fail = (_error: unknown) => {};
   const failed = new Promise<never>((_resolve, reject) => {
     fail = reject;

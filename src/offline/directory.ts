@@ -16,10 +16,10 @@ import { RaftkvError } from '../base/errors.ts';
 import type { Logger } from '../base/logger.ts';
 import { thisPlatform } from '../base/platform.ts';
 import { type Disk, type DiskFile, fileDisk } from '../storage/disk/disk.ts';
-import { runStepsNow } from '../storage/lock/held-lock.ts';
-import { type DataDirLock, guardedDisk, LOCK_FOLDER, lockDataDir } from '../storage/lock/lock.ts';
+import { runStepsSync } from '../storage/lock/held-lock.ts';
+import { type DataDirLock, guardedDisk, LOCK_DIRECTORY, lockDataDir } from '../storage/lock/lock.ts';
 import { currentRecord } from '../storage/lock/protocol.ts';
-import { describeHolder, judge } from '../storage/lock/record.ts';
+import { assessHolder, describeHolder } from '../storage/lock/record.ts';
 import { lockFiles, systemFacts } from '../storage/lock/system.ts';
 import { META_NAME, SNAPSHOTS_FOLDER, WAL_FOLDER } from '../storage/meta.ts';
 import { refuseUnknownFormats } from './formats.ts';
@@ -35,9 +35,9 @@ import { refuseUnknownFormats } from './formats.ts';
 export async function withNodeStopped<T>(directory: string, work: () => Promise<T>): Promise<T> {
   readdirSync(directory);
   await refuseUnknownFormats(readOnlyDisk, directory);
-  const lock = existsSync(join(directory, LOCK_FOLDER)) ? await lockIfWritable(directory) : null;
+  const lock = existsSync(join(directory, LOCK_DIRECTORY)) ? await lockIfWritable(directory) : null;
   try {
-    if (existsSync(join(directory, REPLACEMENT))) {
+    if (existsSync(join(directory, REPLACEMENT_DIRECTORY))) {
       throw new RaftkvError(
         'REPLACEMENT_UNFINISHED',
         `a restore or recovery of ${directory} was interrupted while it moved the files into place`,
@@ -52,11 +52,11 @@ export async function withNodeStopped<T>(directory: string, work: () => Promise<
 
 /** Describes the process that uses a directory; null unless one is certain to be alive. Changes nothing. */
 export function holderOf(directory: string): string | null {
-  const folder = join(directory, LOCK_FOLDER);
+  const folder = join(directory, LOCK_DIRECTORY);
   if (!existsSync(folder)) return null;
-  const record = runStepsNow(currentRecord(), lockFiles(folder));
+  const record = runStepsSync(currentRecord(), lockFiles(folder));
   const { place, stateOf } = systemFacts();
-  return judge(record, place, stateOf) === 'alive' ? describeHolder(record) : null;
+  return assessHolder(record, place, stateOf) === 'alive' ? describeHolder(record) : null;
 }
 
 /**
@@ -71,7 +71,7 @@ export async function lockForTool(directory: string): Promise<DataDirLock> {
       throw error;
     },
   });
-  giveToOwnerOf(directory, join(directory, LOCK_FOLDER));
+  chownToOwnerOf(directory, join(directory, LOCK_DIRECTORY));
   return lock;
 }
 
@@ -84,13 +84,13 @@ export async function changeDirectory<T>(directory: string, work: (disk: Disk) =
   await refuseUnknownFormats(readOnlyDisk, directory);
   if (!existsSync(directory)) {
     await fileDisk.makeDirectory(directory);
-    giveToOwnerOf(dirname(directory), directory);
+    chownToOwnerOf(dirname(directory), directory);
   }
   const lock = await lockForTool(directory);
   try {
     return await work(guardedDisk(fileDisk, () => lock.check(), directory));
   } finally {
-    giveToOwnerOf(directory, directory);
+    chownToOwnerOf(directory, directory);
     await lock.release();
   }
 }
@@ -100,23 +100,23 @@ export async function changeDirectory<T>(directory: string, work: (disk: Disk) =
  * user could not start the node again if the new files belonged to root. Only Linux can do it safely; elsewhere the
  * next start says what to do.
  */
-function giveToOwnerOf(model: string, path: string): void {
+function chownToOwnerOf(referencePath: string, path: string): void {
   if (!thisPlatform.hasDescriptorPaths || process.getuid?.() !== 0) return;
-  const { uid, gid } = statSync(model);
-  if (uid !== 0) giveFromRoot(path, uid, gid);
+  const { uid, gid } = statSync(referencePath);
+  if (uid !== 0) chownRootFiles(path, uid, gid);
 }
 
 /**
  * The new owner may change the folder meanwhile, and must not get a file from elsewhere. So no link is followed, each
  * file is opened by way of its open folder, and a file with a second name stays as it is.
  */
-function giveFromRoot(path: string, uid: number, gid: number): void {
+function chownRootFiles(path: string, uid: number, gid: number): void {
   if (lstatSync(path).isSymbolicLink()) return;
   const descriptor = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
   try {
     const stats = fstatSync(descriptor);
     const opened = `/proc/self/fd/${descriptor}`;
-    if (stats.isDirectory()) for (const name of readdirSync(opened)) giveFromRoot(join(opened, name), uid, gid);
+    if (stats.isDirectory()) for (const name of readdirSync(opened)) chownRootFiles(join(opened, name), uid, gid);
     if (stats.uid === 0 && (stats.isDirectory() || stats.nlink === 1)) fchownSync(descriptor, uid, gid);
   } finally {
     closeSync(descriptor);
@@ -124,8 +124,8 @@ function giveFromRoot(path: string, uid: number, gid: number): void {
 }
 
 /** A tool's output is its result; what it waits for goes to the terminal beside it. */
-const say = (_fields: object, message: string) => void process.stderr.write(`${message}\n`);
-const toolLogger: Logger = { debug() {}, info() {}, warn: say, error: say };
+const printToStderr = (_fields: object, message: string) => void process.stderr.write(`${message}\n`);
+const toolLogger: Logger = { debug() {}, info() {}, warn: printToStderr, error: printToStderr };
 
 async function lockIfWritable(directory: string): Promise<DataDirLock | null> {
   try {
@@ -140,12 +140,12 @@ async function lockIfWritable(directory: string): Promise<DataDirLock | null> {
 /**
  * What an empty directory may contain: the files of a lock, and what ext4 creates in the top folder of a file system.
  */
-const NO_DATA = [LOCK_FOLDER, 'lost+found'];
+const IGNORED_NAMES = [LOCK_DIRECTORY, 'lost+found'];
 
 /** @throws RaftkvError DATA_DIR_NOT_EMPTY if it contains any data */
 export function refuseNonEmpty(directory: string): void {
   if (!existsSync(directory)) return;
-  const names = readdirSync(directory).filter((name) => !NO_DATA.includes(name) && name !== UNFINISHED);
+  const names = readdirSync(directory).filter((name) => !IGNORED_NAMES.includes(name) && name !== UNFINISHED_DIRECTORY);
   if (names.length === 0) return;
   throw new RaftkvError(
     'DATA_DIR_NOT_EMPTY',
@@ -166,10 +166,10 @@ export function refuseNonEmpty(directory: string): void {
  *        ▼
  *   node-N/              the new data, and the old data in before-recovery-<time>/
  */
-const UNFINISHED = 'unfinished';
-const REPLACEMENT = 'replacement';
+const UNFINISHED_DIRECTORY = 'unfinished';
+const REPLACEMENT_DIRECTORY = 'replacement';
 /** In `REPLACEMENT`, the parts that were replaced so far. */
-const REPLACED = 'replaced';
+const REPLACED_DIRECTORY = 'replaced';
 
 export interface Replaced<T> {
   readonly result: T;
@@ -186,15 +186,15 @@ export async function replaceData<T>(
   directory: string,
   build: (folder: string) => Promise<T>,
 ): Promise<Replaced<T>> {
-  refuseMountedParts(directory);
-  const folder = join(directory, UNFINISHED);
-  await removeFolder(folder);
+  checkNoMountPoints(directory);
+  const folder = join(directory, UNFINISHED_DIRECTORY);
+  await removeDirectory(folder);
   try {
     const result = await build(folder);
-    await move(disk, folder, join(directory, REPLACEMENT));
+    await move(disk, folder, join(directory, REPLACEMENT_DIRECTORY));
     return { result, aside: await completeReplacement(disk, directory) };
   } catch (error) {
-    await removeFolder(folder);
+    await removeDirectory(folder);
     throw error;
   }
 }
@@ -206,32 +206,32 @@ export async function replaceData<T>(
  */
 export async function completeReplacement(disk: Disk, directory: string): Promise<string | null> {
   const names = await disk.list(directory);
-  if (names.includes(UNFINISHED)) await removeFolder(join(directory, UNFINISHED));
-  if (!names.includes(REPLACEMENT)) return null;
-  const replacement = join(directory, REPLACEMENT);
-  const replaced = join(replacement, REPLACED);
-  for (const part of [SNAPSHOTS_FOLDER, WAL_FOLDER, META_NAME]) {
+  if (names.includes(UNFINISHED_DIRECTORY)) await removeDirectory(join(directory, UNFINISHED_DIRECTORY));
+  if (!names.includes(REPLACEMENT_DIRECTORY)) return null;
+  const replacement = join(directory, REPLACEMENT_DIRECTORY);
+  const replaced = join(replacement, REPLACED_DIRECTORY);
+  for (const name of [SNAPSHOTS_FOLDER, WAL_FOLDER, META_NAME]) {
     // A part that is not there any more was moved before the interruption.
-    if (!(await disk.list(replacement)).includes(part)) continue;
-    if ((await disk.list(directory)).includes(part)) {
+    if (!(await disk.list(replacement)).includes(name)) continue;
+    if ((await disk.list(directory)).includes(name)) {
       await disk.makeDirectory(replaced);
-      await move(disk, join(directory, part), join(replaced, part));
+      await move(disk, join(directory, name), join(replaced, name));
     }
-    await move(disk, join(replacement, part), join(directory, part));
+    await move(disk, join(replacement, name), join(directory, name));
   }
   const time = new Date(systemClock.wallMs()).toISOString().replaceAll(':', '-');
   const aside = join(directory, `before-recovery-${time}`);
-  const hadData = (await disk.list(replacement)).includes(REPLACED);
+  const hadData = (await disk.list(replacement)).includes(REPLACED_DIRECTORY);
   if (hadData) await move(disk, replaced, aside);
-  await removeFolder(replacement);
+  await removeDirectory(replacement);
   return hadData ? aside : null;
 }
 
 /** A part that is a file system of its own could not be moved, and the replacement would never be complete. */
-function refuseMountedParts(directory: string): void {
+function checkNoMountPoints(directory: string): void {
   const { dev } = lstatSync(directory);
-  for (const part of [SNAPSHOTS_FOLDER, WAL_FOLDER]) {
-    const path = join(directory, part);
+  for (const name of [SNAPSHOTS_FOLDER, WAL_FOLDER]) {
+    const path = join(directory, name);
     if ((lstatSync(path, { throwIfNoEntry: false })?.dev ?? dev) === dev) continue;
     throw new RaftkvError(
       'FILE_SYSTEM_FAILED',
@@ -248,7 +248,7 @@ async function move(disk: Disk, from: string, to: string): Promise<void> {
   await disk.syncDirectory(dirname(from));
 }
 
-function removeFolder(path: string): Promise<void> {
+function removeDirectory(path: string): Promise<void> {
   return promises.rm(path, { recursive: true, force: true });
 }
 
@@ -264,7 +264,7 @@ export function createReadOnlyDisk(onRead: (bytes: number) => void): Disk {
     async makeDirectory() {},
     list: (path) => fileDisk.list(path),
     async open(path, { create }) {
-      return create ? NOTHING : fileOf(await promises.open(path, 'r'), onRead);
+      return create ? EMPTY_FILE : readOnlyFile(await promises.open(path, 'r'), onRead);
     },
     async rename() {},
     async remove() {},
@@ -272,21 +272,21 @@ export function createReadOnlyDisk(onRead: (bytes: number) => void): Disk {
   };
 }
 
-const unchanged: Pick<DiskFile, 'write' | 'sync'> = {
+const ignoredWrites: Pick<DiskFile, 'write' | 'sync'> = {
   write: (_bytes, _position, done) => void setImmediate(done, null),
   async sync() {},
 };
 
-const NOTHING: DiskFile = {
-  ...unchanged,
+const EMPTY_FILE: DiskFile = {
+  ...ignoredWrites,
   read: async () => 0,
   size: async () => 0,
   async close() {},
 };
 
-function fileOf(handle: promises.FileHandle, onRead: (bytes: number) => void): DiskFile {
+function readOnlyFile(handle: promises.FileHandle, onRead: (bytes: number) => void): DiskFile {
   return {
-    ...unchanged,
+    ...ignoredWrites,
     async read(buffer, offset, length, position) {
       let total = 0;
       while (total < length) {

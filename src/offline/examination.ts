@@ -65,11 +65,11 @@ export async function examineNode({
   onEntry,
 }: ExamineOptions): Promise<Examination> {
   const findings: Finding[] = [];
-  const judge = async <T>(path: string, look: () => Promise<T>): Promise<T | null> => {
+  const runCheck = async <T>(path: string, check: () => Promise<T>): Promise<T | null> => {
     try {
-      const seen = await look();
+      const result = await check();
       findings.push({ path, fault: null });
-      return seen;
+      return result;
     } catch (error) {
       // A file that this program does not know is no damage.
       if (!(error instanceof RaftkvError) || error.code === 'FORMAT_UNSUPPORTED') throw error;
@@ -79,19 +79,19 @@ export async function examineNode({
   };
   const names = await disk.list(directory);
   const found = await findClusterName(disk, directory);
-  if (found === null && !names.includes(META_NAME)) throw noDataDirectory(directory, names);
+  if (found === null && !names.includes(META_NAME)) throw notDataDirectoryError(directory, names);
   // Only a damaged meta file is left: it is reported as such below.
   const clusterName = found ?? '';
-  const meta = await judge(join(directory, META_NAME), () => readMetaFacts(disk, directory));
+  const meta = await runCheck(join(directory, META_NAME), () => readRequiredMeta(disk, directory));
 
   const snapshots: StoredSnapshot[] = [];
   for (const path of await snapshotPaths(disk, directory)) {
-    const snapshot = await judge(path, () => readSnapshot(disk, path, clusterName, headsOnly));
+    const snapshot = await runCheck(path, () => readSnapshot(disk, path, clusterName, headsOnly));
     if (snapshot !== null) snapshots.push(snapshot);
   }
   const newest = snapshots.at(-1);
   const checks = createEntryChecks();
-  const log = await judge(join(directory, WAL_FOLDER), async () => {
+  const log = await runCheck(join(directory, WAL_FOLDER), async () => {
     const read = await readOfflineLog({
       disk,
       directory,
@@ -103,11 +103,11 @@ export async function examineNode({
       random: () => 0,
       segmentBytes: SECTOR_BYTES,
       onEntry(entry) {
-        checks.take(entry);
+        checks.checkEntry(entry);
         onEntry?.(entry);
       },
     });
-    checks.end(read);
+    checks.checkCommitIndex(read);
     return read;
   });
   return { findings, meta, snapshots, log };
@@ -115,8 +115,8 @@ export async function examineNode({
 
 /** The snapshot files of a node, oldest first. */
 export async function snapshotPaths(disk: Disk, directory: string): Promise<string[]> {
-  const folder = join(directory, SNAPSHOTS_FOLDER);
-  return (await disk.list(folder)).filter(isSnapshotName).map((name) => join(folder, name));
+  const snapshotsDirectory = join(directory, SNAPSHOTS_FOLDER);
+  return (await disk.list(snapshotsDirectory)).filter(isSnapshotName).map((name) => join(snapshotsDirectory, name));
 }
 
 async function readSnapshot(
@@ -141,32 +141,32 @@ function createEntryChecks() {
   let lastTerm = 0;
   let lastDigest = NO_DIGEST;
   return {
-    take(entry: Entry): void {
+    checkEntry(entry: Entry): void {
       const { index, term, kind, bytes } = entry;
-      const named = digestBefore(entry);
-      if (named !== NO_DIGEST && lastDigest !== NO_DIGEST && named !== lastDigest)
-        throw inconsistent(`entry ${index} names another digest of the entry before it than that entry has`);
+      const recordedDigest = digestBefore(entry);
+      if (recordedDigest !== NO_DIGEST && lastDigest !== NO_DIGEST && recordedDigest !== lastDigest)
+        throw inconsistentLogError(`entry ${index} names another digest of the entry before it than that entry has`);
       lastDigest = digestOf(entry);
       if (term < lastTerm)
-        throw inconsistent(`entry ${index} has term ${term}, but the entry before it has term ${lastTerm}`);
+        throw inconsistentLogError(`entry ${index} has term ${term}, but the entry before it has term ${lastTerm}`);
       lastTerm = term;
       if (kind === 'data') validateBatch(bytes, ENTRY_HEADER_BYTES);
       if (kind === 'configuration') decodeConfiguration(bytes, ENTRY_HEADER_BYTES);
     },
-    end(log: OfflineLog | null): void {
+    checkCommitIndex(log: OfflineLog | null): void {
       const committed = log?.hardState?.commitIndex ?? 0;
       if (log === null || committed <= log.lastIndex) return;
-      throw inconsistent(`entry ${committed} was committed, but the log ends with entry ${log.lastIndex}`);
+      throw inconsistentLogError(`entry ${committed} was committed, but the log ends with entry ${log.lastIndex}`);
     },
   };
 }
 
-function inconsistent(what: string): RaftkvError {
-  return new RaftkvError('WAL_DAMAGED', `the log is inconsistent: ${what}`, 'Keep a copy of the folder.');
+function inconsistentLogError(problem: string): RaftkvError {
+  return new RaftkvError('WAL_DAMAGED', `the log is inconsistent: ${problem}`, 'Keep a copy of the folder.');
 }
 
 /** @throws RaftkvError META_DAMAGED, also if the file is missing; FORMAT_UNSUPPORTED. */
-export async function readMetaFacts(disk: Disk, directory: string): Promise<MetaContent> {
+export async function readRequiredMeta(disk: Disk, directory: string): Promise<MetaContent> {
   const meta = await readMeta(disk, directory);
   if (meta === null) throw new RaftkvError('META_DAMAGED', `${join(directory, META_NAME)} is missing`);
   return meta;
@@ -189,7 +189,7 @@ async function findClusterName(disk: Disk, directory: string): Promise<string | 
   return (await readMeta(disk, directory).catch(() => null))?.clusterName ?? null;
 }
 
-function noDataDirectory(directory: string, names: readonly string[]): RaftkvError {
+function notDataDirectoryError(directory: string, names: readonly string[]): RaftkvError {
   const nodes = names.filter((name) => /^node-\d+$/.test(name)).map((name) => join(directory, name));
   const remedy =
     nodes.length > 0 ? `Pass the folder of one node: ${nodes.join(', ')}.` : 'Pass the data directory of a node.';
@@ -260,8 +260,14 @@ export async function readOfflineLog(options: OfflineLogOptions): Promise<Offlin
     for (const bytes of entries) options.onEntry(readEntry(bytes, 0));
     index += entries.length;
   }
-  const isBare = locations.isEmpty && locations.lastIndex < begin.index;
-  const lastIndex = isBare ? begin.index : locations.lastIndex;
-  if (isBare) lastTerm = begin.term;
-  return { firstIndex: isBare ? lastIndex + 1 : locations.firstIndex, lastIndex, lastTerm, hardState, report };
+  const endsBeforeSnapshot = locations.isEmpty && locations.lastIndex < begin.index;
+  const lastIndex = endsBeforeSnapshot ? begin.index : locations.lastIndex;
+  if (endsBeforeSnapshot) lastTerm = begin.term;
+  return {
+    firstIndex: endsBeforeSnapshot ? lastIndex + 1 : locations.firstIndex,
+    lastIndex,
+    lastTerm,
+    hardState,
+    report,
+  };
 }

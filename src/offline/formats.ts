@@ -16,25 +16,25 @@ import { snapshotPaths } from './examination.ts';
  * @throws RaftkvError FORMAT_UNSUPPORTED
  */
 export async function refuseUnknownFormats(disk: Disk, directory: string): Promise<void> {
-  const meta = await look(() => readMeta(disk, directory));
+  const meta = await ignoreOtherErrors(() => readMeta(disk, directory));
   const writer = meta?.writer ?? '';
   const wal = join(directory, WAL_FOLDER);
   for (const number of segmentNumbers(await disk.list(wal))) {
     const path = join(wal, segmentName(number));
-    await look(async () => {
+    await ignoreOtherErrors(async () => {
       const header = readSegmentHeader(await readFile(disk, path, SECTOR_BYTES));
-      const fault = header && faultOfVersion(path, 'log format', header.version, LOG_VERSIONS, writer);
-      if (fault !== null) throw fault;
+      const versionError = header && faultOfVersion(path, 'log format', header.version, LOG_VERSIONS, writer);
+      if (versionError !== null) throw versionError;
     });
   }
   for (const path of await snapshotPaths(disk, directory)) {
-    const chunk = await look(() => readFirstChunk(disk, path));
-    if (chunk !== null) refuseUnknownState(chunk, path, writer);
+    const chunk = await ignoreOtherErrors(() => readFirstChunk(disk, path));
+    if (chunk !== null) checkStateFormat(chunk, path, writer);
   }
 }
 
 /** @param chunk the first of a snapshot */
-function refuseUnknownState(chunk: Buffer, path: string, writer: string): void {
+function checkStateFormat(chunk: Buffer, path: string, writer: string): void {
   try {
     new SnapshotLoader().push(chunk);
   } catch (error) {
@@ -44,7 +44,7 @@ function refuseUnknownState(chunk: Buffer, path: string, writer: string): void {
 }
 
 /** Returns null after any error but that of an unknown format. */
-async function look<T>(work: () => Promise<T>): Promise<T | null> {
+async function ignoreOtherErrors<T>(work: () => Promise<T>): Promise<T | null> {
   try {
     return await work();
   } catch (error) {

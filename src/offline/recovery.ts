@@ -3,11 +3,11 @@ import { SnapshotLoader } from '../kv/snapshot.ts';
 import { StateMachine } from '../kv/state-machine.ts';
 import { applyEntry } from '../replica/applying/apply-entry.ts';
 import type { Disk } from '../storage/disk/disk.ts';
-import { refuseForeign } from '../storage/meta.ts';
+import { checkOwnership } from '../storage/meta.ts';
 import { readSnapshotFile } from '../storage/snapshots/reader.ts';
 import type { LogBase } from '../storage/wal/types.ts';
-import type { Beginning, BeginningNode } from './beginning.ts';
-import { readMetaFacts, readOfflineLog, snapshotPaths } from './examination.ts';
+import type { BeginningNode, InitialState } from './beginning.ts';
+import { readOfflineLog, readRequiredMeta, snapshotPaths } from './examination.ts';
 
 /**
  * Reads all that one node has, for a cluster of this node alone, taking every entry of its log for committed. That
@@ -17,18 +17,22 @@ import { readMetaFacts, readOfflineLog, snapshotPaths } from './examination.ts';
 /**
  * Returns what a new history can begin with: the newest good snapshot and the good part of the log behind it. Damage in
  * the log is repaired first, as a start of the node would; nothing else is changed.
- * @param view the disk of the node, but it allows no change
- * @param damagedFolder to which damaged files of the log are moved
+ * @param readOnlyView the disk of the node, but it allows no change
+ * @param quarantineDirectory to which damaged files of the log are moved
  * @throws RaftkvError BACKUP_INVALID if there is nothing; DATA_DIR_FOREIGN, FORMAT_UNSUPPORTED.
  */
-export async function readAllOf(node: BeginningNode, view: Disk, damagedFolder: string): Promise<Beginning> {
+export async function readAllOf(
+  node: BeginningNode,
+  readOnlyView: Disk,
+  quarantineDirectory: string,
+): Promise<InitialState> {
   const { disk, directory, clusterName, nodeId, walSegmentBytes, random } = node;
-  const meta = await readMetaFacts(view, directory).catch(asUnknown);
-  if (meta !== null) refuseForeign(meta, directory, clusterName, nodeId, 'Check --config and --id.');
-  const { state, begin } = await loadNewest(view, directory, clusterName);
+  const meta = await readRequiredMeta(readOnlyView, directory).catch(ignoreCorruptMeta);
+  if (meta !== null) checkOwnership(meta, directory, clusterName, nodeId, 'Check --config and --id.');
+  const { state, begin } = await loadNewestSnapshot(readOnlyView, directory, clusterName);
   let last = begin;
   /** The log does not go on from the snapshot: it is of another history. */
-  let isOther = false;
+  let conflictsWithSnapshot = false;
   const log = await readOfflineLog({
     disk,
     directory,
@@ -37,12 +41,12 @@ export async function readAllOf(node: BeginningNode, view: Disk, damagedFolder: 
     begin,
     mustExist: false,
     writer: meta?.writer,
-    onDamage: async () => damagedFolder,
+    onDamage: async () => quarantineDirectory,
     segmentBytes: walSegmentBytes,
     onEntry(entry) {
       const { index, term } = entry;
-      if (index === begin.index && term !== begin.term) isOther = true;
-      if (isOther || index !== last.index + 1) return;
+      if (index === begin.index && term !== begin.term) conflictsWithSnapshot = true;
+      if (conflictsWithSnapshot || index !== last.index + 1) return;
       applyEntry(state, entry);
       last = { index, term };
     },
@@ -56,12 +60,12 @@ export async function readAllOf(node: BeginningNode, view: Disk, damagedFolder: 
 }
 
 /** A damaged meta tells nothing, but the log and the snapshots may be enough. */
-function asUnknown(error: unknown): null {
+function ignoreCorruptMeta(error: unknown): null {
   if (error instanceof RaftkvError && error.code === 'META_DAMAGED') return null;
   throw error;
 }
 
-async function loadNewest(
+async function loadNewestSnapshot(
   disk: Disk,
   directory: string,
   clusterName: string,

@@ -100,23 +100,28 @@ export async function openMeta(options: MetaOptions): Promise<Meta> {
   await disk.makeDirectory(directory);
   let content = await readOrCreate(options);
   /** The last change. Changes run one after the other, because they share the name of the temporary file. */
-  let writing = Promise.resolve();
+  let lastWrite = Promise.resolve();
   const persist = (changes: Partial<MetaState>): Promise<void> => {
-    const changing = writing.then(async () => {
+    const pendingWrite = lastWrite.then(async () => {
       const changed = { ...content, ...changes };
       await writeContent(disk, directory, changed);
       content = changed;
       Object.assign(meta, changes);
     });
-    writing = changing.catch((error: unknown) => {
+    lastWrite = pendingWrite.catch((error: unknown) => {
       // The file hasn't changed, so the next change may be tried.
       if (!isDiskFull(error)) throw error;
     });
     // `changing` reports the failure to the caller, so it must not be reported as unhandled here.
-    writing.catch(() => {});
-    return changing;
+    lastWrite.catch(() => {});
+    return pendingWrite;
   };
-  const meta: Meta = { ...content, writer: content.writer ?? '', persist, whenWritten: () => writing.catch(() => {}) };
+  const meta: Meta = {
+    ...content,
+    writer: content.writer ?? '',
+    persist,
+    whenWritten: () => lastWrite.catch(() => {}),
+  };
   return meta;
 }
 
@@ -138,18 +143,18 @@ async function readOrCreate(options: MetaOptions): Promise<MetaContent> {
   try {
     const found = await readMeta(disk, directory);
     if (found === null) {
-      await refuseOrphans(disk, directory);
+      await checkNoOrphanedData(disk, directory);
       await writeContent(disk, directory, fresh);
       return fresh;
     }
-    refuseForeign(found, path, clusterName, nodeId, FOREIGN_REMEDY);
+    checkOwnership(found, path, clusterName, nodeId, FOREIGN_REMEDY);
     // A process may have ended between the renaming and the syncing of the folder. Then power loss could still bring
     // the old file back, after this process has told others what is in the new one.
     await disk.syncDirectory(directory);
     return found;
   } catch (error) {
     if (!(error instanceof RaftkvError && error.code === 'META_DAMAGED') || onDamage === null) throw error;
-    await moveAllAside(disk, directory, await onDamage(error));
+    await quarantineAll(disk, directory, await onDamage(error));
     // The directory may have belonged to a cluster, so its node must not bootstrap a new one.
     const recovering: MetaContent = { ...fresh, lifecycle: 'recovering' };
     await writeContent(disk, directory, recovering);
@@ -158,13 +163,14 @@ async function readOrCreate(options: MetaOptions): Promise<MetaContent> {
 }
 
 /** @throws RaftkvError META_DAMAGED if the directory has a log or a snapshot, so that `meta` must have been lost */
-async function refuseOrphans(disk: Disk, directory: string): Promise<void> {
+async function checkNoOrphanedData(disk: Disk, directory: string): Promise<void> {
   const wal = join(directory, WAL_FOLDER);
   const snapshots = join(directory, SNAPSHOTS_FOLDER);
   const path = join(directory, META_NAME);
-  if (segmentNumbers(await disk.list(wal)).length > 0) throw damaged(path, `is missing, but ${wal} contains a log`);
+  if (segmentNumbers(await disk.list(wal)).length > 0)
+    throw metaCorruptError(path, `is missing, but ${wal} contains a log`);
   if ((await disk.list(snapshots)).some(isSnapshotName))
-    throw damaged(path, `is missing, but ${snapshots} contains a snapshot`);
+    throw metaCorruptError(path, `is missing, but ${snapshots} contains a snapshot`);
 }
 
 /**
@@ -173,21 +179,26 @@ async function refuseOrphans(disk: Disk, directory: string): Promise<void> {
  * the same reason, a missing `meta` is replaced by an empty file: otherwise the next start could find an empty
  * directory.
  */
-async function moveAllAside(disk: Disk, directory: string, folder: string): Promise<void> {
+async function quarantineAll(disk: Disk, directory: string, quarantineDirectory: string): Promise<void> {
   const path = join(directory, META_NAME);
   if ((await disk.list(directory)).includes(META_NAME)) {
-    await disk.makeDirectory(folder);
-    await replaceFile(disk, folder, META_NAME, await readFile(disk, path, META_BYTES_MAX));
+    await disk.makeDirectory(quarantineDirectory);
+    await replaceFile(disk, quarantineDirectory, META_NAME, await readFile(disk, path, META_BYTES_MAX));
   } else {
     await replaceFile(disk, directory, META_NAME, Buffer.alloc(0));
   }
-  for (const part of [SNAPSHOTS_FOLDER, WAL_FOLDER]) {
-    await moveFiles(disk, join(directory, part), await disk.list(join(directory, part)), join(folder, part));
+  for (const subdirectory of [SNAPSHOTS_FOLDER, WAL_FOLDER]) {
+    await moveFiles(
+      disk,
+      join(directory, subdirectory),
+      await disk.list(join(directory, subdirectory)),
+      join(quarantineDirectory, subdirectory),
+    );
   }
 }
 
 /** @throws RaftkvError DATA_DIR_FOREIGN if `found`, the content of the file in `path`, is another node's */
-export function refuseForeign(
+export function checkOwnership(
   found: MetaContent,
   path: string,
   clusterName: string,
@@ -213,35 +224,35 @@ export async function readMeta(disk: Disk, directory: string): Promise<MetaConte
 }
 
 function parse(text: string, path: string): MetaContent {
-  const [, head = '', version, body = '', checksum] = /^(raftkv meta (\d+))\n(.*)\n(.*)\n$/s.exec(text) ?? [];
-  if (version === undefined || checksum !== checksumOf(head, body)) throw damaged(path, 'is corrupt');
-  const fault = faultOfVersion(path, 'meta format', Number(version), META_VERSIONS, writerIn(body));
-  if (fault !== null) throw fault;
+  const [, firstLine = '', version, body = '', checksum] = /^(raftkv meta (\d+))\n(.*)\n(.*)\n$/s.exec(text) ?? [];
+  if (version === undefined || checksum !== checksumOf(firstLine, body)) throw metaCorruptError(path, 'is corrupt');
+  const versionError = faultOfVersion(path, 'meta format', Number(version), META_VERSIONS, extractWriter(body));
+  if (versionError !== null) throw versionError;
   return JSON.parse(body) as MetaContent;
 }
 
 /** Of a format that may be unknown. */
-function writerIn(body: string): string {
+function extractWriter(body: string): string {
   return /^\{"writer":"([^"\\]*)"/.exec(body)?.[1] ?? '';
 }
 
 async function writeContent(disk: Disk, directory: string, content: MetaContent): Promise<void> {
-  const head = `raftkv meta ${META_VERSIONS.newest}`;
-  const { writer: _, ...rest } = content;
-  const body = JSON.stringify({ writer: describeVersion(), ...rest });
-  await replaceFile(disk, directory, META_NAME, Buffer.from(`${head}\n${body}\n${checksumOf(head, body)}\n`));
+  const firstLine = `raftkv meta ${META_VERSIONS.newest}`;
+  const { writer: _, ...fields } = content;
+  const body = JSON.stringify({ writer: describeVersion(), ...fields });
+  await replaceFile(disk, directory, META_NAME, Buffer.from(`${firstLine}\n${body}\n${checksumOf(firstLine, body)}\n`));
 }
 
-function checksumOf(head: string, body: string): string {
-  return crc32(Buffer.from(`${head}\n${body}\n`))
+function checksumOf(firstLine: string, body: string): string {
+  return crc32(Buffer.from(`${firstLine}\n${body}\n`))
     .toString(16)
     .padStart(8, '0');
 }
 
-function damaged(path: string, what: string): RaftkvError {
+function metaCorruptError(path: string, problem: string): RaftkvError {
   return new RaftkvError(
     'META_DAMAGED',
-    `${path} ${what}`,
+    `${path} ${problem}`,
     'Check the disk and keep a copy of the folder. `raftkv recover` makes a cluster from the intact data, `raftkv snapshot ' +
       'restore` from a backup. Do not put an older copy of the folder back.',
   );

@@ -120,8 +120,8 @@ export function createFileDisk({ durableBy }: Platform): Disk {
       const topmost = (await fs.promises.mkdir(path, { recursive: true, mode: DIRECTORY_MODE })) ?? path;
       // The parent is synced even if the folder existed: the process that made it may have died before its name was
       // durable.
-      for (let made = path; made.length >= topmost.length; made = dirname(made))
-        await this.syncDirectory(dirname(made));
+      for (let created = path; created.length >= topmost.length; created = dirname(created))
+        await this.syncDirectory(dirname(created));
     },
 
     async list(path) {
@@ -157,19 +157,19 @@ export function createFileDisk({ durableBy }: Platform): Disk {
 }
 
 /** Local file systems have blocks of at most this size. */
-const PLAIN_BLOCK_BYTES_MAX = 64 * 1024;
+const LOCAL_BLOCK_BYTES_MAX = 64 * 1024;
 
 /** The file system that holds `path`. Free is what this process may use; the rest is kept for root. */
 export async function diskSpace(
   path: string,
-  statfs: (path: string) => Promise<FileSystemFacts> = fs.promises.statfs,
+  statfs: (path: string) => Promise<FileSystemStats> = fs.promises.statfs,
 ): Promise<{ readonly sizeBytes: number; readonly freeBytes: number }> {
   const { bsize, frsize, blocks, bavail } = await statfs(path);
-  const unitBytes = frsize ?? (bsize <= PLAIN_BLOCK_BYTES_MAX ? bsize : await fragmentBytes(path, bsize));
+  const unitBytes = frsize ?? (bsize <= LOCAL_BLOCK_BYTES_MAX ? bsize : await fragmentBytes(path, bsize));
   return { sizeBytes: blocks * unitBytes, freeBytes: bavail * unitBytes };
 }
 
-interface FileSystemFacts {
+interface FileSystemStats {
   /** The best size of a read or write. */
   readonly bsize: number;
   /** The unit in which blocks are counted. Node.js before 26 does not tell it. */
@@ -212,12 +212,12 @@ class OpenFile implements DiskFile {
     this.#bytes = bytes;
     this.#written = 0;
     this.#position = position;
-    this.#writeRest();
+    this.#writeRemaining();
   }
 
-  #writeRest(): void {
-    const left = this.#bytes.length - this.#written;
-    fs.write(this.#descriptor, this.#bytes, this.#written, left, this.#position + this.#written, this.#onWritten);
+  #writeRemaining(): void {
+    const remaining = this.#bytes.length - this.#written;
+    fs.write(this.#descriptor, this.#bytes, this.#written, remaining, this.#position + this.#written, this.#onWritten);
   }
 
   readonly #onWritten = (error: Error | null, bytes: number): void => {
@@ -227,7 +227,7 @@ class OpenFile implements DiskFile {
     }
     this.#written += bytes;
     if (this.#written < this.#bytes.length) {
-      if (bytes > 0) this.#writeRest();
+      if (bytes > 0) this.#writeRemaining();
       else this.#finish(new Error('the write wrote no bytes and reported no error'));
     } else if (this.#syncAfterWrite) fs.fdatasync(this.#descriptor, this.#finish);
     else this.#finish(null);
@@ -278,7 +278,7 @@ const RETRY_MS = 100;
  */
 export function patientDisk(disk: Disk, clock: Clock, logger: Logger): Disk {
   const rateLimitedLog = createRateLimitedLog(clock, logger);
-  const patiently = async <T>(path: string, operation: () => Promise<T>): Promise<T> => {
+  const withRetry = async <T>(path: string, operation: () => Promise<T>): Promise<T> => {
     for (;;) {
       try {
         return await operation();
@@ -290,12 +290,12 @@ export function patientDisk(disk: Disk, clock: Clock, logger: Logger): Disk {
     }
   };
   return {
-    makeDirectory: (path) => patiently(path, () => disk.makeDirectory(path)),
-    list: (path) => patiently(path, () => disk.list(path)),
-    open: (path, options) => patiently(path, () => disk.open(path, options)),
+    makeDirectory: (path) => withRetry(path, () => disk.makeDirectory(path)),
+    list: (path) => withRetry(path, () => disk.list(path)),
+    open: (path, options) => withRetry(path, () => disk.open(path, options)),
     rename: (from, to) => disk.rename(from, to),
-    remove: (path) => patiently(path, () => disk.remove(path)),
-    syncDirectory: (path) => patiently(path, () => disk.syncDirectory(path)),
+    remove: (path) => withRetry(path, () => disk.remove(path)),
+    syncDirectory: (path) => withRetry(path, () => disk.syncDirectory(path)),
   };
 }
 

@@ -2,10 +2,10 @@ import type { Clock } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import {
-  type Acquired,
+  type Acquisition,
   currentRecord,
   HEARTBEAT_MS,
-  HELD_MS,
+  LEASE_MS,
   type LockOperation,
   release,
   renew,
@@ -17,10 +17,10 @@ import { describeHolder, type Identity, type LockRecord } from './record.ts';
 export interface LockFiles {
   perform(operation: LockOperation): Promise<unknown>;
   /** Performs an operation synchronously. */
-  performNow(operation: LockOperation): unknown;
+  performSync(operation: LockOperation): unknown;
 }
 
-export interface HolderOptions {
+export interface HeldLockOptions {
   /** The locked directory, for messages. */
   readonly directory: string;
   readonly files: LockFiles;
@@ -33,22 +33,22 @@ export interface HolderOptions {
 
 /** A lock that this process has taken. It renews the lock until it is released or lost. */
 export class HeldLock {
-  readonly #options: HolderOptions;
-  readonly #number: number;
+  readonly #options: HeldLockOptions;
+  readonly #generation: number;
   #state: 'held' | 'released' | 'lost' = 'held';
   #beat: number;
   /** When the last renewal lapses, by the monotonic clock and by the wall clock. */
-  #untilMs = 0;
-  #untilWallMs = 0;
+  #leaseEndMs = 0;
+  #leaseEndWallMs = 0;
   /** The asynchronous renewal in progress; null if there is none. */
-  #renewing: Promise<void> | null = null;
+  #pendingRenewal: Promise<void> | null = null;
   #cancelTimer: () => void = () => {};
 
-  constructor(options: HolderOptions, { number, renewedMs, renewedWallMs, beat }: Acquired) {
+  constructor(options: HeldLockOptions, { generation: number, renewedMs, renewedWallMs, beat }: Acquisition) {
     this.#options = options;
-    this.#number = number;
+    this.#generation = number;
     this.#beat = beat;
-    this.#extend(renewedMs, renewedWallMs);
+    this.#extendLease(renewedMs, renewedWallMs);
     this.#scheduleHeartbeat();
   }
 
@@ -61,13 +61,13 @@ export class HeldLock {
    */
   check(): boolean {
     if (this.#state !== 'held') return false;
-    return this.#isRenewed() || this.#renewNow();
+    return this.#isLeaseValid() || this.#renewSync();
   }
 
-  #isRenewed(): boolean {
+  #isLeaseValid(): boolean {
     const { clock } = this.#options;
     // The monotonic clock of some systems stands still while the machine is suspended. The wall clock does not.
-    return clock.monotonicMs() < this.#untilMs && clock.wallMs() < this.#untilWallMs;
+    return clock.monotonicMs() < this.#leaseEndMs && clock.wallMs() < this.#leaseEndWallMs;
   }
 
   /**
@@ -77,49 +77,49 @@ export class HeldLock {
   async release(): Promise<void> {
     this.#cancelTimer();
     // Otherwise the renewal in progress could overwrite the record of the release.
-    await this.#renewing;
+    await this.#pendingRenewal;
     if (this.#state !== 'held') return;
     this.#state = 'released';
-    await runSteps(release(this.#number, this.#nextRecord()), this.#options.files);
+    await runSteps(release(this.#generation, this.#nextRecord()), this.#options.files);
   }
 
   #scheduleHeartbeat(): void {
     this.#cancelTimer = this.#options.clock.after(HEARTBEAT_MS, () => {
       if (this.#state !== 'held') return;
-      if (this.#renewing === null) this.#renewing = this.#renewLater();
+      if (this.#pendingRenewal === null) this.#pendingRenewal = this.#renewAsync();
       // The last renewal hasn't completed yet. If the one before it has lapsed, `check` renews synchronously.
       else if (!this.check()) return;
       this.#scheduleHeartbeat();
     });
   }
 
-  async #renewLater(): Promise<void> {
+  async #renewAsync(): Promise<void> {
     const { clock, files } = this.#options;
     const startedMs = clock.monotonicMs();
     const startedWallMs = clock.wallMs();
-    let isOurs = true;
+    let isStillHeld = true;
     try {
-      isOurs = await runSteps(this.#renewal(), files);
-      if (isOurs) this.#extend(startedMs, startedWallMs);
+      isStillHeld = await runSteps(this.#renewalSteps(), files);
+      if (isStillHeld) this.#extendLease(startedMs, startedWallMs);
     } catch {
       // The next heartbeat tries again. If none succeeds until the last renewal lapses, `check` reports the error.
     } finally {
-      this.#renewing = null;
+      this.#pendingRenewal = null;
     }
-    if (!isOurs && this.#state === 'held') this.#lose();
+    if (!isStillHeld && this.#state === 'held') this.#reportLost();
   }
 
-  #renewNow(): boolean {
+  #renewSync(): boolean {
     const { clock, files, logger } = this.#options;
     let startedMs = clock.monotonicMs();
-    const sinceRenewalMs = Math.round(startedMs - this.#untilMs + HELD_MS);
+    const sinceRenewalMs = Math.round(startedMs - this.#leaseEndMs + LEASE_MS);
     try {
       do {
         startedMs = clock.monotonicMs();
         const startedWallMs = clock.wallMs();
-        if (!runStepsNow(this.#renewal(), files)) return this.#lose();
-        this.#extend(startedMs, startedWallMs);
-      } while (!this.#isRenewed());
+        if (!runStepsSync(this.#renewalSteps(), files)) return this.#reportLost();
+        this.#extendLease(startedMs, startedWallMs);
+      } while (!this.#isLeaseValid());
     } catch (error) {
       return this.#fail(this.#lostError('it could not be renewed', error));
     }
@@ -127,8 +127,8 @@ export class HeldLock {
     return true;
   }
 
-  #renewal(): Steps<boolean> {
-    return renew(this.#number, { ...this.#nextRecord(), state: 'held' });
+  #renewalSteps(): Steps<boolean> {
+    return renew(this.#generation, { ...this.#nextRecord(), state: 'held' });
   }
 
   #nextRecord(): Omit<LockRecord, 'state'> {
@@ -136,23 +136,23 @@ export class HeldLock {
     return { beat: this.#beat, holder: this.#options.identity };
   }
 
-  #extend(startedMs: number, startedWallMs: number): void {
+  #extendLease(startedMs: number, startedWallMs: number): void {
     // A synchronous renewal may have begun later than this one and completed before it.
-    if (startedMs + HELD_MS < this.#untilMs) return;
-    this.#untilMs = startedMs + HELD_MS;
-    this.#untilWallMs = startedWallMs + HELD_MS;
+    if (startedMs + LEASE_MS < this.#leaseEndMs) return;
+    this.#leaseEndMs = startedMs + LEASE_MS;
+    this.#leaseEndWallMs = startedWallMs + LEASE_MS;
   }
 
-  #lose(): false {
-    let taker: LockRecord | null = null;
+  #reportLost(): false {
+    let successor: LockRecord | null = null;
     try {
-      taker = runStepsNow(currentRecord(), this.#options.files);
+      successor = runStepsSync(currentRecord(), this.#options.files);
     } catch {
       // The error is then without the process that took the lock.
     }
-    const isOther = taker !== null && taker.holder.id !== this.#options.identity.id;
+    const isTakenOver = successor !== null && successor.holder.id !== this.#options.identity.id;
     return this.#fail(
-      this.#lostError(isOther ? `it was taken by ${describeHolder(taker)}` : 'its file is gone', undefined),
+      this.#lostError(isTakenOver ? `it was taken by ${describeHolder(successor)}` : 'its file is gone', undefined),
     );
   }
 
@@ -164,10 +164,10 @@ export class HeldLock {
     return false;
   }
 
-  #lostError(why: string, cause: unknown): RaftkvError {
+  #lostError(reason: string, cause: unknown): RaftkvError {
     return new RaftkvError(
       'DATA_DIR_LOST',
-      `this process no longer holds the lock of ${this.#options.directory}: ${why}`,
+      `this process no longer holds the lock of ${this.#options.directory}: ${reason}`,
       'Start only one process per data directory, on a disk that answers within a few seconds.',
       cause,
     );
@@ -195,12 +195,12 @@ export async function runSteps<T>(steps: Steps<T>, files: LockFiles, wait?: (ms:
 }
 
 /** Runs steps synchronously. They must not contain a wait. */
-export function runStepsNow<T>(steps: Steps<T>, files: LockFiles): T {
+export function runStepsSync<T>(steps: Steps<T>, files: LockFiles): T {
   let next = steps.next();
   while (!next.done) {
     if (next.value.kind === 'wait')
       throw new RaftkvError('INVARIANT_BROKEN', 'steps that run synchronously contain a wait');
-    next = steps.next(files.performNow(next.value));
+    next = steps.next(files.performSync(next.value));
   }
   return next.value;
 }

@@ -32,7 +32,7 @@ import { lockFiles, type SystemFacts, systemFacts } from './system.ts';
 export type { HeldLock as DataDirLock };
 
 /** The folder in a data directory that holds its lock. */
-export const LOCK_FOLDER = 'LOCK';
+export const LOCK_DIRECTORY = 'LOCK';
 
 export interface LockOptions {
   readonly clock: Clock;
@@ -51,17 +51,17 @@ export interface LockOptions {
  */
 export async function lockDataDir(directory: string, options: LockOptions): Promise<HeldLock> {
   const { clock, logger, onLost, facts = systemFacts() } = options;
-  const folder = join(directory, LOCK_FOLDER);
-  const files = lockFiles(folder);
+  const lockDirectory = join(directory, LOCK_DIRECTORY);
+  const files = lockFiles(lockDirectory);
   const { pid, host, place, started } = facts;
   const since = new Date(clock.wallMs()).toISOString();
   const identity: Identity = { pid, host, since, id: randomUUID(), place, started };
   const contender = {
-    folder,
+    lockDirectory,
     identity,
     clock,
     stateOf: facts.stateOf,
-    watching(record: Parameters<typeof describeHolder>[0]) {
+    onWatch(record: Parameters<typeof describeHolder>[0]) {
       logger.warn(
         { holder: record?.holder ?? null, heartbeatMs: HEARTBEAT_MS },
         `the data directory was last used by ${describeHolder(record)}; waiting up to ${PATIENCE_MS / 1000} s to see whether that process is alive`,
@@ -90,11 +90,11 @@ export function guardedDisk(
   directory: string,
   onRead: (bytes: number) => void = () => {},
 ): Disk {
-  const lost = () => new RaftkvError('DATA_DIR_LOST', `this process no longer holds the lock of ${directory}`);
+  const lostError = () => new RaftkvError('DATA_DIR_LOST', `this process no longer holds the lock of ${directory}`);
   const guard = async <T>(change: () => Promise<T>): Promise<T> => {
-    if (!check()) throw lost();
+    if (!check()) throw lostError();
     const result = await change();
-    if (!check()) throw lost();
+    if (!check()) throw lostError();
     return result;
   };
   return {
@@ -104,8 +104,8 @@ export function guardedDisk(
       const file = await guard(() => disk.open(path, options));
       return {
         write(bytes, position, done) {
-          if (!check()) return queueMicrotask(() => done(lost()));
-          file.write(bytes, position, (error) => done(check() ? error : lost()));
+          if (!check()) return queueMicrotask(() => done(lostError()));
+          file.write(bytes, position, (error) => done(check() ? error : lostError()));
         },
         async read(buffer, offset, length, position) {
           const bytes = await file.read(buffer, offset, length, position);

@@ -29,7 +29,7 @@ export interface Identity {
   readonly since: string;
   /** Random, one for each attempt to take the lock. */
   readonly id: string;
-  readonly place: Place;
+  readonly place: PidScope;
   /** When the process started, as the system formats it; null if the system doesn't tell. */
   readonly started: string | null;
 }
@@ -39,7 +39,7 @@ export interface Identity {
  * exist at the same time have the same number. So if a number is used again, the processes of the older namespace are
  * dead. Null if the system doesn't tell both; then the place is equal to no other.
  */
-export type Place = { readonly boot: string; readonly pidNamespace: string } | null;
+export type PidScope = { readonly boot: string; readonly pidNamespace: string } | null;
 
 /** The state of a process with this pid on the same machine and in the same pid namespace. */
 export type ProcessState =
@@ -62,17 +62,17 @@ export function formatRecord({ state, beat, holder }: LockRecord): string {
 
 /** Returns null if `text` is not a whole record: its process is writing it, or died before it had written it. */
 export function parseRecord(text: string): LockRecord | null {
-  const value = parsed(text);
+  const value = tryParseJson(text);
   return isRecord(value) ? value : null;
 }
 
 /** The version of a record, which may be later than those that this program knows. */
 export function versionOfRecord(text: string): number {
-  const value = parsed(text);
+  const value = tryParseJson(text);
   return isObject(value) && typeof value['version'] === 'number' ? value['version'] : LOCK_VERSIONS.oldest;
 }
 
-function parsed(text: string): unknown {
+function tryParseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
@@ -86,11 +86,11 @@ function isRecord(value: unknown): value is LockRecord {
   if (state !== 'claiming' && state !== 'held' && state !== 'released') return false;
   const { pid, host, since, id, place, started } = value['holder'];
   if (typeof beat !== 'number' || typeof pid !== 'number') return false;
-  if (place !== null && !(isObject(place) && isText(place['boot']) && isText(place['pidNamespace']))) return false;
-  return isText(host) && isText(since) && isText(id) && (started === null || isText(started));
+  if (place !== null && !(isObject(place) && isString(place['boot']) && isString(place['pidNamespace']))) return false;
+  return isString(host) && isString(since) && isString(id) && (started === null || isString(started));
 }
 
-const isText = (value: unknown): value is string => typeof value === 'string';
+const isString = (value: unknown): value is string => typeof value === 'string';
 
 function isObject(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null;
@@ -100,24 +100,30 @@ function isObject(value: unknown): value is Record<string, unknown> {
  * `free`: neither the process of the record nor an earlier holder uses the directory any more. `alive`: the process
  * exists. `unknown`: the record must be watched.
  */
-export type Verdict = 'free' | 'alive' | 'unknown';
+export type HolderStatus = 'free' | 'alive' | 'unknown';
 
 /** @param stateOf is only called for pids of the place `here` */
-export function judge(record: LockRecord | null, here: Place, stateOf: (pid: number) => ProcessState): Verdict {
+export function assessHolder(
+  record: LockRecord | null,
+  ownScope: PidScope,
+  stateOf: (pid: number) => ProcessState,
+): HolderStatus {
   if (record === null) return 'unknown';
   if (record.state === 'released') return 'free';
   const { place, pid, started } = record.holder;
-  if (place === null || here === null) return 'unknown';
+  if (place === null || ownScope === null) return 'unknown';
   // A pid of another kernel or namespace means nothing here. Another boot id doesn't prove that this machine has
   // restarted, because the record may be another machine's: host names and machine ids are copied with images and
   // shared by containers.
-  if (place.boot !== here.boot || place.pidNamespace !== here.pidNamespace) return 'unknown';
-  const now = stateOf(pid);
-  const isGone = now.kind === 'dead' || (now.started !== null && started !== null && now.started !== started);
+  if (place.boot !== ownScope.boot || place.pidNamespace !== ownScope.pidNamespace) return 'unknown';
+  const processState = stateOf(pid);
+  const isGone =
+    processState.kind === 'dead' ||
+    (processState.started !== null && started !== null && processState.started !== started);
   // The claimant is dead, but the holder before it may not have noticed the claim and may still be running.
   if (isGone) return record.state === 'claiming' ? 'unknown' : 'free';
   // If a start time is unknown, the pid may belong to another process by now.
-  return now.kind === 'alive' && now.started !== null && started !== null ? 'alive' : 'unknown';
+  return processState.kind === 'alive' && processState.started !== null && started !== null ? 'alive' : 'unknown';
 }
 
 /** For messages, which may go to a terminal: "process 4711 on host db1, since 2026-01-31T12:00:00.000Z". */

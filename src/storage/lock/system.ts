@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { type Platform, thisPlatform } from '../../base/platform.ts';
 import type { LockFiles } from './held-lock.ts';
 import type { LockOperation } from './protocol.ts';
-import type { Place, ProcessState } from './record.ts';
+import type { PidScope, ProcessState } from './record.ts';
 
 /**
  * Accesses the lock folder and the processes of the machine. It needs neither file locks nor hard links of the file
@@ -16,7 +16,7 @@ import type { Place, ProcessState } from './record.ts';
 export interface SystemFacts {
   readonly pid: number;
   readonly host: string;
-  readonly place: Place;
+  readonly place: PidScope;
   /** When this process started; null if the system doesn't tell. */
   readonly started: string | null;
   /** @param pid the pid of a process in `place` */
@@ -25,20 +25,20 @@ export interface SystemFacts {
 
 export function systemFacts({ processesBy }: Platform = thisPlatform): SystemFacts {
   const { pid } = process;
-  const place = PLACES[processesBy]();
+  const place = PID_SCOPE_READERS[processesBy]();
   const detailsOf = processesBy === 'proc' ? readStat : () => null;
-  const own = place === null ? null : detailsOf(pid);
-  const started = own?.kind === 'alive' ? own.started : null;
-  return { pid, host: hostname(), place, started, stateOf: (other) => stateOf(other, detailsOf) };
+  const ownState = place === null ? null : detailsOf(pid);
+  const started = ownState?.kind === 'alive' ? ownState.started : null;
+  return { pid, host: hostname(), place, started, stateOf: (otherPid) => stateOf(otherPid, detailsOf) };
 }
 
-const PLACES: Readonly<Record<Platform['processesBy'], () => Place>> = {
-  proc: linuxPlace,
-  sysctl: macosPlace,
+const PID_SCOPE_READERS: Readonly<Record<Platform['processesBy'], () => PidScope>> = {
+  proc: linuxPidScope,
+  sysctl: macosPidScope,
   nothing: () => null,
 };
 
-function linuxPlace(): Place {
+function linuxPidScope(): PidScope {
   try {
     // If a new pid namespace still has the /proc of the old one, the entries of /proc are not pids of the new one.
     if (fs.readlinkSync('/proc/self') !== String(process.pid)) return null;
@@ -50,7 +50,7 @@ function linuxPlace(): Place {
 }
 
 /** macOS has one pid namespace. */
-function macosPlace(): Place {
+function macosPidScope(): PidScope {
   try {
     // sysctl returns at once. The timeout keeps a start from hanging if it doesn't.
     const boot = execFileSync('/usr/sbin/sysctl', ['-n', 'kern.bootsessionuuid'], {
@@ -91,15 +91,16 @@ function readStat(pid: number): ProcessState | null {
 }
 
 /** Returns the files of a lock folder. Creates the folder if there is none. */
-export function lockFiles(folder: string): LockFiles {
-  fs.mkdirSync(folder, { recursive: true, mode: 0o700 });
+export function lockFiles(lockDirectory: string): LockFiles {
+  fs.mkdirSync(lockDirectory, { recursive: true, mode: 0o700 });
   return {
-    perform: (operation) => performLater(folder, operation).catch((error) => absent(operation, error)),
-    performNow(operation) {
+    perform: (operation) =>
+      performAsync(lockDirectory, operation).catch((error) => resultForExpectedError(operation, error)),
+    performSync(operation) {
       try {
-        return performNow(folder, operation);
+        return performSync(lockDirectory, operation);
       } catch (error) {
-        return absent(operation, error);
+        return resultForExpectedError(operation, error);
       }
     },
   };
@@ -108,43 +109,43 @@ export function lockFiles(folder: string): LockFiles {
 // Each read and write opens the file, because a network file system fetches and sends changes when a file is opened and
 // closed. Nothing is synced, because after a power loss no process of this machine holds a lock.
 
-async function performLater(folder: string, operation: LockOperation): Promise<unknown> {
+async function performAsync(lockDirectory: string, operation: LockOperation): Promise<unknown> {
   const { promises } = fs;
   switch (operation.kind) {
     case 'list':
-      return promises.readdir(folder);
+      return promises.readdir(lockDirectory);
     case 'read':
-      return promises.readFile(join(folder, operation.name), 'utf8');
+      return promises.readFile(join(lockDirectory, operation.name), 'utf8');
     case 'create':
-      await promises.writeFile(join(folder, operation.name), '', { flag: 'wx', mode: 0o600 });
+      await promises.writeFile(join(lockDirectory, operation.name), '', { flag: 'wx', mode: 0o600 });
       return true;
     case 'write':
-      await promises.writeFile(join(folder, operation.name), operation.text, { flag: 'r+' });
+      await promises.writeFile(join(lockDirectory, operation.name), operation.text, { flag: 'r+' });
       return true;
     case 'remove':
-      return promises.rm(join(folder, operation.name), { force: true });
+      return promises.rm(join(lockDirectory, operation.name), { force: true });
   }
 }
 
-function performNow(folder: string, operation: LockOperation): unknown {
+function performSync(lockDirectory: string, operation: LockOperation): unknown {
   switch (operation.kind) {
     case 'list':
-      return fs.readdirSync(folder);
+      return fs.readdirSync(lockDirectory);
     case 'read':
-      return fs.readFileSync(join(folder, operation.name), 'utf8');
+      return fs.readFileSync(join(lockDirectory, operation.name), 'utf8');
     case 'create':
-      fs.writeFileSync(join(folder, operation.name), '', { flag: 'wx', mode: 0o600 });
+      fs.writeFileSync(join(lockDirectory, operation.name), '', { flag: 'wx', mode: 0o600 });
       return true;
     case 'write':
-      fs.writeFileSync(join(folder, operation.name), operation.text, { flag: 'r+' });
+      fs.writeFileSync(join(lockDirectory, operation.name), operation.text, { flag: 'r+' });
       return true;
     case 'remove':
-      return fs.rmSync(join(folder, operation.name), { force: true });
+      return fs.rmSync(join(lockDirectory, operation.name), { force: true });
   }
 }
 
 /** Returns the result of an operation that failed because the file is missing or exists. Throws all other errors. */
-function absent({ kind }: LockOperation, error: unknown): unknown {
+function resultForExpectedError({ kind }: LockOperation, error: unknown): unknown {
   const code = (error as NodeJS.ErrnoException).code;
   // ESTALE: the file was removed by another client of a network file system.
   const isMissing = code === 'ENOENT' || code === 'ESTALE';

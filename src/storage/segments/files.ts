@@ -13,15 +13,15 @@ import {
   type SegmentHeader,
 } from './format.ts';
 import type { WalLimits } from './limits.ts';
-import { Sectors } from './sectors.ts';
+import { SectorLayout } from './sectors.ts';
 
 /** Names, creates, opens and reads the files of the log. */
 
 /** The bytes of one write of zeros: large enough to be cheap, small enough not to delay a log write for long. */
 const FILL_CHUNK_BYTES = 256 * 1024;
-const FILL_CHUNK = Buffer.alloc(FILL_CHUNK_BYTES);
+const ZERO_CHUNK = Buffer.alloc(FILL_CHUNK_BYTES);
 /** Receives what is read only to have it in the memory of the system. */
-const UNUSED_CHUNK = Buffer.allocUnsafeSlow(FILL_CHUNK_BYTES);
+const PREFETCH_BUFFER = Buffer.allocUnsafeSlow(FILL_CHUNK_BYTES);
 
 const SEGMENT_NAME = /^(\d{16})\.wal$/;
 const REPAIR_NAME = /^(\d{16})\.wal\.repair$/;
@@ -34,7 +34,7 @@ export interface Segment {
   /** The length at which the file is full. */
   readonly segmentBytes: number;
   readonly saltCrc: number;
-  readonly sectors: Sectors;
+  readonly sectors: SectorLayout;
   /** The file was another segment before, whose blocks are still in it. */
   readonly isReused: boolean;
   /**
@@ -44,9 +44,9 @@ export interface Segment {
    */
   filledTo: number;
   /** The descriptor for reading and for writing zeros. */
-  readonly plain: DiskFile;
+  readonly bufferedFile: DiskFile;
   /** The descriptor for blocks: a write is durable when it calls back. */
-  readonly durable: DiskFile;
+  readonly syncedFile: DiskFile;
 }
 
 export function segmentName(number: number): string {
@@ -84,10 +84,10 @@ export function isTemporary(name: string): boolean {
   return TEMPORARY_NAME.test(name);
 }
 
-export function walDamaged(path: string, offset: number, what: string, cause?: unknown): RaftkvError {
+export function walDamaged(path: string, offset: number, problem: string, cause?: unknown): RaftkvError {
   return new RaftkvError(
     'WAL_DAMAGED',
-    `the log file ${path} is damaged at byte ${offset}: ${what}`,
+    `the log file ${path} is damaged at byte ${offset}: ${problem}`,
     'Nothing was changed on the disk. Check the disk and keep a copy of the folder. `raftkv recover` makes a cluster from ' +
       'the intact data, `raftkv snapshot restore` from a backup. Do not put an older copy of the folder back: it lacks ' +
       'what the node has acknowledged since.',
@@ -97,8 +97,8 @@ export function walDamaged(path: string, offset: number, what: string, cause?: u
 
 /** @param clusterName the cluster of this node, which is not that of the file */
 export function foreignFile(path: string, found: string, clusterName: string): RaftkvError {
-  const what = `${path} belongs to cluster "${printable(found)}", not "${clusterName}"`;
-  return new RaftkvError('DATA_DIR_FOREIGN', what, FOREIGN_REMEDY);
+  const problem = `${path} belongs to cluster "${printable(found)}", not "${clusterName}"`;
+  return new RaftkvError('DATA_DIR_FOREIGN', problem, FOREIGN_REMEDY);
 }
 
 export const FOREIGN_REMEDY =
@@ -131,11 +131,11 @@ export async function createSegment(
   const isReused = retired !== null;
   const filledTo = Math.min(limits.walFirstFillBytes, segmentBytes);
   const fill = async (file: DiskFile) => {
-    if (!isReused || !(await readAhead(file, 0, filledTo))) await writeZeros(file, 0, filledTo);
+    if (!isReused || !(await prefetch(file, 0, filledTo))) await writeZeros(file, 0, filledTo);
     await writeFully(file, sector, SECTOR_BYTES, 0);
   };
-  const plain = await createSegmentFile(disk, directory, path, fill, retired);
-  const durable = await disk.open(path, { create: false, dataSync: true });
+  const bufferedFile = await createSegmentFile(disk, directory, path, fill, retired);
+  const syncedFile = await disk.open(path, { create: false, dataSync: true });
   return {
     number,
     path,
@@ -144,23 +144,23 @@ export async function createSegment(
     sectors: sectorsOf(header),
     isReused,
     filledTo,
-    plain,
-    durable,
+    bufferedFile,
+    syncedFile,
   };
 }
 
-function sectorsOf({ version, number }: SegmentHeader): Sectors {
-  return new Sectors(version === 1 ? 0 : number);
+function sectorsOf({ version, number }: SegmentHeader): SectorLayout {
+  return new SectorLayout(version === 1 ? 0 : number);
 }
 
 /** Returns how the blocks of a segment lie in its sectors. @throws RaftkvError WAL_DAMAGED */
-export async function readSectors(path: string, file: DiskFile): Promise<Sectors> {
+export async function readSectors(path: string, file: DiskFile): Promise<SectorLayout> {
   return sectorsOf(await readHeader(path, file));
 }
 
 async function readHeader(path: string, file: DiskFile): Promise<SegmentHeader> {
   const sector = Buffer.alloc(SECTOR_BYTES);
-  const bytes = await readOfDisk(path, file, sector, SECTOR_BYTES, 0);
+  const bytes = await readOrReportCorruption(path, file, sector, SECTOR_BYTES, 0);
   const header = readSegmentHeader(sector.subarray(0, bytes));
   if (header === null) throw walDamaged(path, 0, 'the segment header is corrupt');
   return header;
@@ -188,12 +188,12 @@ export async function createSegmentFile(
     await disk.syncDirectory(directory);
     return file;
   } catch (error) {
-    if (isDiskFull(error)) await dropTemporary(disk, directory, temporary, file);
+    if (isDiskFull(error)) await removeTemporary(disk, directory, temporary, file);
     throw error;
   }
 }
 
-async function dropTemporary(disk: Disk, directory: string, temporary: string, file: DiskFile): Promise<void> {
+async function removeTemporary(disk: Disk, directory: string, temporary: string, file: DiskFile): Promise<void> {
   await file.close();
   const names = await disk.list(directory);
   if (names.includes(basename(temporary))) await disk.remove(temporary);
@@ -207,23 +207,33 @@ export async function openSegment(
   clusterName: string,
 ): Promise<Segment> {
   const path = join(directory, segmentName(number));
-  const plain = await disk.open(path, { create: false, dataSync: false });
-  const header = await readOwnHeader(path, plain, number, clusterName).catch(async (error) => {
-    await plain.close();
+  const bufferedFile = await disk.open(path, { create: false, dataSync: false });
+  const header = await readExpectedHeader(path, bufferedFile, number, clusterName).catch(async (error) => {
+    await bufferedFile.close();
     throw error;
   });
-  const durable = await disk.open(path, { create: false, dataSync: true });
-  const filledTo = Math.min(header.segmentBytes, Math.floor((await plain.size()) / SECTOR_BYTES) * SECTOR_BYTES);
+  const syncedFile = await disk.open(path, { create: false, dataSync: true });
+  const filledTo = Math.min(header.segmentBytes, Math.floor((await bufferedFile.size()) / SECTOR_BYTES) * SECTOR_BYTES);
   const { segmentBytes, saltCrc } = header;
   // What it was before does not matter: a start has read all of it.
-  return { number, path, segmentBytes, saltCrc, sectors: sectorsOf(header), isReused: false, filledTo, plain, durable };
+  return {
+    number,
+    path,
+    segmentBytes,
+    saltCrc,
+    sectors: sectorsOf(header),
+    isReused: false,
+    filledTo,
+    bufferedFile,
+    syncedFile,
+  };
 }
 
 /**
  * Reads from a file of the log. If the disk can't read the bytes, they are lost, so that is damage too.
  * @throws RaftkvError WAL_DAMAGED
  */
-async function readOfDisk(
+async function readOrReportCorruption(
   path: string,
   file: DiskFile,
   buffer: Buffer,
@@ -243,15 +253,15 @@ function isUnreadable(error: unknown): error is Error {
 }
 
 /** Reads the header of a file that is to be segment `number` of this cluster. */
-async function readOwnHeader(
+async function readExpectedHeader(
   path: string,
   file: DiskFile,
   number: number,
   clusterName: string,
 ): Promise<SegmentHeader> {
   const header = await readHeader(path, file);
-  const fault = faultOfVersion(path, 'log format', header.version, LOG_VERSIONS);
-  if (fault !== null) throw fault;
+  const versionError = faultOfVersion(path, 'log format', header.version, LOG_VERSIONS);
+  if (versionError !== null) throw versionError;
   if (header.clusterName !== clusterName) throw foreignFile(path, header.clusterName, clusterName);
   if (header.number !== number)
     throw walDamaged(path, 16, `the file is segment ${header.number}, but has another name`);
@@ -260,18 +270,18 @@ async function readOwnHeader(
 
 /** Makes the segment ready for blocks from `filledTo` up to `to`. */
 export async function extendSegment(segment: Segment, to: number): Promise<void> {
-  if (!segment.isReused || !(await readAhead(segment.plain, segment.filledTo, to))) {
-    await writeZeros(segment.plain, segment.filledTo, to);
-    await segment.plain.sync();
+  if (!segment.isReused || !(await prefetch(segment.bufferedFile, segment.filledTo, to))) {
+    await writeZeros(segment.bufferedFile, segment.filledTo, to);
+    await segment.bufferedFile.sync();
   }
   segment.filledTo = to;
 }
 
 /** Brings a part of the file into memory. Returns false if the disk can't read it; then it must be written anew. */
-async function readAhead(file: DiskFile, from: number, to: number): Promise<boolean> {
+async function prefetch(file: DiskFile, from: number, to: number): Promise<boolean> {
   try {
     for (let position = from; position < to; position += FILL_CHUNK_BYTES)
-      await file.read(UNUSED_CHUNK, 0, Math.min(FILL_CHUNK_BYTES, to - position), position);
+      await file.read(PREFETCH_BUFFER, 0, Math.min(FILL_CHUNK_BYTES, to - position), position);
     return true;
   } catch (error) {
     if (isUnreadable(error)) return false;
@@ -281,13 +291,13 @@ async function readAhead(file: DiskFile, from: number, to: number): Promise<bool
 
 export async function writeZeros(file: DiskFile, from: number, to: number): Promise<void> {
   for (let position = from; position < to; position += FILL_CHUNK_BYTES) {
-    await writeFully(file, FILL_CHUNK, Math.min(FILL_CHUNK_BYTES, to - position), position);
+    await writeFully(file, ZERO_CHUNK, Math.min(FILL_CHUNK_BYTES, to - position), position);
   }
 }
 
 export async function closeSegment(segment: Segment): Promise<void> {
-  await segment.durable.close();
-  await segment.plain.close();
+  await segment.syncedFile.close();
+  await segment.bufferedFile.close();
 }
 
 /** The bytes of one read: large enough for few reads, small enough for memory. A longer block makes the window grow. */
@@ -295,14 +305,14 @@ const WINDOW_BYTES = 1024 * 1024;
 
 /** Reads a segment from front to back through a window in memory. */
 export class SegmentReader {
-  readonly #segment: Pick<Segment, 'path' | 'plain' | 'filledTo'>;
+  readonly #segment: Pick<Segment, 'path' | 'bufferedFile' | 'filledTo'>;
   #start = 0;
   #length = 0;
   /** The buffer with the bytes that were read last; valid until the next `load`. */
   window: Buffer;
 
   /** @param window the window of a reader that is not used any more, to save an allocation */
-  constructor(segment: Pick<Segment, 'path' | 'plain' | 'filledTo'>, window: Buffer = Buffer.alloc(0)) {
+  constructor(segment: Pick<Segment, 'path' | 'bufferedFile' | 'filledTo'>, window: Buffer = Buffer.alloc(0)) {
     this.#segment = segment;
     const bytes = Math.min(WINDOW_BYTES, segment.filledTo);
     this.window = window.length >= bytes ? window : Buffer.allocUnsafeSlow(bytes);
@@ -324,21 +334,21 @@ export class SegmentReader {
    */
   async load(position: number, length: number): Promise<void> {
     if (length > this.window.length) this.window = Buffer.allocUnsafeSlow(length);
-    const { path, plain, filledTo } = this.#segment;
+    const { path, bufferedFile, filledTo } = this.#segment;
     const wanted = Math.min(this.window.length, filledTo - position);
     this.#length = 0;
-    const bytes = await readOfDisk(path, plain, this.window, wanted, position);
+    const bytes = await readOrReportCorruption(path, bufferedFile, this.window, wanted, position);
     if (bytes < length) throw new Error(`the file ended at byte ${position + bytes} while it was read`);
     this.#start = position;
     this.#length = bytes;
   }
 }
 
-const ZEROS_BYTES = 64 * 1024;
+const ZERO_SCAN_BYTES = 64 * 1024;
 
-interface Remains {
+interface TailScan {
   /** The position of the first valid block header; -1 if there is none. */
-  readonly blockAt: number;
+  readonly blockPosition: number;
   /** The end of the last sector that was written, before that block; 0 if there is none. */
   readonly writtenEnd: number;
 }
@@ -347,27 +357,27 @@ interface Remains {
  * Searches the sectors from `from` on for what was written there. Stops at the first valid block header from
  * `headersFrom` on.
  */
-export async function findRemains(
+export async function scanTail(
   segment: Segment,
   reader: SegmentReader,
   from: number,
   headersFrom: number,
-): Promise<Remains> {
+): Promise<TailScan> {
   const { sectors, saltCrc, number } = segment;
   let writtenEnd = 0;
   for (let position = from; position < segment.filledTo; position += SECTOR_BYTES) {
     if (!reader.has(position, SECTOR_BYTES)) await reader.load(position, SECTOR_BYTES);
     const offset = reader.offsetOf(position);
     // Most of the space that is ready is zero, and one look at many sectors is faster than one at each.
-    const isLookedAt = position % ZEROS_BYTES === 0 && reader.has(position, ZEROS_BYTES);
-    if (isLookedAt && isZero(reader.window, offset, offset + ZEROS_BYTES)) {
-      position += ZEROS_BYTES - SECTOR_BYTES;
+    const canSkipAhead = position % ZERO_SCAN_BYTES === 0 && reader.has(position, ZERO_SCAN_BYTES);
+    if (canSkipAhead && isZero(reader.window, offset, offset + ZERO_SCAN_BYTES)) {
+      position += ZERO_SCAN_BYTES - SECTOR_BYTES;
       continue;
     }
     if (sectors.isUnwritten(reader.window, offset)) continue;
     if (position >= headersFrom && readBlockHeader(reader.window, offset, saltCrc, number, position) !== null)
-      return { blockAt: position, writtenEnd };
+      return { blockPosition: position, writtenEnd };
     writtenEnd = position + SECTOR_BYTES;
   }
-  return { blockAt: -1, writtenEnd };
+  return { blockPosition: -1, writtenEnd };
 }

@@ -169,8 +169,8 @@ export function readBlockHeader(
   position: number,
 ): BlockHeader | null {
   if (buffer.length < offset + BLOCK_HEADER_BYTES || buffer.readUInt32LE(offset) !== BLOCK_MAGIC) return null;
-  const rest = buffer.subarray(offset + 8, offset + BLOCK_HEADER_BYTES);
-  if (crc32(rest, saltCrc) !== buffer.readUInt32LE(offset + 4)) return null;
+  const checksummed = buffer.subarray(offset + 8, offset + BLOCK_HEADER_BYTES);
+  if (crc32(checksummed, saltCrc) !== buffer.readUInt32LE(offset + 4)) return null;
   if (readUint64(buffer, offset + 16) !== segmentNumber || buffer.readUInt32LE(offset + 24) !== position) return null;
   return {
     sequence: readUint64(buffer, offset + 8),

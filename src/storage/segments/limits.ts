@@ -1,6 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { BLOCK_HEADER_BYTES, CLUSTER_NAME_BYTES_MAX, RECORD_HEADER_BYTES, SECTOR_BYTES } from './format.ts';
-import { Sectors } from './sectors.ts';
+import { SectorLayout } from './sectors.ts';
 
 /** The limits of a log, in bytes. */
 export interface WalLimits {
@@ -39,7 +39,7 @@ const SEGMENT_BYTES_MAX = 1024 * MiB;
 
 /** @throws RaftkvError CONFIG_INVALID */
 export function checkLimits(limits: WalLimits, clusterName: string): void {
-  const invalid = (what: string) => new RaftkvError('CONFIG_INVALID', what, 'Correct the configuration.');
+  const invalid = (message: string) => new RaftkvError('CONFIG_INVALID', message, 'Correct the configuration.');
   if (Buffer.byteLength(clusterName) > CLUSTER_NAME_BYTES_MAX) {
     throw invalid(`the cluster name is longer than ${CLUSTER_NAME_BYTES_MAX} bytes`);
   }
@@ -54,7 +54,8 @@ export function checkLimits(limits: WalLimits, clusterName: string): void {
     throw invalid('walFirstFillBytes is too small: no zeros remain after the header');
   if (limits.walSegmentBytes > SEGMENT_BYTES_MAX) throw invalid(`walSegmentBytes is above ${SEGMENT_BYTES_MAX}`);
   // The header and the seal take one sector each. The third is for the hard state that is repeated before the entry.
-  const bytes = new Sectors(1).roomIn(limits.walSegmentBytes - 3 * SECTOR_BYTES);
-  const room = bytes - BLOCK_HEADER_BYTES - 2 * RECORD_HEADER_BYTES;
-  if (limits.walEntryBytesMax > room) throw invalid('walSegmentBytes leaves no room for an entry of walEntryBytesMax');
+  const bytes = new SectorLayout(1).contentBytesIn(limits.walSegmentBytes - 3 * SECTOR_BYTES);
+  const entryCapacity = bytes - BLOCK_HEADER_BYTES - 2 * RECORD_HEADER_BYTES;
+  if (limits.walEntryBytesMax > entryCapacity)
+    throw invalid('walSegmentBytes leaves no room for an entry of walEntryBytesMax');
 }

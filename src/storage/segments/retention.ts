@@ -8,7 +8,7 @@ export interface SealedSegment {
   /** The length of the file. */
   readonly bytes: number;
   /** Its sectors say which segment wrote them, so the next one may be written over them. */
-  readonly areStamped: boolean;
+  readonly hasStamps: boolean;
 }
 
 /**
@@ -61,7 +61,7 @@ export class SegmentRetention {
     for (let oldest = this.#sealed[0]; oldest !== undefined && oldest.number < number; oldest = this.#sealed[0]) {
       const path = join(this.#directory, segmentName(oldest.number));
       const isWanted = this.#retired.length * this.#segmentBytes < wantedBytes;
-      const isReusable = isWanted && oldest.areStamped && oldest.bytes === this.#segmentBytes;
+      const isReusable = isWanted && oldest.hasStamps && oldest.bytes === this.#segmentBytes;
       if (isReusable) await this.#disk.rename(path, retiredPath(path));
       else await this.#disk.remove(path);
       await this.#disk.syncDirectory(this.#directory);

@@ -15,40 +15,43 @@ import { isZero, SECTOR_BYTES } from './format.ts';
  */
 const STAMP_BYTES = 8;
 
-export class Sectors {
+export class SectorLayout {
   /** The number of the segment; 0 if its sectors have no stamps. */
   readonly #stamp: number;
-  readonly #contentBytes: number;
+  readonly #contentBytesPerSector: number;
   /** For `contentOf`. */
   #content = Buffer.alloc(0);
 
   constructor(stamp: number) {
     this.#stamp = stamp;
-    this.#contentBytes = stamp === 0 ? SECTOR_BYTES : SECTOR_BYTES - STAMP_BYTES;
+    this.#contentBytesPerSector = stamp === 0 ? SECTOR_BYTES : SECTOR_BYTES - STAMP_BYTES;
   }
 
-  get areStamped(): boolean {
+  get hasStamps(): boolean {
     return this.#stamp > 0;
   }
 
   /** The length on the disk of a block with so much content. */
-  bytesOf(contentBytes: number): number {
-    return Math.ceil(contentBytes / this.#contentBytes) * SECTOR_BYTES;
+  diskBytesOf(contentBytes: number): number {
+    return Math.ceil(contentBytes / this.#contentBytesPerSector) * SECTOR_BYTES;
   }
 
   /** How much content so many whole sectors hold. */
-  roomIn(bytes: number): number {
-    return Math.floor(bytes / SECTOR_BYTES) * this.#contentBytes;
+  contentBytesIn(bytes: number): number {
+    return Math.floor(bytes / SECTOR_BYTES) * this.#contentBytesPerSector;
   }
 
   /** The position in the file of a place in its content. */
-  positionOf(place: number): number {
-    return Math.floor(place / this.#contentBytes) * SECTOR_BYTES + (place % this.#contentBytes);
+  positionOf(contentOffset: number): number {
+    return (
+      Math.floor(contentOffset / this.#contentBytesPerSector) * SECTOR_BYTES +
+      (contentOffset % this.#contentBytesPerSector)
+    );
   }
 
   isUnwritten(bytes: Buffer, at: number): boolean {
     if (this.#stamp === 0) return bytes[at] === 0 && isZero(bytes, at, at + SECTOR_BYTES);
-    const stampAt = at + this.#contentBytes;
+    const stampAt = at + this.#contentBytesPerSector;
     const stamp = readUint32(bytes, stampAt);
     const complement = readUint32(bytes, stampAt + 4);
     if (stamp === 0) return complement === 0;
@@ -65,14 +68,14 @@ export class Sectors {
    * Spreads the first `contentBytes` of `bytes` over sectors, and fills the last one with zeros. Returns their length.
    */
   spread(bytes: Buffer, contentBytes: number): number {
-    const length = this.bytesOf(contentBytes);
+    const length = this.diskBytesOf(contentBytes);
     bytes.fill(0, contentBytes, length);
     if (this.#stamp === 0) return length;
     // From the last one on, because each moves back.
     for (let at = length - SECTOR_BYTES; at >= 0; at -= SECTOR_BYTES) {
-      const from = this.roomIn(at);
-      const stampAt = at + this.#contentBytes;
-      bytes.copyWithin(at, from, from + this.#contentBytes);
+      const from = this.contentBytesIn(at);
+      const stampAt = at + this.#contentBytesPerSector;
+      bytes.copyWithin(at, from, from + this.#contentBytesPerSector);
       writeUint32(bytes, this.#stamp, stampAt);
       writeUint32(bytes, ~this.#stamp, stampAt + 4);
     }
@@ -85,11 +88,11 @@ export class Sectors {
    */
   contentOf(bytes: Buffer, from: number, to: number): Buffer | null {
     if (this.#stamp === 0) return bytes.subarray(from, to);
-    const length = this.roomIn(to - from);
+    const length = this.contentBytesIn(to - from);
     if (this.#content.length < length) this.#content = Buffer.allocUnsafeSlow(length);
     let end = 0;
     for (let at = from; at < to; at += SECTOR_BYTES) {
-      const stampAt = at + this.#contentBytes;
+      const stampAt = at + this.#contentBytesPerSector;
       if (readUint32(bytes, stampAt) !== this.#stamp || readUint32(bytes, stampAt + 4) !== ~this.#stamp >>> 0)
         return null;
       end += bytes.copy(this.#content, end, at, stampAt);

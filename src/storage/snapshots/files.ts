@@ -13,7 +13,7 @@ import type {
   Snapshots,
   SnapshotWriter,
 } from './types.ts';
-import { GrowingFile, SnapshotEncoder } from './writer.ts';
+import { PendingFile, SnapshotEncoder } from './writer.ts';
 
 /**
  * The snapshots of a node: a folder that contains the newest one, and older ones only while a transfer needs them.
@@ -75,7 +75,7 @@ export async function openSnapshots(options: SnapshotsOptions): Promise<Snapshot
   await disk.syncDirectory(directory);
   const names = await disk.list(directory);
   const store = new SnapshotFiles(options);
-  for (const name of names.filter(isSnapshotName)) await store.take(name);
+  for (const name of names.filter(isSnapshotName)) await store.register(name);
   // Only now, so that nothing was changed if a damaged snapshot makes this function throw.
   for (const name of names.filter((name) => LEFTOVER_NAME.test(name))) await disk.remove(join(directory, name));
   return store;
@@ -84,15 +84,15 @@ export async function openSnapshots(options: SnapshotsOptions): Promise<Snapshot
 interface StoredFile {
   readonly info: SnapshotInfo;
   /** The number of readers. The file is not removed while it is above 0. */
-  holds: number;
+  holdCount: number;
   /** It was found while the node ran, which may not move it aside. */
-  isDamaged: boolean;
+  isCorrupt: boolean;
 }
 
-interface Receiving {
+interface IncomingSnapshot {
   readonly index: number;
   readonly term: number;
-  readonly file: GrowingFile;
+  readonly file: PendingFile;
   readonly receiver: SnapshotReceiver;
 }
 
@@ -101,11 +101,11 @@ class SnapshotFiles implements Snapshots {
   readonly #disk: Disk;
   /** Ascending by index; the last one is the newest. */
   readonly #files: StoredFile[] = [];
-  #writing: GrowingFile | null = null;
-  #receiving: Receiving | null = null;
+  #writing: PendingFile | null = null;
+  #receiving: IncomingSnapshot | null = null;
   /** The last operation that changes the set of files. Such operations run one after the other. Never rejects. */
-  #turns: Promise<unknown> = Promise.resolve();
-  #closed = false;
+  #lastOperation: Promise<unknown> = Promise.resolve();
+  #isClosed = false;
 
   constructor(options: SnapshotsOptions) {
     this.#options = options;
@@ -117,39 +117,39 @@ class SnapshotFiles implements Snapshots {
   }
 
   #newestFile(): StoredFile | undefined {
-    return this.#files.findLast(({ isDamaged }) => !isDamaged);
+    return this.#files.findLast(({ isCorrupt }) => !isCorrupt);
   }
 
   /** Adds a file of the folder to the list, or moves it aside if it is damaged. To be called at the start only. */
-  async take(name: string): Promise<void> {
+  async register(name: string): Promise<void> {
     const path = join(this.#options.directory, name);
     try {
       const head = await readSnapshotHead(this.#disk, path);
-      this.#refuseForeign(head, path);
+      this.#checkClusterName(head, path);
       if (snapshotName(head.index, head.term) !== name) {
         throw snapshotDamaged(path, 16, `the file is ${snapshotName(head.index, head.term)}, but has another name`);
       }
       this.#add(infoOf(head, path));
     } catch (error) {
-      if (!isDamage(error)) throw error;
-      await this.#moveAside(name, error);
+      if (!isCorruptionError(error)) throw error;
+      await this.#quarantine(name, error);
     }
   }
 
   write(head: SnapshotHead): Promise<SnapshotWriter> {
-    return this.#inTurn(async () => {
-      if (this.#writing !== null && !this.#writing.gone) {
+    return this.#serialize(async () => {
+      if (this.#writing !== null && !this.#writing.isGone) {
         throw new RaftkvError('INVARIANT_BROKEN', 'a second snapshot was begun while one was running');
       }
       const path = this.#pathOf(head.index, head.term);
       const file = await this.#create(path + WRITING_SUFFIX);
       this.#writing = file;
-      const encoder = await SnapshotEncoder.begin(file, head, this.#options.clusterName);
+      const encoder = await SnapshotEncoder.start(file, head, this.#options.clusterName);
       return {
         write: (chunk) => encoder.write(chunk),
         finish: async () => {
           await encoder.end();
-          return this.#inTurn(() => this.#install(file, { ...head, path, byteLength: file.byteLength }));
+          return this.#serialize(() => this.#install(file, { ...head, path, byteLength: file.byteLength }));
         },
         abandon: () => file.discard(),
       };
@@ -159,30 +159,30 @@ class SnapshotFiles implements Snapshots {
   async load(reader: SnapshotReader): Promise<void> {
     const stored = this.#newestFile();
     if (stored === undefined) throw new RaftkvError('INVARIANT_BROKEN', 'there is no snapshot to load');
-    stored.holds++;
+    stored.holdCount++;
     try {
       reader.end(await readSnapshotFile(this.#disk, stored.info.path, (chunk) => reader.chunk(chunk)));
     } catch (error) {
-      if (isDamage(error)) await this.#inTurn(() => this.#expel(stored, error));
+      if (isCorruptionError(error)) await this.#serialize(() => this.#evictCorrupt(stored, error));
       throw error;
     } finally {
-      stored.holds--;
+      stored.holdCount--;
     }
     // Older files that a crash has left can be removed now: they are no longer needed in place of a damaged newest one.
-    await this.#inTurn(() => this.#removeOlder());
+    await this.#serialize(() => this.#removeOlder());
   }
 
   async verify(index: number, term: number): Promise<void> {
     const stored = this.#find(index, term);
     if (stored === undefined) return;
-    stored.holds++;
+    stored.holdCount++;
     try {
       await readSnapshotFile(this.#disk, stored.info.path, () => {});
     } catch (error) {
-      if (!isDamage(error)) throw error;
-      stored.isDamaged = true;
+      if (!isCorruptionError(error)) throw error;
+      stored.isCorrupt = true;
       this.#options.logger.error({ path: stored.info.path, err: error }, 'a snapshot is damaged; another one follows');
-      await this.#inTurn(() => this.#expel(stored, error));
+      await this.#serialize(() => this.#evictCorrupt(stored, error));
     } finally {
       this.#releaseHold(stored);
     }
@@ -190,10 +190,10 @@ class SnapshotFiles implements Snapshots {
 
   async read(index: number, term: number, offset: number, length: number): Promise<SnapshotPiece | null> {
     const stored = this.#find(index, term);
-    if (stored === undefined || (stored.holds === 0 && stored !== this.#newestFile())) return null;
+    if (stored === undefined || (stored.holdCount === 0 && stored !== this.#newestFile())) return null;
     const { path, byteLength } = stored.info;
     const wanted = Math.max(0, Math.min(length, SNAPSHOT_PIECE_BYTES_MAX, byteLength - offset));
-    stored.holds++;
+    stored.holdCount++;
     try {
       const bytes = Buffer.allocUnsafeSlow(wanted);
       const count = await withFile(this.#disk, path, (file) => file.read(bytes, 0, wanted, offset));
@@ -213,7 +213,7 @@ class SnapshotFiles implements Snapshots {
   hold(index: number, term: number): (() => void) | null {
     const stored = this.#find(index, term);
     if (stored === undefined) return null;
-    stored.holds++;
+    stored.holdCount++;
     let isHeld = true;
     return () => {
       if (isHeld) this.#releaseHold(stored);
@@ -222,41 +222,41 @@ class SnapshotFiles implements Snapshots {
   }
 
   receive(index: number, term: number): Promise<SnapshotReceiver> {
-    return this.#inTurn(async () => {
-      const running = this.#receiving;
-      await running?.file.idle();
-      if (running !== null && !running.file.gone) {
-        if (running.index === index && running.term === term) return running.receiver;
-        await running.file.discard();
+    return this.#serialize(async () => {
+      const current = this.#receiving;
+      await current?.file.whenIdle();
+      if (current !== null && !current.file.isGone) {
+        if (current.index === index && current.term === term) return current.receiver;
+        await current.file.discard();
       }
       const path = this.#pathOf(index, term);
       const file = await this.#create(path + RECEIVING_SUFFIX);
-      const receiver = this.#receiverOf(index, term, file, path);
+      const receiver = this.#createReceiver(index, term, file, path);
       this.#receiving = { index, term, file, receiver };
       return receiver;
     });
   }
 
   async close(): Promise<void> {
-    this.#closed = true;
-    await this.#inTurn(async () => {
+    this.#isClosed = true;
+    await this.#serialize(async () => {
       await this.#writing?.discard();
       await this.#receiving?.file.discard();
     });
   }
 
-  #receiverOf(index: number, term: number, file: GrowingFile, path: string): SnapshotReceiver {
+  #createReceiver(index: number, term: number, file: PendingFile, path: string): SnapshotReceiver {
     return {
       get byteLength() {
         return file.byteLength;
       },
       append: (bytes) => file.append(bytes),
       finish: (reader) =>
-        this.#inTurn(async () => {
+        this.#serialize(async () => {
           await file.seal();
           try {
             const head = await readSnapshotFile(this.#disk, file.path, (chunk) => reader.chunk(chunk));
-            this.#refuseForeign(head, file.path);
+            this.#checkClusterName(head, file.path);
             if (head.index !== index || head.term !== term) {
               throw snapshotDamaged(file.path, 16, `the snapshot requested was ${snapshotName(index, term)}`);
             }
@@ -272,7 +272,7 @@ class SnapshotFiles implements Snapshots {
   }
 
   /** Gives a sealed file its name and removes older files. To be called only within `#inTurn`. */
-  async #install(file: GrowingFile, info: SnapshotInfo): Promise<SnapshotInfo> {
+  async #install(file: PendingFile, info: SnapshotInfo): Promise<SnapshotInfo> {
     const { newest } = this;
     if (newest !== null && newest.index >= info.index) {
       await file.discard();
@@ -288,7 +288,7 @@ class SnapshotFiles implements Snapshots {
     const newest = this.#newestFile();
     if (newest === undefined) return;
     for (const stored of [...this.#files]) {
-      if (stored === newest || stored.holds > 0) continue;
+      if (stored === newest || stored.holdCount > 0) continue;
       // The file is removed from the list first, so that no new reader uses it.
       this.#files.splice(this.#files.indexOf(stored), 1);
       try {
@@ -301,62 +301,62 @@ class SnapshotFiles implements Snapshots {
   }
 
   #releaseHold(stored: StoredFile): void {
-    stored.holds--;
+    stored.holdCount--;
     // The file may have been found to be damaged in the meantime.
-    if (stored.holds > 0 || !this.#files.includes(stored) || stored === this.#newestFile()) return;
-    this.#inTurn(() => this.#removeOlder()).catch((error: unknown) => {
+    if (stored.holdCount > 0 || !this.#files.includes(stored) || stored === this.#newestFile()) return;
+    this.#serialize(() => this.#removeOlder()).catch((error: unknown) => {
       // The file stays in the list, so the next snapshot tries to remove it again and reports a further failure.
       this.#options.logger.error({ path: stored.info.path, err: error }, 'cannot remove an old snapshot');
     });
   }
 
   /** Removes a damaged file from the list and moves it aside. */
-  async #expel(stored: StoredFile, error: RaftkvError): Promise<void> {
-    const place = this.#files.indexOf(stored);
+  async #evictCorrupt(stored: StoredFile, error: RaftkvError): Promise<void> {
+    const position = this.#files.indexOf(stored);
     // Two loads at the same time may find the same damage.
-    if (place < 0 || this.#options.onDamage === null) return;
-    this.#files.splice(place, 1);
-    await this.#moveAside(snapshotName(stored.info.index, stored.info.term), error);
+    if (position < 0 || this.#options.onDamage === null) return;
+    this.#files.splice(position, 1);
+    await this.#quarantine(snapshotName(stored.info.index, stored.info.term), error);
   }
 
-  async #moveAside(name: string, error: RaftkvError): Promise<void> {
+  async #quarantine(name: string, error: RaftkvError): Promise<void> {
     const { directory, onDamage, logger } = this.#options;
     if (onDamage === null) throw error;
-    const folder = await onDamage(error);
-    await moveFiles(this.#disk, directory, [name], folder);
-    logger.error({ name, folder, err: error }, 'moved a damaged snapshot aside');
+    const quarantineDirectory = await onDamage(error);
+    await moveFiles(this.#disk, directory, [name], quarantineDirectory);
+    logger.error({ name, folder: quarantineDirectory, err: error }, 'moved a damaged snapshot aside');
   }
 
-  #create(path: string): Promise<GrowingFile> {
-    if (this.#closed) throw new RaftkvError('INVARIANT_BROKEN', 'a snapshot was begun after its folder was closed');
-    return GrowingFile.create(this.#disk, path);
+  #create(path: string): Promise<PendingFile> {
+    if (this.#isClosed) throw new RaftkvError('INVARIANT_BROKEN', 'a snapshot was begun after its folder was closed');
+    return PendingFile.create(this.#disk, path);
   }
 
   #add(info: SnapshotInfo): void {
     // A damaged one that this one has replaced: to remove that would remove this.
     const replaced = this.#files.findIndex(({ info: { path } }) => path === info.path);
     if (replaced >= 0) this.#files.splice(replaced, 1);
-    this.#files.push({ info, holds: 0, isDamaged: false });
+    this.#files.push({ info, holdCount: 0, isCorrupt: false });
     this.#files.sort((a, b) => a.info.index - b.info.index || a.info.term - b.info.term);
   }
 
   #find(index: number, term: number): StoredFile | undefined {
-    return this.#files.find(({ info, isDamaged }) => info.index === index && info.term === term && !isDamaged);
+    return this.#files.find(({ info, isCorrupt }) => info.index === index && info.term === term && !isCorrupt);
   }
 
   #pathOf(index: number, term: number): string {
     return join(this.#options.directory, snapshotName(index, term));
   }
 
-  #refuseForeign(head: SnapshotFileHead, path: string): void {
+  #checkClusterName(head: SnapshotFileHead, path: string): void {
     if (head.clusterName === this.#options.clusterName) return;
     throw foreignFile(path, head.clusterName, this.#options.clusterName);
   }
 
   /** Runs `work` after all earlier operations that change the set of files. */
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#turns.then(work);
-    this.#turns = result.catch(() => {});
+  #serialize<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#lastOperation.then(work);
+    this.#lastOperation = result.catch(() => {});
     return result;
   }
 }
@@ -366,6 +366,6 @@ function infoOf(head: SnapshotFileHead, path: string): SnapshotInfo {
   return { index, term, configuration, logDigest, byteLength, path };
 }
 
-function isDamage(error: unknown): error is RaftkvError {
+function isCorruptionError(error: unknown): error is RaftkvError {
   return error instanceof RaftkvError && error.code === 'SNAPSHOT_DAMAGED';
 }

@@ -36,10 +36,10 @@ export interface SnapshotFileHead extends SnapshotHead {
  */
 export type OnChunk = (chunk: Buffer) => void | Promise<void>;
 
-export function snapshotDamaged(path: string, offset: number, what: string): RaftkvError {
+export function snapshotDamaged(path: string, offset: number, problem: string): RaftkvError {
   return new RaftkvError(
     'SNAPSHOT_DAMAGED',
-    `the snapshot file ${path} is damaged at byte ${offset}: ${what}`,
+    `the snapshot file ${path} is damaged at byte ${offset}: ${problem}`,
     'Check the disk. A member of a cluster gets a new snapshot from its leader; for a backup, use another copy.',
   );
 }
@@ -49,7 +49,7 @@ export function snapshotDamaged(path: string, offset: number, what: string): Raf
  * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; errors of the disk
  */
 export function readSnapshotHead(disk: Disk, path: string): Promise<SnapshotFileHead> {
-  return withFile(disk, path, async (file) => (await readEnds(file, path)).head);
+  return withFile(disk, path, async (file) => (await readHeadAndTrailer(file, path)).head);
 }
 
 /**
@@ -59,13 +59,13 @@ export function readSnapshotHead(disk: Disk, path: string): Promise<SnapshotFile
  */
 export function readSnapshotFile(disk: Disk, path: string, onChunk: OnChunk): Promise<SnapshotFileHead> {
   return withFile(disk, path, async (file) => {
-    const ends = await readEnds(file, path);
-    const ahead = new ReadAhead(file, ends.chunksAt);
+    const ends = await readHeadAndTrailer(file, path);
+    const source = new ReadAhead(file, ends.chunksOffset);
     const end = ends.head.byteLength - SNAPSHOT_TRAILER_BYTES;
     try {
-      checkChunks(await readChunks(ahead, path, { ...ends, end }, onChunk), ends.trailer, path);
+      checkChunks(await readChunks(source, path, { ...ends, end }, onChunk), ends.trailer, path);
     } finally {
-      await ahead.stop();
+      await source.stop();
     }
     return ends.head;
   });
@@ -76,19 +76,19 @@ export function readSnapshotFile(disk: Disk, path: string, onChunk: OnChunk): Pr
  * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; errors of `pieces` and of `onChunk`
  */
 export async function readSnapshotStream(
-  pieces: AsyncIterable<Buffer>,
+  stream: AsyncIterable<Buffer>,
   name: string,
   onChunk: OnChunk,
 ): Promise<SnapshotFileHead> {
-  const bytes = new ArrivingBytes(pieces);
+  const bytes = new StreamSource(stream);
   try {
     const header = readHeader(await bytes.take(SNAPSHOT_HEADER_BYTES), name);
     const configuration = Buffer.from(await bytes.take(header.configurationBytes));
     checkConfiguration(configuration, header, name);
-    const chunksAt = SNAPSHOT_HEADER_BYTES + configuration.length;
-    const found = await readChunks(bytes, name, { chunksAt, chain: header.chain, end: null }, onChunk);
-    const rest = await bytes.take(SNAPSHOT_TRAILER_BYTES - CHUNK_HEADER_BYTES);
-    const trailer = readSnapshotTrailer(Buffer.concat([found.next, rest]));
+    const chunksOffset = SNAPSHOT_HEADER_BYTES + configuration.length;
+    const found = await readChunks(bytes, name, { chunksOffset, chain: header.chain, end: null }, onChunk);
+    const trailerRemainder = await bytes.take(SNAPSHOT_TRAILER_BYTES - CHUNK_HEADER_BYTES);
+    const trailer = readSnapshotTrailer(Buffer.concat([found.next, trailerRemainder]));
     const size = found.end + SNAPSHOT_TRAILER_BYTES;
     checkTrailer(trailer, found.end, size, name);
     checkChunks(found, trailer, name);
@@ -105,35 +105,35 @@ export async function readSnapshotStream(
  */
 export function readFirstChunk(disk: Disk, path: string): Promise<Buffer | null> {
   return withFile(disk, path, async (file) => {
-    const { chunksAt, chain } = await readEnds(file, path);
-    const header = await readUpTo(file, CHUNK_HEADER_BYTES, chunksAt);
+    const { chunksOffset, chain } = await readHeadAndTrailer(file, path);
+    const header = await readUpTo(file, CHUNK_HEADER_BYTES, chunksOffset);
     const length = chunkLength(header);
     if (length === null) return null;
-    const body = await readUpTo(file, Math.min(length, SNAPSHOT_CHUNK_BYTES_MAX), chunksAt + CHUNK_HEADER_BYTES);
-    if (!verifyChunk(header, body, chain)) throw snapshotDamaged(path, chunksAt, 'chunk 1 is corrupt');
+    const body = await readUpTo(file, Math.min(length, SNAPSHOT_CHUNK_BYTES_MAX), chunksOffset + CHUNK_HEADER_BYTES);
+    if (!verifyChunk(header, body, chain)) throw snapshotDamaged(path, chunksOffset, 'chunk 1 is corrupt');
     return body;
   });
 }
 
-interface Ends {
+interface HeadAndTrailer {
   readonly head: SnapshotFileHead;
   readonly trailer: SnapshotTrailer;
   /** The position of the first chunk, and the CRC that seeds its CRC. */
-  readonly chunksAt: number;
+  readonly chunksOffset: number;
   readonly chain: number;
 }
 
-async function readEnds(file: DiskFile, path: string): Promise<Ends> {
+async function readHeadAndTrailer(file: DiskFile, path: string): Promise<HeadAndTrailer> {
   const size = await file.size();
   const header = readHeader(await readUpTo(file, SNAPSHOT_HEADER_BYTES, 0), path);
-  const chunksAt = SNAPSHOT_HEADER_BYTES + header.configurationBytes;
-  if (chunksAt + SNAPSHOT_TRAILER_BYTES > size) throw truncated(path, size);
+  const chunksOffset = SNAPSHOT_HEADER_BYTES + header.configurationBytes;
+  if (chunksOffset + SNAPSHOT_TRAILER_BYTES > size) throw truncatedError(path, size);
   const configuration = await readUpTo(file, header.configurationBytes, SNAPSHOT_HEADER_BYTES);
   checkConfiguration(configuration, header, path);
-  const trailerAt = size - SNAPSHOT_TRAILER_BYTES;
-  const trailer = readSnapshotTrailer(await readUpTo(file, SNAPSHOT_TRAILER_BYTES, trailerAt));
-  checkTrailer(trailer, trailerAt, size, path);
-  return { head: headOf(header, configuration, trailer), trailer, chunksAt, chain: header.chain };
+  const trailerOffset = size - SNAPSHOT_TRAILER_BYTES;
+  const trailer = readSnapshotTrailer(await readUpTo(file, SNAPSHOT_TRAILER_BYTES, trailerOffset));
+  checkTrailer(trailer, trailerOffset, size, path);
+  return { head: headOf(header, configuration, trailer), trailer, chunksOffset, chain: header.chain };
 }
 
 function headOf(header: SnapshotHeader, configuration: Buffer, trailer: SnapshotTrailer): SnapshotFileHead {
@@ -145,8 +145,8 @@ function headOf(header: SnapshotHeader, configuration: Buffer, trailer: Snapshot
 function readHeader(bytes: Buffer, path: string): SnapshotHeader {
   const header = readSnapshotHeader(bytes);
   if (header === null) throw snapshotDamaged(path, 0, 'the header is corrupt');
-  const fault = faultOfVersion(path, 'snapshot format', header.version, SNAPSHOT_FILE_VERSIONS, header.writer);
-  if (fault !== null) throw fault;
+  const versionError = faultOfVersion(path, 'snapshot format', header.version, SNAPSHOT_FILE_VERSIONS, header.writer);
+  if (versionError !== null) throw versionError;
   if (header.configurationBytes > SNAPSHOT_CONFIGURATION_BYTES_MAX)
     throw snapshotDamaged(path, 0, 'the length of the configuration is invalid');
   return header;
@@ -159,16 +159,20 @@ function checkConfiguration(configuration: Buffer, header: SnapshotHeader, path:
 
 function checkTrailer(
   trailer: SnapshotTrailer | null,
-  trailerAt: number,
+  trailerOffset: number,
   size: number,
   path: string,
 ): asserts trailer is SnapshotTrailer {
-  if (trailer === null) throw snapshotDamaged(path, trailerAt, 'the trailer is missing or corrupt');
+  if (trailer === null) throw snapshotDamaged(path, trailerOffset, 'the trailer is missing or corrupt');
   if (trailer.byteLength !== size)
-    throw snapshotDamaged(path, trailerAt, `the file has ${size} bytes, but its trailer says ${trailer.byteLength}`);
+    throw snapshotDamaged(
+      path,
+      trailerOffset,
+      `the file has ${size} bytes, but its trailer says ${trailer.byteLength}`,
+    );
 }
 
-function truncated(path: string, size: number): RaftkvError {
+function truncatedError(path: string, size: number): RaftkvError {
   return snapshotDamaged(path, 0, `the file is truncated: it has only ${size} bytes`);
 }
 
@@ -179,7 +183,7 @@ interface ByteSource {
   take(length: number): Promise<Buffer>;
 }
 
-interface FoundChunks {
+interface ChunkSummary {
   readonly chunks: number;
   /** The CRC of the last one. */
   readonly chain: number;
@@ -192,16 +196,16 @@ interface FoundChunks {
 async function readChunks(
   source: ByteSource,
   path: string,
-  at: { readonly chunksAt: number; readonly chain: number; readonly end: number | null },
+  at: { readonly chunksOffset: number; readonly chain: number; readonly end: number | null },
   onChunk: OnChunk,
-): Promise<FoundChunks> {
+): Promise<ChunkSummary> {
   const end = at.end ?? Number.POSITIVE_INFINITY;
-  let position = at.chunksAt;
+  let position = at.chunksOffset;
   let chain = at.chain;
   let chunks = 0;
   let header = Buffer.from(await source.take(CHUNK_HEADER_BYTES));
   while (position < end) {
-    if (at.end === null && header.length < CHUNK_HEADER_BYTES) throw truncated(path, position + header.length);
+    if (at.end === null && header.length < CHUNK_HEADER_BYTES) throw truncatedError(path, position + header.length);
     const length = header.length < CHUNK_HEADER_BYTES ? null : chunkLength(header);
     if (at.end === null && length === null) break;
     const next = position + CHUNK_HEADER_BYTES + (length ?? 0);
@@ -211,7 +215,8 @@ async function readChunks(
     // The body and the header of the next chunk, or the beginning of the trailer.
     const bytes = await source.take(length + CHUNK_HEADER_BYTES);
     const body = bytes.subarray(0, length);
-    if (at.end === null && body.length < length) throw truncated(path, position + CHUNK_HEADER_BYTES + body.length);
+    if (at.end === null && body.length < length)
+      throw truncatedError(path, position + CHUNK_HEADER_BYTES + body.length);
     if (body.length !== length || !verifyChunk(header, body, chain)) {
       throw snapshotDamaged(path, position, `chunk ${chunks + 1} is corrupt`);
     }
@@ -225,7 +230,7 @@ async function readChunks(
   return { chunks, chain, end: position, next: header };
 }
 
-function checkChunks({ chunks, chain, end }: FoundChunks, trailer: SnapshotTrailer, path: string): void {
+function checkChunks({ chunks, chain, end }: ChunkSummary, trailer: SnapshotTrailer, path: string): void {
   if (chunks === trailer.chunks && chain === trailer.chain) return;
   throw snapshotDamaged(path, end, `the trailer does not match the chunks: it counts ${trailer.chunks}`);
 }
@@ -241,8 +246,8 @@ class ReadAhead implements ByteSource {
   readonly #file: DiskFile;
   #position: number;
   /** The buffer with the bytes that are being taken, and those of them that are left. */
-  #present: Buffer = Buffer.allocUnsafeSlow(READ_BYTES);
-  #left: Buffer = this.#present.subarray(0, 0);
+  #current: Buffer = Buffer.allocUnsafeSlow(READ_BYTES);
+  #unread: Buffer = this.#current.subarray(0, 0);
   #next: Promise<{ readonly buffer: Buffer; readonly count: number }>;
   /**
    * For what was not read at once. One buffer for all, because the first touch of new memory takes longer than reading.
@@ -256,16 +261,16 @@ class ReadAhead implements ByteSource {
   }
 
   async take(length: number): Promise<Buffer> {
-    if (length <= this.#left.length) return this.#takeLeft(length);
+    if (length <= this.#unread.length) return this.#readBuffered(length);
     if (this.#joined.length < length) this.#joined = Buffer.allocUnsafeSlow(length);
-    let joined = this.#takeLeft(length).copy(this.#joined);
+    let joined = this.#readBuffered(length).copy(this.#joined);
     while (joined < length) {
       const { buffer, count } = await this.#next;
       if (count === 0) break;
-      this.#next = this.#read(this.#present);
-      this.#present = buffer;
-      this.#left = buffer.subarray(0, count);
-      joined += this.#takeLeft(length - joined).copy(this.#joined, joined);
+      this.#next = this.#read(this.#current);
+      this.#current = buffer;
+      this.#unread = buffer.subarray(0, count);
+      joined += this.#readBuffered(length - joined).copy(this.#joined, joined);
     }
     return this.#joined.subarray(0, joined);
   }
@@ -275,9 +280,9 @@ class ReadAhead implements ByteSource {
     await this.#next.catch(() => {});
   }
 
-  #takeLeft(length: number): Buffer {
-    const taken = this.#left.subarray(0, length);
-    this.#left = this.#left.subarray(taken.length);
+  #readBuffered(length: number): Buffer {
+    const taken = this.#unread.subarray(0, length);
+    this.#unread = this.#unread.subarray(taken.length);
     return taken;
   }
 
@@ -293,31 +298,31 @@ class ReadAhead implements ByteSource {
 }
 
 /** Gives the bytes of pieces that arrive. */
-class ArrivingBytes implements ByteSource {
-  readonly #pieces: AsyncIterator<Buffer>;
-  #left: Buffer = Buffer.alloc(0);
+class StreamSource implements ByteSource {
+  readonly #iterator: AsyncIterator<Buffer>;
+  #unread: Buffer = Buffer.alloc(0);
 
-  constructor(pieces: AsyncIterable<Buffer>) {
-    this.#pieces = pieces[Symbol.asyncIterator]();
+  constructor(stream: AsyncIterable<Buffer>) {
+    this.#iterator = stream[Symbol.asyncIterator]();
   }
 
   async take(length: number): Promise<Buffer> {
-    const parts = [this.#left];
-    let taken = this.#left.length;
+    const parts = [this.#unread];
+    let taken = this.#unread.length;
     while (taken < length) {
-      const { done, value } = await this.#pieces.next();
+      const { done, value } = await this.#iterator.next();
       if (done === true) break;
       parts.push(value);
       taken += value.length;
     }
-    const bytes = parts.length === 1 ? this.#left : Buffer.concat(parts);
-    this.#left = bytes.subarray(length);
+    const bytes = parts.length === 1 ? this.#unread : Buffer.concat(parts);
+    this.#unread = bytes.subarray(length);
     return bytes.subarray(0, length);
   }
 
   /** Tells the sender that nothing more is wanted. */
   async stop(): Promise<void> {
-    await this.#pieces.return?.();
+    await this.#iterator.return?.();
   }
 }
 

@@ -28,14 +28,14 @@ const STAGING_BYTES = 256 * 1024;
  * one call may run at a time, except `discard`. If the disk is full, the file is removed before the call fails; after
  * any other failure, `discard` must remove it.
  */
-export class GrowingFile {
+export class PendingFile {
   readonly #disk: Disk;
   readonly path: string;
   readonly #file: DiskFile;
   #state: 'open' | 'sealed' | 'gone' = 'open';
   /** True after a failure or `discard`: all further calls are refused. */
-  #stopped = false;
-  #busy = false;
+  #isStopped = false;
+  #isBusy = false;
   #byteLength = 0;
   #unsyncedBytes = 0;
   /** Resolves when the running call ends. Never rejects. */
@@ -47,20 +47,20 @@ export class GrowingFile {
     this.#file = file;
   }
 
-  static async create(disk: Disk, path: string): Promise<GrowingFile> {
-    return new GrowingFile(disk, path, await disk.open(path, { create: true, dataSync: false }));
+  static async create(disk: Disk, path: string): Promise<PendingFile> {
+    return new PendingFile(disk, path, await disk.open(path, { create: true, dataSync: false }));
   }
 
   get byteLength(): number {
     return this.#byteLength;
   }
 
-  get gone(): boolean {
+  get isGone(): boolean {
     return this.#state === 'gone';
   }
 
   /** Resolves when the running call ends. Never rejects. */
-  idle(): Promise<void> {
+  whenIdle(): Promise<void> {
     return this.#running;
   }
 
@@ -100,15 +100,17 @@ export class GrowingFile {
 
   /** Waits for the running call and removes the file. Has no effect if the file was moved or removed. */
   async discard(): Promise<void> {
-    this.#stopped = true;
+    this.#isStopped = true;
     await this.#running;
-    await this.#drop();
+    await this.#closeAndRemove();
   }
 
-  #run(wanted: 'open' | 'sealed', work: () => Promise<void>): Promise<void> {
-    if (this.#state !== wanted || this.#stopped || this.#busy) {
-      const state = this.#busy ? 'busy' : this.#stopped ? 'stopped' : this.#state;
-      return Promise.reject(new RaftkvError('INVARIANT_BROKEN', `${this.path} is ${state}, but must be ${wanted}`));
+  #run(requiredState: 'open' | 'sealed', work: () => Promise<void>): Promise<void> {
+    if (this.#state !== requiredState || this.#isStopped || this.#isBusy) {
+      const state = this.#isBusy ? 'busy' : this.#isStopped ? 'stopped' : this.#state;
+      return Promise.reject(
+        new RaftkvError('INVARIANT_BROKEN', `${this.path} is ${state}, but must be ${requiredState}`),
+      );
     }
     const result = this.#guard(work);
     this.#running = result.catch(() => {});
@@ -116,19 +118,19 @@ export class GrowingFile {
   }
 
   async #guard(work: () => Promise<void>): Promise<void> {
-    this.#busy = true;
+    this.#isBusy = true;
     try {
       await work();
     } catch (error) {
-      this.#stopped = true;
-      if (isDiskFull(error)) await this.#drop();
+      this.#isStopped = true;
+      if (isDiskFull(error)) await this.#closeAndRemove();
       throw error;
     } finally {
-      this.#busy = false;
+      this.#isBusy = false;
     }
   }
 
-  async #drop(): Promise<void> {
+  async #closeAndRemove(): Promise<void> {
     const state = this.#state;
     if (state === 'gone') return;
     this.#state = 'gone';
@@ -139,19 +141,19 @@ export class GrowingFile {
 
 /** Encodes a snapshot into a file. Only one call may run at a time. */
 export class SnapshotEncoder {
-  readonly #file: GrowingFile;
+  readonly #file: PendingFile;
   readonly #staging = Buffer.allocUnsafeSlow(STAGING_BYTES);
   #staged = 0;
   #chain: number;
   #chunks = 0;
   readonly #chunkHeader = Buffer.alloc(CHUNK_HEADER_BYTES);
 
-  private constructor(file: GrowingFile, chain: number) {
+  private constructor(file: PendingFile, chain: number) {
     this.#file = file;
     this.#chain = chain;
   }
 
-  static async begin(file: GrowingFile, head: SnapshotHead, clusterName: string): Promise<SnapshotEncoder> {
+  static async start(file: PendingFile, head: SnapshotHead, clusterName: string): Promise<SnapshotEncoder> {
     const tooLong = (what: string) => new RaftkvError('INVARIANT_BROKEN', `the ${what} is too long for a snapshot`);
     if (Buffer.byteLength(clusterName) > CLUSTER_NAME_BYTES_MAX) throw tooLong('cluster name');
     if (head.configuration.length > SNAPSHOT_CONFIGURATION_BYTES_MAX) throw tooLong('configuration');
@@ -208,9 +210,9 @@ export async function writeSnapshotFile(
   const temporary = `${path}.tmp`;
   // The temporary file of an earlier run that was interrupted.
   if ((await disk.list(dirname(path))).includes(basename(temporary))) await disk.remove(temporary);
-  const file = await GrowingFile.create(disk, temporary);
+  const file = await PendingFile.create(disk, temporary);
   try {
-    const encoder = await SnapshotEncoder.begin(file, head, head.clusterName);
+    const encoder = await SnapshotEncoder.start(file, head, head.clusterName);
     await produce((chunk) => encoder.write(chunk));
     await encoder.end();
     await file.moveTo(path);

@@ -41,19 +41,19 @@ export function checkWrite(write: WalWrite, logFirstIndex: number, logLastIndex:
   const lowest = reset === null ? logFirstIndex : reset.index + 1;
   const highest = reset === null ? logLastIndex + 1 : lowest;
   if (entries.length > 0 && !(firstIndex >= lowest && firstIndex <= highest)) {
-    const what = `entry ${firstIndex} was appended to a log of entries ${lowest} to ${highest - 1}`;
-    throw new RaftkvError('INVARIANT_BROKEN', what);
+    const message = `entry ${firstIndex} was appended to a log of entries ${lowest} to ${highest - 1}`;
+    throw new RaftkvError('INVARIANT_BROKEN', message);
   }
   for (let i = 0; i < entries.length; i++) {
     const bytes = entries[i]?.length ?? 0;
     if (bytes <= entryBytesMax) continue;
-    const what = `entry ${firstIndex + i} has ${bytes} bytes; the limit is ${entryBytesMax}`;
-    throw new RaftkvError('INVARIANT_BROKEN', what);
+    const message = `entry ${firstIndex + i} has ${bytes} bytes; the limit is ${entryBytesMax}`;
+    throw new RaftkvError('INVARIANT_BROKEN', message);
   }
 }
 
 /** Returns the index up to which the write keeps the entries of the log; `Infinity` if it truncates nothing. */
-export function keptBy({ reset, firstIndex, entries }: WalWrite): number {
+export function lastIndexKeptBy({ reset, firstIndex, entries }: WalWrite): number {
   if (reset !== null) return reset.index;
   return entries.length === 0 ? Number.POSITIVE_INFINITY : firstIndex - 1;
 }
@@ -71,31 +71,31 @@ export function bytesOfStep(write: WalWrite, step: number): number {
 }
 
 /** Returns the length of the first step that is not yet in a block and not empty. */
-export function bytesOfNext(write: WalWrite, stepsTaken: number): number {
-  return bytesOfStep(write, stepsTaken) || bytesOfStep(write, stepsTaken + 1);
+export function bytesOfNextStep(write: WalWrite, stepsStaged: number): number {
+  return bytesOfStep(write, stepsStaged) || bytesOfStep(write, stepsStaged + 1);
 }
 
 /** Returns the error of a failed write, after which the log accepts no writes. */
-export function writeFailed(doing: string, cause: unknown): RaftkvError {
+export function writeFailedError(action: string, cause: unknown): RaftkvError {
   const reason = isError(cause) ? cause.message : String(cause);
-  return new RaftkvError('WAL_WRITE_FAILED', `${doing} failed: ${reason}`, remedyOf(cause), cause);
+  return new RaftkvError('WAL_WRITE_FAILED', `${action} failed: ${reason}`, remedyOf(cause), cause);
 }
 
 function remedyOf(cause: unknown): string {
-  const rest = 'then restart the node. No acknowledged write is lost.';
-  if (isDiskFull(cause)) return `Free space on the disk of the data directory, ${rest}`;
+  const nextStep = 'then restart the node. No acknowledged write is lost.';
+  if (isDiskFull(cause)) return `Free space on the disk of the data directory, ${nextStep}`;
   const isTooLarge = isError(cause) && 'code' in cause && cause.code === 'EFBIG';
-  return isTooLarge ? `${FILE_SIZE_REMEDY} No acknowledged write is lost.` : `Check the disk, ${rest}`;
+  return isTooLarge ? `${FILE_SIZE_REMEDY} No acknowledged write is lost.` : `Check the disk, ${nextStep}`;
 }
 
 /** The initial bytes of the buffer. Most blocks fit; the buffer doubles if one doesn't. */
-const BYTES_INITIAL = 64 * 1024;
+const BUFFER_BYTES_INITIAL = 64 * 1024;
 /** A longer buffer is not kept: only a single record, or a burst, needs one. */
-const BYTES_KEPT_MAX = 8 * 1024 * 1024;
+const BUFFER_BYTES_RETAINED_MAX = 8 * 1024 * 1024;
 
 /** Builds the next block, record by record. The buffer is reused for all blocks. */
-export class BlockStaging {
-  #bytes = Buffer.allocUnsafeSlow(BYTES_INITIAL);
+export class BlockBuilder {
+  #bytes = Buffer.allocUnsafeSlow(BUFFER_BYTES_INITIAL);
   /** The position of the next record in the block. */
   end = BLOCK_HEADER_BYTES;
   /** The CRC of the last record in this block or an earlier one, and that of the last record before this block. */
@@ -110,7 +110,7 @@ export class BlockStaging {
 
   /** Begins a block without records. */
   begin(): void {
-    if (this.#bytes.length > BYTES_KEPT_MAX) this.#bytes = Buffer.allocUnsafeSlow(BYTES_INITIAL);
+    if (this.#bytes.length > BUFFER_BYTES_RETAINED_MAX) this.#bytes = Buffer.allocUnsafeSlow(BUFFER_BYTES_INITIAL);
     this.end = BLOCK_HEADER_BYTES;
     this.#records = 0;
     this.#chainBefore = this.chain;
@@ -118,12 +118,12 @@ export class BlockStaging {
 
   /** Appends a record to the block. */
   put(type: number, index: number, body: Buffer): void {
-    const after = this.end + RECORD_HEADER_BYTES + body.length;
-    this.#makeRoom(after);
+    const recordEnd = this.end + RECORD_HEADER_BYTES + body.length;
+    this.#ensureCapacity(recordEnd);
     body.copy(this.#bytes, this.end + RECORD_HEADER_BYTES);
     this.chain = encodeRecordHeader(this.#bytes, this.end, type, index, body, this.chain);
     this.#records++;
-    this.end = after;
+    this.end = recordEnd;
   }
 
   /** Returns the block as it is to be written at `position`; it is valid until `begin`. To be called once a block. */
@@ -133,20 +133,20 @@ export class BlockStaging {
     sequence: number,
     seal: boolean,
   ): Buffer {
-    this.#makeRoom(sectors.bytesOf(this.end));
+    this.#ensureCapacity(sectors.diskBytesOf(this.end));
     const length = sectors.spread(this.#bytes, this.end);
     encodeBlockHeader(this.#bytes, saltCrc, number, position, {
       sequence,
       byteLength: this.end,
       records: this.#records,
-      blankSectors: sectors.areStamped ? 0 : sectors.countUnwritten(this.#bytes, SECTOR_BYTES, length),
+      blankSectors: sectors.hasStamps ? 0 : sectors.countUnwritten(this.#bytes, SECTOR_BYTES, length),
       chainBefore: this.#chainBefore,
       seal,
     });
     return this.#bytes.subarray(0, length);
   }
 
-  #makeRoom(bytes: number): void {
+  #ensureCapacity(bytes: number): void {
     if (bytes <= this.#bytes.length) return;
     let size = this.#bytes.length;
     while (size < bytes) size *= 2;

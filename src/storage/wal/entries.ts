@@ -6,7 +6,7 @@ import { RECORD_HEADER_BYTES, SECTOR_BYTES, verifyRecord } from '../segments/for
 
 /** The number of entries per chunk: 64 KiB, so that a short log doesn't waste memory and a long one has few chunks. */
 const ENTRIES_PER_CHUNK = 4096;
-const FIELDS = 4;
+const FIELDS_PER_ENTRY = 4;
 const LENGTH_FIELD = 2;
 
 export interface EntryLocation {
@@ -30,7 +30,7 @@ export class EntryLocations {
   /** The number of entries at the beginning of the first chunk that were forgotten; below `ENTRIES_PER_CHUNK`. */
   #skipped = 0;
   /** The index of the first entry; if there is none, the index of the next entry. */
-  #first = 1;
+  #firstIndex = 1;
 
   get isEmpty(): boolean {
     return this.#count === 0;
@@ -38,12 +38,12 @@ export class EntryLocations {
 
   /** The index of the first entry; `lastIndex + 1` if there is none. */
   get firstIndex(): number {
-    return this.#first;
+    return this.#firstIndex;
   }
 
   /** The index of the last entry; if there is none, the index before the first entry to come. */
   get lastIndex(): number {
-    return this.#first + this.#count - 1;
+    return this.#firstIndex + this.#count - 1;
   }
 
   /**
@@ -52,15 +52,15 @@ export class EntryLocations {
    */
   put(index: number, segment: number, offset: number, length: number, chainBefore: number): void {
     this.truncate(index - 1);
-    if (this.#count === 0) this.#first = index;
-    const place = this.#skipped + this.#count;
-    const chunkNumber = Math.floor(place / ENTRIES_PER_CHUNK);
+    if (this.#count === 0) this.#firstIndex = index;
+    const slot = this.#skipped + this.#count;
+    const chunkNumber = Math.floor(slot / ENTRIES_PER_CHUNK);
     let chunk = this.#chunks[chunkNumber];
     if (chunk === undefined) {
-      chunk = new Uint32Array(ENTRIES_PER_CHUNK * FIELDS);
+      chunk = new Uint32Array(ENTRIES_PER_CHUNK * FIELDS_PER_ENTRY);
       this.#chunks.push(chunk);
     }
-    const at = (place % ENTRIES_PER_CHUNK) * FIELDS;
+    const at = (slot % ENTRIES_PER_CHUNK) * FIELDS_PER_ENTRY;
     chunk[at] = segment;
     chunk[at + 1] = offset;
     chunk[at + LENGTH_FIELD] = length;
@@ -70,7 +70,7 @@ export class EntryLocations {
 
   /** Forgets all entries after `lastIndex`. */
   truncate(lastIndex: number): void {
-    const count = Math.max(0, lastIndex - this.#first + 1);
+    const count = Math.max(0, lastIndex - this.#firstIndex + 1);
     if (count >= this.#count) return;
     this.#count = count;
     if (count === 0) this.#skipped = 0;
@@ -79,15 +79,15 @@ export class EntryLocations {
 
   /** Forgets all entries. The next entry is `lastIndex + 1`. */
   restart(lastIndex: number): void {
-    this.truncate(this.#first - 1);
-    this.#first = lastIndex + 1;
+    this.truncate(this.#firstIndex - 1);
+    this.#firstIndex = lastIndex + 1;
   }
 
   /**
    * Forgets the entries in segments below `segment`. They are the first ones, because later entries are in later
    * segments.
    */
-  forgetBelow(segment: number): void {
+  dropSegmentsBelow(segment: number): void {
     let low = 0;
     let high = this.#count;
     while (low < high) {
@@ -95,7 +95,7 @@ export class EntryLocations {
       if (this.#field(middle, 0) < segment) low = middle + 1;
       else high = middle;
     }
-    this.#first += low;
+    this.#firstIndex += low;
     this.#count -= low;
     this.#skipped = this.#count === 0 ? 0 : this.#skipped + low;
     this.#chunks.splice(0, this.#count === 0 ? this.#chunks.length : Math.floor(this.#skipped / ENTRIES_PER_CHUNK));
@@ -103,34 +103,34 @@ export class EntryLocations {
   }
 
   /** Returns the smallest index, at least `firstIndex - 1`, such that the records after it take at most `bytes`. */
-  indexBehind(bytes: number): number {
-    let place = this.#count;
-    let left = bytes;
-    while (place > 0) {
-      left -= this.#field(place - 1, LENGTH_FIELD);
-      if (left < 0) break;
-      place--;
+  indexBeforeTail(bytes: number): number {
+    let slot = this.#count;
+    let remaining = bytes;
+    while (slot > 0) {
+      remaining -= this.#field(slot - 1, LENGTH_FIELD);
+      if (remaining < 0) break;
+      slot--;
     }
-    return this.#first + place - 1;
+    return this.#firstIndex + slot - 1;
   }
 
   /** Returns null if the log has no entry of this index. */
   get(index: number): EntryLocation | null {
-    const place = index - this.#first;
-    if (place < 0 || place >= this.#count) return null;
+    const slot = index - this.#firstIndex;
+    if (slot < 0 || slot >= this.#count) return null;
     return {
       index,
-      segment: this.#field(place, 0),
-      offset: this.#field(place, 1),
-      length: this.#field(place, LENGTH_FIELD),
-      chainBefore: this.#field(place, 3),
+      segment: this.#field(slot, 0),
+      offset: this.#field(slot, 1),
+      length: this.#field(slot, LENGTH_FIELD),
+      chainBefore: this.#field(slot, 3),
     };
   }
 
-  #field(place: number, field: number): number {
-    const at = this.#skipped + place;
+  #field(slot: number, field: number): number {
+    const at = this.#skipped + slot;
     const chunk = this.#chunks[Math.floor(at / ENTRIES_PER_CHUNK)];
-    return chunk?.[(at % ENTRIES_PER_CHUNK) * FIELDS + field] ?? 0;
+    return chunk?.[(at % ENTRIES_PER_CHUNK) * FIELDS_PER_ENTRY + field] ?? 0;
   }
 }
 
@@ -155,7 +155,7 @@ export async function readEntries(
 ): Promise<Buffer[]> {
   const entries: Buffer[] = [];
   // All locations are looked up first: the log may be truncated during the reads, but the bytes on the disk stay.
-  for (const run of runsOf(locations, fromIndex, toIndex, bytesMax)) {
+  for (const run of groupIntoRuns(locations, fromIndex, toIndex, bytesMax)) {
     const path = join(directory, segmentName(run[0]?.segment ?? 0));
     await withFile(disk, path, (file) => readRun(file, path, run, entries));
   }
@@ -163,7 +163,12 @@ export async function readEntries(
 }
 
 /** Returns the locations of the entries, split into runs of neighbours in one file. */
-function runsOf(locations: EntryLocations, fromIndex: number, toIndex: number, bytesMax: number): EntryLocation[][] {
+function groupIntoRuns(
+  locations: EntryLocations,
+  fromIndex: number,
+  toIndex: number,
+  bytesMax: number,
+): EntryLocation[][] {
   const runs: EntryLocation[][] = [];
   let bytes = 0;
   let last: EntryLocation | null = null;
@@ -174,8 +179,8 @@ function runsOf(locations: EntryLocations, fromIndex: number, toIndex: number, b
     if (bytes > bytesMax && last !== null) break;
     const lastEnd = last === null ? 0 : last.offset + last.length;
     const gap = location.offset - lastEnd;
-    const near = last !== null && location.segment === last.segment && gap >= 0 && gap <= GAP_BYTES_MAX;
-    if (near) runs.at(-1)?.push(location);
+    const isAdjacent = last !== null && location.segment === last.segment && gap >= 0 && gap <= GAP_BYTES_MAX;
+    if (isAdjacent) runs.at(-1)?.push(location);
     else runs.push([location]);
     last = location;
   }
@@ -187,11 +192,11 @@ async function readRun(file: DiskFile, path: string, run: readonly EntryLocation
   const from = sectors.positionOf(run[0]?.offset ?? 0);
   const start = from - (from % SECTOR_BYTES);
   const end = run.reduce((_, { offset, length }) => offset + length, 0);
-  const bytes = Buffer.allocUnsafe(sectors.bytesOf(end) - start);
+  const bytes = Buffer.allocUnsafe(sectors.diskBytesOf(end) - start);
   const count = await file.read(bytes, 0, bytes.length, start);
   const content = count < bytes.length ? null : sectors.contentOf(bytes, 0, count);
   for (const { index, offset, length, chainBefore } of run) {
-    const at = offset - sectors.roomIn(start);
+    const at = offset - sectors.contentBytesIn(start);
     if (content === null || verifyRecord(content, at, at + length, chainBefore) !== length) {
       throw walDamaged(path, sectors.positionOf(offset), `entry ${index} is corrupt on disk`);
     }

@@ -2,7 +2,7 @@ import { readUint64 } from '../../base/uint64.ts';
 import { RECORD_ENTRY, RECORD_HARD_STATE, RECORD_LOG_RESET } from '../segments/format.ts';
 import type { LogBase, RecoverySink } from './types.ts';
 
-interface Refusal {
+interface Rejection {
   readonly error: unknown;
   /** The entry that the sink refused; 0 for a hard state or a log reset, whose refusal is final. */
   readonly index: number;
@@ -14,7 +14,7 @@ interface Refusal {
  */
 export class GuardedSink {
   readonly #sink: RecoverySink;
-  #refusal: Refusal | null = null;
+  #rejection: Rejection | null = null;
 
   constructor(sink: RecoverySink) {
     this.#sink = sink;
@@ -25,25 +25,25 @@ export class GuardedSink {
   }
 
   /** What the sink threw; null if it took everything that is in the log. */
-  get refusal(): { readonly error: unknown } | null {
-    return this.#refusal;
+  get rejection(): { readonly error: unknown } | null {
+    return this.#rejection;
   }
 
   /** @param firstIndex the first entry of the log, this record included */
-  take(type: number, index: number, body: Buffer, firstIndex: number): void {
+  deliver(type: number, index: number, body: Buffer, firstIndex: number): void {
     if (type === RECORD_ENTRY) {
       // The log begins after the snapshot. Either an earlier entry will replace this one, or the log is damaged.
       if (firstIndex > this.begin.index + 1) return;
       // It follows a refused entry.
-      if (this.#refusal !== null && index > this.#refusal.index) return;
+      if (this.#rejection !== null && index > this.#rejection.index) return;
     }
-    if (type !== RECORD_HARD_STATE && this.#refusal?.index !== 0) this.#refusal = null;
+    if (type !== RECORD_HARD_STATE && this.#rejection?.index !== 0) this.#rejection = null;
     try {
       if (type === RECORD_ENTRY) this.#sink.onEntry(index, body);
       else if (type === RECORD_LOG_RESET) this.#sink.onLogReset(index, readUint64(body, 0));
       else this.#sink.onHardState(body);
     } catch (error) {
-      if (this.#refusal?.index !== 0) this.#refusal = { error, index: type === RECORD_ENTRY ? index : 0 };
+      if (this.#rejection?.index !== 0) this.#rejection = { error, index: type === RECORD_ENTRY ? index : 0 };
     }
   }
 }

@@ -3,10 +3,10 @@ import { readUint64 } from '../../base/uint64.ts';
 import { type Disk, writeFully } from '../disk/disk.ts';
 import {
   closeSegment,
-  findRemains,
   openSegment,
   type Segment,
   SegmentReader,
+  scanTail,
   segmentName,
   walDamaged,
   writeZeros,
@@ -27,7 +27,7 @@ import {
 import type { SealedSegment } from '../segments/retention.ts';
 import { EntryLocations } from './entries.ts';
 import type { GuardedSink } from './guarded-sink.ts';
-import type { GoodPart, RecoveredLog } from './types.ts';
+import type { IntactPrefix, RecoveredLog } from './types.ts';
 
 /**
  * Reads the log at a start, passes its content to the sink, and distinguishes an unfinished last write (a torn block)
@@ -59,7 +59,7 @@ import type { GoodPart, RecoveredLog } from './types.ts';
  */
 
 /** The position of a valid block. */
-interface BlockPlace {
+interface BlockLocation {
   readonly segment: number;
   readonly position: number;
   /** On the disk. */
@@ -70,9 +70,9 @@ interface BlockPlace {
 interface BlocksEnd {
   readonly position: number;
   /** Why there is no valid block; null behind a seal. */
-  readonly fault: string | null;
+  readonly problem: string | null;
   /** Whether an unfinished write, or none, may have left it like that. */
-  readonly torn: boolean;
+  readonly isTorn: boolean;
 }
 
 /** Reads the segments of a log once. */
@@ -80,40 +80,40 @@ export class LogScan {
   readonly #disk: Disk;
   readonly #directory: string;
   readonly #clusterName: string;
-  readonly #numbers: readonly number[];
+  readonly #segmentNumbers: readonly number[];
   readonly #sink: GuardedSink;
 
   readonly #locations = new EntryLocations();
   /** The index before the first entry of the log; -1 if earlier segments were removed, so that it is unknown. */
-  #base: number;
+  #baseIndex: number;
   /** The segment of the newest log reset; 0 if there is none. */
   #resetSegment = 0;
   /** The sequence number of the next block. 0 means any: for the first one, if earlier segments were removed. */
   #sequence: number;
   /** The CRC of the last record that was read. The first block of the log may begin with any chain. */
   #chain = 0;
-  #hasRead = false;
+  #hasReadBlock = false;
   #hardState: Buffer | null = null;
-  #last: BlockPlace | null = null;
+  #lastBlock: BlockLocation | null = null;
   #blocks = 0;
   #entries = 0;
   readonly #sealed: SealedSegment[] = [];
   #window: Buffer | undefined;
-  readonly #open: Segment[] = [];
-  #goodNumber: number;
-  #goodBytes = 0;
+  readonly #openSegments: Segment[] = [];
+  #intactSegment: number;
+  #intactBytes = 0;
 
   /** @param numbers the numbers of the existing segments, ascending; at least one */
   constructor(disk: Disk, directory: string, clusterName: string, numbers: readonly number[], sink: GuardedSink) {
     this.#disk = disk;
     this.#directory = directory;
     this.#clusterName = clusterName;
-    this.#numbers = numbers;
+    this.#segmentNumbers = numbers;
     this.#sink = sink;
-    this.#goodNumber = numbers[0] ?? 1;
-    const isWhole = this.#goodNumber === 1;
-    this.#base = isWhole ? 0 : -1;
-    this.#sequence = isWhole ? 1 : 0;
+    this.#intactSegment = numbers[0] ?? 1;
+    const isUncompacted = this.#intactSegment === 1;
+    this.#baseIndex = isUncompacted ? 0 : -1;
+    this.#sequence = isUncompacted ? 1 : 0;
   }
 
   /**
@@ -125,61 +125,61 @@ export class LogScan {
     try {
       return await this.#readSegments();
     } catch (error) {
-      for (const segment of this.#open) await closeSegment(segment);
+      for (const segment of this.#openSegments) await closeSegment(segment);
       throw error;
     }
   }
 
   /** The part of the log that was intact when `run` ended. */
-  get goodPart(): GoodPart {
+  get intactPrefix(): IntactPrefix {
     return {
-      number: this.#goodNumber,
-      bytes: this.#goodBytes,
-      reachesBack: this.#faultOfBeginning() === null,
+      number: this.#intactSegment,
+      bytes: this.#intactBytes,
+      connectsToSnapshot: this.#findStartProblem() === null,
       hardState: this.#hardState,
     };
   }
 
   async #readSegments(): Promise<RecoveredLog> {
-    const [first = 1] = this.#numbers;
-    const last = this.#numbers.at(-1) ?? first;
+    const [first = 1] = this.#segmentNumbers;
+    const last = this.#segmentNumbers.at(-1) ?? first;
     for (let number = first; ; number++) {
-      this.#goodNumber = number;
-      this.#goodBytes = 0;
-      if (!this.#numbers.includes(number)) throw this.#missing(number, last);
+      this.#intactSegment = number;
+      this.#intactBytes = 0;
+      if (!this.#segmentNumbers.includes(number)) throw this.#missingSegmentError(number, last);
       const segment = await this.#openSegment(number);
-      this.#goodBytes = SECTOR_BYTES;
+      this.#intactBytes = SECTOR_BYTES;
       const reader = new SegmentReader(segment, this.#window);
       const end = await this.#readBlocks(segment, reader);
       this.#window = reader.window;
-      if (end.fault === null) {
-        this.#sealed.push({ number, bytes: segment.filledTo, areStamped: segment.sectors.areStamped });
+      if (end.problem === null) {
+        this.#sealed.push({ number, bytes: segment.filledTo, hasStamps: segment.sectors.hasStamps });
         await this.#closeSegment(segment);
         continue;
       }
       const spares: Segment[] = [];
       for (let spare = number + 1; spare <= last; spare++) {
-        if (!this.#numbers.includes(spare)) throw this.#missing(spare, last);
+        if (!this.#segmentNumbers.includes(spare)) throw this.#missingSegmentError(spare, last);
         spares.push(await this.#openSegment(spare));
       }
-      const tornBytes = await this.#truncateTail(segment, spares, end.position, end.fault, end.torn);
-      return this.#recovered(segment, spares, end.position, tornBytes);
+      const tornBytes = await this.#truncateTail(segment, spares, end.position, end.problem, end.isTorn);
+      return this.#buildResult(segment, spares, end.position, tornBytes);
     }
   }
 
-  #recovered(active: Segment, spares: readonly Segment[], position: number, tornBytes: number): RecoveredLog {
+  #buildResult(active: Segment, spares: readonly Segment[], position: number, tornBytes: number): RecoveredLog {
     return {
       active,
       spares,
       position,
       nextSequence: Math.max(1, this.#sequence),
-      chain: this.#hasRead ? this.#chain : active.saltCrc,
+      chain: this.#hasReadBlock ? this.#chain : active.saltCrc,
       hardState: this.#hardState,
       sealed: this.#sealed,
       locations: this.#locations,
       resetSegment: this.#resetSegment,
       report: {
-        segments: this.#numbers.length,
+        segments: this.#segmentNumbers.length,
         blocks: this.#blocks,
         entries: this.#entries,
         tornBytes,
@@ -188,7 +188,7 @@ export class LogScan {
     };
   }
 
-  #missing(number: number, last: number): RaftkvError {
+  #missingSegmentError(number: number, last: number): RaftkvError {
     const name = segmentName(number);
     if (number < last) return walDamaged(this.#directory, 0, `the segment ${name} is missing`);
     return walDamaged(this.#directory, 0, `the next segment ${name} is missing`);
@@ -196,12 +196,12 @@ export class LogScan {
 
   async #openSegment(number: number): Promise<Segment> {
     const segment = await openSegment(this.#disk, this.#directory, number, this.#clusterName);
-    this.#open.push(segment);
+    this.#openSegments.push(segment);
     return segment;
   }
 
   async #closeSegment(segment: Segment): Promise<void> {
-    this.#open.splice(this.#open.indexOf(segment), 1);
+    this.#openSegments.splice(this.#openSegments.indexOf(segment), 1);
     await closeSegment(segment);
   }
 
@@ -217,28 +217,28 @@ export class LogScan {
       const offset = reader.offsetOf(position);
       const header = readBlockHeader(reader.window, offset, segment.saltCrc, segment.number, position);
       if (header === null) {
-        const torn = sectors.isUnwritten(reader.window, offset);
-        return { position, fault: torn ? 'no block found' : 'the block header is corrupt', torn };
+        const isTorn = sectors.isUnwritten(reader.window, offset);
+        return { position, problem: isTorn ? 'no block found' : 'the block header is corrupt', isTorn };
       }
-      const length = sectors.bytesOf(header.byteLength);
-      const faultOfHeader = this.#faultOfHeader(header, position + length, segment);
-      if (faultOfHeader !== null) return { position, fault: faultOfHeader, torn: false };
+      const length = sectors.diskBytesOf(header.byteLength);
+      const headerProblem = this.#findHeaderProblem(header, position + length, segment);
+      if (headerProblem !== null) return { position, problem: headerProblem, isTorn: false };
       if (!reader.has(position, length)) await reader.load(position, length);
       const start = reader.offsetOf(position);
       const block = sectors.contentOf(reader.window, start, start + length);
-      const what = block === null ? 'a sector is not of this segment' : this.#faultOfRecords(header, block);
-      if (block === null || what !== null) {
-        const torn = sectors.countUnwritten(reader.window, start, start + length) > header.blankSectors;
-        return { position, fault: `block ${header.sequence}: ${what}`, torn };
+      const reason = block === null ? 'a sector is not of this segment' : this.#findRecordProblem(header, block);
+      if (block === null || reason !== null) {
+        const isTorn = sectors.countUnwritten(reader.window, start, start + length) > header.blankSectors;
+        return { position, problem: `block ${header.sequence}: ${reason}`, isTorn };
       }
-      this.#takeBlock(header, block, segment, position);
+      this.#replayBlock(header, block, segment, position);
       position += length;
-      this.#goodBytes = position;
-      if (header.seal) return { position, fault: null, torn: false };
+      this.#intactBytes = position;
+      if (header.seal) return { position, problem: null, isTorn: false };
     }
   }
 
-  #faultOfHeader(header: BlockHeader, end: number, segment: Segment): string | null {
+  #findHeaderProblem(header: BlockHeader, end: number, segment: Segment): string | null {
     const isFirst = this.#sequence === 0;
     if (header.sequence !== this.#sequence && !(isFirst && header.sequence > 0)) {
       return `found block ${header.sequence}, expected block ${this.#sequence}`;
@@ -252,11 +252,11 @@ export class LogScan {
   }
 
   /** `block` is the content of its sectors. */
-  #faultOfRecords(header: BlockHeader, block: Buffer): string | null {
+  #findRecordProblem(header: BlockHeader, block: Buffer): string | null {
     const end = header.byteLength;
     let chain = header.chainBefore;
     let offset = BLOCK_HEADER_BYTES;
-    let base = this.#base;
+    let base = this.#baseIndex;
     // If the beginning of the log is unknown, the first entry may have any index. Every other one must follow an entry.
     let lastIndex = base < 0 && this.#locations.isEmpty ? Number.POSITIVE_INFINITY : this.#locations.lastIndex;
     for (let record = 1; record <= header.records; record++) {
@@ -287,8 +287,8 @@ export class LogScan {
     return null;
   }
 
-  #takeBlock(header: BlockHeader, block: Buffer, { number, sectors }: Segment, position: number): void {
-    const place = sectors.roomIn(position);
+  #replayBlock(header: BlockHeader, block: Buffer, { number, sectors }: Segment, position: number): void {
+    const contentOffset = sectors.contentBytesIn(position);
     this.#chain = header.chainBefore;
     let offset = BLOCK_HEADER_BYTES;
     for (let record = 0; record < header.records; record++) {
@@ -297,28 +297,28 @@ export class LogScan {
       const type = block.readUInt32LE(offset + 8);
       const index = readUint64(block, offset + 12);
       if (type === RECORD_ENTRY) {
-        this.#locations.put(index, number, place + offset, length, this.#chain);
+        this.#locations.put(index, number, contentOffset + offset, length, this.#chain);
         this.#entries++;
       } else if (type === RECORD_LOG_RESET) {
         this.#locations.restart(index);
-        this.#base = index;
+        this.#baseIndex = index;
         this.#resetSegment = number;
       } else {
         this.#hardState = Buffer.from(body);
       }
-      this.#sink.take(type, index, body, this.#locations.firstIndex);
+      this.#sink.deliver(type, index, body, this.#locations.firstIndex);
       this.#chain = block.readUInt32LE(offset);
       offset += length;
     }
-    this.#hasRead = true;
+    this.#hasReadBlock = true;
     this.#sequence = header.sequence + 1;
     this.#blocks++;
-    this.#last = { segment: number, position, length: sectors.bytesOf(header.byteLength) };
+    this.#lastBlock = { segment: number, position, length: sectors.diskBytesOf(header.byteLength) };
   }
 
   /** Returns null if the beginning of the log is known, and is not after the end of the newest snapshot. */
-  #faultOfBeginning(): string | null {
-    if (this.#base < 0 && this.#locations.isEmpty)
+  #findStartProblem(): string | null {
+    if (this.#baseIndex < 0 && this.#locations.isEmpty)
       return 'the start of the log is unknown: it has no entry and no log reset';
     const { firstIndex } = this.#locations;
     const { index } = this.#sink.begin;
@@ -334,28 +334,28 @@ export class LogScan {
     segment: Segment,
     spares: readonly Segment[],
     position: number,
-    what: string,
-    torn: boolean,
+    reason: string,
+    isTorn: boolean,
   ): Promise<number> {
-    const remains: { readonly segment: Segment; readonly from: number; readonly to: number }[] = [];
+    const tornRanges: { readonly segment: Segment; readonly from: number; readonly to: number }[] = [];
     for (const each of [segment, ...spares]) {
       const from = each === segment ? position : SECTOR_BYTES;
       // A block header at `position` belongs to the block that was judged invalid.
       const headersFrom = each === segment ? position + SECTOR_BYTES : SECTOR_BYTES;
       const reader = new SegmentReader(each, this.#window);
-      const { blockAt, writtenEnd } = await findRemains(each, reader, from, headersFrom);
+      const { blockPosition: blockAt, writtenEnd } = await scanTail(each, reader, from, headersFrom);
       if (blockAt >= 0) {
         const proof = `a valid block follows at byte ${blockAt} of ${each.path}`;
-        throw walDamaged(segment.path, position, `${what}, but ${proof}, so the damaged data was durable`);
+        throw walDamaged(segment.path, position, `${reason}, but ${proof}, so the damaged data was durable`);
       }
-      if (writtenEnd > 0) remains.push({ segment: each, from, to: writtenEnd });
+      if (writtenEnd > 0) tornRanges.push({ segment: each, from, to: writtenEnd });
     }
-    if (!torn) throw walDamaged(segment.path, position, what);
-    const fault = this.#faultOfBeginning();
-    if (fault !== null) throw walDamaged(this.#directory, 0, fault);
+    if (!isTorn) throw walDamaged(segment.path, position, reason);
+    const problem = this.#findStartProblem();
+    if (problem !== null) throw walDamaged(this.#directory, 0, problem);
     let tornBytes = 0;
-    for (const { segment: each, from, to } of remains) {
-      await writeZeros(each.plain, from, to);
+    for (const { segment: each, from, to } of tornRanges) {
+      await writeZeros(each.bufferedFile, from, to);
       tornBytes += to - from;
     }
     await this.#makeDurable(segment, spares);
@@ -368,14 +368,14 @@ export class LogScan {
    * durable, otherwise the last one would not have been written.
    */
   async #makeDurable(segment: Segment, spares: readonly Segment[]): Promise<void> {
-    for (const each of [segment, ...spares]) await each.plain.sync();
+    for (const each of [segment, ...spares]) await each.bufferedFile.sync();
     await this.#disk.syncDirectory(this.#directory);
-    const last = this.#last;
+    const last = this.#lastBlock;
     if (last === null) return;
-    const home = last.segment === segment.number ? segment : await this.#openSegment(last.segment);
+    const owner = last.segment === segment.number ? segment : await this.#openSegment(last.segment);
     const bytes = Buffer.alloc(last.length);
-    await home.plain.read(bytes, 0, bytes.length, last.position);
-    await writeFully(home.durable, bytes, bytes.length, last.position);
-    if (home !== segment) await this.#closeSegment(home);
+    await owner.bufferedFile.read(bytes, 0, bytes.length, last.position);
+    await writeFully(owner.syncedFile, bytes, bytes.length, last.position);
+    if (owner !== segment) await this.#closeSegment(owner);
   }
 }

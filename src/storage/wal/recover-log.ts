@@ -5,10 +5,10 @@ import { newerRemedy } from '../../base/versions.ts';
 import { closeSegment, isTemporary, repairName, repairNumber, segmentNumbers, walDamaged } from '../segments/files.ts';
 import { GuardedSink } from './guarded-sink.ts';
 import { LogScan } from './log-scan.ts';
-import { completeRepair, prepareRepair, type RepairPlace } from './salvage.ts';
+import { completeRepair, prepareRepair, type RepairContext } from './salvage.ts';
 import type { RecoveredLog, RecoverySink } from './types.ts';
 
-export interface RecoverLogOptions<Sink extends RecoverySink> extends RepairPlace {
+export interface RecoverLogOptions<Sink extends RecoverySink> extends RepairContext {
   /**
    * Whether the node has had a log (`Meta.logCreated`). If so, a missing log is damage. If not, a new log is created.
    */
@@ -59,30 +59,31 @@ export async function recoverLog<Sink extends RecoverySink>(options: RecoverLogO
     const sink = await options.newSink();
     const names = await disk.list(directory);
     const numbers = segmentNumbers(names);
-    const received = new GuardedSink(sink);
-    const scan = new LogScan(disk, directory, clusterName, numbers, received);
-    const found = await examine(options, scan, names, numbers).catch(damageIn);
-    if (!(found instanceof RaftkvError)) {
-      if (found !== null && received.refusal !== null) return refuse(options, found, received.refusal.error);
+    const guardedSink = new GuardedSink(sink);
+    const scan = new LogScan(disk, directory, clusterName, numbers, guardedSink);
+    const result = await scanLog(options, scan, names, numbers).catch(rethrowUnlessCorruption);
+    if (!(result instanceof RaftkvError)) {
+      if (result !== null && guardedSink.rejection !== null)
+        return closeAndThrow(options, result, guardedSink.rejection.error);
       // Only now, so that a log stays as it was if it is refused, or damaged and not repaired.
       await removeTemporaries(options, names);
-      return { log: found && { ...found, report: { ...found.report, damage } }, damage, sink };
+      return { log: result && { ...result, report: { ...result.report, damage } }, damage, sink };
     }
-    if (options.onDamage === null || repairs === REPAIRS_MAX) throw found;
-    damage ??= found.message;
-    options.logger.error({ directory, error: found.message }, 'the log is damaged; keeping its intact part');
-    const folder = await options.onDamage(found);
+    if (options.onDamage === null || repairs === REPAIRS_MAX) throw result;
+    damage ??= result.message;
+    options.logger.error({ directory, error: result.message }, 'the log is damaged; keeping its intact part');
+    const quarantineDirectory = await options.onDamage(result);
     await removeTemporaries(options, names);
     const interrupted = repairNumber(names);
     if (interrupted === null && numbers.length === 0) return { log: null, damage, sink };
-    if (interrupted === null) await prepareRepair(options, numbers, scan.goodPart, sink.begin);
+    if (interrupted === null) await prepareRepair(options, numbers, scan.intactPrefix, sink.begin);
     const number = interrupted ?? repairNumber(await disk.list(directory));
-    if (number !== null) await completeRepair(options, number, folder);
+    if (number !== null) await completeRepair(options, number, quarantineDirectory);
   }
 }
 
 /** Returns null if there is no log. @throws RaftkvError WAL_DAMAGED, before any file was changed */
-async function examine(
+async function scanLog(
   { directory, mustExist }: Pick<RecoverLogOptions<RecoverySink>, 'directory' | 'mustExist'>,
   scan: LogScan,
   names: readonly string[],
@@ -99,13 +100,13 @@ async function examine(
 }
 
 /** Returns the error if it says that the log is damaged, and throws every other one. */
-function damageIn(error: unknown): RaftkvError {
+function rethrowUnlessCorruption(error: unknown): RaftkvError {
   if (error instanceof RaftkvError && error.code === 'WAL_DAMAGED') return error;
   throw error;
 }
 
 /** Closes the log and throws what the sink threw. */
-async function refuse(
+async function closeAndThrow(
   { directory, writer }: Pick<RecoverLogOptions<RecoverySink>, 'directory' | 'writer'>,
   log: RecoveredLog,
   error: unknown,
@@ -115,6 +116,6 @@ async function refuse(
   throw new RaftkvError(error.code, `${error.message} (${directory})`, newerRemedy(writer), error);
 }
 
-async function removeTemporaries({ disk, directory }: RepairPlace, names: readonly string[]): Promise<void> {
+async function removeTemporaries({ disk, directory }: RepairContext, names: readonly string[]): Promise<void> {
   for (const name of names.filter(isTemporary)) await disk.remove(join(directory, name));
 }

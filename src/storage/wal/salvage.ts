@@ -9,9 +9,9 @@ import {
   readSegmentHeader,
   SECTOR_BYTES,
 } from '../segments/format.ts';
-import { Sectors } from '../segments/sectors.ts';
-import { BlockStaging } from './blocks.ts';
-import type { GoodPart, LogBase } from './types.ts';
+import { SectorLayout } from '../segments/sectors.ts';
+import { BlockBuilder } from './blocks.ts';
+import type { IntactPrefix, LogBase } from './types.ts';
 
 /**
  * Repairs a damaged log: keeps the intact part before the damage, and moves aside the damaged segment and all later
@@ -32,7 +32,7 @@ import type { GoodPart, LogBase } from './types.ts';
  * The entries that a repair drops may have been acknowledged. So before it changes anything, the caller must have
  * recorded that this node must not vote (`RecoverLogOptions.onDamage`).
  */
-export interface RepairPlace {
+export interface RepairContext {
   readonly disk: Disk;
   /** The folder of the log. */
   readonly directory: string;
@@ -50,39 +50,40 @@ const COPY_BYTES = 1024 * 1024;
  * @param numbers the numbers of all segments, ascending
  */
 export async function prepareRepair(
-  place: RepairPlace,
+  context: RepairContext,
   numbers: readonly number[],
-  good: GoodPart,
-  begin: LogBase,
+  intact: IntactPrefix,
+  snapshotBase: LogBase,
 ): Promise<void> {
-  const { disk, directory } = place;
-  const number = good.reachesBack ? good.number : (numbers[0] ?? 1);
+  const { disk, directory } = context;
+  const number = intact.connectsToSnapshot ? intact.number : (numbers[0] ?? 1);
   const path = join(directory, repairName(number));
   const repaired = await createSegmentFile(disk, directory, path, async (file) => {
-    if (good.reachesBack && good.bytes > 0) await copyGoodBlocks(disk, directory, good, file);
-    else await writeNewSegment(place, number, good.reachesBack ? null : begin, good.hardState, file);
+    if (intact.connectsToSnapshot && intact.bytes > 0) await copyIntactBlocks(disk, directory, intact, file);
+    else
+      await writeNewSegment(context, number, intact.connectsToSnapshot ? null : snapshotBase, intact.hardState, file);
   });
   await repaired.close();
 }
 
 /** Copies the intact beginning of the damaged segment, and adds the sector of zeros that must follow the last block. */
-async function copyGoodBlocks(disk: Disk, directory: string, good: GoodPart, to: DiskFile): Promise<void> {
-  const path = join(directory, segmentName(good.number));
+async function copyIntactBlocks(disk: Disk, directory: string, intact: IntactPrefix, to: DiskFile): Promise<void> {
+  const path = join(directory, segmentName(intact.number));
   await withFile(disk, path, async (from) => {
-    const buffer = Buffer.allocUnsafe(Math.min(COPY_BYTES, good.bytes));
-    for (let position = 0; position < good.bytes; position += buffer.length) {
-      const length = Math.min(buffer.length, good.bytes - position);
+    const buffer = Buffer.allocUnsafe(Math.min(COPY_BYTES, intact.bytes));
+    for (let position = 0; position < intact.bytes; position += buffer.length) {
+      const length = Math.min(buffer.length, intact.bytes - position);
       const bytes = await from.read(buffer, 0, length, position);
       if (bytes < length) throw walDamaged(path, position + bytes, 'the file was truncated while it was copied');
       await writeFully(to, buffer, length, position);
     }
   });
-  await writeFully(to, Buffer.alloc(SECTOR_BYTES), SECTOR_BYTES, good.bytes);
+  await writeFully(to, Buffer.alloc(SECTOR_BYTES), SECTOR_BYTES, intact.bytes);
 }
 
 /** Writes a segment without entries. If `base` is not null, it contains a log reset and the hard state. */
 async function writeNewSegment(
-  { segmentBytes, clusterName, random }: RepairPlace,
+  { segmentBytes, clusterName, random }: RepairContext,
   number: number,
   base: LogBase | null,
   hardState: Buffer | null,
@@ -90,32 +91,38 @@ async function writeNewSegment(
 ): Promise<void> {
   const header = encodeSegmentHeader(1, number, segmentBytes, clusterName, random);
   const saltCrc = readSegmentHeader(header)?.saltCrc ?? 0;
-  const block = base === null ? Buffer.alloc(0) : firstBlock(number, saltCrc, base, hardState);
+  const block = base === null ? Buffer.alloc(0) : encodeFirstBlock(number, saltCrc, base, hardState);
   const bytes = Buffer.concat([header, block, Buffer.alloc(SECTOR_BYTES)]);
   await writeFully(to, bytes, bytes.length, 0);
 }
 
-function firstBlock(number: number, saltCrc: number, base: LogBase, hardState: Buffer | null): Buffer {
-  const staging = new BlockStaging(saltCrc);
-  staging.put(RECORD_LOG_RESET, base.index, encodeLogReset(base.term));
-  if (hardState !== null) staging.put(RECORD_HARD_STATE, 0, hardState);
-  return staging.finish({ number, saltCrc, sectors: new Sectors(0) }, SECTOR_BYTES, 1, false);
+function encodeFirstBlock(number: number, saltCrc: number, base: LogBase, hardState: Buffer | null): Buffer {
+  const builder = new BlockBuilder(saltCrc);
+  builder.put(RECORD_LOG_RESET, base.index, encodeLogReset(base.term));
+  if (hardState !== null) builder.put(RECORD_HARD_STATE, 0, hardState);
+  return builder.finish({ number, saltCrc, sectors: new SectorLayout(0) }, SECTOR_BYTES, 1, false);
 }
 
 /** Moves the damaged segments to `folder` and renames the prepared one. If it is interrupted, it must be repeated. */
-export async function completeRepair(place: RepairPlace, number: number, folder: string): Promise<void> {
-  const { disk, directory } = place;
+export async function completeRepair(
+  context: RepairContext,
+  number: number,
+  quarantineDirectory: string,
+): Promise<void> {
+  const { disk, directory } = context;
   const damaged = segmentNumbers(await disk.list(directory)).filter((each) => each >= number);
-  const taken = new Set(await disk.list(folder));
-  await moveFiles(disk, directory, damaged.reverse().map(segmentName), folder, (name) => freeName(name, taken));
+  const usedNames = new Set(await disk.list(quarantineDirectory));
+  await moveFiles(disk, directory, damaged.reverse().map(segmentName), quarantineDirectory, (name) =>
+    unusedName(name, usedNames),
+  );
   await disk.rename(join(directory, repairName(number)), join(directory, segmentName(number)));
   await disk.syncDirectory(directory);
 }
 
 /** Returns a name that is free in the folder, so that files of an earlier repair are kept. */
-function freeName(name: string, taken: Set<string>): string {
+function unusedName(name: string, usedNames: Set<string>): string {
   let free = name;
-  for (let copy = 2; taken.has(free); copy++) free = `${name}.${copy}`;
-  taken.add(free);
+  for (let copy = 2; usedNames.has(free); copy++) free = `${name}.${copy}`;
+  usedNames.add(free);
   return free;
 }

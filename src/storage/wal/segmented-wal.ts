@@ -2,7 +2,6 @@ import { endOfCallback } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { DurationHistogram } from '../../base/metrics.ts';
 import { closeSegment, type Segment } from '../segments/files.ts';
-import { type FillOptions, SegmentFiller } from '../segments/filler.ts';
 import {
   BLOCK_HEADER_BYTES,
   encodeLogReset,
@@ -12,12 +11,21 @@ import {
   RECORD_LOG_RESET,
   SECTOR_BYTES,
 } from '../segments/format.ts';
+import { type PreallocationOptions, SegmentPreallocator } from '../segments/preallocator.ts';
 import { SegmentRetention } from '../segments/retention.ts';
-import { BlockStaging, bytesOfNext, bytesOfStep, checkOpen, checkWrite, keptBy, writeFailed } from './blocks.ts';
+import {
+  BlockBuilder,
+  bytesOfNextStep,
+  bytesOfStep,
+  checkOpen,
+  checkWrite,
+  lastIndexKeptBy,
+  writeFailedError,
+} from './blocks.ts';
 import { type EntryLocations, readEntries } from './entries.ts';
 import type { RecoveredLog, Wal, WalState, WalWrite } from './types.ts';
 
-export interface SegmentedWalOptions extends FillOptions {
+export interface SegmentedWalOptions extends PreallocationOptions {
   readonly onFatal: (error: RaftkvError) => void;
 }
 
@@ -28,7 +36,7 @@ export interface SegmentedWalOptions extends FillOptions {
  */
 export class SegmentedWal implements Wal {
   readonly #options: SegmentedWalOptions;
-  readonly #filler: SegmentFiller;
+  readonly #preallocator: SegmentPreallocator;
   readonly #locations: EntryLocations;
   #state: WalState = 'open';
 
@@ -49,26 +57,26 @@ export class SegmentedWal implements Wal {
   #resetSegment: number;
   #resetInFlight = 0;
   /** The number of waiting writes that truncate or reset the log. */
-  #truncationsWaiting = 0;
+  #queuedTruncations = 0;
 
   /** The writes that are not yet completely in a block. `#stepsTaken` steps of the first one are. */
-  #waiting: WalWrite[] = [];
-  #stepsTaken = 0;
+  #queue: WalWrite[] = [];
+  #stepsStaged = 0;
 
   /** Whether a block or a seal is being written. */
-  #busy = false;
-  #sealing = false;
+  #isWriting = false;
+  #isSealing = false;
   #blockBytes = 0;
-  #blockBeganMs = 0;
+  #blockStartedMs = 0;
   readonly writeTimes = new DurationHistogram();
   /**
    * The writes that are durable when the present block is. `#landed` is the empty array of the previous block, for
    * reuse.
    */
-  #flying: WalWrite[] = [];
-  #landed: WalWrite[] = [];
+  #inFlight: WalWrite[] = [];
+  #reusableArray: WalWrite[] = [];
 
-  readonly #staging: BlockStaging;
+  readonly #builder: BlockBuilder;
   #onDrained: (() => void) | null = null;
   #closed: Promise<void> | null = null;
   readonly #reads = new Set<Promise<unknown>>();
@@ -82,22 +90,22 @@ export class SegmentedWal implements Wal {
     this.#active = log.active;
     this.#position = log.position;
     this.#nextSequence = log.nextSequence;
-    this.#staging = new BlockStaging(log.chain);
+    this.#builder = new BlockBuilder(log.chain);
     this.#hardState = log.hardState;
     this.#retention = new SegmentRetention(disk, directory, limits.walSegmentBytes, log.sealed);
     this.#resetSegment = log.resetSegment;
     this.#resetIndex = locations.firstIndex - 1;
     this.#lastIndex = locations.lastIndex;
     this.#durableIndex = locations.lastIndex;
-    this.#filler = new SegmentFiller(
+    this.#preallocator = new SegmentPreallocator(
       options,
       log.active,
       log.spares,
       this.#retention,
-      () => this.#pump(),
+      () => this.#flush(),
       (error) => this.#fail('preallocating the log', error),
     );
-    this.#filler.check(this.#position, 0);
+    this.#preallocator.preallocateIfNeeded(this.#position, 0);
   }
 
   get firstIndex(): number {
@@ -110,34 +118,34 @@ export class SegmentedWal implements Wal {
   }
 
   get byteLength(): number {
-    return this.#retention.byteLength + this.#filler.byteLength;
+    return this.#retention.byteLength + this.#preallocator.byteLength;
   }
 
   append(write: WalWrite): void {
     checkOpen(this.#state);
     checkWrite(write, this.firstIndex, this.#lastIndex, this.#options.limits.walEntryBytesMax);
-    const keeps = keptBy(write);
-    if (keeps < this.#lastIndex || write.reset !== null) {
+    const lastKeptIndex = lastIndexKeptBy(write);
+    if (lastKeptIndex < this.#lastIndex || write.reset !== null) {
       // Entries that this write replaces must not be read any more, even while it waits.
-      this.#durableIndex = Math.min(this.#durableIndex, keeps);
-      this.#truncationsWaiting++;
+      this.#durableIndex = Math.min(this.#durableIndex, lastKeptIndex);
+      this.#queuedTruncations++;
     }
     if (write.reset !== null) {
       this.#resetIndex = write.reset.index;
       this.#lastIndex = write.reset.index;
     }
     if (write.entries.length > 0) this.#lastIndex = write.firstIndex + write.entries.length - 1;
-    this.#waiting.push(write);
-    if (!this.#busy) this.#pumpSoon();
+    this.#queue.push(write);
+    if (!this.#isWriting) this.#scheduleFlush();
   }
 
   async read(fromIndex: number, toIndex: number, bytesMax: number): Promise<Buffer[]> {
     if (this.#state === 'closed') throw new RaftkvError('WAL_CLOSED', 'the log was read after it was closed');
     if (fromIndex > toIndex || fromIndex < this.firstIndex || toIndex > this.#durableIndex) {
-      const has = `begins with ${this.firstIndex} and is durable to ${this.#durableIndex}`;
+      const available = `begins with ${this.firstIndex} and is durable to ${this.#durableIndex}`;
       throw new RaftkvError(
         'INVARIANT_BROKEN',
-        `entries ${fromIndex} to ${toIndex} were requested from a log that ${has}`,
+        `entries ${fromIndex} to ${toIndex} were requested from a log that ${available}`,
       );
     }
     const { disk, directory } = this.#options;
@@ -147,19 +155,19 @@ export class SegmentedWal implements Wal {
   }
 
   get full(): boolean {
-    return this.#filler.full;
+    return this.#preallocator.full;
   }
 
   indexBehind(bytes: number): number {
-    return this.#locations.indexBehind(bytes);
+    return this.#locations.indexBeforeTail(bytes);
   }
 
   async compact(index: number, growthBytes = 0): Promise<void> {
     checkOpen(this.#state);
     if (this.#compacting !== null) return this.#compacting;
-    const keepFrom = this.#oldestNeeded(index);
+    const keepFrom = this.#oldestNeededSegment(index);
     if (!this.#retention.hasBelow(keepFrom)) return;
-    this.#locations.forgetBelow(keepFrom);
+    this.#locations.dropSegmentsBelow(keepFrom);
     this.#compacting = this.#truncatePrefix(keepFrom, growthBytes).finally(() => {
       this.#compacting = null;
     });
@@ -171,7 +179,7 @@ export class SegmentedWal implements Wal {
    * that of the newest durable entry, or that of the log reset if there is no such entry. So even after a power loss,
    * the log contains an entry or a log reset that tells where it begins.
    */
-  #oldestNeeded(index: number): number {
+  #oldestNeededSegment(index: number): number {
     const oldest = this.#locations.get(Math.min(index + 1, this.#durableIndex));
     return oldest === null ? this.#resetSegment : oldest.segment;
   }
@@ -180,7 +188,7 @@ export class SegmentedWal implements Wal {
     try {
       // A running read has looked up its locations and may still have to open the files.
       await Promise.allSettled(this.#reads);
-      await this.#filler.whenClosed();
+      await this.#preallocator.whenClosed();
       await this.#retention.removeBelow(keepFrom, growthBytes);
     } catch (error) {
       throw this.#fail('removing old segments', error);
@@ -193,185 +201,185 @@ export class SegmentedWal implements Wal {
   }
 
   async #close(): Promise<void> {
-    if (this.#state === 'open' && (this.#busy || this.#waiting.length > 0)) {
+    if (this.#state === 'open' && (this.#isWriting || this.#queue.length > 0)) {
       this.#state = 'closing';
       await new Promise<void>((resolve) => {
         this.#onDrained = resolve;
-        if (!this.#busy) this.#pump();
+        if (!this.#isWriting) this.#flush();
       });
     }
     this.#state = 'closed';
     await this.#compacting?.catch(() => {});
-    await this.#filler.stop();
-    for (const segment of [this.#active, ...this.#filler.spares]) await closeSegment(segment);
+    await this.#preallocator.stop();
+    for (const segment of [this.#active, ...this.#preallocator.spares]) await closeSegment(segment);
   }
 
   /**
    * A block is written after the callback that appended to it has returned. So all writes of one callback are in one
    * block, and what it has sent to the peers before leaves first: their disk writes take as long as this one.
    */
-  readonly #pumpSoon = endOfCallback(() => {
-    if (!this.#busy) this.#pump();
+  readonly #scheduleFlush = endOfCallback(() => {
+    if (!this.#isWriting) this.#flush();
   });
 
   /** Writes the next block if writes are waiting, no other block is being written, and there are zeros for it. */
-  #pump(): void {
-    const wanted = this.#state === 'failed' ? 0 : this.#sendNext();
-    this.#filler.check(this.#position, wanted);
+  #flush(): void {
+    const neededBytes = this.#state === 'failed' ? 0 : this.#tryWriteBlock();
+    this.#preallocator.preallocateIfNeeded(this.#position, neededBytes);
     // `close` must not wait for an operator to free space. The waiting writes were not acknowledged.
-    if (wanted > 0 && this.#filler.waitsForRoom) this.#onDrained?.();
+    if (neededBytes > 0 && this.#preallocator.isWaitingForSpace) this.#onDrained?.();
   }
 
   /** Returns the number of zero bytes that the next block waits for; 0 if it waits for none. */
-  #sendNext(): number {
-    if (this.#busy || this.#waiting.length === 0) return 0;
-    if (this.#fillStaging()) {
+  #tryWriteBlock(): number {
+    if (this.#isWriting || this.#queue.length === 0) return 0;
+    if (this.#buildBlock()) {
       this.#writeBlock(false);
       return 0;
     }
-    if (!this.#mustSeal()) return this.#active.sectors.bytesOf(this.#bytesOfFirst()) + SECTOR_BYTES;
+    if (!this.#mustSeal()) return this.#active.sectors.diskBytesOf(this.#minimumBlockBytes()) + SECTOR_BYTES;
     // The active segment is too short for the next record, so a spare segment is needed.
-    if (this.#filler.spares.length === 0) return this.#active.segmentBytes - this.#position + SECTOR_BYTES;
-    this.#staging.begin();
+    if (this.#preallocator.spares.length === 0) return this.#active.segmentBytes - this.#position + SECTOR_BYTES;
+    this.#builder.begin();
     this.#writeBlock(true);
     return 0;
   }
 
   /** Whether the first waiting record does not fit into the rest of this segment. */
   #mustSeal(): boolean {
-    return this.#bytesOfFirst() > this.#roomUpTo(this.#active.segmentBytes);
+    return this.#minimumBlockBytes() > this.#capacityUpTo(this.#active.segmentBytes);
   }
 
   /** How long a block can be that ends a sector before `end`. */
-  #roomUpTo(end: number): number {
-    return this.#active.sectors.roomIn(end - SECTOR_BYTES - this.#position);
+  #capacityUpTo(end: number): number {
+    return this.#active.sectors.contentBytesIn(end - SECTOR_BYTES - this.#position);
   }
 
-  #bytesOfFirst(): number {
-    const write = this.#waiting[0];
+  #minimumBlockBytes(): number {
+    const write = this.#queue[0];
     const repeated = this.#position === SECTOR_BYTES ? this.#hardState : null;
     const repeatedBytes = repeated === null ? 0 : RECORD_HEADER_BYTES + repeated.length;
-    return BLOCK_HEADER_BYTES + repeatedBytes + (write === undefined ? 0 : bytesOfNext(write, this.#stepsTaken));
+    return BLOCK_HEADER_BYTES + repeatedBytes + (write === undefined ? 0 : bytesOfNextStep(write, this.#stepsStaged));
   }
 
   /** Puts waiting records into the next block. Returns false if none fits. */
-  #fillStaging(): boolean {
-    const room = this.#roomUpTo(this.#active.filledTo);
-    if (this.#bytesOfFirst() > room) return false;
-    const staging = this.#staging;
-    staging.begin();
+  #buildBlock(): boolean {
+    const capacity = this.#capacityUpTo(this.#active.filledTo);
+    if (this.#minimumBlockBytes() > capacity) return false;
+    const builder = this.#builder;
+    builder.begin();
     // A segment begins with the hard state, so that earlier segments can be removed.
     if (this.#position === SECTOR_BYTES && this.#hardState !== null) {
-      staging.put(RECORD_HARD_STATE, 0, this.#hardState);
+      builder.put(RECORD_HARD_STATE, 0, this.#hardState);
     }
-    let taken = 0;
-    let whole = 0;
-    for (const write of this.#waiting) {
+    let stagedSteps = 0;
+    let stagedWrites = 0;
+    for (const write of this.#queue) {
       const steps = 1 + write.entries.length;
-      while (this.#stepsTaken < steps) {
-        const step = this.#stepsTaken;
+      while (this.#stepsStaged < steps) {
+        const step = this.#stepsStaged;
         const bytes = bytesOfStep(write, step);
         if (bytes > 0) {
-          const after = staging.end + bytes;
-          if (after > room || (taken > 0 && after > this.#options.limits.walBlockBytesMax)) break;
+          const after = builder.end + bytes;
+          if (after > capacity || (stagedSteps > 0 && after > this.#options.limits.walBlockBytesMax)) break;
           const body = write.entries[step - 1];
-          if (body === undefined) this.#putHead(write);
+          if (body === undefined) this.#putResetAndHardState(write);
           else this.#putEntry(write.firstIndex + step - 1, body);
-          taken++;
+          stagedSteps++;
         }
-        this.#stepsTaken++;
+        this.#stepsStaged++;
       }
-      if (this.#stepsTaken < steps) break;
-      this.#stepsTaken = 0;
-      this.#flying.push(write);
-      whole++;
+      if (this.#stepsStaged < steps) break;
+      this.#stepsStaged = 0;
+      this.#inFlight.push(write);
+      stagedWrites++;
     }
-    this.#takeOff(whole);
+    this.#dequeue(stagedWrites);
     return true;
   }
 
   /** Removes the first `whole` writes from the queue, because they are completely in the block. */
-  #takeOff(whole: number): void {
-    if (whole < this.#waiting.length) {
-      this.#waiting.splice(0, whole);
+  #dequeue(stagedWrites: number): void {
+    if (stagedWrites < this.#queue.length) {
+      this.#queue.splice(0, stagedWrites);
       return;
     }
-    this.#truncationsWaiting = 0;
-    this.#waiting.length = 0;
+    this.#queuedTruncations = 0;
+    this.#queue.length = 0;
   }
 
-  #putHead({ reset, hardState }: WalWrite): void {
+  #putResetAndHardState({ reset, hardState }: WalWrite): void {
     if (reset !== null) {
       this.#locations.restart(reset.index);
       this.#durableIndex = reset.index;
       this.#resetInFlight = this.#active.number;
-      this.#staging.put(RECORD_LOG_RESET, reset.index, encodeLogReset(reset.term));
+      this.#builder.put(RECORD_LOG_RESET, reset.index, encodeLogReset(reset.term));
     }
     if (hardState !== null) {
       this.#hardState = Buffer.from(hardState);
-      this.#staging.put(RECORD_HARD_STATE, 0, hardState);
+      this.#builder.put(RECORD_HARD_STATE, 0, hardState);
     }
   }
 
   #putEntry(index: number, body: Buffer): void {
-    const { end, chain } = this.#staging;
+    const { end, chain } = this.#builder;
     const { number, sectors } = this.#active;
-    const place = sectors.roomIn(this.#position) + end;
-    this.#locations.put(index, number, place, RECORD_HEADER_BYTES + body.length, chain);
+    const contentOffset = sectors.contentBytesIn(this.#position) + end;
+    this.#locations.put(index, number, contentOffset, RECORD_HEADER_BYTES + body.length, chain);
     if (index <= this.#durableIndex) this.#durableIndex = index - 1;
-    this.#staging.put(RECORD_ENTRY, index, body);
+    this.#builder.put(RECORD_ENTRY, index, body);
   }
 
   #writeBlock(seal: boolean): void {
-    const block = this.#staging.finish(this.#active, this.#position, this.#nextSequence, seal);
-    this.#busy = true;
-    this.#sealing = seal;
+    const block = this.#builder.finish(this.#active, this.#position, this.#nextSequence, seal);
+    this.#isWriting = true;
+    this.#isSealing = seal;
     this.#blockBytes = block.length;
-    this.#blockBeganMs = this.#options.clock.monotonicMs();
-    this.#active.durable.write(block, this.#position, this.#written);
+    this.#blockStartedMs = this.#options.clock.monotonicMs();
+    this.#active.syncedFile.write(block, this.#position, this.#onBlockWritten);
   }
 
-  readonly #written = (error: Error | null): void => {
+  readonly #onBlockWritten = (error: Error | null): void => {
     if (this.#state === 'failed' || this.#state === 'closed') return;
     if (error !== null) {
       this.#fail(`writing to ${this.#active.path}`, error);
       return;
     }
-    this.writeTimes.recordMs(this.#options.clock.monotonicMs() - this.#blockBeganMs);
-    this.#busy = false;
+    this.writeTimes.recordMs(this.#options.clock.monotonicMs() - this.#blockStartedMs);
+    this.#isWriting = false;
     this.#nextSequence++;
     this.#position += this.#blockBytes;
-    if (this.#sealing) this.#advance();
+    if (this.#isSealing) this.#rotateSegment();
     else this.#recordDurable();
-    const landed = this.#flying;
-    this.#flying = this.#landed;
-    this.#landed = landed;
+    const completed = this.#inFlight;
+    this.#inFlight = this.#reusableArray;
+    this.#reusableArray = completed;
     // The next block is started first, so that the disk works while the callbacks run.
-    this.#pump();
-    for (const write of landed) write.done();
-    landed.length = 0;
-    if (!this.#busy && this.#waiting.length === 0) this.#onDrained?.();
+    this.#flush();
+    for (const write of completed) write.done();
+    completed.length = 0;
+    if (!this.#isWriting && this.#queue.length === 0) this.#onDrained?.();
   };
 
   #recordDurable(): void {
     this.#durableIndex = this.#locations.lastIndex;
-    if (this.#truncationsWaiting > 0) {
-      for (const write of this.#waiting) this.#durableIndex = Math.min(this.#durableIndex, keptBy(write));
+    if (this.#queuedTruncations > 0) {
+      for (const write of this.#queue) this.#durableIndex = Math.min(this.#durableIndex, lastIndexKeptBy(write));
     }
     if (this.#resetInFlight > 0) this.#resetSegment = this.#resetInFlight;
     this.#resetInFlight = 0;
   }
 
   /** Makes the spare the active segment, after the seal of the previous one is durable. */
-  #advance(): void {
+  #rotateSegment(): void {
     const { number, filledTo: bytes, sectors } = this.#active;
-    this.#retention.add({ number, bytes, areStamped: sectors.areStamped });
-    this.#active = this.#filler.advance();
+    this.#retention.add({ number, bytes, hasStamps: sectors.hasStamps });
+    this.#active = this.#preallocator.advance();
     this.#position = SECTOR_BYTES;
   }
 
-  #fail(doing: string, cause: unknown): RaftkvError {
-    const error = writeFailed(doing, cause);
+  #fail(action: string, cause: unknown): RaftkvError {
+    const error = writeFailedError(action, cause);
     if (this.#state !== 'failed' && this.#state !== 'closed') {
       this.#state = 'failed';
       this.#options.onFatal(error);

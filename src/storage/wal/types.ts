@@ -127,7 +127,7 @@ export interface RecoveredLog {
 }
 
 /** The intact part of a damaged log: the segments before `number`, and the beginning of that segment. */
-export interface GoodPart {
+export interface IntactPrefix {
   /** The segment with the damage, which may be missing; if a spare segment is damaged, the active segment. */
   readonly number: number;
   /** The length of the intact part of this segment, which ends at a block boundary; 0 if its header is damaged. */
@@ -135,7 +135,7 @@ export interface GoodPart {
   /**
    * Whether the intact part begins at or before the end of the newest snapshot. Otherwise its entries can't be used.
    */
-  readonly reachesBack: boolean;
+  readonly connectsToSnapshot: boolean;
   /** The newest hard state in the intact part; null if there is none. */
   readonly hardState: Buffer | null;
 }

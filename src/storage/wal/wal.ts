@@ -1,9 +1,9 @@
 import type { Clock } from '../../base/clock.ts';
 import type { RaftkvError } from '../../base/errors.ts';
 import { createSegment } from '../segments/files.ts';
-import type { FillOptions } from '../segments/filler.ts';
 import { LOG_VERSIONS, SECTOR_BYTES } from '../segments/format.ts';
 import { checkLimits, WAL_LIMITS, type WalLimits } from '../segments/limits.ts';
+import type { PreallocationOptions } from '../segments/preallocator.ts';
 import { EntryLocations } from './entries.ts';
 import { type RecoverLogOptions, recoverLog } from './recover-log.ts';
 import { SegmentedWal, type SegmentedWalOptions } from './segmented-wal.ts';
@@ -77,7 +77,7 @@ export async function openWal<Sink extends RecoverySink>(options: WalOptions<Sin
   };
   await disk.makeDirectory(directory);
   const { sink, ...recovered } = await recoverLog({ ...options, segmentBytes: limits.walSegmentBytes });
-  const log = recovered.log ?? (await beginLog(settings, recovered.damage));
+  const log = recovered.log ?? (await createLog(settings, recovered.damage));
   const { report, locations } = log;
   if (report.tornBytes > 0)
     logger.warn({ directory, ...report }, 'truncated an unfinished write at the end of the log');
@@ -93,7 +93,7 @@ export async function openWal<Sink extends RecoverySink>(options: WalOptions<Sin
   return { wal, report, sink };
 }
 
-async function beginLog(options: FillOptions, damage: string | null): Promise<RecoveredLog> {
+async function createLog(options: PreallocationOptions, damage: string | null): Promise<RecoveredLog> {
   const active = await createSegment(options, 1, options.version());
   return {
     active,

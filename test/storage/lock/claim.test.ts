@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { runSteps } from '../../../src/storage/lock/held-lock.ts';
 import {
   acquire,
-  HELD_MS,
+  LEASE_MS,
   type LockOperation,
   type LockStep,
   PATIENCE_MS,
@@ -51,7 +51,7 @@ describe('a claim and a renewal', () => {
   it.each(ORDERS)('with the renewal at %i and %i of their operations', (write, list) => {
     const perform = createFiles();
     const { clock, advance } = createManualClock();
-    const contender = { folder: 'LOCK', identity: identity('claimant'), clock, watching() {} };
+    const contender = { lockDirectory: 'LOCK', identity: identity('claimant'), clock, onWatch() {} };
     const claim = createRunner(acquire({ ...contender, stateOf: () => DEAD }), perform);
     const advanceClaim = () => {
       const step = claim.step();
@@ -72,7 +72,7 @@ describe('a claim and a renewal', () => {
     while (claim.step() !== null) advanceClaim();
     expect(claim.result()).toMatchObject({ number: 2 });
     expect(clock.monotonicMs() - claimedMs).toBe(waits ? PATIENCE_MS : 0);
-    expect(PATIENCE_MS).toBeGreaterThanOrEqual(2 * HELD_MS);
+    expect(PATIENCE_MS).toBeGreaterThanOrEqual(2 * LEASE_MS);
   });
 });
 
@@ -85,10 +85,16 @@ describe('a claim on a full disk', () => {
         if (isFull && operation.kind === 'write') throw new Error('ENOSPC');
         return performOn(files, operation);
       },
-      performNow: () => {},
+      performSync: () => {},
     };
     const { clock } = createManualClock();
-    const contender = { folder: 'LOCK', identity: identity('claimant'), clock, stateOf: () => DEAD, watching() {} };
+    const contender = {
+      lockDirectory: 'LOCK',
+      identity: identity('claimant'),
+      clock,
+      stateOf: () => DEAD,
+      onWatch() {},
+    };
     await expect(runSteps(acquire(contender), disk)).rejects.toThrow('ENOSPC');
     expect([...files.keys()]).toEqual(['0000000001']);
     isFull = false;

@@ -3,13 +3,13 @@ import type { RaftkvError } from '../../../src/base/errors.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { HeldLock, type LockFiles } from '../../../src/storage/lock/held-lock.ts';
 import {
-  type Acquired,
+  type Acquisition,
   acquire,
   type LockOperation,
   type LockStep,
   type Steps,
 } from '../../../src/storage/lock/protocol.ts';
-import type { Identity, LockRecord, Place, ProcessState } from '../../../src/storage/lock/record.ts';
+import type { Identity, LockRecord, PidScope, ProcessState } from '../../../src/storage/lock/record.ts';
 import type { Random } from '../../support/random.ts';
 import { performOn } from './memory-files.ts';
 
@@ -19,7 +19,7 @@ import { performOn } from './memory-files.ts';
  * of a renewal that blocks, the others go on.
  */
 export interface Machine {
-  readonly place: Place;
+  readonly place: PidScope;
   /** How fast its monotonic clock runs. */
   readonly rate: number;
 }
@@ -181,9 +181,9 @@ export class LockProcess {
   begin(): void {
     const { clock, identity } = this;
     const steps = acquire({
-      ...{ folder: 'LOCK', identity, clock },
+      ...{ lockDirectory: 'LOCK', identity, clock },
       stateOf: (pid) => this.#stateOf(pid),
-      watching: (record) => void this.watched.push(record),
+      onWatch: (record) => void this.watched.push(record),
     });
     this.#advance(steps, undefined);
   }
@@ -240,8 +240,8 @@ export class LockProcess {
     this.kill();
   }
 
-  #advance(steps: Steps<Acquired>, result: unknown): void {
-    let next: IteratorResult<LockStep, Acquired>;
+  #advance(steps: Steps<Acquisition>, result: unknown): void {
+    let next: IteratorResult<LockStep, Acquisition>;
     try {
       next = result instanceof Error ? steps.throw(result) : steps.next(result);
     } catch (error) {
@@ -257,13 +257,13 @@ export class LockProcess {
     else this.#world.perform(this, step, (answer) => this.#advance(steps, answer));
   }
 
-  #hold(acquired: Acquired): void {
+  #hold(acquired: Acquisition): void {
     const world = this.#world;
     this.state = 'holding';
-    this.number = acquired.number;
+    this.number = acquired.generation;
     const files: LockFiles = {
       perform: (operation) => new Promise((resolve) => world.perform(this, operation, resolve)),
-      performNow: (operation) => world.performBlocking(this, operation),
+      performSync: (operation) => world.performBlocking(this, operation),
     };
     const { clock, identity } = this;
     const onLost = (error: RaftkvError) => this.#end(error);

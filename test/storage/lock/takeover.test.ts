@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import type { RaftkvError } from '../../../src/base/errors.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { HeldLock, type LockFiles } from '../../../src/storage/lock/held-lock.ts';
-import { HEARTBEAT_MS, HELD_MS, PATIENCE_MS } from '../../../src/storage/lock/protocol.ts';
+import { HEARTBEAT_MS, LEASE_MS, PATIENCE_MS } from '../../../src/storage/lock/protocol.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 import { Random } from '../../support/random.ts';
 import { type LockProcess, LockWorld, type Machine } from './lock-world.ts';
@@ -179,12 +179,12 @@ describe('a disk that does not answer', () => {
   /** Files that are held by number 1. */
   function files(fail: () => Error | null) {
     const each: LockFiles = {
-      performNow(operation) {
+      performSync(operation) {
         const error = fail();
         if (error !== null) throw error;
         return operation.kind === 'list' ? ['0000000001'] : true;
       },
-      perform: async (operation) => each.performNow(operation),
+      perform: async (operation) => each.performSync(operation),
     };
     return each;
   }
@@ -195,7 +195,7 @@ describe('a disk that does not answer', () => {
     const identity = { pid: 1, host: 'h', since: '', id: '', place: null, started: null };
     const onLost = (error: RaftkvError) => void lost.push(error);
     const options = { directory: 'd', files: files(fail), clock: clock.clock, logger: silentLogger, identity, onLost };
-    const lock = new HeldLock(options, { number: 1, renewedMs: 0, renewedWallMs: 0, beat: 0 });
+    const lock = new HeldLock(options, { generation: 1, renewedMs: 0, renewedWallMs: 0, beat: 0 });
     return { clock, lock, lost };
   }
 
@@ -210,14 +210,14 @@ describe('a disk that does not answer', () => {
     error = null;
     clock.advance(HEARTBEAT_MS / 2);
     await new Promise(setImmediate);
-    clock.advance(HELD_MS);
+    clock.advance(LEASE_MS);
     expect(lock.check()).toBe(true);
     expect(lost).toEqual([]);
   });
 
   it('ends the process with its error when the last renewal has lapsed', () => {
     const { clock, lock, lost } = hold(() => new Error('EIO'));
-    clock.advance(HELD_MS - 1);
+    clock.advance(LEASE_MS - 1);
     expect(lock.check()).toBe(true);
     clock.advance(1);
     expect(lock.check()).toBe(false);
@@ -229,7 +229,7 @@ describe('a disk that does not answer', () => {
   it('does not count as lost after a release', async () => {
     const { clock, lock, lost } = hold(() => null);
     await lock.release();
-    clock.advance(HELD_MS);
+    clock.advance(LEASE_MS);
     expect(lock.check()).toBe(false);
     expect(lost).toEqual([]);
   });

@@ -1,14 +1,14 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { SECTOR_BYTES } from '../../../src/storage/segments/format.ts';
-import { Sectors } from '../../../src/storage/segments/sectors.ts';
+import { SectorLayout } from '../../../src/storage/segments/sectors.ts';
 
 const stamps = fc.oneof(fc.constant(0), fc.integer({ min: 1, max: 5000 }), fc.integer({ min: 1, max: 0xffff_ffff }));
 const contents = fc.uint8Array({ minLength: 1, maxLength: 3000 }).map((bytes) => Buffer.from(bytes));
 
 /** A block as it is on the disk. */
-function written(sectors: Sectors, content: Buffer): Buffer {
-  const bytes = Buffer.alloc(sectors.bytesOf(content.length), 0xee);
+function written(sectors: SectorLayout, content: Buffer): Buffer {
+  const bytes = Buffer.alloc(sectors.diskBytesOf(content.length), 0xee);
   content.copy(bytes);
   expect(sectors.spread(bytes, content.length)).toBe(bytes.length);
   return bytes;
@@ -18,10 +18,10 @@ describe('a block in its sectors', () => {
   it('reads back as it was, with zeros up to the end of the last sector', () => {
     fc.assert(
       fc.property(stamps, contents, (stamp, content) => {
-        const sectors = new Sectors(stamp);
+        const sectors = new SectorLayout(stamp);
         const bytes = written(sectors, content);
         const read = sectors.contentOf(bytes, 0, bytes.length);
-        expect(read?.length).toBe(sectors.roomIn(bytes.length));
+        expect(read?.length).toBe(sectors.contentBytesIn(bytes.length));
         expect(read?.subarray(0, content.length).equals(content)).toBe(true);
         expect(read?.subarray(content.length).every((byte) => byte === 0)).toBe(true);
       }),
@@ -31,7 +31,7 @@ describe('a block in its sectors', () => {
   it('has each byte at the position of its place', () => {
     fc.assert(
       fc.property(stamps, contents, fc.nat(), (stamp, content, seed) => {
-        const sectors = new Sectors(stamp);
+        const sectors = new SectorLayout(stamp);
         const place = seed % content.length;
         expect(written(sectors, content)[sectors.positionOf(place)]).toBe(content[place]);
       }),
@@ -41,11 +41,11 @@ describe('a block in its sectors', () => {
 
 describe('a sector', () => {
   it('of zeros is unwritten', () => {
-    for (const stamp of [0, 7]) expect(new Sectors(stamp).isUnwritten(Buffer.alloc(SECTOR_BYTES), 0)).toBe(true);
+    for (const stamp of [0, 7]) expect(new SectorLayout(stamp).isUnwritten(Buffer.alloc(SECTOR_BYTES), 0)).toBe(true);
   });
 
   it('without a stamp is written if a single byte is not zero', () => {
-    const sectors = new Sectors(0);
+    const sectors = new SectorLayout(0);
     const bytes = Buffer.alloc(3 * SECTOR_BYTES);
     bytes[2 * SECTOR_BYTES - 1] = 1;
     expect([0, 1, 2].map((sector) => sectors.isUnwritten(bytes, sector * SECTOR_BYTES))).toEqual([true, false, true]);
@@ -53,14 +53,16 @@ describe('a sector', () => {
   });
 
   it('with a stamp is unwritten for each later segment, and for no other', () => {
-    const bytes = written(new Sectors(5), Buffer.alloc(900));
-    const counts = [4, 5, 6, 0xffff_ffff].map((stamp) => new Sectors(stamp).countUnwritten(bytes, 0, bytes.length));
+    const bytes = written(new SectorLayout(5), Buffer.alloc(900));
+    const counts = [4, 5, 6, 0xffff_ffff].map((stamp) =>
+      new SectorLayout(stamp).countUnwritten(bytes, 0, bytes.length),
+    );
     expect(counts).toEqual([0, 0, 2, 2]);
-    expect(new Sectors(6).contentOf(bytes, 0, bytes.length)).toBeNull();
+    expect(new SectorLayout(6).contentOf(bytes, 0, bytes.length)).toBeNull();
   });
 
   it('whose stamp has a flipped bit is neither unwritten nor part of a block', () => {
-    const sectors = new Sectors(0x0102_0304);
+    const sectors = new SectorLayout(0x0102_0304);
     for (let bit = 504 * 8; bit < SECTOR_BYTES * 8; bit++) {
       const bytes = written(sectors, Buffer.alloc(SECTOR_BYTES / 2, 1));
       bytes.writeUInt8(bytes.readUInt8(bit >> 3) ^ (1 << (bit & 7)), bit >> 3);

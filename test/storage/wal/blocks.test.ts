@@ -8,8 +8,8 @@ import {
   readBlockHeader,
   SECTOR_BYTES,
 } from '../../../src/storage/segments/format.ts';
-import { Sectors } from '../../../src/storage/segments/sectors.ts';
-import { BlockStaging, writeFailed } from '../../../src/storage/wal/blocks.ts';
+import { SectorLayout } from '../../../src/storage/segments/sectors.ts';
+import { BlockBuilder, writeFailedError } from '../../../src/storage/wal/blocks.ts';
 import { bufferBytesAtMost, bufferBytesBefore } from '../../support/garbage.ts';
 
 it.each([
@@ -17,16 +17,16 @@ it.each([
   ['ENOSPC', /^Free space/],
   ['EIO', /^Check the disk/],
 ])('a write that fails with %s names a remedy for it', (code, remedy) => {
-  const error = writeFailed('writing', Object.assign(new Error(code), { code }));
+  const error = writeFailedError('writing', Object.assign(new Error(code), { code }));
   expect(error).toMatchObject({ code: 'WAL_WRITE_FAILED', remedy: expect.stringMatching(remedy) });
 });
 
 it('the memory of a very long block is given back with the next one', async () => {
   const bytesMax = (await bufferBytesBefore()) + 1024 * 1024;
-  const staging = new BlockStaging(7);
+  const staging = new BlockBuilder(7);
   staging.begin();
   staging.put(RECORD_ENTRY, 1, Buffer.alloc(16 * 1024 * 1024));
-  staging.finish({ number: 3, saltCrc: 4, sectors: new Sectors(3) }, 512, 9, false);
+  staging.finish({ number: 3, saltCrc: 4, sectors: new SectorLayout(3) }, 512, 9, false);
   staging.begin();
   expect(await bufferBytesAtMost(bytesMax)).toBeLessThanOrEqual(bytesMax);
   expect(staging.end).toBe(BLOCK_HEADER_BYTES);
@@ -38,17 +38,17 @@ it.each([0, 3])('a block has its records back to back in sectors with stamp %i',
     // Zeros up to here, so that many sectors are blank.
     zeros: fc.nat(40_000),
   });
-  const sectors = new Sectors(stamp);
+  const sectors = new SectorLayout(stamp);
   const segment = { number: 3, saltCrc: 4, sectors };
   fc.assert(
     fc.property(fc.array(fc.array(body, { maxLength: 6 }), { minLength: 1, maxLength: 3 }), (blocks) => {
-      const staging = new BlockStaging(7);
+      const staging = new BlockBuilder(7);
       let chain = 7;
       for (const lengths of blocks) {
         staging.begin();
         const bodies = lengths.map(({ length, zeros }) => Buffer.alloc(length, 1).fill(0, 0, Math.min(zeros, length)));
         const bytes = bodies.reduce((sum, { length }) => sum + RECORD_HEADER_BYTES + length, BLOCK_HEADER_BYTES);
-        const expected = Buffer.alloc(sectors.roomIn(sectors.bytesOf(bytes)));
+        const expected = Buffer.alloc(sectors.contentBytesIn(sectors.diskBytesOf(bytes)));
         const chainBefore = chain;
         let end = BLOCK_HEADER_BYTES;
         for (const [at, each] of bodies.entries()) {

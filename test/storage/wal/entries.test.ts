@@ -22,7 +22,7 @@ describe('the places of entries', () => {
             model.push(written++);
           }
           const below = segmentOf(model[0] ?? 0) + forget - 4;
-          locations.forgetBelow(below);
+          locations.dropSegmentsBelow(below);
           while (model.length > 0 && segmentOf(model[0] ?? 0) < below) {
             model.shift();
             first++;
@@ -42,7 +42,7 @@ describe('the places of entries', () => {
         let fits = model.length;
         for (let left = bytes; fits > 0 && left >= (model[fits - 1] ?? 0) * 2; fits--)
           left -= (model[fits - 1] ?? 0) * 2;
-        expect(locations.indexBehind(bytes)).toBe(first + fits - 1);
+        expect(locations.indexBeforeTail(bytes)).toBe(first + fits - 1);
       }),
       { numRuns: 60 },
     );
@@ -54,7 +54,7 @@ describe('the places of entries', () => {
     locations.restart(70);
     expect(locations).toMatchObject({ isEmpty: true, firstIndex: 71, lastIndex: 70 });
     expect(locations.get(71)).toBeNull();
-    expect(locations.indexBehind(0)).toBe(70);
+    expect(locations.indexBeforeTail(0)).toBe(70);
     locations.put(71, 2, 512, 30, 0);
     expect(locations).toMatchObject({ isEmpty: false, firstIndex: 71, lastIndex: 71 });
   });

@@ -13,7 +13,7 @@ import type { SegmentRetention } from './retention.ts';
  * A full disk is no failure, because no entry of the log depends on the step that failed. The step is repeated, with
  * its zeros and its sync, until there is space. In the meantime the log uses what is ready.
  */
-export interface FillOptions extends SegmentOptions {
+export interface PreallocationOptions extends SegmentOptions {
   readonly clock: Clock;
   /** The version of the format in which new segments are written. */
   readonly version: () => number;
@@ -24,11 +24,11 @@ export interface FillOptions extends SegmentOptions {
 /** The pause between attempts while the disk is full: short for a waiting operator, long compared with an attempt. */
 const DISK_FULL_RETRY_MS = 500;
 
-export class SegmentFiller {
-  readonly #options: FillOptions;
+export class SegmentPreallocator {
+  readonly #options: PreallocationOptions;
   readonly #retention: SegmentRetention;
   /** Called when a step has ended, or when an attempt on a full disk is due. */
-  readonly #onRoom: () => void;
+  readonly #onProgress: () => void;
   /** Called with an error after which the log must not be written. */
   readonly #onFailure: (error: unknown) => void;
 
@@ -40,29 +40,29 @@ export class SegmentFiller {
   #running: Promise<void> | null = null;
   /** Resolves when all earlier active segments are closed. */
   #closing: Promise<void> = Promise.resolve();
-  #stopped = false;
-  #full = false;
+  #isStopped = false;
+  #isFull = false;
   /** Not null while an attempt on a full disk is scheduled. */
   #cancelRetry: (() => void) | null = null;
 
   constructor(
-    options: FillOptions,
+    options: PreallocationOptions,
     active: Segment,
     spares: readonly Segment[],
     retention: SegmentRetention,
-    onRoom: () => void,
+    onProgress: () => void,
     onFailure: (error: unknown) => void,
   ) {
     this.#options = options;
     this.active = active;
     this.spares = [...spares];
     this.#retention = retention;
-    this.#onRoom = onRoom;
+    this.#onProgress = onProgress;
     this.#onFailure = onFailure;
   }
 
   get full(): boolean {
-    return this.#full;
+    return this.#isFull;
   }
 
   /** The length of the files of the active segment and of the spares. */
@@ -72,7 +72,7 @@ export class SegmentFiller {
   }
 
   /** Whether the last attempt found the disk full and the next one is not due yet. */
-  get waitsForRoom(): boolean {
+  get isWaitingForSpace(): boolean {
     return this.#cancelRetry !== null;
   }
 
@@ -81,40 +81,43 @@ export class SegmentFiller {
    * @param position the write position in the active segment
    * @param wantedBytes the number of zero bytes that the log waits for; 0 if it doesn't wait
    */
-  check(position: number, wantedBytes: number): void {
-    if (this.#running !== null || this.#stopped || this.#cancelRetry !== null) return;
-    const shortBytes = this.#shortBytes(position, Math.max(wantedBytes, this.#options.limits.walFillAheadBytes));
-    if (shortBytes === 0) {
+  preallocateIfNeeded(position: number, wantedBytes: number): void {
+    if (this.#running !== null || this.#isStopped || this.#cancelRetry !== null) return;
+    const shortfallBytes = this.#shortfallBytes(
+      position,
+      Math.max(wantedBytes, this.#options.limits.walFillAheadBytes),
+    );
+    if (shortfallBytes === 0) {
       this.#setFull(false);
       return;
     }
-    this.#running = this.#guard(this.#fillOrWait(shortBytes)).then(() => {
+    this.#running = this.#guard(this.#fillOrWait(shortfallBytes)).then(() => {
       this.#running = null;
-      if (!this.#stopped) this.#onRoom();
+      if (!this.#isStopped) this.#onProgress();
     });
   }
 
-  async #fillOrWait(shortBytes: number): Promise<void> {
+  async #fillOrWait(shortfallBytes: number): Promise<void> {
     try {
-      await this.#fill(shortBytes);
+      await this.#fill(shortfallBytes);
     } catch (error) {
       if (!isDiskFull(error)) throw error;
-      this.#tryLater();
+      this.#scheduleRetry();
     }
   }
 
-  #tryLater(): void {
-    if (this.#stopped) return;
+  #scheduleRetry(): void {
+    if (this.#isStopped) return;
     this.#cancelRetry = this.#options.clock.after(DISK_FULL_RETRY_MS, () => {
       this.#cancelRetry = null;
-      if (!this.#stopped) this.#onRoom();
+      if (!this.#isStopped) this.#onProgress();
     });
     this.#setFull(true);
   }
 
   #setFull(full: boolean): void {
-    if (this.#full === full) return;
-    this.#full = full;
+    if (this.#isFull === full) return;
+    this.#isFull = full;
     this.#options.onFull(full);
   }
 
@@ -132,7 +135,7 @@ export class SegmentFiller {
 
   /** Waits for the running step and starts no further one. */
   async stop(): Promise<void> {
-    this.#stopped = true;
+    this.#isStopped = true;
     this.#cancelRetry?.();
     this.#cancelRetry = null;
     await this.#running;
@@ -146,13 +149,13 @@ export class SegmentFiller {
 
   #guard(work: Promise<void>): Promise<void> {
     return work.catch((error: unknown) => {
-      this.#stopped = true;
+      this.#isStopped = true;
       this.#onFailure(error);
     });
   }
 
   /** Returns the number of zero bytes that are missing ahead of the log; 0 if no step is needed. */
-  #shortBytes(position: number, aheadBytes: number): number {
+  #shortfallBytes(position: number, aheadBytes: number): number {
     let ahead = this.active.filledTo - position;
     for (const spare of this.spares) ahead += spare.filledTo;
     // One spare that is filled to its end is enough, even if segments are small.
@@ -166,11 +169,11 @@ export class SegmentFiller {
   }
 
   /** Performs one step: small if few zeros are missing, large if a burst is about to use them up. */
-  async #fill(shortBytes: number): Promise<void> {
+  async #fill(shortfallBytes: number): Promise<void> {
     const segment = this.#nextToExtend();
     if (segment !== null) {
       const { walFillStepBytes, walFillStepBytesMax } = this.#options.limits;
-      const steps = Math.ceil(Math.min(shortBytes, walFillStepBytesMax) / walFillStepBytes);
+      const steps = Math.ceil(Math.min(shortfallBytes, walFillStepBytesMax) / walFillStepBytes);
       return extendSegment(segment, Math.min(segment.segmentBytes, segment.filledTo + steps * walFillStepBytes));
     }
     const number = this.active.number + this.spares.length + 1;
