@@ -5,11 +5,11 @@ import { exposureWarnings } from './problems.ts';
 import { readTextFile } from './text-files.ts';
 
 /**
- * The file of names and passwords: `user:password` lines, as memcached's -Y. Everything behind the first colon is the
- * password. No message repeats what a line says.
+ * Parses the credentials file, which has `user:password` lines like memcached's -Y. Everything after the first colon is
+ * the password. Error messages never quote the file's content.
  */
 
-/** Each attempt is compared with every entry. */
+/** Limits the cost of a login attempt, which is compared with every entry. */
 const ENTRIES_MAX = 256;
 const LINE_END = /\r\n|\n|\r/;
 
@@ -24,7 +24,7 @@ interface AuthFile {
   readonly warnings: readonly string[];
 }
 
-/** Throws AUTH_FILE_INVALID. */
+/** @throws RaftkvError AUTH_FILE_INVALID */
 export function readAuthFile(path: string): AuthFile {
   const credentials: Credential[] = [];
   const warnings: string[] = [];
@@ -36,7 +36,7 @@ export function readAuthFile(path: string): AuthFile {
     if (problem !== '') throw authFileError(path, `line ${i + 1} ${problem}`);
     if (password.trim() !== password)
       warnings.push(
-        `authFile: the password in line ${i + 1} of ${path} begins or ends with a space, which belongs to it`,
+        `authFile: the password in line ${i + 1} of ${path} begins or ends with a space, which counts as part of the password`,
       );
     credentials.push({ user: toByteString(user), password: toByteString(password) });
   }
@@ -54,12 +54,12 @@ function readLines(path: string): string[] {
   }
 }
 
-/** Why the line is no entry, in words that do not betray it; empty if it is one. */
+/** Describes why a credential is invalid without revealing it. Returns an empty string if it is valid. */
 function findCredentialProblem(user: string, password: string): string {
   if (user === '') return 'has no user before the colon';
   if (password === '') return 'has no password after the colon';
-  if (user.includes(' ')) return 'has a space before the colon, which clients cannot send in a user';
-  if (Buffer.byteLength(user) > USER_BYTES_MAX) return `has a user of more than ${USER_BYTES_MAX} bytes`;
+  if (user.includes(' ')) return 'has a space before the colon, which clients cannot send in a user name';
+  if (Buffer.byteLength(user) > USER_BYTES_MAX) return `has a user name of more than ${USER_BYTES_MAX} bytes`;
   if (Buffer.byteLength(password) > PASSWORD_BYTES_MAX)
     return `has a password of more than ${PASSWORD_BYTES_MAX} bytes`;
   return '';

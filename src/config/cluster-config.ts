@@ -1,132 +1,143 @@
 /**
- * The content of cluster.json, for programs. In a value, relative paths begin at the working directory. Generated
- * from `schema.ts`: after a change there, run test/config/json-schema.test.ts with --update.
+ * The content of cluster.json, as an object. Relative paths in the object are resolved against the working directory.
+ * Generated from `schema.ts`: after a change there, run test/config/json-schema.test.ts with --update.
  */
 export interface ClusterConfig {
-  /** Keeps the nodes of two clusters from talking to each other, or opening each other's data. */
+  /**
+   * The cluster name. It keeps nodes of different clusters from connecting to each other or opening each other's data.
+   */
   readonly cluster: string;
-  /** Contains the data directory of each node, such as `node-1`. Relative to this file. By default ./data. */
+  /** The parent of each node's data directory, such as `node-1`. Relative to this file. Default: ./data. */
   readonly dataDir?: string;
-  /** Lines of `user:password`. Where given, a client has to log in before anything else. Read again when it changes. */
+  /** A file of `user:password` lines. If set, clients must authenticate first. Reloaded when it changes. */
   readonly authFile?: string;
   /**
-   * The origins whose web pages may use the HTTP ports, such as `https://shop.example`. Without it, no page of another
-   * server may.
+   * The origins allowed to make cross-origin requests to the HTTP ports, such as `https://shop.example`. If omitted,
+   * none are allowed.
    */
   readonly httpOrigins?: readonly string[];
-  /**
-   * Whether clients may delete all items with `flush_all`. `false` rejects it, like memcached's -F. By default true.
-   */
+  /** Whether clients may delete all items with `flush_all`. `false` rejects it, like memcached's -F. Default: true. */
   readonly flushEnabled?: boolean;
-  /** If present, all ports use TLS. The files are read again when they change. */
+  /** Enables TLS on the node's ports. The files are reloaded when they change. */
   readonly tls?: {
-    /** The authority, or several in one file, that the other end's certificate must come from. */
+    /** The file with the CA certificate, or several, that the remote side's certificate must chain to. */
     readonly ca: string;
-    /**
-     * The certificate of the node. `{id}` stands for the id of the node, so that all nodes can share one configuration.
-     */
+    /** The node's certificate file. `{id}` is replaced with the node id, so all nodes can share one configuration. */
     readonly cert: string;
-    /** The key of `cert`, with `{id}` as there. */
+    /** The private key file for `cert`. `{id}` is replaced with the node id. */
     readonly key: string;
     /**
-     * The certificate of an operator, which `raftkv` commands show to admin ports. Without it, they use the one of a
-     * node whose files they can read.
+     * The operator certificate that `raftkv` commands present to admin ports. If omitted, they use the certificate of
+     * any node whose files they can read.
      */
     readonly clientCert?: string;
-    /** The key of `clientCert`. */
+    /** The private key file for `clientCert`. */
     readonly clientKey?: string;
     /**
-     * At the client port. `mutual`: both ends show a certificate. `encrypted`: only the node. `plain`: no TLS. By
-     * default mutual.
+     * The TLS mode of the client port. `mutual`: both sides present a certificate. `encrypted`: only the node does.
+     * `plain`: no TLS. Default: mutual.
      */
     readonly clients?: 'mutual' | 'encrypted' | 'plain';
-    /** At the admin port, as `clients`. By default mutual. */
+    /** The TLS mode of the admin port, with the same values as `clients`. Default: mutual. */
     readonly admin?: 'mutual' | 'encrypted' | 'plain';
-    /** Between nodes there is no half of it: each has to know whom it talks to. By default mutual. */
+    /**
+     * The TLS mode between nodes. There is no `encrypted` mode, because peers must authenticate each other. Default:
+     * mutual.
+     */
     readonly peers?: 'mutual' | 'plain';
   };
-  /** The initial members. Later ones are added with `raftkv member add`. */
+  /** The initial members. Add more later with `raftkv member add`. */
   readonly nodes: readonly {
-    /** Never changes, and is never used again for another node. */
+    /** The node's id. It never changes, and must never be reused for another node. */
     readonly id: number;
-    /** At which the other nodes, clients and tools reach the node. */
+    /** The host name or IP address at which peers, clients and tools reach the node. */
     readonly host: string;
-    /** At which the node listens, if that is not `host`, for example 0.0.0.0 in a container. */
+    /** The address to listen on, if different from `host`; for example, 0.0.0.0 in a container. */
     readonly listenHost?: string;
-    /** `listenHost` for `clientPort` only. */
+    /** Overrides `listenHost` for `clientPort`. */
     readonly clientListenHost?: string;
-    /** `listenHost` for `peerPort` only. */
+    /** Overrides `listenHost` for `peerPort`. */
     readonly peerListenHost?: string;
-    /** `listenHost` for `adminPort` only, for example an address that only this machine can reach. */
+    /** Overrides `listenHost` for `adminPort`, for example to restrict it to loopback. */
     readonly adminListenHost?: string;
-    /** `listenHost` for `probePort` only. */
+    /** Overrides `listenHost` for `probePort`. */
     readonly probeListenHost?: string;
-    /** `listenHost` for `httpPort` only. */
+    /** Overrides `listenHost` for `httpPort`. */
     readonly httpListenHost?: string;
-    /** Speaks memcached's protocols. */
+    /** The port for memcached clients. */
     readonly clientPort: number;
-    /** Serves the other nodes. */
+    /** The port for connections from other nodes. */
     readonly peerPort: number;
-    /** Serves operators and the `raftkv` commands, over HTTP. */
+    /** The HTTP port for operators and the `raftkv` commands. */
     readonly adminPort: number;
     /**
-     * Serves `/livez`, `/readyz` and `/metrics` to everybody, without TLS; for monitoring that must not have an
-     * operator's rights.
+     * An optional port that serves `/livez`, `/readyz` and `/metrics` without TLS or authentication, for monitoring
+     * systems that should not have operator access.
      */
     readonly probePort?: number;
-    /**
-     * Serves clients over HTTP, with the rights and limits of `clientPort`. Without it, there is no HTTP for clients.
-     */
+    /** An optional port for the HTTP client API, with the same access rules and limits as `clientPort`. */
     readonly httpPort?: number;
   }[];
-  /** The interval of the leader's heartbeats. By default 100. */
+  /** How often the leader sends heartbeats. Default: 100. */
   readonly heartbeatIntervalMs?: number;
   /**
-   * A follower that hears from no leader for so long asks for an election. Each wait is random, between this and twice
-   * this. By default 300.
+   * How long a follower waits without hearing from a leader before it starts an election. Each timeout is randomized
+   * between this value and twice this value. Default: 300.
    */
   readonly electionTimeoutMs?: number;
-  /** Without a quorum, a request is held for so long before it is answered with an error. By default 10000. */
+  /** How long a request waits for a quorum before it fails. Default: 10000. */
   readonly requestTimeoutMs?: number;
-  /** Size of one file of the write-ahead log. By default 67108864. */
+  /** The size of each write-ahead log segment file. Default: 67108864. */
   readonly walSegmentBytes?: number;
-  /** Log since the last snapshot that makes a node take one, and then give old log back. By default 134217728. */
+  /**
+   * How much the log may grow after a snapshot before the node takes another one and compacts the log. Default:
+   * 134217728.
+   */
   readonly snapshotLogBytes?: number;
-  /** The replicas compare their states so long after they did so last. By default 600000. */
+  /** How often the replicas compare their states to detect divergence. Default: 600000. */
   readonly checkpointIntervalMs?: number;
-  /** The least severe lines that are logged. By default info. */
+  /** The minimum severity of log messages. Default: info. */
   readonly logLevel?: 'debug' | 'info' | 'warn' | 'error';
-  /** What a node may use. */
+  /** Per-node resource limits. */
   readonly limits?: {
-    /** The largest item: key, value and 59 bytes of overhead, as memcached's -I. By default 1048576. */
+    /**
+     * The maximum item size, counting the key, the value and 59 bytes of overhead, like memcached's -I. Default:
+     * 1048576.
+     */
     readonly itemBytesMax?: number;
     /**
-     * Keys, values and overhead of all items. At the limit writes are refused: nothing is evicted. By default
-     * 1073741824.
+     * The maximum total size of all items, including overhead. At the limit, writes are rejected; nothing is evicted.
+     * Default: 1073741824.
      */
     readonly storeBytesMax?: number;
-    /** Open client connections. Each costs a file descriptor and some 10 KiB. By default 16384. */
+    /** The maximum number of client connections. Each uses a file descriptor and about 10 KiB. Default: 16384. */
     readonly connectionsMax?: number;
     /**
-     * Writes accepted from clients and not yet applied. At the limit the node stops reading its sockets. By default
-     * 67108864.
+     * The maximum size of writes accepted but not yet applied. At the limit, the node stops reading from clients.
+     * Default: 67108864.
      */
     readonly pendingWriteBytesMax?: number;
     /**
-     * A client connection that sends nothing for so long is closed (memcached's idle_timeout); 0 for never. By default
-     * 0.
+     * Closes client connections that are idle for this long, like memcached's idle_timeout. 0 disables the timeout.
+     * Default: 0.
      */
     readonly connectionIdleMsMax?: number;
-    /** Reply bytes that one client has not taken. At the limit nothing more is executed for it. By default 262144. */
+    /**
+     * The maximum unsent reply bytes per connection. At the limit, the node pauses that client's requests. Default:
+     * 262144.
+     */
     readonly unsentBytesMax?: number;
     /**
-     * The longest line of a `get` of many keys. Every other line ends within 2048 bytes, as memcached's. By default
-     * 1048576.
+     * The maximum line length of a multi-key `get`. All other lines are limited to 2048 bytes, as in memcached.
+     * Default: 1048576.
      */
     readonly multiGetLineBytesMax?: number;
-    /** Connections of one node that `watch`, as memcached's limit. By default 20. */
+    /** The maximum number of `watch` connections per node. memcached has the same limit. Default: 20. */
     readonly watchersMax?: number;
-    /** Lines that wait for one watcher. Beyond it lines are lost, and it is told how many. By default 1048576. */
+    /**
+     * The output buffer size per watcher. When it is full, lines are dropped and the watcher is told how many. Default:
+     * 1048576.
+     */
     readonly watchedBytesMax?: number;
   };
 }

@@ -1,5 +1,7 @@
 import { RaftkvError } from '../base/errors.ts';
 
+/** JSON parsing with helpful errors: when `JSON.parse` fails, a small scanner locates the first syntax error. */
+
 /** Deeper than any configuration; keeps the scanner's recursion bounded. */
 const DEPTH_MAX = 64;
 
@@ -29,14 +31,14 @@ function positionOf(text: string, offset: number): { line: number; column: numbe
   return { line: before.length, column: (before.at(-1)?.length ?? 0) + 1 };
 }
 
-/** The position of the first error in a text that `JSON.parse` refused. */
+/** Locates the first syntax error in text that `JSON.parse` rejected. */
 function findSyntaxProblem(text: string): SyntaxProblem {
   const after = scanValue(text, skipWhitespace(text, 0), 0);
   if (typeof after !== 'number') return after;
   return expected(text, skipWhitespace(text, after), 'the end of the file');
 }
 
-/** Each scanner returns the offset behind the text that it read, or the fault. */
+/** The offset just after the scanned text, or the syntax error that stopped the scan. */
 type ScanResult = number | SyntaxProblem;
 
 function scanValue(text: string, index: number, depth: number): ScanResult {
@@ -78,7 +80,7 @@ function scanList(text: string, start: number, depth: number, close: string, ele
 }
 
 function scanString(text: string, index: number): ScanResult {
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: JSON forbids exactly these inside a text.
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: JSON forbids exactly these inside a string.
   const pattern = /"(?:[^"\\\u0000-\u001f]|\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4}))*"/y;
   return scanPattern(text, index, pattern, 'a string that ends with a double quote on the same line');
 }

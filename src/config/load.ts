@@ -9,13 +9,12 @@ import { type Config, configSchema, type NodeConfig } from './schema.ts';
 import { readTextFile } from './text-files.ts';
 
 /**
- * The configuration of a cluster, from four places, the later over the earlier:
+ * Loads the cluster configuration from four sources, each overriding the previous one:
  *
- *   defaults → cluster.json → RAFTKV_* → flags ⇒ one Config: validated, absolute, frozen
+ *   defaults → cluster.json → RAFTKV_* → flags ⇒ one Config: validated, with absolute paths, frozen
  *
- * Promises: either every field is right and the same object serves the whole life of the process, or one error lists
- * all fields that are wrong, each with the place where it was written. What contradicts each other is looked for
- * after that.
+ * Either every field is valid and the same object serves for the life of the process, or a single error lists every
+ * invalid field and where it was set. Conflicts between fields are checked once each field is valid on its own.
  */
 
 export interface Flags {
@@ -38,20 +37,20 @@ export interface LoadedConfig {
   /** Warnings for the caller to show: settings that are allowed but most likely a mistake. */
   readonly warnings: readonly string[];
   /**
-   * Those for a command that only uses the cluster: variables that
-   * have no effect. The others concern those who run nodes.
+   * The subset of `warnings` for client commands: unknown environment variables. The remaining warnings only matter to
+   * whoever runs the nodes.
    */
   readonly usageWarnings: readonly string[];
 }
 
-/** Throws CONFIG_NOT_FOUND, CONFIG_INVALID. */
+/** @throws RaftkvError CONFIG_NOT_FOUND, CONFIG_INVALID */
 export function loadConfig({ file, environment, flags = {} }: LoadOptions): LoadedConfig {
   const path = resolve(file);
   const raw = parseJson(readConfigFile(path, file), file);
-  // For editors: where the schema of the file is.
+  // `$schema` is only for editors, and is not a setting.
   if (isRecord(raw)) delete raw['$schema'];
   const fromEnvironment = readEnvironment(environment);
-  /** The source of a field that was not set by the file. */
+  /** For each overridden field, the environment variable or flag that set it. */
   const origins = new Map<string, string>();
 
   const override = (fieldPath: readonly string[], value: EnvironmentSetting['value'], origin: string) => {
@@ -62,7 +61,7 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
   if (flags.dataDir !== undefined) override(['dataDir'], flags.dataDir, '--data-dir');
   if (flags.logLevel !== undefined) override(['logLevel'], flags.logLevel, '--log-level');
 
-  // A path in the file is relative to the file, one from elsewhere to the working directory.
+  // Paths in the file are relative to the file. Paths from variables and flags are relative to the working directory.
   const resolvePath = (field: string, value: string) =>
     resolve(origins.has(field) ? process.cwd() : dirname(path), value);
   const config = checkConfig(raw, file, origins, resolvePath);
@@ -71,8 +70,8 @@ export function loadConfig({ file, environment, flags = {} }: LoadOptions): Load
 }
 
 /**
- * The configuration that a program passes as a value. Its paths are relative to the working directory, and the
- * environment does not override it.
+ * Validates a configuration that an application passes as an object. Its paths are relative to the working directory,
+ * and environment variables do not override it.
  * @throws RaftkvError CONFIG_INVALID
  */
 export function configOf(settings: ClusterConfig): Pick<LoadedConfig, 'config' | 'warnings'> {
@@ -99,7 +98,6 @@ const TLS_PATHS = ['ca', 'cert', 'key', 'clientCert', 'clientKey'];
 
 type Parsed = ReturnType<typeof configSchema.parse>;
 
-/** With every path absolute. */
 function withAbsolutePaths(parsed: Parsed, resolvePath: (field: string, value: string) => string): Parsed {
   const { authFile, tls } = parsed;
   const files = Object.entries(tls ?? {}).filter(([name]) => TLS_PATHS.includes(name));
@@ -129,12 +127,14 @@ function readConfigFile(path: string, displayName: string): string {
         cause,
       );
     }
-    const reason = code === 'EISDIR' ? 'it is a folder' : messageOf(cause, path);
+    const reason = code === 'EISDIR' ? 'it is a directory' : messageOf(cause, path);
     throw new RaftkvError('CONFIG_INVALID', `${displayName} cannot be read: ${reason}`, 'Pass a readable file.', cause);
   }
 }
 
-/** Whoever has more than these has given the wrong file, or begins at the top. */
+/**
+ * Limits the length of the error. With more problems, the file is probably the wrong one, or can be fixed in rounds.
+ */
 const PROBLEMS_SHOWN_MAX = 20;
 
 function invalidConfigError(
@@ -157,7 +157,7 @@ function invalidConfigError(
   );
 }
 
-/** False if the way to the field is blocked by something that is no object, which the schema then reports. */
+/** Sets a nested field. Returns false if the path runs through a non-object, which schema validation then reports. */
 function setAt(raw: unknown, path: readonly string[], value: unknown): boolean {
   if (!isRecord(raw)) return false;
   const [key, ...rest] = path;
@@ -180,12 +180,12 @@ function deepFreeze<T extends object>(value: T): T {
 }
 
 /**
- * The environment's names for the fields of the configuration. They derive from the schema: `limits.itemBytesMax` is
- * `RAFTKV_LIMITS_ITEM_BYTES_MAX`. The nodes have none: a list belongs into the file.
+ * Environment variable names are derived from the schema: `limits.itemBytesMax` becomes `RAFTKV_LIMITS_ITEM_BYTES_MAX`.
+ * Lists such as `nodes` have no variable and can only be set in the file.
  */
 
 const PREFIX = 'RAFTKV_';
-/** Read by the command line, not by the configuration. */
+/** Variables that the CLI reads itself. They are not configuration fields. */
 const COMMAND_LINE_NAMES = ['RAFTKV_CONFIG', 'RAFTKV_ID'];
 
 interface EnvironmentVariable {
@@ -222,7 +222,7 @@ export function readEnvironment(environment: Readonly<Record<string, string | un
   return { settings, warnings };
 }
 
-/** Compared without the prefix, which would make every name look near. */
+/** Suggests the closest known variable. Ignores the common prefix, which would make all names look similar. */
 function suggestion(name: string): string {
   const known = [...VARIABLES.map((variable) => variable.name), ...COMMAND_LINE_NAMES];
   const closest = nearest(
@@ -258,7 +258,7 @@ function variableName(path: readonly string[]): string {
   return PREFIX + path.map((key) => key.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()).join('_');
 }
 
-/** The node as a member of the cluster. */
+/** Converts a node's configuration to its cluster membership record: its id and advertised address. */
 export function memberOf({ id, host, clientPort, peerPort, adminPort }: NodeConfig) {
   return { id, address: { host, clientPort, peerPort, adminPort } };
 }

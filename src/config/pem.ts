@@ -2,28 +2,28 @@ import { X509Certificate } from 'node:crypto';
 import { readTextFile } from './text-files.ts';
 
 /**
- * Certificates and keys as people keep them: several in one file, with comments, indented, saved on Windows. OpenSSL
- * ignores everything from the first mistake on, and with it an authority that somebody has added. So it gets only whole
- * blocks, and a file with a part of one is refused.
+ * Reads PEM files as found in practice: with several blocks, comments, indentation or Windows line endings. OpenSSL
+ * silently ignores everything after the first malformed block, which could drop a newly added CA. It is therefore given
+ * only complete, normalized blocks, and a file with a partial block is rejected.
  */
 
 const BLOCK = /-----BEGIN ([A-Z0-9 ]+)-----((?:(?!-----)[\s\S])*)-----END \1-----/g;
 /**
- * The border of a block, or a full line of its content. Comments may have borders, rulers and fingerprints, too.
+ * Matches a leftover BEGIN or END line, or a full line of base64. Deliberately narrow, because comments may contain
+ * banners, rulers and fingerprints.
  */
 const BLOCK_FRAGMENT =
   /-{2,}\s*(?:BEGIN|END)[A-Z0-9 ]*(?:CERTIFICATE|KEY)\b|^\s*(?=\S*[a-z])(?=\S*[A-Z])[A-Za-z0-9+/]{60,}\s*$/m;
 const LINE = /.{1,64}/g;
 
 /**
- * The blocks of a file, each as OpenSSL writes it, without what stands around them. A key with a passphrase is left out
- * where only certificates are wanted: some tools save both in one file.
- * @throws Error with a message that says what is wrong with "it"
+ * Returns a file's PEM blocks in OpenSSL's canonical form, without the surrounding text. When only certificates are
+ * wanted, an encrypted key is skipped, because some tools store both in one file.
+ * @throws Error whose message refers to the file as "it", for the caller to prefix with the path
  */
 export function readPem(path: string, wanted: 'certificates' | 'key' = 'certificates'): string {
   const text = readTextFile(path, 'latin1');
-  if (BLOCK_FRAGMENT.test(text.replaceAll(BLOCK, '')))
-    throw new Error('it has something else than whole PEM blocks: a part of one');
+  if (BLOCK_FRAGMENT.test(text.replaceAll(BLOCK, ''))) throw new Error('it contains an incomplete PEM block');
   const all = [...text.matchAll(BLOCK)];
   const unencrypted = all.filter(
     ([, kind, content]) => !content?.includes('Proc-Type') && kind !== 'ENCRYPTED PRIVATE KEY',
@@ -39,7 +39,7 @@ export function readPem(path: string, wanted: 'certificates' | 'key' = 'certific
   return blocks.join('');
 }
 
-/** In the order of the file. @param pem as `readPem` returns it */
+/** Parses the certificates in the output of `readPem`, in file order. */
 export function certificatesIn(pem: string): X509Certificate[] {
   const certificates = [...pem.matchAll(BLOCK)].filter(([, kind]) => kind === 'CERTIFICATE');
   if (certificates.length === 0) throw new Error('it has no certificate');

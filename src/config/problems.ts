@@ -5,13 +5,15 @@ import { printable } from '../base/logger.ts';
 import { canonicalHost } from '../base/node-names.ts';
 import { type Config, configSchema, listenHost, nodeSchema } from './schema.ts';
 
-/** One mistake in the configuration, and its path. */
+/** Finds errors and likely mistakes in a configuration, both in single fields and across fields. */
+
+/** One configuration error, with the path of the field that it concerns. */
 export interface Problem {
   readonly path: readonly (string | number)[];
   readonly message: string;
 }
 
-/** The mistakes that the schema finds in `raw`, in plain words; empty if there are none. */
+/** Validates `raw` against the schema and returns the errors in readable form; empty if it is valid. */
 export function schemaProblems(raw: unknown): Problem[] {
   const result = configSchema.safeParse(raw, { reportInput: true });
   if (result.success) return [];
@@ -26,7 +28,7 @@ export function schemaProblems(raw: unknown): Problem[] {
   });
 }
 
-/** `nodes[1].clientPort` */
+/** Formats a field path, for example `nodes[1].clientPort`. */
 export function formatPath(path: readonly (string | number)[]): string {
   return printable(path.map((key, i) => (typeof key === 'number' ? `[${key}]` : i === 0 ? key : `.${key}`)).join(''));
 }
@@ -39,35 +41,35 @@ function fieldsAt(path: readonly (string | number)[]): string[] {
   return object instanceof z.ZodMiniObject ? Object.keys(object.shape) : [];
 }
 
-/** Reading a file, or listing or entering a folder. */
+/** The permission bits that let other users read a file, or list or enter a directory. */
 const WORLD_ACCESS_BITS = 0o005;
 
 /**
- * Warns if every user of this machine can read what must be private. A group is not looked at: a service manager or a
- * container runtime gives a process its files that way.
+ * Warns if a private file or directory is world-readable. Group permissions are ignored, because service managers and
+ * container runtimes use them to grant a process access to its files.
  */
 export function exposureWarnings(field: string, path: string): string[] {
   const stats = statSync(path);
   if ((stats.mode & WORLD_ACCESS_BITS) === 0) return [];
   const mode = stats.isDirectory() ? '700' : '600';
-  return [`${field}: ${path} can be read by every user of this machine; chmod ${mode} it`];
+  return [`${field}: ${path} is readable by every user on this machine; chmod ${mode} it`];
 }
 
-/** What no single field shows: fields that contradict each other. */
+/** The checks below look for conflicts between fields. */
 
-/** A lost heartbeat or two must not bring an election. */
+/** One or two lost heartbeats must not trigger an election. */
 const HEARTBEATS_PER_ELECTION_TIMEOUT_MIN = 3;
-/** Room for the largest item beside its key, its headers and what else shares the space. */
+/** Byte limits must fit this many maximum-size items, to leave headroom for keys, headers and other data. */
 const ITEMS_MIN = 2;
 
 const PORT_KINDS = ['clientPort', 'peerPort', 'adminPort', 'probePort', 'httpPort'] as const;
 
-/** @param config each field is valid by itself */
+/** @param config a configuration whose fields are each valid on their own */
 export function crossFieldProblems(config: Config): Problem[] {
   return [...nodeProblems(config.nodes), ...tunableProblems(config)];
 }
 
-/** Warns of settings that are allowed but most likely a mistake. */
+/** Warns about settings that are allowed but most likely a mistake. */
 export function crossFieldWarnings(config: Config): string[] {
   const warnings: string[] = [];
   const count = config.nodes.length;
@@ -92,7 +94,10 @@ function isLoopback(host: string): boolean {
   return host === 'localhost' || host === '::1' || host.startsWith('127.');
 }
 
-/** Warns of a protection that another setting makes useless. Without any, all ports are open, which is documented. */
+/**
+ * Warns when one security setting is undermined by another. Using none at all is a documented choice, and gets no
+ * warning.
+ */
 function securityWarnings({ nodes, authFile, tls }: Config): string[] {
   const isPlain = (port: 'clients' | 'admin' | 'peers') => (tls?.[port] ?? 'plain') === 'plain';
   if (authFile === undefined) {

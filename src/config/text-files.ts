@@ -2,25 +2,25 @@ import { closeSync, openSync, readSync } from 'node:fs';
 import { isError } from '../base/errors.ts';
 
 /**
- * The one way to read a file that a person has written: the configuration, passwords, certificates. Editors and shells
- * save text in other ways than UTF-8. What says its encoding is read as it says; what does not is refused with its
- * cause, never misread.
+ * Reads hand-edited files: the configuration, passwords and certificates. Editors and shells do not always save UTF-8,
+ * so a byte-order mark is honored, and a file in any other encoding is rejected with an explanation instead of being
+ * misread.
  */
 
-/** Far above any such file. A device or a backup that is named by mistake must not fill the memory. */
+/** Far above any real file's size. Keeps a mistyped path to a device or a backup from exhausting memory. */
 const TEXT_BYTES_MAX = 1024 * 1024;
 
-/** The byte-order marks that Windows writes; that of UTF-8 changes nothing. */
+/** The UTF-16 byte-order marks that Windows tools write. A UTF-8 mark does not affect decoding. */
 const UTF16_BOMS = [
   { encoding: 'utf-16le', mark: Buffer.of(0xff, 0xfe) },
   { encoding: 'utf-16be', mark: Buffer.of(0xfe, 0xff) },
 ] as const;
 
 /**
- * Returns the text without its byte-order mark. Lines may end in `\r\n`.
- * @param defaultEncoding the encoding of a file without a mark. `latin1` takes every byte, for formats in which only comments
- * are not ASCII.
- * @throws Error with a message that says what is wrong with "it", for `messageOf`
+ * Returns a file's text without byte-order marks. Lines may end in `\r\n`.
+ * @param defaultEncoding applies to files without a byte-order mark. `latin1` accepts every byte, which suits formats
+ * that are ASCII except for comments.
+ * @throws Error whose message refers to the file as "it", for `messageOf`
  */
 export function readTextFile(path: string, defaultEncoding: 'utf-8' | 'latin1' = 'utf-8'): string {
   const bytes = readBounded(path);
@@ -30,8 +30,8 @@ export function readTextFile(path: string, defaultEncoding: 'utf-8' | 'latin1' =
   const text = decode(bytes, encoding);
   if (text === null) throw new Error(`${describeEncodingError(bytes, encoding)}; save it as UTF-8`);
   if (text.includes('\0'))
-    throw new Error('it contains NUL, as UTF-16 without a byte-order mark does; save it as UTF-8');
-  // Files that were joined have one in the middle, too.
+    throw new Error('it contains NUL characters, so it may be UTF-16 without a byte-order mark; save it as UTF-8');
+  // Concatenated files can have byte-order marks in the middle too.
   return text.replaceAll('\uFEFF', '');
 }
 
@@ -40,14 +40,15 @@ function readBounded(path: string): Buffer {
   try {
     const bytes = Buffer.alloc(TEXT_BYTES_MAX + 1);
     let length = 0;
-    // A pipe gives its content in parts.
+    // A pipe may return short reads.
     for (let read = -1; read !== 0 && length < bytes.length; length += read) {
       read = readSync(file, bytes, length, bytes.length - length, null);
     }
-    if (length > TEXT_BYTES_MAX) throw new Error(`it is larger than ${TEXT_BYTES_MAX} bytes, so it is another file`);
+    if (length > TEXT_BYTES_MAX)
+      throw new Error(`it is larger than ${TEXT_BYTES_MAX} bytes, so it is probably the wrong file`);
     return bytes.subarray(0, length);
   } catch (error) {
-    // The error of a folder does not say which one.
+    // Node's EISDIR error from a read does not include the path.
     throw isError(error) && 'code' in error ? Object.assign(error, { path }) : error;
   } finally {
     closeSync(file);
@@ -63,7 +64,7 @@ function decode(bytes: Buffer, encoding: string): string | null {
 }
 
 function describeEncodingError(bytes: Buffer, encoding: string): string {
-  if (encoding !== 'utf-8') return 'it begins as UTF-16 and goes on as something else';
+  if (encoding !== 'utf-8') return 'it has a UTF-16 byte-order mark but is not valid UTF-16';
   const lines = bytes.toString('latin1').split('\n');
   const index = lines.findIndex((line) => decode(Buffer.from(line, 'latin1'), encoding) === null);
   return `line ${index + 1} is not UTF-8`;

@@ -8,14 +8,14 @@ import { certificatesIn, readPem } from './pem.ts';
 import { exposureWarnings } from './problems.ts';
 import type { Config, TlsConfig } from './schema.ts';
 
-/** The files that `tls` names, read and checked as far as one node can. */
+/** Loads the files named in the `tls` settings, and validates them as far as possible without contacting a peer. */
 
-/** Time enough to notice a warning and to have another made. */
+/** Leaves enough time to notice the warning and get a new certificate. */
 const EXPIRY_WARNING_DAYS = 30;
 const DAY_MS = 24 * 3600 * 1000;
 /**
- * The object identifiers of server and client authentication. A node is one end of a link to some nodes, and the other
- * end to the rest.
+ * The extended key usage OIDs for server and client authentication. A node needs both, because it accepts some peer
+ * connections and initiates others.
  */
 const PEER_KEY_USAGES = ['1.3.6.1.5.5.7.3.1', '1.3.6.1.5.5.7.3.2'];
 
@@ -28,18 +28,18 @@ export interface TlsFiles {
 
 interface DatedCertificate {
   readonly file: string;
-  /** Its subject on one line. */
+  /** The certificate's subject, on one line. */
   readonly name: string;
-  /** As the certificate has it. */
+  /** The expiration date, as formatted by `X509Certificate`. */
   readonly validTo: string;
 }
 
-/** The paths of the authority, of the certificate of a node and of its key. */
+/** Returns the paths of the CA file and of the node's certificate and key. */
 export function nodeTlsPaths(tls: TlsConfig, nodeId: number): readonly [ca: string, cert: string, key: string] {
   return [tls.ca, substituteNodeId(tls.cert, nodeId), substituteNodeId(tls.key, nodeId)];
 }
 
-/** The certificate of a node. @throws RaftkvError TLS_INVALID */
+/** Loads and validates a node's TLS files. @throws RaftkvError TLS_INVALID */
 export function readNodeTls(tls: TlsConfig, { cluster, nodes }: Config, nodeId: number): TlsFiles {
   const [ca, certFile, key] = nodeTlsPaths(tls, nodeId);
   const files = readTls(ca, certFile, key);
@@ -55,13 +55,13 @@ export function readNodeTls(tls: TlsConfig, { cluster, nodes }: Config, nodeId: 
   if (hasPeerTls && purposes !== undefined && !PEER_KEY_USAGES.every((purpose) => purposes.includes(purpose))) {
     throw tlsFileError(
       certFile,
-      'would be refused by every other node: its extended key usage lacks client or server authentication',
+      'would be rejected by every other node: its extended key usage lacks client or server authentication',
     );
   }
   return files;
 }
 
-/** The certificate of an operator's command: the one that is named for it, else that of a node of this machine. */
+/** Loads the TLS identity for admin commands: `clientCert` if set, otherwise the first usable node certificate. */
 export function readOperatorTls(tls: TlsConfig, { cluster, nodes }: Config): TlsIdentity {
   if (tls.clientCert !== undefined && tls.clientKey !== undefined) {
     const { identity } = readTls(tls.ca, tls.clientCert, tls.clientKey);
@@ -83,7 +83,7 @@ export function readOperatorTls(tls: TlsConfig, { cluster, nodes }: Config): Tls
   throw failure;
 }
 
-/** The authorities of servers that are not of the cluster. @throws RaftkvError TLS_INVALID */
+/** Reads CA certificates for verifying servers outside the cluster. @throws RaftkvError TLS_INVALID */
 export function readAuthorities(file: string): Buffer {
   return Buffer.from(checked(file, () => readPem(file)));
 }
@@ -101,10 +101,10 @@ function readTls(caFile: string, certFile: string, keyFile: string): TlsFiles {
   const privateKey = checked(keyFile, () => createPrivateKey(key));
   if (!chain[0]?.checkPrivateKey(privateKey)) throw tlsFileError(keyFile, `is not the key of ${certFile}`);
   const identity = { ca: Buffer.from(ca), cert: Buffer.from(cert), key: Buffer.from(key) };
-  // Everything else that TLS may refuse must be found here, while the old certificates are still in use.
+  // Catch anything else that TLS would reject now, while the old certificates are still in use.
   checked(certFile, () => createSecureContext({ ...identity }));
   const problem = findChainProblem(chain, caCertificates);
-  if (problem !== '') throw tlsFileError(certFile, `would be refused by every other node: ${problem} (ca: ${caFile})`);
+  if (problem !== '') throw tlsFileError(certFile, `would be rejected by every other node: ${problem} (ca: ${caFile})`);
   const certificates = [
     ...chain.map((own) => datedCertificate(certFile, own)),
     ...caCertificates.map((caCertificate) => datedCertificate(caFile, caCertificate)),
@@ -121,28 +121,28 @@ function nameOf(subject: string): string {
   return subject.replaceAll('\n', ', ');
 }
 
-/** Follows a certificate to an authority, as TLS does. Returns what is wrong on the way; empty if nothing is. */
+/** Verifies a certificate chain up to a CA, as TLS does. Describes the first problem, or returns an empty string. */
 function findChainProblem(chain: readonly X509Certificate[], caCertificates: readonly X509Certificate[]): string {
   let [current] = chain;
   for (let i = 0; current !== undefined && i <= chain.length + caCertificates.length; i++) {
     const { subject, validFrom, validTo } = current;
     const name = nameOf(subject);
-    if (Date.parse(validTo) < Date.now()) return `${name} has expired on ${validTo}`;
+    if (Date.parse(validTo) < Date.now()) return `${name} expired on ${validTo}`;
     if (Date.parse(validFrom) > Date.now()) return `${name} is not valid before ${validFrom}`;
     const signed: X509Certificate = current;
     if (caCertificates.some((caCertificate) => caCertificate.raw.equals(signed.raw)) && signed.checkIssued(signed))
       return '';
     current = issuerOf(signed, caCertificates) ?? issuerOf(signed, chain.slice(1));
     if (isIssuerShadowed(signed, caCertificates))
-      return `ca has several authorities named ${nameOf(signed.issuer)}, and TLS tries only the first, which has not signed ${name}`;
-    if (!current?.ca || !signed.verify(current.publicKey)) return `no authority in ca has signed ${name}`;
+      return `ca has several CA certificates named ${nameOf(signed.issuer)}, and TLS tries only the first, which has not signed ${name}`;
+    if (!current?.ca || !signed.verify(current.publicKey)) return `no CA certificate in ca has signed ${name}`;
   }
-  return 'its signatures lead to no authority';
+  return 'its chain does not lead to a trusted CA';
 }
 
 /**
- * The certificate that OpenSSL takes for the issuer: the first with the right name and key identifier, if there is one,
- * that has not expired. It checks the signature only afterwards, and then tries no other.
+ * Returns the issuer that OpenSSL would pick: the first unexpired candidate with a matching name and key identifier.
+ * OpenSSL checks the signature only afterwards, and does not try another candidate if that fails.
  */
 function issuerOf(signed: X509Certificate, candidates: readonly X509Certificate[]): X509Certificate | undefined {
   const issuers = candidates.filter((candidate) => signed.checkIssued(candidate));
@@ -151,7 +151,7 @@ function issuerOf(signed: X509Certificate, candidates: readonly X509Certificate[
   return issuers.find(isValid) ?? issuers.at(-1);
 }
 
-/** Whether one of the authorities has signed it, but TLS takes another one for the issuer. */
+/** Whether one of the CAs signed the certificate, but OpenSSL would pick another CA of the same name as its issuer. */
 function isIssuerShadowed(signed: X509Certificate, caCertificates: readonly X509Certificate[]): boolean {
   const issuer = issuerOf(signed, caCertificates);
   if (issuer === undefined || signed.verify(issuer.publicKey)) return false;
@@ -161,8 +161,8 @@ function isIssuerShadowed(signed: X509Certificate, caCertificates: readonly X509
 }
 
 /**
- * Warns of authorities whose certificates are refused. They have signed themselves, so they show what happens to the
- * others.
+ * Warns about CAs that are shadowed by another CA of the same name. A root CA is self-signed, so testing its own
+ * certificate predicts what happens to the certificates that it issued.
  */
 function shadowedCaWarnings(caFile: string, caCertificates: readonly X509Certificate[]): string[] {
   const names = caCertificates
@@ -170,21 +170,21 @@ function shadowedCaWarnings(caFile: string, caCertificates: readonly X509Certifi
     .map(({ subject }) => nameOf(subject));
   return [...new Set(names)].map(
     (name) =>
-      `tls: ${caFile} has several authorities named ${name}; TLS tries only the first, so certificates of the others are refused`,
+      `tls: ${caFile} has several CA certificates named ${name}; TLS tries only the first, so certificates issued by the others are rejected`,
   );
 }
 
-/** Names the certificates that expire within 30 days, or have expired. */
+/** Returns a warning for each certificate that has expired or expires within 30 days. */
 export function expiryWarnings(certificates: readonly DatedCertificate[], nowMs: number): string[] {
   return certificates
     .filter(({ validTo }) => Date.parse(validTo) - nowMs <= EXPIRY_WARNING_DAYS * DAY_MS)
     .map(({ file, name, validTo }) => {
-      const verb = Date.parse(validTo) < nowMs ? 'has expired' : 'expires';
-      return `tls: the certificate ${name} in ${file} ${verb} on ${validTo}; an expired certificate is refused`;
+      const verb = Date.parse(validTo) < nowMs ? 'expired' : 'expires';
+      return `tls: the certificate ${name} in ${file} ${verb} on ${validTo}; expired certificates are rejected`;
     });
 }
 
-/** @throws RaftkvError TLS_INVALID if `read` throws */
+/** Runs `read` and wraps any error in a TLS_INVALID error that names `file`. */
 export function checked<T>(file: string, read: () => T): T {
   try {
     return read();

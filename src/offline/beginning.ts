@@ -24,17 +24,17 @@ import { openWal } from '../storage/wal/wal.ts';
 import { chooseCasStart } from './cas-counter.ts';
 
 /**
- * Makes the data directory of the node with which a new history begins (docs/why/members.md, "A restore fills one
- * node"): by a restore, or by a recovery.
+ * Builds the data directory of the first node of a new cluster, from a restored backup or recovered data
+ * (docs/why/members.md, "A restore fills one node").
  */
 
 export interface InitialState {
-  /** The last entry in the state that the new history begins with. */
+  /** The index and term of the last entry applied to `state`. */
   readonly index: number;
   readonly term: number;
-  /** The term to begin with; a vote in it has not been given. At least `term`. */
+  /** The term in which the new cluster starts. At least `term`, and no vote has been cast in it. */
   readonly currentTerm: number;
-  /** Its sessions are dropped: each was of a process of the old history. */
+  /** The initial state. Its sessions are discarded, because they belong to processes of the old cluster. */
   readonly state: StateMachine;
 }
 
@@ -43,21 +43,21 @@ export interface BeginningNode {
   readonly clock: Clock;
   /** Uniform in [0, 1). */
   readonly random: () => number;
-  /** To fill a directory, it must be empty. */
+  /** The data directory to populate. It must be empty. */
   readonly directory: string;
   readonly clusterName: string;
   readonly nodeId: NodeId;
-  /** All nodes that the cluster is to have, this one among them. */
+  /** All intended members of the new cluster, including this node. */
   readonly members: readonly InitialMember[];
   readonly walSegmentBytes: number;
 }
 
-/** The size of one slice of the state. It bounds the memory; nothing else waits for a slice. */
+/** How much state is serialized at a time. This only bounds memory, as no requests are being served. */
 const SLICE_BYTES = 256 * 1024;
 
 export interface NewHistory {
   readonly clusterId: ClusterId;
-  /** What the operator should know about the new cluster's CAS values, as a line of text. Usually empty. */
+  /** A warning for the operator about the new cluster's CAS values. Usually empty. */
   readonly warning: string;
 }
 
@@ -67,8 +67,8 @@ const COUNTER_AHEAD_WARNING =
   'but may repeat those of another restore.\n';
 
 /**
- * Fills the data directory, which is valid once this has returned.
- * @throws RaftkvError BACKUP_INVALID if a counter in the state is about to overflow; CLOCK_WRONG. Nothing was written.
+ * Populates the data directory as the first node of a cluster with a new id. It is valid once the promise resolves.
+ * @throws RaftkvError BACKUP_INVALID if a counter is close to overflowing, or CLOCK_WRONG, before writing anything
  */
 export async function beginHistory(initial: InitialState, node: BeginningNode): Promise<NewHistory> {
   const { index, currentTerm, state } = initial;
@@ -84,20 +84,20 @@ export async function beginHistory(initial: InitialState, node: BeginningNode): 
 
 function checkCounterHeadroom(counters: Readonly<Record<string, number>>): void {
   for (const [name, value] of Object.entries(counters)) {
-    // It grows with each write, and is exact only up to twice this: a
-    // file that was made to harm could leave no room for the first.
+    // Counters grow with every write and are exact only up to twice COUNT_MAX. A maliciously crafted file could
+    // otherwise make the very first write overflow.
     if (value <= COUNT_MAX) continue;
     throw new RaftkvError(
       'BACKUP_INVALID',
-      `the ${name} is ${value}, which no cluster reaches by itself: the data was forged or damaged`,
+      `the ${name} is ${value}, which no cluster reaches in normal operation: the data is forged or corrupt`,
       'Nothing was written. Use another backup, from a source that you trust.',
     );
   }
 }
 
 /**
- * The configuration with which one node begins a history of its own. It is the only voter. The other members start
- * empty: the leader brings them in, and promotes each once it has caught up.
+ * Builds the new cluster's first configuration, with this node as the only voter. The other members start as empty
+ * learners, and the leader promotes each one once it has caught up.
  */
 function initialConfiguration(
   nodeId: NodeId,
@@ -123,9 +123,9 @@ function initialConfiguration(
 }
 
 /**
- * Makes the data directory of a member out of a state:
+ * Builds a member's data directory from a state machine, in this order:
  *
- *   snapshot with the state and who the members are ─▶ a log begun behind it, with the term ─▶ meta: a member
+ *   snapshot (state and configuration) ─▶ empty log after it, with the current term ─▶ meta, marked as a member
  */
 export async function buildNode(
   node: Omit<BeginningNode, 'members'>,
@@ -140,7 +140,7 @@ export async function buildNode(
   const meta = await openMeta({ disk, directory, clusterName, nodeId, newDirectoryId });
   const snapshots = join(directory, SNAPSHOTS_FOLDER);
   await disk.makeDirectory(snapshots);
-  // The log of a new history names no entry of the old one.
+  // The new cluster's log digests do not continue from the old cluster's entries.
   const logDigest = NO_DIGEST;
   const head = { index, term, logDigest, clusterName, configuration: encodeConfiguration(configuration, 0) };
   await writeSnapshotFile(disk, join(snapshots, snapshotName(index, term)), head, async (write) => {
@@ -159,7 +159,7 @@ async function createLog(node: Omit<BeginningNode, 'members'>, initial: InitialS
   const failed = new Promise<never>((_resolve, reject) => {
     fail = reject;
   });
-  // Heard below; a failure after that has been reported there already.
+  // The race below reports failures. Avoid an unhandled rejection if one arrives outside of it.
   failed.catch(() => {});
   const { wal } = await openWal({
     disk,

@@ -24,13 +24,15 @@ import { lockFiles, systemFacts } from '../storage/lock/system.ts';
 import { META_NAME, SNAPSHOTS_FOLDER, WAL_FOLDER } from '../storage/meta.ts';
 import { refuseUnknownFormats } from './formats.ts';
 
-/** Data directories that tools work on while no node does. */
+/**
+ * Support for offline tools that work on a stopped node's data directory: locking, file ownership, crash-safe
+ * replacement of all data, and a read-only disk.
+ */
 
 /**
- * Runs `work` while no node uses the directory. A directory that was never locked, or that is not writable, cannot be
- * locked, so it is used as it is.
- * @throws RaftkvError DATA_DIR_LOCKED; FORMAT_UNSUPPORTED;
- * REPLACEMENT_UNFINISHED; an error of the system if there is no such folder
+ * Runs `work` while holding the directory's lock, so that no node can use it. A directory that has never been locked,
+ * or that is not writable, is used without a lock.
+ * @throws RaftkvError DATA_DIR_LOCKED, FORMAT_UNSUPPORTED, REPLACEMENT_UNFINISHED; ENOENT if the directory is missing
  */
 export async function withNodeStopped<T>(directory: string, work: () => Promise<T>): Promise<T> {
   readdirSync(directory);
@@ -50,7 +52,7 @@ export async function withNodeStopped<T>(directory: string, work: () => Promise<
   }
 }
 
-/** Describes the process that uses a directory; null unless one is certain to be alive. Changes nothing. */
+/** Describes the process that holds a directory's lock, or returns null unless it is certainly alive. Read-only. */
 export function holderOf(directory: string): string | null {
   const folder = join(directory, LOCK_DIRECTORY);
   if (!existsSync(folder)) return null;
@@ -60,7 +62,7 @@ export function holderOf(directory: string): string | null {
 }
 
 /**
- * Takes a directory for a tool, which ends with the error as soon as the lock is lost.
+ * Locks a directory for an offline tool. If the lock is later lost, the error is thrown and terminates the tool.
  * @throws RaftkvError DATA_DIR_LOCKED
  */
 export async function lockForTool(directory: string): Promise<DataDirLock> {
@@ -76,9 +78,9 @@ export async function lockForTool(directory: string): Promise<DataDirLock> {
 }
 
 /**
- * Locks a directory for a tool that changes it, and creates it if it doesn't exist.
- * @param work gets a disk that writes nothing any more once the lock is lost
- * @throws RaftkvError DATA_DIR_LOCKED; FORMAT_UNSUPPORTED
+ * Runs `work` to modify a directory while holding its lock. Creates the directory if it doesn't exist.
+ * @param work receives a disk that blocks all writes once the lock is lost
+ * @throws RaftkvError DATA_DIR_LOCKED, FORMAT_UNSUPPORTED
  */
 export async function changeDirectory<T>(directory: string, work: (disk: Disk) => Promise<T>): Promise<T> {
   await refuseUnknownFormats(readOnlyDisk, directory);
@@ -96,9 +98,9 @@ export async function changeDirectory<T>(directory: string, work: (disk: Disk) =
 }
 
 /**
- * Gives what root has created in `path` to the owner of `model`. Often root runs a tool on the data of a service, whose
- * user could not start the node again if the new files belonged to root. Only Linux can do it safely; elsewhere the
- * next start says what to do.
+ * Transfers root-owned files under `path` to the owner of `referencePath`. Tools are often run as root on a service's
+ * data, and the service user could not restart the node if the new files belonged to root. This is only safe on Linux;
+ * elsewhere the next startup tells the operator what to do.
  */
 function chownToOwnerOf(referencePath: string, path: string): void {
   if (!thisPlatform.hasDescriptorPaths || process.getuid?.() !== 0) return;
@@ -107,8 +109,8 @@ function chownToOwnerOf(referencePath: string, path: string): void {
 }
 
 /**
- * The new owner may change the folder meanwhile, and must not get a file from elsewhere. So no link is followed, each
- * file is opened by way of its open folder, and a file with a second name stays as it is.
+ * Recursively chowns root-owned files. The new owner could modify the directory concurrently to gain an unrelated file,
+ * so symlinks are not followed, each file is opened through its parent's descriptor, and hard-linked files are skipped.
  */
 function chownRootFiles(path: string, uid: number, gid: number): void {
   if (lstatSync(path).isSymbolicLink()) return;
@@ -123,7 +125,7 @@ function chownRootFiles(path: string, uid: number, gid: number): void {
   }
 }
 
-/** A tool's output is its result; what it waits for goes to the terminal beside it. */
+/** Progress messages go to stderr, because stdout is reserved for the tool's result. */
 const printToStderr = (_fields: object, message: string) => void process.stderr.write(`${message}\n`);
 const toolLogger: Logger = { debug() {}, info() {}, warn: printToStderr, error: printToStderr };
 
@@ -137,12 +139,10 @@ async function lockIfWritable(directory: string): Promise<DataDirLock | null> {
   }
 }
 
-/**
- * What an empty directory may contain: the files of a lock, and what ext4 creates in the top folder of a file system.
- */
+/** Entries that a directory may contain and still count as empty: the lock, and ext4's `lost+found`. */
 const IGNORED_NAMES = [LOCK_DIRECTORY, 'lost+found'];
 
-/** @throws RaftkvError DATA_DIR_NOT_EMPTY if it contains any data */
+/** @throws RaftkvError DATA_DIR_NOT_EMPTY if the directory contains any data */
 export function refuseNonEmpty(directory: string): void {
   if (!existsSync(directory)) return;
   const names = readdirSync(directory).filter((name) => !IGNORED_NAMES.includes(name) && name !== UNFINISHED_DIRECTORY);
@@ -155,31 +155,31 @@ export function refuseNonEmpty(directory: string): void {
 }
 
 /**
- * Replacing all data of a directory. The directory itself stays,
- * because it may be a mount point, which cannot be renamed:
+ * The stages of replacing all data in a directory. The directory itself is never renamed, because it may be a mount
+ * point.
  *
- *   node-N/unfinished/   the new data is built; without effect, and removed by the next start
- *        │ renamed: from this moment on the directory has the new data
+ *   node-N/unfinished/   the new data is built here; if interrupted, the next startup removes it
+ *        │ rename: the commit point
  *        ▼
- *   node-N/replacement/  each part changes places with the old one; the next start continues if this was interrupted
+ *   node-N/replacement/  each entry is swapped with the old one; if interrupted, the next startup resumes
  *        │
  *        ▼
- *   node-N/              the new data, and the old data in before-recovery-<time>/
+ *   node-N/              the new data, with the old data in before-recovery-<time>/
  */
 const UNFINISHED_DIRECTORY = 'unfinished';
 const REPLACEMENT_DIRECTORY = 'replacement';
-/** In `REPLACEMENT`, the parts that were replaced so far. */
+/** The subdirectory of `REPLACEMENT_DIRECTORY` that collects the old files as they are swapped out. */
 const REPLACED_DIRECTORY = 'replaced';
 
 export interface Replaced<T> {
   readonly result: T;
-  /** The folder that now contains the old data; null if there was none. */
+  /** The directory that now holds the old data, or null if there was none. */
   readonly aside: string | null;
 }
 
 /**
- * The caller must hold the lock of the directory. If `build` fails, the directory is as before.
- * @param build creates all of a data directory in the folder that it gets
+ * Crash-safely replaces all data in a directory, whose lock the caller must hold. If `build` fails, nothing changes.
+ * @param build creates a complete data directory at the given path
  */
 export async function replaceData<T>(
   disk: Disk,
@@ -200,9 +200,8 @@ export async function replaceData<T>(
 }
 
 /**
- * Completes a replacement that was interrupted, and removes one that never took
- * effect. To be called before anything else is read from a directory, by the
- * holder of its lock. Returns the folder with the old data; null if there is none.
+ * Completes an interrupted replacement, or removes one that never reached its commit point. The lock holder must call
+ * this before reading anything else. Returns the directory with the old data, or null if there is none.
  */
 export async function completeReplacement(disk: Disk, directory: string): Promise<string | null> {
   const names = await disk.list(directory);
@@ -211,7 +210,7 @@ export async function completeReplacement(disk: Disk, directory: string): Promis
   const replacement = join(directory, REPLACEMENT_DIRECTORY);
   const replaced = join(replacement, REPLACED_DIRECTORY);
   for (const name of [SNAPSHOTS_FOLDER, WAL_FOLDER, META_NAME]) {
-    // A part that is not there any more was moved before the interruption.
+    // A missing entry was already moved before the interruption.
     if (!(await disk.list(replacement)).includes(name)) continue;
     if ((await disk.list(directory)).includes(name)) {
       await disk.makeDirectory(replaced);
@@ -227,7 +226,7 @@ export async function completeReplacement(disk: Disk, directory: string): Promis
   return hadData ? aside : null;
 }
 
-/** A part that is a file system of its own could not be moved, and the replacement would never be complete. */
+/** A subdirectory that is a mount point cannot be renamed, so the replacement could never complete. */
 function checkNoMountPoints(directory: string): void {
   const { dev } = lstatSync(directory);
   for (const name of [SNAPSHOTS_FOLDER, WAL_FOLDER]) {
@@ -241,7 +240,7 @@ function checkNoMountPoints(directory: string): void {
   }
 }
 
-/** Moves a file or folder, durably. */
+/** Durably moves a file or directory. */
 async function move(disk: Disk, from: string, to: string): Promise<void> {
   await disk.rename(from, to);
   await disk.syncDirectory(dirname(to));
@@ -253,12 +252,12 @@ function removeDirectory(path: string): Promise<void> {
 }
 
 /**
- * A disk on which nothing can be changed: for looking at data that must stay as it is, also where this process may not
- * write. Whatever is written, renamed or removed seems to be done, and is not.
+ * A disk for inspecting data without modifying it, even without write permission. Writes, renames and removals report
+ * success but do nothing.
  */
 export const readOnlyDisk = createReadOnlyDisk(() => {});
 
-/** @param onRead gets the number of bytes that were read */
+/** @param onRead called with the byte count of each read */
 export function createReadOnlyDisk(onRead: (bytes: number) => void): Disk {
   return {
     async makeDirectory() {},

@@ -18,45 +18,46 @@ import { type RecoverLogOptions, recoverLog } from '../storage/wal/recover-log.t
 import type { LogBase, RecoveryReport, RecoverySink } from '../storage/wal/types.ts';
 
 /**
- * Walks a node's data directory while no node runs, and believes nothing in it before it verifies:
+ * Inspects and verifies a stopped node's data directory, trusting nothing in it until it has been checked:
  *
- *   meta ─▶ whose it is ─▶ each snapshot, chunk by chunk ─▶ the log behind the newest good one, entry by entry
+ *   meta ─▶ cluster ownership ─▶ each snapshot, chunk by chunk ─▶ the log after the newest intact one, entry by entry
  */
 
 interface StoredSnapshot extends SnapshotFileHead {
   readonly path: string;
-  /** Null if only its head was read. */
+  /** The number of items in the snapshot, or null if only its metadata was read. */
   readonly items: number | null;
 }
 
 interface Finding {
   readonly path: string;
-  /** Null if it is whole. */
+  /** What is wrong with the file, or null if it is intact. */
   readonly fault: RaftkvError | null;
 }
 
 export interface Examination {
   readonly findings: readonly Finding[];
-  /** Null if it is missing or damaged. */
+  /** Null if `meta` is missing or corrupt. */
   readonly meta: MetaContent | null;
-  /** The snapshots that verify, by index. */
+  /** The intact snapshots, sorted by index. */
   readonly snapshots: readonly StoredSnapshot[];
-  /** Null if it is missing or damaged. */
+  /** Null if the log is missing or corrupt. */
   readonly log: OfflineLog | null;
 }
 
 export interface ExamineOptions {
-  /** A disk that allows no change. */
+  /** Must be a read-only disk. */
   readonly disk: Disk;
   readonly directory: string;
-  /** Reads only the head and the end of each snapshot, which is enough to read the log. */
+  /** Reads only each snapshot's header and trailer, which is enough to read the log. */
   readonly headsOnly?: boolean;
-  /** Every entry of the log, ascending. Its bytes are good only until the call returns. */
+  /** Called for each log entry in index order. The entry's bytes are valid only during the call. */
   readonly onEntry?: (entry: Entry) => void;
 }
 
 /**
- * @throws RaftkvError DATA_DIR_FOREIGN if the folder is no data directory; FORMAT_UNSUPPORTED; the disk's own errors.
+ * Verifies `meta`, the snapshots and the log, and reports a finding for each.
+ * @throws RaftkvError DATA_DIR_FOREIGN if `directory` is not a data directory; FORMAT_UNSUPPORTED; I/O errors
  */
 export async function examineNode({
   disk,
@@ -71,7 +72,7 @@ export async function examineNode({
       findings.push({ path, fault: null });
       return result;
     } catch (error) {
-      // A file that this program does not know is no damage.
+      // An unsupported format is not corruption.
       if (!(error instanceof RaftkvError) || error.code === 'FORMAT_UNSUPPORTED') throw error;
       findings.push({ path, fault: error });
       return null;
@@ -80,7 +81,7 @@ export async function examineNode({
   const names = await disk.list(directory);
   const found = await findClusterName(disk, directory);
   if (found === null && !names.includes(META_NAME)) throw notDataDirectoryError(directory, names);
-  // Only a damaged meta file is left: it is reported as such below.
+  // Without a cluster name, the directory has only a corrupt meta file, which is reported below.
   const clusterName = found ?? '';
   const meta = await runCheck(join(directory, META_NAME), () => readRequiredMeta(disk, directory));
 
@@ -136,7 +137,7 @@ async function readSnapshot(
   return { ...head, path, items: headsOnly ? null : loader.finish().items };
 }
 
-/** Checks of each entry beside its checksum. */
+/** Creates the log consistency checks that go beyond checksums: digests, terms, payloads and the commit index. */
 function createEntryChecks() {
   let lastTerm = 0;
   let lastDigest = NO_DIGEST;
@@ -145,7 +146,7 @@ function createEntryChecks() {
       const { index, term, kind, bytes } = entry;
       const recordedDigest = digestBefore(entry);
       if (recordedDigest !== NO_DIGEST && lastDigest !== NO_DIGEST && recordedDigest !== lastDigest)
-        throw inconsistentLogError(`entry ${index} names another digest of the entry before it than that entry has`);
+        throw inconsistentLogError(`entry ${index} records a digest that does not match the previous entry`);
       lastDigest = digestOf(entry);
       if (term < lastTerm)
         throw inconsistentLogError(`entry ${index} has term ${term}, but the entry before it has term ${lastTerm}`);
@@ -162,10 +163,10 @@ function createEntryChecks() {
 }
 
 function inconsistentLogError(problem: string): RaftkvError {
-  return new RaftkvError('WAL_DAMAGED', `the log is inconsistent: ${problem}`, 'Keep a copy of the folder.');
+  return new RaftkvError('WAL_DAMAGED', `the log is inconsistent: ${problem}`, 'Keep a copy of the data directory.');
 }
 
-/** @throws RaftkvError META_DAMAGED, also if the file is missing; FORMAT_UNSUPPORTED. */
+/** @throws RaftkvError META_DAMAGED if `meta` is corrupt or missing; FORMAT_UNSUPPORTED */
 export async function readRequiredMeta(disk: Disk, directory: string): Promise<MetaContent> {
   const meta = await readMeta(disk, directory);
   if (meta === null) throw new RaftkvError('META_DAMAGED', `${join(directory, META_NAME)} is missing`);
@@ -173,8 +174,8 @@ export async function readRequiredMeta(disk: Disk, directory: string): Promise<M
 }
 
 /**
- * The cluster name, from the log, else a snapshot, else `meta`: each
- * of them may be damaged. Null if none of them tells it.
+ * Looks for the cluster name in the log, then the snapshots, then `meta`, since any of them may be corrupt. Returns
+ * null if none has it.
  */
 async function findClusterName(disk: Disk, directory: string): Promise<string | null> {
   const wal = join(directory, WAL_FOLDER);
@@ -192,43 +193,43 @@ async function findClusterName(disk: Disk, directory: string): Promise<string | 
 function notDataDirectoryError(directory: string, names: readonly string[]): RaftkvError {
   const nodes = names.filter((name) => /^node-\d+$/.test(name)).map((name) => join(directory, name));
   const remedy =
-    nodes.length > 0 ? `Pass the folder of one node: ${nodes.join(', ')}.` : 'Pass the data directory of a node.';
+    nodes.length > 0
+      ? `Pass the data directory of one node: ${nodes.join(', ')}.`
+      : 'Pass the data directory of a node.';
   return new RaftkvError('DATA_DIR_FOREIGN', `${directory} is not the data directory of a node`, remedy);
 }
 
-/** A node's log, read while no node runs. */
-
-/** `disk` allows no change, unless `onDamage` is to repair the log. */
+/** Options for reading a stopped node's log. `disk` must be read-only unless `onDamage` is set to repair the log. */
 export interface OfflineLogOptions extends Omit<RecoverLogOptions<RecoverySink>, 'newSink' | 'logger'> {
   /** The node's data directory. */
   readonly directory: string;
-  /** The last entry in the newest good snapshot; index 0 without one. */
+  /** The last entry included in the newest intact snapshot; index 0 without a snapshot. */
   readonly begin: LogBase;
-  /** Every entry as the log has it now, ascending. Its bytes are good only until the call returns. */
+  /** Called in index order for each entry that was not overwritten. Its bytes are valid only during the call. */
   onEntry(entry: Entry): void;
 }
 
 export interface OfflineLog {
-  /** `lastIndex + 1` where it is empty. */
+  /** `lastIndex + 1` if the log is empty. */
   readonly firstIndex: number;
   readonly lastIndex: number;
   /**
-   * The term of the last entry, or of the base of an empty log. Of two
-   * logs, the one with the higher term, then index, has more.
+   * The term of the last entry, or of the base of an empty log. As in Raft elections, the log with the higher last
+   * term, then the higher last index, is more up to date.
    */
   readonly lastTerm: number;
-  /** The newest; null if none was written. */
+  /** The latest hard state, or null if none was written. */
   readonly hardState: HardState | null;
   readonly report: RecoveryReport;
 }
 
-/** The bytes of entries that are in memory at once. */
+/** The most entry bytes held in memory at a time. */
 const ENTRIES_BYTES_MAX = 4 * 1024 * 1024;
 
 /**
- * Returns null if there is no log. It is examined first, and then its entries are read: which of them later ones have
- * replaced is known only at its end.
- * @throws RaftkvError WAL_DAMAGED, FORMAT_UNSUPPORTED, DATA_DIR_FOREIGN, and what `onEntry` throws.
+ * Reads a stopped node's log, or returns null if there is none. This takes two passes, because only the end of the
+ * first reveals which entries were overwritten.
+ * @throws RaftkvError WAL_DAMAGED, FORMAT_UNSUPPORTED, DATA_DIR_FOREIGN; errors thrown by `onEntry`
  */
 export async function readOfflineLog(options: OfflineLogOptions): Promise<OfflineLog | null> {
   const { disk, begin } = options;

@@ -9,10 +9,12 @@ import { LOG_VERSIONS, readSegmentHeader, SECTOR_BYTES } from '../storage/segmen
 import { readFirstChunk } from '../storage/snapshots/reader.ts';
 import { snapshotPaths } from './examination.ts';
 
+/** Detects data directories written by a newer raftkv version before anything in them is modified. */
+
 /**
- * Refuses a data directory with a file whose format this program does not know. To be called before anything there is
- * changed, the lock included: the version that wrote the file goes on with it. Whatever else is wrong is left to those
- * who read the files.
+ * Rejects a data directory that contains a file in an unsupported format. Call it before changing anything there,
+ * including the lock, so that the version that wrote the file can keep using the directory. All other problems are left
+ * to the code that reads the files.
  * @throws RaftkvError FORMAT_UNSUPPORTED
  */
 export async function refuseUnknownFormats(disk: Disk, directory: string): Promise<void> {
@@ -33,7 +35,7 @@ export async function refuseUnknownFormats(disk: Disk, directory: string): Promi
   }
 }
 
-/** @param chunk the first of a snapshot */
+/** @param chunk the snapshot's first chunk, which holds the state machine's format version */
 function checkStateFormat(chunk: Buffer, path: string, writer: string): void {
   try {
     new SnapshotLoader().push(chunk);
@@ -43,7 +45,7 @@ function checkStateFormat(chunk: Buffer, path: string, writer: string): void {
   }
 }
 
-/** Returns null after any error but that of an unknown format. */
+/** Runs `work`, rethrowing FORMAT_UNSUPPORTED and returning null on any other error. */
 async function ignoreOtherErrors<T>(work: () => Promise<T>): Promise<T | null> {
   try {
     return await work();

@@ -10,16 +10,16 @@ import type { BeginningNode, InitialState } from './beginning.ts';
 import { readOfflineLog, readRequiredMeta, snapshotPaths } from './examination.ts';
 
 /**
- * Reads all that one node has, for a cluster of this node alone, taking every entry of its log for committed. That
- * breaks what Raft promises, and is for when a majority is gone for good.
+ * Disaster recovery: rebuilds the state from a single node's data, treating every entry in its log as committed. This
+ * breaks Raft's guarantees, and is only for when a majority is permanently lost.
  */
 
 /**
- * Returns what a new history can begin with: the newest good snapshot and the good part of the log behind it. Damage in
- * the log is repaired first, as a start of the node would; nothing else is changed.
- * @param readOnlyView the disk of the node, but it allows no change
- * @param quarantineDirectory to which damaged files of the log are moved
- * @throws RaftkvError BACKUP_INVALID if there is nothing; DATA_DIR_FOREIGN, FORMAT_UNSUPPORTED.
+ * Returns the initial state for a new cluster: the newest intact snapshot with the intact part of the log applied. A
+ * corrupt log is repaired first, as at node startup; nothing else is modified.
+ * @param readOnlyView a read-only view of the node's disk
+ * @param quarantineDirectory where corrupt log files are moved
+ * @throws RaftkvError BACKUP_INVALID if there is no usable data; DATA_DIR_FOREIGN, FORMAT_UNSUPPORTED
  */
 export async function readAllOf(
   node: BeginningNode,
@@ -31,7 +31,7 @@ export async function readAllOf(
   if (meta !== null) checkOwnership(meta, directory, clusterName, nodeId, 'Check --config and --id.');
   const { state, begin } = await loadNewestSnapshot(readOnlyView, directory, clusterName);
   let last = begin;
-  /** The log does not go on from the snapshot: it is of another history. */
+  /** The log has a different term at the snapshot's index, so none of its later entries may be applied. */
   let conflictsWithSnapshot = false;
   const log = await readOfflineLog({
     disk,
@@ -54,12 +54,12 @@ export async function readAllOf(
   const { index, term } = last;
   if (index === 0)
     throw new RaftkvError('BACKUP_INVALID', `${directory} has neither an intact snapshot nor an intact log`);
-  // A vote may have been given in the highest term that the node has heard of.
+  // The node may already have voted in the highest term that it has seen.
   const currentTerm = Math.max(term, log?.hardState?.term ?? 0) + 1;
   return { state, index, term, currentTerm };
 }
 
-/** A damaged meta tells nothing, but the log and the snapshots may be enough. */
+/** Recovery can proceed without `meta`, because the log and the snapshots may be enough. */
 function ignoreCorruptMeta(error: unknown): null {
   if (error instanceof RaftkvError && error.code === 'META_DAMAGED') return null;
   throw error;

@@ -10,27 +10,25 @@ import { FOREIGN_REMEDY, segmentNumbers } from './segments/files.ts';
 import { isSnapshotName } from './snapshots/files.ts';
 
 /**
- * The file `meta` contains the identity of a data directory (its node, cluster and cluster id) and its lifecycle
- * status. Three lines of text:
+ * The `meta` file holds a data directory's identity (node id, cluster name and cluster id) and its lifecycle status. It
+ * consists of three lines of text:
  *
  * ```
- * raftkv meta 3                                                      the format's version
+ * raftkv meta 3                                                      format version
  * {"writer":"0.1.0 (1a2b3c4d5e6f)","clusterName":"demo","nodeId":1,"logCreated":true,"lifecycle":"normal", …}
- * 8a5c1d20                                                           CRC-32 of the two lines before, in hex
+ * 8a5c1d20                                                           CRC-32 of the first two lines, in hex
  * ```
  *
- * The first and the last line have the same form in every version, and `writer` has its place, so that a program that
- * does not know the version can name one that does. The file is replaced as a whole: written under another name, synced
- * and renamed, and the folder is synced.
+ * The first line, the last line and the position of `writer` are the same in every format version, so a binary that
+ * cannot read the file can still name a version that can. The file is replaced atomically: write a temporary file, sync
+ * it, rename it, and sync the directory.
  */
 export const META_VERSIONS: FormatVersions = { oldest: 3, newest: 3 };
-/** The names of what a data directory contains. */
+/** The names of the entries in a data directory. */
 export const META_NAME = 'meta';
 export const WAL_FOLDER = 'wal';
 export const SNAPSHOTS_FOLDER = 'snapshots';
-/**
- * The number of bytes that are read at most: far more than the file ever has, so that a foreign file isn't read whole.
- */
+/** Far larger than any real `meta` file. Avoids reading an unrelated large file into memory. */
 const META_BYTES_MAX = 64 * 1024;
 
 export interface MetaOptions {
@@ -40,66 +38,66 @@ export interface MetaOptions {
   readonly clusterName: string;
   readonly nodeId: number;
   /**
-   * Called if `meta` is damaged, before anything is changed on the disk. Returns a folder on the same file system, to
-   * which the whole content of the directory is moved: without `meta`, it is unknown to which node the rest belongs. If
-   * it is null or absent, `openMeta` throws.
+   * Called if `meta` is corrupt, before anything on disk changes. Returns a quarantine directory on the same file
+   * system. All data is moved there, because without `meta` there is no telling which node it belongs to. If this
+   * option is null or absent, `openMeta` throws instead.
    */
   readonly onDamage?: ((error: RaftkvError) => Promise<string>) | null;
-  /** Draws an id for a directory that is new, or that starts empty after damage. */
+  /** Generates the id for a data directory that is new or that starts over empty after corruption. */
   readonly newDirectoryId: () => number;
 }
 
 /** The fields that `Meta.persist` can change. */
 export interface MetaState {
-  /** Whether the node has had a log. If so, a missing log is damage. */
+  /** Whether the node has ever created a WAL. If so, a missing WAL counts as corruption. */
   readonly logCreated: boolean;
-  /** A new directory is `uninitialized`; one that starts empty after damage is `recovering`. */
+  /** `uninitialized` for a new directory; `recovering` for one that starts over empty after corruption. */
   readonly lifecycle: LifecycleStatus;
   /**
-   * The id of this directory. It changes when the directory loses data (docs/why/members.md, "Rights belong to a data
-   * directory") or joins a cluster.
+   * The id of this data directory. It changes when the directory loses data (docs/why/members.md, "Rights belong to a
+   * data directory") or joins a cluster.
    */
   readonly directoryId: number;
-  /** The cluster id of the history that this directory belongs to; empty until it belongs to one. */
+  /** The id of the cluster that this directory belongs to; empty until it bootstraps or joins one. */
   readonly clusterId: ClusterId;
-  /** The first configuration of the cluster, if this directory became a member by it. */
+  /** The cluster's initial configuration, if this directory was one of the founding members. */
   readonly first: Configuration | null;
-  /** Whether this node is the only voter, so that no other node could restore its data; null if that is unknown. */
+  /** Whether this node is the only voter, in which case no peer could restore its data. Null if unknown. */
   readonly onlyVoter: boolean | null;
-  /** Why the node took itself out of service: its state differs from that of the others. Empty if it does not. */
+  /** If the node took itself out of service because its state diverged from its peers', the reason; otherwise empty. */
   readonly divergence: string;
 }
 
 export interface Meta extends MetaState {
   /**
-   * The program that last wrote the file, as `describeVersion` names it; empty if it did not say. Whoever has read all
-   * files of the directory must write it again, before files get a newer format: it is who a program that does not know
-   * that format names.
+   * The raftkv version that last wrote `meta` (see `describeVersion`); empty if not recorded. After reading the whole
+   * data directory, a binary must rewrite `meta` before it writes any file in a newer format, because an older binary
+   * that cannot read that format tells the user to run this version.
    */
   readonly writer: string;
-  /** Resolves when the changes are durable. After a failure all later calls fail, except on a full disk. */
+  /** Resolves when the changes are durable. After any failure other than a full disk, all later calls fail too. */
   persist(changes: Partial<MetaState>): Promise<void>;
-  /** Resolves when the changes so far are durable, or have failed. */
+  /** Resolves when all earlier `persist` calls have completed or failed. */
   whenWritten(): Promise<void>;
 }
 
-/** The content of the file. */
+/** The JSON content of the `meta` file. */
 export interface MetaContent extends MetaState {
-  /** See `Meta`. The first release leaves it out, and where it is, leaves it as it was. */
+  /** See `Meta.writer`. Version 0.1.0 does not write this field, but preserves it if present. */
   readonly writer?: string;
   readonly clusterName: string;
   readonly nodeId: number;
 }
 
 /**
- * Opens the data directory of a node, or creates it. What is in `meta` is durable when this returns.
- * @throws RaftkvError DATA_DIR_FOREIGN, FORMAT_UNSUPPORTED, META_DAMAGED if there is no `onDamage`; errors of the disk
+ * Opens or creates a node's data directory. The content of `meta` is durable when the promise resolves.
+ * @throws RaftkvError DATA_DIR_FOREIGN, FORMAT_UNSUPPORTED, META_DAMAGED (only without `onDamage`); I/O errors
  */
 export async function openMeta(options: MetaOptions): Promise<Meta> {
   const { disk, directory } = options;
   await disk.makeDirectory(directory);
   let content = await readOrCreate(options);
-  /** The last change. Changes run one after the other, because they share the name of the temporary file. */
+  /** The most recent write. Writes are serialized because they share one temporary file name. */
   let lastWrite = Promise.resolve();
   const persist = (changes: Partial<MetaState>): Promise<void> => {
     const pendingWrite = lastWrite.then(async () => {
@@ -109,10 +107,10 @@ export async function openMeta(options: MetaOptions): Promise<Meta> {
       Object.assign(meta, changes);
     });
     lastWrite = pendingWrite.catch((error: unknown) => {
-      // The file hasn't changed, so the next change may be tried.
+      // A full disk leaves the file unchanged, so later writes may still succeed.
       if (!isDiskFull(error)) throw error;
     });
-    // `changing` reports the failure to the caller, so it must not be reported as unhandled here.
+    // The caller sees the failure through `pendingWrite`. Avoid an unhandled rejection here.
     lastWrite.catch(() => {});
     return pendingWrite;
   };
@@ -125,7 +123,7 @@ export async function openMeta(options: MetaOptions): Promise<Meta> {
   return meta;
 }
 
-/** Returns the content of the file, which is made for an empty directory. */
+/** Reads `meta`, or creates it if the data directory is empty. */
 async function readOrCreate(options: MetaOptions): Promise<MetaContent> {
   const { disk, directory, clusterName, nodeId, onDamage = null, newDirectoryId } = options;
   const path = join(directory, META_NAME);
@@ -148,8 +146,8 @@ async function readOrCreate(options: MetaOptions): Promise<MetaContent> {
       return fresh;
     }
     checkOwnership(found, path, clusterName, nodeId, FOREIGN_REMEDY);
-    // A process may have ended between the renaming and the syncing of the folder. Then power loss could still bring
-    // the old file back, after this process has told others what is in the new one.
+    // The previous process may have died between renaming the file and syncing the directory. A power loss could then
+    // bring back the old file after this process has reported the new content to its peers.
     await disk.syncDirectory(directory);
     return found;
   } catch (error) {
@@ -162,7 +160,7 @@ async function readOrCreate(options: MetaOptions): Promise<MetaContent> {
   }
 }
 
-/** @throws RaftkvError META_DAMAGED if the directory has a log or a snapshot, so that `meta` must have been lost */
+/** @throws RaftkvError META_DAMAGED if the directory has a WAL or a snapshot, which means that `meta` was lost */
 async function checkNoOrphanedData(disk: Disk, directory: string): Promise<void> {
   const wal = join(directory, WAL_FOLDER);
   const snapshots = join(directory, SNAPSHOTS_FOLDER);
@@ -174,10 +172,10 @@ async function checkNoOrphanedData(disk: Disk, directory: string): Promise<void>
 }
 
 /**
- * Moves the log and the snapshots to `folder`, and copies `meta` there. The damaged `meta` stays until a new one
- * replaces it in one step. So if this function is interrupted, the next start finds the damage again and continues. For
- * the same reason, a missing `meta` is replaced by an empty file: otherwise the next start could find an empty
- * directory.
+ * Moves the WAL and the snapshots to `quarantineDirectory`, and copies `meta` there. The corrupt `meta` stays in place
+ * until it is atomically replaced, so after an interruption the next startup detects the corruption again and resumes.
+ * For the same reason a missing `meta` is replaced with an empty file; otherwise the next startup could mistake the
+ * directory for a new one.
  */
 async function quarantineAll(disk: Disk, directory: string, quarantineDirectory: string): Promise<void> {
   const path = join(directory, META_NAME);
@@ -197,7 +195,7 @@ async function quarantineAll(disk: Disk, directory: string, quarantineDirectory:
   }
 }
 
-/** @throws RaftkvError DATA_DIR_FOREIGN if `found`, the content of the file in `path`, is another node's */
+/** @throws RaftkvError DATA_DIR_FOREIGN if `found`, which was read from `path`, belongs to another node or cluster */
 export function checkOwnership(
   found: MetaContent,
   path: string,
@@ -214,7 +212,7 @@ export function checkOwnership(
 }
 
 /**
- * Reads the file. Returns null if there is no file.
+ * Reads and verifies `meta`. Returns null if the file does not exist.
  * @throws RaftkvError META_DAMAGED, FORMAT_UNSUPPORTED
  */
 export async function readMeta(disk: Disk, directory: string): Promise<MetaContent | null> {
@@ -231,7 +229,7 @@ function parse(text: string, path: string): MetaContent {
   return JSON.parse(body) as MetaContent;
 }
 
-/** Of a format that may be unknown. */
+/** Extracts the `writer` field without parsing the body, whose format version may be unsupported. */
 function extractWriter(body: string): string {
   return /^\{"writer":"([^"\\]*)"/.exec(body)?.[1] ?? '';
 }
@@ -253,7 +251,7 @@ function metaCorruptError(path: string, problem: string): RaftkvError {
   return new RaftkvError(
     'META_DAMAGED',
     `${path} ${problem}`,
-    'Check the disk and keep a copy of the folder. `raftkv recover` makes a cluster from the intact data, `raftkv snapshot ' +
-      'restore` from a backup. Do not put an older copy of the folder back.',
+    'Check the disk and keep a copy of the data directory. Rebuild the cluster from the intact data with `raftkv recover`, or from a backup with `raftkv snapshot ' +
+      'restore`. Do not put back an older copy of the directory.',
   );
 }

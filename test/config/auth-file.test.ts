@@ -29,8 +29,8 @@ function refusal(content: string | Buffer): string {
 
 const longest = `${'u'.repeat(256)}:${'p'.repeat(256)}\n`;
 
-describe('a file of passwords', () => {
-  it('gives each line as a user and a password, split at the first colon', () => {
+describe('the auth file', () => {
+  it('parses each line into a user and a password, split at the first colon', () => {
     expect(readAuthFile(write('ada:secret\nbob:pa:ss\nada:second')).credentials).toEqual([
       { user: 'ada', password: 'secret' },
       { user: 'bob', password: 'pa:ss' },
@@ -38,11 +38,13 @@ describe('a file of passwords', () => {
     ]);
   });
 
-  it('gives everything behind the colon as the password, as memcached does, and warns of spaces at its ends', () => {
+  it('treats everything after the colon as the password, like memcached, and warns about surrounding spaces', () => {
     const { credentials, warnings } = readAuthFile(write('ada:love lace\nbob: x\neve:à\njo:x \n'));
     expect(credentials.map(({ password }) => password)).toEqual(['love lace', ' x', '\xc3\xa0', 'x ']);
     expect(warnings).toEqual([
-      expect.stringMatching(/the password in line 2 of .*passwords begins or ends with a space, which belongs to it/),
+      expect.stringMatching(
+        /the password in line 2 of .*passwords begins or ends with a space, which counts as part of the password/,
+      ),
       expect.stringMatching(/the password in line 4 /),
     ]);
   });
@@ -56,17 +58,17 @@ describe('a file of passwords', () => {
     ['with the line ends of old spreadsheets', text.replaceAll('\n', '\r')],
     ['without a line end', text.trimEnd()],
     ['with empty lines', `\n${text.replaceAll('\n', '\n  \n')}\n\n`],
-  ])('%s gives the bytes that clients send', (_how, content) => {
+  ])('%s yields the bytes that clients send', (_how, content) => {
     expect(readAuthFile(write(content)).credentials).toEqual([
       { user: 'j\xc3\xb6rg', password: 'stra\xc3\x9fe' },
       { user: 'ada', password: 'secret' },
     ]);
   });
 
-  it('may be as long as its limits, and not one longer', () => {
+  it('accepts input up to its limits and rejects anything longer', () => {
     expect(readAuthFile(write(longest.repeat(256))).credentials).toHaveLength(256);
     expect(refusal(longest.repeat(257))).toMatch(/257 entries; at most 256 are allowed/);
-    expect(refusal(`u${longest}`)).toMatch(/line 1 has a user of more than 256 bytes/);
+    expect(refusal(`u${longest}`)).toMatch(/line 1 has a user name of more than 256 bytes/);
     expect(refusal(longest.replace('\n', 'p'))).toMatch(/line 1 has a password of more than 256 bytes/);
   });
 
@@ -79,7 +81,7 @@ describe('a file of passwords', () => {
     ['ada lovelace:topsecret\n', /line 1 has a space before the colon/],
     ['ada:top\0secret\n', /cannot be read: it contains NUL/],
     [Buffer.from('ada:topsecret\nbob:töpsecret\n', 'latin1'), /line 2 is not UTF-8; save it as UTF-8/],
-  ])('%j is refused with the number of the line, and without its words', (content, message) => {
+  ])('rejects %j with the line number, without quoting the line', (content, message) => {
     expect(refusal(content)).toMatch(message);
     expect(refusal(content)).not.toMatch(/secret|ada|bob/);
   });
@@ -88,7 +90,7 @@ describe('a file of passwords', () => {
     expect(() => readAuthFile(join(folder, 'none'))).toThrow(/none cannot be read: it does not exist/);
   });
 
-  it('is warned of if every user of the machine can read it', () => {
+  it('causes a warning if it is world-readable', () => {
     const file = write('ada:secret\n');
     expect(readAuthFile(file).warnings).toEqual([]);
     chmodSync(file, 0o644);

@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import { expect, it } from 'vitest';
 import { configSchema } from '../../src/config/schema.ts';
 
-/** Settings without a default of their own, which the text above the table explains. */
+/** Settings that are explained in the text above the table instead of in it. */
 const EXPLAINED = ['cluster', 'nodes', 'dataDir'];
 
 it('docs/configuration.md lists every setting with its default', () => {

@@ -1,18 +1,18 @@
 import { describe, expect, it } from 'vitest';
 import { readEnvironment } from '../../src/config/load.ts';
 
-describe('the names of the environment', () => {
-  it('turn into numbers only if a number is wanted', () => {
+describe('environment variables', () => {
+  it('are parsed as numbers only for numeric fields', () => {
     const { settings } = readEnvironment({ RAFTKV_CLUSTER: '42', RAFTKV_REQUEST_TIMEOUT_MS: '42' });
     expect(settings.map(({ value }) => value)).toEqual(['42', 42]);
   });
 
-  it('turn into booleans only from true and false', () => {
+  it('are parsed as booleans only from true and false', () => {
     const values = ['true', 'false', 'no', '0', ''].map((text) => readEnvironment({ RAFTKV_FLUSH_ENABLED: text }));
     expect(values.map(({ settings }) => settings[0]?.value)).toEqual([true, false, 'no', '0', '']);
   });
 
-  it('leave a text that is no plain number for the schema to refuse', () => {
+  it('pass a malformed number through for the schema to reject', () => {
     for (const text of ['', ' 5', '0x10', '1e3', '5s', 'NaN', 'Infinity']) {
       expect(readEnvironment({ RAFTKV_REQUEST_TIMEOUT_MS: text }).settings[0]?.value).toBe(text);
     }

@@ -32,7 +32,7 @@ function jsonSchema(): object {
   return { ...schema, properties: { $schema: { type: 'string' }, ...schema.properties } };
 }
 
-/** A part of the JSON schema, as far as `configSchema` uses it. */
+/** The subset of JSON Schema that `configSchema` uses. */
 interface Part {
   readonly type?: string;
   readonly description?: string;
@@ -51,39 +51,39 @@ function commentLines(text: string, indent: number): string[] {
   return ['/**', ...lines.map((line) => ` * ${line}`), ' */'];
 }
 
-/** The type of a part, as TypeScript writes it. */
+/** Renders a schema node as a TypeScript type. */
 function typeOf(part: Part, indent: string): string {
   if (part.enum !== undefined) return part.enum.map((value) => `'${value}'`).join(' | ');
   if (part.items !== undefined) return `readonly ${typeOf(part.items, indent)}[]`;
   if (part.properties === undefined) return part.type === 'integer' ? 'number' : String(part.type);
   const fields = Object.entries(part.properties).flatMap(([name, field]) => {
     const isValue = ['string', 'number', 'boolean'].includes(typeof field.default);
-    const comment = `${field.description}${isValue ? ` By default ${field.default}.` : ''}`;
+    const comment = `${field.description}${isValue ? ` Default: ${field.default}.` : ''}`;
     const mark = part.required?.includes(name) ? '' : '?';
     return [...commentLines(comment, indent.length + 2), `readonly ${name}${mark}: ${typeOf(field, `${indent}  `)};`];
   });
   return `{\n${fields.map((line) => `${indent}  ${line}\n`).join('')}${indent}}`;
 }
 
-/** The same for programs in TypeScript, which need no zod for it. */
+/** Renders the schema as a TypeScript interface, so that applications do not need zod for it. */
 function typeScript(): string {
   const { $schema, ...properties } = (jsonSchema() as Part).properties ?? {};
   const head = `/**
- * The content of cluster.json, for programs. In a value, relative paths begin at the working directory. Generated
- * from \`schema.ts\`: after a change there, run test/config/json-schema.test.ts with --update.
+ * The content of cluster.json, as an object. Relative paths in the object are resolved against the working directory.
+ * Generated from \`schema.ts\`: after a change there, run test/config/json-schema.test.ts with --update.
  */
 export interface ClusterConfig `;
   return `${head}${typeOf({ ...jsonSchema(), properties }, '')}\n`;
 }
 
 describe('the type ClusterConfig', () => {
-  it('is that of cluster.json (after a change, run this test with --update)', async () => {
+  it('matches the schema of cluster.json (after a change, run this test with --update)', async () => {
     await expect(typeScript()).toMatchFileSnapshot(join(root, 'src/config/cluster-config.ts'));
   });
 });
 
 describe('cluster.schema.json', () => {
-  it('is the schema with which cluster.json is read (after a change, run this test with --update)', async () => {
+  it('matches the schema that validates cluster.json (after a change, run this test with --update)', async () => {
     const file = join(root, 'cluster.schema.json');
     await expect(`${JSON.stringify(jsonSchema(), null, 2)}\n`).toMatchFileSnapshot(file);
   });

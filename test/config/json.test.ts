@@ -29,7 +29,7 @@ describe('parseJson', () => {
     expect(fault(text)).toBe(expected);
   });
 
-  it('gives what JSON.parse gives', () => {
+  it('returns the same value as JSON.parse', () => {
     fc.assert(
       fc.property(fc.jsonValue(), (value) => {
         const text = JSON.stringify(value, null, 2);
@@ -38,7 +38,7 @@ describe('parseJson', () => {
     );
   });
 
-  it('finds a fault inside whatever JSON.parse refuses', () => {
+  it('locates a syntax error in any text that JSON.parse rejects', () => {
     const intruders = fc.constantFrom('}', ']', ',', '"', ':', 'x', '1', '\n', '\\', '-', '.');
     fc.assert(
       fc.property(fc.jsonValue(), fc.nat(), intruders, (value, at, intruder) => {

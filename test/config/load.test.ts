@@ -47,7 +47,7 @@ const problems = (content: unknown, extra: Extra = {}) =>
     .slice(1)
     .map((line) => line.trim());
 
-describe('a configuration that is right', () => {
+describe('a valid configuration', () => {
   it('has every default filled in', () => {
     const { config, warnings } = load(valid);
     expect(warnings).toEqual([]);
@@ -65,14 +65,14 @@ describe('a configuration that is right', () => {
     });
   });
 
-  it('finds authFile beside the file, and one from the environment in the working directory', () => {
+  it('resolves authFile against the config file, or against the working directory if set by a variable', () => {
     expect(load(valid).config).not.toHaveProperty('authFile');
     expect(load({ ...valid, authFile: 'passwords' }).config.authFile).toBe(join(folder, 'passwords'));
     const environment = { RAFTKV_AUTH_FILE: 'passwords' };
     expect(load(valid, { environment }).config.authFile).toBe(resolve('passwords'));
   });
 
-  it('has tls with every port mutual, and its files beside itself', () => {
+  it('defaults every TLS port to mutual, and resolves TLS paths against the config file', () => {
     const { config } = load({ ...valid, tls: { ca: 'ca.crt', cert: '/etc/node-{id}.crt', key: 'k' } });
     expect(config.tls).toEqual({
       ca: join(folder, 'ca.crt'),
@@ -89,7 +89,7 @@ describe('a configuration that is right', () => {
     [{ ca: 'a', cert: 'b', key: 'c', peer: 'plain' }, 'tls.peer: is unknown; did you mean peers?'],
     [{ ca: 'a', cert: 'b', key: 'c', peers: 'encrypted' }, 'tls.peers: must be one of mutual, plain, not "encrypted"'],
     [{ ca: 'a', cert: 'b', key: 'c', clientKey: 'd' }, 'tls: must have both clientCert and clientKey, or neither'],
-  ])('refuses tls %j', (tls, problem) => {
+  ])('rejects tls %j', (tls, problem) => {
     expect(problems({ ...valid, tls })).toEqual([problem]);
   });
 
@@ -99,7 +99,7 @@ describe('a configuration that is right', () => {
     ['multiGetLineBytesMax', 4096, 64 * 1024 ** 2],
     ['watchersMax', 0, 1000],
     ['watchedBytesMax', 4096, 1024 ** 3],
-  ])('takes limits.%s from %i to %i, and not one beyond', (name, min, max) => {
+  ])('accepts limits.%s from %i to %i, and rejects values outside that range', (name, min, max) => {
     for (const value of [min, max])
       expect(load({ ...valid, limits: { [name]: value } }).config.limits).toHaveProperty(name, value);
     for (const value of [min - 1, max + 1]) {
@@ -109,7 +109,7 @@ describe('a configuration that is right', () => {
     }
   });
 
-  it('warns of passwords that cross a network in the open', () => {
+  it('warns about passwords sent over the network unencrypted', () => {
     const nodes = [node(1, { host: '10.0.0.1' }), node(2), node(3)];
     const warning = [expect.stringMatching(/^authFile: without tls for clients/)];
     const tls = { ca: 'a', cert: 'b', key: 'c' };
@@ -118,7 +118,7 @@ describe('a configuration that is right', () => {
     expect(load({ ...valid, nodes, authFile: 'p', tls }).warnings).toEqual([]);
   });
 
-  it('warns in one line of a port that makes passwords or certificates useless', () => {
+  it('warns in one line about ports that undermine passwords or certificates', () => {
     const tls = { ca: 'a', cert: 'b', key: 'c' };
     const warningsOf = (settings: object) => load({ ...valid, ...settings }).warnings;
     const open = expect.stringMatching(/^authFile: without tls for peers: anyone who can reach a peer port can read/);
@@ -136,12 +136,12 @@ describe('a configuration that is right', () => {
     }
   });
 
-  it('is frozen to the depth', () => {
+  it('is deeply frozen', () => {
     const { config } = load(valid);
     for (const part of [config, config.nodes, config.nodes[0], config.limits]) expect(Object.isFrozen(part)).toBe(true);
   });
 
-  it('gives the node of an id', () => {
+  it('looks up a node by id', () => {
     const { config } = load(valid);
     expect(findNode(config, 2)?.clientPort).toBe(11_002);
     expect(findNode(config, 9)).toBeUndefined();
@@ -160,13 +160,13 @@ describe('a configuration that is right', () => {
     expect(load(`\uFEFF${JSON.stringify(valid)}`).config.cluster).toBe('demo');
   });
 
-  it.each(['localhost', 'node-1.example.org', '::1', '10.0.0.1', 'raft_1'])('may name the host %s', (host) => {
+  it.each(['localhost', 'node-1.example.org', '::1', '10.0.0.1', 'raft_1'])('accepts the host %s', (host) => {
     expect(load({ cluster: 'demo', nodes: [node(1, { host })] }).config.nodes[0]?.host).toBe(host);
   });
 });
 
-describe('where a node listens', () => {
-  it('is its host, unless listenHost or that of the port says otherwise', () => {
+describe('the listen address of a node', () => {
+  it('defaults to host, and can be overridden for all ports or per port', () => {
     const nodes = [node(1), node(2, { listenHost: '::' }), node(3, { listenHost: '0.0.0.0', adminListenHost: '::1' })];
     const { config } = load({ ...valid, nodes });
     const ports = ['client', 'peer', 'admin'] as const;
@@ -188,7 +188,7 @@ describe('precedence', () => {
     expect(load(file, { environment, flags: { logLevel: 'debug' } }).config.logLevel).toBe('debug');
   });
 
-  it('takes a data folder of the file from the folder of the file, and any other from the working directory', () => {
+  it('resolves dataDir against the config file, or against the working directory if overridden', () => {
     const file = { ...valid, dataDir: 'd' };
     expect(load(file).config.dataDir).toBe(join(folder, 'd'));
     expect(load(file, { environment: { RAFTKV_DATA_DIR: 'e' } }).config.dataDir).toBe(resolve('e'));
@@ -196,19 +196,19 @@ describe('precedence', () => {
     expect(load(file, { flags: { dataDir: '/abs' } }).config.dataDir).toBe('/abs');
   });
 
-  it('lets a flag mend what is wrong in the environment', () => {
+  it('lets a flag override an invalid environment variable', () => {
     const { config } = load(valid, { environment: { RAFTKV_LOG_LEVEL: 'loud' }, flags: { logLevel: 'debug' } });
     expect(config.logLevel).toBe('debug');
   });
 
-  it('sets one limit from the environment and leaves the others of the file', () => {
+  it('overrides one limit from the environment and keeps the other limits from the file', () => {
     const environment = { RAFTKV_LIMITS_ITEM_BYTES_MAX: '2048' };
     const { config } = load({ ...valid, limits: { connectionsMax: 7 } }, { environment });
     expect(config.limits).toMatchObject({ itemBytesMax: 2048, connectionsMax: 7 });
   });
 });
 
-describe('what is wrong is listed with its place', () => {
+describe('errors are reported with their field path', () => {
   const withNode = (changes: object) => ({ ...valid, nodes: [node(1), node(2, changes), node(3)] });
   it.each<[what: string, content: unknown, problem: RegExp]>([
     ['not an object', [], /^must be an object with cluster and nodes, not \[\]$/],
@@ -227,7 +227,7 @@ describe('what is wrong is listed with its place', () => {
       /^nodes: must name at most 15/,
     ],
     [
-      'a node that is no object',
+      'a node that is not an object',
       { ...valid, nodes: [node(1), 7, node(3)] },
       /^nodes\[1\]: must be an object.*, not 7$/,
     ],
@@ -250,7 +250,7 @@ describe('what is wrong is listed with its place', () => {
     ['node 0', withNode({ id: 0 }), /^nodes\[1\]\.id: must be a whole number from 1 /],
     ['a bad host', withNode({ host: 'a b' }), /^nodes\[1\]\.host: must be a host name or an IP address, not "a b"$/],
     [
-      'every address',
+      'a wildcard address',
       withNode({ host: '0.0.0.0' }),
       /^nodes\[1\]\.host: must be an address at which .* use listenHost/,
     ],
@@ -280,7 +280,7 @@ describe('what is wrong is listed with its place', () => {
     [
       'an origin with a path',
       { ...valid, httpOrigins: ['https://shop.example', 'https://shop.example/'] },
-      /^httpOrigins\[1\]: must be an origin as browsers write it, such as https:\/\/shop\.example, not "https/,
+      /^httpOrigins\[1\]: must be an origin as browsers send it, such as https:\/\/shop\.example, not "https/,
     ],
     [
       'an address under two names',
@@ -297,7 +297,7 @@ describe('what is wrong is listed with its place', () => {
       { ...valid, electionTimeout: 5 },
       /^electionTimeout: is unknown; did you mean electionTimeoutMs\?$/,
     ],
-    ['an unknown field near nothing', { ...valid, zebra: 5 }, /^zebra: is unknown$/],
+    ['an unknown field with no similar name', { ...valid, zebra: 5 }, /^zebra: is unknown$/],
     ['a field whose name has a line break', { ...valid, 'a\nok': 5 }, /^a\\u000aok: is unknown$/],
     [
       'an unknown field of a node',
@@ -309,15 +309,15 @@ describe('what is wrong is listed with its place', () => {
       { ...valid, limits: { itemByteMax: 5 } },
       /^limits\.itemByteMax: is unknown; did you mean itemBytesMax\?$/,
     ],
-    ['limits that are no object', { ...valid, limits: 5 }, /^limits: must be an object, not 5$/],
+    ['limits that are not an object', { ...valid, limits: 5 }, /^limits: must be an object, not 5$/],
     [
       'a bad log level',
       { ...valid, logLevel: 'loud' },
       /^logLevel: must be one of debug, info, warn, error, not "loud"$/,
     ],
-    ['an empty data folder', { ...valid, dataDir: '' }, /^dataDir: must be the path of a folder, not ""$/],
+    ['an empty data directory', { ...valid, dataDir: '' }, /^dataDir: must be the path of a directory, not ""$/],
     [
-      'a hasty election',
+      'an election timeout that is too short',
       { ...valid, electionTimeoutMs: 299 },
       /^electionTimeoutMs: must be at least 3 times heartbeatIntervalMs \(300\), not 299/,
     ],
@@ -327,12 +327,12 @@ describe('what is wrong is listed with its place', () => {
       /^walSegmentBytes: must be a whole number of bytes, in steps of 4096, from 33554432 /,
     ],
     [
-      'a segment of broken sectors',
+      'a segment size that is not sector-aligned',
       { ...valid, walSegmentBytes: 64_000_001 },
       /^walSegmentBytes: must be .*steps of 4096,.*, not 64000001$/,
     ],
     [
-      'snapshots all the time',
+      'a snapshot threshold that is too small',
       { ...valid, snapshotLogBytes: 1024 ** 2 - 1 },
       /^snapshotLogBytes: must be a whole number of bytes from 1048576 to 68719476736 \(less would write snapshots/,
     ],
@@ -351,7 +351,7 @@ describe('what is wrong is listed with its place', () => {
     expect(failure(content).code).toBe('CONFIG_INVALID');
   });
 
-  it('all fields at once, and then what they say of each other', () => {
+  it('for all invalid fields at once, followed by cross-field conflicts', () => {
     const content = {
       cluster: '?',
       nodes: [node(1), node(1, { host: 5 }), node(3, { adminPort: 11_001 })],
@@ -364,31 +364,31 @@ describe('what is wrong is listed with its place', () => {
     expect(fields(corrected)).toContain('electionTimeoutMs');
   });
 
-  it('twenty at a time', () => {
+  it('up to twenty at a time', () => {
     const content = { cluster: 'demo', nodes: Array.from({ length: 15 }, (_, i) => ({ id: i + 1 })) };
     expect(problems(content)).toHaveLength(21);
     expect(problems(content).at(-1)).toBe('… and 40 more');
   });
 
-  it('and is nested so deep that most programs would give up', () => {
+  it('even for an extremely deeply nested value', () => {
     const file = join(folder, 'deep.json');
     writeFileSync(file, `{"cluster":${'['.repeat(100_000)}${']'.repeat(100_000)}}`);
-    // Node.js 26 can also write such a value as JSON, so its beginning is shown.
+    // Node.js 26 can serialize such a value as JSON, so the message shows its start.
     expect(() => loadConfig({ file, environment: {} })).toThrow(/cluster: must be .*, not (object|\[+…)\n/);
   });
 
   it('under the name of the variable or flag that set it', () => {
     const environment = { RAFTKV_ELECTION_TIMEOUT_MS: '5s', RAFTKV_LIMITS_CONNECTIONS_MAX: '-1' };
     expect(problems(valid, { environment, flags: { dataDir: '' } })).toEqual([
-      expect.stringMatching(/^--data-dir \(dataDir\): must be the path of a folder, not ""$/),
+      expect.stringMatching(/^--data-dir \(dataDir\): must be the path of a directory, not ""$/),
       expect.stringMatching(/^RAFTKV_ELECTION_TIMEOUT_MS \(electionTimeoutMs\): must be a whole number.*, not "5s"$/),
       expect.stringMatching(/^RAFTKV_LIMITS_CONNECTIONS_MAX \(limits\.connectionsMax\): must be.*, not -1$/),
     ]);
   });
 });
 
-describe('a file that cannot be used', () => {
-  it('and does not exist is CONFIG_NOT_FOUND with a remedy', () => {
+describe('an unusable config file', () => {
+  it('fails with CONFIG_NOT_FOUND and a remedy if it does not exist', () => {
     try {
       loadConfig({ file: join(folder, 'none.json'), environment: {} });
       expect.unreachable();
@@ -398,11 +398,11 @@ describe('a file that cannot be used', () => {
     }
   });
 
-  it('and is a folder is CONFIG_INVALID', () => {
-    expect(() => loadConfig({ file: folder, environment: {} })).toThrow(/cannot be read: it is a folder/);
+  it('fails with CONFIG_INVALID if it is a directory', () => {
+    expect(() => loadConfig({ file: folder, environment: {} })).toThrow(/cannot be read: it is a directory/);
   });
 
-  it('and is no JSON is CONFIG_INVALID with line and column', () => {
+  it('fails with CONFIG_INVALID, line and column if it is not valid JSON', () => {
     expect(failure('{\n  "cluster": "demo",\n  }').message).toMatch(
       /is not valid JSON: line 3, column 3: expected a name in double quotes, found "}"$/,
     );
@@ -418,13 +418,13 @@ describe('warnings', () => {
     expect(load({ ...valid, nodes })).toMatchObject({ warnings: [warning], usageWarnings: [] });
   });
 
-  it('name a request timeout that ends before an election does', () => {
+  it('flag a request timeout that is shorter than an election', () => {
     expect(load({ ...valid, requestTimeoutMs: 500 }).warnings).toEqual([
       expect.stringMatching(/^requestTimeoutMs: 500 is less than twice/),
     ]);
   });
 
-  it('name an unknown variable and the nearest known one', () => {
+  it('flag an unknown variable and suggest the closest known one', () => {
     const environment = { RAFTKV_LOGLEVEL: 'x', RAFTKV_CONFIG: 'f', RAFTKV_ID: '1', OTHER: 'y', RAFTKV_QQQ: '' };
     expect(load(valid, { environment }).warnings).toEqual([
       'environment: RAFTKV_LOGLEVEL is unknown and has no effect; did you mean RAFTKV_LOG_LEVEL?',

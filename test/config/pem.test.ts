@@ -40,31 +40,31 @@ describe('a PEM file', () => {
       'with a heading, a ruler and a fingerprint',
       `# --- BEGIN internal authorities ---\n${'/'.repeat(80)}\n${'0af3'.repeat(16)}\n${both}`,
     ],
-  ])('%s gives its blocks as OpenSSL writes them', (_how, content) => {
+  ])('%s is normalized to canonical blocks', (_how, content) => {
     expect(read(content)).toBe(both);
     expect(certificatesIn(read(content))).toHaveLength(2);
   });
 
   it.each<[how: string, content: string, message: RegExp]>([
-    ['half a certificate at its end', one + two.slice(0, 300), /something else than whole PEM blocks/],
-    ['half a certificate before another', two.slice(0, 300) + one, /something else than whole PEM blocks/],
+    ['half a certificate at its end', one + two.slice(0, 300), /contains an incomplete PEM block/],
+    ['half a certificate before another', two.slice(0, 300) + one, /contains an incomplete PEM block/],
     ['a certificate without its first line', one + two.slice(two.indexOf('\n')), /something else than whole/],
     ['a certificate without both borders', one + two.replaceAll(/^-.*\n/gm, ''), /something else than whole/],
     ['a border that is too short', one + two.replaceAll('-----', '----'), /something else than whole/],
     ['a key with a passphrase', one.replaceAll('CERTIFICATE', 'ENCRYPTED PRIVATE KEY'), /it has a passphrase/],
     ['a binary certificate', '0\x82\x01\xc7', /no PEM block .* converts a binary certificate/],
     ['nothing', '', /no PEM block/],
-  ])('with %s is refused', (_how, content, message) => {
+  ])('with %s is rejected', (_how, content, message) => {
     expect(() => read(content)).toThrow(message);
   });
 
-  it('may have a key with a passphrase beside its certificates, if it is not read for the key', () => {
+  it('may contain an encrypted key when only its certificates are read', () => {
     const withKey = two.replaceAll('CERTIFICATE', 'ENCRYPTED PRIVATE KEY') + one;
     expect(read(withKey)).toBe(one);
     expect(() => readPem(file, 'key')).toThrow('it has a passphrase');
   });
 
-  it('without a certificate has none', () => {
+  it('yields no certificates if it contains none', () => {
     const key = read(readFileSync(join(released, 'ca.key')));
     expect(() => certificatesIn(key)).toThrow('it has no certificate');
   });

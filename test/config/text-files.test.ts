@@ -20,7 +20,7 @@ function read(bytes: string | Buffer, unmarked?: 'latin1'): string {
   return readTextFile(file, unmarked);
 }
 
-/** What a caller says of the file. */
+/** Returns the error message that a caller would show for the file. */
 function refusal(bytes: Buffer): string {
   try {
     return `accepted: ${read(bytes)}`;
@@ -35,11 +35,11 @@ describe('a text file', () => {
     ['UTF-8 with a byte-order mark', `\uFEFF${TEXT}`],
     ['UTF-16, as PowerShell and the Editor of Windows write it', Buffer.concat([Buffer.of(0xff, 0xfe), utf16])],
     ['UTF-16 with the high bytes first', Buffer.concat([Buffer.of(0xfe, 0xff), bigEndian])],
-  ])('is read right in %s', (_how, bytes) => {
+  ])('is decoded correctly from %s', (_how, bytes) => {
     expect(read(bytes)).toBe(TEXT);
   });
 
-  it('may be joined from several that have a byte-order mark', () => {
+  it('may be a concatenation of files with byte-order marks', () => {
     expect(read('\uFEFFone\n\uFEFFtwo\n')).toBe('one\ntwo\n');
     expect(read('\uFEFFone\n\uFEFFtwo\n', 'latin1')).toBe('one\ntwo\n');
   });
@@ -49,38 +49,38 @@ describe('a text file', () => {
     [
       'in UTF-16 without a mark',
       Buffer.from('one\n', 'utf16le'),
-      'it contains NUL, as UTF-16 without a byte-order mark does; save it as UTF-8',
+      'it contains NUL characters, so it may be UTF-16 without a byte-order mark; save it as UTF-8',
     ],
     [
       'that ends within a letter of UTF-16',
       Buffer.concat([Buffer.of(0xff, 0xfe), utf16.subarray(0, 5)]),
-      'it begins as UTF-16 and goes on as something else; save it as UTF-8',
+      'it has a UTF-16 byte-order mark but is not valid UTF-16; save it as UTF-8',
     ],
     [
       'of more than a MiB',
       Buffer.alloc(1024 * 1024 + 1, 'x'),
-      'it is larger than 1048576 bytes, so it is another file',
+      'it is larger than 1048576 bytes, so it is probably the wrong file',
     ],
-  ])('%s is refused with the cause', (_how, bytes, message) => {
+  ])('%s is rejected with an explanation', (_how, bytes, message) => {
     expect(refusal(bytes)).toBe(message);
   });
 
-  it('may have any comment in a format whose content is ASCII', () => {
+  it('may have comments in any encoding if the format is otherwise ASCII', () => {
     expect(read(Buffer.from('schlüssel\n', 'latin1'), 'latin1')).toBe('schlüssel\n');
     expect(read(Buffer.concat([Buffer.of(0xff, 0xfe), utf16]), 'latin1')).toBe(TEXT);
   });
 
-  it('may be a pipe, and no device that never ends', async () => {
+  it('may be a pipe, but not an endless device', async () => {
     const pipe = join(folder, 'pipe');
     execFileSync('mkfifo', [pipe]);
-    // More than a pipe holds, so it comes in parts.
+    // More than the pipe buffer holds, so it takes several reads.
     const writer = spawn('sh', ['-c', 'yes x | head -c 300000 > "$0"', pipe], { stdio: 'ignore' });
     expect(readTextFile(pipe)).toHaveLength(300_000);
     await once(writer, 'exit');
     expect(() => readTextFile('/dev/zero')).toThrow('larger than');
   });
 
-  it('that is a folder or is missing is named', () => {
+  it('is named in the error if it is a directory or missing', () => {
     expect(() => readTextFile(folder)).toThrow(expect.objectContaining({ code: 'EISDIR', path: folder }));
     expect(() => readTextFile(join(folder, 'none'))).toThrow(expect.objectContaining({ code: 'ENOENT' }));
   });

@@ -11,7 +11,7 @@ import { createAuthority, issue, type KeyPair } from '../../src/cli/commands/cer
 import { configOf } from '../../src/config/load.ts';
 import { readNodeTls, type TlsFiles } from '../../src/config/tls-files.ts';
 
-/** The node's own check of its files, beside what TLS does with them. */
+/** Compares a node's own validation of its TLS files with what TLS actually accepts. */
 
 const released = resolve(import.meta.dirname, '../fixtures/tls-06fd9c8');
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-tls-'));
@@ -22,7 +22,7 @@ const VALIDITY = { notBefore: new Date(Date.now() - DAY_MS), notAfter: new Date(
 const HOST = '127.0.0.1';
 const node1 = { commonName: 'node 1', uris: [nodeUri('test', 1)], hosts: [HOST] };
 
-/** An authority, and a certificate that it has signed. */
+/** A CA and a certificate that it issued. */
 interface Signed extends KeyPair {
   readonly ca: string;
 }
@@ -87,7 +87,7 @@ async function handshakes(identity: TlsIdentity): Promise<boolean> {
   return isAccepted;
 }
 
-/** Each way in which the names of two authorities, and what their certificates say of them, can go together. */
+/** Every combination of how two CAs are named and how their certificates identify them. */
 const PAIRS: readonly (readonly [Name, Name])[] = [
   ['released', 'another released'],
   ['released', 'new'],
@@ -96,8 +96,8 @@ const PAIRS: readonly (readonly [Name, Name])[] = [
   ['of a shared name', 'of that name, too'],
 ];
 
-describe('two authorities in ca', () => {
-  it.each(PAIRS)('%s, then %s: a node takes its certificate only if TLS does', async (first, second) => {
+describe('two CA certificates in ca', () => {
+  it.each(PAIRS)('%s, then %s: a node accepts its certificate only if TLS does', async (first, second) => {
     const ca = get(first).ca + get(second).ca;
     for (const name of [first, second]) {
       const { cert, key } = get(name);
@@ -116,30 +116,30 @@ describe('two authorities in ca', () => {
     for (const name of [first, second]) expect(read(ca, get(name)).warnings).toEqual([]);
   });
 
-  it('that TLS cannot tell apart are named, also if the own certificate is of the first', () => {
+  it('cause a warning if TLS cannot tell them apart, even if the first issued the node certificate', () => {
     const ca = get('released').ca + get('another released').ca;
-    const name = 'several authorities named CN=raftkv test development CA';
+    const name = 'several CA certificates named CN=raftkv test development CA';
     expect(refusal(ca, get('another released'))).toMatch(
-      `would be refused by every other node: ca has ${name}, and TLS tries only the first, which has not signed CN=node 1 of test`,
+      `would be rejected by every other node: ca has ${name}, and TLS tries only the first, which has not signed CN=node 1 of test`,
     );
     expect(read(ca, get('released')).warnings).toEqual([
-      expect.stringMatching(`has ${name}; TLS tries only the first, so certificates of the others are refused`),
+      expect.stringMatching(`has ${name}; TLS tries only the first, so certificates issued by the others are rejected`),
     ]);
   });
 });
 
 describe('the certificate of a node', () => {
-  it('of a released authority that is still in use can be issued', async () => {
+  it('can be issued by a CA that an earlier release created', async () => {
     const text = (name: string) => readFileSync(join(released, name), 'latin1');
     const authority = { cert: text('ca.crt'), key: text('ca.key') };
     expect(read(authority.cert, await issue(authority, node1, VALIDITY)).warnings).toEqual([]);
   });
 
-  it('is refused if it is good for one end of a link only', async () => {
+  it('is rejected unless it allows both client and server authentication', async () => {
     const authority = await createAuthority('one', VALIDITY);
     const forClients = await issue(authority, { ...node1, hosts: [] }, VALIDITY);
     expect(refusal(authority.cert, forClients)).toMatch(
-      'would be refused by every other node: its extended key usage lacks client or server authentication',
+      'would be rejected by every other node: its extended key usage lacks client or server authentication',
     );
   });
 });

@@ -26,7 +26,7 @@ type Release = keyof typeof RELEASED_RULES;
 
 type Step =
   | { readonly kind: 'write'; readonly count: number }
-  /** Stands for `ms` of the highest load that the rule allows for. */
+  /** Simulates `ms` of the highest write rate that the CAS ceiling allows for. */
   | { readonly kind: 'burst'; readonly ms: number }
   | { readonly kind: 'wait'; readonly ms: number }
   | { readonly kind: 'backup' }
@@ -42,7 +42,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   fc.record({ kind: fc.constant('recover'), from: fc.nat() }),
 );
 
-/** A cluster that is replaced again and again, all of its backups, and the highest CAS value that it ever issued. */
+/** A cluster that is replaced repeatedly, all of its backups, and the highest CAS value that it ever issued. */
 class Lineage {
   #state = new StateMachine();
   readonly #backups = [drain(this.#state.beginSnapshot())];
@@ -55,7 +55,7 @@ class Lineage {
     this.#replace = replace;
   }
 
-  /** @param release the version that restores and recovers; by default the present one */
+  /** @param release the version that restores and recovers; defaults to the current one */
   async run(step: Step, release?: Release): Promise<void> {
     if (step.kind === 'write') {
       const values = this.#write(step.count);

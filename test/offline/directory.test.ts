@@ -44,7 +44,7 @@ const buildWith = (disk: Disk) => async (folder: string) => {
   }
 };
 
-/** The disk of a process that ends before its operation number `count`: that one and all later ones never return. */
+/** A disk that simulates a crash: operation number `count` and all later ones never return. */
 function mortalDisk(count: number) {
   let done = 0;
   let die = () => {};
@@ -67,8 +67,8 @@ function mortalDisk(count: number) {
   return { disk, died };
 }
 
-describe('the data of a directory', () => {
-  it('is the old or the new, whole, wherever its replacement is interrupted', async () => {
+describe('replacing the data of a directory', () => {
+  it('leaves either all of the old or all of the new data, wherever it is interrupted', async () => {
     const seen = new Set<string>();
     for (let count = 0; ; count++) {
       for (const name of readdirSync(directory)) rmSync(join(directory, name), { recursive: true });
@@ -88,7 +88,7 @@ describe('the data of a directory', () => {
     expect(seen).toEqual(new Set(['old old old', 'new new new']));
   });
 
-  it('is as before if the new data cannot be built', async () => {
+  it('changes nothing if building the new data fails', async () => {
     fill(directory, 'old');
     const failing = async (folder: string) => {
       fill(folder, 'new');
@@ -99,7 +99,7 @@ describe('the data of a directory', () => {
     expect(contentOf(directory)).toBe('old old old');
   });
 
-  it.skipIf(whyNoMounts() !== '')('stays if a part of it is a mount point, which cannot be moved', async () => {
+  it.skipIf(whyNoMounts() !== '')('changes nothing if a subdirectory is a mount point', async () => {
     mountMemory(join(directory, 'wal'), 'size=4096');
     await expect(replaceData(fileDisk, directory, buildWith(fileDisk))).rejects.toMatchObject({
       code: 'FILE_SYSTEM_FAILED',
@@ -108,7 +108,7 @@ describe('the data of a directory', () => {
     expect(readdirSync(directory)).toEqual(['wal']);
   });
 
-  it('is not examined while a replacement is incomplete', async () => {
+  it('blocks offline tools while it is incomplete', async () => {
     fill(join(directory, 'replacement'), 'new');
     await expect(withNodeStopped(directory, async () => 'examined')).rejects.toMatchObject({
       code: 'REPLACEMENT_UNFINISHED',
@@ -117,15 +117,18 @@ describe('the data of a directory', () => {
 });
 
 describe('a directory', () => {
-  it.skipIf(systemFacts().place === null)('names the process that uses it, while there is one', async () => {
-    expect(holderOf(directory)).toBeNull();
-    const lock = await lockDataDir(directory, { clock: systemClock, logger: silentLogger, onLost() {} });
-    expect(holderOf(directory)).toContain(`process ${process.pid} on host`);
-    await lock.release();
-    expect(holderOf(directory)).toBeNull();
-  });
+  it.skipIf(systemFacts().place === null)(
+    'reports the process that holds its lock, while that process is alive',
+    async () => {
+      expect(holderOf(directory)).toBeNull();
+      const lock = await lockDataDir(directory, { clock: systemClock, logger: silentLogger, onLost() {} });
+      expect(holderOf(directory)).toContain(`process ${process.pid} on host`);
+      await lock.release();
+      expect(holderOf(directory)).toBeNull();
+    },
+  );
 
-  it('is empty if it has only a lock, what a file system creates, and what an interrupted restore left', () => {
+  it('counts as empty with only a lock, lost+found and leftovers of an interrupted restore', () => {
     for (const name of ['LOCK', 'lost+found', 'unfinished']) mkdirSync(join(directory, name));
     expect(() => refuseNonEmpty(directory)).not.toThrow();
     mkdirSync(join(directory, 'wal'));

@@ -19,7 +19,7 @@ import { runCommandInProcess } from '../support/command-in-process.ts';
 import { filesBelow } from '../support/stored-data.ts';
 import { converse } from '../support/text-client.ts';
 
-/** What a program does with data that a later version has written, after somebody went back to the older one. */
+/** Tests how a binary treats data written by a newer version, as happens after a downgrade. */
 
 const scratch = mkdtempSync(join(tmpdir(), 'raftkv-formats-'));
 const backup = join(scratch, 'backup');
@@ -47,14 +47,14 @@ function change(path: string, edit: (bytes: Buffer) => Buffer): void {
   writeFileSync(path, edit(readFileSync(path)));
 }
 
-/** Of a log file or a snapshot file, whose headers have the version and the checksum at the same places. */
+/** Rewrites a segment or snapshot header. Both have the version and the checksum at the same offsets. */
 function raiseHeader(bytes: Buffer, { newest }: FormatVersions): Buffer {
   bytes.writeUInt32LE(newest + 1, 8);
   bytes.writeUInt32LE(crc32(bytes.subarray(0, 508)), 508);
   return bytes;
 }
 
-/** Of `meta`, with another text before its checksum. */
+/** Rewrites `meta` with different text and a matching checksum. */
 function withText(bytes: Buffer, edit: (text: string) => string): Buffer {
   const text = edit(bytes.toString().replace(/.*\n$/, ''));
   return Buffer.from(`${text}${crc32(text).toString(16).padStart(8, '0')}\n`);
@@ -67,7 +67,7 @@ async function raiseState(path: string): Promise<void> {
   const chunks: Buffer[] = [];
   const head = await readSnapshotFile(fileDisk, path, (chunk) => void chunks.push(Buffer.from(chunk)));
   const [first = Buffer.alloc(0)] = chunks;
-  // The version of a state is the level of its cluster.
+  // The format version of a state is its cluster level.
   first.writeUInt32LE(highestLevel() + 1, 4);
   first.writeUInt32LE(crc32(first.subarray(4)), 0);
   rmSync(path);
@@ -76,7 +76,7 @@ async function raiseState(path: string): Promise<void> {
   });
 }
 
-/** By format: raises the version of what the directory of the node has of it. */
+/** For each format, a function that raises that format's version in a node's data directory. */
 const RAISE: Readonly<Record<string, () => void | Promise<void>>> = {
   meta: () => change(join(cluster.directory(1), 'meta'), raiseMeta),
   lock: () =>
@@ -86,7 +86,7 @@ const RAISE: Readonly<Record<string, () => void | Promise<void>>> = {
   state: () => raiseState(pathOf('snapshots')),
 };
 
-/** The next entry of the log is of a kind that no program knows. */
+/** Appends a log entry of a kind that no version knows. */
 async function appendUnknownEntry(): Promise<void> {
   const { wal } = await open(fileDisk, { directory: join(cluster.directory(1), 'wal'), limits: {} });
   const index = wal.lastIndex + 1;
@@ -112,14 +112,14 @@ function startAgain(): Promise<RaftkvError> {
   );
 }
 
-describe('a data directory of a later version', () => {
-  it('is tried with every format of files', () => {
+describe('a data directory from a newer version', () => {
+  it('is tested for every file format', () => {
     const names = new Set(FORMATS.map(({ name }) => name));
     const onDisk = [...names].filter((name) => name !== 'frame' && name !== 'protocol');
     expect(Object.keys(RAISE)).toEqual(onDisk);
   });
 
-  it.each(Object.entries(RAISE))('is refused unchanged, with a version that reads it: %s', async (_, raise) => {
+  it.each(Object.entries(RAISE))('is rejected unchanged, naming a version that can read it: %s', async (_, raise) => {
     putBack();
     await raise();
     const before = contentOf(cluster.directory(1));
@@ -140,7 +140,7 @@ describe('a data directory of a later version', () => {
     expect(contentOf(cluster.directory(1))).toEqual(before);
   });
 
-  it('is refused if the log has an entry of an unknown kind, which is no damage', async () => {
+  it('is rejected, not reported as corrupt, if the log has an entry of an unknown kind', async () => {
     putBack();
     await appendUnknownEntry();
     const metaPath = join(cluster.directory(1), 'meta');
@@ -157,8 +157,8 @@ describe('a data directory of a later version', () => {
   });
 });
 
-describe('a backup of a later version', () => {
-  it('is refused, with a version that reads it', async () => {
+describe('a backup from a newer version', () => {
+  it('is rejected, naming a version that can read it', async () => {
     rmSync(cluster.directory(1), { recursive: true, force: true });
     change(backup, (bytes) => raiseHeader(bytes, SNAPSHOT_FILE_VERSIONS));
     const { code, stderr } = await cluster.command('snapshot', 'restore', backup);

@@ -12,7 +12,7 @@ const FILE = '/node/meta';
 const ASIDE = '/node/damaged-1';
 const openNode = (disk: MemoryDisk, options: Partial<MetaOptions> = {}) =>
   openMeta({ disk, directory: DIRECTORY, clusterName: 'demo', nodeId: 1, newDirectoryId: () => 42, ...options });
-/** Moves what is damaged to `ASIDE`; `errors` has what was said of it. */
+/** Quarantines corrupt files in `ASIDE`, and collects the reported errors in `errors`. */
 const healing = () => {
   const errors: RaftkvError[] = [];
   const onDamage = async (error: RaftkvError) => {
@@ -21,7 +21,7 @@ const healing = () => {
   };
   return { errors, onDamage };
 };
-/** A directory as a node leaves it that has been a member for a while. */
+/** Creates the data directory of a node that has been a member for a while. */
 async function usedNode(): Promise<MemoryDisk> {
   const disk = new MemoryDisk();
   const meta = await openNode(disk);
@@ -34,13 +34,13 @@ async function usedNode(): Promise<MemoryDisk> {
 }
 
 describe('meta', () => {
-  it('draws the directory id once, when the directory is made', async () => {
+  it('generates the directory id once, when the directory is created', async () => {
     const disk = new MemoryDisk();
     expect((await openNode(disk, { newDirectoryId: () => 7 })).directoryId).toBe(7);
     expect((await openNode(disk, { newDirectoryId: () => 8 })).directoryId).toBe(7);
   });
 
-  it('remembers which history the directory belongs to, and how that began', async () => {
+  it('persists the cluster id and the initial configuration', async () => {
     const disk = new MemoryDisk();
     const meta = await openNode(disk);
     expect([meta.lifecycle, meta.clusterId, meta.first, meta.onlyVoter]).toEqual(['uninitialized', '', null, null]);
@@ -61,7 +61,7 @@ describe('meta', () => {
     expect(disk.contentOf(FILE)).toEqual(content);
   });
 
-  it('never gives another directory id than the one that was handed out, whenever power fails', async () => {
+  it('never changes a directory id that it has returned, whenever power fails', async () => {
     let handedOutEarly = 0;
     let lost = 0;
     for (let seed = 1; seed <= sampleOf(200); seed++) {
@@ -95,7 +95,7 @@ describe('meta', () => {
     expect([handedOutEarly > sampleOf(50), lost > sampleOf(50)]).toEqual([true, true]);
   });
 
-  it('hands out no directory id that the disk refused', async () => {
+  it('does not return a directory id that it failed to write', async () => {
     for (const kind of ['write', 'sync', 'rename', 'syncDirectory'] as const) {
       const disk = new MemoryDisk();
       disk.failOnce('EIO', (operation) => operation.kind === kind);
@@ -103,7 +103,7 @@ describe('meta', () => {
     }
   });
 
-  it('remembers that there has been a log', async () => {
+  it('remembers that a log was created', async () => {
     const disk = new MemoryDisk();
     const first = await openNode(disk);
     expect(first.logCreated).toBe(false);
@@ -112,7 +112,7 @@ describe('meta', () => {
     expect(await openNode(disk)).toMatchObject({ logCreated: true });
   });
 
-  it('refuses the folder of another cluster or node, and leaves it as it is', async () => {
+  it('rejects the directory of another cluster or node without changing it', async () => {
     const disk = new MemoryDisk();
     await openNode(disk);
     for (const other of [{ clusterName: 'other' }, { nodeId: 2 }]) {
@@ -123,7 +123,7 @@ describe('meta', () => {
     expect(await openNode(disk)).toMatchObject({ directoryId: 42 });
   });
 
-  it('refuses itself with any one bit flipped, or truncated', async () => {
+  it('is rejected if any bit is flipped or the file is truncated', async () => {
     const disk = new MemoryDisk();
     await openNode(disk);
     const content = disk.contentOf(FILE);
@@ -138,16 +138,16 @@ describe('meta', () => {
     }
   });
 
-  it('refuses a format of the future', async () => {
+  it('rejects a newer format', async () => {
     const disk = new MemoryDisk();
     await disk.makeDirectory(DIRECTORY);
-    // CRC-32 of the two lines, worked out elsewhere.
+    // The CRC-32 of the two lines, computed independently.
     disk.plant(FILE, Buffer.from('raftkv meta 4\n{}\nf0fed17e\n'));
     const error = await errorOf(openNode(disk));
     expect(error.code).toBe('FORMAT_UNSUPPORTED');
   });
 
-  it('is not created again beside a log', async () => {
+  it('is not recreated if a log exists', async () => {
     const disk = new MemoryDisk();
     const { wal } = await open(disk);
     await append(wal, [Buffer.from('a')]);
@@ -157,7 +157,7 @@ describe('meta', () => {
 });
 
 describe('the lifecycle status of a directory', () => {
-  it('is uninitialized in a fresh directory, and from then on what it was persisted as', async () => {
+  it('starts as uninitialized, and afterwards is the last persisted value', async () => {
     const disk = new MemoryDisk();
     const first = await openNode(disk);
     expect(first).toMatchObject({ lifecycle: 'uninitialized', directoryId: 42 });
@@ -167,8 +167,8 @@ describe('the lifecycle status of a directory', () => {
     expect(await openNode(disk)).toMatchObject({ lifecycle: 'recovering', directoryId: 77, logCreated: true });
   });
 
-  it('is one that was persisted, and none before the last that was done, whenever power fails', async () => {
-    /** How often power failed before the third change was done, and after it. */
+  it('is never older than the last completed change, whenever power fails', async () => {
+    /** Counts power failures before and after the third change completed. */
     const failures = { early: 0, late: 0 };
     for (let seed = 1; seed <= sampleOf(300); seed++) {
       const random = seededRandom(seed);
@@ -187,7 +187,7 @@ describe('the lifecycle status of a directory', () => {
         for (let directoryId = 1; directoryId <= 6; directoryId++) {
           begun = directoryId;
           const persisted = meta.persist({ lifecycle: 'recovering', directoryId });
-          // At the same time: they share a temporary name.
+          // Run concurrently, although they share a temporary file name.
           if (directoryId === 3) await meta.persist({ logCreated: true });
           await persisted;
           done = directoryId;
@@ -208,7 +208,7 @@ describe('the lifecycle status of a directory', () => {
     expect(Math.min(failures.early, failures.late)).toBeGreaterThan(sampleOf(50));
   });
 
-  it('that the disk refused is not said to stand, and nothing is persisted after it', async () => {
+  it('is unchanged by a failed write, after which nothing more is persisted', async () => {
     for (const kind of ['write', 'sync', 'rename', 'syncDirectory'] as const) {
       const disk = new MemoryDisk();
       const meta = await openNode(disk);
@@ -221,7 +221,7 @@ describe('the lifecycle status of a directory', () => {
 });
 
 describe('a full disk', () => {
-  it.each(['ENOSPC', 'EDQUOT'])('refuses a change, and takes another once there is room: %s', async (code) => {
+  it.each(['ENOSPC', 'EDQUOT'])('fails a change, and accepts another once there is space: %s', async (code) => {
     for (const kind of ['write', 'sync', 'rename', 'syncDirectory'] as const) {
       const disk = new MemoryDisk();
       let open = 0;
@@ -241,11 +241,11 @@ describe('a full disk', () => {
   });
 });
 
-describe('damage, if it may be moved aside', () => {
+describe('a corrupt meta file, with quarantine enabled', () => {
   const FOLDERS = ['/node/wal', '/node/snapshots'];
   const left = (disk: MemoryDisk) => disk.paths().filter((path) => FOLDERS.some((f) => path.startsWith(`${f}/`)));
 
-  it('starts empty with log and snapshots moved away, and the damaged meta kept', async () => {
+  it('starts over empty, with the log, the snapshots and the corrupt meta quarantined', async () => {
     const disk = await usedNode();
     const content = new Map(left(disk).map((path) => [path, disk.contentOf(path)]));
     expect(content.size).toBeGreaterThanOrEqual(2);
@@ -261,14 +261,14 @@ describe('damage, if it may be moved aside', () => {
     expect(await openNode(disk)).toMatchObject({ lifecycle: 'recovering' });
   });
 
-  it('leaves a directory with a new id', async () => {
+  it('results in a new directory id', async () => {
     const disk = await usedNode();
     disk.flipBit(FILE, 300);
     const meta = await openNode(disk, { onDamage: healing().onDamage, newDirectoryId: () => 4711 });
     expect(meta).toMatchObject({ lifecycle: 'recovering', directoryId: 4711 });
   });
 
-  it('is a meta that is missing beside a log, and also beside a snapshot alone', async () => {
+  it('includes a meta that is missing although a log or a snapshot exists', async () => {
     for (const lost of [FILE, '/node/wal/']) {
       const disk = await usedNode();
       for (const path of disk.paths()) if (path === FILE || path.startsWith(lost)) disk.wipe(path);
@@ -280,7 +280,7 @@ describe('damage, if it may be moved aside', () => {
     }
   });
 
-  it('is not the folder of another node, nor a format of the future', async () => {
+  it('does not include the directory of another node or a newer format', async () => {
     const { errors, onDamage } = healing();
     const disk = await usedNode();
     expect((await errorOf(openNode(disk, { onDamage, nodeId: 2 }))).code).toBe('DATA_DIR_FOREIGN');
@@ -291,7 +291,7 @@ describe('damage, if it may be moved aside', () => {
   });
 
   for (const lost of ['damaged', 'missing'] as const) {
-    it(`of a ${lost} meta never leaves old log under a new one, nor forgets itself, whenever power fails`, async () => {
+    it(`a ${lost} meta never leaves the old log under a new meta or goes undetected, whenever power fails`, async () => {
       const whole = await usedNode();
       if (lost === 'damaged') whole.flipBit(FILE, 300);
       else whole.wipe(FILE);

@@ -8,46 +8,42 @@ import { createRateLimitedLog, type Logger } from '../../base/logger.ts';
 import { type Platform, thisPlatform } from '../../base/platform.ts';
 
 /**
- * The file system. `fileDisk` implements it for the machine; the simulator has a disk that loses unsynced writes,
- * tears sectors and flips bits. Paths are absolute. `DiskFile.write` takes a callback, because it is on the hot path;
- * all other calls return promises. Failures of the system are Errors with Node's `code` (`ENOSPC`, `EIO`, …).
+ * The file system abstraction. `fileDisk` is the real implementation; the simulator's loses unsynced writes, tears
+ * sectors and flips bits. Paths are absolute. `DiskFile.write` takes a callback because it is on the hot path; all
+ * other methods return promises. System errors carry Node's `code` (`ENOSPC`, `EIO`, …).
  */
 export interface Disk {
-  /** Creates the folder and its parents, durably. */
+  /** Durably creates a directory and any missing parents. */
   makeDirectory(path: string): Promise<void>;
-  /** Returns the names in a folder, sorted; empty if there is no such folder. */
+  /** Returns the sorted names in a directory, or an empty array if it does not exist. */
   list(path: string): Promise<string[]>;
-  /**
-   * `create` fails with `EEXIST` if the file exists. With `dataSync`, a write is durable when it calls back.
-   */
+  /** With `create`, fails with `EEXIST` if the file exists. With `dataSync`, each write is durable on completion. */
   open(path: string, options: { readonly create: boolean; readonly dataSync: boolean }): Promise<DiskFile>;
-  /**
-   * Moves a file, and replaces the one at `to` if there is one. A crash leaves either the old or the new file at `to`.
-   */
+  /** Atomically moves a file, replacing any file at `to`. A crash leaves either the old or the new file there. */
   rename(from: string, to: string): Promise<void>;
   remove(path: string): Promise<void>;
-  /** Makes creations, renames and removals in a folder durable. */
+  /** Makes file creations, renames and removals in a directory durable. */
   syncDirectory(path: string): Promise<void>;
 }
 
 export interface DiskFile {
   /**
-   * Writes `bytes` at `position`, and then calls `done`, never synchronously. The bytes must not change until then.
-   * Only one write at a time is allowed per open file, so that a write needs no closure.
+   * Writes `bytes` at `position` and calls `done`, never synchronously. The buffer must not change until then. Only one
+   * write may be in flight per open file, which avoids allocating a closure per write.
    */
   write(bytes: Buffer, position: number, done: (error: Error | null) => void): void;
-  /** Reads `length` bytes at `position`, or fewer if the file ends. Returns their number. */
+  /** Reads `length` bytes at `position`, or fewer at the end of the file. Returns the number of bytes read. */
   read(buffer: Buffer, offset: number, length: number, position: number): Promise<number>;
   /**
-   * Makes all written bytes, and the length of the file, durable. A failed sync must not be repeated: the system may
-   * have dropped the bytes, and the second sync would succeed without them.
+   * Makes all written bytes and the file length durable. Never retry a failed sync: the kernel may have dropped the
+   * dirty pages, and a second sync would succeed without them.
    */
   sync(): Promise<void>;
   size(): Promise<number>;
   close(): Promise<void>;
 }
 
-/** `DiskFile.write` as a promise, for everything except the hot path. */
+/** Promise wrapper around `DiskFile.write`, for use outside the hot path. */
 export function writeFully(file: DiskFile, buffer: Buffer, length: number, position: number): Promise<void> {
   return new Promise((resolve, reject) => {
     file.write(buffer.subarray(0, length), position, (error) => (error === null ? resolve() : reject(error)));
@@ -56,11 +52,11 @@ export function writeFully(file: DiskFile, buffer: Buffer, length: number, posit
 
 const TEMPORARY_SUFFIX = '.tmp';
 
-/** Writes a small file as a whole, durably. After a crash, the file has its old or its new content. */
+/** Atomically and durably replaces a small file. After a crash, it has either its old or its new content. */
 export async function replaceFile(disk: Disk, directory: string, name: string, bytes: Buffer): Promise<void> {
   const temporaryName = name + TEMPORARY_SUFFIX;
   const temporary = join(directory, temporaryName);
-  // The temporary file of an earlier call that was interrupted.
+  // Clean up after an earlier call that was interrupted.
   if ((await disk.list(directory)).includes(temporaryName)) await disk.remove(temporary);
   const file = await disk.open(temporary, { create: true, dataSync: false });
   try {
@@ -73,7 +69,7 @@ export async function replaceFile(disk: Disk, directory: string, name: string, b
   await disk.syncDirectory(directory);
 }
 
-/** Opens a file that exists, and closes it when `work` has ended. */
+/** Opens an existing file, runs `work`, and closes the file. */
 export async function withFile<T>(disk: Disk, path: string, work: (file: DiskFile) => Promise<T>): Promise<T> {
   const file = await disk.open(path, { create: false, dataSync: false });
   try {
@@ -83,7 +79,7 @@ export async function withFile<T>(disk: Disk, path: string, work: (file: DiskFil
   }
 }
 
-/** Returns the content of a file, but at most its first `bytesMax` bytes. */
+/** Reads a file, up to its first `bytesMax` bytes. */
 export function readFile(disk: Disk, path: string, bytesMax: number): Promise<Buffer> {
   return withFile(disk, path, async (file) => {
     const buffer = Buffer.alloc(Math.min(await file.size(), bytesMax));
@@ -91,7 +87,7 @@ export function readFile(disk: Disk, path: string, bytesMax: number): Promise<Bu
   });
 }
 
-/** Moves files to another folder, durably. `nameOf` returns the name of each there. */
+/** Durably moves files to another directory. `nameOf` maps each file name to its name at the destination. */
 export async function moveFiles(
   disk: Disk,
   from: string,
@@ -102,24 +98,24 @@ export async function moveFiles(
   if (names.length === 0) return;
   await disk.makeDirectory(to);
   for (const name of names) await disk.rename(join(from, name), join(to, nameOf(name)));
-  // The target folder is synced first. Otherwise a power loss could remove both names of a file.
+  // Sync the destination first. Otherwise a power loss could lose both the old and the new name of a file.
   await disk.syncDirectory(to);
   await disk.syncDirectory(from);
 }
 
-/** The files hold all data of the cluster, so no other user may read them. */
+/** The files hold all of the cluster's data, so only their owner may read them. */
 const FILE_MODE = 0o600;
 const DIRECTORY_MODE = 0o700;
 
-/** The disk of the machine. On Linux a durable write is one system call; elsewhere it is a write and an fdatasync. */
+/** The real file system. A durable write is one O_DSYNC write on Linux, and a write plus fdatasync elsewhere. */
 export const fileDisk = createFileDisk(thisPlatform);
 
 export function createFileDisk({ durableBy }: Platform): Disk {
   return {
     async makeDirectory(path) {
       const topmost = (await fs.promises.mkdir(path, { recursive: true, mode: DIRECTORY_MODE })) ?? path;
-      // The parent is synced even if the folder existed: the process that made it may have died before its name was
-      // durable.
+      // Sync the parent even if the directory already existed: the process that created it may have died before the
+      // directory entry was durable.
       for (let created = path; created.length >= topmost.length; created = dirname(created))
         await this.syncDirectory(dirname(created));
     },
@@ -159,7 +155,7 @@ export function createFileDisk({ durableBy }: Platform): Disk {
 /** Local file systems have blocks of at most this size. */
 const LOCAL_BLOCK_BYTES_MAX = 64 * 1024;
 
-/** The file system that holds `path`. Free is what this process may use; the rest is kept for root. */
+/** Returns the size and free space of the file system containing `path`. Free space excludes root's reserve. */
 export async function diskSpace(
   path: string,
   statfs: (path: string) => Promise<FileSystemStats> = fs.promises.statfs,
@@ -170,15 +166,15 @@ export async function diskSpace(
 }
 
 interface FileSystemStats {
-  /** The best size of a read or write. */
+  /** The preferred I/O size. */
   readonly bsize: number;
-  /** The unit in which blocks are counted. Node.js before 26 does not tell it. */
+  /** The unit of `blocks` and `bavail`. Node.js does not expose it before version 26. */
   readonly frsize?: number;
   readonly blocks: number;
   readonly bavail: number;
 }
 
-/** What `frsize` would be: on network and shared file systems it may be a small part of `bsize`. */
+/** Gets `frsize` from the `stat` command. On network and shared file systems it can be much smaller than `bsize`. */
 function fragmentBytes(path: string, bsize: number): Promise<number> {
   return new Promise((resolve) => {
     execFile('stat', ['-f', '-c', '%S', path], (error, output) => {
@@ -263,18 +259,20 @@ class OpenFile implements DiskFile {
   }
 }
 
-/** Whether there is no room left: on the disk, or within the quota of this user. A node outlives both. */
+/** Whether the error means that the disk is full or the user's quota is exhausted. A node survives both. */
 export function isDiskFull(error: unknown): boolean {
   return isError(error) && 'code' in error && (error.code === 'ENOSPC' || error.code === 'EDQUOT');
 }
 
-/** The pause between attempts: connections close at any moment, and an attempt costs little. */
+/**
+ * The retry delay when out of file descriptors. Short, because connections close all the time and retries are cheap.
+ */
 const RETRY_MS = 100;
 
 /**
- * Returns a disk whose operations wait while no file descriptor is free, in this process (EMFILE) or in the whole
- * system (ENFILE). Nothing was changed then, and descriptors are returned without an operator. So for the callers it is
- * a slow disk, for which they are prepared, and not a failed one, which ends the node.
+ * Wraps a disk so that operations retry while the process (EMFILE) or the system (ENFILE) is out of file descriptors.
+ * Such a failure changes nothing and clears up without an operator, so callers see a slow disk, which they tolerate,
+ * instead of a failed disk, which is fatal to the node.
  */
 export function patientDisk(disk: Disk, clock: Clock, logger: Logger): Disk {
   const rateLimitedLog = createRateLimitedLog(clock, logger);

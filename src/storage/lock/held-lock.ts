@@ -13,10 +13,14 @@ import {
 } from './protocol.ts';
 import { describeHolder, type Identity, type LockRecord } from './record.ts';
 
-/** Performs operations on the files of a lock folder. */
+/**
+ * The holder's side of the data directory lock. The lock is a lease: the holder renews it with a heartbeat and may act
+ * only while the lease is valid. This file also has the drivers that execute the steps of `protocol.ts`.
+ */
+
+/** Executes the lock protocol's file operations in a lock directory. */
 export interface LockFiles {
   perform(operation: LockOperation): Promise<unknown>;
-  /** Performs an operation synchronously. */
   performSync(operation: LockOperation): unknown;
 }
 
@@ -27,20 +31,20 @@ export interface HeldLockOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly identity: Identity;
-  /** Called once, with DATA_DIR_LOST. The process must end without writing or sending anything more. */
+  /** Called once, with DATA_DIR_LOST. The process must exit without writing or sending anything else. */
   readonly onLost: (error: RaftkvError) => void;
 }
 
-/** A lock that this process has taken. It renews the lock until it is released or lost. */
+/** A data directory lock that this process has acquired. It renews itself until it is released or lost. */
 export class HeldLock {
   readonly #options: HeldLockOptions;
   readonly #generation: number;
   #state: 'held' | 'released' | 'lost' = 'held';
   #beat: number;
-  /** When the last renewal lapses, by the monotonic clock and by the wall clock. */
+  /** When the lease expires, on the monotonic clock and on the wall clock. */
   #leaseEndMs = 0;
   #leaseEndWallMs = 0;
-  /** The asynchronous renewal in progress; null if there is none. */
+  /** The asynchronous renewal in flight, or null. */
   #pendingRenewal: Promise<void> | null = null;
   #cancelTimer: () => void = () => {};
 
@@ -53,11 +57,10 @@ export class HeldLock {
   }
 
   /**
-   * Whether this process may still act as the holder. False once the lock is released or lost; `onLost` was then
-   * called. To be called before and after each write, and before the node does anything else.
+   * Returns whether this process may still act as the lock holder: false once the lock is released, or lost (which
+   * calls `onLost`). Call it before and after each write, and before the node does any other work.
    *
-   * If the last renewal has lapsed, the process must do nothing until the next one succeeds. So `check` then renews
-   * synchronously.
+   * If the lease has expired, the process must do nothing until a renewal succeeds, so `check` renews synchronously.
    */
   check(): boolean {
     if (this.#state !== 'held') return false;
@@ -66,17 +69,17 @@ export class HeldLock {
 
   #isLeaseValid(): boolean {
     const { clock } = this.#options;
-    // The monotonic clock of some systems stands still while the machine is suspended. The wall clock does not.
+    // On some systems the monotonic clock stops while the machine is suspended, so the wall clock is checked too.
     return clock.monotonicMs() < this.#leaseEndMs && clock.wallMs() < this.#leaseEndWallMs;
   }
 
   /**
-   * Releases the lock, so that any process can take it at once. Without it, a process of another kernel or pid
-   * namespace must first watch the record.
+   * Releases the lock so that any process can acquire it immediately. Without a release, a process on another kernel or
+   * in another pid namespace first has to watch the lock record for heartbeats.
    */
   async release(): Promise<void> {
     this.#cancelTimer();
-    // Otherwise the renewal in progress could overwrite the record of the release.
+    // Otherwise the renewal in flight could overwrite the `released` record.
     await this.#pendingRenewal;
     if (this.#state !== 'held') return;
     this.#state = 'released';
@@ -87,7 +90,7 @@ export class HeldLock {
     this.#cancelTimer = this.#options.clock.after(HEARTBEAT_MS, () => {
       if (this.#state !== 'held') return;
       if (this.#pendingRenewal === null) this.#pendingRenewal = this.#renewAsync();
-      // The last renewal hasn't completed yet. If the one before it has lapsed, `check` renews synchronously.
+      // The previous renewal is still in flight. If the lease has expired, `check` renews synchronously.
       else if (!this.check()) return;
       this.#scheduleHeartbeat();
     });
@@ -102,7 +105,7 @@ export class HeldLock {
       isStillHeld = await runSteps(this.#renewalSteps(), files);
       if (isStillHeld) this.#extendLease(startedMs, startedWallMs);
     } catch {
-      // The next heartbeat tries again. If none succeeds until the last renewal lapses, `check` reports the error.
+      // The next heartbeat retries. If no renewal succeeds before the lease expires, `check` reports the error.
     } finally {
       this.#pendingRenewal = null;
     }
@@ -123,7 +126,7 @@ export class HeldLock {
     } catch (error) {
       return this.#fail(this.#lostError('it could not be renewed', error));
     }
-    logger.warn({ sinceRenewalMs }, 'the lock of the data directory was renewed late; the node did nothing until then');
+    logger.warn({ sinceRenewalMs }, 'the data directory lock was renewed late; the node was paused until the renewal');
     return true;
   }
 
@@ -137,7 +140,7 @@ export class HeldLock {
   }
 
   #extendLease(startedMs: number, startedWallMs: number): void {
-    // A synchronous renewal may have begun later than this one and completed before it.
+    // A synchronous renewal may have started after this renewal and finished first. Never shorten the lease.
     if (startedMs + LEASE_MS < this.#leaseEndMs) return;
     this.#leaseEndMs = startedMs + LEASE_MS;
     this.#leaseEndWallMs = startedWallMs + LEASE_MS;
@@ -148,7 +151,7 @@ export class HeldLock {
     try {
       successor = runStepsSync(currentRecord(), this.#options.files);
     } catch {
-      // The error is then without the process that took the lock.
+      // Best effort: the error message just won't name the new holder.
     }
     const isTakenOver = successor !== null && successor.holder.id !== this.#options.identity.id;
     return this.#fail(
@@ -168,15 +171,15 @@ export class HeldLock {
     return new RaftkvError(
       'DATA_DIR_LOST',
       `this process no longer holds the lock of ${this.#options.directory}: ${reason}`,
-      'Start only one process per data directory, on a disk that answers within a few seconds.',
+      'Start only one process per data directory, on a disk that responds within a few seconds.',
       cause,
     );
   }
 }
 
 /**
- * Runs steps asynchronously. An operation that fails throws at its `yield`.
- * @param wait waits for some ms; needed only if the steps contain a wait
+ * Runs lock protocol steps asynchronously. A failed operation is thrown into the generator at its `yield`.
+ * @param wait sleeps for the given number of milliseconds; required only if the steps include a wait
  */
 export async function runSteps<T>(steps: Steps<T>, files: LockFiles, wait?: (ms: number) => Promise<void>): Promise<T> {
   let next = steps.next();
@@ -194,12 +197,12 @@ export async function runSteps<T>(steps: Steps<T>, files: LockFiles, wait?: (ms:
   return next.value;
 }
 
-/** Runs steps synchronously. They must not contain a wait. */
+/** Runs lock protocol steps synchronously. The steps must not include a wait. */
 export function runStepsSync<T>(steps: Steps<T>, files: LockFiles): T {
   let next = steps.next();
   while (!next.done) {
     if (next.value.kind === 'wait')
-      throw new RaftkvError('INVARIANT_BROKEN', 'steps that run synchronously contain a wait');
+      throw new RaftkvError('INVARIANT_BROKEN', 'synchronous lock steps must not include a wait');
     next = steps.next(files.performSync(next.value));
   }
   return next.value;

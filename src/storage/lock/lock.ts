@@ -10,44 +10,43 @@ import { describeHolder, type Identity } from './record.ts';
 import { lockFiles, type SystemFacts, systemFacts } from './system.ts';
 
 /**
- * Makes sure that only one process uses a data directory, also among processes of other containers and hosts that share
- * its volume. What this folder promises, under the assumptions of docs/why/storage.md, "What the lock of a data
- * directory can't prevent":
+ * Ensures that only one process uses a data directory, even if its volume is shared across containers or hosts. Under
+ * the assumptions in docs/why/storage.md, "What the lock of a data directory can't prevent", the guarantees are:
  *
- * - Two processes never act as the holder at the same time. A process that has lost the lock learns it by `onLost` and
- *   must end.
- * - When the holder has died, processes of the same kernel and pid namespace can take the lock at once.
- * - Any other process watches the holder's record. It is refused if the record changes, and takes the lock if the
- *   record doesn't change for `PATIENCE_MS`.
+ * - Two processes never act as the holder at the same time. A process that loses the lock is notified through `onLost`
+ *   and must exit.
+ * - If the holder dies, a process on the same kernel and in the same pid namespace can acquire the lock immediately.
+ * - Any other process watches the holder's lock record. It is rejected if the record changes, and takes over if the
+ *   record stays unchanged for `TAKEOVER_WAIT_MS`.
  *
  * ```
- *   record.ts        what a process writes about itself, and what others conclude from it
- *   protocol.ts      taking and renewing the lock, as single file operations
- *   held-lock.ts     the heartbeat of the holder, and whether it may still act
- *   system.ts        the files and processes of this machine
- *   lock.ts          takes the lock of a directory, and makes a disk that changes nothing once the lock is lost
+ *   record.ts        the lock record, and how to infer from it whether the holder is alive
+ *   protocol.ts      acquiring and renewing the lock, as a sequence of file operations
+ *   held-lock.ts     the holder's heartbeat and lease
+ *   system.ts        access to this machine's files and processes
+ *   lock.ts          the entry point, and a disk wrapper that blocks writes once the lock is lost
  * ```
  */
 
 export type { HeldLock as DataDirLock };
 
-/** The folder in a data directory that holds its lock. */
+/** The subdirectory of a data directory that holds the lock files. */
 export const LOCK_DIRECTORY = 'LOCK';
 
 export interface LockOptions {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** See `HolderOptions`. */
+  /** Called once if the lock is lost. The process must exit without writing or sending anything else. */
   readonly onLost: (error: RaftkvError) => void;
-  /** Ends the wait for a holder that may be dead: the promise is rejected with the signal's reason. */
+  /** Aborts the wait for a holder that may be dead. `lockDataDir` then rejects with the signal's reason. */
   readonly signal?: AbortSignal;
-  /** The facts of this system by default. Tests pass others. */
+  /** Overrides the pid, host name and process lookup, for tests. Defaults to the real system. */
   readonly facts?: SystemFacts;
 }
 
 /**
- * Takes the lock of a directory, which must exist.
- * @throws RaftkvError DATA_DIR_LOCKED if another process holds it
+ * Acquires the lock on an existing data directory.
+ * @throws RaftkvError DATA_DIR_LOCKED if another process holds the lock
  */
 export async function lockDataDir(directory: string, options: LockOptions): Promise<HeldLock> {
   const { clock, logger, onLost, facts = systemFacts() } = options;
@@ -77,12 +76,11 @@ export async function lockDataDir(directory: string, options: LockOptions): Prom
 }
 
 /**
- * Returns a disk for the holder of a lock. Once the lock is lost, it begins no change, and doesn't report as done a
- * change that completed after that, because another process may be writing to the same files. Then every change fails
- * with DATA_DIR_LOST.
- * @param check whether the lock is still held (`HeldLock.check`)
- * @param directory the locked directory, for messages
- * @param onRead told how many bytes each read has returned, which shows how far a start is
+ * Wraps a disk so that every modification fails with DATA_DIR_LOST once the data directory lock is lost. That includes
+ * modifications that were already in flight, because another process may be writing to the same files.
+ * @param check returns whether the lock is still held (`HeldLock.check`)
+ * @param directory the locked directory, for error messages
+ * @param onRead called with the byte count of each read, to track startup progress
  */
 export function guardedDisk(
   disk: Disk,

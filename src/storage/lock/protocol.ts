@@ -14,75 +14,73 @@ import {
 } from './record.ts';
 
 /**
- * The protocol of the lock (docs/why/storage.md, "Two processes never act on one data directory"), one file operation
- * at a time. It is written as generators, which yield operations and receive their results. So it can run synchronously
- * or asynchronously, and tests can interleave two processes at every operation.
+ * The lock protocol (docs/why/storage.md, "Two processes never act on one data directory"). A process acquires the lock
+ * by creating a file named after the next *generation* number; the highest generation owns the lock.
+ *
+ * The protocol is written as generators that yield file operations and receive their results, so that it can run
+ * synchronously or asynchronously and tests can interleave two processes at every operation.
  */
 
-/**
- * An operation on the lock folder, with its result. Each process that takes the lock has a file with its number as the
- * name.
- */
+/** A file operation in the lock directory. Each lock file is named after its generation number. */
 export type LockOperation =
-  /** Returns the names in the folder: string[]. A name that exists during the whole operation is always among them. */
+  /** Lists the directory (string[]). A file that exists throughout the operation is always included. */
   | { readonly kind: 'list' }
-  /** Returns the content, or null if there is no such file: string | null. */
+  /** Returns the file's content, or null if it does not exist. */
   | { readonly kind: 'read'; readonly name: string }
-  /** Creates an empty file. Returns false if the name exists: boolean. */
+  /** Creates an empty file and returns true, or returns false if the file already exists. */
   | { readonly kind: 'create'; readonly name: string }
-  /** Overwrites the file from its start. Returns false if there is no such file: boolean. */
+  /** Overwrites the file in place and returns true, or returns false if the file does not exist. */
   | { readonly kind: 'write'; readonly name: string; readonly text: string }
-  /** Removes the file. Has no effect if there is no such file. */
+  /** Removes the file if it exists. */
   | { readonly kind: 'remove'; readonly name: string };
 
 export type LockStep = LockOperation | { readonly kind: 'wait'; readonly ms: number };
 
 export type Steps<T> = Generator<LockStep, T, unknown>;
 
-/** The interval of the holder's renewals. */
+/** How often the holder renews the lock. */
 export const HEARTBEAT_MS = 1_000;
 /**
- * How long a holder may act after its last successful renewal began. So three renewals in a row may be late or fail.
+ * How long the holder may act after the start of its last successful renewal. Tolerates three late or failed renewals
+ * in a row.
  */
 export const LEASE_MS = 4_000;
 /**
- * A watcher takes the lock if the record has not changed for this long. It is longer than `HELD_MS`, so that a write
- * which the holder began just before its renewal lapsed has time to complete.
+ * How long a lock record must stay unchanged before another process takes over. It exceeds `LEASE_MS` so that a write
+ * that the holder started just before its lease expired has time to complete.
  */
 export const PATIENCE_MS = 8_000;
-/** The interval at which a watcher reads the record: short, so that it soon notices that the holder is alive. */
+/** How often a waiting process rereads the lock record. Short, so that it detects a live holder quickly. */
 const POLL_MS = 250;
 /**
- * The number of attempts to take the lock. One fails only if another process creates or removes a number at the same
- * time.
+ * Limits attempts to acquire the lock. An attempt fails only if another process concurrently creates or removes a lock
+ * file.
  */
 const ATTEMPTS_MAX = 100;
 
-/** A process that wants the lock. */
+/** A process that is trying to acquire the lock. */
 export interface Contender {
-  /** The lock folder, for messages. */
+  /** Used in error messages. */
   readonly lockDirectory: string;
   readonly identity: Identity;
   readonly clock: Clock;
-  /** @param pid the pid of a process in the same place as `identity` */
+  /** Looks up whether a process is alive. `pid` must be in the same pid scope as `identity`. */
   stateOf(pid: number): ProcessState;
-  /**
-   * Called when the contender begins to watch a record, because it can't tell otherwise whether the process is alive.
-   */
+  /** Called when the contender cannot tell whether the holder is alive and starts watching for heartbeats. */
   onWatch(record: LockRecord | null): void;
 }
 
 export interface Acquisition {
   readonly generation: number;
-  /** When the last renewal began, by the monotonic and by the wall clock. */
+  /** When the last renewal started, on the monotonic clock and on the wall clock. */
   readonly renewedMs: number;
   readonly renewedWallMs: number;
   readonly beat: number;
 }
 
 /**
- * @throws RaftkvError DATA_DIR_LOCKED if another process holds the lock; FORMAT_UNSUPPORTED, before anything was
- * changed.
+ * Acquires the lock, first waiting to see whether the previous holder is alive if necessary.
+ * @throws RaftkvError DATA_DIR_LOCKED if another process holds the lock; FORMAT_UNSUPPORTED, before changing anything
  */
 export function* acquire(contender: Contender): Steps<Acquisition> {
   let watched: LockRecord | null = null;
@@ -91,7 +89,7 @@ export function* acquire(contender: Contender): Steps<Acquisition> {
     let observedText: string | null = null;
     if (highest > 0) {
       observedText = yield* read(highest);
-      // The holder of a higher number has removed it.
+      // The holder of a higher generation removed the file after we listed it.
       if (observedText === null) continue;
       const versionError = faultOfVersion(
         contender.lockDirectory,
@@ -102,7 +100,7 @@ export function* acquire(contender: Contender): Steps<Acquisition> {
       if (versionError !== null) throw versionError;
       const record = parseRecord(observedText);
       const verdict = assessHolder(record, contender.identity.place, contender.stateOf);
-      // True if this process was watched before and its record has changed since.
+      // We already watched this holder in an earlier attempt, and its record has changed since.
       const hasHeartbeat = record !== null && record.holder.id === watched?.holder.id;
       if (verdict === 'alive' || (verdict === 'unknown' && hasHeartbeat))
         throw lockedError(contender.lockDirectory, record);
@@ -123,11 +121,11 @@ export function* acquire(contender: Contender): Steps<Acquisition> {
 }
 
 /**
- * Watches a record. Returns true if it didn't change for `PATIENCE_MS`, false if it changed or a higher number
- * appeared.
+ * Polls a lock record. Returns true if it stays unchanged for `TAKEOVER_WAIT_MS`, and false if it changes or a higher
+ * generation appears.
  */
 function* staysUnchanged(clock: Clock, generation: number, text: string): Steps<boolean> {
-  // The time is measured from the end of the first read to the beginning of the last, which can't be too long.
+  // Measure from the end of the first read to the start of the last, so the elapsed time is never overestimated.
   const firstReadMs = clock.monotonicMs();
   for (;;) {
     yield { kind: 'wait', ms: POLL_MS };
@@ -139,8 +137,8 @@ function* staysUnchanged(clock: Clock, generation: number, text: string): Steps<
 }
 
 /**
- * Takes the lock with `number`, the next one after the highest. Returns null if another process was faster.
- * @param observedText the record of the highest number, which was found to be free or silent; null if there was none
+ * Tries to acquire the lock as `generation`, one above the highest. Returns null if another process won the race.
+ * @param observedText the previous generation's record, which was found to be free or stale; null if there was none
  */
 function* claim(contender: Contender, generation: number, observedText: string | null): Steps<Acquisition | null> {
   const { clock, identity } = contender;
@@ -150,9 +148,9 @@ function* claim(contender: Contender, generation: number, observedText: string |
     if (!(yield* renew(generation, { state: 'claiming', beat, holder: identity })))
       return yield* abandonClaim(generation);
   } catch (error) {
-    // A full disk takes an empty file, but not its record. If it stayed, the next start would have to watch it for
-    // `PATIENCE_MS`. Another process may take the number again, because this one has never held the lock with it and
-    // ends now.
+    // On a full disk, creating the empty file can succeed while writing the record fails. Remove the file, or the next
+    // startup would have to watch it for `TAKEOVER_WAIT_MS`. Reusing the generation is safe, because this process never
+    // held the lock with it and is about to exit.
     yield { kind: 'remove', name: fileNameOf(generation) };
     throw error;
   }
@@ -160,8 +158,8 @@ function* claim(contender: Contender, generation: number, observedText: string |
     const currentText = yield* read(generation - 1);
     if (currentText === null) return yield* abandonClaim(generation);
     if (currentText !== observedText) {
-      // The holder woke up between our last look and our claim, and may not have seen the claim. Its next renewal shows
-      // it the claim and fails. So it stops at the latest when its last renewal before the claim lapses.
+      // The holder resumed between our last read and our claim, and may not have seen the claim. Its next renewal will
+      // see the claim and fail, so it stops no later than when its current lease expires. Wait for that.
       const claimedMs = clock.monotonicMs();
       while (clock.monotonicMs() - claimedMs < PATIENCE_MS) {
         yield { kind: 'wait', ms: POLL_MS };
@@ -180,33 +178,33 @@ function* claim(contender: Contender, generation: number, observedText: string |
 }
 
 /**
- * Renews a record. Returns false if the file is gone or a higher number exists. It must write first and list
- * afterwards: a claimant creates its number first and reads the record afterwards, so at least one of the two notices
- * the other.
+ * Rewrites the lock record. Returns false if the file is gone or a higher generation exists. The order matters: the
+ * holder writes and then lists, while a claimant creates its file and then reads the holder's record, so at least one
+ * of them notices the other.
  */
 export function* renew(generation: number, record: LockRecord): Steps<boolean> {
   if (!(yield* write(generation, formatRecord(record)))) return false;
   return (yield* highestGeneration()) === generation;
 }
 
-/** Marks the lock as free. The file must stay, so that no other process can take the same number. */
+/** Marks the lock as free. The file must remain, so that no other process can reuse its generation. */
 export function* release(generation: number, record: Omit<LockRecord, 'state'>): Steps<void> {
   yield* write(generation, formatRecord({ ...record, state: 'released' }));
 }
 
-/** Returns the record of the highest number, for messages. */
+/** Returns the lock record of the highest generation, for error messages. */
 export function* currentRecord(): Steps<LockRecord | null> {
   const text = yield* read(yield* highestGeneration());
   return text === null ? null : parseRecord(text);
 }
 
-/** Ends a failed attempt and removes its number, except if it is the highest: that one must stay (see `release`). */
+/** Removes the lock file of a failed claim, unless it has the highest generation, which must remain (see `release`). */
 function* abandonClaim(generation: number): Steps<null> {
   if ((yield* highestGeneration()) !== generation) yield { kind: 'remove', name: fileNameOf(generation) };
   return null;
 }
 
-/** Removes the files of earlier holders. If one of them is still running, it notices that its file is gone. */
+/** Removes the lock files of previous holders. A holder that is still running will notice that its file is gone. */
 function* removeOlderGenerations(generation: number): Steps<void> {
   for (const name of yield* list()) {
     const isHigher = GENERATION_NAME.test(name) && Number(name) > generation;
@@ -220,7 +218,7 @@ function fileNameOf(generation: number): string {
   return String(generation).padStart(10, '0');
 }
 
-/** Returns 0 if there is no number. */
+/** Returns 0 if there are no lock files. */
 function* highestGeneration(): Steps<number> {
   const generations = (yield* list()).filter((name) => GENERATION_NAME.test(name)).map(Number);
   return Math.max(0, ...generations);

@@ -2,19 +2,20 @@ import { printable } from '../../base/logger.ts';
 import type { FormatVersions } from '../../base/versions.ts';
 
 /**
- * What a process that takes the lock writes about itself, and what another process may conclude from it.
+ * The content of a lock file: who holds the lock, plus a heartbeat counter. Other processes use it to decide whether
+ * the holder is alive (`assessHolder`).
  *
- * A record is one line of JSON, padded with spaces to a fixed length, so that it can be overwritten in place. If a
- * record is read while it is being written, it differs from the record before, which is all that a watcher needs to
- * know.
+ * A record is one line of JSON, padded with spaces to a fixed length so that it can be overwritten in place. A read
+ * that races with a write is harmless: the result differs from the previous record, which is all that a watcher needs.
  */
 export interface LockRecord {
   /**
-   * `claiming`: the process has created its number, but the previous holder may not have noticed. `held`: all previous
-   * holders have stopped. `released`: the process doesn't use the directory any more.
+   * - `claiming`: the process has created its lock file, but the previous holder may not have noticed yet.
+   * - `held`: all previous holders have stopped.
+   * - `released`: the process no longer uses the data directory.
    */
   readonly state: 'claiming' | 'held' | 'released';
-  /** Increases with every write of this record. */
+  /** Heartbeat counter, incremented on every write of the record. */
   readonly beat: number;
   readonly holder: Identity;
 }
@@ -25,34 +26,34 @@ export interface Identity {
   readonly pid: number;
   /** For messages only, because host names are not unique. */
   readonly host: string;
-  /** When the process tried to take the lock, in ISO 8601 by its own clock. For messages only. */
+  /** When the process tried to acquire the lock (ISO 8601, by its own clock). Only used in messages. */
   readonly since: string;
-  /** Random, one for each attempt to take the lock. */
+  /** A random id, unique to each attempt to acquire the lock. */
   readonly id: string;
   readonly place: PidScope;
-  /** When the process started, as the system formats it; null if the system doesn't tell. */
+  /** The process start time in the operating system's format, or null if unavailable. Detects pid reuse. */
   readonly started: string | null;
 }
 
 /**
- * The scope in which a pid identifies a process: a running kernel and one of its pid namespaces. No two namespaces that
- * exist at the same time have the same number. So if a number is used again, the processes of the older namespace are
- * dead. Null if the system doesn't tell both; then the place is equal to no other.
+ * The scope within which a pid identifies a process: one boot of a kernel and one of its pid namespaces. Namespace ids
+ * are unique among live namespaces, so if an id is reused, every process of the older namespace is dead. Null if the
+ * operating system does not report both; a null scope matches no other.
  */
 export type PidScope = { readonly boot: string; readonly pidNamespace: string } | null;
 
-/** The state of a process with this pid on the same machine and in the same pid namespace. */
+/** Whether a process on this machine and in this pid namespace is alive. */
 export type ProcessState =
   | { readonly kind: 'dead' }
-  /** `started` is null if the system doesn't tell. */
+  /** `started` is the process start time, or null if unavailable. */
   | { readonly kind: 'alive'; readonly started: string | null };
 
-/** A record of version 1 has no field `version`; a later one must have it. */
+/** Version 1 records have no `version` field; later versions must include it. */
 export const LOCK_VERSIONS: FormatVersions = { oldest: 1, newest: 1 };
 
-/** The fixed length of a record: more than its fields need, so that a shorter record always overwrites a longer one. */
+/** Records are padded to this fixed length, so that a new record always overwrites the old one completely. */
 const RECORD_BYTES = 1024;
-/** The length to which a host name is truncated, so that the record fits into `RECORD_BYTES`. */
+/** Host names are truncated to this length so that the record fits in `RECORD_BYTES`. */
 const HOST_CHARS_MAX = 100;
 
 export function formatRecord({ state, beat, holder }: LockRecord): string {
@@ -60,13 +61,13 @@ export function formatRecord({ state, beat, holder }: LockRecord): string {
   return `${JSON.stringify({ state, beat, holder: { ...holder, host } }).padEnd(RECORD_BYTES - 1)}\n`;
 }
 
-/** Returns null if `text` is not a whole record: its process is writing it, or died before it had written it. */
+/** Returns null if `text` is not a complete record, because its process is still writing it or died while doing so. */
 export function parseRecord(text: string): LockRecord | null {
   const value = tryParseJson(text);
   return isRecord(value) ? value : null;
 }
 
-/** The version of a record, which may be later than those that this program knows. */
+/** Returns a record's format version, which may be newer than this binary supports. */
 export function versionOfRecord(text: string): number {
   const value = tryParseJson(text);
   return isObject(value) && typeof value['version'] === 'number' ? value['version'] : LOCK_VERSIONS.oldest;
@@ -97,12 +98,16 @@ function isObject(value: unknown): value is Record<string, unknown> {
 }
 
 /**
- * `free`: neither the process of the record nor an earlier holder uses the directory any more. `alive`: the process
- * exists. `unknown`: the record must be watched.
+ * - `free`: neither the record's process nor an earlier holder still uses the data directory.
+ * - `alive`: the record's process is running.
+ * - `unknown`: the only way to find out is to watch the record for heartbeats.
  */
 export type HolderStatus = 'free' | 'alive' | 'unknown';
 
-/** @param stateOf is only called for pids of the place `here` */
+/**
+ * Determines whether the process in a lock record still holds the lock.
+ * @param stateOf looks up a process; only called for pids in `ownScope`
+ */
 export function assessHolder(
   record: LockRecord | null,
   ownScope: PidScope,
@@ -112,9 +117,9 @@ export function assessHolder(
   if (record.state === 'released') return 'free';
   const { place, pid, started } = record.holder;
   if (place === null || ownScope === null) return 'unknown';
-  // A pid of another kernel or namespace means nothing here. Another boot id doesn't prove that this machine has
-  // restarted, because the record may be another machine's: host names and machine ids are copied with images and
-  // shared by containers.
+  // A pid from another kernel or namespace is meaningless here. A different boot id does not prove that this machine
+  // rebooted, because the record may come from another machine. Host names and machine ids cannot settle that: they are
+  // copied with images and shared by containers.
   if (place.boot !== ownScope.boot || place.pidNamespace !== ownScope.pidNamespace) return 'unknown';
   const processState = stateOf(pid);
   const isGone =
@@ -122,11 +127,11 @@ export function assessHolder(
     (processState.started !== null && started !== null && processState.started !== started);
   // The claimant is dead, but the holder before it may not have noticed the claim and may still be running.
   if (isGone) return record.state === 'claiming' ? 'unknown' : 'free';
-  // If a start time is unknown, the pid may belong to another process by now.
+  // Without both start times, we cannot rule out that the pid has been reused by another process.
   return processState.kind === 'alive' && processState.started !== null && started !== null ? 'alive' : 'unknown';
 }
 
-/** For messages, which may go to a terminal: "process 4711 on host db1, since 2026-01-31T12:00:00.000Z". */
+/** Returns terminal-safe text such as "process 4711 on host db1, since 2026-01-31T12:00:00.000Z". */
 export function describeHolder(record: LockRecord | null): string {
   if (record === null) return 'an unknown process';
   const { pid, host, since } = record.holder;

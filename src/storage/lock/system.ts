@@ -8,18 +8,18 @@ import type { LockOperation } from './protocol.ts';
 import type { PidScope, ProcessState } from './record.ts';
 
 /**
- * Accesses the lock folder and the processes of the machine. It needs neither file locks nor hard links of the file
- * system.
+ * The operating system interface of the data directory lock: process lookup and file operations in the lock directory.
+ * The file system does not need to support file locks or hard links.
  */
 
-/** Facts about the system that a process runs on. */
+/** The identity of the current process, and a way to look up other processes on the same machine. */
 export interface SystemFacts {
   readonly pid: number;
   readonly host: string;
   readonly place: PidScope;
-  /** When this process started; null if the system doesn't tell. */
+  /** This process's start time, or null if unavailable. */
   readonly started: string | null;
-  /** @param pid the pid of a process in `place` */
+  /** Looks up whether a process in the same pid scope is alive. */
   stateOf(pid: number): ProcessState;
 }
 
@@ -40,7 +40,7 @@ const PID_SCOPE_READERS: Readonly<Record<Platform['processesBy'], () => PidScope
 
 function linuxPidScope(): PidScope {
   try {
-    // If a new pid namespace still has the /proc of the old one, the entries of /proc are not pids of the new one.
+    // A new pid namespace may still have its parent's /proc mounted, whose pids are not ours.
     if (fs.readlinkSync('/proc/self') !== String(process.pid)) return null;
     const boot = fs.readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim();
     return { boot, pidNamespace: fs.readlinkSync('/proc/self/ns/pid') };
@@ -52,7 +52,7 @@ function linuxPidScope(): PidScope {
 /** macOS has one pid namespace. */
 function macosPidScope(): PidScope {
   try {
-    // sysctl returns at once. The timeout keeps a start from hanging if it doesn't.
+    // sysctl normally returns immediately. The timeout keeps startup from hanging if it does not.
     const boot = execFileSync('/usr/sbin/sysctl', ['-n', 'kern.bootsessionuuid'], {
       encoding: 'utf8',
       timeout: 5_000,
@@ -74,12 +74,12 @@ function stateOf(pid: number, detailsOf: (pid: number) => ProcessState | null): 
   return detailsOf(pid) ?? { kind: 'alive', started: null };
 }
 
-/** Returns null if the system doesn't tell, or if the process has just ended. */
+/** Reads a process's state from /proc. Returns null if it is unavailable or the process has just exited. */
 function readStat(pid: number): ProcessState | null {
   try {
     const stat = fs.readFileSync(`/proc/${pid}/stat`, 'utf8');
-    // The second field is the program's name in parentheses and may hold anything; state is field 3, start time field
-    // 22.
+    // Field 2 is the executable name in parentheses and may contain any character. The state is field 3 and the start
+    // time is field 22.
     const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
     const state = fields[0] ?? '';
     // The main thread of a killed process becomes a zombie while other threads may still be writing to the disk.
@@ -90,7 +90,7 @@ function readStat(pid: number): ProcessState | null {
   }
 }
 
-/** Returns the files of a lock folder. Creates the folder if there is none. */
+/** Returns the file operations for a lock directory, creating the directory if necessary. */
 export function lockFiles(lockDirectory: string): LockFiles {
   fs.mkdirSync(lockDirectory, { recursive: true, mode: 0o700 });
   return {
@@ -106,8 +106,8 @@ export function lockFiles(lockDirectory: string): LockFiles {
   };
 }
 
-// Each read and write opens the file, because a network file system fetches and sends changes when a file is opened and
-// closed. Nothing is synced, because after a power loss no process of this machine holds a lock.
+// Every read and write reopens the file, because network file systems only guarantee close-to-open consistency. Nothing
+// is synced, because no process on this machine holds a lock after a power loss.
 
 async function performAsync(lockDirectory: string, operation: LockOperation): Promise<unknown> {
   const { promises } = fs;
@@ -144,7 +144,7 @@ function performSync(lockDirectory: string, operation: LockOperation): unknown {
   }
 }
 
-/** Returns the result of an operation that failed because the file is missing or exists. Throws all other errors. */
+/** Maps an expected "not found" or "already exists" error to the operation's result. Rethrows any other error. */
 function resultForExpectedError({ kind }: LockOperation, error: unknown): unknown {
   const code = (error as NodeJS.ErrnoException).code;
   // ESTALE: the file was removed by another client of a network file system.

@@ -15,37 +15,37 @@ import {
 import type { WalLimits } from './limits.ts';
 import { SectorLayout } from './sectors.ts';
 
-/** Names, creates, opens and reads the files of the log. */
+/** Naming, creating, opening, preallocating and reading WAL segment files. */
 
-/** The bytes of one write of zeros: large enough to be cheap, small enough not to delay a log write for long. */
+/** The size of each zero-fill write: large enough to be efficient, small enough not to delay a log write for long. */
 const FILL_CHUNK_BYTES = 256 * 1024;
 const ZERO_CHUNK = Buffer.alloc(FILL_CHUNK_BYTES);
-/** Receives what is read only to have it in the memory of the system. */
+/** The target of reads whose only purpose is to warm the page cache. Its content is never used. */
 const PREFETCH_BUFFER = Buffer.allocUnsafeSlow(FILL_CHUNK_BYTES);
 
 const SEGMENT_NAME = /^(\d{16})\.wal$/;
 const REPAIR_NAME = /^(\d{16})\.wal\.repair$/;
-/** Of files without a place in the log: while they are created, or until they become new segments. */
+/** Matches files that are not part of the log: segments still being created, and retired ones awaiting reuse. */
 const TEMPORARY_NAME = /^\d{16}\.wal(\.repair)?\.tmp$|^\d{16}\.wal\.retired$/;
 
 export interface Segment {
   readonly number: number;
   readonly path: string;
-  /** The length at which the file is full. */
+  /** The maximum size of the file. */
   readonly segmentBytes: number;
   readonly saltCrc: number;
   readonly sectors: SectorLayout;
-  /** The file was another segment before, whose blocks are still in it. */
+  /** Whether the file was recycled from an older segment, and so still contains that segment's blocks. */
   readonly isReused: boolean;
   /**
-   * The length up to which the file is ready for blocks: allocated durably, and in memory, so that a write need not
-   * read the rest of a page first. While the segment may still receive a block, at least one unwritten sector follows
-   * the last block. Otherwise a truncated file would look like the end of the log.
+   * How much of the file is preallocated: durably allocated, and in the page cache so that a partial-page write needs
+   * no read. As long as the segment can receive blocks, at least one unwritten sector follows the last block. Otherwise
+   * a truncated file would look like the end of the log.
    */
   filledTo: number;
-  /** The descriptor for reading and for writing zeros. */
+  /** The descriptor for reads and zero-filling. Its writes need an explicit sync. */
   readonly bufferedFile: DiskFile;
-  /** The descriptor for blocks: a write is durable when it calls back. */
+  /** The descriptor for block writes, each of which is durable on completion. */
   readonly syncedFile: DiskFile;
 }
 
@@ -53,7 +53,7 @@ export function segmentName(number: number): string {
   return `${String(number).padStart(16, '0')}.wal`;
 }
 
-/** Returns the name of a segment that will replace a damaged one, until the repair is complete (`wal/salvage.ts`). */
+/** Returns the temporary name of a corrupt segment's replacement during a repair (`wal/salvage.ts`). */
 export function repairName(number: number): string {
   return `${segmentName(number)}.repair`;
 }
@@ -64,7 +64,7 @@ export function repairNumber(names: readonly string[]): number | null {
   return digits === undefined ? null : Number(digits);
 }
 
-/** Returns the numbers of the segments among the names of a folder, ascending. */
+/** Extracts the segment numbers from a directory listing, in ascending order. */
 export function segmentNumbers(names: readonly string[]): number[] {
   const numbers: number[] = [];
   for (const name of names) {
@@ -74,12 +74,12 @@ export function segmentNumbers(names: readonly string[]): number[] {
   return numbers.sort((a, b) => a - b);
 }
 
-/** Returns the path of a former segment until it becomes a new one. */
+/** Returns the path at which a compacted segment's file is kept until it is reused. */
 export function retiredPath(path: string): string {
   return `${path}.retired`;
 }
 
-/** Whether this is the name of a file that no process needs any more. */
+/** Whether the name is that of a leftover temporary or retired file, which startup can remove. */
 export function isTemporary(name: string): boolean {
   return TEMPORARY_NAME.test(name);
 }
@@ -87,24 +87,24 @@ export function isTemporary(name: string): boolean {
 export function walDamaged(path: string, offset: number, problem: string, cause?: unknown): RaftkvError {
   return new RaftkvError(
     'WAL_DAMAGED',
-    `the log file ${path} is damaged at byte ${offset}: ${problem}`,
-    'Nothing was changed on the disk. Check the disk and keep a copy of the folder. `raftkv recover` makes a cluster from ' +
-      'the intact data, `raftkv snapshot restore` from a backup. Do not put an older copy of the folder back: it lacks ' +
-      'what the node has acknowledged since.',
+    `the log file ${path} is corrupt at byte ${offset}: ${problem}`,
+    'Nothing was changed on the disk. Check the disk and keep a copy of the data directory. Rebuild the cluster from ' +
+      'the intact data with `raftkv recover`, or from a backup with `raftkv snapshot restore`. Do not put back an older copy of the directory: it lacks ' +
+      'writes that the node has acknowledged since.',
     cause,
   );
 }
 
-/** @param clusterName the cluster of this node, which is not that of the file */
+/** Builds the error for a file that belongs to cluster `found` instead of this node's cluster, `clusterName`. */
 export function foreignFile(path: string, found: string, clusterName: string): RaftkvError {
   const problem = `${path} belongs to cluster "${printable(found)}", not "${clusterName}"`;
   return new RaftkvError('DATA_DIR_FOREIGN', problem, FOREIGN_REMEDY);
 }
 
 export const FOREIGN_REMEDY =
-  'Nothing was changed. Correct `cluster` or `dataDir` in the configuration, or the id of the node, so that they fit the data again.';
+  'Nothing was changed. Correct `cluster` or `dataDir` in the configuration, or the id of the node, so that they match the data.';
 
-/** What all new segments of a log have in common. */
+/** The settings shared by all new segments of a log. */
 export interface SegmentOptions {
   readonly disk: Disk;
   readonly directory: string;
@@ -114,9 +114,9 @@ export interface SegmentOptions {
 }
 
 /**
- * Creates a segment and opens it. See `createSegmentFile`.
- * @param version of the format
- * @param retired the file of a former segment, of which the new one is made; null if there is none
+ * Creates and opens a segment. See `createSegmentFile`.
+ * @param version the format version
+ * @param retired the path of a retired segment file to reuse, or null to create a new file
  */
 export async function createSegment(
   { disk, directory, clusterName, random, limits }: SegmentOptions,
@@ -153,7 +153,7 @@ function sectorsOf({ version, number }: SegmentHeader): SectorLayout {
   return new SectorLayout(version === 1 ? 0 : number);
 }
 
-/** Returns how the blocks of a segment lie in its sectors. @throws RaftkvError WAL_DAMAGED */
+/** Reads a segment's header and returns its sector layout. @throws RaftkvError WAL_DAMAGED */
 export async function readSectors(path: string, file: DiskFile): Promise<SectorLayout> {
   return sectorsOf(await readHeader(path, file));
 }
@@ -167,10 +167,9 @@ async function readHeader(path: string, file: DiskFile): Promise<SegmentHeader> 
 }
 
 /**
- * Creates a file of the log under a temporary name, with the content that `fill` writes, syncs it, and then renames it.
- * So it is complete when it has its name. If the disk is full, the temporary file is removed and the call may be
- * repeated. The caller must close the file.
- * @param retired the file of a former segment that is to be used; null if there is none
+ * Creates a segment file atomically: `fill` writes it under a temporary name, and it is then synced and renamed. If the
+ * disk is full, the temporary file is removed and the call may be retried. The caller must close the returned file.
+ * @param retired the path of a retired segment file to reuse, or null to create a new file
  */
 export async function createSegmentFile(
   disk: Disk,
@@ -199,7 +198,7 @@ async function removeTemporary(disk: Disk, directory: string, temporary: string,
   if (names.includes(basename(temporary))) await disk.remove(temporary);
 }
 
-/** @throws RaftkvError WAL_DAMAGED if the header does not verify, FORMAT_UNSUPPORTED, DATA_DIR_FOREIGN */
+/** @throws RaftkvError WAL_DAMAGED if the header is corrupt; FORMAT_UNSUPPORTED; DATA_DIR_FOREIGN */
 export async function openSegment(
   disk: Disk,
   directory: string,
@@ -215,7 +214,7 @@ export async function openSegment(
   const syncedFile = await disk.open(path, { create: false, dataSync: true });
   const filledTo = Math.min(header.segmentBytes, Math.floor((await bufferedFile.size()) / SECTOR_BYTES) * SECTOR_BYTES);
   const { segmentBytes, saltCrc } = header;
-  // What it was before does not matter: a start has read all of it.
+  // Whether the file was recycled no longer matters: startup reads all of it, so it counts as preallocated.
   return {
     number,
     path,
@@ -230,7 +229,7 @@ export async function openSegment(
 }
 
 /**
- * Reads from a file of the log. If the disk can't read the bytes, they are lost, so that is damage too.
+ * Reads from a segment file. Bytes that the disk cannot read (EIO) are lost, so they count as corruption.
  * @throws RaftkvError WAL_DAMAGED
  */
 async function readOrReportCorruption(
@@ -252,7 +251,7 @@ function isUnreadable(error: unknown): error is Error {
   return isError(error) && 'code' in error && error.code === 'EIO';
 }
 
-/** Reads the header of a file that is to be segment `number` of this cluster. */
+/** Reads a segment header and checks its format version, cluster name and segment number. */
 async function readExpectedHeader(
   path: string,
   file: DiskFile,
@@ -264,11 +263,11 @@ async function readExpectedHeader(
   if (versionError !== null) throw versionError;
   if (header.clusterName !== clusterName) throw foreignFile(path, header.clusterName, clusterName);
   if (header.number !== number)
-    throw walDamaged(path, 16, `the file is segment ${header.number}, but has another name`);
+    throw walDamaged(path, 16, `the header says segment ${header.number}, which does not match the file name`);
   return header;
 }
 
-/** Makes the segment ready for blocks from `filledTo` up to `to`. */
+/** Extends the segment's preallocated range from `filledTo` up to `to`. */
 export async function extendSegment(segment: Segment, to: number): Promise<void> {
   if (!segment.isReused || !(await prefetch(segment.bufferedFile, segment.filledTo, to))) {
     await writeZeros(segment.bufferedFile, segment.filledTo, to);
@@ -277,7 +276,7 @@ export async function extendSegment(segment: Segment, to: number): Promise<void>
   segment.filledTo = to;
 }
 
-/** Brings a part of the file into memory. Returns false if the disk can't read it; then it must be written anew. */
+/** Loads a range into the page cache. Returns false if the disk cannot read it, in which case it must be rewritten. */
 async function prefetch(file: DiskFile, from: number, to: number): Promise<boolean> {
   try {
     for (let position = from; position < to; position += FILL_CHUNK_BYTES)
@@ -300,25 +299,25 @@ export async function closeSegment(segment: Segment): Promise<void> {
   await segment.bufferedFile.close();
 }
 
-/** The bytes of one read: large enough for few reads, small enough for memory. A longer block makes the window grow. */
+/** The size of the read buffer, a trade-off between the number of reads and memory. It grows for a larger block. */
 const WINDOW_BYTES = 1024 * 1024;
 
-/** Reads a segment from front to back through a window in memory. */
+/** Reads a segment sequentially through a sliding in-memory window. */
 export class SegmentReader {
   readonly #segment: Pick<Segment, 'path' | 'bufferedFile' | 'filledTo'>;
   #start = 0;
   #length = 0;
-  /** The buffer with the bytes that were read last; valid until the next `load`. */
+  /** The most recently read bytes, valid until the next `load`. */
   window: Buffer;
 
-  /** @param window the window of a reader that is not used any more, to save an allocation */
+  /** @param window the buffer of a finished reader, reused to save an allocation */
   constructor(segment: Pick<Segment, 'path' | 'bufferedFile' | 'filledTo'>, window: Buffer = Buffer.alloc(0)) {
     this.#segment = segment;
     const bytes = Math.min(WINDOW_BYTES, segment.filledTo);
     this.window = window.length >= bytes ? window : Buffer.allocUnsafeSlow(bytes);
   }
 
-  /** Returns where the byte at `position` of the file is in `window`. Only valid if `has` returned true for it. */
+  /** Translates a file position to an offset in `window`. Only valid if `has` returned true for that position. */
   offsetOf(position: number): number {
     return position - this.#start;
   }
@@ -329,8 +328,8 @@ export class SegmentReader {
   }
 
   /**
-   * Reads at least `length` bytes from `position` into the window. The file must be that long.
-   * @throws RaftkvError WAL_DAMAGED if the disk can't read it
+   * Reads at least `length` bytes at `position` into the window. The range must lie within the file.
+   * @throws RaftkvError WAL_DAMAGED if the disk cannot read it
    */
   async load(position: number, length: number): Promise<void> {
     if (length > this.window.length) this.window = Buffer.allocUnsafeSlow(length);
@@ -349,13 +348,13 @@ const ZERO_SCAN_BYTES = 64 * 1024;
 interface TailScan {
   /** The position of the first valid block header; -1 if there is none. */
   readonly blockPosition: number;
-  /** The end of the last sector that was written, before that block; 0 if there is none. */
+  /** The end of the last written sector before `blockPosition` or the end of the file; 0 if there is none. */
   readonly writtenEnd: number;
 }
 
 /**
- * Searches the sectors from `from` on for what was written there. Stops at the first valid block header from
- * `headersFrom` on.
+ * Scans a segment for written sectors, starting at `from`. Stops at the first valid block header at or after
+ * `headersFrom`.
  */
 export async function scanTail(
   segment: Segment,
@@ -368,7 +367,7 @@ export async function scanTail(
   for (let position = from; position < segment.filledTo; position += SECTOR_BYTES) {
     if (!reader.has(position, SECTOR_BYTES)) await reader.load(position, SECTOR_BYTES);
     const offset = reader.offsetOf(position);
-    // Most of the space that is ready is zero, and one look at many sectors is faster than one at each.
+    // Most preallocated space is zero, and checking many sectors at once is faster than checking each one.
     const canSkipAhead = position % ZERO_SCAN_BYTES === 0 && reader.has(position, ZERO_SCAN_BYTES);
     if (canSkipAhead && isZero(reader.window, offset, offset + ZERO_SCAN_BYTES)) {
       position += ZERO_SCAN_BYTES - SECTOR_BYTES;

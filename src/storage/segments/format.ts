@@ -4,68 +4,68 @@ import { readUint64, writeUint64 } from '../../base/uint64.ts';
 import type { FormatVersions } from '../../base/versions.ts';
 
 /**
- * The byte layout of a log segment. All integers are little-endian; a *sector* is 512 bytes, the largest piece that a
- * disk is trusted to write wholly or not at all. The system may rewrite neighboring sectors with the bytes they already
- * have; see docs/why/storage.md, "The log assumes powersafe overwrite".
+ * The WAL segment format. All integers are little-endian. A *sector* is 512 bytes, the largest unit that a disk is
+ * trusted to write atomically. The operating system may rewrite neighboring sectors with their existing content; see
+ * docs/why/storage.md, "The log assumes powersafe overwrite".
  *
  * ```
  * sector 0     segment header
  * sector 1 …   block, block, …          each starts on a sector boundary, so that a torn write of one block never
  *              seal                     touches a sector that holds another
- *              what was there before    up to `segment bytes`: zeros, or in version 2 an older segment
+ *              unwritten space          up to `segment bytes`: zeros or, in version 2, data of an older segment
  * ```
  *
- * In version 2 each sector but the first ends with a stamp, which is no part of the blocks (`sectors.ts`).
+ * In version 2, every sector but the first ends with a stamp that is not part of the block data (`sectors.ts`).
  *
- * Segment header, one sector. Its magic, version and CRC keep their places in every version of the format:
+ * Segment header, one sector. The magic, version and CRC have the same offsets in every format version:
  *
  * ```
  *   0  8 bytes  magic "raftkvWL"
  *   8  u32      format version
- *  12  u32      segment bytes: how long the file may grow
+ *  12  u32      segment bytes: the maximum file size
  *  16  u64      segment number, from 1
  *  24  8 bytes  salt: random, so that no client can store a value that verifies as a block of this file
  *  32  u16      length of the cluster name
- *  34  …        cluster name, UTF-8; then zeros
- * 508  u32      CRC-32 of the 508 bytes before
+ *  34  …        cluster name, UTF-8, zero-padded
+ * 508  u32      CRC-32 of the preceding 508 bytes
  * ```
  *
- * Block: the bytes of one write to the disk. A header, then records back to back, then zeros up to the end of a sector:
+ * A *block* is one disk write. It consists of a header, consecutive records, and zero padding to a sector boundary:
  *
  * ```
  *   0  u32      magic
  *   4  u32      CRC-32 of the salt and of the rest of this header
- *   8  u64      block sequence: 1 for the first block of the log, then one more each, across segments
+ *   8  u64      block sequence: 1 for the first block of the log, then consecutive across segments
  *  16  u64      segment number
  *  24  u32      position of this block in the file
  *  28  u32      byte length of header and records, without the padding
- *  32  u32      records
- *  36  u32      blank sectors: how many sectors of this block look unwritten although they are written; those of zeros
- *               in version 1, and none in version 2
- *  40  u32      chain before: the CRC of the record before the first of this block
+ *  32  u32      number of records
+ *  36  u32      blank sectors: how many of the sectors in this block look unwritten even when written: the all-zero
+ *               sectors in version 1, and none in version 2
+ *  40  u32      chain before: the CRC of the last record before this block
  *  44  u32      flags: 1 for a seal
  * ```
  *
- * A *seal* is a block without records that ends a segment: the next block is in the next segment. A segment always has
- * room left for it. If the last segment is lost, the seal before it shows that.
+ * A *seal* is a block without records that ends a segment; the next block is in the next segment. Every segment
+ * reserves space for its seal. If the last segment is lost, the previous segment's seal reveals the loss.
  *
  * Record:
  *
  * ```
- *   0  u32      CRC-32 of the rest of the record, seeded with the CRC of the record before (in the log, not the block)
+ *   0  u32      CRC-32 of the rest of the record, seeded with the previous record's CRC (across blocks)
  *   4  u32      length of the body
  *   8  u32      type: 1 entry, 2 hard state, 3 log reset
- *  12  u64      index of the entry; of a log reset, the index after which the log begins; 0 for a hard state
- *  20  …        body; of a log reset: u64, the term of the entry at its index
+ *  12  u64      index of the entry; for a log reset, the index after which the log continues; 0 for a hard state
+ *  20  …        body; for a log reset: u64, the term of the entry at its index
  * ```
  *
- * A *log reset* drops every entry before it: the log continues after its index, which is the index of a snapshot.
+ * A *log reset* discards all earlier entries. The log continues after the reset's index, which is a snapshot's index.
  *
- * Segments are removed oldest first, so a log may begin with any segment. Segment 1 begins with block 1, and with entry
- * 1 or a log reset. If the first segment has another number, earlier segments were removed. Then its first block may
- * have any sequence and chain, and its first entry any index; a later entry with a lower index moves the beginning of
- * the log there. Such a log contains at least one entry or log reset, which tells where it begins. A segment begins
- * with the newest hard state of that time, so that the segments before it are not needed for it.
+ * Segments are removed oldest first, so a log may start with any segment. Segment 1 starts with block 1, and with entry
+ * 1 or a log reset. A log that starts with any other segment has been compacted: its first block may have any sequence
+ * number and CRC seed, and its first entry any index. A later entry with a lower index moves the start of the log back
+ * to that index. A compacted log always contains at least one entry or log reset, which marks its start. Every segment
+ * starts with the then-current hard state, so that earlier segments are not needed to recover it.
  */
 export const LOG_VERSIONS: FormatVersions = { oldest: 1, newest: 2 };
 export const SECTOR_BYTES = 512;
@@ -76,7 +76,7 @@ export const RECORD_HARD_STATE = 2;
 export const RECORD_LOG_RESET = 3;
 /** The body of a log reset: u64 term. */
 export const LOG_RESET_BODY_BYTES = 8;
-/** The bytes of the longest cluster name. The header sector has room for it, and the configuration allows only 64. */
+/** The maximum cluster name length that the header sector can store. The configuration allows only 64 bytes. */
 export const CLUSTER_NAME_BYTES_MAX = 255;
 
 const SEGMENT_MAGIC = Buffer.from('raftkvWL', 'latin1');
@@ -116,7 +116,7 @@ export function encodeSegmentHeader(
   return sector;
 }
 
-/** Returns null if the sector is no valid segment header. The caller must check the version. */
+/** Returns null if the sector is not a valid segment header. The caller must check the version. */
 export function readSegmentHeader(sector: Buffer): SegmentHeader | null {
   if (sector.length < SECTOR_BYTES || !sector.subarray(0, 8).equals(SEGMENT_MAGIC)) return null;
   if (crc32(sector.subarray(0, SEGMENT_CRC_OFFSET)) !== sector.readUInt32LE(SEGMENT_CRC_OFFSET)) return null;
@@ -158,9 +158,7 @@ export function encodeBlockHeader(
   buffer.writeUInt32LE(checksumOfShort(buffer, 8, BLOCK_HEADER_BYTES, saltCrc), 4);
 }
 
-/**
- * Returns the block header at `buffer[offset]`; null if there is none that was written for this segment and position.
- */
+/** Returns the block header at `buffer[offset]`, or null unless it is valid and names this segment and position. */
 export function readBlockHeader(
   buffer: Buffer,
   offset: number,
@@ -183,8 +181,8 @@ export function readBlockHeader(
 }
 
 /**
- * Writes the header of a record at `buffer[offset]`, whose body stands behind it or elsewhere. Returns the CRC of the
- * record, which seeds that of the next one.
+ * Writes a record header at `buffer[offset]`. `body` is only checksummed, not copied. Returns the record's CRC, which
+ * seeds the next record's CRC.
  */
 export function encodeRecordHeader(
   buffer: Buffer,
@@ -210,8 +208,8 @@ export function encodeLogReset(term: number): Buffer {
 }
 
 /**
- * Returns the length of the record at `buffer[offset]`, header included; 0 if it doesn't verify or extends beyond
- * `end`.
+ * Returns the length of the record at `buffer[offset]`, including its header. Returns 0 if the CRC is wrong or the
+ * record extends beyond `end`.
  */
 export function verifyRecord(buffer: Buffer, offset: number, end: number, chain: number): number {
   if (offset + RECORD_HEADER_BYTES > end) return 0;

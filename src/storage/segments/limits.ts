@@ -2,23 +2,23 @@ import { RaftkvError } from '../../base/errors.ts';
 import { BLOCK_HEADER_BYTES, CLUSTER_NAME_BYTES_MAX, RECORD_HEADER_BYTES, SECTOR_BYTES } from './format.ts';
 import { SectorLayout } from './sectors.ts';
 
-/** The limits of a log, in bytes. */
+/** The WAL's size limits, their defaults, and their validation. */
+
+/** The WAL's size limits, all in bytes. */
 export interface WalLimits {
-  /** The length of a segment. Longer segments mean fewer files; shorter ones are removed sooner. */
+  /** The segment size. Larger segments mean fewer files; smaller ones can be compacted sooner. */
   readonly walSegmentBytes: number;
-  /**
-   * The largest disk write, except for a single larger record. A larger write delays the `done` of its first record.
-   */
+  /** The maximum block size, unless a single record is larger. Larger blocks delay the `done` of their first write. */
   readonly walBlockBytesMax: number;
-  /** The longest entry. Together with `walBlockBytesMax`, it bounds the memory of a block. */
+  /** The maximum entry size. Together with `walBlockBytesMax`, it bounds the memory of a block. */
   readonly walEntryBytesMax: number;
-  /** So much of a segment is made ready when it is created. Little, because the first start waits for it. */
+  /** How much of a new segment is preallocated at creation. Small, because the first startup waits for it. */
   readonly walFirstFillBytes: number;
-  /** So much is kept ready ahead of the log: a burst of writes this large doesn't wait for the filler. */
+  /** How much space is kept preallocated ahead of the write position. A burst of this size never stalls. */
   readonly walFillAheadBytes: number;
-  /** So much is made ready at once while little is missing. Less delays a log write less, but more often. */
+  /** The normal preallocation step. Smaller steps delay log writes less, but more often. */
   readonly walFillStepBytes: number;
-  /** The same while much is missing, because the log then waits for the filler. */
+  /** The largest preallocation step, used when preallocation is far behind and writes are about to stall. */
   readonly walFillStepBytesMax: number;
 }
 
@@ -34,7 +34,7 @@ export const WAL_LIMITS: WalLimits = {
   walFillStepBytesMax: 4 * MiB,
 };
 
-/** The longest segment, in bytes. Positions in a segment are 32 bits on the disk, so it must be far below 4 GiB. */
+/** The maximum segment size. Positions within a segment are stored as 32 bits, so it must stay well below 4 GiB. */
 const SEGMENT_BYTES_MAX = 1024 * MiB;
 
 /** @throws RaftkvError CONFIG_INVALID */
@@ -53,9 +53,9 @@ export function checkLimits(limits: WalLimits, clusterName: string): void {
   if (limits.walFirstFillBytes < 2 * SECTOR_BYTES)
     throw invalid('walFirstFillBytes is too small: no zeros remain after the header');
   if (limits.walSegmentBytes > SEGMENT_BYTES_MAX) throw invalid(`walSegmentBytes is above ${SEGMENT_BYTES_MAX}`);
-  // The header and the seal take one sector each. The third is for the hard state that is repeated before the entry.
+  // Reserve one sector each for the header, the seal, and the hard state that is repeated at the segment's start.
   const bytes = new SectorLayout(1).contentBytesIn(limits.walSegmentBytes - 3 * SECTOR_BYTES);
   const entryCapacity = bytes - BLOCK_HEADER_BYTES - 2 * RECORD_HEADER_BYTES;
   if (limits.walEntryBytesMax > entryCapacity)
-    throw invalid('walSegmentBytes leaves no room for an entry of walEntryBytesMax');
+    throw invalid('walSegmentBytes is too small for an entry of walEntryBytesMax');
 }

@@ -5,44 +5,44 @@ import { closeSegment, createSegment, extendSegment, type Segment, type SegmentO
 import type { SegmentRetention } from './retention.ts';
 
 /**
- * Keeps space ready ahead of the log. An O_DSYNC write into allocated blocks costs one trip to the disk; one that must
- * allocate blocks or extend the file also writes the journal of the file system. So the file of a former segment is
- * used, or zeros are written before, in the background, in small synced steps: first up to the end of the active
- * segment, then into a spare segment for later.
+ * Preallocates space ahead of the WAL's write position. An O_DSYNC write into allocated blocks costs one disk round
+ * trip, whereas a write that allocates blocks or extends the file also commits the file system journal. The
+ * preallocator therefore reuses retired segment files, or writes zeros in the background in small synced steps: first
+ * to the end of the active segment, then into a spare segment.
  *
- * A full disk is no failure, because no entry of the log depends on the step that failed. The step is repeated, with
- * its zeros and its sync, until there is space. In the meantime the log uses what is ready.
+ * A full disk is not fatal here, because no log entry depends on the failed step. The whole step, zeros and sync, is
+ * retried until there is space. Meanwhile the log uses what is already preallocated.
  */
 export interface PreallocationOptions extends SegmentOptions {
   readonly clock: Clock;
-  /** The version of the format in which new segments are written. */
+  /** Returns the format version for new segments. */
   readonly version: () => number;
-  /** Called with true when the disk is full, and with false when the wanted zeros are ahead of the log again. */
+  /** Called with true when the disk fills up, and with false when preallocation has caught up again. */
   readonly onFull: (full: boolean) => void;
 }
 
-/** The pause between attempts while the disk is full: short for a waiting operator, long compared with an attempt. */
+/**
+ * The retry delay on a full disk: short for an operator who has just freed space, but long compared with an attempt.
+ */
 const DISK_FULL_RETRY_MS = 500;
 
 export class SegmentPreallocator {
   readonly #options: PreallocationOptions;
   readonly #retention: SegmentRetention;
-  /** Called when a step has ended, or when an attempt on a full disk is due. */
+  /** Called when a preallocation step finishes, or when it is time to retry on a full disk. */
   readonly #onProgress: () => void;
-  /** Called with an error after which the log must not be written. */
+  /** Called with a fatal error, after which the log must not be written. */
   readonly #onFailure: (error: unknown) => void;
 
   active: Segment;
-  /**
-   * The segments after the active one. They contain no blocks. They are made when the active one is filled to its end.
-   */
+  /** Empty segments that follow the active one. A spare is created once the active segment is fully preallocated. */
   readonly spares: Segment[];
   #running: Promise<void> | null = null;
-  /** Resolves when all earlier active segments are closed. */
+  /** Resolves when all previously active segments have been closed. */
   #closing: Promise<void> = Promise.resolve();
   #isStopped = false;
   #isFull = false;
-  /** Not null while an attempt on a full disk is scheduled. */
+  /** Cancels the scheduled retry on a full disk; null if none is scheduled. */
   #cancelRetry: (() => void) | null = null;
 
   constructor(
@@ -65,21 +65,21 @@ export class SegmentPreallocator {
     return this.#isFull;
   }
 
-  /** The length of the files of the active segment and of the spares. */
+  /** The total file size of the active segment and the spares. */
   get byteLength(): number {
     const bytesOf = ({ isReused, segmentBytes, filledTo }: Segment) => (isReused ? segmentBytes : filledTo);
     return this.spares.reduce((sum, spare) => sum + bytesOf(spare), bytesOf(this.active));
   }
 
-  /** Whether the last attempt found the disk full and the next one is not due yet. */
+  /** Whether the last attempt found the disk full and the retry is still pending. */
   get isWaitingForSpace(): boolean {
     return this.#cancelRetry !== null;
   }
 
   /**
-   * Starts a step if too few zeros are ahead. To be called when the write position has moved.
+   * Starts a preallocation step if too little space is ready. Call it whenever the write position moves.
    * @param position the write position in the active segment
-   * @param wantedBytes the number of zero bytes that the log waits for; 0 if it doesn't wait
+   * @param wantedBytes the preallocated bytes that a stalled write needs; 0 if no write is stalled
    */
   preallocateIfNeeded(position: number, wantedBytes: number): void {
     if (this.#running !== null || this.#isStopped || this.#cancelRetry !== null) return;
@@ -128,12 +128,12 @@ export class SegmentPreallocator {
       throw new RaftkvError('INVARIANT_BROKEN', 'a segment was sealed before its successor existed');
     const previous = this.active;
     this.active = spare;
-    // No step can still be writing to it, because a spare is only made when the active segment is filled to its end.
+    // No step can still be writing to the previous segment: it was fully preallocated before the spare was created.
     this.#closing = this.#guard(this.#closing.then(() => closeSegment(previous)));
     return spare;
   }
 
-  /** Waits for the running step and starts no further one. */
+  /** Stops preallocating, and waits for the step in flight. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#cancelRetry?.();
@@ -142,7 +142,7 @@ export class SegmentPreallocator {
     await this.#closing;
   }
 
-  /** Resolves when the files of all earlier active segments are closed. */
+  /** Resolves when all previously active segments have been closed. */
   async whenClosed(): Promise<void> {
     await this.#closing;
   }
@@ -154,11 +154,11 @@ export class SegmentPreallocator {
     });
   }
 
-  /** Returns the number of zero bytes that are missing ahead of the log; 0 if no step is needed. */
+  /** Returns how far the preallocated space falls short of `aheadBytes`; 0 if no step is needed. */
   #shortfallBytes(position: number, aheadBytes: number): number {
     let ahead = this.active.filledTo - position;
     for (const spare of this.spares) ahead += spare.filledTo;
-    // One spare that is filled to its end is enough, even if segments are small.
+    // One fully preallocated spare is enough, even if segments are smaller than `aheadBytes`.
     if (this.spares.length > 0 && this.#nextToExtend() === null) return 0;
     return Math.max(0, aheadBytes - ahead);
   }
@@ -168,7 +168,7 @@ export class SegmentPreallocator {
     return this.spares.find((spare) => spare.filledTo < spare.segmentBytes) ?? null;
   }
 
-  /** Performs one step: small if few zeros are missing, large if a burst is about to use them up. */
+  /** Runs one preallocation step. The step grows with the shortfall, to keep up with a burst of writes. */
   async #fill(shortfallBytes: number): Promise<void> {
     const segment = this.#nextToExtend();
     if (segment !== null) {
@@ -178,7 +178,7 @@ export class SegmentPreallocator {
     }
     const number = this.active.number + this.spares.length + 1;
     const version = this.#options.version();
-    // Without stamps, nothing tells a new block from what is there.
+    // Format version 1 has no sector stamps, so it could not tell new blocks from a reused file's old content.
     const retired = version === 1 ? null : this.#retention.takeRetired();
     this.spares.push(await createSegment(this.#options, number, version, retired));
   }

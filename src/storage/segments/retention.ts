@@ -2,19 +2,20 @@ import { join } from 'node:path';
 import type { Disk } from '../disk/disk.ts';
 import { retiredPath, segmentName } from './files.ts';
 
-/** A segment before the active one. */
+/** Tracks sealed WAL segments, and deletes or recycles their files when the log is compacted. */
+
+/** A completed segment that precedes the active one. */
 export interface SealedSegment {
   readonly number: number;
   /** The length of the file. */
   readonly bytes: number;
-  /** Its sectors say which segment wrote them, so the next one may be written over them. */
+  /** Whether each sector is stamped with the segment number, which makes the file safe to reuse without zeroing. */
   readonly hasStamps: boolean;
 }
 
 /**
- * Keeps the list of the segments before the active one, and takes the oldest ones out of the log. Their files then
- * become new segments (`takeRetired`), so that a log that grows at the one end and is compacted at the other writes no
- * zeros.
+ * Tracks the sealed segments and removes the oldest from the log. Their files can be retired for reuse as new segments
+ * (`takeRetired`), so a log that is compacted as fast as it grows never has to write zeros.
  */
 export class SegmentRetention {
   readonly #disk: Disk;
@@ -23,7 +24,10 @@ export class SegmentRetention {
   readonly #segmentBytes: number;
   /** Oldest first, without a gap. */
   readonly #sealed: SealedSegment[];
-  /** The files of former segments, each of `#segmentBytes`. The next start removes them by their names. */
+  /**
+   * The paths of files awaiting reuse, each `#segmentBytes` long. Startup recognizes leftovers by name and removes
+   * them.
+   */
   #retired: string[] = [];
 
   constructor(disk: Disk, directory: string, segmentBytes: number, sealed: readonly SealedSegment[]) {
@@ -33,7 +37,7 @@ export class SegmentRetention {
     this.#sealed = [...sealed];
   }
 
-  /** The length of all files on the disk that are in its care. */
+  /** The total size of the sealed and retired files. */
   get byteLength(): number {
     return this.#sealed.reduce((sum, { bytes }) => sum + bytes, this.#retired.length * this.#segmentBytes);
   }
@@ -47,15 +51,15 @@ export class SegmentRetention {
     return oldest !== undefined && oldest.number < number;
   }
 
-  /** The file of a former segment; null if there is none. From now on it belongs to the caller. */
+  /** Hands a retired file over to the caller for reuse. Returns its path, or null if there is none. */
   takeRetired(): string | null {
     return this.#retired.shift() ?? null;
   }
 
   /**
-   * Takes the segments below `number` out of the log, oldest first, each one durably before the next. So a power loss
-   * leaves no gap in the numbers, which recovery would take for damage.
-   * @param wantedBytes so much of their files is kept for new segments
+   * Removes the segments below `number` from the log, oldest first and each durably before the next. A power loss thus
+   * cannot leave a gap in the numbering, which recovery would treat as corruption.
+   * @param wantedBytes how many bytes of segment files to keep for reuse
    */
   async removeBelow(number: number, wantedBytes: number): Promise<void> {
     for (let oldest = this.#sealed[0]; oldest !== undefined && oldest.number < number; oldest = this.#sealed[0]) {

@@ -2,24 +2,23 @@ import { readUint32, writeUint32 } from '../../base/uint64.ts';
 import { isZero, SECTOR_BYTES } from './format.ts';
 
 /**
- * How the blocks of a segment lie in its sectors, and which sectors were never written since its file became this
- * segment. The second tells a write that a power loss has torn from damage (docs/why/storage.md, "The log is written
- * over old segments").
+ * Maps a segment's blocks onto its sectors, and detects sectors that this segment has never written. Recovery relies on
+ * the latter to tell a torn write from corruption (docs/why/storage.md, "The log is written over old segments").
  *
- * - Version 1: the file was full of zeros. A block fills its sectors, and a sector of zeros was not written.
- * - Version 2: the file may have been another segment. So each sector ends with a stamp of 8 bytes: the number of the
- *   segment that wrote it, and the complement of that number. A lower number or zeros say that it was not written.
+ * - Version 1: the file starts out zeroed. Blocks use whole sectors, and an all-zero sector counts as unwritten.
+ * - Version 2: the file may be recycled from an older segment, so each sector ends with an 8-byte stamp: the number of
+ *   the segment that wrote it, and that number's complement. A lower number or a zero stamp means unwritten.
  *
- * The bytes of the blocks without the stamps are the *content* of a file. Places in it are counted from its beginning,
- * as if the sector of the header had content, too.
+ * A file's *content* is its bytes without the stamps. Content offsets count from the start of the file, treating the
+ * header sector like any other.
  */
 const STAMP_BYTES = 8;
 
 export class SectorLayout {
-  /** The number of the segment; 0 if its sectors have no stamps. */
+  /** The segment number, or 0 if the sectors have no stamps (format version 1). */
   readonly #stamp: number;
   readonly #contentBytesPerSector: number;
-  /** For `contentOf`. */
+  /** The scratch buffer that `contentOf` reuses. */
   #content = Buffer.alloc(0);
 
   constructor(stamp: number) {
@@ -31,17 +30,17 @@ export class SectorLayout {
     return this.#stamp > 0;
   }
 
-  /** The length on the disk of a block with so much content. */
+  /** Returns the on-disk size, in whole sectors with stamps, of a block with `contentBytes` of content. */
   diskBytesOf(contentBytes: number): number {
     return Math.ceil(contentBytes / this.#contentBytesPerSector) * SECTOR_BYTES;
   }
 
-  /** How much content so many whole sectors hold. */
+  /** Returns how many content bytes fit in the whole sectors within `bytes` of disk space. */
   contentBytesIn(bytes: number): number {
     return Math.floor(bytes / SECTOR_BYTES) * this.#contentBytesPerSector;
   }
 
-  /** The position in the file of a place in its content. */
+  /** Converts a content offset to a file position. */
   positionOf(contentOffset: number): number {
     return (
       Math.floor(contentOffset / this.#contentBytesPerSector) * SECTOR_BYTES +
@@ -65,13 +64,14 @@ export class SectorLayout {
   }
 
   /**
-   * Spreads the first `contentBytes` of `bytes` over sectors, and fills the last one with zeros. Returns their length.
+   * Spreads the first `contentBytes` of `bytes` over sectors in place, inserting stamps and zero-padding the last
+   * sector. Returns the resulting length.
    */
   spread(bytes: Buffer, contentBytes: number): number {
     const length = this.diskBytesOf(contentBytes);
     bytes.fill(0, contentBytes, length);
     if (this.#stamp === 0) return length;
-    // From the last one on, because each moves back.
+    // Work backwards, because each sector's content moves to a higher offset.
     for (let at = length - SECTOR_BYTES; at >= 0; at -= SECTOR_BYTES) {
       const from = this.contentBytesIn(at);
       const stampAt = at + this.#contentBytesPerSector;
@@ -83,8 +83,8 @@ export class SectorLayout {
   }
 
   /**
-   * Returns the content of whole sectors of a block, which is valid until the next call. Null if another segment has
-   * written one of them, or its stamp is damaged.
+   * Strips the stamps from a range of whole sectors. The result is valid until the next call. Returns null if any stamp
+   * is corrupt or belongs to another segment.
    */
   contentOf(bytes: Buffer, from: number, to: number): Buffer | null {
     if (this.#stamp === 0) return bytes.subarray(from, to);

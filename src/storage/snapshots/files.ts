@@ -16,42 +16,40 @@ import type {
 import { PendingFile, SnapshotEncoder } from './writer.ts';
 
 /**
- * The snapshots of a node: a folder that contains the newest one, and older ones only while a transfer needs them.
+ * Manages a node's snapshot directory, which holds the newest snapshot plus any older ones that a transfer still needs.
  *
  * ```
- *  chunks of the state ──► <name>.tmp  ──┐                                     ┌──► load, at a start: verifies all
- *                                        ├── sync ──► rename ──► <name> ───────┤
- *  pieces from a leader ─► <name>.part ──┘   (received: verified first)          └──► read, in pieces, for a follower
+ *  local state chunks ───► <name>.tmp  ──┐                                 ┌──► load: at startup, fully verified
+ *                                        ├── sync ──► rename ──► <name> ───┤
+ *  bytes from the leader ► <name>.part ──┘   (.part is verified first)     └──► read: byte ranges for a follower
  * ```
  *
- * - A file is renamed only when its content is durable, and older ones are removed only when the name is. So after a
- *   crash at any moment, the newest snapshot is the old one or the new one.
- * - A damaged file is moved aside, never deleted. The next older intact snapshot, if there is one, is then the newest.
+ * - A file is renamed only once its content is durable, and older snapshots are removed only once the rename is
+ *   durable. After a crash at any point, either the old or the new snapshot is the newest.
+ * - A corrupt file is quarantined, never deleted. The next older intact snapshot, if any, then becomes the newest.
  *
- * `snapshots/format.ts` describes the bytes.
+ * See `snapshots/format.ts` for the file format.
  */
 export interface SnapshotsOptions {
   readonly disk: Disk;
-  /** The folder of the snapshots. It is created if it doesn't exist. */
+  /** The snapshot directory. It is created if it doesn't exist. */
   readonly directory: string;
   readonly clusterName: string;
   readonly logger: Logger;
   /**
-   * Called if a snapshot is damaged, before anything is changed on the disk. Returns the folder to which the file is
-   * moved. If it is null, the damage is thrown as an error and no file is moved.
+   * Called if a snapshot is corrupt, before anything on disk changes. Returns the quarantine directory to move the file
+   * to. If null, corruption is thrown as an error and the file stays in place.
    */
   readonly onDamage: ((error: RaftkvError) => Promise<string>) | null;
 }
 
-/**
- * The bytes of the longest piece that `read` returns. It bounds the memory of a request, whose length a peer chooses.
- */
+/** The most bytes that one `Snapshots.read` returns. The peer chooses the request length, so this bounds memory use. */
 export const SNAPSHOT_PIECE_BYTES_MAX = 4 * 1024 * 1024;
 
 const SNAPSHOT_NAME = /^\d{16}-\d+\.snapshot$/;
 const WRITING_SUFFIX = '.tmp';
 const RECEIVING_SUFFIX = '.part';
-/** The name of a file whose writing or receiving was interrupted. */
+/** Matches temporary files left behind by an interrupted snapshot write or transfer. */
 const LEFTOVER_NAME = /^\d{16}-\d+\.snapshot\.(tmp|part)$/;
 
 export function snapshotName(index: number, term: number): string {
@@ -64,28 +62,28 @@ export function isSnapshotName(name: string): boolean {
 }
 
 /**
- * Opens the folder of the snapshots and removes unfinished files.
- * @throws RaftkvError SNAPSHOT_DAMAGED if `onDamage` is null, FORMAT_UNSUPPORTED, DATA_DIR_FOREIGN; errors of the disk
+ * Opens the snapshot directory and removes incomplete files.
+ * @throws RaftkvError SNAPSHOT_DAMAGED (only if `onDamage` is null), FORMAT_UNSUPPORTED, DATA_DIR_FOREIGN; I/O errors
  */
 export async function openSnapshots(options: SnapshotsOptions): Promise<Snapshots> {
   const { disk, directory } = options;
   await disk.makeDirectory(directory);
-  // The previous process may have died before the name of the newest file was durable. It must be durable before older
-  // snapshots and the log are removed.
+  // The previous process may have died before the newest file's rename was durable. It must be durable before older
+  // snapshots and log segments are removed.
   await disk.syncDirectory(directory);
   const names = await disk.list(directory);
   const store = new SnapshotFiles(options);
   for (const name of names.filter(isSnapshotName)) await store.register(name);
-  // Only now, so that nothing was changed if a damaged snapshot makes this function throw.
+  // Clean up last, so that the directory is untouched if a corrupt snapshot makes this function throw.
   for (const name of names.filter((name) => LEFTOVER_NAME.test(name))) await disk.remove(join(directory, name));
   return store;
 }
 
 interface StoredFile {
   readonly info: SnapshotInfo;
-  /** The number of readers. The file is not removed while it is above 0. */
+  /** The number of active readers. The file is not removed while it has any. */
   holdCount: number;
-  /** It was found while the node ran, which may not move it aside. */
+  /** Set when `verify` finds corruption at run time. The file stays listed if there is no `onDamage` to move it. */
   isCorrupt: boolean;
 }
 
@@ -99,11 +97,11 @@ interface IncomingSnapshot {
 class SnapshotFiles implements Snapshots {
   readonly #options: SnapshotsOptions;
   readonly #disk: Disk;
-  /** Ascending by index; the last one is the newest. */
+  /** Sorted by index, so the newest snapshot is last. */
   readonly #files: StoredFile[] = [];
   #writing: PendingFile | null = null;
   #receiving: IncomingSnapshot | null = null;
-  /** The last operation that changes the set of files. Such operations run one after the other. Never rejects. */
+  /** The tail of the promise chain that serializes changes to the set of files. Never rejects. */
   #lastOperation: Promise<unknown> = Promise.resolve();
   #isClosed = false;
 
@@ -120,14 +118,18 @@ class SnapshotFiles implements Snapshots {
     return this.#files.findLast(({ isCorrupt }) => !isCorrupt);
   }
 
-  /** Adds a file of the folder to the list, or moves it aside if it is damaged. To be called at the start only. */
+  /** Adds an existing snapshot file to the list, or quarantines it if it is corrupt. Only called at startup. */
   async register(name: string): Promise<void> {
     const path = join(this.#options.directory, name);
     try {
       const head = await readSnapshotHead(this.#disk, path);
       this.#checkClusterName(head, path);
       if (snapshotName(head.index, head.term) !== name) {
-        throw snapshotDamaged(path, 16, `the file is ${snapshotName(head.index, head.term)}, but has another name`);
+        throw snapshotDamaged(
+          path,
+          16,
+          `the header says ${snapshotName(head.index, head.term)}, which does not match the file name`,
+        );
       }
       this.#add(infoOf(head, path));
     } catch (error) {
@@ -139,7 +141,7 @@ class SnapshotFiles implements Snapshots {
   write(head: SnapshotHead): Promise<SnapshotWriter> {
     return this.#serialize(async () => {
       if (this.#writing !== null && !this.#writing.isGone) {
-        throw new RaftkvError('INVARIANT_BROKEN', 'a second snapshot was begun while one was running');
+        throw new RaftkvError('INVARIANT_BROKEN', 'a second snapshot was started while one was in progress');
       }
       const path = this.#pathOf(head.index, head.term);
       const file = await this.#create(path + WRITING_SUFFIX);
@@ -168,7 +170,7 @@ class SnapshotFiles implements Snapshots {
     } finally {
       stored.holdCount--;
     }
-    // Older files that a crash has left can be removed now: they are no longer needed in place of a damaged newest one.
+    // Older snapshots left by a crash were kept as a fallback. The newest has now been verified, so they can go.
     await this.#serialize(() => this.#removeOlder());
   }
 
@@ -181,7 +183,7 @@ class SnapshotFiles implements Snapshots {
     } catch (error) {
       if (!isCorruptionError(error)) throw error;
       stored.isCorrupt = true;
-      this.#options.logger.error({ path: stored.info.path, err: error }, 'a snapshot is damaged; another one follows');
+      this.#options.logger.error({ path: stored.info.path, err: error }, 'a snapshot is corrupt and will be replaced');
       await this.#serialize(() => this.#evictCorrupt(stored, error));
     } finally {
       this.#releaseHold(stored);
@@ -198,11 +200,11 @@ class SnapshotFiles implements Snapshots {
       const bytes = Buffer.allocUnsafeSlow(wanted);
       const count = await withFile(this.#disk, path, (file) => file.read(bytes, 0, wanted, offset));
       if (count === wanted) return { bytes, byteLength };
-      // The file was truncated, which is damage like any other.
+      // A short read means that the file was truncated. `verify` handles that like any other corruption.
       await this.verify(index, term);
       return null;
     } catch (error) {
-      // The file was found to be damaged in the meantime and moved aside.
+      // The file was found to be corrupt and quarantined during the read.
       if (!this.#files.includes(stored)) return null;
       throw error;
     } finally {
@@ -271,7 +273,7 @@ class SnapshotFiles implements Snapshots {
     };
   }
 
-  /** Gives a sealed file its name and removes older files. To be called only within `#inTurn`. */
+  /** Renames a sealed file into place and removes older snapshots. Must run inside `#serialize`. */
   async #install(file: PendingFile, info: SnapshotInfo): Promise<SnapshotInfo> {
     const { newest } = this;
     if (newest !== null && newest.index >= info.index) {
@@ -289,7 +291,7 @@ class SnapshotFiles implements Snapshots {
     if (newest === undefined) return;
     for (const stored of [...this.#files]) {
       if (stored === newest || stored.holdCount > 0) continue;
-      // The file is removed from the list first, so that no new reader uses it.
+      // Unlist the file first, so that no new reader picks it up.
       this.#files.splice(this.#files.indexOf(stored), 1);
       try {
         await this.#disk.remove(stored.info.path);
@@ -302,18 +304,18 @@ class SnapshotFiles implements Snapshots {
 
   #releaseHold(stored: StoredFile): void {
     stored.holdCount--;
-    // The file may have been found to be damaged in the meantime.
+    // The file may have been unlisted as corrupt while it was held.
     if (stored.holdCount > 0 || !this.#files.includes(stored) || stored === this.#newestFile()) return;
     this.#serialize(() => this.#removeOlder()).catch((error: unknown) => {
-      // The file stays in the list, so the next snapshot tries to remove it again and reports a further failure.
+      // The file stays listed, so the next snapshot retries the removal and reports the error if it fails again.
       this.#options.logger.error({ path: stored.info.path, err: error }, 'cannot remove an old snapshot');
     });
   }
 
-  /** Removes a damaged file from the list and moves it aside. */
+  /** Removes a corrupt file from the list and quarantines it. */
   async #evictCorrupt(stored: StoredFile, error: RaftkvError): Promise<void> {
     const position = this.#files.indexOf(stored);
-    // Two loads at the same time may find the same damage.
+    // Two concurrent loads may find the same corruption.
     if (position < 0 || this.#options.onDamage === null) return;
     this.#files.splice(position, 1);
     await this.#quarantine(snapshotName(stored.info.index, stored.info.term), error);
@@ -324,16 +326,18 @@ class SnapshotFiles implements Snapshots {
     if (onDamage === null) throw error;
     const quarantineDirectory = await onDamage(error);
     await moveFiles(this.#disk, directory, [name], quarantineDirectory);
-    logger.error({ name, folder: quarantineDirectory, err: error }, 'moved a damaged snapshot aside');
+    logger.error({ name, folder: quarantineDirectory, err: error }, 'moved a corrupt snapshot aside');
   }
 
   #create(path: string): Promise<PendingFile> {
-    if (this.#isClosed) throw new RaftkvError('INVARIANT_BROKEN', 'a snapshot was begun after its folder was closed');
+    if (this.#isClosed)
+      throw new RaftkvError('INVARIANT_BROKEN', 'a snapshot was started after its directory was closed');
     return PendingFile.create(this.#disk, path);
   }
 
   #add(info: SnapshotInfo): void {
-    // A damaged one that this one has replaced: to remove that would remove this.
+    // The new file may have replaced a corrupt one at the same path. Drop the stale list entry, or cleaning it up would
+    // delete the new file.
     const replaced = this.#files.findIndex(({ info: { path } }) => path === info.path);
     if (replaced >= 0) this.#files.splice(replaced, 1);
     this.#files.push({ info, holdCount: 0, isCorrupt: false });

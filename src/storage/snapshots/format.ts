@@ -6,17 +6,17 @@ import { CLUSTER_NAME_BYTES_MAX, SECTOR_BYTES } from '../segments/format.ts';
 import type { SnapshotHead } from './types.ts';
 
 /**
- * The byte layout of a snapshot file. All integers are little-endian. A CRC covers every byte, and the CRC of each
- * chunk is seeded with the one before, so that parts of two snapshots never verify as one.
+ * The snapshot file format. All integers are little-endian. Every byte is covered by a CRC, and each chunk's CRC is
+ * seeded with the previous one, so that a mix of two snapshots never passes verification.
  *
  * ```
  * header          512 bytes
- * configuration   as long as the header says
- * chunk, chunk, … none, or any number
- * trailer         36 bytes, the last of the file
+ * configuration   length given in the header
+ * chunk, chunk, … zero or more
+ * trailer         the last 36 bytes of the file
  * ```
  *
- * Header. Its magic, version, program and CRC keep their places in every version of the format:
+ * Header. The magic, format version, writer and CRC have the same offsets in every format version:
  *
  * ```
  *   0  8 bytes  magic "raftkvSN"
@@ -25,28 +25,28 @@ import type { SnapshotHead } from './types.ts';
  *  16  u64      index of the last entry that the snapshot includes
  *  24  u64      term of that entry
  *  32  u32      CRC-32 of the configuration
- *  36  u32      digest of the log up to that entry; 0 if it is not known
+ *  36  u32      digest of the log up to that entry; 0 if unknown
  *  40  u16      length of the cluster name
- *  42  …        cluster name, UTF-8; then zeros
- * 300  …        the program that wrote the file, UTF-8; then zeros. The first release left it out
- * 508  u32      CRC-32 of the 508 bytes before
+ *  42  …        cluster name, UTF-8, zero-padded
+ * 300  …        writer: the raftkv version that wrote the file, UTF-8, zero-padded; empty in files from 0.1.0
+ * 508  u32      CRC-32 of the preceding 508 bytes
  * ```
  *
  * Chunk:
  *
  * ```
- *   0  u32      CRC-32 of the rest of the chunk, seeded with the CRC of the chunk before; the first with the header's
+ *   0  u32      CRC-32 of the rest of the chunk, seeded with the previous chunk's CRC (the header's for the first)
  *   4  u32      length of the body
  *   8  …        body
  * ```
  *
- * Trailer. It can be verified without the chunks, so a start can check quickly whether the file is complete:
+ * Trailer. It can be verified without reading the chunks, so startup can quickly check that the file is complete:
  *
  * ```
  *   0  u32      CRC-32 of the rest of the trailer
  *   4  u32      0xffffffff; a chunk has its length here
  *   8  8 bytes  magic "raftkvSE"; "raftkvST" in a stale backup
- *  16  u64      chunks
+ *  16  u64      number of chunks
  *  24  u64      length of the file, trailer included
  *  32  u32      CRC of the last chunk; CRC of the header if there is no chunk
  * ```
@@ -56,13 +56,11 @@ export const SNAPSHOT_HEADER_BYTES = SECTOR_BYTES;
 export const CHUNK_HEADER_BYTES = 8;
 export const SNAPSHOT_TRAILER_BYTES = 36;
 /**
- * The longest chunk. Bounds the memory that a reader allocates for a length that is not verified yet. A node writes 64
- * KiB.
+ * The maximum chunk size. Bounds what a reader allocates for a length that it has not verified yet. Nodes write 64 KiB
+ * chunks.
  */
 export const SNAPSHOT_CHUNK_BYTES_MAX = 64 * 1024 * 1024;
-/**
- * The longest configuration. Bounds that memory, too. More than any configuration of the few members that are allowed.
- */
+/** The maximum size of the encoded cluster configuration. Far above any real one; bounds what a reader allocates. */
 export const SNAPSHOT_CONFIGURATION_BYTES_MAX = 1024 * 1024;
 
 const HEADER_MAGIC = Buffer.from('raftkvSN', 'latin1');
@@ -70,7 +68,7 @@ const TRAILER_MAGIC = Buffer.from('raftkvSE', 'latin1');
 const STALE_TRAILER_MAGIC = Buffer.from('raftkvST', 'latin1');
 const WRITER_OFFSET = 300;
 const HEADER_CRC_OFFSET = SNAPSHOT_HEADER_BYTES - 4;
-/** No chunk has this length. */
+/** Marks the trailer: it sits where a chunk has its length, and no chunk is this long. */
 const TRAILER_MARK = 0xffff_ffff;
 
 export interface SnapshotHeader {
@@ -79,7 +77,7 @@ export interface SnapshotHeader {
   readonly term: number;
   readonly logDigest: number;
   readonly clusterName: string;
-  /** As `describeVersion` names it; empty if the file does not say. */
+  /** The raftkv version that wrote the file (see `describeVersion`); empty if not recorded. */
   readonly writer: string;
   readonly configurationBytes: number;
   readonly configurationCrc: number;
@@ -93,13 +91,13 @@ export interface SnapshotTrailer {
   /** The CRC of the last chunk. */
   readonly chain: number;
   /**
-   * The file is a backup of what one node had applied, taken without asking a quorum. No node marks its own snapshots
-   * so: the trailer is replaced while the file is sent.
+   * Whether the file is a stale backup: one node's applied state, taken without confirming with a quorum. A node's own
+   * snapshots never have this flag; it is set by replacing the trailer while the backup is streamed.
    */
   readonly isStale: boolean;
 }
 
-/** Returns the header and the configuration: the beginning of the file. */
+/** Encodes the start of a snapshot file: the header followed by the cluster configuration. */
 export function encodeSnapshotHead(head: SnapshotHead, clusterName: string): Buffer {
   const { index, term, configuration, logDigest } = head;
   const bytes = Buffer.alloc(SNAPSHOT_HEADER_BYTES + configuration.length);
@@ -123,14 +121,14 @@ export function chainOfHeader(header: Buffer): number {
   return header.readUInt32LE(HEADER_CRC_OFFSET);
 }
 
-/** Returns null if the bytes are no valid header. The caller must check the version. */
+/** Returns null if the bytes are not a valid header. The caller must check the version. */
 export function readSnapshotHeader(bytes: Buffer): SnapshotHeader | null {
   if (bytes.length < SNAPSHOT_HEADER_BYTES || !bytes.subarray(0, 8).equals(HEADER_MAGIC)) return null;
   const chain = chainOfHeader(bytes);
   if (crc32(bytes.subarray(0, HEADER_CRC_OFFSET)) !== chain) return null;
   const index = readUint64(bytes, 16);
   const term = readUint64(bytes, 24);
-  // A verified file may still contain any numbers, because the tools read files from anywhere.
+  // A valid CRC does not make the numbers sane, because the command-line tools accept files from anywhere.
   if (!Number.isSafeInteger(index) || !Number.isSafeInteger(term)) return null;
   return {
     version: bytes.readUInt32LE(8),
@@ -153,7 +151,7 @@ export function encodeChunkHeader(target: Buffer, offset: number, body: Buffer, 
   return crc;
 }
 
-/** Returns the length of the body from the header of a chunk; null if it is the trailer instead. */
+/** Returns the body length from a chunk header, or null if the bytes are the start of the trailer. */
 export function chunkLength(header: Buffer): number | null {
   const length = header.readUInt32LE(4);
   return length === TRAILER_MARK ? null : length;
@@ -174,7 +172,7 @@ export function encodeSnapshotTrailer({ chunks, byteLength, chain, isStale }: Sn
   return bytes;
 }
 
-/** Returns null if the bytes are no valid trailer. */
+/** Returns null if the bytes are not a valid trailer. */
 export function readSnapshotTrailer(bytes: Buffer): SnapshotTrailer | null {
   if (bytes.length < SNAPSHOT_TRAILER_BYTES || bytes.readUInt32LE(4) !== TRAILER_MARK) return null;
   const magic = bytes.subarray(8, 16);

@@ -18,44 +18,43 @@ import {
 } from './format.ts';
 import type { SnapshotHead } from './types.ts';
 
-/** The head of a snapshot file, with facts about the file. */
+/** Reads and verifies snapshots from a file or a stream, keeping one chunk in memory at a time. */
+
+/** A snapshot's metadata, plus file-level details from its header and trailer. */
 export interface SnapshotFileHead extends SnapshotHead {
   readonly clusterName: string;
-  /** See `SnapshotHeader`. */
+  /** The raftkv version that wrote the file; empty if not recorded. */
   readonly writer: string;
   /** The length of the whole file. */
   readonly byteLength: number;
   readonly chunks: number;
-  /** See `SnapshotTrailer`. */
+  /** Whether the file is a backup taken from one node without confirming with a quorum. */
   readonly isStale: boolean;
 }
 
-/**
- * Receives the chunks of a snapshot. A chunk is valid until the
- * function returns or the promise that it returns is resolved.
- */
+/** Receives each chunk of a snapshot. The buffer is valid only until the callback returns or its promise resolves. */
 export type OnChunk = (chunk: Buffer) => void | Promise<void>;
 
 export function snapshotDamaged(path: string, offset: number, problem: string): RaftkvError {
   return new RaftkvError(
     'SNAPSHOT_DAMAGED',
-    `the snapshot file ${path} is damaged at byte ${offset}: ${problem}`,
+    `the snapshot file ${path} is corrupt at byte ${offset}: ${problem}`,
     'Check the disk. A member of a cluster gets a new snapshot from its leader; for a backup, use another copy.',
   );
 }
 
 /**
- * Reads the head of a snapshot file. Verifies the header, the configuration and the trailer, but not the chunks.
- * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; errors of the disk
+ * Reads a snapshot file's metadata. Verifies the header, configuration and trailer, but not the chunks.
+ * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; I/O errors
  */
 export function readSnapshotHead(disk: Disk, path: string): Promise<SnapshotFileHead> {
   return withFile(disk, path, async (file) => (await readHeadAndTrailer(file, path)).head);
 }
 
 /**
- * Reads a whole snapshot file, with one chunk in memory at a time. Each chunk is verified before it is passed to
- * `onChunk`, but only when the promise resolves is it certain that the file is complete.
- * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; errors of the disk and of `onChunk`
+ * Reads a whole snapshot file, one chunk at a time. Each chunk is verified before it is passed to `onChunk`, but the
+ * file is only known to be complete once the promise resolves.
+ * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; I/O errors; errors thrown by `onChunk`
  */
 export function readSnapshotFile(disk: Disk, path: string, onChunk: OnChunk): Promise<SnapshotFileHead> {
   return withFile(disk, path, async (file) => {
@@ -72,8 +71,8 @@ export function readSnapshotFile(disk: Disk, path: string, onChunk: OnChunk): Pr
 }
 
 /**
- * The same for a file that arrives piece by piece, through a pipe or over a network. `name` is what messages call it.
- * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; errors of `pieces` and of `onChunk`
+ * Like `readSnapshotFile`, but reads from a stream such as a pipe or socket. `name` is used in error messages.
+ * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; errors thrown by `stream` or `onChunk`
  */
 export async function readSnapshotStream(
   stream: AsyncIterable<Buffer>,
@@ -92,7 +91,7 @@ export async function readSnapshotStream(
     const size = found.end + SNAPSHOT_TRAILER_BYTES;
     checkTrailer(trailer, found.end, size, name);
     checkChunks(found, trailer, name);
-    if ((await bytes.take(1)).length > 0) throw snapshotDamaged(name, size, 'something follows the trailer');
+    if ((await bytes.take(1)).length > 0) throw snapshotDamaged(name, size, 'unexpected data follows the trailer');
     return headOf(header, configuration, trailer);
   } finally {
     await bytes.stop();
@@ -100,8 +99,8 @@ export async function readSnapshotStream(
 }
 
 /**
- * Reads the first chunk of a snapshot file, which says what the others contain. Returns null if there is none.
- * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; errors of the disk
+ * Reads a snapshot's first chunk, which identifies the format of the others. Returns null if there are no chunks.
+ * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; I/O errors
  */
 export function readFirstChunk(disk: Disk, path: string): Promise<Buffer | null> {
   return withFile(disk, path, async (file) => {
@@ -118,7 +117,7 @@ export function readFirstChunk(disk: Disk, path: string): Promise<Buffer | null>
 interface HeadAndTrailer {
   readonly head: SnapshotFileHead;
   readonly trailer: SnapshotTrailer;
-  /** The position of the first chunk, and the CRC that seeds its CRC. */
+  /** The file position of the first chunk, and the seed of that chunk's CRC. */
   readonly chunksOffset: number;
   readonly chain: number;
 }
@@ -177,7 +176,7 @@ function truncatedError(path: string, size: number): RaftkvError {
 }
 
 /**
- * What gives the bytes of a file in turn. They are valid until the next call, and fewer than `length` only at the end.
+ * A sequential byte reader. A returned buffer is valid until the next call, and is shorter than `length` only at EOF.
  */
 interface ByteSource {
   take(length: number): Promise<Buffer>;
@@ -185,14 +184,14 @@ interface ByteSource {
 
 interface ChunkSummary {
   readonly chunks: number;
-  /** The CRC of the last one. */
+  /** The CRC of the last chunk. */
   readonly chain: number;
-  /** The position behind the last one, and the first bytes there. */
+  /** The file position after the last chunk. `next` holds the bytes already read from there. */
   readonly end: number;
   readonly next: Buffer;
 }
 
-/** `end`: where the trailer begins; null if only the trailer itself tells. */
+/** Reads and verifies all chunks. `at.end` is the trailer's position, or null for a stream of unknown length. */
 async function readChunks(
   source: ByteSource,
   path: string,
@@ -212,7 +211,7 @@ async function readChunks(
     if (length === null || length > SNAPSHOT_CHUNK_BYTES_MAX || next > end) {
       throw snapshotDamaged(path, position, `chunk ${chunks + 1} has an invalid length`);
     }
-    // The body and the header of the next chunk, or the beginning of the trailer.
+    // Read the body together with the next chunk's header, or with the start of the trailer.
     const bytes = await source.take(length + CHUNK_HEADER_BYTES);
     const body = bytes.subarray(0, length);
     if (at.end === null && body.length < length)
@@ -236,21 +235,22 @@ function checkChunks({ chunks, chain, end }: ChunkSummary, trailer: SnapshotTrai
 }
 
 /**
- * The bytes of one read. Each read is a trip through the thread pool, and
- * when several nodes start on a few cores, each trip waits for a core.
+ * The size of each file read. Large, because every read is a round trip through the thread pool, which is slow when
+ * several nodes start on a few cores.
  */
 const READ_BYTES = 256 * 1024;
 
-/** Reads a file from a position on. While the caller works on some bytes, the next ones are read. */
+/** Reads a file sequentially, prefetching the next buffer while the caller processes the current one. */
 class ReadAhead implements ByteSource {
   readonly #file: DiskFile;
   #position: number;
-  /** The buffer with the bytes that are being taken, and those of them that are left. */
+  /** The buffer being consumed. `#unread` is the part of it that has not been returned yet. */
   #current: Buffer = Buffer.allocUnsafeSlow(READ_BYTES);
   #unread: Buffer = this.#current.subarray(0, 0);
   #next: Promise<{ readonly buffer: Buffer; readonly count: number }>;
   /**
-   * For what was not read at once. One buffer for all, because the first touch of new memory takes longer than reading.
+   * Scratch space for results that span several reads. Reused, because faulting in fresh memory costs more than the
+   * read.
    */
   #joined = Buffer.alloc(0);
 
@@ -275,7 +275,7 @@ class ReadAhead implements ByteSource {
     return this.#joined.subarray(0, joined);
   }
 
-  /** Resolves when the file is not used any more. */
+  /** Waits for the prefetch in flight, after which the file can be closed. */
   async stop(): Promise<void> {
     await this.#next.catch(() => {});
   }
@@ -291,13 +291,13 @@ class ReadAhead implements ByteSource {
       this.#position += count;
       return { buffer, count };
     });
-    // It may fail before the caller takes the next bytes, and then it must not count as an error that nothing handles.
+    // The prefetch may fail before anyone awaits it. Avoid an unhandled rejection.
     read.catch(() => {});
     return read;
   }
 }
 
-/** Gives the bytes of pieces that arrive. */
+/** Adapts a stream of arbitrarily sized buffers to `ByteSource`. */
 class StreamSource implements ByteSource {
   readonly #iterator: AsyncIterator<Buffer>;
   #unread: Buffer = Buffer.alloc(0);
@@ -320,13 +320,13 @@ class StreamSource implements ByteSource {
     return bytes.subarray(0, length);
   }
 
-  /** Tells the sender that nothing more is wanted. */
+  /** Cancels the underlying stream. */
   async stop(): Promise<void> {
     await this.#iterator.return?.();
   }
 }
 
-/** Returns fewer bytes only if the file ends. */
+/** Returns fewer than `length` bytes only at the end of the file. */
 async function readUpTo(file: DiskFile, length: number, position: number): Promise<Buffer> {
   const buffer = Buffer.allocUnsafeSlow(length);
   return buffer.subarray(0, await file.read(buffer, 0, length, position));

@@ -1,11 +1,13 @@
-/** The head of a snapshot file. Storage doesn't know what the chunks after it contain. */
+/** The interfaces for writing, loading, sending and receiving snapshot files. */
+
+/** The metadata at the start of a snapshot file. The chunks that follow are opaque to the storage layer. */
 export interface SnapshotHead {
   /** The index and the term of the last entry that the snapshot includes. */
   readonly index: number;
   readonly term: number;
   /** The encoded configuration as of `index`. */
   readonly configuration: Buffer;
-  /** The digest of the log up to `index`, with which the log behind the snapshot goes on; 0 if it is not known. */
+  /** The log digest up to `index`, from which the digests of later entries continue; 0 if unknown. */
   readonly logDigest: number;
 }
 
@@ -15,57 +17,57 @@ export interface SnapshotInfo extends SnapshotHead {
   readonly path: string;
 }
 
-/** Gets the content of a snapshot while it is verified, and judges it: storage doesn't know what it means. */
+/** Consumes a snapshot as it is verified. It must validate the content, which is opaque to the storage layer. */
 export interface SnapshotReader {
-  /** Gets a verified chunk, which is valid until this returns or the returned promise is resolved. */
+  /** Receives a verified chunk. The buffer is valid only until the call returns or its promise resolves. */
   chunk(bytes: Buffer): void | Promise<void>;
-  /** The file is complete. */
+  /** Called after the last chunk, once the whole file has been verified. */
   end(head: SnapshotHead): void;
 }
 
-/** For a caller that only wants to have the file verified. */
+/** A reader that discards the content, for callers that only need the file verified. */
 export const VERIFY_ONLY: SnapshotReader = { chunk() {}, end() {} };
 
 /**
- * The snapshot files of a node. Errors of the disk are passed on unchanged, and are final, except a full disk: the file
- * that was being written or received was then removed, and the caller may begin again when there is space.
+ * A node's snapshot files. I/O errors propagate unchanged and are fatal, except for a full disk: the partial file is
+ * then removed, and the caller may retry once there is space.
  */
 export interface Snapshots {
   /**
-   * The newest snapshot; null if there is none. It is durable. Its header and trailer have been verified, but its
-   * chunks are verified only when it is loaded.
+   * The newest durable snapshot, or null. Its header and trailer have been verified, but its chunks are verified only
+   * when it is loaded.
    */
   readonly newest: SnapshotInfo | null;
   /**
-   * Begins a snapshot file under a temporary name. Only one can be written at a time; another may be received
-   * meanwhile.
+   * Starts writing a snapshot under a temporary name. Only one write may be in progress, but it can overlap with
+   * receiving another snapshot.
    */
   write(head: SnapshotHead): Promise<SnapshotWriter>;
   /**
-   * Reads the newest snapshot. If it is damaged, or `reader` throws SNAPSHOT_DAMAGED, the file is moved aside and
-   * `newest` is the next older one or null; the caller must then load again from the beginning.
-   * @throws RaftkvError SNAPSHOT_DAMAGED; errors of `reader`
+   * Reads the newest snapshot. If it is corrupt, or `reader` throws SNAPSHOT_DAMAGED, the file is quarantined and
+   * `newest` becomes the next older snapshot or null. The caller must then restart the load from scratch.
+   * @throws RaftkvError SNAPSHOT_DAMAGED; errors thrown by `reader`
    */
   load(reader: SnapshotReader): Promise<void>;
   /**
-   * Verifies a snapshot file, if it is there, for a node that has the state in memory. A damaged file is as good as
-   * gone: `newest` is another one or null, and the next snapshot takes its place.
+   * Verifies a snapshot file, if it exists, on a node that already has the state in memory. A corrupt file is treated
+   * as missing: `newest` becomes an older snapshot or null until the next snapshot replaces it.
    */
   verify(index: number, term: number): Promise<void>;
   /**
-   * Reads unverified bytes of a snapshot file, for a transfer. Returns null if the snapshot is neither the newest one
-   * nor held, or turns out to be truncated. Returns at most SNAPSHOT_PIECE_BYTES_MAX bytes, and fewer than `length` at
-   * the end of the file.
+   * Reads a range of raw, unverified bytes from a snapshot file, for a transfer. Returns null if the snapshot is
+   * neither the newest nor held, or turns out to be truncated. Returns at most SNAPSHOT_PIECE_BYTES_MAX bytes, and
+   * fewer than `length` at the end of the file.
    */
   read(index: number, term: number, offset: number, length: number): Promise<SnapshotPiece | null>;
   /**
-   * Keeps a snapshot file even if there is a newer one, until the returned function is called. Returns null if there is
-   * no such file.
+   * Pins a snapshot file so that it survives newer snapshots until the returned function is called. Returns null if the
+   * snapshot does not exist.
    */
   hold(index: number, term: number): (() => void) | null;
-  /** Continues to receive this snapshot, or begins to receive it. The received part of another snapshot is dropped. */
+  /** Starts or resumes receiving this snapshot. Any other partially received snapshot is discarded. */
   receive(index: number, term: number): Promise<SnapshotReceiver>;
-  /** Removes unfinished files. */
+  /** Removes incomplete files. */
   close(): Promise<void>;
 }
 
@@ -75,30 +77,33 @@ export interface SnapshotPiece {
   readonly byteLength: number;
 }
 
-/** Only one call may run at a time, except `abandon`: it waits for the running call, and later calls are refused. */
+/**
+ * Writes one snapshot. Calls must not overlap, except for `abandon`, which waits for the call in flight and makes later
+ * calls fail.
+ */
 export interface SnapshotWriter {
   /** Writes a chunk. Resolves when the next one may be written. */
   write(chunk: Buffer): Promise<void>;
   /**
-   * Makes the snapshot durable under its name, so that it is the newest, and removes older ones that are not held. If a
-   * snapshot at least as new was received in the meantime, drops this one and returns that one.
+   * Durably installs the snapshot as the newest and removes older ones that are not held. If a snapshot at least as new
+   * was received meanwhile, discards the written file and returns the received snapshot instead.
    */
   finish(): Promise<SnapshotInfo>;
   /** Removes the unfinished file. Has no effect after `finish`. */
   abandon(): Promise<void>;
 }
 
-/** Only one call may run at a time, except `abandon`. */
+/** Stores a snapshot that is being received from a peer. Calls must not overlap, except for `abandon`. */
 export interface SnapshotReceiver {
-  /** The number of bytes received so far, which is the position of the next piece. */
+  /** The number of bytes received so far, which is the offset at which the transfer continues. */
   readonly byteLength: number;
-  /** Appends a piece. `bytes` must not change until this resolves. */
+  /** Appends received bytes. The buffer must not change until the promise resolves. */
   append(bytes: Buffer): Promise<void>;
   /**
-   * Verifies the whole file, also by `reader`. Only then makes it durable under its name, so that it is the newest. If
-   * a snapshot at least as new was written in the meantime, drops this one and returns that one.
-   * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED,
-   * DATA_DIR_FOREIGN; errors of `reader`. The file is then removed.
+   * Verifies the whole file, passing it through `reader`, and then durably installs it as the newest snapshot. If a
+   * snapshot at least as new was written meanwhile, discards the received file and returns that snapshot instead.
+   * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED, DATA_DIR_FOREIGN; errors thrown by `reader`. The file is
+   * then removed.
    */
   finish(reader: SnapshotReader): Promise<SnapshotInfo>;
   /** Removes the unfinished file. Has no effect after `finish`. */

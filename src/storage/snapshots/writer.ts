@@ -14,31 +14,32 @@ import {
 } from './format.ts';
 import type { SnapshotHead } from './types.ts';
 
+/** Writes snapshot files crash-safely: encodes into a temporary file, syncs it, and renames it into place. */
+
 /**
- * The bytes that are written between two syncs. A sync of the log on the same disk waits for the unsynced bytes of a
- * snapshot: 130 ms for hundreds of megabytes, 20 ms for this many. With a quarter of this, the log waits no less and a
- * snapshot takes twice as long; with four times as much, the log waits longer.
+ * A snapshot file is synced after every this many bytes, because a WAL sync on the same disk has to wait for the
+ * snapshot's unsynced data. A larger step delays the WAL more; a smaller one only slows down the snapshot.
  */
 const SYNC_STEP_BYTES = 1024 * 1024;
-/** The bytes of one write: enough for a small cost per byte, and little memory. */
+/** The size of the write buffer: large enough to amortize the system call, small enough to use little memory. */
 const STAGING_BYTES = 256 * 1024;
 
 /**
- * A file that is appended to under a temporary name, sealed (synced and closed), and then moved to its final name. Only
- * one call may run at a time, except `discard`. If the disk is full, the file is removed before the call fails; after
- * any other failure, `discard` must remove it.
+ * An append-only file that is written under a temporary name, sealed (synced and closed), and then renamed. Calls must
+ * not overlap, except for `discard`. If the disk is full, the file is removed before the call fails; after any other
+ * failure the caller must call `discard`.
  */
 export class PendingFile {
   readonly #disk: Disk;
   readonly path: string;
   readonly #file: DiskFile;
   #state: 'open' | 'sealed' | 'gone' = 'open';
-  /** True after a failure or `discard`: all further calls are refused. */
+  /** Set by a failure or by `discard`. All later calls are rejected. */
   #isStopped = false;
   #isBusy = false;
   #byteLength = 0;
   #unsyncedBytes = 0;
-  /** Resolves when the running call ends. Never rejects. */
+  /** Resolves when the call in flight finishes. Never rejects. */
   #running: Promise<void> = Promise.resolve();
 
   private constructor(disk: Disk, path: string, file: DiskFile) {
@@ -59,7 +60,7 @@ export class PendingFile {
     return this.#state === 'gone';
   }
 
-  /** Resolves when the running call ends. Never rejects. */
+  /** Resolves when the call in flight finishes. Never rejects. */
   whenIdle(): Promise<void> {
     return this.#running;
   }
@@ -80,7 +81,7 @@ export class PendingFile {
     });
   }
 
-  /** Makes the content durable and closes the file. The name is not durable yet. */
+  /** Syncs and closes the file. Its directory entry is not durable yet. */
   seal(): Promise<void> {
     return this.#run('open', async () => {
       await this.#file.sync();
@@ -89,7 +90,7 @@ export class PendingFile {
     });
   }
 
-  /** Moves the file to `path`, durably, and replaces a file of that name. */
+  /** Durably renames the file to `path`, replacing any existing file. */
   async moveTo(path: string): Promise<void> {
     await this.#run('sealed', async () => {
       await this.#disk.rename(this.path, path);
@@ -98,7 +99,7 @@ export class PendingFile {
     await this.#disk.syncDirectory(dirname(path));
   }
 
-  /** Waits for the running call and removes the file. Has no effect if the file was moved or removed. */
+  /** Waits for the call in flight and removes the file. Does nothing if the file was already moved or removed. */
   async discard(): Promise<void> {
     this.#isStopped = true;
     await this.#running;
@@ -139,7 +140,7 @@ export class PendingFile {
   }
 }
 
-/** Encodes a snapshot into a file. Only one call may run at a time. */
+/** Encodes a snapshot into a file. Calls must not overlap. */
 export class SnapshotEncoder {
   readonly #file: PendingFile;
   readonly #staging = Buffer.allocUnsafeSlow(STAGING_BYTES);
@@ -197,9 +198,9 @@ export class SnapshotEncoder {
 }
 
 /**
- * Writes a snapshot file at `path`, for tools. `produce` passes the chunks to `write` and must await each call. For
- * example, `(write) => readSnapshotFile(disk, other, write)` copies the chunks of another file. No file is left after a
- * failure.
+ * Writes a standalone snapshot file, for the command-line tools. `produce` passes each chunk to `write` and must await
+ * every call. For example, `(write) => readSnapshotFile(disk, other, write)` copies the chunks of another file. A
+ * failure leaves no file behind.
  */
 export async function writeSnapshotFile(
   disk: Disk,
@@ -208,7 +209,7 @@ export async function writeSnapshotFile(
   produce: (write: (chunk: Buffer) => Promise<void>) => Promise<unknown>,
 ): Promise<{ readonly byteLength: number }> {
   const temporary = `${path}.tmp`;
-  // The temporary file of an earlier run that was interrupted.
+  // Clean up after an earlier run that was interrupted.
   if ((await disk.list(dirname(path))).includes(basename(temporary))) await disk.remove(temporary);
   const file = await PendingFile.create(disk, temporary);
   try {

@@ -12,13 +12,15 @@ import {
 } from '../segments/format.ts';
 import type { WalState, WalWrite } from './types.ts';
 
+/** Validates WAL writes and packs their records into blocks. A block is the unit of one durable disk write. */
+
 /**
- * The longest hard state, in bytes; it has 24. Every segment reserves one sector for a repeated hard state
- * (`checkLimits`).
+ * Upper bound on an encoded hard state (currently 24 bytes). It must fit in the one sector that each segment reserves
+ * for repeating the hard state (see `checkLimits`).
  */
 const HARD_STATE_BYTES_MAX = 256;
 
-/** @throws RaftkvError WAL_CLOSED, WAL_WRITE_FAILED if the log takes no writes */
+/** @throws RaftkvError WAL_CLOSED or WAL_WRITE_FAILED if the log no longer accepts writes */
 export function checkOpen(state: WalState): void {
   if (state === 'failed') {
     throw new RaftkvError('WAL_WRITE_FAILED', 'the log accepts no writes after a failed write', 'Restart the node.');
@@ -26,7 +28,7 @@ export function checkOpen(state: WalState): void {
   if (state !== 'open') throw new RaftkvError('WAL_CLOSED', 'the log was written to after it was closed');
 }
 
-/** @throws RaftkvError INVARIANT_BROKEN if the write can't be appended to a log with the entries of these indexes */
+/** @throws RaftkvError INVARIANT_BROKEN if the write is invalid for a log with the given first and last index */
 export function checkWrite(write: WalWrite, logFirstIndex: number, logLastIndex: number, entryBytesMax: number): void {
   const { reset, hardState, firstIndex, entries } = write;
   if (reset === null && hardState === null && entries.length === 0) {
@@ -52,16 +54,16 @@ export function checkWrite(write: WalWrite, logFirstIndex: number, logLastIndex:
   }
 }
 
-/** Returns the index up to which the write keeps the entries of the log; `Infinity` if it truncates nothing. */
+/** Returns the highest existing log index that survives the write, or `Infinity` if the write truncates nothing. */
 export function lastIndexKeptBy({ reset, firstIndex, entries }: WalWrite): number {
   if (reset !== null) return reset.index;
   return entries.length === 0 ? Number.POSITIVE_INFINITY : firstIndex - 1;
 }
 
 /**
- * Returns the length of a step of a write; 0 if the step is empty. Step 0 is the reset and the hard state, and step n
- * is the n-th entry. A block contains a step completely or not at all. So after a crash there is no reset without the
- * hard state that records its index as committed.
+ * Returns the encoded size of one step of a write, or 0 if the step is empty. Step 0 is the log reset plus the hard
+ * state, and step n is the nth entry. A step is never split across blocks, so a crash cannot leave a reset without the
+ * hard state that marks its index as committed.
  */
 export function bytesOfStep(write: WalWrite, step: number): number {
   const { reset, hardState, entries } = write;
@@ -70,12 +72,12 @@ export function bytesOfStep(write: WalWrite, step: number): number {
   return resetBytes + (hardState === null ? 0 : RECORD_HEADER_BYTES + hardState.length);
 }
 
-/** Returns the length of the first step that is not yet in a block and not empty. */
+/** Returns the encoded size of the first non-empty step of the write that has not been added to a block yet. */
 export function bytesOfNextStep(write: WalWrite, stepsStaged: number): number {
   return bytesOfStep(write, stepsStaged) || bytesOfStep(write, stepsStaged + 1);
 }
 
-/** Returns the error of a failed write, after which the log accepts no writes. */
+/** Builds the fatal WAL_WRITE_FAILED error, after which the log accepts no more writes. */
 export function writeFailedError(action: string, cause: unknown): RaftkvError {
   const reason = isError(cause) ? cause.message : String(cause);
   return new RaftkvError('WAL_WRITE_FAILED', `${action} failed: ${reason}`, remedyOf(cause), cause);
@@ -88,9 +90,9 @@ function remedyOf(cause: unknown): string {
   return isTooLarge ? `${FILE_SIZE_REMEDY} No acknowledged write is lost.` : `Check the disk, ${nextStep}`;
 }
 
-/** The initial bytes of the buffer. Most blocks fit; the buffer doubles if one doesn't. */
+/** The initial size of the block buffer. Most blocks fit; the buffer doubles when one does not. */
 const BUFFER_BYTES_INITIAL = 64 * 1024;
-/** A longer buffer is not kept: only a single record, or a burst, needs one. */
+/** A block buffer that grew beyond this size is released after use. Only a huge record or a burst needs that much. */
 const BUFFER_BYTES_RETAINED_MAX = 8 * 1024 * 1024;
 
 /** Builds the next block, record by record. The buffer is reused for all blocks. */
@@ -98,7 +100,9 @@ export class BlockBuilder {
   #bytes = Buffer.allocUnsafeSlow(BUFFER_BYTES_INITIAL);
   /** The position of the next record in the block. */
   end = BLOCK_HEADER_BYTES;
-  /** The CRC of the last record in this block or an earlier one, and that of the last record before this block. */
+  /**
+   * The CRC of the most recent record, which seeds the next record's CRC. `#chainBefore` is its value at block start.
+   */
   chain: number;
   #chainBefore: number;
   #records = 0;
@@ -108,7 +112,7 @@ export class BlockBuilder {
     this.#chainBefore = chain;
   }
 
-  /** Begins a block without records. */
+  /** Starts a new, empty block. */
   begin(): void {
     if (this.#bytes.length > BUFFER_BYTES_RETAINED_MAX) this.#bytes = Buffer.allocUnsafeSlow(BUFFER_BYTES_INITIAL);
     this.end = BLOCK_HEADER_BYTES;
@@ -126,7 +130,7 @@ export class BlockBuilder {
     this.end = recordEnd;
   }
 
-  /** Returns the block as it is to be written at `position`; it is valid until `begin`. To be called once a block. */
+  /** Returns the encoded block to write at `position`, valid until the next `begin`. Call it only once per block. */
   finish(
     { number, saltCrc, sectors }: Pick<Segment, 'number' | 'saltCrc' | 'sectors'>,
     position: number,

@@ -4,7 +4,11 @@ import { type Disk, type DiskFile, withFile } from '../disk/disk.ts';
 import { readSectors, segmentName, walDamaged } from '../segments/files.ts';
 import { RECORD_HEADER_BYTES, SECTOR_BYTES, verifyRecord } from '../segments/format.ts';
 
-/** The number of entries per chunk: 64 KiB, so that a short log doesn't waste memory and a long one has few chunks. */
+/** The in-memory index from log index to on-disk location, and reading entries back from the WAL with it. */
+
+/**
+ * Entries per index chunk (64 KiB). Small enough not to waste memory on a short log, large enough to keep chunks few.
+ */
 const ENTRIES_PER_CHUNK = 4096;
 const FIELDS_PER_ENTRY = 4;
 const LENGTH_FIELD = 2;
@@ -12,43 +16,43 @@ const LENGTH_FIELD = 2;
 export interface EntryLocation {
   readonly index: number;
   readonly segment: number;
-  /** The place of the record's header in the content of the segment (`segments/sectors.ts`). */
+  /** The content offset of the record header: its offset in the segment excluding stamps (`segments/sectors.ts`). */
   readonly offset: number;
   /** The length of the record, header included. */
   readonly length: number;
-  /** The CRC of the record before, which seeds the CRC of this one. */
+  /** The CRC of the previous record, which seeds this record's CRC. */
   readonly chainBefore: number;
 }
 
 /**
- * The locations of all entries of the log on the disk. They are in typed arrays, 16 bytes per entry, that are allocated
- * in chunks. So a long log needs no object per entry, and it grows without being copied.
+ * Maps each log index to the entry's location on disk. Locations take 16 bytes each in fixed-size typed arrays
+ * (chunks), so a long log needs no per-entry objects and grows without copying.
  */
 export class EntryLocations {
   readonly #chunks: Uint32Array[] = [];
   #count = 0;
-  /** The number of entries at the beginning of the first chunk that were forgotten; below `ENTRIES_PER_CHUNK`. */
+  /** The number of compacted entries at the start of the first chunk. Always less than `ENTRIES_PER_CHUNK`. */
   #skipped = 0;
-  /** The index of the first entry; if there is none, the index of the next entry. */
+  /** The index of the first entry or, if the log is empty, of the next entry to be appended. */
   #firstIndex = 1;
 
   get isEmpty(): boolean {
     return this.#count === 0;
   }
 
-  /** The index of the first entry; `lastIndex + 1` if there is none. */
+  /** The index of the first entry, or `lastIndex + 1` if the log is empty. */
   get firstIndex(): number {
     return this.#firstIndex;
   }
 
-  /** The index of the last entry; if there is none, the index before the first entry to come. */
+  /** The index of the last entry or, if the log is empty, the index just before the next entry. */
   get lastIndex(): number {
     return this.#firstIndex + this.#count - 1;
   }
 
   /**
-   * Records the location of an entry. It replaces the entries from `index` on, as it does on the disk. The log begins
-   * with it if there was no entry before, or only entries from `index` on.
+   * Records an entry's location, replacing all entries from `index` on, just as the record does on disk. If no earlier
+   * entry remains, the log now starts at `index`.
    */
   put(index: number, segment: number, offset: number, length: number, chainBefore: number): void {
     this.truncate(index - 1);
@@ -68,7 +72,7 @@ export class EntryLocations {
     this.#count++;
   }
 
-  /** Forgets all entries after `lastIndex`. */
+  /** Drops all entries after `lastIndex`. */
   truncate(lastIndex: number): void {
     const count = Math.max(0, lastIndex - this.#firstIndex + 1);
     if (count >= this.#count) return;
@@ -77,16 +81,13 @@ export class EntryLocations {
     this.#chunks.length = Math.ceil((this.#skipped + count) / ENTRIES_PER_CHUNK);
   }
 
-  /** Forgets all entries. The next entry is `lastIndex + 1`. */
+  /** Drops all entries. The next entry will have index `lastIndex + 1`. */
   restart(lastIndex: number): void {
     this.truncate(this.#firstIndex - 1);
     this.#firstIndex = lastIndex + 1;
   }
 
-  /**
-   * Forgets the entries in segments below `segment`. They are the first ones, because later entries are in later
-   * segments.
-   */
+  /** Drops the entries stored in segments numbered below `segment`. They always form a prefix of the log. */
   dropSegmentsBelow(segment: number): void {
     let low = 0;
     let high = this.#count;
@@ -102,7 +103,7 @@ export class EntryLocations {
     this.#skipped %= ENTRIES_PER_CHUNK;
   }
 
-  /** Returns the smallest index, at least `firstIndex - 1`, such that the records after it take at most `bytes`. */
+  /** Returns the smallest index (at least `firstIndex - 1`) such that the entries after it total at most `bytes`. */
   indexBeforeTail(bytes: number): number {
     let slot = this.#count;
     let remaining = bytes;
@@ -114,7 +115,7 @@ export class EntryLocations {
     return this.#firstIndex + slot - 1;
   }
 
-  /** Returns null if the log has no entry of this index. */
+  /** Returns null if the log has no entry at this index. */
   get(index: number): EntryLocation | null {
     const slot = index - this.#firstIndex;
     if (slot < 0 || slot >= this.#count) return null;
@@ -135,15 +136,15 @@ export class EntryLocations {
 }
 
 /**
- * Two entries are read together if at most this many bytes are between them. Block headers, padding and hard states are
- * shorter; a longer gap consists of entries that were replaced.
+ * Entries separated by at most this many bytes are fetched in one read. Block headers, padding and hard states take
+ * less; a larger gap consists of overwritten entries.
  */
 const GAP_BYTES_MAX = 8 * SECTOR_BYTES;
 
 /**
- * Reads entries from the disk and verifies the CRC of each. The file is opened for each run of neighbouring entries,
- * not shared with the write path, which closes a segment when it advances to the next one. Such reads are rare.
- * @throws RaftkvError WAL_DAMAGED if an entry doesn't verify
+ * Reads entries from disk and verifies their CRCs. Such reads are rare, so each run of adjacent entries opens its own
+ * descriptor instead of sharing the write path's, which is closed on segment rotation.
+ * @throws RaftkvError WAL_DAMAGED if an entry fails verification
  */
 export async function readEntries(
   disk: Disk,
@@ -154,7 +155,7 @@ export async function readEntries(
   bytesMax: number,
 ): Promise<Buffer[]> {
   const entries: Buffer[] = [];
-  // All locations are looked up first: the log may be truncated during the reads, but the bytes on the disk stay.
+  // Look up all locations first. The log may be truncated during the reads, but the bytes stay on disk.
   for (const run of groupIntoRuns(locations, fromIndex, toIndex, bytesMax)) {
     const path = join(directory, segmentName(run[0]?.segment ?? 0));
     await withFile(disk, path, (file) => readRun(file, path, run, entries));
@@ -162,7 +163,7 @@ export async function readEntries(
   return entries;
 }
 
-/** Returns the locations of the entries, split into runs of neighbours in one file. */
+/** Returns the entries' locations, grouped into runs that are close together in one segment. */
 function groupIntoRuns(
   locations: EntryLocations,
   fromIndex: number,
@@ -201,7 +202,11 @@ async function readRun(file: DiskFile, path: string, run: readonly EntryLocation
       throw walDamaged(path, sectors.positionOf(offset), `entry ${index} is corrupt on disk`);
     }
     if (readUint64(content, at + 12) !== index)
-      throw walDamaged(path, sectors.positionOf(offset), `another entry is in the place of entry ${index}`);
+      throw walDamaged(
+        path,
+        sectors.positionOf(offset),
+        `a different entry is stored at the location of entry ${index}`,
+      );
     entries.push(content.subarray(at + RECORD_HEADER_BYTES, at + length));
   }
 }

@@ -2,15 +2,18 @@ import { readUint64 } from '../../base/uint64.ts';
 import { RECORD_ENTRY, RECORD_HARD_STATE, RECORD_LOG_RESET } from '../segments/format.ts';
 import type { LogBase, RecoverySink } from './types.ts';
 
+/** Defers errors that a recovery sink throws until the whole WAL has been replayed. */
+
 interface Rejection {
   readonly error: unknown;
-  /** The entry that the sink refused; 0 for a hard state or a log reset, whose refusal is final. */
+  /** The index of the rejected entry, or 0 for a hard state or log reset, whose rejection is permanent. */
   readonly index: number;
 }
 
 /**
- * Passes records to a sink, and remembers what it refuses. A refused entry may still be replaced: a program that
- * doesn't know an entry can start if another one has come in its place. So it counts only at the end of the log.
+ * Forwards WAL records to a sink and remembers any error that it throws. A rejected entry may be overwritten later in
+ * the WAL, and a binary that cannot decode it should then still start. A rejection therefore counts only if it still
+ * stands at the end of the log.
  */
 export class GuardedSink {
   readonly #sink: RecoverySink;
@@ -24,17 +27,18 @@ export class GuardedSink {
     return this.#sink.begin;
   }
 
-  /** What the sink threw; null if it took everything that is in the log. */
+  /** The error that the sink threw, or null if it accepted everything that is still in the log. */
   get rejection(): { readonly error: unknown } | null {
     return this.#rejection;
   }
 
-  /** @param firstIndex the first entry of the log, this record included */
+  /** @param firstIndex the log's first index after applying this record */
   deliver(type: number, index: number, body: Buffer, firstIndex: number): void {
     if (type === RECORD_ENTRY) {
-      // The log begins after the snapshot. Either an earlier entry will replace this one, or the log is damaged.
+      // There is a gap between the snapshot and the log. Either a later record with a lower index will overwrite this
+      // entry, or the log is corrupt.
       if (firstIndex > this.begin.index + 1) return;
-      // It follows a refused entry.
+      // Skip entries that follow a rejected entry.
       if (this.#rejection !== null && index > this.#rejection.index) return;
     }
     if (type !== RECORD_HARD_STATE && this.#rejection?.index !== 0) this.#rejection = null;

@@ -30,52 +30,52 @@ import type { GuardedSink } from './guarded-sink.ts';
 import type { IntactPrefix, RecoveredLog } from './types.ts';
 
 /**
- * Reads the log at a start, passes its content to the sink, and distinguishes an unfinished last write (a torn block)
- * from damage.
+ * Reads the WAL at startup, replays it into the sink, and distinguishes an incomplete final write (a torn block) from
+ * corruption.
  *
- * Block k + 1 is written only after block k is durable, and into sectors that are known to be unwritten
- * (`segments/sectors.ts`). So a power loss can affect only the last block, and only by leaving some of its sectors
- * unwritten. Hence:
+ * Block k + 1 is written only after block k is durable, and only into sectors that are known to be unwritten
+ * (`segments/sectors.ts`). A power loss can therefore affect only the last block, and only by leaving some of its
+ * sectors unwritten. It follows that:
  *
- * - If a block doesn't verify, and a valid block follows in this segment or a later one, the first was durable: damage.
- * - The last block is torn if more of its sectors look unwritten than its header says, or that of its header. It was
- *   not acknowledged, so it is truncated. If the last block is invalid in any other way, that is damage.
- * - A segment that is followed by another one with blocks ends with a seal. So a lost segment leaves a gap in the
- *   numbers, or a seal without a next segment: damage. A file that ends before an unwritten sector or a seal was
- *   truncated: damage.
- * - Old segments are removed oldest first, each one durably before the next, and the rest always contains an entry or a
- *   log reset. So removals leave no gap in the numbers. If the first segment is not number 1 and the log has neither an
- *   entry nor a log reset, something was lost: damage. If the log begins after the end of the newest snapshot, too many
- *   segments or a snapshot were lost: damage.
+ * - An invalid block followed by a valid one, in the same or a later segment, was once durable. That is corruption.
+ * - The last block is torn if its header sector looks unwritten, or if more of its sectors look unwritten than its
+ *   header declares. It was never acknowledged, so it is truncated. Any other defect in the last block is corruption.
+ * - A segment ends with a seal if a later segment has blocks. A lost segment therefore leaves either a gap in the
+ *   numbering or a seal with no next segment. A file that ends before an unwritten sector or a seal was truncated. All
+ *   of these are corruption.
+ * - Compaction removes segments oldest first, each durably before the next, and always leaves an entry or a log reset,
+ *   so it never creates a gap. If the first segment is not number 1 and the log has no entry and no log reset, data was
+ *   lost. If the log starts after the end of the newest snapshot, segments or a snapshot were lost. Both are
+ *   corruption.
  *
- * Nothing on the disk is changed before the whole log was examined. If there is damage, the log stays as it is, or is
- * repaired after the caller was informed (`wal/salvage.ts`).
+ * Nothing on disk changes until the whole log has been checked. A corrupt log is either left untouched or repaired
+ * after the caller has been notified (`wal/salvage.ts`).
  *
- * One fault is not detected: if the disk turns a whole sector of the last block into zeros, or into what was there
- * before, the block looks torn.
- * Another one is detected late: if the disk fails to store the zeros that truncate a torn block, this start fails, but
- * the next one reads them from the cache of the system. After a power loss, the rest of the block is there again, and
- * counts as damage.
+ * Two faults escape these rules:
+ *
+ * - If the disk zeroes a whole sector of the last block, or reverts it to its previous content, the block looks torn.
+ * - If the disk fails to store the zeros that truncate a torn block, this startup fails, but the next one reads the
+ *   zeros from the page cache. After a power loss the rest of the block reappears and is reported as corruption.
  */
 
 /** The position of a valid block. */
 interface BlockLocation {
   readonly segment: number;
   readonly position: number;
-  /** On the disk. */
+  /** The block's size on disk, in bytes. */
   readonly length: number;
 }
 
 /** Where the valid blocks of a segment end. */
 interface BlocksEnd {
   readonly position: number;
-  /** Why there is no valid block; null behind a seal. */
+  /** Why there is no valid block at `position`, or null if the segment ends with a seal. */
   readonly problem: string | null;
-  /** Whether an unfinished write, or none, may have left it like that. */
+  /** Whether the bytes at `position` are consistent with an incomplete write, or with no write at all. */
   readonly isTorn: boolean;
 }
 
-/** Reads the segments of a log once. */
+/** A single pass over all segments of a WAL. */
 export class LogScan {
   readonly #disk: Disk;
   readonly #directory: string;
@@ -84,13 +84,13 @@ export class LogScan {
   readonly #sink: GuardedSink;
 
   readonly #locations = new EntryLocations();
-  /** The index before the first entry of the log; -1 if earlier segments were removed, so that it is unknown. */
+  /** The index just before the log's first entry, or -1 if it is unknown because earlier segments were compacted. */
   #baseIndex: number;
-  /** The segment of the newest log reset; 0 if there is none. */
+  /** The number of the segment with the most recent log reset, or 0 if there is none. */
   #resetSegment = 0;
-  /** The sequence number of the next block. 0 means any: for the first one, if earlier segments were removed. */
+  /** The expected sequence number of the next block. 0 accepts any, for the first block of a compacted log. */
   #sequence: number;
-  /** The CRC of the last record that was read. The first block of the log may begin with any chain. */
+  /** The CRC of the last record read. The log's first block may start from any CRC. */
   #chain = 0;
   #hasReadBlock = false;
   #hardState: Buffer | null = null;
@@ -117,9 +117,8 @@ export class LogScan {
   }
 
   /**
-   * Reads all segments and truncates a torn block at the end.
-   * @throws RaftkvError WAL_DAMAGED, FORMAT_UNSUPPORTED, DATA_DIR_FOREIGN. Then all files are closed and none was
-   * changed.
+   * Reads all segments and truncates a torn final block.
+   * @throws RaftkvError WAL_DAMAGED, FORMAT_UNSUPPORTED or DATA_DIR_FOREIGN, leaving all files closed and unchanged
    */
   async run(): Promise<RecoveredLog> {
     try {
@@ -130,7 +129,7 @@ export class LogScan {
     }
   }
 
-  /** The part of the log that was intact when `run` ended. */
+  /** The prefix of the log that `run` verified before it returned or threw. */
   get intactPrefix(): IntactPrefix {
     return {
       number: this.#intactSegment,
@@ -205,13 +204,17 @@ export class LogScan {
     await closeSegment(segment);
   }
 
-  /** Records the valid blocks of a segment. Stops after the seal, or at the first position without a valid block. */
+  /** Replays a segment's valid blocks. Stops after the seal, or at the first position without a valid block. */
   async #readBlocks(segment: Segment, reader: SegmentReader): Promise<BlocksEnd> {
     const { sectors } = segment;
     let position = SECTOR_BYTES;
     for (;;) {
       if (position + SECTOR_BYTES > segment.filledTo) {
-        throw walDamaged(segment.path, position, 'the file was truncated: it ends without room for a block');
+        throw walDamaged(
+          segment.path,
+          position,
+          'the file was truncated: it ends where a block or free sector is expected',
+        );
       }
       if (!reader.has(position, SECTOR_BYTES)) await reader.load(position, SECTOR_BYTES);
       const offset = reader.offsetOf(position);
@@ -226,7 +229,8 @@ export class LogScan {
       if (!reader.has(position, length)) await reader.load(position, length);
       const start = reader.offsetOf(position);
       const block = sectors.contentOf(reader.window, start, start + length);
-      const reason = block === null ? 'a sector is not of this segment' : this.#findRecordProblem(header, block);
+      const reason =
+        block === null ? 'a sector does not belong to this segment' : this.#findRecordProblem(header, block);
       if (block === null || reason !== null) {
         const isTorn = sectors.countUnwritten(reader.window, start, start + length) > header.blankSectors;
         return { position, problem: `block ${header.sequence}: ${reason}`, isTorn };
@@ -251,13 +255,13 @@ export class LogScan {
     return null;
   }
 
-  /** `block` is the content of its sectors. */
+  /** Describes the first invalid record, or returns null. `block` has its sector stamps already removed. */
   #findRecordProblem(header: BlockHeader, block: Buffer): string | null {
     const end = header.byteLength;
     let chain = header.chainBefore;
     let offset = BLOCK_HEADER_BYTES;
     let base = this.#baseIndex;
-    // If the beginning of the log is unknown, the first entry may have any index. Every other one must follow an entry.
+    // If the start of the log is unknown, the first entry may have any index. Later entries must not leave a gap.
     let lastIndex = base < 0 && this.#locations.isEmpty ? Number.POSITIVE_INFINITY : this.#locations.lastIndex;
     for (let record = 1; record <= header.records; record++) {
       const length = verifyRecord(block, offset, end, chain);
@@ -316,7 +320,7 @@ export class LogScan {
     this.#lastBlock = { segment: number, position, length: sectors.diskBytesOf(header.byteLength) };
   }
 
-  /** Returns null if the beginning of the log is known, and is not after the end of the newest snapshot. */
+  /** Returns null if the start of the log is known and there is no gap between the newest snapshot and the log. */
   #findStartProblem(): string | null {
     if (this.#baseIndex < 0 && this.#locations.isEmpty)
       return 'the start of the log is unknown: it has no entry and no log reset';
@@ -327,8 +331,8 @@ export class LogScan {
   }
 
   /**
-   * Checks that the log ends at `position`, truncates a torn block there, and makes everything that was read durable.
-   * Returns the number of bytes that were truncated.
+   * Verifies that the log really ends at `position`, zeroes any torn block there, and makes everything that was read
+   * durable. Returns the number of bytes truncated.
    */
   async #truncateTail(
     segment: Segment,
@@ -340,13 +344,13 @@ export class LogScan {
     const tornRanges: { readonly segment: Segment; readonly from: number; readonly to: number }[] = [];
     for (const each of [segment, ...spares]) {
       const from = each === segment ? position : SECTOR_BYTES;
-      // A block header at `position` belongs to the block that was judged invalid.
+      // Skip the sector at `position`: a header there belongs to the invalid block itself.
       const headersFrom = each === segment ? position + SECTOR_BYTES : SECTOR_BYTES;
       const reader = new SegmentReader(each, this.#window);
       const { blockPosition: blockAt, writtenEnd } = await scanTail(each, reader, from, headersFrom);
       if (blockAt >= 0) {
         const proof = `a valid block follows at byte ${blockAt} of ${each.path}`;
-        throw walDamaged(segment.path, position, `${reason}, but ${proof}, so the damaged data was durable`);
+        throw walDamaged(segment.path, position, `${reason}, but ${proof}, so the corrupt data had been durable`);
       }
       if (writtenEnd > 0) tornRanges.push({ segment: each, from, to: writtenEnd });
     }
@@ -363,9 +367,9 @@ export class LogScan {
   }
 
   /**
-   * The last block may exist only in the cache of the system: the previous process may have died during its last write,
-   * or have stopped after a failed sync. So that block is written once more with the same bytes. All earlier blocks are
-   * durable, otherwise the last one would not have been written.
+   * Syncs the open segments and rewrites the last block with the same bytes. That block may exist only in the page
+   * cache, because the previous process may have died mid-write or exited after a failed sync. All earlier blocks are
+   * durable, or the last one would not have been written.
    */
   async #makeDurable(segment: Segment, spares: readonly Segment[]): Promise<void> {
     for (const each of [segment, ...spares]) await each.bufferedFile.sync();

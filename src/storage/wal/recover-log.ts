@@ -8,49 +8,50 @@ import { LogScan } from './log-scan.ts';
 import { completeRepair, prepareRepair, type RepairContext } from './salvage.ts';
 import type { RecoveredLog, RecoverySink } from './types.ts';
 
+/**
+ * WAL recovery at startup: scans the log (`log-scan.ts`), and if it is corrupt, repairs it (`salvage.ts`) and rescans.
+ */
+
 export interface RecoverLogOptions<Sink extends RecoverySink> extends RepairContext {
   /**
-   * Whether the node has had a log (`Meta.logCreated`). If so, a missing log is damage. If not, a new log is created.
+   * Whether the node has ever had a log (`Meta.logCreated`). If so, a missing log counts as corruption; otherwise a new
+   * log is created.
    */
   readonly mustExist: boolean;
   /**
-   * Called if the log is damaged, before anything is changed on the disk. It must record durably that this node may
-   * have lost entries that it acknowledged, and return the folder to which damaged files are moved. Called again if a
-   * repair was interrupted. If it is null, the damage is thrown as an error.
+   * Called if the log is corrupt, before anything on disk changes. It must durably record that this node may have lost
+   * acknowledged entries, and return a quarantine directory for the corrupt files. It is called again when an
+   * interrupted repair resumes. If null, corruption is thrown as an error.
    */
   readonly onDamage: ((error: RaftkvError) => Promise<string>) | null;
-  /**
-   * The program that last wrote to the directory (`Meta.writer`), for the message if it wrote something that this one
-   * does not know.
-   */
+  /** The raftkv version that last wrote the data directory (`Meta.writer`), named in unsupported-format errors. */
   readonly writer?: string | undefined;
   /**
-   * Returns the receiver of the log's content. Called before the log is read, and again after each repair: then the log
-   * is read from its beginning, and what earlier receivers got does not count.
+   * Creates the sink that the log is replayed into. Called before the first scan and again after each repair, when
+   * replay restarts from the beginning and the previous sink must be discarded.
    */
   readonly newSink: () => Promise<Sink>;
   readonly logger: Logger;
 }
 
 /**
- * The number of repairs at one start. One repairs any damage; if the log is damaged again and again, the disk is
- * failing.
+ * Limits repairs per startup. One repair fixes any corruption, so repeated corruption means that the disk is failing.
  */
 const REPAIRS_MAX = 3;
 
 interface Recovery<Sink> {
-  /** Null if the folder contains no log. */
+  /** Null if the directory contains no log. */
   readonly log: RecoveredLog | null;
-  /** Null if there was none. If the log is missing although the node had one, `log` is null and this is not. */
+  /** Describes the corruption that was found, or null. A log that should exist but is missing counts as corruption. */
   readonly damage: string | null;
-  /** What has received the content of the log. */
+  /** The sink that the log was replayed into. */
   readonly sink: Sink;
 }
 
 /**
- * Opens the files of a log for appending, and passes their content to a sink while it examines them. If there is
- * damage, and `onDamage` allows it, it repairs the log and reads it again, for a new sink.
- * @throws RaftkvError WAL_DAMAGED, FORMAT_UNSUPPORTED, DATA_DIR_FOREIGN; errors of the disk and of the sink
+ * Verifies the log, replays it into a sink, and opens its files for appending. If the log is corrupt and `onDamage` is
+ * set, repairs it and replays it again into a new sink.
+ * @throws RaftkvError WAL_DAMAGED, FORMAT_UNSUPPORTED, DATA_DIR_FOREIGN; I/O errors; errors thrown by the sink
  */
 export async function recoverLog<Sink extends RecoverySink>(options: RecoverLogOptions<Sink>): Promise<Recovery<Sink>> {
   const { disk, directory, clusterName } = options;
@@ -65,13 +66,13 @@ export async function recoverLog<Sink extends RecoverySink>(options: RecoverLogO
     if (!(result instanceof RaftkvError)) {
       if (result !== null && guardedSink.rejection !== null)
         return closeAndThrow(options, result, guardedSink.rejection.error);
-      // Only now, so that a log stays as it was if it is refused, or damaged and not repaired.
+      // Clean up last, so that a log that is rejected, or corrupt and not repaired, stays untouched.
       await removeTemporaries(options, names);
       return { log: result && { ...result, report: { ...result.report, damage } }, damage, sink };
     }
     if (options.onDamage === null || repairs === REPAIRS_MAX) throw result;
     damage ??= result.message;
-    options.logger.error({ directory, error: result.message }, 'the log is damaged; keeping its intact part');
+    options.logger.error({ directory, error: result.message }, 'the log is corrupt; keeping its intact prefix');
     const quarantineDirectory = await options.onDamage(result);
     await removeTemporaries(options, names);
     const interrupted = repairNumber(names);
@@ -82,7 +83,7 @@ export async function recoverLog<Sink extends RecoverySink>(options: RecoverLogO
   }
 }
 
-/** Returns null if there is no log. @throws RaftkvError WAL_DAMAGED, before any file was changed */
+/** Returns null if there is no log. @throws RaftkvError WAL_DAMAGED, before changing any file */
 async function scanLog(
   { directory, mustExist }: Pick<RecoverLogOptions<RecoverySink>, 'directory' | 'mustExist'>,
   scan: LogScan,
@@ -99,13 +100,13 @@ async function scanLog(
   return null;
 }
 
-/** Returns the error if it says that the log is damaged, and throws every other one. */
+/** Returns the error if it reports WAL corruption, and rethrows any other error. */
 function rethrowUnlessCorruption(error: unknown): RaftkvError {
   if (error instanceof RaftkvError && error.code === 'WAL_DAMAGED') return error;
   throw error;
 }
 
-/** Closes the log and throws what the sink threw. */
+/** Closes the log's files and rethrows the sink's error. */
 async function closeAndThrow(
   { directory, writer }: Pick<RecoverLogOptions<RecoverySink>, 'directory' | 'writer'>,
   log: RecoveredLog,

@@ -14,27 +14,26 @@ import { BlockBuilder } from './blocks.ts';
 import type { IntactPrefix, LogBase } from './types.ts';
 
 /**
- * Repairs a damaged log: keeps the intact part before the damage, and moves aside the damaged segment and all later
- * ones.
+ * Repairs a corrupt log by keeping the intact prefix and quarantining the corrupt segment and all later ones.
  *
  * ```
- *  1 ok │ 2 damaged │ 3        prepare:  write 2.wal.repair durably: the intact blocks of 2, byte for byte, then zeros
- *  1 ok │           │          complete: move 3 and 2 to another folder, durably
+ *  1 ok │ 2 corrupt │ 3        prepare:  durably write 2.wal.repair: a copy of the intact blocks of 2, then zeros
+ *  1 ok │           │          complete: durably move 3 and 2 to the quarantine directory
  *  1 ok │ 2 ok                           rename 2.wal.repair to 2.wal
  * ```
  *
- * Once `2.wal.repair` exists, the content of the repaired log is decided: a start that finds it completes the repair
- * before it examines the log. If the repair is interrupted earlier, the next start finds the same damage.
+ * Creating `2.wal.repair` is the commit point: a startup that finds the file completes the repair before scanning the
+ * log. If the repair is interrupted earlier, the next startup finds the same corruption.
  *
- * If the intact part begins after the end of the newest snapshot, its entries can't be used. Then the repaired segment
- * becomes the first one, and contains a log reset at the index of the snapshot and the newest hard state.
+ * If there is a gap between the newest snapshot and the intact prefix, the prefix's entries are unusable. The repaired
+ * segment then becomes the first one, and contains only a log reset at the snapshot index and the latest hard state.
  *
- * The entries that a repair drops may have been acknowledged. So before it changes anything, the caller must have
- * recorded that this node must not vote (`RecoverLogOptions.onDamage`).
+ * A repair may drop acknowledged entries, so the caller must first record that this node is not eligible to vote
+ * (`RecoverLogOptions.onDamage`).
  */
 export interface RepairContext {
   readonly disk: Disk;
-  /** The folder of the log. */
+  /** The WAL directory. */
   readonly directory: string;
   readonly clusterName: string;
   readonly segmentBytes: number;
@@ -42,11 +41,11 @@ export interface RepairContext {
   readonly random: () => number;
 }
 
-/** The bytes that are copied at once. Bounds the memory of a repair. */
+/** The size of the copy buffer, which bounds the memory that a repair uses. */
 const COPY_BYTES = 1024 * 1024;
 
 /**
- * Writes the segment that will replace the damaged one and all later ones, under the name of `repairName`.
+ * Writes the `.repair` file that will replace the corrupt segment and all later ones.
  * @param numbers the numbers of all segments, ascending
  */
 export async function prepareRepair(
@@ -66,7 +65,7 @@ export async function prepareRepair(
   await repaired.close();
 }
 
-/** Copies the intact beginning of the damaged segment, and adds the sector of zeros that must follow the last block. */
+/** Copies the intact prefix of the corrupt segment, plus the zeroed sector that must follow the last block. */
 async function copyIntactBlocks(disk: Disk, directory: string, intact: IntactPrefix, to: DiskFile): Promise<void> {
   const path = join(directory, segmentName(intact.number));
   await withFile(disk, path, async (from) => {
@@ -103,7 +102,7 @@ function encodeFirstBlock(number: number, saltCrc: number, base: LogBase, hardSt
   return builder.finish({ number, saltCrc, sectors: new SectorLayout(0) }, SECTOR_BYTES, 1, false);
 }
 
-/** Moves the damaged segments to `folder` and renames the prepared one. If it is interrupted, it must be repeated. */
+/** Quarantines the corrupt segments and renames the `.repair` file into place. Must be rerun if interrupted. */
 export async function completeRepair(
   context: RepairContext,
   number: number,
@@ -119,7 +118,7 @@ export async function completeRepair(
   await disk.syncDirectory(directory);
 }
 
-/** Returns a name that is free in the folder, so that files of an earlier repair are kept. */
+/** Picks a name that is not in use in the quarantine directory, so that files from an earlier repair survive. */
 function unusedName(name: string, usedNames: Set<string>): string {
   let free = name;
   for (let copy = 2; usedNames.has(free); copy++) free = `${name}.${copy}`;

@@ -25,14 +25,16 @@ import {
 import { type EntryLocations, readEntries } from './entries.ts';
 import type { RecoveredLog, Wal, WalState, WalWrite } from './types.ts';
 
+/** Implements `Wal` on top of segment files: appends with group commit, reads, segment rotation and compaction. */
+
 export interface SegmentedWalOptions extends PreallocationOptions {
   readonly onFatal: (error: RaftkvError) => void;
 }
 
 /**
- * The write path of the log. At most one block is being written at any time. Writes that are appended in the meantime
- * wait, and go into the next block together. Buffers, callbacks and arrays are reused, so that a write needs no promise
- * and no closure.
+ * The WAL write path. At most one block is in flight at a time; writes appended meanwhile are queued and go into the
+ * next block together (group commit). Buffers, callbacks and arrays are reused, so a write allocates no promise or
+ * closure.
  */
 export class SegmentedWal implements Wal {
   readonly #options: SegmentedWalOptions;
@@ -44,34 +46,34 @@ export class SegmentedWal implements Wal {
   /** The position of the next block; always a sector boundary. */
   #position: number;
   #nextSequence: number;
-  /** The newest hard state in a block; null if there was none. */
+  /** The latest hard state added to a block, or null. It is repeated at the start of each segment. */
   #hardState: Buffer | null;
   readonly #retention: SegmentRetention;
 
   #lastIndex: number;
-  /** The index of the newest log reset that was appended. Entries up to it must not be read any more. */
+  /** The index of the most recently appended log reset. Entries up to this index must no longer be read. */
   #resetIndex: number;
   /** All entries of the log up to this index are durable. Never above `#locations.lastIndex`. */
   #durableIndex: number;
-  /** The segment of the newest durable log reset, and that of the log reset being written; 0 for none. */
+  /** The numbers of the segments with the latest durable log reset and with the reset in flight; 0 for none. */
   #resetSegment: number;
   #resetInFlight = 0;
-  /** The number of waiting writes that truncate or reset the log. */
+  /** The number of queued writes that truncate or reset the log. */
   #queuedTruncations = 0;
 
-  /** The writes that are not yet completely in a block. `#stepsTaken` steps of the first one are. */
+  /** Writes not yet fully added to a block. The first `#stepsStaged` steps of the first write have been added. */
   #queue: WalWrite[] = [];
   #stepsStaged = 0;
 
-  /** Whether a block or a seal is being written. */
+  /** Whether a block or a seal is in flight. */
   #isWriting = false;
   #isSealing = false;
   #blockBytes = 0;
   #blockStartedMs = 0;
   readonly writeTimes = new DurationHistogram();
   /**
-   * The writes that are durable when the present block is. `#landed` is the empty array of the previous block, for
-   * reuse.
+   * The writes that become durable with the block in flight. Swapped with `#reusableArray` after each block to avoid
+   * allocating.
    */
   #inFlight: WalWrite[] = [];
   #reusableArray: WalWrite[] = [];
@@ -109,7 +111,7 @@ export class SegmentedWal implements Wal {
   }
 
   get firstIndex(): number {
-    // A log reset that still waits is not in `#locations` yet.
+    // A log reset that is still queued is not reflected in `#locations` yet.
     return Math.max(this.#resetIndex + 1, Math.min(this.#locations.firstIndex, this.#lastIndex + 1));
   }
 
@@ -126,7 +128,7 @@ export class SegmentedWal implements Wal {
     checkWrite(write, this.firstIndex, this.#lastIndex, this.#options.limits.walEntryBytesMax);
     const lastKeptIndex = lastIndexKeptBy(write);
     if (lastKeptIndex < this.#lastIndex || write.reset !== null) {
-      // Entries that this write replaces must not be read any more, even while it waits.
+      // Entries that this write replaces must become unreadable immediately, even while the write is queued.
       this.#durableIndex = Math.min(this.#durableIndex, lastKeptIndex);
       this.#queuedTruncations++;
     }
@@ -175,9 +177,9 @@ export class SegmentedWal implements Wal {
   }
 
   /**
-   * Returns the oldest segment that must be kept: that of the first entry above `index`, if it is durable. Otherwise
-   * that of the newest durable entry, or that of the log reset if there is no such entry. So even after a power loss,
-   * the log contains an entry or a log reset that tells where it begins.
+   * Returns the oldest segment that compaction must keep: the one holding the first entry above `index` if that entry
+   * is durable, otherwise the one holding the last durable entry or, failing that, the log reset. This way the log
+   * always contains an entry or a log reset that marks its start, even after a power loss.
    */
   #oldestNeededSegment(index: number): number {
     const oldest = this.#locations.get(Math.min(index + 1, this.#durableIndex));
@@ -186,7 +188,7 @@ export class SegmentedWal implements Wal {
 
   async #truncatePrefix(keepFrom: number, growthBytes: number): Promise<void> {
     try {
-      // A running read has looked up its locations and may still have to open the files.
+      // A read in flight has already looked up its locations and may still need to open the files.
       await Promise.allSettled(this.#reads);
       await this.#preallocator.whenClosed();
       await this.#retention.removeBelow(keepFrom, growthBytes);
@@ -215,22 +217,22 @@ export class SegmentedWal implements Wal {
   }
 
   /**
-   * A block is written after the callback that appended to it has returned. So all writes of one callback are in one
-   * block, and what it has sent to the peers before leaves first: their disk writes take as long as this one.
+   * Defers the block write until the callback that called `append` has returned. All of that callback's writes then
+   * share one block, and its messages to peers go out first, so that the peers' disk writes overlap with ours.
    */
   readonly #scheduleFlush = endOfCallback(() => {
     if (!this.#isWriting) this.#flush();
   });
 
-  /** Writes the next block if writes are waiting, no other block is being written, and there are zeros for it. */
+  /** Writes the next block if writes are queued, no block is in flight, and enough space is preallocated. */
   #flush(): void {
     const neededBytes = this.#state === 'failed' ? 0 : this.#tryWriteBlock();
     this.#preallocator.preallocateIfNeeded(this.#position, neededBytes);
-    // `close` must not wait for an operator to free space. The waiting writes were not acknowledged.
+    // `close` must not wait for an operator to free disk space. The queued writes were never acknowledged.
     if (neededBytes > 0 && this.#preallocator.isWaitingForSpace) this.#onDrained?.();
   }
 
-  /** Returns the number of zero bytes that the next block waits for; 0 if it waits for none. */
+  /** Starts a block write if possible. Returns the preallocated bytes it needs if it is short of space, else 0. */
   #tryWriteBlock(): number {
     if (this.#isWriting || this.#queue.length === 0) return 0;
     if (this.#buildBlock()) {
@@ -238,19 +240,19 @@ export class SegmentedWal implements Wal {
       return 0;
     }
     if (!this.#mustSeal()) return this.#active.sectors.diskBytesOf(this.#minimumBlockBytes()) + SECTOR_BYTES;
-    // The active segment is too short for the next record, so a spare segment is needed.
+    // The next record does not fit in the active segment, which can be sealed only once a spare exists.
     if (this.#preallocator.spares.length === 0) return this.#active.segmentBytes - this.#position + SECTOR_BYTES;
     this.#builder.begin();
     this.#writeBlock(true);
     return 0;
   }
 
-  /** Whether the first waiting record does not fit into the rest of this segment. */
+  /** Whether the next queued record is too large for the remainder of the active segment. */
   #mustSeal(): boolean {
     return this.#minimumBlockBytes() > this.#capacityUpTo(this.#active.segmentBytes);
   }
 
-  /** How long a block can be that ends a sector before `end`. */
+  /** Returns the maximum content size of a block that leaves one sector free before the file position `end`. */
   #capacityUpTo(end: number): number {
     return this.#active.sectors.contentBytesIn(end - SECTOR_BYTES - this.#position);
   }
@@ -262,13 +264,13 @@ export class SegmentedWal implements Wal {
     return BLOCK_HEADER_BYTES + repeatedBytes + (write === undefined ? 0 : bytesOfNextStep(write, this.#stepsStaged));
   }
 
-  /** Puts waiting records into the next block. Returns false if none fits. */
+  /** Adds queued records to a new block. Returns false if none fits in the preallocated space. */
   #buildBlock(): boolean {
     const capacity = this.#capacityUpTo(this.#active.filledTo);
     if (this.#minimumBlockBytes() > capacity) return false;
     const builder = this.#builder;
     builder.begin();
-    // A segment begins with the hard state, so that earlier segments can be removed.
+    // Each segment starts with the current hard state, so that earlier segments can be removed.
     if (this.#position === SECTOR_BYTES && this.#hardState !== null) {
       builder.put(RECORD_HARD_STATE, 0, this.#hardState);
     }
@@ -298,7 +300,7 @@ export class SegmentedWal implements Wal {
     return true;
   }
 
-  /** Removes the first `whole` writes from the queue, because they are completely in the block. */
+  /** Removes the writes that have been fully added to the block from the front of the queue. */
   #dequeue(stagedWrites: number): void {
     if (stagedWrites < this.#queue.length) {
       this.#queue.splice(0, stagedWrites);
@@ -354,7 +356,7 @@ export class SegmentedWal implements Wal {
     const completed = this.#inFlight;
     this.#inFlight = this.#reusableArray;
     this.#reusableArray = completed;
-    // The next block is started first, so that the disk works while the callbacks run.
+    // Start the next block first, so that the disk is busy while the callbacks run.
     this.#flush();
     for (const write of completed) write.done();
     completed.length = 0;
@@ -370,7 +372,7 @@ export class SegmentedWal implements Wal {
     this.#resetInFlight = 0;
   }
 
-  /** Makes the spare the active segment, after the seal of the previous one is durable. */
+  /** Switches to the spare segment once the active segment's seal is durable. */
   #rotateSegment(): void {
     const { number, filledTo: bytes, sectors } = this.#active;
     this.#retention.add({ number, bytes, hasStamps: sectors.hasStamps });

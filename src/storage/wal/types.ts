@@ -3,26 +3,26 @@ import type { Segment } from '../segments/files.ts';
 import type { SealedSegment } from '../segments/retention.ts';
 import type { EntryLocations } from './entries.ts';
 
-/** One write to the log. The log doesn't know what hard states and entries contain. */
+/** The interface of the write-ahead log (WAL) and the types that describe its recovery. */
+
+/** One write to the log. Hard states and entries are opaque bytes to the WAL. */
 export interface WalWrite {
   /**
-   * A log reset, or null for none. It drops all earlier entries, and the next entry is `reset.index + 1`. It is written
-   * before the hard state and the entries of this write, and in the same block as the hard state.
+   * A log reset, or null. It discards all existing entries, so that the next entry is `reset.index + 1`. It is written
+   * before this write's hard state and entries, and in the same block as the hard state.
    */
   readonly reset: LogBase | null;
   /** The encoded hard state to record before the entries, or null for none. */
   readonly hardState: Buffer | null;
-  /** The index of the first of `entries`. Entries of the log from this index on are replaced. */
+  /** The index of `entries[0]`. Existing entries from this index on are replaced. */
   readonly firstIndex: number;
-  /** May be empty, unless `reset` and `hardState` are null too: `done` would have nothing to wait for. */
+  /** May be empty only if the write has a `reset` or a `hardState`; otherwise `done` would have nothing to wait for. */
   readonly entries: readonly Buffer[];
-  /**
-   * Called when this write and all earlier ones are durable, in the order of the writes. Never called after a failure.
-   */
+  /** Called in append order, once this write and all earlier ones are durable. Never called after a failure. */
   readonly done: () => void;
 }
 
-/** The entry before the first entry of a log: the last entry that a snapshot includes. */
+/** The position just before a log's first entry, which is the last entry included in a snapshot. */
 export interface LogBase {
   readonly index: number;
   readonly term: number;
@@ -32,110 +32,109 @@ export interface LogBase {
 export interface Wal {
   /** The index of the oldest entry that can be read; `lastIndex + 1` if the log is empty. */
   readonly firstIndex: number;
-  /** The index of the last entry that was appended, durable or not; if the log is empty, the index of its base. */
+  /** The index of the last appended entry, durable or not. For an empty log, the index of its `LogBase`. */
   readonly lastIndex: number;
-  /** The bytes of all segments on the disk, including zeros. */
+  /** The total size of all segment files, including preallocated space. */
   readonly byteLength: number;
-  /** How long each write of a block to the disk has taken. */
+  /** The latency of block writes to disk. */
   readonly writeTimes: DurationHistogram;
   /**
-   * Queues a write. The writes that are queued while another one is being written go to the disk together. Their
-   * buffers must not change before `done`.
-   * @throws RaftkvError WAL_CLOSED, WAL_WRITE_FAILED after a failure, INVARIANT_BROKEN if the write doesn't fit the log
+   * Queues a write. Writes queued while a block is in flight are committed to disk together. The write's buffers must
+   * not change until `done` is called.
+   * @throws RaftkvError WAL_CLOSED; WAL_WRITE_FAILED after a failure; INVARIANT_BROKEN if the write is invalid
    */
   append(write: WalWrite): void;
   /**
-   * Reads the entries from `fromIndex` to `toIndex` (both included), at least one and then as many as fit into
-   * `bytesMax`. They must be durable.
-   * @throws RaftkvError WAL_DAMAGED if the disk doesn't contain what was written
+   * Reads durable entries from `fromIndex` to `toIndex` inclusive. Returns as many as fit in `bytesMax`, but at least
+   * one.
+   * @throws RaftkvError WAL_DAMAGED if the entries are corrupt on disk
    */
   read(fromIndex: number, toIndex: number, bytesMax: number): Promise<Buffer[]>;
   /**
-   * Removes the segments that are not needed for the entries above `index`. As only whole segments are removed, entries
-   * up to `index` may remain; `firstIndex` is correct as soon as this is called. Waits for running reads before it
-   * removes files. While an earlier call runs, this one only waits for it.
-   * @param growthBytes how much is likely to be written until the next call removes segments. So much of the files is
-   * kept, because to write over them costs half as much as to make new ones.
+   * Removes the segments that are not needed for entries above `index`. Only whole segments are removed, so some
+   * entries up to `index` may remain. `firstIndex` is updated immediately; files are removed once reads in flight have
+   * finished. If a compaction is already running, this call only waits for it.
+   * @param growthBytes the expected log growth until the next compaction. That many bytes of old segment files are kept
+   * for reuse, because overwriting a file is cheaper than preallocating a new one.
    * @throws RaftkvError WAL_CLOSED, or WAL_WRITE_FAILED after `onFatal` was called
    */
   compact(index: number, growthBytes?: number): Promise<void>;
-  /** Returns the smallest index such that the records after it take at most `bytes`. For keeping a tail of the log. */
+  /** Returns the smallest index such that the entries after it total at most `bytes`. Used to retain a log tail. */
   indexBehind(bytes: number): number;
   /**
-   * Whether the disk is full. Writes then use the zeros that are ready ahead of the log, and wait when those are used
-   * up. False again when there is space for all zeros that should be ahead, which is tried periodically.
+   * Whether the disk is full. Writes then consume the remaining preallocated space and stall when it runs out.
+   * Preallocation is retried periodically, and the flag clears once it has caught up.
    */
   readonly full: boolean;
-  /** Closes the files when all queued writes are durable. Writes that wait for space on a full disk are dropped. */
+  /** Closes the files once all queued writes are durable. Writes stalled by a full disk are dropped. */
   close(): Promise<void>;
 }
 
-/** `closing`: writes what is queued and takes nothing more. */
+/** In the `closing` state, the log flushes queued writes but accepts no new ones. */
 export type WalState = 'open' | 'closing' | 'closed' | 'failed';
 
-/** Receives the content of a log at a start, in the order in which it was written. */
+/** Receives the log's records during replay at startup, in the order in which they were written. */
 export interface RecoverySink {
   /**
-   * The last entry that the newest intact snapshot includes; index 0 if there is no snapshot. A log that begins later
-   * is damaged. A new log begins here. If the log ends earlier, or has another entry at this index, the caller must
-   * reset it: an earlier process received a snapshot and ended before it could reset the log.
+   * The last entry included in the newest intact snapshot (index 0 without a snapshot). A new log starts here, and an
+   * existing log that starts later is corrupt. If the log ends earlier or has a conflicting entry at this index, the
+   * caller must reset it: the previous process received a snapshot and exited before resetting the log.
    */
   readonly begin: LogBase;
-  /** Drops all entries before. The log continues after `index`. */
+  /** Discards all entries received so far. The log continues after `index`. */
   onLogReset(index: number, term: number): void;
   /**
-   * Replaces the entries from `index` on. The first entry may be at or below `begin`, and a later one may come before
-   * it. Otherwise an entry follows one that was received. `bytes` is only valid until this call returns.
+   * Replaces the entries from `index` on. The first entry may be at or below the snapshot's index, and a later call may
+   * go back to an even lower index. Otherwise each entry directly follows one that was already received. `bytes` is
+   * valid only during the call.
    */
   onEntry(index: number, bytes: Buffer): void;
   /**
-   * The last one is the current one. After a repair, one may refer to entries that were lost, and that were received
-   * again later in the log, or are still missing. `bytes` is only valid until this call returns.
+   * The last hard state received is the current one. After a repair, a hard state may refer to lost entries, which
+   * either reappear later in the log or are still missing. `bytes` is valid only during the call.
    */
   onHardState(bytes: Buffer): void;
 }
 
-/** What recovery found in the files of the log. */
+/** Statistics and findings from WAL recovery. */
 export interface RecoveryReport {
   readonly segments: number;
   readonly blocks: number;
   /** The number of entries that were read, including those that later entries replaced. */
   readonly entries: number;
-  /** The number of bytes of an unfinished last write, which were truncated; 0 if there was none. */
+  /** The number of bytes truncated from a torn final write, or 0 if there was none. */
   readonly tornBytes: number;
-  /** Describes damage that was repaired by dropping everything after it; null if there was none. */
+  /** Describes corruption that was repaired by discarding everything after it, or null if there was none. */
   readonly damage: string | null;
 }
 
-/** The state of a log to which new writes can be appended. */
+/** The result of recovery: everything that the write path needs to resume appending. */
 export interface RecoveredLog {
   readonly active: Segment;
   readonly spares: readonly Segment[];
   /** The position of the next block in the active segment. */
   readonly position: number;
   readonly nextSequence: number;
-  /** The CRC of the last record, which seeds that of the next one. */
+  /** The CRC of the last record, which seeds the next record's CRC. */
   readonly chain: number;
   /** A copy of the newest hard state; null if none was written. */
   readonly hardState: Buffer | null;
   /** The segments before the active one. */
   readonly sealed: readonly SealedSegment[];
   readonly locations: EntryLocations;
-  /** The segment of the newest log reset; 0 if there is none. */
+  /** The number of the segment with the most recent log reset, or 0 if there is none. */
   readonly resetSegment: number;
   readonly report: RecoveryReport;
 }
 
-/** The intact part of a damaged log: the segments before `number`, and the beginning of that segment. */
+/** The intact prefix of a corrupt log: all segments before `number`, plus the first `bytes` of that segment. */
 export interface IntactPrefix {
-  /** The segment with the damage, which may be missing; if a spare segment is damaged, the active segment. */
+  /** The number of the corrupt or missing segment. If a spare segment is corrupt, that of the active segment. */
   readonly number: number;
-  /** The length of the intact part of this segment, which ends at a block boundary; 0 if its header is damaged. */
+  /** The length of the segment's intact prefix, which ends at a block boundary. 0 if the segment header is corrupt. */
   readonly bytes: number;
-  /**
-   * Whether the intact part begins at or before the end of the newest snapshot. Otherwise its entries can't be used.
-   */
+  /** Whether the prefix starts at or before the end of the newest snapshot. If not, its entries are unusable. */
   readonly connectsToSnapshot: boolean;
-  /** The newest hard state in the intact part; null if there is none. */
+  /** The latest hard state in the intact prefix, or null. */
   readonly hardState: Buffer | null;
 }

@@ -12,39 +12,39 @@ import type { RecoveredLog, RecoveryReport, RecoverySink, Wal } from './types.ts
 export type { WalLimits };
 
 /**
- * Storage keeps everything that must survive a restart: the log with the hard state (`wal/`), snapshots (`snapshots/`),
- * and the identity of the node (`meta`). `LOCK` keeps other processes off the data directory.
+ * The entry point of the write-ahead log. The storage layer holds everything that must survive a restart: the log and
+ * hard state (`wal/`), snapshots (`snapshots/`) and the node's identity (`meta`). `LOCK` keeps other processes out of
+ * the data directory.
  *
  * ```
- *  append ──► waiting ──► staging buffer ──► one O_DSYNC write ──► done, in order
- *             (writes queued in the meantime form the next block)     │
- *                                                                     ▼
- *  room, in advance ─────► active segment │ block │ block │ seal   spare segment │ …
- *        ▲                     │
- *        │ its file    start:  └──► every block verified ──► onEntry, onHardState ──► the log of the Raft core
+ *  append ──► queue ──► block buffer ──► one O_DSYNC write ──► done, in order
+ *             (writes queued meanwhile form the next block)  │
+ *                                                            ▼
+ *  preallocation ──► active segment │ block │ block │ seal   spare segment │ …
+ *        ▲               │
+ *        │ file reuse    └──► at startup: verify every block ──► onEntry, onHardState ──► the Raft core's log
  *        │
- *  oldest segment │ … ◄── taken out of the log one by one after a snapshot
+ *  oldest segment │ … ◄── compacted one at a time after a snapshot
  * ```
  *
- * - When `done` is called, the write is on stable storage. So is everything that recovery returns.
- * - An unfinished write at the end of the log is truncated. Any other damage is reported (`wal/log-scan.ts`). The log
- *   then fails to open, or its intact part is kept after the caller has recorded the damage (`wal/salvage.ts`).
- * - A failed write, sync or fill is final: it is reported once, and the log accepts no writes after it. The content of
- *   the disk is then unknown, and a second sync might succeed without the bytes of the first. The only exception is a
- *   full disk while zeros are written ahead: the log waits for space.
+ * - A write is on stable storage when its `done` is called. So is everything that recovery returns.
+ * - A torn write at the end of the log is truncated. Anything else is reported as corruption (`wal/log-scan.ts`): the
+ *   log either fails to open, or is cut back to its intact prefix once the caller has recorded the loss
+ *   (`wal/salvage.ts`).
+ * - A failed write, sync or preallocation is fatal. It is reported once and the log accepts no more writes, because the
+ *   disk's content is unknown and a second sync might succeed without the lost bytes. The one exception is a full disk
+ *   during preallocation, in which case the log waits for space.
  *
- * `segments/format.ts` describes the bytes, `segmented-wal.ts` is the write path, `segments/filler.ts` writes zeros.
+ * See `segments/format.ts` for the on-disk format, `segmented-wal.ts` for the write path, and
+ * `segments/preallocator.ts` for preallocation.
  */
 export interface WalOptions<Sink extends RecoverySink> extends Omit<RecoverLogOptions<Sink>, 'segmentBytes'> {
   readonly clock: Clock;
-  /**
-   * Called once, at the first failure of the disk. No `done` is called afterwards. The process should report it and
-   * exit.
-   */
+  /** Called once, on the first disk failure. No `done` callback runs afterwards. The process should log it and exit. */
   readonly onFatal: (error: RaftkvError) => void;
   /** Called when `Wal.full` changes, possibly before `openWal` has returned. */
   readonly onFull: (full: boolean) => void;
-  /** The version of the format in which new segments are written; the oldest if it is not given. */
+  /** Returns the format version for new segments. Defaults to the oldest supported version. */
   readonly version?: () => number;
   readonly limits?: Partial<WalLimits>;
 }
@@ -52,13 +52,13 @@ export interface WalOptions<Sink extends RecoverySink> extends Omit<RecoverLogOp
 export interface OpenedWal<Sink> {
   readonly wal: Wal;
   readonly report: RecoveryReport;
-  /** What has received the content of the log. */
+  /** The sink that the log was replayed into. */
   readonly sink: Sink;
 }
 
 /**
- * Recovers the log, or creates one.
- * @throws RaftkvError WAL_DAMAGED, FORMAT_UNSUPPORTED, DATA_DIR_FOREIGN, CONFIG_INVALID; errors of the disk
+ * Recovers the existing log, or creates a new one.
+ * @throws RaftkvError WAL_DAMAGED, FORMAT_UNSUPPORTED, DATA_DIR_FOREIGN, CONFIG_INVALID; I/O errors
  */
 export async function openWal<Sink extends RecoverySink>(options: WalOptions<Sink>): Promise<OpenedWal<Sink>> {
   const { disk, clock, directory, clusterName, logger } = options;
@@ -84,8 +84,8 @@ export async function openWal<Sink extends RecoverySink>(options: WalOptions<Sin
   const tookMs = Math.round(clock.monotonicMs() - startedMs);
   logger.debug({ directory, ...report, lastIndex: locations.lastIndex, tookMs }, 'log opened');
   const wal = new SegmentedWal(settings, log);
-  // A log without entries after a snapshot must record where it begins. This is the first write, so it is durable
-  // first.
+  // An empty log that follows a snapshot must record where it starts. This reset is the first write, so it becomes
+  // durable before any other.
   const { begin } = sink;
   if (begin.index > 0 && report.entries === 0 && log.resetSegment === 0) {
     wal.append({ reset: begin, hardState: null, firstIndex: 0, entries: [], done() {} });

@@ -18,7 +18,7 @@ afterEach(() => {
   rmSync(root, { recursive: true, force: true });
 });
 
-/** Watches what is written to files and synced, until the end of the test. */
+/** Records file writes and syncs until the end of the test. */
 function watchFiles() {
   const unsynced = new Map<number, string>();
   let synced = '';
@@ -52,8 +52,8 @@ function watchFiles() {
   return { synced: () => synced, usedDataSync: () => usedDataSync };
 }
 
-describe('the disk of the machine', () => {
-  it('makes folders with their parents, and lists names in order', async () => {
+describe('fileDisk', () => {
+  it('creates directories recursively and lists names in order', async () => {
     const folder = join(root, 'a/b/c');
     await fileDisk.makeDirectory(folder);
     await fileDisk.makeDirectory(folder);
@@ -62,7 +62,7 @@ describe('the disk of the machine', () => {
     expect(await fileDisk.list(join(root, 'nowhere'))).toEqual([]);
   });
 
-  it('makes files and folders that no other user can read', async () => {
+  it('creates files and directories that only their owner can read', async () => {
     const folder = join(root, 'a/b');
     const before = process.umask(0);
     try {
@@ -75,7 +75,7 @@ describe('the disk of the machine', () => {
     expect(modes).toEqual([0o700, 0o700, 0o600]);
   });
 
-  it('creates a file only if there is none, and opens one only if there is', async () => {
+  it('fails to create an existing file or to open a missing one', async () => {
     const path = join(root, 'file');
     await expect(fileDisk.open(path, { create: false, dataSync: false })).rejects.toMatchObject({ code: 'ENOENT' });
     await (await fileDisk.open(path, { create: true, dataSync: false })).close();
@@ -98,7 +98,7 @@ describe('the disk of the machine', () => {
     }
   });
 
-  it('goes on behind what the system has taken of a write', async () => {
+  it('continues after a short write', async () => {
     const { writeSync } = fs;
     type Done = (error: null, bytes: number) => void;
     const writeSome = (fd: number, bytes: Buffer, from: number, length: number, position: number, done: Done) =>
@@ -124,7 +124,7 @@ describe('the disk of the machine', () => {
     await file.close();
   });
 
-  it('takes one write at a time per file', async () => {
+  it('allows only one write in flight per file', async () => {
     const file = await fileDisk.open(join(root, 'file'), { create: true, dataSync: true });
     const bytes = Buffer.alloc(10);
     const first = writeFully(file, bytes, 10, 0);
@@ -133,13 +133,13 @@ describe('the disk of the machine', () => {
     await file.close();
   });
 
-  it('says so if a write fails', async () => {
+  it('reports a failed write', async () => {
     const file = await fileDisk.open(join(root, 'file'), { create: true, dataSync: true });
     await file.close();
     await expect(writeFully(file, Buffer.alloc(1), 1, 0)).rejects.toMatchObject({ code: 'EBADF' });
   });
 
-  it('renames over what was there, and removes', async () => {
+  it('renames over an existing file, and removes files', async () => {
     for (const name of ['a', 'b']) writeFileSync(join(root, name), name);
     await fileDisk.rename(join(root, 'a'), join(root, 'b'));
     await fileDisk.syncDirectory(root);
@@ -149,22 +149,22 @@ describe('the disk of the machine', () => {
   });
 });
 
-describe('the space on a disk', () => {
+describe('diskSpace', () => {
   const facts = { bsize: 1024 ** 2, blocks: 1000, bavail: 400 };
 
-  it('is counted in the unit of the file system, which may be a small part of its best size for a write', async () => {
+  it('counts in fragments, which may be much smaller than the preferred I/O size', async () => {
     const { sizeBytes, freeBytes } = await diskSpace('/', async () => ({ ...facts, frsize: 4096 }));
     expect([sizeBytes, freeBytes]).toEqual([4_096_000, 1_638_400]);
   });
 
-  it.skipIf(process.platform !== 'linux')('is right where Node.js does not tell the unit', async () => {
+  it.skipIf(process.platform !== 'linux')('is correct when Node.js does not report the fragment size', async () => {
     const { bsize } = statfsSync('/');
     expect(await diskSpace('/', async () => facts)).toEqual({ sizeBytes: 1000 * bsize, freeBytes: 400 * bsize });
   });
 });
 
-describe('a log on the disk of the machine', () => {
-  it('comes back over many segments, and reads back, as it was written', async () => {
+describe('a log on the real file system', () => {
+  it('is recovered and read back intact across many segments', async () => {
     const directory = join(root, 'node/wal');
     const first = await open(fileDisk, { directory });
     const entries = someEntries(120);
@@ -201,7 +201,7 @@ describe('a log on the disk of the machine', () => {
     await again.wal.close();
   });
 
-  it('is refused if its file was truncated', async () => {
+  it('fails to open if its file was truncated', async () => {
     const directory = join(root, 'node/wal');
     const { wal } = await open(fileDisk, { directory });
     await append(wal, someEntries(1));
@@ -210,7 +210,7 @@ describe('a log on the disk of the machine', () => {
     expect((await errorOf(open(fileDisk, { directory }))).code).toBe('WAL_DAMAGED');
   });
 
-  it('holds entries of eight megabytes at the limits that a node has', async () => {
+  it('stores 8 MB entries with the default limits', async () => {
     const directory = join(root, 'node/wal');
     const { wal } = await open(fileDisk, { directory, limits: {} });
     const large = Buffer.alloc(8 * 1024 * 1024, 'large');
@@ -226,7 +226,7 @@ describe('a log on the disk of the machine', () => {
     await again.wal.close();
   });
 
-  it('stands beside a meta that outlives the process', async () => {
+  it('coexists with a meta file that survives a restart', async () => {
     const options = {
       disk: fileDisk,
       directory: join(root, 'node'),

@@ -29,8 +29,8 @@ const OPERATIONS: readonly [string, (disk: Disk) => Promise<unknown>][] = [
   ['syncDirectory', (disk) => disk.syncDirectory('/a')],
 ];
 
-describe('a patient disk', () => {
-  it.each(OPERATIONS)('waits with %s until a file descriptor is free', async (_, operate) => {
+describe('a retrying disk', () => {
+  it.each(OPERATIONS)('retries %s until a file descriptor is free', async (_, operate) => {
     const time = createManualClock();
     const disk = patientDisk(failingDisk('EMFILE', 'ENFILE'), time.clock, silentLogger);
     let isDone = false;
@@ -45,7 +45,7 @@ describe('a patient disk', () => {
     await done;
   });
 
-  it('passes every other failure on at once', async () => {
+  it('propagates any other error immediately', async () => {
     const disk = patientDisk(failingDisk('ENOSPC'), createManualClock().clock, silentLogger);
     await expect(disk.open('/a', { create: true, dataSync: false })).rejects.toMatchObject({ code: 'ENOSPC' });
   });

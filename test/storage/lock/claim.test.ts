@@ -13,13 +13,13 @@ import { createManualClock } from '../../support/manual-clock.ts';
 import { performOn } from './memory-files.ts';
 
 /**
- * A claim and a renewal of the holder that wakes up meanwhile, in each order of their file operations: either the
- * renewal fails, or the claimant sees it and waits until it has lapsed.
+ * Tests every interleaving of a claim with the renewal of a holder that resumes at the same time. Either the renewal
+ * fails, or the claimant sees it and waits until the lease has expired.
  */
 const identity = (id: string): Identity => ({ pid: 1, host: 'h', since: '', id, place: null, started: null });
 const HELD: LockRecord = { state: 'held', beat: 7, holder: identity('holder') };
 const DEAD = { kind: 'dead' } as const;
-/** Create, write, list and read again; write and list. */
+/** The claim creates, writes, lists and rereads; the renewal writes and lists. */
 const CLAIM_OPERATIONS = 4;
 const RENEWAL_OPERATIONS = 2;
 
@@ -42,7 +42,7 @@ function createRunner<T>(steps: Generator<LockStep, T, unknown>, perform: (opera
   };
 }
 
-/** The positions of the renewal's operations among all: each choice of two. */
+/** Every choice of two positions for the renewal's operations in the interleaving. */
 const ORDERS = Array.from({ length: CLAIM_OPERATIONS + RENEWAL_OPERATIONS }, (_, first) =>
   Array.from({ length: CLAIM_OPERATIONS + RENEWAL_OPERATIONS - first - 1 }, (_, i) => [first, first + 1 + i] as const),
 ).flat();
@@ -77,7 +77,7 @@ describe('a claim and a renewal', () => {
 });
 
 describe('a claim on a full disk', () => {
-  it('fails, and leaves nothing that the next start would have to watch', async () => {
+  it('fails without leaving a file that the next startup would have to watch', async () => {
     const files = new Map([['0000000001', formatRecord({ ...HELD, state: 'released' })]]);
     let isFull = true;
     const disk = {

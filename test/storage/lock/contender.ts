@@ -3,8 +3,8 @@ import { silentLogger } from '../../../src/base/logger.ts';
 import { lockDataDir } from '../../../src/storage/lock/lock.ts';
 
 /**
- * A process that tries for the lock of the directory in its argument.
- * It says `held` or an error's code, and stays until it is killed.
+ * A process that tries to lock the directory given as its argument. It prints `held` or an error code, and runs until
+ * it is killed.
  */
 const [directory = ''] = process.argv.slice(2);
 const options = { clock: systemClock, logger: silentLogger, onLost() {} };

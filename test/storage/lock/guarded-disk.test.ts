@@ -4,7 +4,7 @@ import { guardedDisk } from '../../../src/storage/lock/lock.ts';
 
 let calls: string[];
 let isHeld: boolean;
-/** Called in the middle of each change. */
+/** Called in the middle of each modification. */
 let meanwhile: () => void;
 let disk: Disk;
 
@@ -52,8 +52,8 @@ const CHANGES: [string, () => Promise<unknown>][] = [
   ['syncDirectory', () => disk.syncDirectory('d')],
 ];
 
-describe('the disk of a process that holds a lock', () => {
-  it('does everything while the lock is held', async () => {
+describe('a lock-guarded disk', () => {
+  it('allows every operation while the lock is held', async () => {
     for (const [, change] of CHANGES) await change();
     const file = await open();
     await writeFully(file, Buffer.alloc(1), 1, 0);
@@ -64,7 +64,7 @@ describe('the disk of a process that holds a lock', () => {
   });
 
   it.each(CHANGES)(
-    'begins no %s once it is lost, and does not report one as done that ended later',
+    'starts no %s after the lock is lost, and fails one that completes after the loss',
     async (name, change) => {
       isHeld = false;
       const lost = { code: 'DATA_DIR_LOST', message: expect.stringContaining('/data/node-1') };
@@ -79,7 +79,7 @@ describe('the disk of a process that holds a lock', () => {
     },
   );
 
-  it('begins no write once it is lost, and does not report one as done that ended later', async () => {
+  it('starts no write after the lock is lost, and fails a write that completes after the loss', async () => {
     const file = await open();
     const done: unknown[] = [];
     const write = () => file.write(Buffer.alloc(1), 0, (error) => done.push(error));
@@ -92,7 +92,7 @@ describe('the disk of a process that holds a lock', () => {
     write();
     await new Promise(setImmediate);
     expect(calls).toEqual(['open', 'write']);
-    // Whoever closes the log waits for this answer.
+    // Closing the log waits for this callback.
     expect(done).toMatchObject([{ code: 'DATA_DIR_LOST' }, { code: 'DATA_DIR_LOST' }]);
     await expect(file.sync()).rejects.toMatchObject({ code: 'DATA_DIR_LOST' });
   });

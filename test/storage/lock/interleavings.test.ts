@@ -4,8 +4,8 @@ import { sampleOf } from '../../support/sweep.ts';
 import { LockWorld, type Machine } from './lock-world.ts';
 
 /**
- * Random processes want the lock, hold it, are paused, suspended, killed and started again, on disks that sometimes
- * stall or are full. Whatever happens, no process acts as the holder once another has acquired the lock after it.
+ * Random processes acquire and hold the lock, and are paused, suspended, killed and restarted, on disks that sometimes
+ * stall or fill up. No process may ever act as the holder after another has acquired the lock.
  */
 const SEEDS = sampleOf(400);
 const SIMULATED_MS = 90_000;
@@ -25,7 +25,7 @@ async function play(seed: number): Promise<LockWorld> {
     delayMs: () => random.next() * (random.next() < stalls ? 12_000 : 20),
     isFull: () => random.next() < 0.1,
     created(claimant) {
-      // The moments that matter: the claimant dies or is paused, and the holder that it thinks silent wakes up.
+      // The critical moments: the claimant dies or is paused, and the holder that it presumed dead resumes.
       const kind = random.next();
       if (kind < 0.1) world.at(random.next() * 100, claimant, () => claimant.kill());
       else if (kind < 0.2) world.at(random.next() * 100, claimant, () => claimant.pause(random.next() * 16_000));
@@ -34,7 +34,7 @@ async function play(seed: number): Promise<LockWorld> {
     },
   });
   const machines: Machine[] = PLACES.map((place) => ({ place, rate: 0.99 + random.next() * 0.02 }));
-  // A clock that is set while the other clock stood still would hide how long that was.
+  // Setting the wall clock while the monotonic clock is stopped would hide the length of the suspension.
   const clocksAreSet = random.next() < 0.5;
   const busyness = 200 + random.next() * 5_000;
 
@@ -86,7 +86,7 @@ describe('the lock, in random interleavings', () => {
         totals.watched += watched.length;
       }
     }
-    // Each kind of ending occurs often enough to mean something.
+    // Each outcome must occur often enough for the test to be meaningful.
     for (const total of Object.values(totals)) expect(total).toBeGreaterThan(SEEDS / 10);
   });
 });

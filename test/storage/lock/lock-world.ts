@@ -14,9 +14,9 @@ import type { Random } from '../../support/random.ts';
 import { performOn } from './memory-files.ts';
 
 /**
- * Processes on several machines and in several pid namespaces that want the lock of one directory, on simulated time.
- * Each file operation takes effect at one moment and is answered at a later one. Between any two operations, also those
- * of a renewal that blocks, the others go on.
+ * Simulates processes on several machines and in several pid namespaces that compete for one directory's lock. Each
+ * file operation takes effect at one simulated time and completes at a later one. Other processes can run between any
+ * two operations, even those of a synchronous renewal.
  */
 export interface Machine {
   readonly place: PidScope;
@@ -24,21 +24,21 @@ export interface Machine {
   readonly rate: number;
 }
 
-/** The order among events of the same time is that of scheduling. */
+/** Events with the same time run in the order in which they were scheduled. */
 interface Event {
   readonly atMs: number;
-  /** Null: of the world itself, or of the disk. */
+  /** Null for events of the simulation itself or of the disk. */
   readonly owner: LockProcess | null;
   run(): void;
 }
 
 export interface WorldOptions {
   readonly random: Random;
-  /** How long an operation takes until its effect, and from there to its answer. */
+  /** The delay until an operation takes effect, and from then until it completes. */
   delayMs(): number;
-  /** Whether the disk is full now, so that an empty file takes no record. */
+  /** Whether the disk is currently full, so that writing a record to an empty file fails. */
   isFull(): boolean;
-  /** A number was taken. */
+  /** Called when a generation is claimed. */
   created(by: LockProcess): void;
 }
 
@@ -47,7 +47,7 @@ export class LockWorld {
   readonly random: Random;
   readonly files = new Map<string, string>();
   readonly processes: LockProcess[] = [];
-  /** Numbers in the order in which they were acquired, with those who acquired them. */
+  /** The acquired generations in order, with the processes that acquired them. */
   readonly acquired: { readonly number: number; readonly by: LockProcess; readonly atMs: number }[] = [];
   readonly #options: WorldOptions;
   readonly #events: Event[] = [];
@@ -77,13 +77,13 @@ export class LockWorld {
     if (i >= 0) this.#events.splice(i, 1);
   }
 
-  /** Runs what is due until then. Code after an `await` runs between two events, as it does after a real callback. */
+  /** Runs all events due by then. Code after an `await` runs between two events, as it does after a real callback. */
   async run(untilMs: number): Promise<void> {
     while (this.#runNext(untilMs)) for (let i = 0; i < 8; i++) await null;
     this.nowMs = Math.max(this.nowMs, untilMs);
   }
 
-  /** The same for the time in which one process blocks. */
+  /** Runs the other processes' events while one process is blocked. */
   #runBlocking(untilMs: number): void {
     while (this.#runNext(untilMs));
     this.nowMs = Math.max(this.nowMs, untilMs);
@@ -101,7 +101,7 @@ export class LockWorld {
     return true;
   }
 
-  /** The operation takes effect, also while its process does not run, and is answered later. */
+  /** Applies the operation even if its process is not running, and completes it later. */
   perform(owner: LockProcess, operation: LockOperation, answer: (result: unknown) => void): void {
     this.at(this.#options.delayMs(), null, () => {
       if (owner.isDead) return;
@@ -127,7 +127,7 @@ export class LockWorld {
 
 let lastId = 0;
 
-/** One process, from its start to its end. */
+/** One simulated process. */
 export class LockProcess {
   readonly machine: Machine;
   readonly pid: number;
@@ -139,13 +139,13 @@ export class LockProcess {
   number = 0;
   lock: HeldLock | null = null;
   watched: (LockRecord | null)[] = [];
-  /** It runs again from then on. */
+  /** When the process resumes. */
   runsAtMs = 0;
-  /** It waits for an operation and does nothing else meanwhile. */
+  /** Whether the process is blocked in a synchronous operation. */
   isBlocked = false;
-  /** What happens as soon as it runs. */
+  /** Callbacks to run as soon as the process resumes. */
   waiting: (() => void)[] = [];
-  /** How far its clocks differ from the world's. */
+  /** The offsets of the process's clocks from simulated time. */
   wallSkewMs: number;
   #monotonicSkewMs: number;
   #suspendedUntilMs = 0;
@@ -188,7 +188,7 @@ export class LockProcess {
     this.#advance(steps, undefined);
   }
 
-  /** Does nothing for so long, like a process that was sent SIGSTOP. */
+  /** Pauses the process for the given time, as SIGSTOP would. */
   pause(ms: number): void {
     if (this.#world.nowMs + ms > this.runsAtMs) this.#runAt(this.#world.nowMs + ms);
   }
@@ -203,7 +203,7 @@ export class LockProcess {
     for (const run of this.waiting.splice(0)) this.#world.at(0, this, run);
   }
 
-  /** As `pause`, and its monotonic clock stands still. */
+  /** Like `pause`, but the monotonic clock stops too. */
   suspend(ms: number): void {
     const { nowMs } = this.#world;
     const fromMs = Math.max(nowMs, this.#suspendedUntilMs);
@@ -213,7 +213,7 @@ export class LockProcess {
     this.#monotonicSkewMs -= (nowMs + ms - fromMs) * this.machine.rate;
   }
 
-  /** Ends a pause at an awkward moment. A suspended machine wakes up when it will. */
+  /** Resumes a paused process early, at an awkward moment. Does not wake a suspended machine. */
   wakeIn(ms: number): void {
     if (this.isDead || this.#suspendedUntilMs > this.#world.nowMs) return;
     this.#runAt(this.#world.nowMs + ms);
@@ -223,7 +223,7 @@ export class LockProcess {
     this.state = 'ended';
   }
 
-  /** Writes to the data, as it were, if it may. */
+  /** Simulates a write to the data, if the lock allows it. */
   act(): boolean {
     if (!this.isRunning || this.lock?.check() !== true || this.isDead) return false;
     const newest = this.#world.acquired.at(-1);
@@ -268,7 +268,7 @@ export class LockProcess {
     const { clock, identity } = this;
     const onLost = (error: RaftkvError) => this.#end(error);
     this.lock = new HeldLock({ directory: 'd', files, clock, logger: silentLogger, identity, onLost }, acquired);
-    // It may have been slow since: only when it acts, it has the lock.
+    // The process may have stalled since. It only counts as the holder when it acts.
     if (!this.lock.check() || this.isDead) return;
     world.acquired.push({ number: this.number, by: this, atMs: world.nowMs });
     this.#verifyOrder();

@@ -43,7 +43,7 @@ async function end(child: ChildProcess): Promise<void> {
   await exited;
 }
 
-/** Another process that tries for the lock, and what it says; see `contender.ts`. */
+/** Starts another process that tries to acquire the lock, and returns its output; see `contender.ts`. */
 async function contender(): Promise<{ child: ChildProcess; said: string }> {
   const child = spawn(process.execPath, [program, directory], { stdio: ['ignore', 'pipe', 'inherit'] });
   children.push(child);
@@ -61,13 +61,13 @@ async function lock(options: Partial<LockOptions> = {}): Promise<DataDirLock> {
   return taken;
 }
 
-describe('the lock of a data directory', () => {
+describe('the data directory lock', () => {
   it('names the holder without control characters, even if its record is forged', () => {
     const holder = { pid: 1, host: 'a\u001b[2J', since: 'b\n', id: '', place: null, started: null };
     expect(describeHolder({ state: 'held', beat: 1, holder })).toBe('process 1 on host a\\u001b[2J, since b\\u000a');
   });
 
-  it('keeps a second process off, names the first, and gives way when that is killed', async () => {
+  it('rejects a second process, names the holder, and becomes free when the holder is killed', async () => {
     const { child, said } = await contender();
     expect(said).toBe('held');
     await expect(lock()).rejects.toMatchObject({
@@ -82,7 +82,7 @@ describe('the lock of a data directory', () => {
     expect((await contender()).said).toBe('held');
   });
 
-  it('is won by exactly one of many that want to take it from a dead process', async () => {
+  it('is won by exactly one of many processes that take over from a dead holder', async () => {
     await end((await contender()).child);
     const said = (await Promise.all(Array.from({ length: 6 }, contender))).map((each) => each.said);
     expect(said.sort()).toEqual([
@@ -96,7 +96,7 @@ describe('the lock of a data directory', () => {
     expect(readdirSync(join(directory, 'LOCK'))).toHaveLength(1);
   });
 
-  it('holds against this very process too, until it is released', async () => {
+  it('excludes even the holding process until it is released', async () => {
     const first = await lock();
     await expect(lock()).rejects.toMatchObject({ code: 'DATA_DIR_LOCKED' });
     expect(first.check()).toBe(true);
@@ -105,21 +105,24 @@ describe('the lock of a data directory', () => {
     await lock();
   });
 
-  it.runIf(process.platform === 'linux')('does not take a later process with the same pid for its holder', async () => {
-    const { child } = await contender();
-    await end(child);
-    // The holder is dead, and this process is alive under its pid: what tells them apart is when each started.
-    const path = join(directory, 'LOCK', '0000000001');
-    const record = readFileSync(path, 'utf8');
-    const inherited = record
-      .replace(`"pid":${child.pid}`, `"pid":${process.pid}`)
-      .replace(/"started":"\d+"/, '"started":"1"');
-    expect(inherited).not.toBe(record);
-    writeFileSync(path, inherited);
-    expect((await lock()).check()).toBe(true);
-  });
+  it.runIf(process.platform === 'linux')(
+    'does not mistake a later process with the same pid for the holder',
+    async () => {
+      const { child } = await contender();
+      await end(child);
+      // The holder is dead and this process has its pid. Only the start times tell them apart.
+      const path = join(directory, 'LOCK', '0000000001');
+      const record = readFileSync(path, 'utf8');
+      const inherited = record
+        .replace(`"pid":${child.pid}`, `"pid":${process.pid}`)
+        .replace(/"started":"\d+"/, '"started":"1"');
+      expect(inherited).not.toBe(record);
+      writeFileSync(path, inherited);
+      expect((await lock()).check()).toBe(true);
+    },
+  );
 
-  it('is watched by a process of another host, which logs that it waits', async () => {
+  it('is watched by a process on another host, which logs that it is waiting', async () => {
     await lock({ facts: { ...systemFacts(), host: 'db1', place: { boot: 'another', pidNamespace: 'another' } } });
     const log: string[] = [];
     const logger = { ...silentLogger, warn: (_fields: object, message: string) => void log.push(message) };
@@ -134,7 +137,7 @@ describe('the lock of a data directory', () => {
     ]);
   });
 
-  it('is not taken by a process that is told to stop while it watches', async () => {
+  it('is not acquired by a process that is aborted while watching', async () => {
     await lock({ facts: { ...systemFacts(), place: { boot: 'another', pidNamespace: 'another' } } });
     const stopping = new AbortController();
     const logger = { ...silentLogger, warn: () => stopping.abort('stopping') };
@@ -142,7 +145,7 @@ describe('the lock of a data directory', () => {
     expect(readdirSync(join(directory, 'LOCK'))).toEqual(['0000000001']);
   });
 
-  it('removes what other versions left, and continues above every number', async () => {
+  it('removes files left by other versions, and continues above the highest generation', async () => {
     const folder = join(directory, 'LOCK');
     mkdirSync(folder);
     writeFileSync(join(folder, '0000000007'), releasedRecord());
@@ -152,8 +155,8 @@ describe('the lock of a data directory', () => {
   });
 });
 
-describe.runIf(process.platform === 'linux')('what the system says of processes', () => {
-  it('includes where and when this one started', () => {
+describe.runIf(process.platform === 'linux')('system process information', () => {
+  it('includes the pid scope and start time of this process', () => {
     const { pid, place, started, stateOf } = systemFacts();
     expect(place).toEqual({
       boot: expect.stringMatching(/^[0-9a-f-]{36}$/),
@@ -163,7 +166,7 @@ describe.runIf(process.platform === 'linux')('what the system says of processes'
     expect(started).toMatch(/^\d+$/);
   });
 
-  it('is less without /proc: only whether one exists', async () => {
+  it('is limited to whether a process exists without /proc', async () => {
     const child = spawn('sleep', ['60']);
     children.push(child);
     const { started, stateOf } = systemFacts(platformOf('darwin'));
@@ -174,8 +177,8 @@ describe.runIf(process.platform === 'linux')('what the system says of processes'
     expect(systemFacts(platformOf('freebsd')).place).toBeNull();
   });
 
-  it('tells one that has ended, also before its parent has noticed', async () => {
-    // The program that takes the place of the shell does not wait for the child of the shell.
+  it('reports an exited process as dead, even before its parent reaps it', async () => {
+    // The program that replaces the shell never reaps the shell's child.
     const parent = spawn('sh', ['-c', 'true & echo $!; exec sleep 60'], { stdio: ['ignore', 'pipe', 'inherit'] });
     children.push(parent);
     const [data] = (await once(parent.stdout, 'data')) as [Buffer];

@@ -1,6 +1,6 @@
 import type { LockOperation } from '../../../src/storage/lock/protocol.ts';
 
-/** Performs an operation on a lock folder in memory, and returns what that of a file system returns. */
+/** Performs an operation on an in-memory lock directory, with the same result as on a real file system. */
 export function performOn(files: Map<string, string>, operation: LockOperation): unknown {
   switch (operation.kind) {
     case 'list':
@@ -15,7 +15,7 @@ export function performOn(files: Map<string, string>, operation: LockOperation):
       const { name, text } = operation;
       const old = files.get(name);
       if (old === undefined) return false;
-      // What a longer file has behind the text stays.
+      // An in-place write keeps the rest of a longer file.
       files.set(name, text + old.slice(text.length));
       return true;
     }

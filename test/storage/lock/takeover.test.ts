@@ -7,7 +7,7 @@ import { createManualClock } from '../../support/manual-clock.ts';
 import { Random } from '../../support/random.ts';
 import { type LockProcess, LockWorld, type Machine } from './lock-world.ts';
 
-/** Who takes the lock from whom, and after how long, on simulated machines. */
+/** Tests which process takes over the lock, and when, on simulated machines. */
 
 const machine = (boot: string, pidNamespace: string): Machine => ({ place: { boot, pidNamespace }, rate: 1 });
 const HERE = machine('boot 1', 'namespace 1');
@@ -16,7 +16,7 @@ const OTHER_HOST = machine('boot 2', 'namespace 1');
 const UNKNOWN: Machine = { place: null, rate: 1 };
 
 const FILE_MS = 1;
-/** Enough for some file operations, and less than a look at the heartbeat. */
+/** Long enough for a few file operations, but shorter than one poll for a heartbeat. */
 const AT_ONCE_MS = 100;
 
 let world: LockWorld;
@@ -37,15 +37,15 @@ async function holder(on: Machine): Promise<LockProcess> {
   return first;
 }
 
-/** How long until a process got the lock or was refused. */
+/** Returns how long a process took to acquire the lock or be rejected. */
 async function outcome(contender: LockProcess): Promise<number> {
   const startedMs = world.nowMs;
   while (contender.state === 'contending') await pass(10);
   return world.nowMs - startedMs;
 }
 
-describe('a contender of the same pid namespace', () => {
-  it('is refused at once while the holder is alive, even if that is paused', async () => {
+describe('a contender in the same pid namespace', () => {
+  it('is rejected immediately while the holder is alive, even if it is paused', async () => {
     const first = await holder(HERE);
     first.pause(60_000);
     await pass(30_000);
@@ -59,7 +59,7 @@ describe('a contender of the same pid namespace', () => {
     expect(second.watched).toEqual([]);
   });
 
-  it.each([1, 2])('takes over from a dead process at once, as pid %i', async (pid) => {
+  it.each([1, 2])('takes over from a dead process immediately, as pid %i', async (pid) => {
     (await holder(HERE)).kill();
     const second = world.start(HERE, pid);
     expect(await outcome(second)).toBeLessThan(AT_ONCE_MS);
@@ -67,7 +67,7 @@ describe('a contender of the same pid namespace', () => {
     expect([...world.files.keys()]).toEqual(['0000000002']);
   });
 
-  it('waits after a claimant that has died, because the holder before it may not have noticed', async () => {
+  it('waits if a claimant died, because the previous holder may not have noticed the claim', async () => {
     const first = await holder(OTHER_CONTAINER);
     first.pause(PATIENCE_MS + 2_000);
     created = (by) => by.kill();
@@ -84,9 +84,9 @@ describe('a contender of the same pid namespace', () => {
 describe.each([
   ['another pid namespace of the machine', OTHER_CONTAINER],
   ['another host, or the machine before it was restarted', OTHER_HOST],
-  ['a system that tells nothing', UNKNOWN],
+  ['a system without pid scope information', UNKNOWN],
 ])('a contender, after a holder of %s,', (_where, elsewhere) => {
-  it('is refused as soon as it sees the heartbeat', async () => {
+  it('is rejected as soon as it sees a heartbeat', async () => {
     await holder(elsewhere);
     const second = world.start(HERE, 1);
     expect(await outcome(second)).toBeLessThan(HEARTBEAT_MS + 500);
@@ -97,7 +97,7 @@ describe.each([
     expect(second.watched).toHaveLength(1);
   });
 
-  it('takes over when the heartbeat has been silent for long enough, and not before', async () => {
+  it('takes over only after heartbeats have stopped for long enough', async () => {
     (await holder(elsewhere)).kill();
     const second = world.start(HERE, 1);
     const tookMs = await outcome(second);
@@ -106,7 +106,7 @@ describe.each([
     expect(second).toMatchObject({ state: 'holding', number: 2 });
   });
 
-  it('takes over at once what was released', async () => {
+  it('takes over a released lock immediately', async () => {
     const first = await holder(elsewhere);
     void first.release();
     await pass(AT_ONCE_MS);
@@ -115,7 +115,7 @@ describe.each([
     expect(second).toMatchObject({ state: 'holding', watched: [] });
   });
 
-  it('is one of many of which exactly one takes over', async () => {
+  it('competes with others so that exactly one takes over', async () => {
     (await holder(elsewhere)).kill();
     const contenders = [HERE, HERE, OTHER_HOST, UNKNOWN].map((each, i) => world.start(each, 10 + i));
     for (const each of contenders) await outcome(each);
@@ -123,7 +123,7 @@ describe.each([
   });
 });
 
-it('a record that was never written counts as silent after the same time', async () => {
+it('a record that was never written counts as stale after the same wait', async () => {
   world.files.set('0000000007', '');
   const first = world.start(HERE, 1);
   const tookMs = await outcome(first);
@@ -132,7 +132,7 @@ it('a record that was never written counts as silent after the same time', async
 });
 
 describe('a holder that was paused', () => {
-  it('ends before it acts, if another process took the lock meanwhile, and names it', async () => {
+  it('exits before acting if another process took the lock, and names that process', async () => {
     const first = await holder(OTHER_HOST);
     first.pause(PATIENCE_MS + 5_000);
     const second = world.start(HERE, 7);
@@ -147,18 +147,18 @@ describe('a holder that was paused', () => {
     expect(second.act()).toBe(true);
   });
 
-  it.each(['pause', 'suspend'] as const)('goes on, if no other process took the lock: %s', async (kind) => {
+  it.each(['pause', 'suspend'] as const)('continues if no other process took the lock: %s', async (kind) => {
     const first = await holder(HERE);
     first[kind](60_000);
     await pass(60_000);
     const { files } = world;
     const before = files.get('0000000001');
     expect(first.act()).toBe(true);
-    // It has renewed the lock before it acted.
+    // The holder renewed the lock before acting.
     expect(files.get('0000000001')).not.toBe(before);
   });
 
-  it('and that wakes up just before it is taken for dead, ends, and the other waits until it has', async () => {
+  it('exits if it resumes just before the takeover, and the claimant waits for that', async () => {
     const first = await holder(OTHER_HOST);
     first.pause(60_000);
     let claimedMs = 0;
@@ -175,8 +175,8 @@ describe('a holder that was paused', () => {
   });
 });
 
-describe('a disk that does not answer', () => {
-  /** Files that are held by number 1. */
+describe('an unresponsive disk', () => {
+  /** Lock files that are held by generation 1. */
   function files(fail: () => Error | null) {
     const each: LockFiles = {
       performSync(operation) {
@@ -199,7 +199,7 @@ describe('a disk that does not answer', () => {
     return { clock, lock, lost };
   }
 
-  it('costs nothing for a few seconds', async () => {
+  it('is tolerated for a few seconds', async () => {
     let error: Error | null = new Error('EIO');
     const { clock, lock, lost } = hold(() => error);
     for (let i = 0; i < 3; i++) {
@@ -215,7 +215,7 @@ describe('a disk that does not answer', () => {
     expect(lost).toEqual([]);
   });
 
-  it('ends the process with its error when the last renewal has lapsed', () => {
+  it('terminates the process with the disk error once the lease expires', () => {
     const { clock, lock, lost } = hold(() => new Error('EIO'));
     clock.advance(LEASE_MS - 1);
     expect(lock.check()).toBe(true);
@@ -226,7 +226,7 @@ describe('a disk that does not answer', () => {
     expect(clock.pending()).toBe(0);
   });
 
-  it('does not count as lost after a release', async () => {
+  it('does not cause a lost lock after a release', async () => {
     const { clock, lock, lost } = hold(() => null);
     await lock.release();
     clock.advance(LEASE_MS);

@@ -19,8 +19,8 @@ import { seededRandom } from '../../support/random.ts';
 const uint32 = fc.integer({ min: 0, max: 0xffff_ffff });
 const safe = fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER });
 
-describe('the bytes of the log', () => {
-  it('a segment header reads back as written, and not at all with a flipped bit', () => {
+describe('the segment format', () => {
+  it('a segment header round-trips, and is rejected with a flipped bit', () => {
     fc.assert(
       fc.property(
         safe,
@@ -40,7 +40,7 @@ describe('the bytes of the log', () => {
     );
   });
 
-  it('a block header reads back only unchanged, in its place, in its segment', () => {
+  it('a block header verifies only if unchanged and at its own position in its own segment', () => {
     const block = fc.record({
       sequence: safe,
       byteLength: uint32,
@@ -70,7 +70,7 @@ describe('the bytes of the log', () => {
     );
   });
 
-  it('a record verifies only unchanged and behind the record it was chained to', () => {
+  it('a record verifies only if unchanged and after the record it was chained to', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), uint32, safe, fc.nat(), (bytes, chain, index, bitSeed) => {
         const length = RECORD_HEADER_BYTES + bytes.length;
@@ -88,7 +88,7 @@ describe('the bytes of the log', () => {
     );
   });
 
-  it('zeros longer than any buffer of zeros kept for comparing are recognized', () => {
+  it('isZero handles ranges longer than its comparison buffer', () => {
     const buffer = Buffer.alloc(200_000);
     expect(isZero(buffer, 0, buffer.length)).toBe(true);
     buffer[199_999] = 1;

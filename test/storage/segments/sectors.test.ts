@@ -14,8 +14,8 @@ function written(sectors: SectorLayout, content: Buffer): Buffer {
   return bytes;
 }
 
-describe('a block in its sectors', () => {
-  it('reads back as it was, with zeros up to the end of the last sector', () => {
+describe('a block spread over sectors', () => {
+  it('round-trips, zero-padded to the end of the last sector', () => {
     fc.assert(
       fc.property(stamps, contents, (stamp, content) => {
         const sectors = new SectorLayout(stamp);
@@ -28,7 +28,7 @@ describe('a block in its sectors', () => {
     );
   });
 
-  it('has each byte at the position of its place', () => {
+  it('has each content byte at the position that positionOf returns', () => {
     fc.assert(
       fc.property(stamps, contents, fc.nat(), (stamp, content, seed) => {
         const sectors = new SectorLayout(stamp);
@@ -52,7 +52,7 @@ describe('a sector', () => {
     expect(sectors.countUnwritten(bytes, 0, bytes.length)).toBe(2);
   });
 
-  it('with a stamp is unwritten for each later segment, and for no other', () => {
+  it('with a stamp counts as unwritten for later segments only', () => {
     const bytes = written(new SectorLayout(5), Buffer.alloc(900));
     const counts = [4, 5, 6, 0xffff_ffff].map((stamp) =>
       new SectorLayout(stamp).countUnwritten(bytes, 0, bytes.length),

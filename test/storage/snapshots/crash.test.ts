@@ -7,15 +7,15 @@ import { texts, waitUntilIdle } from '../wal/harness.ts';
 import { ASIDE, chunksOf, DIRECTORY, newestGood, openFolder, transfer, writeSnapshot } from './harness.ts';
 
 /**
- * Power fails, or the process ends, after every single operation of the disk. What is asked of the next start: the
- * newest good snapshot is the old one or the new one, the new one for certain where `finish` had returned, and no file
- * was found damaged: what a crash tears never has a name of its own.
+ * Injects a power loss or a process crash after every single disk operation. At the next startup the newest intact
+ * snapshot must be the old or the new one (the new one if `finish` had returned), and no file may be corrupt, because a
+ * torn file never has its final name.
  */
 const OLD = 10;
 const NEW = 20;
-/** At least one of each way to fail; see below. */
+/** Covers each failure mode below at least once. */
 const SEEDS = Math.max(3, sampleOf(12));
-/** Several sectors each: so that what was not synced is torn and not just missing. */
+/** Several sectors each, so that unsynced data can be torn and not just missing. */
 const chunks = (index: number) => chunksOf(index, 5, 1800);
 const runs = (complete: () => void) => queueMicrotask(complete);
 
@@ -31,7 +31,7 @@ const leader = async (): Promise<Snapshots> => {
   return snapshots;
 };
 
-/** Runs `work` again and again, each time with the disk hanging one operation later, until it ends by itself. */
+/** Runs `work` repeatedly, hanging the disk one operation later each time, until it completes. */
 async function atEveryOperation(
   start: MemoryDisk,
   work: (disk: MemoryDisk) => Promise<unknown>,
@@ -52,7 +52,7 @@ async function atEveryOperation(
       });
       await waitUntilIdle();
       endedByItself = ended;
-      // Everything that was not synced is lost, or any part of it, or none: the process alone has ended.
+      // All, some or none of the unsynced data is lost. None is lost if only the process crashed.
       if (seed === 1) disk.crash(() => 0.99);
       else if (seed === 2) disk.kill(random);
       else disk.crash(random);
@@ -63,7 +63,7 @@ async function atEveryOperation(
   }
 }
 
-/** The folder opens, and is as good as before; the next snapshot leaves nothing else behind. */
+/** Checks that the directory opens and works, and that the next snapshot leaves no other files. */
 async function expectOneOf(disk: MemoryDisk, indexes: readonly (number | null)[], where: string): Promise<void> {
   const snapshots = await openFolder(disk);
   const found = await newestGood(snapshots);
@@ -77,8 +77,8 @@ async function expectOneOf(disk: MemoryDisk, indexes: readonly (number | null)[]
   expect(disk.paths(), where).toEqual([`${DIRECTORY}/0000000000000099-3.snapshot`]);
 }
 
-describe('a crash after any operation of the disk', () => {
-  it('leaves none or the whole of a first snapshot', async () => {
+describe('a crash after any disk operation', () => {
+  it('leaves the first snapshot either complete or absent', async () => {
     const start = new MemoryDisk();
     const operations = await atEveryOperation(
       start,
@@ -88,7 +88,7 @@ describe('a crash after any operation of the disk', () => {
     expect(operations).toBeGreaterThan(6);
   });
 
-  it('leaves the old or the new one if one takes the place of another', async () => {
+  it('leaves the old or the new snapshot during a replacement', async () => {
     const operations = await atEveryOperation(
       await folderWithOld(),
       async (disk) => writeSnapshot(await openFolder(disk), NEW, { chunks: chunks(NEW) }),
@@ -97,7 +97,7 @@ describe('a crash after any operation of the disk', () => {
     expect(operations).toBeGreaterThan(10);
   });
 
-  it('leaves what the next start finds, also if power fails after that: the log may begin behind it by then', async () => {
+  it('leaves a snapshot that stays durable once startup has found it, because the log may be compacted to it', async () => {
     await atEveryOperation(
       await folderWithOld(),
       async (disk) => writeSnapshot(await openFolder(disk), NEW, { chunks: chunks(NEW) }),
@@ -109,7 +109,7 @@ describe('a crash after any operation of the disk', () => {
     );
   });
 
-  it('leaves the old or the new one if the new one comes from a leader', async () => {
+  it('leaves the old or the new snapshot while receiving from a leader', async () => {
     const from = await leader();
     await atEveryOperation(
       await folderWithOld(),
@@ -118,7 +118,7 @@ describe('a crash after any operation of the disk', () => {
     );
   });
 
-  it('leaves the old or the new one also if a transfer held the old one and lets it go', async () => {
+  it('leaves the old or the new snapshot when a transfer releases the old one', async () => {
     await atEveryOperation(
       await folderWithOld(),
       async (disk) => {
@@ -132,7 +132,7 @@ describe('a crash after any operation of the disk', () => {
     );
   });
 
-  it('leaves the older good one if a damaged one is moved aside', async () => {
+  it('leaves the older intact snapshot while a corrupt one is quarantined', async () => {
     const start = await folderWithOld();
     const older = start.contentOf(`${DIRECTORY}/0000000000000010-3.snapshot`);
     await writeSnapshot(await openFolder(start), NEW, { chunks: chunks(NEW) });
@@ -149,7 +149,7 @@ describe('a crash after any operation of the disk', () => {
     );
   });
 
-  it('leaves one between the last that was done and the last begun, over many incarnations', async () => {
+  it('leaves a snapshot between the last completed and the last started, across many restarts', async () => {
     for (let seed = 1; seed <= sampleOf(60); seed++) {
       const random = seededRandom(seed);
       const disk = new MemoryDisk();

@@ -28,7 +28,7 @@ import {
 const pathOf = (index: number, term = 3) => `${DIRECTORY}/${snapshotName(index, term)}`;
 const filesIn = (disk: MemoryDisk) => disk.paths().filter((path) => path.startsWith(`${DIRECTORY}/`));
 
-/** Two snapshots in one folder, as a crash before the removal of the older leaves them. */
+/** Creates two snapshots in one directory, as left by a crash before the older was removed. */
 async function folderOfTwo(): Promise<MemoryDisk> {
   const disk = new MemoryDisk();
   const snapshots = await openFolder(disk);
@@ -39,8 +39,8 @@ async function folderOfTwo(): Promise<MemoryDisk> {
   return disk;
 }
 
-describe('a folder of snapshots', () => {
-  it('has none at first, and after a write the one that was written, also after a start', async () => {
+describe('a snapshot directory', () => {
+  it('starts empty, and returns a written snapshot before and after a restart', async () => {
     const disk = new MemoryDisk();
     const snapshots = await openFolder(disk);
     expect(snapshots.newest).toBe(null);
@@ -60,7 +60,7 @@ describe('a folder of snapshots', () => {
     expect(await loadAll(again)).toEqual(chunksOf(10));
   });
 
-  it('returns chunks far longer than its buffers', async () => {
+  it('returns chunks much larger than its buffers', async () => {
     const disk = new MemoryDisk();
     const snapshots = await openFolder(disk);
     const chunks = [
@@ -75,7 +75,7 @@ describe('a folder of snapshots', () => {
     expect(found.every((chunk, place) => chunks[place]?.equals(chunk))).toBe(true);
   });
 
-  it('syncs in steps while it writes, so that no long sync comes at the end', async () => {
+  it('syncs incrementally while writing, to avoid one long final sync', async () => {
     const disk = new MemoryDisk();
     let unsynced = 0;
     let most = 0;
@@ -102,7 +102,7 @@ describe('a folder of snapshots', () => {
     expect(snapshots.newest?.index).toBe(30);
   });
 
-  it('forgets what was abandoned, and takes another at the same index', async () => {
+  it('discards an abandoned snapshot and accepts another at the same index', async () => {
     const disk = new MemoryDisk();
     const snapshots = await openFolder(disk);
     const writer = await snapshots.write({ index: 10, term: 3, configuration: Buffer.alloc(0), logDigest: 0 });
@@ -117,7 +117,7 @@ describe('a folder of snapshots', () => {
     expect(await loadAll(snapshots)).toEqual(chunksOf(10));
   });
 
-  it('abandons while a write is on its way', async () => {
+  it('abandons a snapshot while a write is in flight', async () => {
     const held: (() => void)[] = [];
     const disk = new MemoryDisk();
     const snapshots = await openFolder(disk);
@@ -138,7 +138,7 @@ describe('a folder of snapshots', () => {
     expect(filesIn(disk)).toEqual([]);
   });
 
-  it('closes with nothing left of what was under way', async () => {
+  it('removes incomplete files on close', async () => {
     const disk = new MemoryDisk();
     const snapshots = await openFolder(disk);
     await writeSnapshot(snapshots, 10);
@@ -150,7 +150,7 @@ describe('a folder of snapshots', () => {
     expect(filesIn(disk)).toEqual([pathOf(10)]);
   });
 
-  it('drops what an interrupted writer or receiver left, and leaves alone what is not its own', async () => {
+  it('removes leftovers of an interrupted write or transfer, and ignores unrelated files', async () => {
     const disk = new MemoryDisk();
     const snapshots = await openFolder(disk);
     await writeSnapshot(snapshots, 10);
@@ -161,11 +161,11 @@ describe('a folder of snapshots', () => {
     expect(filesIn(disk)).toEqual([pathOf(10), `${DIRECTORY}/notes.txt`]);
   });
 
-  it('refuses a file of another cluster, and a format of the future', async () => {
+  it('rejects a file from another cluster or in a newer format', async () => {
     const disk = new MemoryDisk();
     await writeSnapshot(await openFolder(disk), 10);
     expect((await errorOf(openFolder(disk, { clusterName: 'other' }))).code).toBe('DATA_DIR_FOREIGN');
-    // As version 2 would write it: its magic, version and CRC keep their places.
+    // A version 2 header: the magic, version and CRC keep their offsets.
     const future = disk.contentOf(pathOf(10));
     future.writeUInt32LE(2, 8);
     future.writeUInt32LE(crc32(future.subarray(0, 508)), 508);
@@ -174,8 +174,8 @@ describe('a folder of snapshots', () => {
   });
 });
 
-describe('damage', () => {
-  it('of any one byte is found by a start or a load', async () => {
+describe('snapshot corruption', () => {
+  it('is detected in any single byte, at startup or on load', async () => {
     const disk = new MemoryDisk();
     await writeSnapshot(await openFolder(disk), 10, { chunks: chunksOf(10, 3, 150) });
     const content = disk.contentOf(pathOf(10));
@@ -191,7 +191,7 @@ describe('damage', () => {
     }
   });
 
-  it('of its length is found, however much is missing or too much', async () => {
+  it('is detected if the file is too short or too long by any amount', async () => {
     const disk = new MemoryDisk();
     await writeSnapshot(await openFolder(disk), 10, { chunks: chunksOf(10, 3, 150) });
     const content = disk.contentOf(pathOf(10));
@@ -205,7 +205,7 @@ describe('damage', () => {
     }
   });
 
-  it('is found if chunks of this file change places, or come from another', async () => {
+  it('is detected if chunks are reordered or come from another file', async () => {
     const disk = new MemoryDisk();
     const chunks = [Buffer.alloc(100, 1), Buffer.alloc(100, 2)];
     await writeSnapshot(await openFolder(disk), 10, { chunks });
@@ -222,7 +222,7 @@ describe('damage', () => {
     expect((await errorOf(readSnapshotFile(disk, pathOf(10), () => {}))).code).toBe('SNAPSHOT_DAMAGED');
   });
 
-  it('is found if a chunk was left out and all else made to fit', async () => {
+  it('is detected if a chunk is dropped and everything else is adjusted to match', async () => {
     const disk = new MemoryDisk();
     await writeSnapshot(await openFolder(disk), 10, { chunks: [Buffer.alloc(100, 1), Buffer.alloc(100, 2)] });
     const content = disk.contentOf(pathOf(10));
@@ -230,7 +230,7 @@ describe('damage', () => {
     const one = await openFolder(disk, { directory: '/other' });
     await writeSnapshot(one, 10, { chunks: [Buffer.alloc(100, 1)] });
     const ofOne = disk.contentOf(`/other/${snapshotName(10, 3)}`);
-    // The trailer of one chunk, behind two; and the other way round.
+    // A one-chunk trailer after two chunks, and vice versa.
     for (const bytes of [
       Buffer.concat([content.subarray(0, start + 216), ofOne.subarray(start + 108)]),
       Buffer.concat([content.subarray(0, start + 108), content.subarray(start + 216)]),
@@ -243,7 +243,7 @@ describe('damage', () => {
     }
   });
 
-  it('is found if the trailer is that of another file of the same length', async () => {
+  it('is detected if the trailer comes from another file of the same length', async () => {
     const disk = new MemoryDisk();
     await writeSnapshot(await openFolder(disk), 10, { chunks: [Buffer.alloc(100, 1)] });
     await writeSnapshot(await openFolder(disk, { directory: '/other' }), 10, { chunks: [Buffer.alloc(100, 2)] });
@@ -252,7 +252,7 @@ describe('damage', () => {
     expect((await errorOf(readSnapshotFile(disk, pathOf(10), () => {}))).message).toContain('trailer');
   });
 
-  it('is found by a start already if bytes are missing in the middle', async () => {
+  it('is detected at startup if bytes are missing from the middle', async () => {
     const disk = new MemoryDisk();
     await writeSnapshot(await openFolder(disk), 10);
     const content = disk.contentOf(pathOf(10));
@@ -260,7 +260,7 @@ describe('damage', () => {
     expect((await openFolder(disk)).newest).toBe(null);
   });
 
-  it('hands over no chunk that does not verify', async () => {
+  it('never lets an unverified chunk reach the reader', async () => {
     const disk = new MemoryDisk();
     const chunks = chunksOf(10, 6, 200);
     await writeSnapshot(await openFolder(disk), 10, { chunks });
@@ -271,7 +271,7 @@ describe('damage', () => {
     expect(found).toEqual(chunks.slice(0, found.length));
   });
 
-  it('of the newest leaves the next older one, which is loaded instead', async () => {
+  it('in the newest file causes the next older snapshot to be loaded', async () => {
     for (const byte of [3, 600, 700]) {
       const disk = await folderOfTwo();
       disk.flipBit(pathOf(20), byte * 8);
@@ -293,7 +293,7 @@ describe('damage', () => {
     }
   });
 
-  it('is refused, and nothing touched, if nothing may be moved', async () => {
+  it('is thrown, with no file touched, if quarantine is disabled', async () => {
     for (const byte of [3, 700]) {
       const disk = await folderOfTwo();
       disk.plant(`${pathOf(40)}.tmp`, Buffer.from('x'));
@@ -309,7 +309,7 @@ describe('damage', () => {
     }
   });
 
-  it('that a transfer finds truncated is gone like any other', async () => {
+  it('is handled the same way if a transfer finds the file truncated', async () => {
     const disk = new MemoryDisk();
     const snapshots = await openFolder(disk, { onDamage: async () => ASIDE });
     await writeSnapshot(snapshots, 20);
@@ -318,7 +318,7 @@ describe('damage', () => {
   });
 
   it.each([20, 30])(
-    'that is found while the node runs makes way for the next snapshot, here at %i, also where nothing may be moved',
+    'found at run time is replaced by the next snapshot, here at %i, even if quarantine is disabled',
     async (index) => {
       for (const onDamage of [null, async () => ASIDE]) {
         const disk = new MemoryDisk();
@@ -340,7 +340,7 @@ describe('damage', () => {
     },
   );
 
-  it('is a file under the name of another', async () => {
+  it('includes a file whose name does not match its header', async () => {
     const disk = new MemoryDisk();
     await writeSnapshot(await openFolder(disk), 10);
     disk.plant(pathOf(99), disk.contentOf(pathOf(10)));
@@ -350,7 +350,7 @@ describe('damage', () => {
   });
 
   it.each(['chunk', 'end'] as const)(
-    'that only its reader can see counts as well, at each %s; other errors do not',
+    'includes corruption that only the reader detects, at each %s, but not other reader errors',
     async (at) => {
       const disk = await folderOfTwo();
       const snapshots = await openFolder(disk);
@@ -368,7 +368,7 @@ describe('damage', () => {
     },
   );
 
-  it('is not what a failing disk is', async () => {
+  it('does not include I/O errors', async () => {
     const disk = await folderOfTwo();
     const snapshots = await openFolder(disk);
     disk.failOnce('EIO', ({ kind }) => kind === 'read');
@@ -378,8 +378,8 @@ describe('damage', () => {
   });
 });
 
-describe('what a crash kept from being removed', () => {
-  it('goes once the newest has been loaded whole, and not before', async () => {
+describe('an old snapshot left by a crash', () => {
+  it('is removed only after the newest has been fully loaded', async () => {
     const disk = await folderOfTwo();
     const snapshots = await openFolder(disk);
     expect(filesIn(disk)).toEqual([pathOf(10), pathOf(20)]);
@@ -389,7 +389,7 @@ describe('what a crash kept from being removed', () => {
 });
 
 describe('a transfer', () => {
-  it('reads pieces at any place of the newest, and null of any other', async () => {
+  it('reads any range of the newest snapshot, and returns null for any other snapshot', async () => {
     const disk = new MemoryDisk();
     const snapshots = await openFolder(disk);
     await writeSnapshot(snapshots, 10, { chunks: [Buffer.alloc(SNAPSHOT_PIECE_BYTES_MAX, 'xyz')] });
@@ -411,7 +411,7 @@ describe('a transfer', () => {
     expect(await snapshots.read(9, 3, 0, 10)).toBe(null);
   });
 
-  it('keeps its file while it holds it, however many newer ones come', async () => {
+  it('keeps its held file, however many newer snapshots are written', async () => {
     const disk = new MemoryDisk();
     const snapshots = await openFolder(disk);
     await writeSnapshot(snapshots, 10);
@@ -437,7 +437,7 @@ describe('a transfer', () => {
     expect(filesIn(disk)).toEqual([pathOf(40)]);
   });
 
-  it('is never robbed of its file between two pieces', async () => {
+  it('never loses its file between two reads', async () => {
     const disk = new MemoryDisk();
     const snapshots = await openFolder(disk);
     await writeSnapshot(snapshots, 10);
@@ -454,7 +454,7 @@ describe('a transfer', () => {
     expect(filesIn(disk)).toEqual([pathOf(20)]);
   });
 
-  it('says so if an old file could not be removed, and the next snapshot meets the failure', async () => {
+  it('logs a failure to remove an old file, which the next snapshot runs into again', async () => {
     const disk = new MemoryDisk();
     const logged: string[] = [];
     const logger = {
@@ -478,7 +478,7 @@ describe('a transfer', () => {
     expect(filesIn(disk)).toEqual([pathOf(40)]);
   });
 
-  it('brings the same file, which is the newest from then on', async () => {
+  it('produces an identical file, which becomes the newest snapshot', async () => {
     const [there, here] = [new MemoryDisk(), new MemoryDisk()];
     const [from, to] = [await openFolder(there), await openFolder(here)];
     await writeSnapshot(to, 5);
@@ -491,7 +491,7 @@ describe('a transfer', () => {
     expect(await loadAll(to)).toEqual(chunksOf(10));
   });
 
-  it('goes on where it was when its link was lost, and begins again for another file', async () => {
+  it('resumes after a lost connection, and restarts for a different snapshot', async () => {
     const disk = new MemoryDisk();
     const from = await openFolder(new MemoryDisk());
     const to = await openFolder(disk);
@@ -500,7 +500,7 @@ describe('a transfer', () => {
     expect(first.byteLength).toBe(0);
     await first.append((await from.read(10, 3, 0, 1234))?.bytes ?? Buffer.alloc(0));
     expect((await to.receive(10, 3)).byteLength).toBe(1234);
-    // Asked again while a piece is on its way to the disk: it counts.
+    // Requested again while an append is in flight, which must be counted.
     disk.schedule = (operation, complete) => {
       if (operation.kind === 'write') setImmediate(complete);
       else queueMicrotask(complete);
@@ -521,7 +521,7 @@ describe('a transfer', () => {
     expect((await to.receive(20, 4)).byteLength).toBe(0);
   });
 
-  it('installs nothing that does not verify, and can begin again', async () => {
+  it('does not install a file that fails verification, and can restart', async () => {
     const there = new MemoryDisk();
     const disk = new MemoryDisk();
     const from = await openFolder(there);
@@ -552,7 +552,7 @@ describe('a transfer', () => {
     expect((await bring(content)).index).toBe(10);
   });
 
-  it('and a snapshot of its own leave the newer of the two, whichever ends last', async () => {
+  it('racing with a local snapshot keeps the newer of the two, whichever finishes last', async () => {
     for (const [own, received] of [
       [20, 30],
       [30, 20],
@@ -577,25 +577,28 @@ describe('a transfer', () => {
 describe('a full disk', () => {
   const FULL = ['ENOSPC', 'EDQUOT'];
 
-  it.each(FULL)('ends a snapshot with nothing left of it, and the next succeeds with room: %s', async (code) => {
-    const chunks = chunksOf(20, 8, 300_000);
-    for (const kind of ['write', 'sync', 'rename'] as const) {
-      for (let nth = 1; nth <= 3; nth++) {
-        const disk = new MemoryDisk();
-        const snapshots = await openFolder(disk);
-        await writeSnapshot(snapshots, 10);
-        let seen = 0;
-        disk.failOnce(code, (operation) => operation.kind === kind && ++seen === (kind === 'rename' ? 1 : nth));
-        await expect(writeSnapshot(snapshots, 20, { chunks }), kind).rejects.toMatchObject({ code });
-        expect(filesIn(disk)).toEqual([pathOf(10)]);
-        expect(await loadAll(snapshots)).toEqual(chunksOf(10));
-        await writeSnapshot(snapshots, 21);
-        expect(await loadAll(snapshots)).toEqual(chunksOf(21));
+  it.each(FULL)(
+    'aborts a snapshot without leftovers, and the next one succeeds once there is space: %s',
+    async (code) => {
+      const chunks = chunksOf(20, 8, 300_000);
+      for (const kind of ['write', 'sync', 'rename'] as const) {
+        for (let nth = 1; nth <= 3; nth++) {
+          const disk = new MemoryDisk();
+          const snapshots = await openFolder(disk);
+          await writeSnapshot(snapshots, 10);
+          let seen = 0;
+          disk.failOnce(code, (operation) => operation.kind === kind && ++seen === (kind === 'rename' ? 1 : nth));
+          await expect(writeSnapshot(snapshots, 20, { chunks }), kind).rejects.toMatchObject({ code });
+          expect(filesIn(disk)).toEqual([pathOf(10)]);
+          expect(await loadAll(snapshots)).toEqual(chunksOf(10));
+          await writeSnapshot(snapshots, 21);
+          expect(await loadAll(snapshots)).toEqual(chunksOf(21));
+        }
       }
-    }
-  });
+    },
+  );
 
-  it.each(FULL)('ends a transfer the same way: %s', async (code) => {
+  it.each(FULL)('aborts a transfer the same way: %s', async (code) => {
     const from = await openFolder(new MemoryDisk());
     await writeSnapshot(from, 20, { chunks: chunksOf(20, 2, 3_000_000) });
     for (const kind of ['write', 'sync', 'rename'] as const) {
@@ -611,7 +614,7 @@ describe('a full disk', () => {
     }
   });
 
-  it('really: with as much room as there is', async () => {
+  it('is handled the same way when the disk runs out of capacity', async () => {
     const disk = new MemoryDisk();
     const snapshots = await openFolder(disk);
     const { byteLength } = await writeSnapshot(snapshots, 10);
@@ -621,8 +624,8 @@ describe('a full disk', () => {
   });
 });
 
-describe('any other failure of the disk', () => {
-  it('is passed on as it is, final for that file, and leaves the newest what it was', async () => {
+describe('any other disk failure', () => {
+  it('propagates unchanged, is fatal for that file, and leaves the newest snapshot intact', async () => {
     for (const kind of ['open', 'write', 'sync', 'close', 'rename'] as const) {
       const disk = new MemoryDisk();
       const snapshots = await openFolder(disk);
@@ -639,7 +642,7 @@ describe('any other failure of the disk', () => {
     }
   });
 
-  it('lets nothing follow a write that failed', async () => {
+  it('rejects all calls after a failed write', async () => {
     const disk = new MemoryDisk();
     const snapshots = await openFolder(disk);
     const receiver = await snapshots.receive(10, 3);
@@ -650,14 +653,14 @@ describe('any other failure of the disk', () => {
   });
 });
 
-describe("on the machine's own disk", () => {
+describe('on the real file system', () => {
   let root: string;
   beforeAll(() => {
     root = makeDiskFolder();
   });
   afterAll(() => rmSync(root, { recursive: true, force: true }));
 
-  it('a snapshot is written, sent, loaded, replaced, and moved aside if it is damaged', async () => {
+  it('a snapshot is written, sent, loaded, replaced, and quarantined if corrupt', async () => {
     const aside = join(root, 'damaged');
     const at = (name: string) => openFolder(fileDisk, { directory: join(root, name), onDamage: async () => aside });
     const [from, to] = [await at('from'), await at('to')];
@@ -681,7 +684,7 @@ describe("on the machine's own disk", () => {
 });
 
 describe('snapshot files for tools', () => {
-  it('are copied under another head, chunk by chunk', async () => {
+  it('are copied chunk by chunk with new metadata', async () => {
     const disk = new MemoryDisk();
     await writeSnapshot(await openFolder(disk), 10);
     await disk.makeDirectory('/new');
@@ -707,7 +710,7 @@ describe('snapshot files for tools', () => {
     });
   });
 
-  it('are read ahead, and what the disk could not read is reported when its turn comes', async () => {
+  it('are prefetched, and a read error is reported only when its bytes are needed', async () => {
     const disk = new MemoryDisk();
     const chunks = Array.from({ length: 12 }, (_, i) => Buffer.alloc(100_000, `${i}`));
     await writeSnapshot(await openFolder(disk), 10, { chunks });

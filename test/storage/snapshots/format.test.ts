@@ -22,8 +22,8 @@ const crc = fc.integer({ min: 0, max: 0xffff_ffff });
 const trailers = fc.record({ chunks: position, byteLength: position, chain: crc, isStale: fc.boolean() });
 const bytes = (maxLength: number) => fc.uint8Array({ maxLength }).map((array) => Buffer.from(array));
 
-describe('the bytes of a snapshot', () => {
-  it('have a header that reads back as it was written', () => {
+describe('the snapshot format', () => {
+  it('round-trips the header', () => {
     fc.assert(
       fc.property(
         position,
@@ -49,7 +49,7 @@ describe('the bytes of a snapshot', () => {
     );
   });
 
-  it('have no header with numbers that are not exact', () => {
+  it('rejects a header with unsafe integers', () => {
     for (const [index, term] of [
       [2 ** 53, 1],
       [1, 2 ** 60],
@@ -60,7 +60,7 @@ describe('the bytes of a snapshot', () => {
     }
   });
 
-  it('have a trailer that reads back as it was written, and not with any one bit turned over', () => {
+  it('round-trips the trailer, and rejects it with any bit flipped', () => {
     fc.assert(
       fc.property(trailers, fc.nat(SNAPSHOT_TRAILER_BYTES * 8 - 1), (content, bit) => {
         const trailer = encodeSnapshotTrailer(content);
@@ -73,7 +73,7 @@ describe('the bytes of a snapshot', () => {
     );
   });
 
-  it('chain each chunk to the one before', () => {
+  it('chains the CRC of each chunk to the previous one', () => {
     fc.assert(
       fc.property(bytes(500), crc, crc, (body, chain, other) => {
         const header = Buffer.alloc(CHUNK_HEADER_BYTES);
@@ -85,7 +85,7 @@ describe('the bytes of a snapshot', () => {
     );
   });
 
-  it('read back as written, chunk by chunk, whatever the chunks', async () => {
+  it('round-trips arbitrary chunks', async () => {
     await fc.assert(
       fc.asyncProperty(
         position,

@@ -24,10 +24,10 @@ export function chunksOf(index: number, count = 4, bytesEach = 700): Buffer[] {
 
 export const configurationOf = (index: number) => Buffer.from(`{"voters":[1,2,${index}]}`);
 
-/** Of every snapshot that `writeSnapshot` writes. */
+/** The log digest of every snapshot that `writeSnapshot` writes. */
 export const LOG_DIGEST = 0xfedc_ba98;
 
-/** A whole snapshot that stands for `index`, of the chunks that `chunksOf` gives. */
+/** Writes a complete snapshot at `index`, with the chunks from `chunksOf`. */
 export async function writeSnapshot(
   snapshots: Snapshots,
   index: number,
@@ -44,7 +44,7 @@ export async function loadAll(snapshots: Snapshots): Promise<Buffer[]> {
   return chunks;
 }
 
-/** Loads until one is whole, as a start does; the index and the chunks of that, or null. */
+/** Loads snapshots until one is intact, as startup does. Returns its index and chunks, or null. */
 export async function newestGood(snapshots: Snapshots): Promise<{ index: number; chunks: Buffer[] } | null> {
   while (snapshots.newest !== null) {
     const { index } = snapshots.newest;
@@ -57,7 +57,7 @@ export async function newestGood(snapshots: Snapshots): Promise<{ index: number;
   return null;
 }
 
-/** Fetches all of a file from one node into another, `pieceBytes` at a time. */
+/** Transfers a whole snapshot file from one node to another, `pieceBytes` at a time. */
 export async function transfer(from: Snapshots, to: Snapshots, index: number, term: number, pieceBytes = 1000) {
   const receiver = await to.receive(index, term);
   for (;;) {

@@ -3,7 +3,7 @@ import { readSnapshotFile, readSnapshotStream } from '../../../src/storage/snaps
 import { MemoryDisk } from '../../support/memory-disk.ts';
 import { chunksOf, openFolder, writeSnapshot } from './harness.ts';
 
-describe('a snapshot that arrives piece by piece', () => {
+describe('a streamed snapshot', () => {
   let disk: MemoryDisk;
   let path: string;
   let file: Buffer;
@@ -22,20 +22,20 @@ describe('a snapshot that arrives piece by piece', () => {
     return { head, chunks };
   }
 
-  it.each([1, 7, 512, 1000, 1_000_000])('reads as the file does, in pieces of %i bytes', async (pieceBytes) => {
+  it.each([1, 7, 512, 1000, 1_000_000])('reads the same as the file, in buffers of %i bytes', async (pieceBytes) => {
     const { head, chunks } = await read(file, pieceBytes);
     expect(head).toEqual(await readSnapshotFile(disk, path, () => {}));
     expect(chunks).toEqual(chunksOf(7));
   });
 
-  it('is damaged wherever it ends too early, or if something follows', async () => {
+  it('is corrupt if it ends early anywhere, or has trailing data', async () => {
     const damaged = expect.objectContaining({ code: 'SNAPSHOT_DAMAGED' });
     for (let length = 0; length < file.length; length += 13)
       await expect(read(file.subarray(0, length))).rejects.toEqual(damaged);
     await expect(read(Buffer.concat([file, Buffer.alloc(1)]))).rejects.toEqual(damaged);
   });
 
-  it('is damaged wherever a bit is wrong', async () => {
+  it('is corrupt if any bit is flipped', async () => {
     for (let at = 0; at < file.length; at += 11) {
       const bytes = Buffer.from(file);
       bytes.writeUInt8(bytes.readUInt8(at) ^ 4, at);
@@ -43,7 +43,7 @@ describe('a snapshot that arrives piece by piece', () => {
     }
   });
 
-  it('tells the sender when nothing more is wanted', async () => {
+  it('cancels the stream when reading stops', async () => {
     let ended = false;
     async function* endless(): AsyncGenerator<Buffer> {
       try {

@@ -16,8 +16,8 @@ async function longLog(disk = new MemoryDisk()): Promise<{ disk: MemoryDisk; ope
   return { disk, opened, entries };
 }
 
-describe('truncating the prefix of a log', () => {
-  it('removes the segments that hold nothing above the index, and no other', async () => {
+describe('log compaction', () => {
+  it('removes exactly the segments with no entries above the index', async () => {
     const { disk, opened, entries } = await longLog();
     const { wal } = opened;
     for (const index of [0, 1, 50, 51, 120, 199, 200, 200]) {
@@ -27,7 +27,7 @@ describe('truncating the prefix of a log', () => {
       expect(wal.firstIndex).toBeLessThanOrEqual(Math.max(1, Math.min(index + 1, 200)));
       expect(wal.byteLength).toBe(bytesOf(disk));
       expect(texts(await wal.read(wal.firstIndex, 200, 1e9))).toEqual(texts(entries.slice(wal.firstIndex - 1)));
-      // The oldest segment that is left is left for a reason: the entry above the index is in it.
+      // The oldest remaining segment must hold the entry just above the index.
       const oldest = disk.contentOf(pathOf(numbersOf(disk)[0] ?? 0));
       expect(oldest.includes(entries[Math.min(index, 199)] ?? Buffer.alloc(1))).toBe(true);
     }
@@ -35,7 +35,7 @@ describe('truncating the prefix of a log', () => {
     await wal.close();
   });
 
-  it('leaves a log that a start finds whole, with its hard state', async () => {
+  it('leaves a log that recovers intact, with its hard state', async () => {
     for (const index of [30, 100, 200]) {
       const { disk, opened, entries } = await longLog();
       await opened.wal.compact(index);
@@ -56,7 +56,7 @@ describe('truncating the prefix of a log', () => {
     }
   });
 
-  it('tells at the next start if more is gone than the snapshot stands for', async () => {
+  it('is detected at the next startup if it removed more than the snapshot covers', async () => {
     const { disk, opened } = await longLog();
     await opened.wal.compact(100);
     const { firstIndex } = opened.wal;
@@ -67,7 +67,7 @@ describe('truncating the prefix of a log', () => {
     expect(error).toMatchObject({ code: 'WAL_DAMAGED', message: expect.stringContaining(`entry ${firstIndex}`) });
   });
 
-  it('waits for reads that run, and refuses those that come later', async () => {
+  it('waits for reads in flight, and rejects later reads of removed entries', async () => {
     let held: (() => void)[] = [];
     let holding = false;
     const disk = new MemoryDisk({
@@ -101,7 +101,7 @@ describe('truncating the prefix of a log', () => {
     await wal.close();
   });
 
-  it('goes on while the log is written to, and is waited for by its end', async () => {
+  it('runs concurrently with appends, and close waits for it', async () => {
     const { disk, opened } = await longLog();
     const { wal } = opened;
     const compacting = wal.compact(180);
@@ -114,7 +114,7 @@ describe('truncating the prefix of a log', () => {
     expect((await errorOf(wal.compact(190))).code).toBe('WAL_CLOSED');
   });
 
-  it('never rests on what is not durable: a truncation in flight keeps the entries that it replaces', async () => {
+  it('relies only on durable state: entries that a truncation in flight replaces are kept', async () => {
     let holding = false;
     const disk = new MemoryDisk({
       schedule(operation, complete) {
@@ -135,7 +135,7 @@ describe('truncating the prefix of a log', () => {
     await again.wal.close();
   });
 
-  it('never rests on a log reset in flight either', async () => {
+  it('does not rely on a log reset in flight either', async () => {
     let holding = false;
     const disk = new MemoryDisk({
       schedule(operation, complete) {
@@ -159,7 +159,7 @@ describe('truncating the prefix of a log', () => {
     await again.wal.close();
   });
 
-  it('is final if it fails', async () => {
+  it('is fatal if it fails', async () => {
     const { disk, opened } = await longLog();
     disk.failOnce('EIO', ({ kind }) => kind === 'remove');
     expect((await errorOf(opened.wal.compact(150))).code).toBe('WAL_WRITE_FAILED');
@@ -167,7 +167,7 @@ describe('truncating the prefix of a log', () => {
     await opened.wal.close();
   });
 
-  it('is told how much to leave by the index behind which the records take so many bytes', async () => {
+  it('can retain a tail of a given size in bytes', async () => {
     const { opened, entries } = await longLog();
     const { wal } = opened;
     const recordBytes = (from: number) => entries.slice(from).reduce((sum, { length }) => sum + length + 20, 0);
@@ -182,7 +182,7 @@ describe('truncating the prefix of a log', () => {
 });
 
 describe('a log that is reset', () => {
-  it('forgets all that it held, at once, and goes on behind the index', async () => {
+  it('drops all entries immediately and continues after the reset index', async () => {
     const { disk, opened } = await longLog();
     const { wal } = opened;
     const fresh = someEntries(3, 9);
@@ -200,7 +200,7 @@ describe('a log that is reset', () => {
     await again.wal.close();
   });
 
-  it('hands out nothing of what it held, also if writes from before are still on their way', async () => {
+  it('returns none of its old entries, even with earlier writes still in flight', async () => {
     let held: (() => void)[] = [];
     let holding = false;
     const disk = new MemoryDisk({
@@ -214,7 +214,7 @@ describe('a log that is reset', () => {
     holding = true;
     void append(wal, someEntries(5, 2));
     await waitUntilIdle();
-    // A block each, so that the log reset has to wait for several.
+    // One block each, so that the log reset has to wait for several.
     for (let n = 0; n < 3; n++) void append(wal, [Buffer.alloc(3500, n)]);
     void append(wal, [], { reset: { index: 3, term: 2 } });
     expect(wal).toMatchObject({ firstIndex: 4, lastIndex: 3 });
@@ -232,11 +232,11 @@ describe('a log that is reset', () => {
     await wal.close();
   });
 
-  it('keeps its log reset as long as nothing else tells where it begins', async () => {
+  it('keeps the reset record as long as nothing else marks the start of the log', async () => {
     const { disk, opened } = await longLog();
     const { wal } = opened;
     await append(wal, [], { reset: { index: 500, term: 2 } });
-    // Hard states alone, until the log reset is segments behind.
+    // Write only hard states, until the log reset is several segments back.
     while (numbersOf(disk).length < 20) await append(wal, [], { hardState: Buffer.alloc(200, 1) });
     await wal.compact(500);
     await wal.close();
@@ -252,7 +252,7 @@ describe('a log that is reset', () => {
     await third.wal.close();
   });
 
-  it('begins behind the snapshot if nothing was ever in it', async () => {
+  it('starts after the snapshot if it has always been empty', async () => {
     const disk = new MemoryDisk();
     const begin = { index: 80, term: 4 };
     for (let n = 0; n < 3; n++) {
@@ -266,7 +266,7 @@ describe('a log that is reset', () => {
     expect((await errorOf(open(disk, { begin: { index: 79, term: 4 } }))).code).toBe('WAL_DAMAGED');
   });
 
-  it('ends before the snapshot if the process died between the two, and is then reset by its user', async () => {
+  it('ends before the snapshot if the process died before the reset, and the caller then resets it', async () => {
     const { disk, opened } = await longLog();
     await opened.wal.close();
     const begin = { index: 300, term: 3 };
@@ -279,7 +279,7 @@ describe('a log that is reset', () => {
     await third.wal.close();
   });
 
-  it('refuses entries that are not behind its log reset, and a log reset that makes no sense', async () => {
+  it('rejects entries that do not follow the reset, and an invalid reset', async () => {
     const { wal } = await open(new MemoryDisk());
     const write = {
       reset: { index: 10, term: 1 },
@@ -297,8 +297,8 @@ describe('a log that is reset', () => {
   });
 });
 
-describe('segments as short as they can be', () => {
-  it('hold a log reset and a hard state in one block, whatever was in them before', async () => {
+describe('minimum-size segments', () => {
+  it('fit a log reset and a hard state in one block, whatever they already contain', async () => {
     const limits = {
       ...SMALL,
       walSegmentBytes: 3072,
@@ -309,7 +309,7 @@ describe('segments as short as they can be', () => {
     const disk = new MemoryDisk();
     const { wal } = await open(disk, { limits });
     for (let n = 1; n <= 120; n++) {
-      // In the same block, where there is room.
+      // In the same block, if it fits.
       void append(wal, [Buffer.alloc((n * 97) % 700, n)]);
       const index = wal.lastIndex + 10;
       const hardState = Buffer.alloc(256, n);

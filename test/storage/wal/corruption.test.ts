@@ -10,7 +10,9 @@ import { append, errorOf, open, SMALL, someEntries } from './harness.ts';
 const pathOf = (number: number) => `/node/wal/${String(number).padStart(16, '0')}.wal`;
 const LIMITS = { ...SMALL, walSegmentBytes: 6 * 1024, walEntryBytesMax: 3000, walFillAheadBytes: 4096 };
 
-/** A log, closed in good order, whose last block is in its third segment; with where in each segment its blocks end. */
+/**
+ * Creates a cleanly closed log whose last block is in its third segment, and returns where each segment's blocks end.
+ */
 async function threeSegments(seed = 1) {
   const disk = new MemoryDisk();
   const { wal } = await open(disk, { limits: LIMITS });
@@ -29,14 +31,14 @@ async function threeSegments(seed = 1) {
 
 const blank = (bytes: Buffer, from: number) => bytes.subarray(from).every((byte) => byte === 0);
 
-/** Where the last sector that holds anything ends. */
+/** Returns the end of the last non-empty sector. */
 function endOf(content: Buffer): number {
   let end = content.length;
   while (end > 0 && blank(content.subarray(end - 512, end), 0)) end -= 512;
   return end;
 }
 
-/** Starting must fail as damaged and leave every byte as it was. Says what went otherwise; null if nothing did. */
+/** Startup must report corruption and change nothing. Describes any deviation, or returns null. */
 async function faultOf(disk: MemoryDisk): Promise<string | null> {
   const before = new Map(disk.paths().map((path) => [path, disk.contentOf(path)]));
   const refused = await open(disk, { limits: LIMITS }).then(
@@ -53,16 +55,16 @@ async function faultOf(disk: MemoryDisk): Promise<string | null> {
 
 async function expectDamage(disk: MemoryDisk, where: string): Promise<void> {
   const fault = await faultOf(disk);
-  // One `expect` costs more than a start, and the sweeps make thousands.
+  // One `expect` costs more than a startup, and the sweeps run thousands.
   if (fault !== null) expect.fail(`${where}: ${fault}`);
 }
 
 describe('one flipped bit', () => {
-  it('anywhere in what was durable, zeros between records included, keeps the node from starting', async () => {
+  it('anywhere in durable data, including padding, keeps the node from starting', async () => {
     const { disk, ends } = await threeSegments();
     const random = seededRandom(1);
     for (const [place, end] of ends.entries()) {
-      // The last segment byte for byte, as only there a block might pass for torn; the others by samples.
+      // Cover every byte of the last segment, the only place where a block could pass as torn. Sample the others.
       for (let byte = 0; byte < end; byte += (place === 2 ? 1 : 3) * SWEEP_STRIDE) {
         const bit = byte * 8 + Math.floor(random() * 8);
         disk.flipBit(pathOf(place + 1), bit);
@@ -72,13 +74,13 @@ describe('one flipped bit', () => {
     }
   });
 
-  it('in the sector where the next block would begin is damage: one more block may have been there', async () => {
+  it('in the sector where the next block would start is corruption, because a block may have been there', async () => {
     const { disk, ends } = await threeSegments();
     disk.flipBit(pathOf(3), ((ends[2] ?? 0) + 100) * 8);
     await expectDamage(disk, 'first sector behind the end');
   });
 
-  it('further behind the end of the log does no harm', async () => {
+  it('further past the end of the log is harmless', async () => {
     const { disk, entries, ends } = await threeSegments();
     const lengths = disk.contentOf(pathOf(3)).length;
     for (let byte = (ends[2] ?? 0) + 512; byte < lengths; byte += 97) {
@@ -92,12 +94,12 @@ describe('one flipped bit', () => {
   });
 });
 
-describe('files that are not as they were left', () => {
-  it('a missing segment is noticed, wherever it was', async () => {
+describe('missing or altered segment files', () => {
+  it('a missing segment is detected at any position', async () => {
     const { disk } = await threeSegments();
     for (const number of [1, 2, 3]) {
       const copy = disk.clone();
-      // With all behind it gone as well, only the seal before it tells.
+      // If all later segments are gone too, only the preceding seal reveals the loss.
       for (let gone = number; copy.paths().includes(pathOf(gone)); gone++)
         if (number > 1 || gone === 1) copy.wipe(pathOf(gone));
       await expectDamage(copy, `segment ${number} and all behind it`);
@@ -109,14 +111,14 @@ describe('files that are not as they were left', () => {
     }
   });
 
-  it('a log that is gone altogether is noticed if there must be one', async () => {
+  it('a completely missing log is detected if the node had one', async () => {
     const disk = new MemoryDisk();
     const error = await errorOf(open(disk, { mustExist: true }));
     expect(error.code).toBe('WAL_DAMAGED');
     await (await open(disk, { mustExist: false })).wal.close();
   });
 
-  it('a truncated file is noticed at every length at which anything is lost', async () => {
+  it('a truncated file is detected at every length that loses data', async () => {
     const { disk, entries, ends } = await threeSegments();
     for (const [place, end] of ends.entries()) {
       const path = pathOf(place + 1);
@@ -135,11 +137,11 @@ describe('files that are not as they were left', () => {
     }
   });
 
-  it('a block wiped by zeros is noticed if any follows', async () => {
+  it('a zeroed block is detected if another block follows it', async () => {
     const { disk, ends } = await threeSegments();
     for (const [place, end] of ends.entries()) {
       for (let start = 512; start < end; start += 512) {
-        // From here to the end of the segment; in the last segment that is what no block follows.
+        // Zero from here to the end of the segment. In the last segment, no block follows that range.
         if (place === 2) break;
         const copy = disk.clone();
         const content = copy.contentOf(pathOf(place + 1));
@@ -149,7 +151,7 @@ describe('files that are not as they were left', () => {
     }
   });
 
-  it('a segment of another log, or under another number, is noticed', async () => {
+  it('a segment from another log or with the wrong number is detected', async () => {
     const { disk } = await threeSegments(1);
     const other = await threeSegments(2);
     for (const number of [1, 2, 3]) {
@@ -162,7 +164,7 @@ describe('files that are not as they were left', () => {
     expect((await errorOf(open(disk, { limits: LIMITS }))).message).toContain('is segment 1, but has another name');
   });
 
-  it('a segment of a log with as many blocks, of the same lengths, is noticed by its content', async () => {
+  it('a segment from a log with identical block sizes is detected by its content', async () => {
     const logOf = async (letter: string) => {
       const disk = new MemoryDisk();
       const { wal } = await open(disk, { limits: LIMITS });
@@ -175,7 +177,7 @@ describe('files that are not as they were left', () => {
     await expectDamage(disk, 'segment 2 of its twin');
   });
 
-  it('a block that landed in the wrong place is never read as one', async () => {
+  it('a block written at the wrong position is never accepted', async () => {
     const { disk, entries, ends } = await threeSegments();
     const content = disk.contentOf(pathOf(3));
     const end = ends[2] ?? 0;
@@ -192,7 +194,7 @@ describe('files that are not as they were left', () => {
     await expectDamage(disk, 'the first block over the last');
   });
 
-  it('what an interrupted creation left is removed', async () => {
+  it('leftovers of an interrupted segment creation are removed', async () => {
     const { disk, entries } = await threeSegments();
     disk.plant(`${pathOf(4)}.tmp`, Buffer.alloc(700, 3));
     const again = await open(disk, { limits: LIMITS });
@@ -202,14 +204,14 @@ describe('files that are not as they were left', () => {
   });
 });
 
-describe('a log that is not for this node', () => {
-  it('is refused if it belongs to another cluster', async () => {
+describe('an incompatible log', () => {
+  it('is rejected if it belongs to another cluster', async () => {
     const { disk } = await threeSegments();
     const error = await errorOf(open(disk, { limits: LIMITS, clusterName: 'other' }));
     expect(error).toMatchObject({ code: 'DATA_DIR_FOREIGN', message: expect.stringContaining('"test"') });
   });
 
-  it('is refused if it has a format of the future', async () => {
+  it('is rejected if it has a newer format', async () => {
     const { disk } = await threeSegments();
     const content = disk.contentOf(pathOf(1));
     content.writeUInt32LE(LOG_VERSIONS.newest + 1, 8);
@@ -218,7 +220,7 @@ describe('a log that is not for this node', () => {
     expect((await errorOf(open(disk, { limits: LIMITS }))).code).toBe('FORMAT_UNSUPPORTED');
   });
 
-  it('is refused if the limits could not hold', async () => {
+  it('is rejected if the limits are invalid', async () => {
     const limits = [
       { walSegmentBytes: 1000 },
       { walSegmentBytes: 8192, walEntryBytesMax: 8192 },

@@ -20,9 +20,9 @@ import {
 const SHORT = { ...SMALL, walSegmentBytes: 10 * 1024, walFirstFillBytes: 1024, walFillStepBytes: 512 };
 
 /**
- * The promise of durability, against a naive model: an array that is truncated, appended to and reset. Whatever a crash
- * leaves must be the model as it was after some record issued, and no earlier than after the last write that was done;
- * but for a truncated prefix.
+ * Checks durability against a naive model: an array that is truncated, appended to and reset. After a crash the log
+ * must match the model as of some issued record, no earlier than the last completed write, apart from a compacted
+ * prefix.
  */
 interface State {
   /** The entries come after this index. */
@@ -33,13 +33,13 @@ interface State {
 
 const lastOf = ({ base, entries }: State) => base + entries.length;
 
-/** Every state that the log on disk may pass through, record by record; those before `safe` may no longer come back. */
+/** Every state that the on-disk log may pass through, record by record. States before `safe` must not reappear. */
 class Model {
   readonly states: State[];
   safe = 0;
-  /** What the newest snapshot stands for: how far the front may be gone. */
+  /** The index of the newest snapshot, up to which the log may be compacted. */
   begin: LogBase;
-  /** The newest log reset was issued in the state of this place; 0 for none. */
+  /** The position of the state in which the latest log reset was issued; 0 for none. */
   startedAt = 0;
 
   constructor(found: State, begin: LogBase) {
@@ -60,28 +60,28 @@ class Model {
     this.states.push({ ...this.now, entries: [...entries.slice(0, index - base - 1), value] });
   }
 
-  /** Together, or not at all. */
+  /** The reset and its hard state are atomic. */
   reset(begin: LogBase, hardState: string | null): void {
     this.startedAt = this.states.length;
     this.begin = begin;
     this.states.push({ base: begin.index, entries: [], hardState: hardState ?? this.now.hardState });
   }
 
-  /** Entries up to here are durable, and no write on its way replaces them: they may pass for committed. */
+  /** Entries up to this index are durable and not being replaced, so they can be treated as committed. */
   get stableIndex(): number {
     const open = this.states.slice(this.safe);
     if (open.some(({ base }) => base !== this.now.base)) return 0;
     return Math.min(...open.map(lastOf)) - (open.length > 1 ? 1 : 0);
   }
 
-  /** The place of the state that was found; -1 where there can be none like it. */
+  /** Returns the position of the matching state, or -1 if no allowed state matches. */
   placeOf(found: State): number {
     return this.states.findLastIndex((state, place) => place >= this.safe && this.sameState(state, found));
   }
 
   private sameState(state: State, found: State): boolean {
     if (state.hardState !== found.hardState) return false;
-    // A log in which nothing was ever begins where the snapshot ends.
+    // A log that has always been empty starts where the snapshot ends.
     if (state.entries.length === 0 && found.entries.length === 0 && found.base === this.begin.index) return true;
     if (lastOf(state) !== lastOf(found) || found.base < state.base) return false;
     if (found.base > state.base && found.base > this.begin.index) return false;
@@ -95,7 +95,7 @@ const stateOf = ({ wal, entries, hardState }: Opened): State => ({
   hardState: hardState?.toString('latin1') ?? '',
 });
 
-/** Bodies with what is hardest to tell from a hole: long runs of zeros, and whole sectors of them. */
+/** Generates the bodies that look most like unwritten space: long runs and whole sectors of zeros. */
 function body(random: () => number, label: string): Buffer {
   const size = random() < 0.15 ? 1200 + Math.floor(random() * 5000) : Math.floor(random() * 500);
   const bytes = Buffer.alloc(size);
@@ -103,7 +103,7 @@ function body(random: () => number, label: string): Buffer {
   return Buffer.concat([random() < 0.8 ? Buffer.from(label) : Buffer.alloc(1), bytes]);
 }
 
-/** Appends at random until the disk has let `operations` of its operations end. */
+/** Appends at random until the disk has completed `operations` operations. */
 async function writeAtRandom(wal: Opened['wal'], model: Model, random: () => number, stopped: () => boolean) {
   let counter = 0;
   let compacting = false;
@@ -113,7 +113,7 @@ async function writeAtRandom(wal: Opened['wal'], model: Model, random: () => num
     if (reset !== null) model.reset(reset, value);
     else if (value !== null) model.hardState(value);
     const back = random() < 0.15 && reset === null ? Math.floor(random() * 5) : 0;
-    // What a snapshot stands for is committed, and never replaced.
+    // Entries covered by a snapshot are committed and never replaced.
     const lowest = Math.max(model.begin.index, wal.firstIndex - 1) + 1;
     const firstIndex = reset === null ? Math.max(lowest, wal.lastIndex + 1 - back) : reset.index + 1;
     const count = (reset ?? hardState) === null || random() < 0.7 ? 1 + Math.floor(random() * 3) : 0;
@@ -125,7 +125,7 @@ async function writeAtRandom(wal: Opened['wal'], model: Model, random: () => num
     };
     wal.append({ reset, hardState, firstIndex, entries, done });
   };
-  // A process that died between a snapshot it had received and the log reset behind it.
+  // Simulate a process that died between receiving a snapshot and resetting the log.
   if (model.startedAt < 0 || wal.lastIndex < model.begin.index) write(model.begin);
   while (!stopped()) {
     const burst = 1 + Math.floor(random() * 4);
@@ -144,19 +144,19 @@ async function writeAtRandom(wal: Opened['wal'], model: Model, random: () => num
       },
       () => {},
     );
-    // What a process has asked the disk for when it dies, it must have asked for.
+    // Let the process issue its pending disk operations before it dies.
     await waitUntilIdle();
   }
 }
 
-/** One history: write, crash at a random operation, recover, check, go on, several times over. */
+/** One run: repeatedly write, crash at a random operation, recover and check. */
 async function runHistory(seed: number, limits: Partial<WalLimits>): Promise<void> {
   const random = seededRandom(seed);
   let operations = 0;
   let stopAt = Number.POSITIVE_INFINITY;
   const disk = new MemoryDisk({
     schedule(_, complete) {
-      // From here on the disk hangs: what is in flight is what the crash will tear.
+      // From here on the disk hangs, and the crash will tear whatever is in flight.
       if (++operations >= stopAt) return;
       if (random() < 0.5) queueMicrotask(complete);
       else setImmediate(complete);
@@ -177,7 +177,7 @@ async function runHistory(seed: number, limits: Partial<WalLimits>): Promise<voi
         expect.fail(
           `seed ${seed}, incarnation ${incarnation}: recovered ${found.base} + ${found.entries.length} entries`,
         );
-      // What a start has reported is durable, whatever comes next.
+      // Whatever startup has reported must be durable.
       const { startedAt, begin } = model;
       model = new Model(found, begin);
       if (startedAt < 0 || place < startedAt) model.startedAt = found.base === begin.index ? 0 : -1;
@@ -192,19 +192,19 @@ async function runHistory(seed: number, limits: Partial<WalLimits>): Promise<voi
 }
 
 describe('after a crash at any moment', () => {
-  it('everything acknowledged is there, and nothing but a prefix of what was issued after it', async () => {
+  it('all acknowledged writes survive, followed by at most a prefix of the later ones', async () => {
     for (let seed = 1; seed <= sampleOf(200); seed++) await runHistory(seed, SMALL);
   });
 
-  it('and also if segments are as short as they can be', async () => {
+  it('the same holds with minimum-size segments', async () => {
     for (let seed = 1001; seed <= 1000 + sampleOf(100); seed++) await runHistory(seed, SHORT);
   });
 });
 
-describe('power loss at every single operation of the disk', () => {
+describe('power loss at every disk operation', () => {
   /**
-   * Does `work` on a log of `entries`, interrupted after ever more
-   * operations, until it is done; `check` sees each next start.
+   * Runs `work` on a log of `entries`, interrupting it one operation later each time until it completes. Calls `check`
+   * after each restart.
    */
   async function atEveryStep(
     work: (opened: Opened) => Promise<void>,
@@ -249,7 +249,7 @@ describe('power loss at every single operation of the disk', () => {
     }
   }
 
-  it('leaves a log whose prefix was being truncated, with all behind it', async () => {
+  it('during compaction keeps all entries after the compaction index', async () => {
     const steps = await atEveryStep(
       ({ wal }) => wal.compact(60),
       { index: 60, term: 1 },
@@ -261,7 +261,7 @@ describe('power loss at every single operation of the disk', () => {
     expect(steps).toBeGreaterThan(4);
   });
 
-  it('leaves a log that was being reset as it was, or reset with its hard state', async () => {
+  it('during a reset leaves the log either unchanged, or reset together with its hard state', async () => {
     const begin = { index: 200, term: 5 };
     const work = async ({ wal }: Opened) => {
       await append(wal, [Buffer.from('a'), Buffer.from('b')], { reset: begin, hardState: Buffer.from('new') });
@@ -279,9 +279,10 @@ describe('power loss at every single operation of the disk', () => {
   });
 });
 
-describe('a last block that was torn', () => {
+describe('a torn last block', () => {
   /**
-   * A log of one durable block and one that was in flight, of `entries`, when power failed; `keep` chooses its sectors.
+   * Creates a log with one durable block, and a block of `entries` that was in flight when power failed. `keep` chooses
+   * which of its sectors survive.
    */
   async function tornLog(entries: Buffer[], keep: (sector: number) => boolean) {
     let hang = false;
@@ -313,7 +314,7 @@ describe('a last block that was torn', () => {
   const three = [Buffer.alloc(700, 1), Buffer.alloc(700, 2)];
 
   for (let lost = 0; lost < 3; lost++) {
-    it(`is truncated if its sector ${lost} is missing, and the log goes on`, async () => {
+    it(`is truncated if its sector ${lost} is missing, and the log continues`, async () => {
       const { disk } = await tornLog(three, (sector) => sector !== lost);
       const again = await open(disk);
       expect(again.entries).toEqual([Buffer.from('durable')]);
@@ -335,14 +336,14 @@ describe('a last block that was torn', () => {
     });
   }
 
-  it('is kept if all of it had arrived', async () => {
+  it('is kept if all of its sectors reached the disk', async () => {
     const { disk } = await tornLog(three, () => true);
     const again = await open(disk);
     expect(again.entries).toEqual([Buffer.from('durable'), ...three]);
     await again.wal.close();
   });
 
-  it('is no torn block but nothing at all if none of it had arrived', async () => {
+  it('leaves nothing to truncate if none of its sectors reached the disk', async () => {
     const { disk } = await tornLog(three, () => false);
     const again = await open(disk);
     expect(again.entries).toEqual([Buffer.from('durable')]);
@@ -350,24 +351,24 @@ describe('a last block that was torn', () => {
     await again.wal.close();
   });
 
-  it('is told from damage also if its values are nothing but zeros', async () => {
+  it('is distinguished from corruption even if its values are all zeros', async () => {
     const zeros = [Buffer.alloc(4000), Buffer.from('x')];
     const whole = await tornLog(zeros, () => true);
     const intact = await open(whole.disk);
     expect(intact.entries).toEqual([Buffer.from('durable'), ...zeros]);
     await intact.wal.close();
-    // The last sector holds the second entry: with it lost, one sector more is blank than by right.
+    // The last sector holds the second entry. If it is lost, one more sector is blank than the header declares.
     const { disk } = await tornLog(zeros, (sector) => sector !== 7);
     const again = await open(disk);
     expect(again.entries).toEqual([Buffer.from('durable')]);
     await again.wal.close();
-    // All its sectors are as they should be, but for one bit in a blank one: that is no tear.
+    // A single flipped bit in a blank sector is corruption, not a torn write.
     const rotten = await tornLog(zeros, () => true);
     rotten.disk.flipBit(SEGMENT, (1024 + 3 * 512 + 7) * 8);
     expect((await errorOf(open(rotten.disk))).code).toBe('WAL_DAMAGED');
   });
 
-  it('is truncated for good: a crash during the truncation leaves something to truncate again', async () => {
+  it('is truncated again if a crash interrupts the truncation', async () => {
     for (let seed = 1; seed <= 40; seed++) {
       const random = seededRandom(seed);
       const { disk } = await tornLog([Buffer.alloc(3000, 9)], (sector) => sector !== seed % 6);
@@ -380,7 +381,7 @@ describe('a last block that was torn', () => {
     }
   });
 
-  it('becomes damage, which costs no entry, if the disk loses the truncation', async () => {
+  it('is reported as corruption, without losing entries, if the disk loses the truncation', async () => {
     const { disk } = await tornLog(three, (sector) => sector !== 0);
     disk.failOnce('EIO', ({ kind }) => kind === 'sync');
     await errorOf(open(disk));

@@ -2,15 +2,15 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { EntryLocations } from '../../../src/storage/wal/entries.ts';
 
-describe('the places of entries', () => {
-  it('are those of an array that is truncated, pushed to and shifted', () => {
+describe('entry locations', () => {
+  it('match an array model under truncation, append and compaction', () => {
     const step = fc.record({ back: fc.nat(40), count: fc.nat(3000), forget: fc.nat(9) });
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 1e6 }), fc.array(step, { maxLength: 12 }), (start, steps) => {
         const locations = new EntryLocations();
         locations.restart(start - 1);
         let first = start;
-        // Of each entry that is there, which write it was: it tells all about its place.
+        // For each live entry, the number of the write that produced it, which determines its location.
         const model: number[] = [];
         const segmentOf = (mark: number) => 1 + Math.floor(mark / 700);
         let written = 0;
@@ -59,7 +59,7 @@ describe('the places of entries', () => {
     expect(locations).toMatchObject({ isEmpty: false, firstIndex: 71, lastIndex: 71 });
   });
 
-  it('are truncated by an entry that comes again at a lower index', () => {
+  it('are truncated when an entry is rewritten at a lower index', () => {
     const locations = new EntryLocations();
     for (let index = 1; index <= 5; index++) locations.put(index, 1, index * 512, 30, 0);
     locations.put(3, 2, 512, 30, 0);

@@ -5,7 +5,7 @@ import { seededRandom } from '../../support/random.ts';
 import { sampleOf } from '../../support/sweep.ts';
 import { append, errorOf, open, SMALL, texts, waitUntilIdle } from './harness.ts';
 
-/** Timers that go off when the test says so. */
+/** Timers that the test fires manually. */
 function manualClock() {
   const timers = new Set<() => void>();
   const delays: number[] = [];
@@ -27,13 +27,13 @@ function manualClock() {
   return { clock, timers, delays, ring };
 }
 
-/** Bodies that differ, so that one written twice or lost is seen. */
+/** Distinct bodies, so that a duplicated or lost entry is detected. */
 const bodyOf = (n: number) => Buffer.concat([Buffer.from(`entry ${n} `), Buffer.alloc(400, n)]);
 
 const usedBytes = (disk: MemoryDisk) => disk.paths().reduce((sum, path) => sum + disk.contentOf(path).length, 0);
 
 describe('a full disk', () => {
-  it('takes what room is ready, then waits, and goes on with all that waited once there is room', async () => {
+  it('lets writes use the preallocated space, then stalls them, and resumes once there is space', async () => {
     const disk = new MemoryDisk();
     const { clock, ring, delays } = manualClock();
     const opened = await open(disk, { clock });
@@ -56,7 +56,7 @@ describe('a full disk', () => {
     expect(done).toHaveLength(ready);
     expect(disk.paths().filter((path) => path.endsWith('.tmp'))).toEqual([]);
 
-    // A little more: it is used, and the disk is still full.
+    // Free a little space. It gets used, and the disk is still full.
     disk.capacityBytes += 6 * 1024;
     await ring();
     expect(done.length).toBeGreaterThan(ready);
@@ -74,7 +74,7 @@ describe('a full disk', () => {
     await again.wal.close();
   });
 
-  it('has room again when old segments are removed', async () => {
+  it('has space again after compaction', async () => {
     const disk = new MemoryDisk();
     const { clock, ring } = manualClock();
     const opened = await open(disk, { clock });
@@ -95,7 +95,7 @@ describe('a full disk', () => {
     await wal.close();
   });
 
-  it('is waited for by whichever operation finds it full, and nothing is lost or written twice', async () => {
+  it('is retried by whichever operation hits it, and nothing is lost or written twice', async () => {
     const kinds: [string, (operation: DiskOperation) => boolean][] = [
       ['zeros', ({ kind, dataSync }) => kind === 'write' && !dataSync],
       ['a sync', ({ kind }) => kind === 'sync'],
@@ -137,7 +137,7 @@ describe('a full disk', () => {
     }
   });
 
-  it('does not keep the log from closing; what waited was not acknowledged', async () => {
+  it('does not block close, and stalled writes are not acknowledged', async () => {
     for (const closeFirst of [true, false]) {
       const disk = new MemoryDisk();
       const { clock, timers } = manualClock();
@@ -192,7 +192,7 @@ describe('a full disk', () => {
     await (await open(empty)).wal.close();
   });
 
-  it('is no excuse for a log write: that had its room', async () => {
+  it('is fatal for a block write, whose space was preallocated', async () => {
     const disk = new MemoryDisk();
     const { wal, fatal } = await open(disk, { limits: SMALL });
     await append(wal, [bodyOf(1)]);

@@ -6,12 +6,12 @@ import { append, errorOf, type OpenChoices, open, SMALL } from './harness.ts';
 
 const SEGMENT = '/node/wal/0000000000000001.wal';
 
-/** Refuses what begins with "new", as a program refuses an entry of a later release. */
+/** Rejects records that start with "new", as a binary rejects an entry from a later release. */
 function refuseNew(bytes: Buffer): void {
   if (bytes.toString().startsWith('new')) throw new RaftkvError('FORMAT_UNSUPPORTED', `does not know "${bytes}"`);
 }
 
-/** A log of the entries `one`, `new two` and `three`, without a process. */
+/** Creates a closed log with the entries `one`, `new two` and `three`. */
 async function logWithNewEntry(): Promise<MemoryDisk> {
   const disk = new MemoryDisk();
   const { wal } = await open(disk);
@@ -20,7 +20,7 @@ async function logWithNewEntry(): Promise<MemoryDisk> {
   return disk;
 }
 
-/** Starts a program that knows all entries, writes, and ends it. */
+/** Opens the log as a binary that accepts all entries, writes, and closes it. */
 async function write(disk: MemoryDisk, text: string, choices: { firstIndex?: number; reset?: LogBase }): Promise<void> {
   const { wal } = await open(disk);
   await append(wal, [Buffer.from(text)], choices);
@@ -29,8 +29,8 @@ async function write(disk: MemoryDisk, text: string, choices: { firstIndex?: num
 
 const openOlder = (disk: MemoryDisk, choices: OpenChoices = {}) => open(disk, { ...choices, check: refuseNew });
 
-describe('an entry that the program refuses', () => {
-  it('ends the start, and leaves the log as it is', async () => {
+describe('an entry that the sink rejects', () => {
+  it('fails startup and leaves the log unchanged', async () => {
     const disk = await logWithNewEntry();
     const before = disk.contentOf(SEGMENT);
     expect(await errorOf(openOlder(disk))).toMatchObject({
@@ -40,7 +40,7 @@ describe('an entry that the program refuses', () => {
     expect(disk.contentOf(SEGMENT).equals(before)).toBe(true);
   });
 
-  it('does no harm if another one has replaced it', async () => {
+  it('is harmless if it was overwritten', async () => {
     const disk = await logWithNewEntry();
     await write(disk, 'two', { firstIndex: 2 });
     const opened = await openOlder(disk);
@@ -48,7 +48,7 @@ describe('an entry that the program refuses', () => {
     await opened.wal.close();
   });
 
-  it('does no harm if an entry before it was replaced, and all behind with it', async () => {
+  it('is harmless if it was truncated by overwriting an earlier entry', async () => {
     const disk = await logWithNewEntry();
     await write(disk, 'another one', { firstIndex: 1 });
     const opened = await openOlder(disk);
@@ -56,13 +56,13 @@ describe('an entry that the program refuses', () => {
     await opened.wal.close();
   });
 
-  it('still counts if only an entry behind it was replaced', async () => {
+  it('still fails startup if only a later entry was overwritten', async () => {
     const disk = await logWithNewEntry();
     await write(disk, 'another three', { firstIndex: 3 });
     expect((await errorOf(openOlder(disk))).message).toContain('new two');
   });
 
-  it('is dropped with a log reset', async () => {
+  it('is discarded by a log reset', async () => {
     const disk = await logWithNewEntry();
     const begin = { index: 7, term: 1 };
     await write(disk, 'eight', { reset: begin });
@@ -71,15 +71,15 @@ describe('an entry that the program refuses', () => {
     await opened.wal.close();
   });
 
-  it('hides no damage behind it', async () => {
+  it('does not mask later corruption', async () => {
     const disk = await logWithNewEntry();
     disk.flipBit(SEGMENT, (4 * 512 - 400) * 8);
     expect((await errorOf(openOlder(disk))).code).toBe('WAL_DAMAGED');
   });
 });
 
-describe('a hard state that the program refuses', () => {
-  it('ends the start, whatever follows it', async () => {
+describe('a hard state that the sink rejects', () => {
+  it('fails startup, whatever follows it', async () => {
     const disk = new MemoryDisk();
     const { wal } = await open(disk);
     await append(wal, [Buffer.from('one')], { hardState: Buffer.from('new') });
@@ -89,7 +89,7 @@ describe('a hard state that the program refuses', () => {
     expect((await errorOf(openOlder(disk, { limits: SMALL }))).code).toBe('FORMAT_UNSUPPORTED');
   });
 
-  it('ends the start also if an entry was refused before, and is replaced', async () => {
+  it('fails startup even if an earlier rejected entry is later overwritten', async () => {
     const disk = await logWithNewEntry();
     const { wal } = await open(disk);
     await append(wal, [Buffer.from('two')], { firstIndex: 2, hardState: Buffer.from('new') });

@@ -16,11 +16,11 @@ export const SMALL: Partial<WalLimits> = {
   walFillStepBytes: 2 * 1024,
 };
 
-/** What a start found in the log, and the log itself, ready to append. */
+/** The open log, and what recovery found in it. */
 export interface Opened {
   readonly wal: Wal;
   readonly report: RecoveryReport;
-  /** In order, from `wal.firstIndex` as it was at the start. */
+  /** In index order, starting at `wal.firstIndex` as of startup. */
   readonly entries: Buffer[];
   readonly hardState: Buffer | null;
   /** The last log reset. */
@@ -30,7 +30,7 @@ export interface Opened {
   readonly full: boolean[];
 }
 
-/** What a test may say of a start; each has a default. */
+/** Optional overrides for opening the log in a test. */
 export interface OpenChoices {
   readonly limits?: Partial<WalLimits>;
   readonly directory?: string;
@@ -39,7 +39,7 @@ export interface OpenChoices {
   readonly begin?: LogBase;
   readonly onDamage?: ((error: RaftkvError) => Promise<string>) | null;
   readonly clock?: Clock;
-  /** The version of the format in which new segments are written; 1 if it is not given. */
+  /** The format version for new segments. Defaults to 1. */
   readonly version?: () => number;
   /** Called with each entry and hard state that is read; may throw. */
   readonly check?: (bytes: Buffer) => void;
@@ -126,7 +126,7 @@ export function someEntries(count: number, seed = 1, bytesMax = 600): Buffer[] {
   });
 }
 
-/** The RaftkvError that a promise ends with; fails where it does not. */
+/** Returns the RaftkvError that a promise rejects with, and fails the test otherwise. */
 export async function errorOf(work: Promise<unknown>): Promise<RaftkvError> {
   try {
     await work;
@@ -136,12 +136,12 @@ export async function errorOf(work: Promise<unknown>): Promise<RaftkvError> {
   throw new Error('no error came');
 }
 
-/** Lets everything that is ready to run have run. */
+/** Waits until all ready callbacks have run. */
 export function waitUntilIdle(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
-/** What the work comes to, or null if the disk stops before. */
+/** Returns the result of the work, or null if the disk hangs first. */
 export async function unlessStopped<T>(work: Promise<T>, isStopped: () => boolean): Promise<T | null> {
   let isDone = false;
   const untilStopped = async () => {
@@ -154,7 +154,7 @@ export async function unlessStopped<T>(work: Promise<T>, isStopped: () => boolea
   });
 }
 
-/** Entries as strings: a failed comparison is readable, and a passed one quick. */
+/** Converts entries to strings, which compare quickly and give readable failures. */
 export function texts(entries: readonly Buffer[]): string[] {
   return entries.map((bytes) => bytes.toString('latin1'));
 }

@@ -4,11 +4,11 @@ import { seededRandom } from '../../support/random.ts';
 import { SWEEP_STRIDE, sampleOf } from '../../support/sweep.ts';
 import { append, errorOf, type Opened, open, SMALL, someEntries, texts, waitUntilIdle } from './harness.ts';
 
-/** The log of a cluster that writes and compacts: its files become new segments again and again. */
+/** Tests a log that is continually written and compacted, so that its files are recycled as new segments. */
 
 const SECTOR_BYTES = 512;
 const SEGMENT_BYTES = SMALL.walSegmentBytes ?? 0;
-/** For the writes of a test behind those of `cycle`. */
+/** For the writes that a test makes after those of `cycle`. */
 const ROOM_SECTORS = 10;
 /** More than the log grows between two compactions. */
 const GROWTH_BYTES = 64 * 1024;
@@ -25,13 +25,13 @@ function leftOf(content: Buffer, path: string): number {
 interface Cycled {
   readonly disk: MemoryDisk;
   readonly opened: Opened;
-  /** What the log has, from `wal.firstIndex` on. */
+  /** The log's entries, from `wal.firstIndex` on. */
   readonly entries: string[];
-  /** The file that is written to. */
+  /** The file of the active segment. */
   readonly path: string;
 }
 
-/** Writes and compacts until the log is written into a file that was another segment before, and has room there. */
+/** Writes and compacts until the active segment is a reused file with free space. */
 async function cycle(seed = 1, onOperation: (operation: DiskOperation) => void = () => {}): Promise<Cycled> {
   let path = '';
   const disk = new MemoryDisk({
@@ -58,8 +58,8 @@ async function cycle(seed = 1, onOperation: (operation: DiskOperation) => void =
 
 const beginOf = ({ opened }: Cycled) => ({ index: opened.wal.firstIndex - 1, term: 1 });
 
-describe('a log whose files are used again', () => {
-  it('writes no zeros any more', async () => {
+describe('a log that reuses segment files', () => {
+  it('stops writing zeros', async () => {
     let zeros = 0;
     const isFill = ({ kind, dataSync, length }: DiskOperation) =>
       kind === 'write' && !dataSync && length > SECTOR_BYTES;
@@ -76,7 +76,7 @@ describe('a log whose files are used again', () => {
     await opened.wal.close();
   });
 
-  it('reads its entries back, and finds them at the next start', async () => {
+  it('reads its entries back, and recovers them at the next startup', async () => {
     const cycled = await cycle();
     const { wal } = cycled.opened;
     expect(texts(await wal.read(wal.firstIndex, wal.lastIndex, 1e9))).toEqual(cycled.entries);
@@ -88,7 +88,7 @@ describe('a log whose files are used again', () => {
     await again.wal.close();
   });
 
-  it('keeps no more of them than it is said to need, and none beyond the next start', async () => {
+  it('keeps only as many retired files as requested, and none across a restart', async () => {
     const { disk, opened } = await cycle();
     const { wal } = opened;
     const retired = () => disk.paths().filter((path) => path.endsWith('.retired')).length;
@@ -107,8 +107,8 @@ describe('a log whose files are used again', () => {
     expect(retired()).toBe(0);
   });
 
-  it('has what is there in memory, or writes it anew, before a block goes there', async () => {
-    // A file is made ready under the name with which it was opened.
+  it('prefetches or rewrites a range before writing a block to it', async () => {
+    // A file is preallocated under the name that it was opened with.
     const ready = new Map<string, Set<number>>();
     const nameBefore = new Map<string, string>();
     const cold = new Set<string>();
@@ -132,7 +132,7 @@ describe('a log whose files are used again', () => {
     await opened.wal.close();
   });
 
-  it('goes on where the disk cannot read what an older segment left', async () => {
+  it('continues if the old content of a reused file is unreadable', async () => {
     const unreadable = new Set<string>();
     const { disk, opened } = await cycle();
     disk.fault = ({ kind, path }) => {
@@ -148,8 +148,8 @@ describe('a log whose files are used again', () => {
   });
 });
 
-describe('in a segment that was another one before', () => {
-  it('a torn write is truncated, whichever of its sectors have arrived', async () => {
+describe('in a reused segment', () => {
+  it('a torn write is truncated, whichever of its sectors reached the disk', async () => {
     for (let seed = 1; seed <= sampleOf(150); seed++) {
       const random = seededRandom(seed);
       const cycled = await cycle(seed % 7);
@@ -176,7 +176,7 @@ describe('in a segment that was another one before', () => {
     }
   });
 
-  it('a flipped bit is damage in what the log has written, and harmless behind it', async () => {
+  it('a flipped bit is corruption within the log, and harmless past its end', async () => {
     const cycled = await cycle(3);
     const { disk, opened, path, entries } = cycled;
     await opened.wal.close();

@@ -27,7 +27,7 @@ const LIMITS = {
   walFillStepBytes: 512,
 };
 const ASIDE = '/node/damaged';
-/** Decides the sizes of the entries. With a few seeds no segment is seen empty between two blocks. */
+/** Determines the entry sizes. With a few seeds, no segment is ever seen empty between two blocks. */
 const BUILD_SEED = 1000;
 const BLOCKS_MAX = 200;
 
@@ -48,7 +48,7 @@ interface Built {
   readonly steps: readonly Step[];
 }
 
-/** Writes block by block until `segments` are there, and truncates the prefix of the log up to `compactTo`. */
+/** Writes block by block until there are `segments` segments, and compacts the log up to `compactTo`. */
 async function build(segments: number, compactTo = 0): Promise<Built> {
   const writes: { path: string; position: number; length: number }[] = [];
   const disk = new MemoryDisk({
@@ -61,12 +61,12 @@ async function build(segments: number, compactTo = 0): Promise<Built> {
   const steps: Step[] = [];
   const entries: string[] = [];
   let hardState = '';
-  // And an empty one behind them, as there is most of the time.
+  // Plus an empty spare segment, as there usually is.
   const isDone = () => steps.at(-1)?.segment === segments && disk.paths().includes(pathOf(segments + 1));
   for (let n = 1; !isDone(); n++) {
     if (n > BLOCKS_MAX) throw new Error(`no empty segment was ever behind segment ${segments}`);
     const before = { first: 1, entries: [...entries], hardState };
-    // One record at a time: only a seal may go out before it, and never between two of its parts.
+    // One record at a time, so that a seal can only precede a write and never split it.
     const more = n % 4 === 0 ? [] : someEntries(1, BUILD_SEED + n, 500);
     const state = n % 4 === 0 ? Buffer.from(`h${n}`) : null;
     await append(wal, more, { hardState: state });
@@ -96,7 +96,7 @@ const diskOf = (files: ReadonlyMap<string, Buffer>, ...options: ConstructorParam
   return disk;
 };
 
-/** What must be left where the byte at `position` of `segment` is damaged, and whether it must be noticed. */
+/** Returns what must survive corruption at `position` of `segment`, and whether the corruption must be detected. */
 function expected({ steps, begin }: Built, segment: number, position: number) {
   const hit = steps.findIndex((step) =>
     position < 512 ? step.segment === segment : step.segment === segment && position < step.to,
@@ -123,7 +123,7 @@ const sameLog = (a: ReturnType<typeof heldBy>, b: Omit<ReturnType<typeof expecte
 const sameFiles = (disk: MemoryDisk, files: ReadonlyMap<string, Buffer>) =>
   disk.paths().length === files.size && disk.paths().every((path) => files.get(path)?.equals(disk.contentOf(path)));
 
-/** Opens a damaged copy and says what went otherwise than it must; null if nothing did. */
+/** Opens a corrupted copy and describes any deviation from the expected result, or returns null. */
 async function faultOf(built: Built, segment: number, bit: number): Promise<string | null> {
   const disk = diskOf(built.files);
   disk.flipBit(pathOf(segment), bit);
@@ -147,7 +147,7 @@ async function faultOf(built: Built, segment: number, bit: number): Promise<stri
     const origin = damaged.get(path.replace(ASIDE, '/node/wal'));
     if (origin === undefined || !disk.contentOf(path).equals(origin)) return `${path} is not what was damaged`;
   }
-  // Every so often: it takes longer than all the rest.
+  // Only occasionally, because it takes longer than everything else.
   if (bit % 200 >= 8) return opened.wal.close().then(() => null);
   await append(opened.wal, [Buffer.from('next')], { hardState: Buffer.from('newer') });
   await opened.wal.close();
@@ -157,7 +157,7 @@ async function faultOf(built: Built, segment: number, bit: number): Promise<stri
   return sameLog(heldBy(again), next) ? null : `after the next start: ${JSON.stringify(heldBy(again)).slice(0, 200)}`;
 }
 
-/** One `expect` costs more than a start, and the sweeps make thousands. */
+/** One `expect` costs more than a startup, and the sweeps run thousands. */
 async function sweep(built: Built, stride: number): Promise<void> {
   const random = seededRandom(1);
   let noticed = 0;
@@ -175,14 +175,14 @@ async function sweep(built: Built, stride: number): Promise<void> {
   expect(noticed).toBeGreaterThan(1000 / stride);
 }
 
-describe('a log with one flipped bit, if its node can heal', () => {
-  it('keeps exactly what was good in front of it, wherever it is', async () => {
+describe('a log with one flipped bit, with repair enabled', () => {
+  it('keeps exactly the intact prefix, wherever the bit is', async () => {
     const built = await build(2);
     expect(built.files.size).toBe(3);
     await sweep(built, SWEEP_STRIDE);
   });
 
-  it('does so as well if its prefix was truncated behind a snapshot', async () => {
+  it('keeps exactly the intact prefix after compaction too', async () => {
     const built = await build(5, 9);
     expect(built.files.has(pathOf(1))).toBe(false);
     expect(built.steps[0]?.first).toBeGreaterThan(1);
@@ -190,11 +190,11 @@ describe('a log with one flipped bit, if its node can heal', () => {
   });
 });
 
-describe('a log that lacks files, if its node can heal', () => {
+describe('a log with missing files, with repair enabled', () => {
   const heal = (disk: MemoryDisk, begin: LogBase, mustExist = true) =>
     open(disk, { limits: LIMITS, begin, mustExist, onDamage: async () => ASIDE });
 
-  it('keeps what comes before a missing segment', async () => {
+  it('keeps everything before a missing segment', async () => {
     const built = await build(4);
     for (const number of [1, 2, 3, 4]) {
       const disk = diskOf(built.files);
@@ -220,7 +220,7 @@ describe('a log that lacks files, if its node can heal', () => {
     await again.wal.close();
   });
 
-  it('is reset to an older snapshot if the one it begins behind is gone, and keeps its hard state', async () => {
+  it('is reset to an older snapshot if the one that it follows is gone, and keeps its hard state', async () => {
     const built = await build(5, 9);
     const last = built.steps.at(-1);
     expect(
@@ -233,7 +233,7 @@ describe('a log that lacks files, if its node can heal', () => {
     await opened.wal.close();
     const again = await open(disk, { limits: LIMITS, begin: { index: 3, term: 1 } });
     expect(heldBy(again)).toEqual({ first: 4, entries: [], hardState: last?.hardState });
-    // It speaks of entries that were lost, also when others have come in their place.
+    // The hard state refers to lost entries, even if others have replaced them.
     for (const entry of someEntries(30, 5, 400)) await append(again.wal, [entry]);
     await again.wal.close();
     const third = await open(disk, { limits: LIMITS, begin: { index: 3, term: 1 } });
@@ -246,7 +246,7 @@ describe('a log that lacks files, if its node can heal', () => {
     await fourth.wal.close();
   });
 
-  it('is named, and left alone, if only empty segments are left of it', async () => {
+  it('is reported and left unchanged if only empty segments remain', async () => {
     const built = await build(3);
     const disk = diskOf(built.files);
     const spare = Math.max(...[...built.files.keys()].map((path) => Number(path.slice(-20, -4))));
@@ -256,7 +256,7 @@ describe('a log that lacks files, if its node can heal', () => {
     expect(disk.paths()).toEqual([pathOf(spare)]);
   });
 
-  it('does not put one damaged file over another', async () => {
+  it('does not overwrite a previously quarantined file', async () => {
     const built = await build(3);
     const disk = diskOf(built.files);
     disk.plant(`${ASIDE}/${pathOf(3).slice(10)}`, Buffer.from('earlier'));
@@ -266,7 +266,7 @@ describe('a log that lacks files, if its node can heal', () => {
     expect(disk.paths()).toContain(`${ASIDE}/${pathOf(3).slice(10)}.2`);
   });
 
-  it('keeps what comes before a place that the disk cannot read', async () => {
+  it('keeps everything before an unreadable position', async () => {
     const built = await build(3);
     for (const number of [2, 3]) {
       const disk = diskOf(built.files);
@@ -280,7 +280,7 @@ describe('a log that lacks files, if its node can heal', () => {
     }
   });
 
-  it('belongs to another cluster: that is no damage to repair', async () => {
+  it('is not repaired if it belongs to another cluster', async () => {
     const disk = diskOf((await build(3)).files);
     const onDamage = async () => ASIDE;
     expect((await errorOf(open(disk, { limits: LIMITS, clusterName: 'other', onDamage }))).code).toBe(
@@ -288,7 +288,7 @@ describe('a log that lacks files, if its node can heal', () => {
     );
   });
 
-  it('stays as it was if the disk has no room for the repair, and is repaired when it has', async () => {
+  it('is left unchanged while the disk is too full for the repair, and is repaired afterwards', async () => {
     const built = await build(3);
     const disk = diskOf(built.files);
     disk.flipBit(pathOf(2), 1100 * 8);
@@ -304,7 +304,7 @@ describe('a log that lacks files, if its node can heal', () => {
 });
 
 describe('a repair interrupted at any of its steps', () => {
-  /** Where bits are flipped: a header, the first block, one in the middle, the last, and what is behind it. */
+  /** Where bits are flipped: a header, the first block, a middle block, the last block, and past the end. */
   function places({ steps }: Built): { segment: number; byte: number }[] {
     const last = steps.at(-1);
     const middle = steps[Math.floor(steps.length / 2)];
@@ -360,14 +360,14 @@ describe('a repair interrupted at any of its steps', () => {
     }
   }
 
-  it('is completed, or done again, by the next start', async () => {
+  it('is completed or redone by the next startup', async () => {
     const built = await build(4);
     let steps = 0;
     for (const [seed, place] of places(built).entries()) steps += (await interrupt(built, place, seed + 1)).steps;
     expect(steps).toBeGreaterThan(150);
   });
 
-  it('is so as well where the log begins behind a snapshot', async () => {
+  it('is also completed if the log starts after a snapshot', async () => {
     const built = await build(5, 9);
     for (const [seed, place] of places(built).entries()) await interrupt(built, place, seed + 11);
   });

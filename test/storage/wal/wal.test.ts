@@ -3,7 +3,7 @@ import { type DiskOperation, MemoryDisk } from '../../support/memory-disk.ts';
 import { seededRandom } from '../../support/random.ts';
 import { append, errorOf, open, SMALL, someEntries, texts, waitUntilIdle } from './harness.ts';
 
-/** A disk whose log writes wait until the test lets them go. */
+/** A disk whose log writes block until the test releases them. */
 function heldDisk() {
   const held: (() => void)[] = [];
   const writes: DiskOperation[] = [];
@@ -20,7 +20,7 @@ function heldDisk() {
 }
 
 describe('the log', () => {
-  it('returns after a restart what was appended, in order, and goes on from there', async () => {
+  it('recovers appended entries in order after a restart, and continues from there', async () => {
     const disk = new MemoryDisk();
     const entries = someEntries(20);
     const first = await open(disk);
@@ -40,7 +40,7 @@ describe('the log', () => {
     await third.wal.close();
   });
 
-  it('is read once at a start', async () => {
+  it('is read only once at startup', async () => {
     const readBytes = new Map<string, number>();
     const disk = new MemoryDisk({
       schedule({ kind, path, length }, complete) {
@@ -65,7 +65,7 @@ describe('the log', () => {
     await wal.close();
   });
 
-  it('starts a write as soon as the callback is over that asks for it, and sends all that waits meanwhile as one block', async () => {
+  it('starts a write right after the appending callback, and groups writes queued meanwhile into one block', async () => {
     const { disk, writes, gate, release } = heldDisk();
     const { wal } = await open(disk);
     gate.holding = true;
@@ -98,7 +98,7 @@ describe('the log', () => {
     await wal.close();
   });
 
-  it('splits what waits into blocks of bounded size, and sends a larger entry alone', async () => {
+  it('splits queued writes into blocks of bounded size, and writes a larger entry alone', async () => {
     const { disk, writes, gate, release } = heldDisk();
     const { wal } = await open(disk, {
       limits: { walSegmentBytes: 64 * 1024, walBlockBytesMax: 4096, walEntryBytesMax: 32 * 1024 },
@@ -123,7 +123,7 @@ describe('the log', () => {
     await again.wal.close();
   });
 
-  it('truncates itself if an entry comes again at a lower index', async () => {
+  it('is truncated when an entry is appended at a lower index', async () => {
     const disk = new MemoryDisk();
     const { wal } = await open(disk);
     const old = someEntries(10);
@@ -139,7 +139,7 @@ describe('the log', () => {
     await again.wal.close();
   });
 
-  it('hands out nothing of what replaces an entry before that is durable', async () => {
+  it('does not return a replacement entry before it is durable', async () => {
     const { disk, gate, release } = heldDisk();
     const { wal } = await open(disk);
     await append(wal, someEntries(3));
@@ -171,7 +171,7 @@ describe('the log', () => {
     await again.wal.close();
   });
 
-  it('rolls over from segment to segment and reads all of them back', async () => {
+  it('rotates segments and reads all of them back', async () => {
     const disk = new MemoryDisk();
     const { wal } = await open(disk);
     const entries = someEntries(300);
@@ -188,7 +188,7 @@ describe('the log', () => {
     await again.wal.close();
   });
 
-  it('reads at least one entry and then no more than asked for', async () => {
+  it('reads at least one entry, and otherwise stays within the byte limit', async () => {
     const { wal } = await open(new MemoryDisk());
     await append(
       wal,
@@ -201,7 +201,7 @@ describe('the log', () => {
     await wal.close();
   });
 
-  it('refuses to hand out an entry that has rotted since', async () => {
+  it('rejects a read of an entry that has since been corrupted', async () => {
     const disk = new MemoryDisk();
     const { wal } = await open(disk);
     await append(wal, [Buffer.from('precious')]);
@@ -213,7 +213,7 @@ describe('the log', () => {
     await wal.close();
   });
 
-  it('lets what is queued become durable before it closes, and takes nothing after', async () => {
+  it('flushes queued writes before closing, and accepts none afterwards', async () => {
     const disk = new MemoryDisk();
     const { wal } = await open(disk);
     const done: number[] = [];
@@ -233,7 +233,7 @@ describe('the log', () => {
     ).toThrow(expect.objectContaining({ code: 'WAL_CLOSED' }));
   });
 
-  it('refuses writes that make no sense', async () => {
+  it('rejects invalid writes', async () => {
     const { wal } = await open(new MemoryDisk());
     const write = { reset: null, hardState: null, firstIndex: 1, entries: [Buffer.from('a')], done() {} };
     const broken = expect.objectContaining({ code: 'INVARIANT_BROKEN' });
@@ -245,7 +245,7 @@ describe('the log', () => {
     await wal.close();
   });
 
-  it('takes an entry larger than all the room that is kept ahead, also if it must wait for a new segment', async () => {
+  it('accepts an entry larger than the preallocated space, even if it must wait for a new segment', async () => {
     const disk = new MemoryDisk();
     const limits = { ...SMALL, walFirstFillBytes: 1024, walFillAheadBytes: 512, walFillStepBytes: 512 };
     const { wal } = await open(disk, { limits });
@@ -268,7 +268,7 @@ describe('a failed disk', () => {
     ['log write on a full disk', 'ENOSPC', ({ kind, dataSync }) => kind === 'write' && dataSync],
   ];
   for (const [name, code, matches] of cases) {
-    it(`is final: after a failed ${name} nothing is done or accepted`, async () => {
+    it(`is fatal: after a failed ${name}, no write completes or is accepted`, async () => {
       const disk = new MemoryDisk();
       const { wal, fatal } = await open(disk);
       await append(wal, someEntries(3));
@@ -300,7 +300,7 @@ describe('a failed disk', () => {
     });
   }
 
-  it('does not make a failed write durable by reading it from the cache at the next start', async () => {
+  it('does not treat a failed write as durable just because the next startup reads it from the page cache', async () => {
     const disk = new MemoryDisk();
     const first = await open(disk);
     await append(first.wal, [Buffer.from('kept')]);
@@ -310,7 +310,7 @@ describe('a failed disk', () => {
     expect(first.fatal).toHaveLength(1);
     disk.kill(seededRandom(1));
 
-    // The cache still shows the entry. Whatever a start reports must survive the power loss that follows.
+    // The page cache still has the entry. Whatever startup reports must survive the following power loss.
     const second = await open(disk);
     expect(texts(second.entries)).toEqual(texts([Buffer.from('kept'), Buffer.from('failed')]));
     disk.crash(() => 0.99);
