@@ -54,9 +54,9 @@ export async function withNodeStopped<T>(directory: string, work: () => Promise<
 
 /** Describes the process that holds a directory's lock, or returns null unless it is certainly alive. Read-only. */
 export function holderOf(directory: string): string | null {
-  const folder = join(directory, LOCK_DIRECTORY);
-  if (!existsSync(folder)) return null;
-  const record = runStepsSync(currentRecord(), lockFiles(folder));
+  const lockDirectory = join(directory, LOCK_DIRECTORY);
+  if (!existsSync(lockDirectory)) return null;
+  const record = runStepsSync(currentRecord(), lockFiles(lockDirectory));
   const { place, stateOf } = systemFacts();
   return assessHolder(record, place, stateOf) === 'alive' ? describeHolder(record) : null;
 }
@@ -184,17 +184,17 @@ export interface Replaced<T> {
 export async function replaceData<T>(
   disk: Disk,
   directory: string,
-  build: (folder: string) => Promise<T>,
+  build: (buildDirectory: string) => Promise<T>,
 ): Promise<Replaced<T>> {
   checkNoMountPoints(directory);
-  const folder = join(directory, UNFINISHED_DIRECTORY);
-  await removeDirectory(folder);
+  const buildDirectory = join(directory, UNFINISHED_DIRECTORY);
+  await removeDirectory(buildDirectory);
   try {
-    const result = await build(folder);
-    await move(disk, folder, join(directory, REPLACEMENT_DIRECTORY));
+    const result = await build(buildDirectory);
+    await move(disk, buildDirectory, join(directory, REPLACEMENT_DIRECTORY));
     return { result, aside: await completeReplacement(disk, directory) };
   } catch (error) {
-    await removeDirectory(folder);
+    await removeDirectory(buildDirectory);
     throw error;
   }
 }

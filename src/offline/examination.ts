@@ -9,7 +9,7 @@ import type { Entry, HardState } from '../raft/state/types.ts';
 import { decodeHardState } from '../replica/log/hard-state.ts';
 import { type Disk, readFile } from '../storage/disk/disk.ts';
 import { META_NAME, type MetaContent, readMeta, SNAPSHOTS_FOLDER, WAL_FOLDER } from '../storage/meta.ts';
-import { closeSegment, foreignFile, segmentName, segmentNumbers } from '../storage/segments/files.ts';
+import { closeSegment, segmentName, segmentNumbers, wrongClusterError } from '../storage/segments/files.ts';
 import { readSegmentHeader, SECTOR_BYTES } from '../storage/segments/format.ts';
 import { isSnapshotName } from '../storage/snapshots/files.ts';
 import { readSnapshotFile, readSnapshotHead, type SnapshotFileHead } from '../storage/snapshots/reader.ts';
@@ -97,7 +97,7 @@ export async function examineNode({
       disk,
       directory,
       clusterName,
-      begin: { index: newest?.index ?? 0, term: newest?.term ?? 0 },
+      snapshotBase: { index: newest?.index ?? 0, term: newest?.term ?? 0 },
       mustExist: meta?.logCreated ?? true,
       writer: meta?.writer,
       onDamage: null,
@@ -132,7 +132,7 @@ async function readSnapshot(
     : await readSnapshotFile(disk, path, (chunk) => loader.push(chunk));
   decodeConfiguration(head.configuration, 0);
   if (head.clusterName !== clusterName) {
-    throw foreignFile(path, head.clusterName, clusterName);
+    throw wrongClusterError(path, head.clusterName, clusterName);
   }
   return { ...head, path, items: headsOnly ? null : loader.finish().items };
 }
@@ -204,7 +204,7 @@ export interface OfflineLogOptions extends Omit<RecoverLogOptions<RecoverySink>,
   /** The node's data directory. */
   readonly directory: string;
   /** The last entry included in the newest intact snapshot; index 0 without a snapshot. */
-  readonly begin: LogBase;
+  readonly snapshotBase: LogBase;
   /** Called in index order for each entry that was not overwritten. Its bytes are valid only during the call. */
   onEntry(entry: Entry): void;
 }
@@ -232,7 +232,7 @@ const ENTRIES_BYTES_MAX = 4 * 1024 * 1024;
  * @throws RaftkvError WAL_DAMAGED, FORMAT_UNSUPPORTED, DATA_DIR_FOREIGN; errors thrown by `onEntry`
  */
 export async function readOfflineLog(options: OfflineLogOptions): Promise<OfflineLog | null> {
-  const { disk, begin } = options;
+  const { disk, snapshotBase: begin } = options;
   let hardState: HardState | null = null;
   let lastTerm = 0;
   const directory = join(options.directory, WAL_FOLDER);

@@ -29,8 +29,8 @@ export async function readAllOf(
   const { disk, directory, clusterName, nodeId, walSegmentBytes, random } = node;
   const meta = await readRequiredMeta(readOnlyView, directory).catch(ignoreCorruptMeta);
   if (meta !== null) checkOwnership(meta, directory, clusterName, nodeId, 'Check --config and --id.');
-  const { state, begin } = await loadNewestSnapshot(readOnlyView, directory, clusterName);
-  let last = begin;
+  const { state, snapshotBase } = await loadNewestSnapshot(readOnlyView, directory, clusterName);
+  let last = snapshotBase;
   /** The log has a different term at the snapshot's index, so none of its later entries may be applied. */
   let conflictsWithSnapshot = false;
   const log = await readOfflineLog({
@@ -38,14 +38,14 @@ export async function readAllOf(
     directory,
     clusterName,
     random,
-    begin,
+    snapshotBase,
     mustExist: false,
     writer: meta?.writer,
     onDamage: async () => quarantineDirectory,
     segmentBytes: walSegmentBytes,
     onEntry(entry) {
       const { index, term } = entry;
-      if (index === begin.index && term !== begin.term) conflictsWithSnapshot = true;
+      if (index === snapshotBase.index && term !== snapshotBase.term) conflictsWithSnapshot = true;
       if (conflictsWithSnapshot || index !== last.index + 1) return;
       applyEntry(state, entry);
       last = { index, term };
@@ -69,16 +69,16 @@ async function loadNewestSnapshot(
   disk: Disk,
   directory: string,
   clusterName: string,
-): Promise<{ readonly state: StateMachine; readonly begin: LogBase }> {
+): Promise<{ readonly state: StateMachine; readonly snapshotBase: LogBase }> {
   for (const path of (await snapshotPaths(disk, directory)).reverse()) {
     const loader = new SnapshotLoader();
     try {
       const head = await readSnapshotFile(disk, path, (chunk) => loader.push(chunk));
       if (head.clusterName === clusterName)
-        return { state: loader.finish(), begin: { index: head.index, term: head.term } };
+        return { state: loader.finish(), snapshotBase: { index: head.index, term: head.term } };
     } catch (error) {
       if (!(error instanceof RaftkvError && error.code === 'SNAPSHOT_DAMAGED')) throw error;
     }
   }
-  return { state: new StateMachine(), begin: { index: 0, term: 0 } };
+  return { state: new StateMachine(), snapshotBase: { index: 0, term: 0 } };
 }

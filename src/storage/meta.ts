@@ -6,7 +6,7 @@ import { describeVersion } from '../base/package.ts';
 import { type FormatVersions, faultOfVersion } from '../base/versions.ts';
 import { type ClusterId, type Configuration, type LifecycleStatus, NO_CLUSTER } from '../raft/state/types.ts';
 import { type Disk, isDiskFull, moveFiles, readFile, replaceFile } from './disk/disk.ts';
-import { FOREIGN_REMEDY, segmentNumbers } from './segments/files.ts';
+import { segmentNumbers, WRONG_CLUSTER_REMEDY } from './segments/files.ts';
 import { isSnapshotName } from './snapshots/files.ts';
 
 /**
@@ -145,7 +145,7 @@ async function readOrCreate(options: MetaOptions): Promise<MetaContent> {
       await writeContent(disk, directory, fresh);
       return fresh;
     }
-    checkOwnership(found, path, clusterName, nodeId, FOREIGN_REMEDY);
+    checkOwnership(found, path, clusterName, nodeId, WRONG_CLUSTER_REMEDY);
     // The previous process may have died between renaming the file and syncing the directory. A power loss could then
     // bring back the old file after this process has reported the new content to its peers.
     await disk.syncDirectory(directory);

@@ -17,7 +17,7 @@ function write(content: string | Buffer): string {
   return file;
 }
 
-function refusal(content: string | Buffer): string {
+function rejectionMessage(content: string | Buffer): string {
   try {
     readAuthFile(write(content));
   } catch (error) {
@@ -67,9 +67,9 @@ describe('the auth file', () => {
 
   it('accepts input up to its limits and rejects anything longer', () => {
     expect(readAuthFile(write(longest.repeat(256))).credentials).toHaveLength(256);
-    expect(refusal(longest.repeat(257))).toMatch(/257 entries; at most 256 are allowed/);
-    expect(refusal(`u${longest}`)).toMatch(/line 1 has a user name of more than 256 bytes/);
-    expect(refusal(longest.replace('\n', 'p'))).toMatch(/line 1 has a password of more than 256 bytes/);
+    expect(rejectionMessage(longest.repeat(257))).toMatch(/257 entries; at most 256 are allowed/);
+    expect(rejectionMessage(`u${longest}`)).toMatch(/line 1 has a user name of more than 256 bytes/);
+    expect(rejectionMessage(longest.replace('\n', 'p'))).toMatch(/line 1 has a password of more than 256 bytes/);
   });
 
   it.each([
@@ -82,8 +82,8 @@ describe('the auth file', () => {
     ['ada:top\0secret\n', /cannot be read: it contains NUL/],
     [Buffer.from('ada:topsecret\nbob:töpsecret\n', 'latin1'), /line 2 is not UTF-8; save it as UTF-8/],
   ])('rejects %j with the line number, without quoting the line', (content, message) => {
-    expect(refusal(content)).toMatch(message);
-    expect(refusal(content)).not.toMatch(/secret|ada|bob/);
+    expect(rejectionMessage(content)).toMatch(message);
+    expect(rejectionMessage(content)).not.toMatch(/secret|ada|bob/);
   });
 
   it('must exist', () => {

@@ -45,7 +45,7 @@ const buildWith = (disk: Disk) => async (folder: string) => {
 };
 
 /** A disk that simulates a crash: operation number `count` and all later ones never return. */
-function mortalDisk(count: number) {
+function crashingDisk(count: number) {
   let done = 0;
   let die = () => {};
   const died = new Promise<'died'>((resolve) => {
@@ -73,7 +73,7 @@ describe('replacing the data of a directory', () => {
     for (let count = 0; ; count++) {
       for (const name of readdirSync(directory)) rmSync(join(directory, name), { recursive: true });
       fill(directory, 'old');
-      const { disk, died } = mortalDisk(count);
+      const { disk, died } = crashingDisk(count);
       const end = await Promise.race([replaceData(disk, directory, buildWith(disk)), died]);
       const aside = await completeReplacement(fileDisk, directory);
       const content = contentOf(directory);

@@ -7,7 +7,7 @@ import type { Disk } from '../disk/disk.ts';
 import { HeldLock, runSteps } from './held-lock.ts';
 import { acquire, HEARTBEAT_MS, PATIENCE_MS } from './protocol.ts';
 import { describeHolder, type Identity } from './record.ts';
-import { lockFiles, type SystemFacts, systemFacts } from './system.ts';
+import { lockFiles, type SystemInfo, systemFacts } from './system.ts';
 
 /**
  * Ensures that only one process uses a data directory, even if its volume is shared across containers or hosts. Under
@@ -41,7 +41,7 @@ export interface LockOptions {
   /** Aborts the wait for a holder that may be dead. `lockDataDir` then rejects with the signal's reason. */
   readonly signal?: AbortSignal;
   /** Overrides the pid, host name and process lookup, for tests. Defaults to the real system. */
-  readonly facts?: SystemFacts;
+  readonly system?: SystemInfo;
 }
 
 /**
@@ -49,17 +49,17 @@ export interface LockOptions {
  * @throws RaftkvError DATA_DIR_LOCKED if another process holds the lock
  */
 export async function lockDataDir(directory: string, options: LockOptions): Promise<HeldLock> {
-  const { clock, logger, onLost, facts = systemFacts() } = options;
+  const { clock, logger, onLost, system = systemFacts() } = options;
   const lockDirectory = join(directory, LOCK_DIRECTORY);
   const files = lockFiles(lockDirectory);
-  const { pid, host, place, started } = facts;
+  const { pid, host, place, started } = system;
   const since = new Date(clock.wallMs()).toISOString();
   const identity: Identity = { pid, host, since, id: randomUUID(), place, started };
   const contender = {
     lockDirectory,
     identity,
     clock,
-    stateOf: facts.stateOf,
+    stateOf: system.stateOf,
     onWatch(record: Parameters<typeof describeHolder>[0]) {
       logger.warn(
         { holder: record?.holder ?? null, heartbeatMs: HEARTBEAT_MS },

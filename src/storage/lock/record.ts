@@ -122,11 +122,11 @@ export function assessHolder(
   // copied with images and shared by containers.
   if (place.boot !== ownScope.boot || place.pidNamespace !== ownScope.pidNamespace) return 'unknown';
   const processState = stateOf(pid);
-  const isGone =
+  const hasExited =
     processState.kind === 'dead' ||
     (processState.started !== null && started !== null && processState.started !== started);
   // The claimant is dead, but the holder before it may not have noticed the claim and may still be running.
-  if (isGone) return record.state === 'claiming' ? 'unknown' : 'free';
+  if (hasExited) return record.state === 'claiming' ? 'unknown' : 'free';
   // Without both start times, we cannot rule out that the pid has been reused by another process.
   return processState.kind === 'alive' && processState.started !== null && started !== null ? 'alive' : 'unknown';
 }

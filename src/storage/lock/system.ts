@@ -13,7 +13,7 @@ import type { PidScope, ProcessState } from './record.ts';
  */
 
 /** The identity of the current process, and a way to look up other processes on the same machine. */
-export interface SystemFacts {
+export interface SystemInfo {
   readonly pid: number;
   readonly host: string;
   readonly place: PidScope;
@@ -23,7 +23,7 @@ export interface SystemFacts {
   stateOf(pid: number): ProcessState;
 }
 
-export function systemFacts({ processesBy }: Platform = thisPlatform): SystemFacts {
+export function systemFacts({ processesBy }: Platform = thisPlatform): SystemInfo {
   const { pid } = process;
   const place = PID_SCOPE_READERS[processesBy]();
   const detailsOf = processesBy === 'proc' ? readStat : () => null;

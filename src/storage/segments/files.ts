@@ -84,7 +84,7 @@ export function isTemporary(name: string): boolean {
   return TEMPORARY_NAME.test(name);
 }
 
-export function walDamaged(path: string, offset: number, problem: string, cause?: unknown): RaftkvError {
+export function walCorruptError(path: string, offset: number, problem: string, cause?: unknown): RaftkvError {
   return new RaftkvError(
     'WAL_DAMAGED',
     `the log file ${path} is corrupt at byte ${offset}: ${problem}`,
@@ -96,12 +96,12 @@ export function walDamaged(path: string, offset: number, problem: string, cause?
 }
 
 /** Builds the error for a file that belongs to cluster `found` instead of this node's cluster, `clusterName`. */
-export function foreignFile(path: string, found: string, clusterName: string): RaftkvError {
+export function wrongClusterError(path: string, found: string, clusterName: string): RaftkvError {
   const problem = `${path} belongs to cluster "${printable(found)}", not "${clusterName}"`;
-  return new RaftkvError('DATA_DIR_FOREIGN', problem, FOREIGN_REMEDY);
+  return new RaftkvError('DATA_DIR_FOREIGN', problem, WRONG_CLUSTER_REMEDY);
 }
 
-export const FOREIGN_REMEDY =
+export const WRONG_CLUSTER_REMEDY =
   'Nothing was changed. Correct `cluster` or `dataDir` in the configuration, or the id of the node, so that they match the data.';
 
 /** The settings shared by all new segments of a log. */
@@ -162,7 +162,7 @@ async function readHeader(path: string, file: DiskFile): Promise<SegmentHeader> 
   const sector = Buffer.alloc(SECTOR_BYTES);
   const bytes = await readOrReportCorruption(path, file, sector, SECTOR_BYTES, 0);
   const header = readSegmentHeader(sector.subarray(0, bytes));
-  if (header === null) throw walDamaged(path, 0, 'the segment header is corrupt');
+  if (header === null) throw walCorruptError(path, 0, 'the segment header is corrupt');
   return header;
 }
 
@@ -243,7 +243,7 @@ async function readOrReportCorruption(
     return await file.read(buffer, 0, length, position);
   } catch (error) {
     if (!isUnreadable(error)) throw error;
-    throw walDamaged(path, position, `the disk cannot read it (${error.message})`, error);
+    throw walCorruptError(path, position, `the disk cannot read it (${error.message})`, error);
   }
 }
 
@@ -261,9 +261,9 @@ async function readExpectedHeader(
   const header = await readHeader(path, file);
   const versionError = faultOfVersion(path, 'log format', header.version, LOG_VERSIONS);
   if (versionError !== null) throw versionError;
-  if (header.clusterName !== clusterName) throw foreignFile(path, header.clusterName, clusterName);
+  if (header.clusterName !== clusterName) throw wrongClusterError(path, header.clusterName, clusterName);
   if (header.number !== number)
-    throw walDamaged(path, 16, `the header says segment ${header.number}, which does not match the file name`);
+    throw walCorruptError(path, 16, `the header says segment ${header.number}, which does not match the file name`);
   return header;
 }
 

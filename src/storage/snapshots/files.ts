@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import { type Disk, moveFiles, withFile } from '../disk/disk.ts';
-import { foreignFile } from '../segments/files.ts';
+import { wrongClusterError } from '../segments/files.ts';
 import { readSnapshotFile, readSnapshotHead, type SnapshotFileHead, snapshotDamaged } from './reader.ts';
 import type {
   SnapshotHead,
@@ -44,7 +44,7 @@ export interface SnapshotsOptions {
 }
 
 /** The most bytes that one `Snapshots.read` returns. The peer chooses the request length, so this bounds memory use. */
-export const SNAPSHOT_PIECE_BYTES_MAX = 4 * 1024 * 1024;
+export const SNAPSHOT_READ_BYTES_MAX = 4 * 1024 * 1024;
 
 const SNAPSHOT_NAME = /^\d{16}-\d+\.snapshot$/;
 const WRITING_SUFFIX = '.tmp';
@@ -194,7 +194,7 @@ class SnapshotFiles implements Snapshots {
     const stored = this.#find(index, term);
     if (stored === undefined || (stored.holdCount === 0 && stored !== this.#newestFile())) return null;
     const { path, byteLength } = stored.info;
-    const wanted = Math.max(0, Math.min(length, SNAPSHOT_PIECE_BYTES_MAX, byteLength - offset));
+    const wanted = Math.max(0, Math.min(length, SNAPSHOT_READ_BYTES_MAX, byteLength - offset));
     stored.holdCount++;
     try {
       const bytes = Buffer.allocUnsafeSlow(wanted);
@@ -354,7 +354,7 @@ class SnapshotFiles implements Snapshots {
 
   #checkClusterName(head: SnapshotFileHead, path: string): void {
     if (head.clusterName === this.#options.clusterName) return;
-    throw foreignFile(path, head.clusterName, this.#options.clusterName);
+    throw wrongClusterError(path, head.clusterName, this.#options.clusterName);
   }
 
   /** Runs `work` after all earlier operations that change the set of files. */

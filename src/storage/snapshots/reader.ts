@@ -58,15 +58,15 @@ export function readSnapshotHead(disk: Disk, path: string): Promise<SnapshotFile
  */
 export function readSnapshotFile(disk: Disk, path: string, onChunk: OnChunk): Promise<SnapshotFileHead> {
   return withFile(disk, path, async (file) => {
-    const ends = await readHeadAndTrailer(file, path);
-    const source = new ReadAhead(file, ends.chunksOffset);
-    const end = ends.head.byteLength - SNAPSHOT_TRAILER_BYTES;
+    const bounds = await readHeadAndTrailer(file, path);
+    const source = new ReadAhead(file, bounds.chunksOffset);
+    const end = bounds.head.byteLength - SNAPSHOT_TRAILER_BYTES;
     try {
-      checkChunks(await readChunks(source, path, { ...ends, end }, onChunk), ends.trailer, path);
+      checkChunks(await readChunks(source, path, { ...bounds, end }, onChunk), bounds.trailer, path);
     } finally {
       await source.stop();
     }
-    return ends.head;
+    return bounds.head;
   });
 }
 
@@ -81,17 +81,17 @@ export async function readSnapshotStream(
 ): Promise<SnapshotFileHead> {
   const bytes = new StreamSource(stream);
   try {
-    const header = readHeader(await bytes.take(SNAPSHOT_HEADER_BYTES), name);
-    const configuration = Buffer.from(await bytes.take(header.configurationBytes));
+    const header = readHeader(await bytes.read(SNAPSHOT_HEADER_BYTES), name);
+    const configuration = Buffer.from(await bytes.read(header.configurationBytes));
     checkConfiguration(configuration, header, name);
     const chunksOffset = SNAPSHOT_HEADER_BYTES + configuration.length;
     const found = await readChunks(bytes, name, { chunksOffset, chain: header.chain, end: null }, onChunk);
-    const trailerRemainder = await bytes.take(SNAPSHOT_TRAILER_BYTES - CHUNK_HEADER_BYTES);
+    const trailerRemainder = await bytes.read(SNAPSHOT_TRAILER_BYTES - CHUNK_HEADER_BYTES);
     const trailer = readSnapshotTrailer(Buffer.concat([found.next, trailerRemainder]));
     const size = found.end + SNAPSHOT_TRAILER_BYTES;
     checkTrailer(trailer, found.end, size, name);
     checkChunks(found, trailer, name);
-    if ((await bytes.take(1)).length > 0) throw snapshotDamaged(name, size, 'unexpected data follows the trailer');
+    if ((await bytes.read(1)).length > 0) throw snapshotDamaged(name, size, 'unexpected data follows the trailer');
     return headOf(header, configuration, trailer);
   } finally {
     await bytes.stop();
@@ -179,7 +179,7 @@ function truncatedError(path: string, size: number): RaftkvError {
  * A sequential byte reader. A returned buffer is valid until the next call, and is shorter than `length` only at EOF.
  */
 interface ByteSource {
-  take(length: number): Promise<Buffer>;
+  read(length: number): Promise<Buffer>;
 }
 
 interface ChunkSummary {
@@ -202,7 +202,7 @@ async function readChunks(
   let position = at.chunksOffset;
   let chain = at.chain;
   let chunks = 0;
-  let header = Buffer.from(await source.take(CHUNK_HEADER_BYTES));
+  let header = Buffer.from(await source.read(CHUNK_HEADER_BYTES));
   while (position < end) {
     if (at.end === null && header.length < CHUNK_HEADER_BYTES) throw truncatedError(path, position + header.length);
     const length = header.length < CHUNK_HEADER_BYTES ? null : chunkLength(header);
@@ -212,7 +212,7 @@ async function readChunks(
       throw snapshotDamaged(path, position, `chunk ${chunks + 1} has an invalid length`);
     }
     // Read the body together with the next chunk's header, or with the start of the trailer.
-    const bytes = await source.take(length + CHUNK_HEADER_BYTES);
+    const bytes = await source.read(length + CHUNK_HEADER_BYTES);
     const body = bytes.subarray(0, length);
     if (at.end === null && body.length < length)
       throw truncatedError(path, position + CHUNK_HEADER_BYTES + body.length);
@@ -260,7 +260,7 @@ class ReadAhead implements ByteSource {
     this.#next = this.#read(Buffer.allocUnsafeSlow(READ_BYTES));
   }
 
-  async take(length: number): Promise<Buffer> {
+  async read(length: number): Promise<Buffer> {
     if (length <= this.#unread.length) return this.#readBuffered(length);
     if (this.#joined.length < length) this.#joined = Buffer.allocUnsafeSlow(length);
     let joined = this.#readBuffered(length).copy(this.#joined);
@@ -306,7 +306,7 @@ class StreamSource implements ByteSource {
     this.#iterator = stream[Symbol.asyncIterator]();
   }
 
-  async take(length: number): Promise<Buffer> {
+  async read(length: number): Promise<Buffer> {
     const parts = [this.#unread];
     let taken = this.#unread.length;
     while (taken < length) {

@@ -56,7 +56,7 @@ export interface Snapshots {
   verify(index: number, term: number): Promise<void>;
   /**
    * Reads a range of raw, unverified bytes from a snapshot file, for a transfer. Returns null if the snapshot is
-   * neither the newest nor held, or turns out to be truncated. Returns at most SNAPSHOT_PIECE_BYTES_MAX bytes, and
+   * neither the newest nor held, or turns out to be truncated. Returns at most SNAPSHOT_READ_BYTES_MAX bytes, and
    * fewer than `length` at the end of the file.
    */
   read(index: number, term: number, offset: number, length: number): Promise<SnapshotPiece | null>;

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { readUint64 } from '../../base/uint64.ts';
 import { type Disk, type DiskFile, withFile } from '../disk/disk.ts';
-import { readSectors, segmentName, walDamaged } from '../segments/files.ts';
+import { readSectors, segmentName, walCorruptError } from '../segments/files.ts';
 import { RECORD_HEADER_BYTES, SECTOR_BYTES, verifyRecord } from '../segments/format.ts';
 
 /** The in-memory index from log index to on-disk location, and reading entries back from the WAL with it. */
@@ -199,10 +199,10 @@ async function readRun(file: DiskFile, path: string, run: readonly EntryLocation
   for (const { index, offset, length, chainBefore } of run) {
     const at = offset - sectors.contentBytesIn(start);
     if (content === null || verifyRecord(content, at, at + length, chainBefore) !== length) {
-      throw walDamaged(path, sectors.positionOf(offset), `entry ${index} is corrupt on disk`);
+      throw walCorruptError(path, sectors.positionOf(offset), `entry ${index} is corrupt on disk`);
     }
     if (readUint64(content, at + 12) !== index)
-      throw walDamaged(
+      throw walCorruptError(
         path,
         sectors.positionOf(offset),
         `a different entry is stored at the location of entry ${index}`,

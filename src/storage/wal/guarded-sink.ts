@@ -23,7 +23,7 @@ export class GuardedSink {
     this.#sink = sink;
   }
 
-  get begin(): LogBase {
+  get snapshotBase(): LogBase {
     return this.#sink.begin;
   }
 
@@ -37,7 +37,7 @@ export class GuardedSink {
     if (type === RECORD_ENTRY) {
       // There is a gap between the snapshot and the log. Either a later record with a lower index will overwrite this
       // entry, or the log is corrupt.
-      if (firstIndex > this.begin.index + 1) return;
+      if (firstIndex > this.snapshotBase.index + 1) return;
       // Skip entries that follow a rejected entry.
       if (this.#rejection !== null && index > this.#rejection.index) return;
     }

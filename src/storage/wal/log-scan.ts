@@ -8,7 +8,7 @@ import {
   SegmentReader,
   scanTail,
   segmentName,
-  walDamaged,
+  walCorruptError,
   writeZeros,
 } from '../segments/files.ts';
 import {
@@ -189,8 +189,8 @@ export class LogScan {
 
   #missingSegmentError(number: number, last: number): RaftkvError {
     const name = segmentName(number);
-    if (number < last) return walDamaged(this.#directory, 0, `the segment ${name} is missing`);
-    return walDamaged(this.#directory, 0, `the next segment ${name} is missing`);
+    if (number < last) return walCorruptError(this.#directory, 0, `the segment ${name} is missing`);
+    return walCorruptError(this.#directory, 0, `the next segment ${name} is missing`);
   }
 
   async #openSegment(number: number): Promise<Segment> {
@@ -210,7 +210,7 @@ export class LogScan {
     let position = SECTOR_BYTES;
     for (;;) {
       if (position + SECTOR_BYTES > segment.filledTo) {
-        throw walDamaged(
+        throw walCorruptError(
           segment.path,
           position,
           'the file was truncated: it ends where a block or free sector is expected',
@@ -325,7 +325,7 @@ export class LogScan {
     if (this.#baseIndex < 0 && this.#locations.isEmpty)
       return 'the start of the log is unknown: it has no entry and no log reset';
     const { firstIndex } = this.#locations;
-    const { index } = this.#sink.begin;
+    const { index } = this.#sink.snapshotBase;
     if (firstIndex <= index + 1) return null;
     return `the log begins with entry ${firstIndex}, but the newest snapshot ends at ${index}`;
   }
@@ -350,13 +350,13 @@ export class LogScan {
       const { blockPosition: blockAt, writtenEnd } = await scanTail(each, reader, from, headersFrom);
       if (blockAt >= 0) {
         const proof = `a valid block follows at byte ${blockAt} of ${each.path}`;
-        throw walDamaged(segment.path, position, `${reason}, but ${proof}, so the corrupt data had been durable`);
+        throw walCorruptError(segment.path, position, `${reason}, but ${proof}, so the corrupt data had been durable`);
       }
       if (writtenEnd > 0) tornRanges.push({ segment: each, from, to: writtenEnd });
     }
-    if (!isTorn) throw walDamaged(segment.path, position, reason);
+    if (!isTorn) throw walCorruptError(segment.path, position, reason);
     const problem = this.#findStartProblem();
-    if (problem !== null) throw walDamaged(this.#directory, 0, problem);
+    if (problem !== null) throw walCorruptError(this.#directory, 0, problem);
     let tornBytes = 0;
     for (const { segment: each, from, to } of tornRanges) {
       await writeZeros(each.bufferedFile, from, to);

@@ -2,7 +2,14 @@ import { join } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import { newerRemedy } from '../../base/versions.ts';
-import { closeSegment, isTemporary, repairName, repairNumber, segmentNumbers, walDamaged } from '../segments/files.ts';
+import {
+  closeSegment,
+  isTemporary,
+  repairName,
+  repairNumber,
+  segmentNumbers,
+  walCorruptError,
+} from '../segments/files.ts';
 import { GuardedSink } from './guarded-sink.ts';
 import { LogScan } from './log-scan.ts';
 import { completeRepair, prepareRepair, type RepairContext } from './salvage.ts';
@@ -93,10 +100,10 @@ async function scanLog(
   const interrupted = repairNumber(names);
   if (interrupted !== null) {
     const path = join(directory, repairName(interrupted));
-    throw walDamaged(path, 0, 'a repair of the log was interrupted and must be completed');
+    throw walCorruptError(path, 0, 'a repair of the log was interrupted and must be completed');
   }
   if (numbers.length > 0) return scan.run();
-  if (mustExist) throw walDamaged(directory, 0, 'the log is missing: this node had one before');
+  if (mustExist) throw walCorruptError(directory, 0, 'the log is missing: this node had one before');
   return null;
 }
 

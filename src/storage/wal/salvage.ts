@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { type Disk, type DiskFile, moveFiles, withFile, writeFully } from '../disk/disk.ts';
-import { createSegmentFile, repairName, segmentName, segmentNumbers, walDamaged } from '../segments/files.ts';
+import { createSegmentFile, repairName, segmentName, segmentNumbers, walCorruptError } from '../segments/files.ts';
 import {
   encodeLogReset,
   encodeSegmentHeader,
@@ -73,7 +73,7 @@ async function copyIntactBlocks(disk: Disk, directory: string, intact: IntactPre
     for (let position = 0; position < intact.bytes; position += buffer.length) {
       const length = Math.min(buffer.length, intact.bytes - position);
       const bytes = await from.read(buffer, 0, length, position);
-      if (bytes < length) throw walDamaged(path, position + bytes, 'the file was truncated while it was copied');
+      if (bytes < length) throw walCorruptError(path, position + bytes, 'the file was truncated while it was copied');
       await writeFully(to, buffer, length, position);
     }
   });
@@ -109,9 +109,9 @@ export async function completeRepair(
   quarantineDirectory: string,
 ): Promise<void> {
   const { disk, directory } = context;
-  const damaged = segmentNumbers(await disk.list(directory)).filter((each) => each >= number);
+  const corruptSegments = segmentNumbers(await disk.list(directory)).filter((each) => each >= number);
   const usedNames = new Set(await disk.list(quarantineDirectory));
-  await moveFiles(disk, directory, damaged.reverse().map(segmentName), quarantineDirectory, (name) =>
+  await moveFiles(disk, directory, corruptSegments.reverse().map(segmentName), quarantineDirectory, (name) =>
     unusedName(name, usedNames),
   );
   await disk.rename(join(directory, repairName(number)), join(directory, segmentName(number)));
@@ -120,8 +120,8 @@ export async function completeRepair(
 
 /** Picks a name that is not in use in the quarantine directory, so that files from an earlier repair survive. */
 function unusedName(name: string, usedNames: Set<string>): string {
-  let free = name;
-  for (let copy = 2; usedNames.has(free); copy++) free = `${name}.${copy}`;
-  usedNames.add(free);
-  return free;
+  let candidate = name;
+  for (let copy = 2; usedNames.has(candidate); copy++) candidate = `${name}.${copy}`;
+  usedNames.add(candidate);
+  return candidate;
 }

@@ -49,7 +49,7 @@ export interface WalOptions<Sink extends RecoverySink> extends Omit<RecoverLogOp
   readonly limits?: Partial<WalLimits>;
 }
 
-export interface OpenedWal<Sink> {
+export interface OpenWalResult<Sink> {
   readonly wal: Wal;
   readonly report: RecoveryReport;
   /** The sink that the log was replayed into. */
@@ -60,7 +60,7 @@ export interface OpenedWal<Sink> {
  * Recovers the existing log, or creates a new one.
  * @throws RaftkvError WAL_DAMAGED, FORMAT_UNSUPPORTED, DATA_DIR_FOREIGN, CONFIG_INVALID; I/O errors
  */
-export async function openWal<Sink extends RecoverySink>(options: WalOptions<Sink>): Promise<OpenedWal<Sink>> {
+export async function openWal<Sink extends RecoverySink>(options: WalOptions<Sink>): Promise<OpenWalResult<Sink>> {
   const { disk, clock, directory, clusterName, logger } = options;
   const limits = { ...WAL_LIMITS, ...options.limits };
   checkLimits(limits, clusterName);

@@ -75,7 +75,7 @@ queueMicrotask(write.done);`,
     test: 'test/storage/wal/corruption.test.ts',
     file: 'storage/wal/log-scan.ts',
     within: '#truncateTail',
-    find: 'if (!isTorn) throw walDamaged(segment.path, position, reason);',
+    find: 'if (!isTorn) throw walCorruptError(segment.path, position, reason);',
     replace: '',
   },
   {

@@ -123,7 +123,7 @@ describe('the data directory lock', () => {
   );
 
   it('is watched by a process on another host, which logs that it is waiting', async () => {
-    await lock({ facts: { ...systemFacts(), host: 'db1', place: { boot: 'another', pidNamespace: 'another' } } });
+    await lock({ system: { ...systemFacts(), host: 'db1', place: { boot: 'another', pidNamespace: 'another' } } });
     const log: string[] = [];
     const logger = { ...silentLogger, warn: (_fields: object, message: string) => void log.push(message) };
     await expect(lock({ logger })).rejects.toMatchObject({
@@ -138,7 +138,7 @@ describe('the data directory lock', () => {
   });
 
   it('is not acquired by a process that is aborted while watching', async () => {
-    await lock({ facts: { ...systemFacts(), place: { boot: 'another', pidNamespace: 'another' } } });
+    await lock({ system: { ...systemFacts(), place: { boot: 'another', pidNamespace: 'another' } } });
     const stopping = new AbortController();
     const logger = { ...silentLogger, warn: () => stopping.abort('stopping') };
     await expect(lock({ logger, signal: stopping.signal })).rejects.toBe('stopping');

@@ -4,7 +4,7 @@ import { crc32 } from 'node:zlib';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { RaftkvError } from '../../../src/base/errors.ts';
 import { fileDisk } from '../../../src/storage/disk/disk.ts';
-import { SNAPSHOT_PIECE_BYTES_MAX, snapshotName } from '../../../src/storage/snapshots/files.ts';
+import { SNAPSHOT_READ_BYTES_MAX, snapshotName } from '../../../src/storage/snapshots/files.ts';
 import { readSnapshotFile, readSnapshotHead } from '../../../src/storage/snapshots/reader.ts';
 import { VERIFY_ONLY } from '../../../src/storage/snapshots/types.ts';
 import { writeSnapshotFile } from '../../../src/storage/snapshots/writer.ts';
@@ -29,7 +29,7 @@ const pathOf = (index: number, term = 3) => `${DIRECTORY}/${snapshotName(index, 
 const filesIn = (disk: MemoryDisk) => disk.paths().filter((path) => path.startsWith(`${DIRECTORY}/`));
 
 /** Creates two snapshots in one directory, as left by a crash before the older was removed. */
-async function folderOfTwo(): Promise<MemoryDisk> {
+async function directoryWithTwoSnapshots(): Promise<MemoryDisk> {
   const disk = new MemoryDisk();
   const snapshots = await openFolder(disk);
   await writeSnapshot(snapshots, 10);
@@ -273,7 +273,7 @@ describe('snapshot corruption', () => {
 
   it('in the newest file causes the next older snapshot to be loaded', async () => {
     for (const byte of [3, 600, 700]) {
-      const disk = await folderOfTwo();
+      const disk = await directoryWithTwoSnapshots();
       disk.flipBit(pathOf(20), byte * 8);
       const rotten = disk.contentOf(pathOf(20));
       const errors: RaftkvError[] = [];
@@ -295,7 +295,7 @@ describe('snapshot corruption', () => {
 
   it('is thrown, with no file touched, if quarantine is disabled', async () => {
     for (const byte of [3, 700]) {
-      const disk = await folderOfTwo();
+      const disk = await directoryWithTwoSnapshots();
       disk.plant(`${pathOf(40)}.tmp`, Buffer.from('x'));
       disk.flipBit(pathOf(20), byte * 8);
       const before = disk.paths();
@@ -352,7 +352,7 @@ describe('snapshot corruption', () => {
   it.each(['chunk', 'end'] as const)(
     'includes corruption that only the reader detects, at each %s, but not other reader errors',
     async (at) => {
-      const disk = await folderOfTwo();
+      const disk = await directoryWithTwoSnapshots();
       const snapshots = await openFolder(disk);
       const failing = (error: Error) => ({
         ...VERIFY_ONLY,
@@ -369,7 +369,7 @@ describe('snapshot corruption', () => {
   );
 
   it('does not include I/O errors', async () => {
-    const disk = await folderOfTwo();
+    const disk = await directoryWithTwoSnapshots();
     const snapshots = await openFolder(disk);
     disk.failOnce('EIO', ({ kind }) => kind === 'read');
     await expect(loadAll(snapshots)).rejects.toMatchObject({ code: 'EIO' });
@@ -380,7 +380,7 @@ describe('snapshot corruption', () => {
 
 describe('an old snapshot left by a crash', () => {
   it('is removed only after the newest has been fully loaded', async () => {
-    const disk = await folderOfTwo();
+    const disk = await directoryWithTwoSnapshots();
     const snapshots = await openFolder(disk);
     expect(filesIn(disk)).toEqual([pathOf(10), pathOf(20)]);
     expect(await loadAll(snapshots)).toEqual(chunksOf(20));
@@ -392,7 +392,7 @@ describe('a transfer', () => {
   it('reads any range of the newest snapshot, and returns null for any other snapshot', async () => {
     const disk = new MemoryDisk();
     const snapshots = await openFolder(disk);
-    await writeSnapshot(snapshots, 10, { chunks: [Buffer.alloc(SNAPSHOT_PIECE_BYTES_MAX, 'xyz')] });
+    await writeSnapshot(snapshots, 10, { chunks: [Buffer.alloc(SNAPSHOT_READ_BYTES_MAX, 'xyz')] });
     const content = disk.contentOf(pathOf(10));
     const byteLength = content.length;
     for (const [offset, length] of [
@@ -406,7 +406,7 @@ describe('a transfer', () => {
       expect(piece?.byteLength).toBe(byteLength);
       expect(piece?.bytes.equals(content.subarray(offset, offset + length))).toBe(true);
     }
-    expect((await snapshots.read(10, 3, 0, 1e12))?.bytes.length).toBe(SNAPSHOT_PIECE_BYTES_MAX);
+    expect((await snapshots.read(10, 3, 0, 1e12))?.bytes.length).toBe(SNAPSHOT_READ_BYTES_MAX);
     expect(await snapshots.read(10, 4, 0, 10)).toBe(null);
     expect(await snapshots.read(9, 3, 0, 10)).toBe(null);
   });

@@ -2,12 +2,12 @@ import { describe, expect, it } from 'vitest';
 import { RaftkvError } from '../../../src/base/errors.ts';
 import type { LogBase } from '../../../src/storage/wal/types.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
-import { append, errorOf, type OpenChoices, open, SMALL } from './harness.ts';
+import { append, errorOf, type OpenOptions, open, SMALL } from './harness.ts';
 
 const SEGMENT = '/node/wal/0000000000000001.wal';
 
 /** Rejects records that start with "new", as a binary rejects an entry from a later release. */
-function refuseNew(bytes: Buffer): void {
+function rejectNew(bytes: Buffer): void {
   if (bytes.toString().startsWith('new')) throw new RaftkvError('FORMAT_UNSUPPORTED', `does not know "${bytes}"`);
 }
 
@@ -27,7 +27,7 @@ async function write(disk: MemoryDisk, text: string, choices: { firstIndex?: num
   await wal.close();
 }
 
-const openOlder = (disk: MemoryDisk, choices: OpenChoices = {}) => open(disk, { ...choices, check: refuseNew });
+const openOlder = (disk: MemoryDisk, choices: OpenOptions = {}) => open(disk, { ...choices, check: rejectNew });
 
 describe('an entry that the sink rejects', () => {
   it('fails startup and leaves the log unchanged', async () => {

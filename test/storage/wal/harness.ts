@@ -31,7 +31,7 @@ export interface Opened {
 }
 
 /** Optional overrides for opening the log in a test. */
-export interface OpenChoices {
+export interface OpenOptions {
   readonly limits?: Partial<WalLimits>;
   readonly directory?: string;
   readonly mustExist?: boolean;
@@ -47,7 +47,7 @@ export interface OpenChoices {
 
 export const NO_SNAPSHOT: LogBase = { index: 0, term: 0 };
 
-export async function open(disk: Disk, choices: OpenChoices = {}): Promise<Opened> {
+export async function open(disk: Disk, choices: OpenOptions = {}): Promise<Opened> {
   const { limits = SMALL, directory = '/node/wal', mustExist = false, clusterName = 'test' } = choices;
   const { begin = NO_SNAPSHOT, onDamage = null, clock = systemClock, version = () => 1, check = () => {} } = choices;
   let base = 0;
