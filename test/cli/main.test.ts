@@ -205,7 +205,7 @@ describe.concurrent('raftkv', () => {
     expect(code).toBe(1);
     expect(stderr).toBe(
       'raftkv: bad.json: the configuration has 2 problems\n' +
-        '  RAFTKV_DATA_DIR (dataDir): must be the path of a folder, not ""\n' +
+        '  RAFTKV_DATA_DIR (dataDir): must be the path of a directory, not ""\n' +
         '  nodes: must name at least one node, not []\n' +
         'Correct these settings and start again.\n(CONFIG_INVALID)\n',
     );

@@ -177,7 +177,7 @@ describe('a cluster with TLS everywhere and a password', () => {
     await cluster.start(2);
     await cluster.serving(2);
     expect(cluster.lines().join('\n')).toMatch(
-      /dataDir: \S+node-2 can be read by every user of this machine; chmod 700 it/,
+      /dataDir: \S+node-2 is readable by every user on this machine; chmod 700 it/,
     );
   });
 

@@ -95,7 +95,7 @@ describe('the secrets of a node', () => {
     writeFileSync(paths.ca, (await (await newAuthority()).client()).ca);
     await reload();
     expect(replaced).toHaveLength(1);
-    expect(logged.at(-1)?.message).toMatch(/no authority in ca has signed .*; keeping the previously loaded files/);
+    expect(logged.at(-1)?.message).toMatch(/no CA certificate in ca has signed .*; keeping the previously loaded files/);
 
     writeFileSync(join(folder, 'node-1.key'), 'no key');
     writeFileSync(authFile, 'ada:better\n');
@@ -191,7 +191,7 @@ describe('the secrets of a node', () => {
     const { stop } = follow(() => {});
     const warnings = () => {
       const messages = logged.map(({ message }) =>
-        /certificate (\S+ \S+) in .* (has expired|expires) on/.exec(message),
+        /certificate (\S+ \S+) in .* (expired|expires) on/.exec(message),
       );
       logged = [];
       return messages.map((match) => match?.slice(1).join(' '));
@@ -203,11 +203,11 @@ describe('the secrets of a node', () => {
     // The authority of the test is valid for one day.
     expect(warnings()).toEqual(['CN=test CA expires']);
     await nextDay();
-    expect(warnings()).toEqual(['CN=test CA has expired']);
+    expect(warnings()).toEqual(['CN=test CA expired']);
     await nextDay();
-    expect(warnings()).toEqual(['CN=node 1 expires', 'CN=test CA has expired']);
+    expect(warnings()).toEqual(['CN=node 1 expires', 'CN=test CA expired']);
     await nextDay();
-    expect(warnings()).toEqual(['CN=node 1 expires', 'CN=test CA has expired']);
+    expect(warnings()).toEqual(['CN=node 1 expires', 'CN=test CA expired']);
     stop();
     expect(manual.pending()).toBe(0);
   });

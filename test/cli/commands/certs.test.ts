@@ -142,12 +142,12 @@ describe('the TLS files', () => {
     [
       'another authority',
       async () => (await newAuthority()).client().then(({ ca }) => ca),
-      /no authority in ca has signed/,
+      /no CA certificate in ca has signed/,
     ],
     [
       'half an authority behind it',
       async () => `${read('ca.crt')}${`${read('ca.crt')}`.slice(0, 300)}`,
-      /whole PEM blocks/,
+      /an incomplete PEM block/,
     ],
     [
       'a damaged authority behind it',
@@ -175,7 +175,7 @@ describe('the TLS files', () => {
     for (const [name, pem] of Object.entries(expired))
       writeFileSync(join(folder, `expired.${name}`), pem, { mode: 0o600 });
     const { config, tls } = configured({ ca: 'expired.ca', cert: 'expired.cert', key: 'expired.key' });
-    expect(() => readNodeTls(tls, config, 1)).toThrow(/CN=node 1 has expired on/);
+    expect(() => readNodeTls(tls, config, 1)).toThrow(/CN=node 1 expired on/);
   });
 
   it("default to a node's files for an operator without a client certificate", () => {

@@ -216,7 +216,7 @@ describe('raftkv log verify', () => {
 
   it('reports an entry whose predecessor does not match the log', async () => {
     expect(await logVerifyCommand(await makeNode(1, { lastNames: 77 }), { json: false })).toBe(1);
-    expect(output).toContain('entry 13 names another digest of the entry before it than that entry has');
+    expect(output).toContain('entry 13 records a digest that does not match the previous entry');
   });
 
   it('reports a missing log or snapshot', async () => {
