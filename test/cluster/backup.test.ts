@@ -99,7 +99,7 @@ describe('a backup', () => {
     const save = raftkv('save', '-', '--config', cluster.operatorFile);
     const restore = raftkv('restore', '-', '--config', five.operatorFile, '--data-dir', `"${data}"`);
     const { stdout, stderr } = await promisify(execFile)('sh', ['-c', `${save} | gzip -1 | gunzip | ${restore}`]);
-    expect(stderr).toMatch(/^Sent a backup up to entry \d+, from node \d, to the standard output/);
+    expect(stderr).toMatch(/^Sent a backup up to entry \d+, from node \d, to standard output/);
     expect(stdout).toMatch(/^Restored \d+ items/);
   });
 

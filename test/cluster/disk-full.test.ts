@@ -127,7 +127,7 @@ describe.skipIf(obstacle !== '')('full disks of all nodes', () => {
     }
     for (const id of NODES) expect(await differencesAt(cluster, id, stored)).toEqual([]);
     const refusing = await cluster.command('status');
-    expect(refusing.stdout).toContain('leads, but writes are refused.\n');
+    expect(refusing.stdout).toContain('leads, but writes are rejected.\n');
     for (const id of NODES) expect(refusing.stdout).toContain(`Health problem: the disk of node ${id} is full`);
     expect(refusing.code).toBe(1);
     const [restarted = 0] = await cluster.followers();

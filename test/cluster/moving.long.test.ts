@@ -69,7 +69,7 @@ describe('the nodes of a cluster', () => {
       await load.avoid(id);
       await load.progress(BETWEEN);
       expect(await done('member', 'update', `${id}`, '--host', '127.0.0.2')).toContain(
-        `Node ${id} is dialed at 127.0.0.2:`,
+        `Node ${id} now has the peer address 127.0.0.2:`,
       );
       await restartAt(id, '127.0.0.2');
       await load.avoid();
@@ -99,7 +99,7 @@ describe('the nodes of a cluster', () => {
       [3, '127.0.0.2', true],
     ]);
     expect(status.healthProblems).toEqual(
-      [1, 3].map((id) => `node ${id} is at 127.0.0.2, but cluster.json has another host`),
+      [1, 3].map((id) => `node ${id} is at 127.0.0.2, but cluster.json lists a different host`),
     );
   });
 
