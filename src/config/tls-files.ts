@@ -84,8 +84,8 @@ export function readOperatorTls(tls: TlsConfig, { cluster, nodes }: Config): Tls
 }
 
 /** Reads CA certificates for verifying servers outside the cluster. @throws RaftkvError TLS_INVALID */
-export function readAuthorities(file: string): Buffer {
-  return Buffer.from(checked(file, () => readPem(file)));
+export function readCaBundle(file: string): Buffer {
+  return Buffer.from(withTlsFileError(file, () => readPem(file)));
 }
 
 function substituteNodeId(path: string, nodeId: number): string {
@@ -93,16 +93,16 @@ function substituteNodeId(path: string, nodeId: number): string {
 }
 
 function readTls(caFile: string, certFile: string, keyFile: string): TlsFiles {
-  const ca = checked(caFile, () => readPem(caFile));
-  const cert = checked(certFile, () => readPem(certFile));
-  const key = checked(keyFile, () => readPem(keyFile, 'key'));
-  const caCertificates = checked(caFile, () => certificatesIn(ca));
-  const chain = checked(certFile, () => certificatesIn(cert));
-  const privateKey = checked(keyFile, () => createPrivateKey(key));
+  const ca = withTlsFileError(caFile, () => readPem(caFile));
+  const cert = withTlsFileError(certFile, () => readPem(certFile));
+  const key = withTlsFileError(keyFile, () => readPem(keyFile, 'key'));
+  const caCertificates = withTlsFileError(caFile, () => certificatesIn(ca));
+  const chain = withTlsFileError(certFile, () => certificatesIn(cert));
+  const privateKey = withTlsFileError(keyFile, () => createPrivateKey(key));
   if (!chain[0]?.checkPrivateKey(privateKey)) throw tlsFileError(keyFile, `is not the key of ${certFile}`);
   const identity = { ca: Buffer.from(ca), cert: Buffer.from(cert), key: Buffer.from(key) };
   // Catch anything else that TLS would reject now, while the old certificates are still in use.
-  checked(certFile, () => createSecureContext({ ...identity }));
+  withTlsFileError(certFile, () => createSecureContext({ ...identity }));
   const problem = findChainProblem(chain, caCertificates);
   if (problem !== '') throw tlsFileError(certFile, `would be rejected by every other node: ${problem} (ca: ${caFile})`);
   const certificates = [
@@ -185,7 +185,7 @@ export function expiryWarnings(certificates: readonly DatedCertificate[], nowMs:
 }
 
 /** Runs `read` and wraps any error in a TLS_INVALID error that names `file`. */
-export function checked<T>(file: string, read: () => T): T {
+export function withTlsFileError<T>(file: string, read: () => T): T {
   try {
     return read();
   } catch (cause) {

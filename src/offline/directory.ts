@@ -20,9 +20,9 @@ import { runStepsSync } from '../storage/lock/held-lock.ts';
 import { type DataDirLock, guardedDisk, LOCK_DIRECTORY, lockDataDir } from '../storage/lock/lock.ts';
 import { currentRecord } from '../storage/lock/protocol.ts';
 import { assessHolder, describeHolder } from '../storage/lock/record.ts';
-import { lockFiles, systemFacts } from '../storage/lock/system.ts';
-import { META_NAME, SNAPSHOTS_FOLDER, WAL_FOLDER } from '../storage/meta.ts';
-import { refuseUnknownFormats } from './formats.ts';
+import { lockFiles, systemInfo } from '../storage/lock/system.ts';
+import { META_NAME, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../storage/meta.ts';
+import { checkFormatsSupported } from './formats.ts';
 
 /**
  * Support for offline tools that work on a stopped node's data directory: locking, file ownership, crash-safe
@@ -36,7 +36,7 @@ import { refuseUnknownFormats } from './formats.ts';
  */
 export async function withNodeStopped<T>(directory: string, work: () => Promise<T>): Promise<T> {
   readdirSync(directory);
-  await refuseUnknownFormats(readOnlyDisk, directory);
+  await checkFormatsSupported(readOnlyDisk, directory);
   const lock = existsSync(join(directory, LOCK_DIRECTORY)) ? await lockIfWritable(directory) : null;
   try {
     if (existsSync(join(directory, REPLACEMENT_DIRECTORY))) {
@@ -57,7 +57,7 @@ export function holderOf(directory: string): string | null {
   const lockDirectory = join(directory, LOCK_DIRECTORY);
   if (!existsSync(lockDirectory)) return null;
   const record = runStepsSync(currentRecord(), lockFiles(lockDirectory));
-  const { place, stateOf } = systemFacts();
+  const { place, stateOf } = systemInfo();
   return assessHolder(record, place, stateOf) === 'alive' ? describeHolder(record) : null;
 }
 
@@ -82,8 +82,8 @@ export async function lockForTool(directory: string): Promise<DataDirLock> {
  * @param work receives a disk that blocks all writes once the lock is lost
  * @throws RaftkvError DATA_DIR_LOCKED, FORMAT_UNSUPPORTED
  */
-export async function changeDirectory<T>(directory: string, work: (disk: Disk) => Promise<T>): Promise<T> {
-  await refuseUnknownFormats(readOnlyDisk, directory);
+export async function withLockedDirectory<T>(directory: string, work: (disk: Disk) => Promise<T>): Promise<T> {
+  await checkFormatsSupported(readOnlyDisk, directory);
   if (!existsSync(directory)) {
     await fileDisk.makeDirectory(directory);
     chownToOwnerOf(dirname(directory), directory);
@@ -143,7 +143,7 @@ async function lockIfWritable(directory: string): Promise<DataDirLock | null> {
 const IGNORED_NAMES = [LOCK_DIRECTORY, 'lost+found'];
 
 /** @throws RaftkvError DATA_DIR_NOT_EMPTY if the directory contains any data */
-export function refuseNonEmpty(directory: string): void {
+export function checkEmpty(directory: string): void {
   if (!existsSync(directory)) return;
   const names = readdirSync(directory).filter((name) => !IGNORED_NAMES.includes(name) && name !== UNFINISHED_DIRECTORY);
   if (names.length === 0) return;
@@ -209,7 +209,7 @@ export async function completeReplacement(disk: Disk, directory: string): Promis
   if (!names.includes(REPLACEMENT_DIRECTORY)) return null;
   const replacement = join(directory, REPLACEMENT_DIRECTORY);
   const replaced = join(replacement, REPLACED_DIRECTORY);
-  for (const name of [SNAPSHOTS_FOLDER, WAL_FOLDER, META_NAME]) {
+  for (const name of [SNAPSHOTS_DIRECTORY, WAL_DIRECTORY, META_NAME]) {
     // A missing entry was already moved before the interruption.
     if (!(await disk.list(replacement)).includes(name)) continue;
     if ((await disk.list(directory)).includes(name)) {
@@ -229,7 +229,7 @@ export async function completeReplacement(disk: Disk, directory: string): Promis
 /** A subdirectory that is a mount point cannot be renamed, so the replacement could never complete. */
 function checkNoMountPoints(directory: string): void {
   const { dev } = lstatSync(directory);
-  for (const name of [SNAPSHOTS_FOLDER, WAL_FOLDER]) {
+  for (const name of [SNAPSHOTS_DIRECTORY, WAL_DIRECTORY]) {
     const path = join(directory, name);
     if ((lstatSync(path, { throwIfNoEntry: false })?.dev ?? dev) === dev) continue;
     throw new RaftkvError(

@@ -8,7 +8,7 @@ import { digestBefore, digestOf, ENTRY_HEADER_BYTES, NO_DIGEST, readEntry } from
 import type { Entry, HardState } from '../raft/state/types.ts';
 import { decodeHardState } from '../replica/log/hard-state.ts';
 import { type Disk, readFile } from '../storage/disk/disk.ts';
-import { META_NAME, type MetaContent, readMeta, SNAPSHOTS_FOLDER, WAL_FOLDER } from '../storage/meta.ts';
+import { META_NAME, type MetaContent, readMeta, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../storage/meta.ts';
 import { closeSegment, segmentName, segmentNumbers, wrongClusterError } from '../storage/segments/files.ts';
 import { readSegmentHeader, SECTOR_BYTES } from '../storage/segments/format.ts';
 import { isSnapshotName } from '../storage/snapshots/files.ts';
@@ -92,7 +92,7 @@ export async function examineNode({
   }
   const newest = snapshots.at(-1);
   const checks = createEntryChecks();
-  const log = await runCheck(join(directory, WAL_FOLDER), async () => {
+  const log = await runCheck(join(directory, WAL_DIRECTORY), async () => {
     const read = await readOfflineLog({
       disk,
       directory,
@@ -116,7 +116,7 @@ export async function examineNode({
 
 /** The snapshot files of a node, oldest first. */
 export async function snapshotPaths(disk: Disk, directory: string): Promise<string[]> {
-  const snapshotsDirectory = join(directory, SNAPSHOTS_FOLDER);
+  const snapshotsDirectory = join(directory, SNAPSHOTS_DIRECTORY);
   return (await disk.list(snapshotsDirectory)).filter(isSnapshotName).map((name) => join(snapshotsDirectory, name));
 }
 
@@ -178,7 +178,7 @@ export async function readRequiredMeta(disk: Disk, directory: string): Promise<M
  * null if none has it.
  */
 async function findClusterName(disk: Disk, directory: string): Promise<string | null> {
-  const wal = join(directory, WAL_FOLDER);
+  const wal = join(directory, WAL_DIRECTORY);
   for (const number of segmentNumbers(await disk.list(wal))) {
     const header = readSegmentHeader(await readFile(disk, join(wal, segmentName(number)), SECTOR_BYTES));
     if (header !== null) return header.clusterName;
@@ -235,7 +235,7 @@ export async function readOfflineLog(options: OfflineLogOptions): Promise<Offlin
   const { disk, snapshotBase: begin } = options;
   let hardState: HardState | null = null;
   let lastTerm = 0;
-  const directory = join(options.directory, WAL_FOLDER);
+  const directory = join(options.directory, WAL_DIRECTORY);
   const { log } = await recoverLog({
     ...options,
     directory,

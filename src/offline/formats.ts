@@ -3,7 +3,7 @@ import { RaftkvError } from '../base/errors.ts';
 import { faultOfVersion, newerRemedy } from '../base/versions.ts';
 import { SnapshotLoader } from '../kv/snapshot.ts';
 import { type Disk, readFile } from '../storage/disk/disk.ts';
-import { readMeta, WAL_FOLDER } from '../storage/meta.ts';
+import { readMeta, WAL_DIRECTORY } from '../storage/meta.ts';
 import { segmentName, segmentNumbers } from '../storage/segments/files.ts';
 import { LOG_VERSIONS, readSegmentHeader, SECTOR_BYTES } from '../storage/segments/format.ts';
 import { readFirstChunk } from '../storage/snapshots/reader.ts';
@@ -17,10 +17,10 @@ import { snapshotPaths } from './examination.ts';
  * to the code that reads the files.
  * @throws RaftkvError FORMAT_UNSUPPORTED
  */
-export async function refuseUnknownFormats(disk: Disk, directory: string): Promise<void> {
+export async function checkFormatsSupported(disk: Disk, directory: string): Promise<void> {
   const meta = await ignoreOtherErrors(() => readMeta(disk, directory));
   const writer = meta?.writer ?? '';
-  const wal = join(directory, WAL_FOLDER);
+  const wal = join(directory, WAL_DIRECTORY);
   for (const number of segmentNumbers(await disk.list(wal))) {
     const path = join(wal, segmentName(number));
     await ignoreOtherErrors(async () => {

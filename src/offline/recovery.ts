@@ -6,7 +6,7 @@ import type { Disk } from '../storage/disk/disk.ts';
 import { checkOwnership } from '../storage/meta.ts';
 import { readSnapshotFile } from '../storage/snapshots/reader.ts';
 import type { LogBase } from '../storage/wal/types.ts';
-import type { BeginningNode, InitialState } from './beginning.ts';
+import type { BootstrapTarget, InitialState } from './bootstrap.ts';
 import { readOfflineLog, readRequiredMeta, snapshotPaths } from './examination.ts';
 
 /**
@@ -21,8 +21,8 @@ import { readOfflineLog, readRequiredMeta, snapshotPaths } from './examination.t
  * @param quarantineDirectory where corrupt log files are moved
  * @throws RaftkvError BACKUP_INVALID if there is no usable data; DATA_DIR_FOREIGN, FORMAT_UNSUPPORTED
  */
-export async function readAllOf(
-  node: BeginningNode,
+export async function recoverState(
+  node: BootstrapTarget,
   readOnlyView: Disk,
   quarantineDirectory: string,
 ): Promise<InitialState> {

@@ -36,7 +36,7 @@ export interface Parts {
   readonly snapshots: Pick<Snapshots, 'newest'>;
   readonly meta: Omit<Meta, 'persist'>;
   readonly stateMachine: StateView;
-  readonly wal: Pick<Wal, 'firstIndex' | 'byteLength' | 'read' | 'indexBehind'>;
+  readonly wal: Pick<Wal, 'firstIndex' | 'byteLength' | 'read' | 'indexBeforeTail'>;
   readonly transport: Pick<Transport, 'send' | 'sendBulk' | 'isUp' | 'problemOf'>;
   readonly metrics: ReplicaMetrics;
   /** Told what the replica does; for tests. */

@@ -26,8 +26,8 @@ import { isSnapshotName } from './snapshots/files.ts';
 export const META_VERSIONS: FormatVersions = { oldest: 3, newest: 3 };
 /** The names of the entries in a data directory. */
 export const META_NAME = 'meta';
-export const WAL_FOLDER = 'wal';
-export const SNAPSHOTS_FOLDER = 'snapshots';
+export const WAL_DIRECTORY = 'wal';
+export const SNAPSHOTS_DIRECTORY = 'snapshots';
 /** Far larger than any real `meta` file. Avoids reading an unrelated large file into memory. */
 const META_BYTES_MAX = 64 * 1024;
 
@@ -162,8 +162,8 @@ async function readOrCreate(options: MetaOptions): Promise<MetaContent> {
 
 /** @throws RaftkvError META_DAMAGED if the directory has a WAL or a snapshot, which means that `meta` was lost */
 async function checkNoOrphanedData(disk: Disk, directory: string): Promise<void> {
-  const wal = join(directory, WAL_FOLDER);
-  const snapshots = join(directory, SNAPSHOTS_FOLDER);
+  const wal = join(directory, WAL_DIRECTORY);
+  const snapshots = join(directory, SNAPSHOTS_DIRECTORY);
   const path = join(directory, META_NAME);
   if (segmentNumbers(await disk.list(wal)).length > 0)
     throw metaCorruptError(path, `is missing, but ${wal} contains a log`);
@@ -185,7 +185,7 @@ async function quarantineAll(disk: Disk, directory: string, quarantineDirectory:
   } else {
     await replaceFile(disk, directory, META_NAME, Buffer.alloc(0));
   }
-  for (const subdirectory of [SNAPSHOTS_FOLDER, WAL_FOLDER]) {
+  for (const subdirectory of [SNAPSHOTS_DIRECTORY, WAL_DIRECTORY]) {
     await moveFiles(
       disk,
       join(directory, subdirectory),

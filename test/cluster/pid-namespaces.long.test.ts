@@ -6,7 +6,7 @@ import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type PortBlock, reservePorts } from '../../src/library/ports.ts';
-import { PATIENCE_MS } from '../../src/storage/lock/protocol.ts';
+import { TAKEOVER_WAIT_MS } from '../../src/storage/lock/protocol.ts';
 
 /**
  * One data directory and several processes, each of which is process 1
@@ -100,14 +100,16 @@ describe.skipIf(UNSHARE === undefined)('processes in pid namespaces of their own
 
     const late = await start();
     expect(late.first.code).toBe('DATA_DIR_LOCKED');
-    expect(late.log.map(({ msg }) => msg).join()).toContain(`waiting up to ${PATIENCE_MS / 1000} s to see whether`);
+    expect(late.log.map(({ msg }) => msg).join()).toContain(
+      `waiting up to ${TAKEOVER_WAIT_MS / 1000} s to see whether`,
+    );
 
     const node = nodeOf(serving.child);
     process.kill(node, 'SIGSTOP');
     const stoppedMs = performance.now();
     const next = await start();
     expect(next.first.msg).toBe('serving');
-    expect(performance.now() - stoppedMs).toBeGreaterThan(PATIENCE_MS);
+    expect(performance.now() - stoppedMs).toBeGreaterThan(TAKEOVER_WAIT_MS);
 
     process.kill(node, 'SIGCONT');
     const lost = await serving.failure();

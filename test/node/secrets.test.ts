@@ -95,7 +95,9 @@ describe('the secrets of a node', () => {
     writeFileSync(paths.ca, (await (await newAuthority()).client()).ca);
     await reload();
     expect(replaced).toHaveLength(1);
-    expect(logged.at(-1)?.message).toMatch(/no CA certificate in ca has signed .*; keeping the previously loaded files/);
+    expect(logged.at(-1)?.message).toMatch(
+      /no CA certificate in ca has signed .*; keeping the previously loaded files/,
+    );
 
     writeFileSync(join(folder, 'node-1.key'), 'no key');
     writeFileSync(authFile, 'ada:better\n');
@@ -190,9 +192,7 @@ describe('the secrets of a node', () => {
     const { follow } = await loadSecrets({ ...secured(), authFile: undefined }, 1, options);
     const { stop } = follow(() => {});
     const warnings = () => {
-      const messages = logged.map(({ message }) =>
-        /certificate (\S+ \S+) in .* (expired|expires) on/.exec(message),
-      );
+      const messages = logged.map(({ message }) => /certificate (\S+ \S+) in .* (expired|expires) on/.exec(message));
       logged = [];
       return messages.map((match) => match?.slice(1).join(' '));
     };

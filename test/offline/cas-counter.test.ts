@@ -3,9 +3,9 @@ import { describe, expect, it } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { Op } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { beginHistory, buildNode } from '../../src/offline/beginning.ts';
+import { bootstrapCluster, buildDataDirectory } from '../../src/offline/bootstrap.ts';
 import { chooseCasStart } from '../../src/offline/cas-counter.ts';
-import { readAllOf } from '../../src/offline/recovery.ts';
+import { recoverState } from '../../src/offline/recovery.ts';
 import { configurationOf } from '../../src/raft/state/configuration.ts';
 import { applyTo, batchOf } from '../kv/harness.ts';
 import { drain, load } from '../kv/snapshot-harness.ts';
@@ -105,10 +105,11 @@ const replaceOnDisk: Replace = async (kind, state, wallMs) => {
   const node = { disk, clock, random: seededRandom(1), clusterName: 'shop', nodeId: 1, walSegmentBytes: 2 ** 25 };
   const before = { ...node, members: [], directory: '/before' };
   const after = { ...before, directory: '/after' };
-  if (kind === 'recover') await buildNode(before, { ...POSITION, state }, configurationOf([1], [], 'a'.repeat(32)), 7);
-  const beginning = kind === 'recover' ? await readAllOf(before, disk, '/damaged') : { ...POSITION, state };
-  expect((await beginHistory(beginning, after)).warning).toBe('');
-  return (await readAllOf(after, disk, '/damaged')).state;
+  if (kind === 'recover')
+    await buildDataDirectory(before, { ...POSITION, state }, configurationOf([1], [], 'a'.repeat(32)), 7);
+  const beginning = kind === 'recover' ? await recoverState(before, disk, '/damaged') : { ...POSITION, state };
+  expect((await bootstrapCluster(beginning, after)).warning).toBe('');
+  return (await recoverState(after, disk, '/damaged')).state;
 };
 
 describe('CAS values', () => {

@@ -5,15 +5,15 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import {
+  checkEmpty,
   completeReplacement,
   holderOf,
-  refuseNonEmpty,
   replaceData,
   withNodeStopped,
 } from '../../src/offline/directory.ts';
 import { type Disk, fileDisk, replaceFile } from '../../src/storage/disk/disk.ts';
 import { lockDataDir } from '../../src/storage/lock/lock.ts';
-import { systemFacts } from '../../src/storage/lock/system.ts';
+import { systemInfo } from '../../src/storage/lock/system.ts';
 import { mountMemory, unmountAll, whyNoMounts } from '../support/mounts.ts';
 
 const PARTS = ['meta', 'snapshots/1.snapshot', 'wal/1.wal'];
@@ -117,7 +117,7 @@ describe('replacing the data of a directory', () => {
 });
 
 describe('a directory', () => {
-  it.skipIf(systemFacts().place === null)(
+  it.skipIf(systemInfo().place === null)(
     'reports the process that holds its lock, while that process is alive',
     async () => {
       expect(holderOf(directory)).toBeNull();
@@ -130,8 +130,8 @@ describe('a directory', () => {
 
   it('counts as empty with only a lock, lost+found and leftovers of an interrupted restore', () => {
     for (const name of ['LOCK', 'lost+found', 'unfinished']) mkdirSync(join(directory, name));
-    expect(() => refuseNonEmpty(directory)).not.toThrow();
+    expect(() => checkEmpty(directory)).not.toThrow();
     mkdirSync(join(directory, 'wal'));
-    expect(() => refuseNonEmpty(directory)).toThrow(/it contains wal; nothing was written/);
+    expect(() => checkEmpty(directory)).toThrow(/it contains wal; nothing was written/);
   });
 });

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { Message } from '../../src/raft/state/types.ts';
 import { configurationWith } from '../../src/scenario/configurations.ts';
 import type { CoreCluster } from '../../src/scenario/core-cluster.ts';
-import { elect, HEARTBEAT_INTERVAL_TICKS, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
+import { elect, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
 
 const answerOf = (cluster: CoreCluster, id: number, read: number) => cluster.node(id).answers.get(read);
 const sentOf = (cluster: CoreCluster, kind: string) => cluster.wire.filter((message) => message.kind === kind).length;

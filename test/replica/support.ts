@@ -241,7 +241,7 @@ export class FakeWal implements Wal {
     return Promise.resolve();
   }
 
-  indexBehind(): number {
+  indexBeforeTail(): number {
     return 0;
   }
 

@@ -1,7 +1,7 @@
 import { systemClock } from '../../src/base/clock.ts';
 import { REGISTRATION_SEQUENCE, registrationBatch } from '../../src/kv/operations/batch.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { buildNode } from '../../src/offline/beginning.ts';
+import { buildDataDirectory } from '../../src/offline/bootstrap.ts';
 import { configurationOf } from '../../src/raft/state/configuration.ts';
 import { ENTRY_HEADER_BYTES } from '../../src/raft/state/entry.ts';
 import { newClusterId } from '../../src/replica/membership/new-ids.ts';
@@ -275,7 +275,7 @@ function foreignDisk({ plan, nodes, random }: Scene, { id, core }: SimNode): Mem
     details,
     newClusterId(() => random.next()),
   );
-  void buildNode(node, { index, term, currentTerm: term, state }, configuration, 900 + id);
+  void buildDataDirectory(node, { index, term, currentTerm: term, state }, configuration, 900 + id);
   drainMicrotasks();
   return disk;
 }

@@ -1,7 +1,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { makeCertificates } from '../../src/cli/commands/certs.ts';
-import { askStatus } from '../../src/cli/commands/status.ts';
+import { fetchStatus } from '../../src/cli/commands/status.ts';
 import type { NodeConfig } from '../../src/config/schema.ts';
 import type { ReplicaStatus } from '../../src/replica/replica.ts';
 import { connect, type MemcachedClient } from './memcached-client.ts';
@@ -57,6 +57,6 @@ export async function secureCluster(
       if (reply !== 'STORED') throw new Error(`could not log in: ${reply}`);
       return client;
     },
-    status: async (node) => (await askStatus(access, node)).answer?.replica ?? null,
+    status: async (node) => (await fetchStatus(access, node)).response?.replica ?? null,
   };
 }

@@ -5,7 +5,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import { nodeUri, operatorUri } from '../../base/node-names.ts';
 import { certificatesIn, readPem } from '../../config/pem.ts';
 import type { Config } from '../../config/schema.ts';
-import { checked } from '../../config/tls-files.ts';
+import { withTlsFileError } from '../../config/tls-files.ts';
 import { loadClientConfig } from '../admin/client-config.ts';
 import { print } from '../terminal/output.ts';
 import {
@@ -132,7 +132,7 @@ function dropOldAuthority(config: Config, directory: string): void {
   const { authority, trusted } = readAuthority(directory);
   const { publicKey } = new X509Certificate(authority.cert);
   const files = [...requestsFor(config).keys()].map((name) => join(directory, `${name}.crt`)).filter(existsSync);
-  const old = files.find((file) => !checked(file, () => certificatesIn(readPem(file))[0]?.verify(publicKey)));
+  const old = files.find((file) => !withTlsFileError(file, () => certificatesIn(readPem(file))[0]?.verify(publicKey)));
   if (old !== undefined) {
     const remedy = 'Run `raftkv certs --renew`, and copy the certificates to the nodes first.';
     throw new RaftkvError('TLS_INVALID', `${old} is signed by a CA that would be dropped`, remedy);
@@ -154,10 +154,10 @@ function readAuthority(directory: string): { readonly authority: KeyPair; readon
       'Use --out to select the directory in which `raftkv certs` created the CA.',
     );
   }
-  const cert = checked(certFile, () => readPem(certFile));
-  const key = checked(keyFile, () => readPem(keyFile, 'key'));
-  const trusted = checked(certFile, () => certificatesIn(cert));
-  const signer = checked(keyFile, () => {
+  const cert = withTlsFileError(certFile, () => readPem(certFile));
+  const key = withTlsFileError(keyFile, () => readPem(keyFile, 'key'));
+  const trusted = withTlsFileError(certFile, () => certificatesIn(cert));
+  const signer = withTlsFileError(keyFile, () => {
     const privateKey = createPrivateKey(key);
     const found = trusted.find((each) => each.checkPrivateKey(privateKey));
     if (found === undefined) throw new Error('it does not match any CA in ca.crt');

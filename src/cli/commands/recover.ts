@@ -5,10 +5,10 @@ import { systemClock, systemRandom } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { loadConfig, memberOf, nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
-import { type BeginningNode, beginHistory } from '../../offline/beginning.ts';
-import { changeDirectory, completeReplacement, replaceData } from '../../offline/directory.ts';
+import { type BootstrapTarget, bootstrapCluster } from '../../offline/bootstrap.ts';
+import { completeReplacement, replaceData, withLockedDirectory } from '../../offline/directory.ts';
 import { examineNode } from '../../offline/examination.ts';
-import { readAllOf } from '../../offline/recovery.ts';
+import { recoverState } from '../../offline/recovery.ts';
 import type { Disk } from '../../storage/disk/disk.ts';
 import { requireNode } from '../terminal/options.ts';
 import { pluralize, print, UsageError } from '../terminal/output.ts';
@@ -49,7 +49,7 @@ export async function recoverCommand(options: RecoverOptions): Promise<void> {
       'Pass the data directory of the nodes with --data-dir.',
     );
   }
-  await changeDirectory(directory, async (disk) => {
+  await withLockedDirectory(directory, async (disk) => {
     await completeReplacement(disk, directory);
     print(await describeRecoveryPlan(config, id, directory));
     if (!options.yes) await confirm();
@@ -92,7 +92,7 @@ async function confirm(): Promise<void> {
 }
 
 /** Returns the settings for bootstrapping a cluster with a new cluster id on this node. */
-export function bootstrapSettings(config: Config, nodeId: number, disk: Disk): Omit<BeginningNode, 'directory'> {
+export function bootstrapSettings(config: Config, nodeId: number, disk: Disk): Omit<BootstrapTarget, 'directory'> {
   const { cluster: clusterName, nodes, walSegmentBytes } = config;
   const members = nodes.map(memberOf);
   return { disk, clock: systemClock, random: systemRandom, clusterName, nodeId, members, walSegmentBytes };
@@ -102,10 +102,10 @@ async function recover(config: Config, id: number, directory: string, disk: Disk
   const node = bootstrapSettings(config, id, disk);
   const damagedDirectory = join(directory, 'damaged', new Date().toISOString().replaceAll(':', '-'));
   const beginning = await readWithProgress(directory, (view) =>
-    readAllOf({ ...node, directory }, view, damagedDirectory),
+    recoverState({ ...node, directory }, view, damagedDirectory),
   );
   const { result, aside } = await replaceData(disk, directory, (stagingDirectory) =>
-    beginHistory(beginning, { ...node, directory: stagingDirectory }),
+    bootstrapCluster(beginning, { ...node, directory: stagingDirectory }),
   );
   const { items } = beginning.state;
   const others = config.nodes.filter((other) => other.id !== id).map((other) => other.id);

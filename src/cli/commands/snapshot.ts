@@ -17,8 +17,8 @@ import { loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import { SnapshotLoader } from '../../kv/snapshot.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
-import { beginHistory, type NewHistory } from '../../offline/beginning.ts';
-import { changeDirectory, refuseNonEmpty, replaceData } from '../../offline/directory.ts';
+import { type BootstrapResult, bootstrapCluster } from '../../offline/bootstrap.ts';
+import { checkEmpty, replaceData, withLockedDirectory } from '../../offline/directory.ts';
 import { decodeConfiguration } from '../../raft/state/configuration.ts';
 import type { Configuration } from '../../raft/state/types.ts';
 import { fileDisk } from '../../storage/disk/disk.ts';
@@ -178,7 +178,7 @@ async function sortByAppliedIndex(
 ): Promise<readonly NodeConfig[]> {
   const reports = await fetchAllStatuses(access, nodes);
   const appliedAt = new Map(
-    filterByClusterId(reports, mainClusterId(reports)).map(({ node, answer }) => [
+    filterByClusterId(reports, mainClusterId(reports)).map(({ node, response: answer }) => [
       node.id,
       answer?.replica?.appliedIndex ?? 0,
     ]),
@@ -207,7 +207,7 @@ export async function snapshotRestoreCommand(file: string, options: SnapshotRest
   const { config } = loadConfig({ file: options.config, environment: process.env, flags: options });
   const { id } = requireNode(config, options.id ?? Math.min(...config.nodes.map((node) => node.id)));
   // The other nodes must start empty too. Remote nodes cannot be checked here, but old data is rejected by cluster id.
-  for (const node of config.nodes) refuseNonEmpty(nodeDirectory(config, node.id));
+  for (const node of config.nodes) checkEmpty(nodeDirectory(config, node.id));
   const backup = await readBackup(file);
   const { clusterId, warning } = await restoreNode(config, id, backup);
   const others = config.nodes.map((node) => node.id).filter((other) => other !== id);
@@ -221,15 +221,15 @@ export async function snapshotRestoreCommand(file: string, options: SnapshotRest
   );
 }
 
-function restoreNode(config: Config, id: number, { head, state }: LoadedBackup): Promise<NewHistory> {
+function restoreNode(config: Config, id: number, { head, state }: LoadedBackup): Promise<BootstrapResult> {
   const directory = nodeDirectory(config, id);
   const { index, term } = head;
-  return changeDirectory(directory, async (disk) => {
+  return withLockedDirectory(directory, async (disk) => {
     // A node may have started since the first check.
-    refuseNonEmpty(directory);
+    checkEmpty(directory);
     const node = bootstrapSettings(config, id, disk);
     const { result } = await replaceData(disk, directory, (stagingDirectory) =>
-      beginHistory({ index, term, currentTerm: term, state }, { ...node, directory: stagingDirectory }),
+      bootstrapCluster({ index, term, currentTerm: term, state }, { ...node, directory: stagingDirectory }),
     );
     return result;
   });

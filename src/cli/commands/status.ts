@@ -80,9 +80,9 @@ async function collectOverview(config: Config, access: OperatorAccess): Promise<
   const voters = newest?.voters.length ? newest.voters : config.nodes.map(({ id }) => id);
   const leader = agreedLeader(filterByClusterId(reports, clusterId), voters);
   // The leader makes this decision and propagates it to the followers.
-  const refusesWrites = reports.some(({ node, answer }) => node.id === leader && answer?.replica?.refusesWrites);
-  const versions = filterByClusterId(reports, clusterId).flatMap(({ node, answer }) =>
-    answer === null ? [] : [{ ...answer, ...answer.replica, id: node.id }],
+  const refusesWrites = reports.some(({ node, response }) => node.id === leader && response?.replica?.refusesWrites);
+  const versions = filterByClusterId(reports, clusterId).flatMap(({ node, response }) =>
+    response === null ? [] : [{ ...response, ...response.replica, id: node.id }],
   );
   const upgrade = upgradeOf(versions);
   const state = { voters, members, unlisted, leader, refusesWrites, level: newest?.level ?? null, upgrade };
@@ -100,7 +100,7 @@ async function addMemberReports(
   config: Config,
   access: OperatorAccess,
 ): Promise<readonly NodeReport[]> {
-  const unresponsive = listed.filter(({ answer }) => answer === null).map(({ node }) => node.id);
+  const unresponsive = listed.filter(({ response }) => response === null).map(({ node }) => node.id);
   const shouldLookUp = unlisted.length > 0 || (unresponsive.length > 0 && unresponsive.length < listed.length);
   if (!shouldLookUp) return listed;
   return mergeReports(
@@ -112,7 +112,8 @@ async function addMemberReports(
 /** Replaces reports with newer ones, except that a failed request never replaces an existing report. */
 function mergeReports(reports: readonly NodeReport[], newer: readonly NodeReport[]): readonly NodeReport[] {
   const byId = new Map(reports.map((report) => [report.node.id, report]));
-  for (const report of newer) if (report.answer !== null || !byId.has(report.node.id)) byId.set(report.node.id, report);
+  for (const report of newer)
+    if (report.response !== null || !byId.has(report.node.id)) byId.set(report.node.id, report);
   return [...byId.values()];
 }
 
@@ -129,7 +130,7 @@ async function waitForCatchUp(
   const deadlineMs = performance.now() + CATCH_UP_MS_MAX;
   for (let known = reports; ; ) {
     const lagging = filterByClusterId(known, clusterId).filter(
-      ({ answer }) => answer?.ready && answer.replica !== null && answer.replica.appliedIndex < commitIndex,
+      ({ response }) => response?.ready && response.replica !== null && response.replica.appliedIndex < commitIndex,
     );
     if (lagging.length === 0 || performance.now() > deadlineMs) return known;
     await pause(POLL_MS);
@@ -139,7 +140,7 @@ async function waitForCatchUp(
 }
 
 export function filterByClusterId(reports: readonly NodeReport[], clusterId: string): readonly NodeReport[] {
-  return reports.filter(({ answer }) => (answer?.replica?.clusterId ?? '') === clusterId);
+  return reports.filter(({ response }) => (response?.replica?.clusterId ?? '') === clusterId);
 }
 
 /**
@@ -147,10 +148,10 @@ export function filterByClusterId(reports: readonly NodeReport[], clusterId: str
  * have data directories from different clusters, which know nothing about each other.
  */
 export function mainClusterId(reports: readonly NodeReport[]): string {
-  const ids = new Set(reports.map(({ answer }) => answer?.replica?.clusterId ?? ''));
+  const ids = new Set(reports.map(({ response }) => response?.replica?.clusterId ?? ''));
   const weightOf = (clusterId: string) => {
     const same = filterByClusterId(reports, clusterId);
-    const hasLeader = same.some(({ answer }) => answer?.replica?.leader);
+    const hasLeader = same.some(({ response }) => response?.replica?.leader);
     return (clusterId === '' ? 0 : same.length) + (hasLeader ? reports.length : 0);
   };
   return [...ids].sort((a, b) => weightOf(b) - weightOf(a))[0] ?? '';
@@ -158,8 +159,8 @@ export function mainClusterId(reports: readonly NodeReport[]): string {
 
 function newestStatus(reports: readonly NodeReport[]): ReplicaStatus | null {
   let newest: ReplicaStatus | null = null;
-  for (const { answer } of reports) {
-    const replica = answer?.replica;
+  for (const { response } of reports) {
+    const replica = response?.replica;
     if (!replica?.voters) continue;
     const order = newest === null ? 1 : replica.term - newest.term || replica.commitIndex - newest.commitIndex;
     if (order > 0) newest = replica;
@@ -180,8 +181,8 @@ async function findNodes(config: Config, access: OperatorAccess, ids: readonly n
 function agreedLeader(reports: readonly NodeReport[], voters: readonly number[]): number {
   const majority = Math.floor(voters.length / 2) + 1;
   const supporters = new Map<string, number>();
-  for (const { node, answer } of reports) {
-    const replica = answer?.replica;
+  for (const { node, response } of reports) {
+    const replica = response?.replica;
     if (!replica || replica.leader === 0 || !voters.includes(node.id)) continue;
     const claim = `${replica.term}/${replica.leader}`;
     const count = (supporters.get(claim) ?? 0) + 1;
@@ -196,28 +197,30 @@ function healthProblemsOf(
   newest: ReplicaStatus | null,
   config: Config,
 ): string[] {
-  const problems = reports.flatMap(({ node, answer, failure }) => {
+  const problems = reports.flatMap(({ node, response, failure }) => {
     const isMember = members === null || members.includes(node.id);
     if (!isMember) return [`node ${node.id} is in cluster.json, but not a member`];
-    if (answer === null) return [`node ${node.id} is unreachable: ${failure}`];
+    if (response === null) return [`node ${node.id} is unreachable: ${failure}`];
     // A different host means the node responded at its membership address after the configured one failed.
     const hasMoved = (findNode(config, node.id)?.host ?? node.host) !== node.host;
     const moved = hasMoved ? [`node ${node.id} is at ${node.host}, but cluster.json lists a different host`] : [];
-    return [...moved, ...nodeProblems(answer, clusterId, newest)];
+    return [...moved, ...nodeProblems(response, clusterId, newest)];
   });
   if (unlisted.length > 0) {
     problems.push(`not in cluster.json, but ${unlisted.length === 1 ? 'a member' : 'members'}: ${unlisted.join(', ')}`);
   }
   if (newest?.memberChange) problems.push(`membership change in progress: ${newest.memberChange}`);
   problems.push(...problemsOfStore(newest?.storeBytes ?? 0, config.limits.storeBytesMax));
-  const connected = reports.flatMap(({ node, answer }) =>
-    members?.includes(node.id) && answer?.replica?.clusterId === clusterId ? [{ id: node.id, ...answer.replica }] : [],
+  const connected = reports.flatMap(({ node, response }) =>
+    members?.includes(node.id) && response?.replica?.clusterId === clusterId
+      ? [{ id: node.id, ...response.replica }]
+      : [],
   );
   return [...problems, ...missingLinks(connected)];
 }
 
-function nodeProblems(answer: StatusBody, clusterId: string, newest: ReplicaStatus | null): string[] {
-  const { nodeId: id, ready, reason, replica, certificateExpiryMs } = answer;
+function nodeProblems(response: StatusBody, clusterId: string, newest: ReplicaStatus | null): string[] {
+  const { nodeId: id, ready, reason, replica, certificateExpiryMs } = response;
   if (replica !== null && replica.clusterId !== '' && replica.clusterId !== clusterId) {
     return [
       `node ${id} belongs to a different cluster (cluster id ${replica.clusterId}) and is not participating; see "Two histories" in docs/operations.md`,
@@ -232,8 +235,8 @@ function nodeProblems(answer: StatusBody, clusterId: string, newest: ReplicaStat
 
 function describeAsJson(overview: Overview): string {
   const { cluster, clusterId, reports, leader, refusesWrites, voters, upgrade, healthProblems } = overview;
-  const nodes = reports.map(({ node: { id, host, adminPort }, answer, failure }) => {
-    return { id, host, adminPort, reachable: answer !== null, ...(answer ?? { error: failure }) };
+  const nodes = reports.map(({ node: { id, host, adminPort }, response, failure }) => {
+    return { id, host, adminPort, reachable: response !== null, ...(response ?? { error: failure }) };
   });
   const serves = leader !== 0;
   const acceptsWrites = serves && !refusesWrites;
@@ -270,14 +273,14 @@ function describeAsTable(overview: Overview): string {
   return `${formatTable([TABLE_HEADER, ...rows])}\n\n${lines.join('\n')}\n`;
 }
 
-function rowOf({ node, answer, failure }: NodeReport, members: readonly number[] | null): string[] {
+function rowOf({ node, response, failure }: NodeReport, members: readonly number[] | null): string[] {
   const own = [String(node.id), hostAndPort(node.host, node.clientPort)];
-  if (answer === null) {
+  if (response === null) {
     const isNotMember = members !== null && !members.includes(node.id);
     return [...own, ...UNKNOWN, '-', `${isNotMember ? 'not a member, and ' : ''}unreachable: ${failure}`];
   }
-  const state = answer.ready ? 'ready' : `not ready: ${answer.reason}`;
-  const { replica, version, build = version } = answer;
+  const state = response.ready ? 'ready' : `not ready: ${response.reason}`;
+  const { replica, version, build = version } = response;
   if (replica === null) return [...own, ...UNKNOWN, build, state];
   return [
     ...own,
@@ -311,18 +314,18 @@ export type StatusTarget = Pick<NodeConfig, 'id' | 'host' | 'clientPort' | 'admi
 export interface NodeReport {
   readonly node: StatusTarget;
   /** Null if the node was unreachable or its response was not valid for this node and cluster. */
-  readonly answer: StatusBody | null;
+  readonly response: StatusBody | null;
   /** Why the request failed; empty on success. */
   readonly failure: string;
 }
 
 export function fetchAllStatuses(access: OperatorAccess, nodes: readonly StatusTarget[]): Promise<NodeReport[]> {
-  return Promise.all(nodes.map((node) => askStatus(access, node)));
+  return Promise.all(nodes.map((node) => fetchStatus(access, node)));
 }
 
 /** Fetches one node's status from its admin port. Never rejects: failures are recorded in the report. */
-export async function askStatus(access: OperatorAccess, node: StatusTarget): Promise<NodeReport> {
-  const failed = (failure: string): NodeReport => ({ node, answer: null, failure });
+export async function fetchStatus(access: OperatorAccess, node: StatusTarget): Promise<NodeReport> {
+  const failed = (failure: string): NodeReport => ({ node, response: null, failure });
   try {
     const { status, body } = await requestAdminJson(access, node, { path: '/status', msMax: RESPONSE_MS_MAX });
     if (status !== 200 && isFailureBody(body)) return failed(body.error);
@@ -330,7 +333,7 @@ export async function askStatus(access: OperatorAccess, node: StatusTarget): Pro
       return failed('the server is not a raftkv node');
     if (body.cluster !== access.cluster || body.nodeId !== node.id)
       return failed(`the server is node ${body.nodeId} of cluster ${body.cluster}`);
-    return { node, answer: body, failure: '' };
+    return { node, response: body, failure: '' };
   } catch (error) {
     return failed(explainFailure(error, RESPONSE_MS_MAX));
   }

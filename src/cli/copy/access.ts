@@ -49,8 +49,8 @@ function addressOf(from: string): NodeAddress {
  * Also accepts this cluster's node certificates, which an older cluster may share and which need not match the host.
  */
 async function sourceTls(fromTls: string | true, config: Config): Promise<ConnectionOptions> {
-  const { readAuthorities, readOperatorTls } = await import('../../config/tls-files.ts');
-  const own = fromTls === true ? {} : { ca: readAuthorities(fromTls) };
+  const { readCaBundle, readOperatorTls } = await import('../../config/tls-files.ts');
+  const own = fromTls === true ? {} : { ca: readCaBundle(fromTls) };
   if (config.tls === undefined) return own;
   return {
     ...readOperatorTls(config.tls, config),

@@ -9,7 +9,7 @@ import { EMPTY_CONFIGURATION, isMember } from '../../raft/state/configuration.ts
 import { NO_DIGEST } from '../../raft/state/entry.ts';
 import type { ClusterId } from '../../raft/state/types.ts';
 import type { Disk } from '../../storage/disk/disk.ts';
-import { type Meta, openMeta, SNAPSHOTS_FOLDER, WAL_FOLDER } from '../../storage/meta.ts';
+import { type Meta, openMeta, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../../storage/meta.ts';
 import { openSnapshots } from '../../storage/snapshots/files.ts';
 import type { Snapshots } from '../../storage/snapshots/types.ts';
 import type { Wal } from '../../storage/wal/types.ts';
@@ -113,7 +113,7 @@ async function openDataDirectory(
     disk,
     clusterName,
     logger,
-    directory: join(directory, SNAPSHOTS_FOLDER),
+    directory: join(directory, SNAPSHOTS_DIRECTORY),
     // To lose a snapshot breaks no promise: it only repeats committed entries.
     onDamage: isAlone ? null : moveAside,
   });
@@ -126,7 +126,7 @@ async function openDataDirectory(
     logger,
     newSink: async () =>
       new LogRecovery(await loadBase(options, meta, snapshots), limits.logCacheBytesMax, hasLostEntries),
-    directory: join(directory, WAL_FOLDER),
+    directory: join(directory, WAL_DIRECTORY),
     mustExist: meta.logCreated,
     writer: meta.writer,
     onDamage: isAlone ? null : (error) => loseVote(meta, random).then(() => moveAside(error)),

@@ -52,7 +52,7 @@ export class LogRecovery implements RecoverySink {
     this.#hasLostEntries = hasLostEntries;
   }
 
-  get begin(): LogBase {
+  get snapshotBase(): LogBase {
     return this.#base;
   }
 

@@ -1,6 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { encodeSnapshotTrailer, readSnapshotTrailer, SNAPSHOT_TRAILER_BYTES } from '../../storage/snapshots/format.ts';
-import { snapshotDamaged } from '../../storage/snapshots/reader.ts';
+import { snapshotCorruptError } from '../../storage/snapshots/reader.ts';
 import type { SnapshotInfo, Snapshots } from '../../storage/snapshots/types.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
@@ -109,7 +109,7 @@ export async function markStale(backup: Backup): Promise<Backup> {
   const trailerAt = byteLength - SNAPSHOT_TRAILER_BYTES;
   try {
     const found = readSnapshotTrailer(await backup.read(trailerAt, SNAPSHOT_TRAILER_BYTES));
-    if (found === null) throw snapshotDamaged(path, trailerAt, 'the trailer is missing or corrupt');
+    if (found === null) throw snapshotCorruptError(path, trailerAt, 'the trailer is missing or corrupt');
     const trailer = encodeSnapshotTrailer({ ...found, isStale: true });
     const read: Backup['read'] = async (offset, length) => {
       const bytes = await backup.read(offset, length);

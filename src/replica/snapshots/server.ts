@@ -1,5 +1,5 @@
 import type { NodeId } from '../../raft/state/types.ts';
-import type { SnapshotPiece } from '../../storage/snapshots/types.ts';
+import type { SnapshotRange } from '../../storage/snapshots/types.ts';
 import { Component } from '../component.ts';
 import type { Mutating } from '../parts.ts';
 import { encodeBulk, type SnapshotRead } from './bulk-wire.ts';
@@ -51,7 +51,7 @@ export class SnapshotServer extends Component<Mutating<'snapshots'>> {
   }
 
   /** Null if the snapshot is gone. */
-  async #read({ index, term, offset, length }: SnapshotRead, beginsAgain: boolean): Promise<SnapshotPiece | null> {
+  async #read({ index, term, offset, length }: SnapshotRead, beginsAgain: boolean): Promise<SnapshotRange | null> {
     const { snapshots, limits } = this.parts;
     this.#waiting--;
     if (this.loop.ended !== null) return null;
@@ -61,7 +61,7 @@ export class SnapshotServer extends Component<Mutating<'snapshots'>> {
     return snapshots.read(index, term, offset, Math.min(length, limits.transferPieceBytes));
   }
 
-  #send(to: NodeId, { index, term, offset }: SnapshotRead, reader: Reader, piece: SnapshotPiece | null): void {
+  #send(to: NodeId, { index, term, offset }: SnapshotRead, reader: Reader, piece: SnapshotRange | null): void {
     const { transport } = this.parts;
     if (piece === null) {
       transport.sendBulk(to, encodeBulk({ kind: 'gone', index, term }));

@@ -80,7 +80,7 @@ export class Snapshotter extends Component<Mutating<'snapshots' | 'stateMachine'
     this.#compactedAtMs = clock.monotonicMs();
     const newest = snapshots.newest?.index ?? 0;
     const isDone = newest <= this.core.log.snapshotIndex;
-    const index = isDone ? newest : Math.min(newest, wal.indexBehind(limits.logTailBytes));
+    const index = isDone ? newest : Math.min(newest, wal.indexBeforeTail(limits.logTailBytes));
     this.loop.step({ kind: 'compact', index });
     this.loop.background(wal.compact(this.core.log.snapshotIndex, this.#thresholdBytes()));
   }

@@ -274,7 +274,7 @@ const RETRY_MS = 100;
  * Such a failure changes nothing and clears up without an operator, so callers see a slow disk, which they tolerate,
  * instead of a failed disk, which is fatal to the node.
  */
-export function patientDisk(disk: Disk, clock: Clock, logger: Logger): Disk {
+export function retryingDisk(disk: Disk, clock: Clock, logger: Logger): Disk {
   const rateLimitedLog = createRateLimitedLog(clock, logger);
   const withRetry = async <T>(path: string, operation: () => Promise<T>): Promise<T> => {
     for (;;) {

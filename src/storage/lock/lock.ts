@@ -5,9 +5,9 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import type { Disk } from '../disk/disk.ts';
 import { HeldLock, runSteps } from './held-lock.ts';
-import { acquire, HEARTBEAT_MS, PATIENCE_MS } from './protocol.ts';
+import { acquire, HEARTBEAT_MS, TAKEOVER_WAIT_MS } from './protocol.ts';
 import { describeHolder, type Identity } from './record.ts';
-import { lockFiles, type SystemInfo, systemFacts } from './system.ts';
+import { lockFiles, type SystemInfo, systemInfo } from './system.ts';
 
 /**
  * Ensures that only one process uses a data directory, even if its volume is shared across containers or hosts. Under
@@ -49,7 +49,7 @@ export interface LockOptions {
  * @throws RaftkvError DATA_DIR_LOCKED if another process holds the lock
  */
 export async function lockDataDir(directory: string, options: LockOptions): Promise<HeldLock> {
-  const { clock, logger, onLost, system = systemFacts() } = options;
+  const { clock, logger, onLost, system = systemInfo() } = options;
   const lockDirectory = join(directory, LOCK_DIRECTORY);
   const files = lockFiles(lockDirectory);
   const { pid, host, place, started } = system;
@@ -63,7 +63,7 @@ export async function lockDataDir(directory: string, options: LockOptions): Prom
     onWatch(record: Parameters<typeof describeHolder>[0]) {
       logger.warn(
         { holder: record?.holder ?? null, heartbeatMs: HEARTBEAT_MS },
-        `the data directory was last used by ${describeHolder(record)}; waiting up to ${PATIENCE_MS / 1000} s to see whether that process is alive`,
+        `the data directory was last used by ${describeHolder(record)}; waiting up to ${TAKEOVER_WAIT_MS / 1000} s to see whether that process is alive`,
       );
     },
   };

@@ -49,7 +49,7 @@ export const LEASE_MS = 4_000;
  * How long a lock record must stay unchanged before another process takes over. It exceeds `LEASE_MS` so that a write
  * that the holder started just before its lease expired has time to complete.
  */
-export const PATIENCE_MS = 8_000;
+export const TAKEOVER_WAIT_MS = 8_000;
 /** How often a waiting process rereads the lock record. Short, so that it detects a live holder quickly. */
 const POLL_MS = 250;
 /**
@@ -132,7 +132,7 @@ function* staysUnchanged(clock: Clock, generation: number, text: string): Steps<
     const readMs = clock.monotonicMs();
     if ((yield* read(generation)) !== text) return false;
     if ((yield* highestGeneration()) !== generation) return false;
-    if (readMs - firstReadMs >= PATIENCE_MS) return true;
+    if (readMs - firstReadMs >= TAKEOVER_WAIT_MS) return true;
   }
 }
 
@@ -161,7 +161,7 @@ function* claim(contender: Contender, generation: number, observedText: string |
       // The holder resumed between our last read and our claim, and may not have seen the claim. Its next renewal will
       // see the claim and fail, so it stops no later than when its current lease expires. Wait for that.
       const claimedMs = clock.monotonicMs();
-      while (clock.monotonicMs() - claimedMs < PATIENCE_MS) {
+      while (clock.monotonicMs() - claimedMs < TAKEOVER_WAIT_MS) {
         yield { kind: 'wait', ms: POLL_MS };
         beat += 1;
         if (!(yield* renew(generation, { state: 'claiming', beat, holder: identity })))

@@ -23,7 +23,7 @@ export interface SystemInfo {
   stateOf(pid: number): ProcessState;
 }
 
-export function systemFacts({ processesBy }: Platform = thisPlatform): SystemInfo {
+export function systemInfo({ processesBy }: Platform = thisPlatform): SystemInfo {
   const { pid } = process;
   const place = PID_SCOPE_READERS[processesBy]();
   const detailsOf = processesBy === 'proc' ? readStat : () => null;

@@ -3,11 +3,11 @@ import { RaftkvError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import { type Disk, moveFiles, withFile } from '../disk/disk.ts';
 import { wrongClusterError } from '../segments/files.ts';
-import { readSnapshotFile, readSnapshotHead, type SnapshotFileHead, snapshotDamaged } from './reader.ts';
+import { readSnapshotFile, readSnapshotHead, type SnapshotFileHead, snapshotCorruptError } from './reader.ts';
 import type {
   SnapshotHead,
   SnapshotInfo,
-  SnapshotPiece,
+  SnapshotRange,
   SnapshotReader,
   SnapshotReceiver,
   Snapshots,
@@ -125,7 +125,7 @@ class SnapshotFiles implements Snapshots {
       const head = await readSnapshotHead(this.#disk, path);
       this.#checkClusterName(head, path);
       if (snapshotName(head.index, head.term) !== name) {
-        throw snapshotDamaged(
+        throw snapshotCorruptError(
           path,
           16,
           `the header says ${snapshotName(head.index, head.term)}, which does not match the file name`,
@@ -190,7 +190,7 @@ class SnapshotFiles implements Snapshots {
     }
   }
 
-  async read(index: number, term: number, offset: number, length: number): Promise<SnapshotPiece | null> {
+  async read(index: number, term: number, offset: number, length: number): Promise<SnapshotRange | null> {
     const stored = this.#find(index, term);
     if (stored === undefined || (stored.holdCount === 0 && stored !== this.#newestFile())) return null;
     const { path, byteLength } = stored.info;
@@ -260,7 +260,7 @@ class SnapshotFiles implements Snapshots {
             const head = await readSnapshotFile(this.#disk, file.path, (chunk) => reader.chunk(chunk));
             this.#checkClusterName(head, file.path);
             if (head.index !== index || head.term !== term) {
-              throw snapshotDamaged(file.path, 16, `the snapshot requested was ${snapshotName(index, term)}`);
+              throw snapshotCorruptError(file.path, 16, `the snapshot requested was ${snapshotName(index, term)}`);
             }
             reader.end(head);
             return await this.#install(file, infoOf(head, path));

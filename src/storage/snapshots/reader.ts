@@ -35,7 +35,7 @@ export interface SnapshotFileHead extends SnapshotHead {
 /** Receives each chunk of a snapshot. The buffer is valid only until the callback returns or its promise resolves. */
 export type OnChunk = (chunk: Buffer) => void | Promise<void>;
 
-export function snapshotDamaged(path: string, offset: number, problem: string): RaftkvError {
+export function snapshotCorruptError(path: string, offset: number, problem: string): RaftkvError {
   return new RaftkvError(
     'SNAPSHOT_DAMAGED',
     `the snapshot file ${path} is corrupt at byte ${offset}: ${problem}`,
@@ -91,7 +91,7 @@ export async function readSnapshotStream(
     const size = found.end + SNAPSHOT_TRAILER_BYTES;
     checkTrailer(trailer, found.end, size, name);
     checkChunks(found, trailer, name);
-    if ((await bytes.read(1)).length > 0) throw snapshotDamaged(name, size, 'unexpected data follows the trailer');
+    if ((await bytes.read(1)).length > 0) throw snapshotCorruptError(name, size, 'unexpected data follows the trailer');
     return headOf(header, configuration, trailer);
   } finally {
     await bytes.stop();
@@ -109,7 +109,7 @@ export function readFirstChunk(disk: Disk, path: string): Promise<Buffer | null>
     const length = chunkLength(header);
     if (length === null) return null;
     const body = await readUpTo(file, Math.min(length, SNAPSHOT_CHUNK_BYTES_MAX), chunksOffset + CHUNK_HEADER_BYTES);
-    if (!verifyChunk(header, body, chain)) throw snapshotDamaged(path, chunksOffset, 'chunk 1 is corrupt');
+    if (!verifyChunk(header, body, chain)) throw snapshotCorruptError(path, chunksOffset, 'chunk 1 is corrupt');
     return body;
   });
 }
@@ -143,17 +143,17 @@ function headOf(header: SnapshotHeader, configuration: Buffer, trailer: Snapshot
 
 function readHeader(bytes: Buffer, path: string): SnapshotHeader {
   const header = readSnapshotHeader(bytes);
-  if (header === null) throw snapshotDamaged(path, 0, 'the header is corrupt');
+  if (header === null) throw snapshotCorruptError(path, 0, 'the header is corrupt');
   const versionError = faultOfVersion(path, 'snapshot format', header.version, SNAPSHOT_FILE_VERSIONS, header.writer);
   if (versionError !== null) throw versionError;
   if (header.configurationBytes > SNAPSHOT_CONFIGURATION_BYTES_MAX)
-    throw snapshotDamaged(path, 0, 'the length of the configuration is invalid');
+    throw snapshotCorruptError(path, 0, 'the length of the configuration is invalid');
   return header;
 }
 
 function checkConfiguration(configuration: Buffer, header: SnapshotHeader, path: string): void {
   if (configuration.length === header.configurationBytes && crc32(configuration) === header.configurationCrc) return;
-  throw snapshotDamaged(path, SNAPSHOT_HEADER_BYTES, 'the configuration is corrupt');
+  throw snapshotCorruptError(path, SNAPSHOT_HEADER_BYTES, 'the configuration is corrupt');
 }
 
 function checkTrailer(
@@ -162,9 +162,9 @@ function checkTrailer(
   size: number,
   path: string,
 ): asserts trailer is SnapshotTrailer {
-  if (trailer === null) throw snapshotDamaged(path, trailerOffset, 'the trailer is missing or corrupt');
+  if (trailer === null) throw snapshotCorruptError(path, trailerOffset, 'the trailer is missing or corrupt');
   if (trailer.byteLength !== size)
-    throw snapshotDamaged(
+    throw snapshotCorruptError(
       path,
       trailerOffset,
       `the file has ${size} bytes, but its trailer says ${trailer.byteLength}`,
@@ -172,7 +172,7 @@ function checkTrailer(
 }
 
 function truncatedError(path: string, size: number): RaftkvError {
-  return snapshotDamaged(path, 0, `the file is truncated: it has only ${size} bytes`);
+  return snapshotCorruptError(path, 0, `the file is truncated: it has only ${size} bytes`);
 }
 
 /**
@@ -209,7 +209,7 @@ async function readChunks(
     if (at.end === null && length === null) break;
     const next = position + CHUNK_HEADER_BYTES + (length ?? 0);
     if (length === null || length > SNAPSHOT_CHUNK_BYTES_MAX || next > end) {
-      throw snapshotDamaged(path, position, `chunk ${chunks + 1} has an invalid length`);
+      throw snapshotCorruptError(path, position, `chunk ${chunks + 1} has an invalid length`);
     }
     // Read the body together with the next chunk's header, or with the start of the trailer.
     const bytes = await source.read(length + CHUNK_HEADER_BYTES);
@@ -217,7 +217,7 @@ async function readChunks(
     if (at.end === null && body.length < length)
       throw truncatedError(path, position + CHUNK_HEADER_BYTES + body.length);
     if (body.length !== length || !verifyChunk(header, body, chain)) {
-      throw snapshotDamaged(path, position, `chunk ${chunks + 1} is corrupt`);
+      throw snapshotCorruptError(path, position, `chunk ${chunks + 1} is corrupt`);
     }
     chain = header.readUInt32LE(0);
     header = Buffer.from(bytes.subarray(length));
@@ -231,7 +231,7 @@ async function readChunks(
 
 function checkChunks({ chunks, chain, end }: ChunkSummary, trailer: SnapshotTrailer, path: string): void {
   if (chunks === trailer.chunks && chain === trailer.chain) return;
-  throw snapshotDamaged(path, end, `the trailer does not match the chunks: it counts ${trailer.chunks}`);
+  throw snapshotCorruptError(path, end, `the trailer does not match the chunks: it counts ${trailer.chunks}`);
 }
 
 /**

@@ -59,7 +59,7 @@ export interface Snapshots {
    * neither the newest nor held, or turns out to be truncated. Returns at most SNAPSHOT_READ_BYTES_MAX bytes, and
    * fewer than `length` at the end of the file.
    */
-  read(index: number, term: number, offset: number, length: number): Promise<SnapshotPiece | null>;
+  read(index: number, term: number, offset: number, length: number): Promise<SnapshotRange | null>;
   /**
    * Pins a snapshot file so that it survives newer snapshots until the returned function is called. Returns null if the
    * snapshot does not exist.
@@ -71,7 +71,7 @@ export interface Snapshots {
   close(): Promise<void>;
 }
 
-export interface SnapshotPiece {
+export interface SnapshotRange {
   readonly bytes: Buffer;
   /** The length of the whole file. */
   readonly byteLength: number;

@@ -24,7 +24,7 @@ export class GuardedSink {
   }
 
   get snapshotBase(): LogBase {
-    return this.#sink.begin;
+    return this.#sink.snapshotBase;
   }
 
   /** The error that the sink threw, or null if it accepted everything that is still in the log. */

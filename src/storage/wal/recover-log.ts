@@ -84,7 +84,7 @@ export async function recoverLog<Sink extends RecoverySink>(options: RecoverLogO
     await removeTemporaries(options, names);
     const interrupted = repairNumber(names);
     if (interrupted === null && numbers.length === 0) return { log: null, damage, sink };
-    if (interrupted === null) await prepareRepair(options, numbers, scan.intactPrefix, sink.begin);
+    if (interrupted === null) await prepareRepair(options, numbers, scan.intactPrefix, sink.snapshotBase);
     const number = interrupted ?? repairNumber(await disk.list(directory));
     if (number !== null) await completeRepair(options, number, quarantineDirectory);
   }

@@ -160,7 +160,7 @@ export class SegmentedWal implements Wal {
     return this.#preallocator.full;
   }
 
-  indexBehind(bytes: number): number {
+  indexBeforeTail(bytes: number): number {
     return this.#locations.indexBeforeTail(bytes);
   }
 

@@ -60,7 +60,7 @@ export interface Wal {
    */
   compact(index: number, growthBytes?: number): Promise<void>;
   /** Returns the smallest index such that the entries after it total at most `bytes`. Used to retain a log tail. */
-  indexBehind(bytes: number): number;
+  indexBeforeTail(bytes: number): number;
   /**
    * Whether the disk is full. Writes then consume the remaining preallocated space and stall when it runs out.
    * Preallocation is retried periodically, and the flag clears once it has caught up.
@@ -80,7 +80,7 @@ export interface RecoverySink {
    * existing log that starts later is corrupt. If the log ends earlier or has a conflicting entry at this index, the
    * caller must reset it: the previous process received a snapshot and exited before resetting the log.
    */
-  readonly begin: LogBase;
+  readonly snapshotBase: LogBase;
   /** Discards all entries received so far. The log continues after `index`. */
   onLogReset(index: number, term: number): void;
   /**

@@ -39,7 +39,7 @@ import { BatchBuilder, CommandList } from '../../../src/kv/operations/command-li
 import { Op, type WriteCommand } from '../../../src/kv/operations/operations.ts';
 import { ClientSessions, Sessions } from '../../../src/kv/sessions.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
-import { buildNode } from '../../../src/offline/beginning.ts';
+import { buildDataDirectory } from '../../../src/offline/bootstrap.ts';
 import { lockForTool, readOnlyDisk } from '../../../src/offline/directory.ts';
 import { examineNode } from '../../../src/offline/examination.ts';
 import { configurationOf, decodeConfiguration, encodeConfiguration } from '../../../src/raft/state/configuration.ts';
@@ -136,7 +136,7 @@ async function makeNode(
     nodeId: id,
     walSegmentBytes: SEGMENT_BYTES,
   };
-  await buildNode(node, { index: 10, term: 3, currentTerm: 3, state }, initialMembers, 0);
+  await buildDataDirectory(node, { index: 10, term: 3, currentTerm: 3, state }, initialMembers, 0);
   const first = sealEntry(batchOf(2, { c: 'three' }), 'data', 4, 11);
   const members = encodeConfiguration(initialMembers, ENTRY_HEADER_BYTES);
   const second = sealEntry(members, 'configuration', 4, 12, digestOf(first));

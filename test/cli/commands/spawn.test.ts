@@ -7,7 +7,7 @@ import { type Logger, silentLogger } from '../../../src/base/logger.ts';
 import { requireClusterStopped } from '../../../src/cli/commands/spawn.ts';
 import { nodeDirectory } from '../../../src/config/load.ts';
 import { type DataDirLock, lockDataDir } from '../../../src/storage/lock/lock.ts';
-import { systemFacts } from '../../../src/storage/lock/system.ts';
+import { systemInfo } from '../../../src/storage/lock/system.ts';
 import { createManualClock, fakeConfig } from '../fake-cluster.ts';
 
 let dataDir: string;
@@ -30,7 +30,7 @@ async function useNode(id: number): Promise<void> {
   locks.push(await lockDataDir(directory, { clock: systemClock, logger: silentLogger, onLost() {} }));
 }
 
-describe.skipIf(systemFacts().place === null)('a second spawner for the same cluster', () => {
+describe.skipIf(systemInfo().place === null)('a second spawner for the same cluster', () => {
   it('waits a few seconds for the running nodes, then reports which process holds the lock', async () => {
     await useNode(1);
     await useNode(2);

@@ -30,7 +30,7 @@ it('compacts further once the log file has caught up, though no other snapshot i
   const parts = partsOf({
     metrics,
     clock: clock.forProcess(() => true),
-    wal: { indexBehind: () => tailBegin, compact: async () => {} },
+    wal: { indexBeforeTail: () => tailBegin, compact: async () => {} },
     snapshots: await openSnapshots(store),
   });
   parts.stateMachine.appliedIndex = LAST_INDEX;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { silentLogger } from '../../../src/base/logger.ts';
-import { type Disk, patientDisk } from '../../../src/storage/disk/disk.ts';
+import { type Disk, retryingDisk } from '../../../src/storage/disk/disk.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 
 /** A disk on which each operation fails with the next of these codes, then succeeds. */
@@ -32,7 +32,7 @@ const OPERATIONS: readonly [string, (disk: Disk) => Promise<unknown>][] = [
 describe('a retrying disk', () => {
   it.each(OPERATIONS)('retries %s until a file descriptor is free', async (_, operate) => {
     const time = createManualClock();
-    const disk = patientDisk(failingDisk('EMFILE', 'ENFILE'), time.clock, silentLogger);
+    const disk = retryingDisk(failingDisk('EMFILE', 'ENFILE'), time.clock, silentLogger);
     let isDone = false;
     const done = operate(disk).then(() => {
       isDone = true;
@@ -46,7 +46,7 @@ describe('a retrying disk', () => {
   });
 
   it('propagates any other error immediately', async () => {
-    const disk = patientDisk(failingDisk('ENOSPC'), createManualClock().clock, silentLogger);
+    const disk = retryingDisk(failingDisk('ENOSPC'), createManualClock().clock, silentLogger);
     await expect(disk.open('/a', { create: true, dataSync: false })).rejects.toMatchObject({ code: 'ENOSPC' });
   });
 });

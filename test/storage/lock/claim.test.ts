@@ -5,8 +5,8 @@ import {
   LEASE_MS,
   type LockOperation,
   type LockStep,
-  PATIENCE_MS,
   renew,
+  TAKEOVER_WAIT_MS,
 } from '../../../src/storage/lock/protocol.ts';
 import { formatRecord, type Identity, type LockRecord } from '../../../src/storage/lock/record.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
@@ -71,8 +71,8 @@ describe('a claim and a renewal', () => {
     const claimedMs = clock.monotonicMs();
     while (claim.step() !== null) advanceClaim();
     expect(claim.result()).toMatchObject({ number: 2 });
-    expect(clock.monotonicMs() - claimedMs).toBe(waits ? PATIENCE_MS : 0);
-    expect(PATIENCE_MS).toBeGreaterThanOrEqual(2 * LEASE_MS);
+    expect(clock.monotonicMs() - claimedMs).toBe(waits ? TAKEOVER_WAIT_MS : 0);
+    expect(TAKEOVER_WAIT_MS).toBeGreaterThanOrEqual(2 * LEASE_MS);
   });
 });
 

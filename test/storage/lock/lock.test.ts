@@ -10,7 +10,7 @@ import { silentLogger } from '../../../src/base/logger.ts';
 import { platformOf } from '../../../src/base/platform.ts';
 import { type DataDirLock, type LockOptions, lockDataDir } from '../../../src/storage/lock/lock.ts';
 import { describeHolder, formatRecord } from '../../../src/storage/lock/record.ts';
-import { systemFacts } from '../../../src/storage/lock/system.ts';
+import { systemInfo } from '../../../src/storage/lock/system.ts';
 import { bundleProgram } from '../../support/bundle.ts';
 
 let programs: string;
@@ -123,7 +123,7 @@ describe('the data directory lock', () => {
   );
 
   it('is watched by a process on another host, which logs that it is waiting', async () => {
-    await lock({ system: { ...systemFacts(), host: 'db1', place: { boot: 'another', pidNamespace: 'another' } } });
+    await lock({ system: { ...systemInfo(), host: 'db1', place: { boot: 'another', pidNamespace: 'another' } } });
     const log: string[] = [];
     const logger = { ...silentLogger, warn: (_fields: object, message: string) => void log.push(message) };
     await expect(lock({ logger })).rejects.toMatchObject({
@@ -138,7 +138,7 @@ describe('the data directory lock', () => {
   });
 
   it('is not acquired by a process that is aborted while watching', async () => {
-    await lock({ system: { ...systemFacts(), place: { boot: 'another', pidNamespace: 'another' } } });
+    await lock({ system: { ...systemInfo(), place: { boot: 'another', pidNamespace: 'another' } } });
     const stopping = new AbortController();
     const logger = { ...silentLogger, warn: () => stopping.abort('stopping') };
     await expect(lock({ logger, signal: stopping.signal })).rejects.toBe('stopping');
@@ -157,7 +157,7 @@ describe('the data directory lock', () => {
 
 describe.runIf(process.platform === 'linux')('system process information', () => {
   it('includes the pid scope and start time of this process', () => {
-    const { pid, place, started, stateOf } = systemFacts();
+    const { pid, place, started, stateOf } = systemInfo();
     expect(place).toEqual({
       boot: expect.stringMatching(/^[0-9a-f-]{36}$/),
       pidNamespace: expect.stringContaining('pid:'),
@@ -169,12 +169,12 @@ describe.runIf(process.platform === 'linux')('system process information', () =>
   it('is limited to whether a process exists without /proc', async () => {
     const child = spawn('sleep', ['60']);
     children.push(child);
-    const { started, stateOf } = systemFacts(platformOf('darwin'));
+    const { started, stateOf } = systemInfo(platformOf('darwin'));
     expect(started).toBeNull();
     expect(stateOf(child.pid ?? 0)).toEqual({ kind: 'alive', started: null });
     await end(child);
     expect(stateOf(child.pid ?? 0)).toEqual({ kind: 'dead' });
-    expect(systemFacts(platformOf('freebsd')).place).toBeNull();
+    expect(systemInfo(platformOf('freebsd')).place).toBeNull();
   });
 
   it('reports an exited process as dead, even before its parent reaps it', async () => {
@@ -182,7 +182,7 @@ describe.runIf(process.platform === 'linux')('system process information', () =>
     const parent = spawn('sh', ['-c', 'true & echo $!; exec sleep 60'], { stdio: ['ignore', 'pipe', 'inherit'] });
     children.push(parent);
     const [data] = (await once(parent.stdout, 'data')) as [Buffer];
-    const { stateOf } = systemFacts();
+    const { stateOf } = systemInfo();
     await vi.waitFor(() => expect(stateOf(Number(data))).toEqual({ kind: 'dead' }), { timeout: 60_000 });
     await end(parent);
     expect(stateOf(parent.pid ?? 0)).toEqual({ kind: 'dead' });

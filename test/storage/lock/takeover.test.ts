@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import type { RaftkvError } from '../../../src/base/errors.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { HeldLock, type LockFiles } from '../../../src/storage/lock/held-lock.ts';
-import { HEARTBEAT_MS, LEASE_MS, PATIENCE_MS } from '../../../src/storage/lock/protocol.ts';
+import { HEARTBEAT_MS, LEASE_MS, TAKEOVER_WAIT_MS } from '../../../src/storage/lock/protocol.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 import { Random } from '../../support/random.ts';
 import { type LockProcess, LockWorld, type Machine } from './lock-world.ts';
@@ -69,14 +69,14 @@ describe('a contender in the same pid namespace', () => {
 
   it('waits if a claimant died, because the previous holder may not have noticed the claim', async () => {
     const first = await holder(OTHER_CONTAINER);
-    first.pause(PATIENCE_MS + 2_000);
+    first.pause(TAKEOVER_WAIT_MS + 2_000);
     created = (by) => by.kill();
     const claimant = world.start(HERE, 1);
     await outcome(claimant);
     expect(first.isDead).toBe(false);
     created = () => {};
     const next = world.start(HERE, 1);
-    expect(await outcome(next)).toBeGreaterThan(PATIENCE_MS);
+    expect(await outcome(next)).toBeGreaterThan(TAKEOVER_WAIT_MS);
     expect(next.state).toBe('holding');
   });
 });
@@ -101,8 +101,8 @@ describe.each([
     (await holder(elsewhere)).kill();
     const second = world.start(HERE, 1);
     const tookMs = await outcome(second);
-    expect(tookMs).toBeGreaterThanOrEqual(PATIENCE_MS);
-    expect(tookMs).toBeLessThan(PATIENCE_MS + 1_000);
+    expect(tookMs).toBeGreaterThanOrEqual(TAKEOVER_WAIT_MS);
+    expect(tookMs).toBeLessThan(TAKEOVER_WAIT_MS + 1_000);
     expect(second).toMatchObject({ state: 'holding', number: 2 });
   });
 
@@ -127,14 +127,14 @@ it('a record that was never written counts as stale after the same wait', async 
   world.files.set('0000000007', '');
   const first = world.start(HERE, 1);
   const tookMs = await outcome(first);
-  expect(tookMs).toBeGreaterThanOrEqual(PATIENCE_MS);
+  expect(tookMs).toBeGreaterThanOrEqual(TAKEOVER_WAIT_MS);
   expect(first).toMatchObject({ state: 'holding', number: 8, watched: [null] });
 });
 
 describe('a holder that was paused', () => {
   it('exits before acting if another process took the lock, and names that process', async () => {
     const first = await holder(OTHER_HOST);
-    first.pause(PATIENCE_MS + 5_000);
+    first.pause(TAKEOVER_WAIT_MS + 5_000);
     const second = world.start(HERE, 7);
     await outcome(second);
     expect(second.act()).toBe(true);
@@ -171,7 +171,7 @@ describe('a holder that was paused', () => {
     await outcome(second);
     expect(first.error).toMatchObject({ code: 'DATA_DIR_LOST' });
     expect(second.state).toBe('holding');
-    expect(world.nowMs - claimedMs).toBeGreaterThan(PATIENCE_MS);
+    expect(world.nowMs - claimedMs).toBeGreaterThan(TAKEOVER_WAIT_MS);
   });
 });
 

@@ -171,12 +171,12 @@ describe('log compaction', () => {
     const { opened, entries } = await longLog();
     const { wal } = opened;
     const recordBytes = (from: number) => entries.slice(from).reduce((sum, { length }) => sum + length + 20, 0);
-    expect(wal.indexBehind(0)).toBe(200);
-    expect(wal.indexBehind(recordBytes(150))).toBe(150);
-    expect(wal.indexBehind(recordBytes(150) - 1)).toBe(151);
-    expect(wal.indexBehind(1e9)).toBe(0);
+    expect(wal.indexBeforeTail(0)).toBe(200);
+    expect(wal.indexBeforeTail(recordBytes(150))).toBe(150);
+    expect(wal.indexBeforeTail(recordBytes(150) - 1)).toBe(151);
+    expect(wal.indexBeforeTail(1e9)).toBe(0);
     await wal.compact(100);
-    expect(wal.indexBehind(1e9)).toBe(wal.firstIndex - 1);
+    expect(wal.indexBeforeTail(1e9)).toBe(wal.firstIndex - 1);
     await wal.close();
   });
 });

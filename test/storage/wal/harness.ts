@@ -74,7 +74,7 @@ export async function open(disk: Disk, choices: OpenOptions = {}): Promise<Opene
       hardState = null;
       reset = null;
       return {
-        begin,
+        snapshotBase: begin,
         onLogReset(index, term) {
           base = index;
           entries = [];

@@ -17,7 +17,7 @@ import { encodeHardState } from '../replica/log/hard-state.ts';
 import { newClusterId, newDirectoryId } from '../replica/membership/new-ids.ts';
 import type { InitialMember } from '../replica/parts.ts';
 import type { Disk } from '../storage/disk/disk.ts';
-import { openMeta, SNAPSHOTS_FOLDER, WAL_FOLDER } from '../storage/meta.ts';
+import { openMeta, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../storage/meta.ts';
 import { snapshotName } from '../storage/snapshots/files.ts';
 import { writeSnapshotFile } from '../storage/snapshots/writer.ts';
 import { openWal } from '../storage/wal/wal.ts';
@@ -38,7 +38,7 @@ export interface InitialState {
   readonly state: StateMachine;
 }
 
-export interface BeginningNode {
+export interface BootstrapTarget {
   readonly disk: Disk;
   readonly clock: Clock;
   /** Uniform in [0, 1). */
@@ -55,7 +55,7 @@ export interface BeginningNode {
 /** How much state is serialized at a time. This only bounds memory, as no requests are being served. */
 const SLICE_BYTES = 256 * 1024;
 
-export interface NewHistory {
+export interface BootstrapResult {
   readonly clusterId: ClusterId;
   /** A warning for the operator about the new cluster's CAS values. Usually empty. */
   readonly warning: string;
@@ -70,7 +70,7 @@ const COUNTER_AHEAD_WARNING =
  * Populates the data directory as the first node of a cluster with a new id. It is valid once the promise resolves.
  * @throws RaftkvError BACKUP_INVALID if a counter is close to overflowing, or CLOCK_WRONG, before writing anything
  */
-export async function beginHistory(initial: InitialState, node: BeginningNode): Promise<NewHistory> {
+export async function bootstrapCluster(initial: InitialState, node: BootstrapTarget): Promise<BootstrapResult> {
   const { index, currentTerm, state } = initial;
   const { nodeId, members, random, clock } = node;
   checkCounterHeadroom({ index, currentTerm, casCounter: state.casCounter, totalItems: state.totalItems });
@@ -78,7 +78,7 @@ export async function beginHistory(initial: InitialState, node: BeginningNode): 
   state.beginHistory(casCounter);
   const directoryId = newDirectoryId(random);
   const configuration = initialConfiguration(nodeId, directoryId, members, random);
-  await buildNode(node, initial, configuration, directoryId);
+  await buildDataDirectory(node, initial, configuration, directoryId);
   return { clusterId: configuration.clusterId, warning: isAheadOfClock ? COUNTER_AHEAD_WARNING : '' };
 }
 
@@ -127,8 +127,8 @@ function initialConfiguration(
  *
  *   snapshot (state and configuration) ─▶ empty log after it, with the current term ─▶ meta, marked as a member
  */
-export async function buildNode(
-  node: Omit<BeginningNode, 'members'>,
+export async function buildDataDirectory(
+  node: Omit<BootstrapTarget, 'members'>,
   initial: InitialState,
   configuration: Configuration,
   directoryId: number,
@@ -138,7 +138,7 @@ export async function buildNode(
   await disk.makeDirectory(directory);
   const newDirectoryId = () => directoryId;
   const meta = await openMeta({ disk, directory, clusterName, nodeId, newDirectoryId });
-  const snapshots = join(directory, SNAPSHOTS_FOLDER);
+  const snapshots = join(directory, SNAPSHOTS_DIRECTORY);
   await disk.makeDirectory(snapshots);
   // The new cluster's log digests do not continue from the old cluster's entries.
   const logDigest = NO_DIGEST;
@@ -152,7 +152,7 @@ export async function buildNode(
   await meta.persist({ logCreated: true, lifecycle: 'normal', clusterId, onlyVoter: voters.length === 1 });
 }
 
-async function createLog(node: Omit<BeginningNode, 'members'>, initial: InitialState): Promise<void> {
+async function createLog(node: Omit<BootstrapTarget, 'members'>, initial: InitialState): Promise<void> {
   const { disk, clock, random, directory, clusterName, walSegmentBytes } = node;
   const { index, term, currentTerm } = initial;
   let fail = (_error: unknown) => {};
@@ -166,7 +166,7 @@ async function createLog(node: Omit<BeginningNode, 'members'>, initial: InitialS
     clock,
     random,
     clusterName,
-    directory: join(directory, WAL_FOLDER),
+    directory: join(directory, WAL_DIRECTORY),
     mustExist: false,
     onDamage: null,
     onFatal: fail,
