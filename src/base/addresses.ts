@@ -63,8 +63,6 @@ export interface ListenOptions {
   readonly clock: Pick<Clock, 'after'>;
   readonly logger: Pick<Logger, 'warn'>;
   readonly lookup?: LookupFunction;
-  /** Called with each server that listens: `localhost` has two. */
-  readonly onListening?: ((server: Server) => void) | undefined;
   /** Ends the wait for a name: the promise is rejected with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -142,12 +140,11 @@ async function listenAt(server: Server, addresses: readonly string[], options: L
 }
 
 function bind(server: Server, host: string, port: number, options: ListenOptions): Promise<ListenFailure> {
-  const { backlog, onListening } = options;
+  const { backlog } = options;
   return new Promise((resolve) => {
     server.once('error', resolve);
     server.listen({ host, port, ...(backlog !== undefined && { backlog }) }, () => {
       server.off('error', resolve);
-      onListening?.(server);
       resolve(null);
     });
   });

@@ -46,7 +46,7 @@ export function runChild(): void {
 
   process.once('message', (config) => {
     const interrupted = new AbortController().signal;
-    const context = { join: false, isUnknown: true, ownsProcess: true, logger, interrupted, onEvent };
+    const context = { join: false, isUnknown: true, logger, interrupted, onEvent };
     // `startLocalCluster` has already validated the configuration.
     runNode(config as Config, Number(id), context).catch(fail);
   });

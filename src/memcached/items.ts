@@ -118,7 +118,7 @@ export interface MetaResult {
 }
 
 /** @param flags the flags as they were in the request */
-export function hasFlag(flags: string, letter: string): boolean {
+function hasFlag(flags: string, letter: string): boolean {
   for (let at = 0; at < flags.length; at = endOf(flags, at) + 1) if (flags[at] === letter) return true;
   return false;
 }

@@ -28,7 +28,7 @@ const TOKEN_BYTES_MAX = USER_BYTES_MAX + 1 + PASSWORD_BYTES_MAX;
 export type CheckPassword = (user: string, password: string) => boolean;
 
 /** Parses what a client sends before it is logged in. One object serves all connections of a protocol. */
-export abstract class LoginParser<Parser extends Request = Request> {
+abstract class LoginParser<Parser extends Request = Request> {
   /** `refused`: the client may try again. `hangUp`: the connection must be closed after `reply`, which may be empty. */
   outcome: 'admitted' | 'refused' | 'hangUp' = 'refused';
   reply: Buffer = NOTHING;

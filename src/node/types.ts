@@ -26,8 +26,6 @@ export interface NodeContext {
   readonly join: boolean;
   /** See `InitialCluster`: a new cluster begins sooner. */
   readonly isUnknown?: boolean;
-  /** The process runs nothing but this node, which therefore may block it for a moment. */
-  readonly ownsProcess?: boolean;
   readonly logger: Logger;
   /** Aborted if the node is to stop before it has started: it need not wait for a name or a data directory. */
   readonly interrupted: AbortSignal;

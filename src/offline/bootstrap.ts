@@ -172,7 +172,7 @@ async function createLog(node: Omit<BootstrapTarget, 'members'>, initial: Initia
     onFatal: fail,
     onFull() {},
     logger: silentLogger,
-    newSink: async () => ({ begin: { index, term }, onLogReset() {}, onEntry() {}, onHardState() {} }),
+    newSink: async () => ({ snapshotBase: { index, term }, onLogReset() {}, onEntry() {}, onHardState() {} }),
     limits: { walSegmentBytes },
   });
   const hardState = encodeHardState({ term: currentTerm, vote: NO_NODE, commitIndex: index });

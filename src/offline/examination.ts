@@ -232,7 +232,7 @@ const ENTRIES_BYTES_MAX = 4 * 1024 * 1024;
  * @throws RaftkvError WAL_DAMAGED, FORMAT_UNSUPPORTED, DATA_DIR_FOREIGN; errors thrown by `onEntry`
  */
 export async function readOfflineLog(options: OfflineLogOptions): Promise<OfflineLog | null> {
-  const { disk, snapshotBase: begin } = options;
+  const { disk, snapshotBase } = options;
   let hardState: HardState | null = null;
   let lastTerm = 0;
   const directory = join(options.directory, WAL_DIRECTORY);
@@ -241,7 +241,7 @@ export async function readOfflineLog(options: OfflineLogOptions): Promise<Offlin
     directory,
     logger: silentLogger,
     newSink: async () => ({
-      begin,
+      snapshotBase,
       onLogReset(_index, term) {
         lastTerm = term;
       },
@@ -261,9 +261,9 @@ export async function readOfflineLog(options: OfflineLogOptions): Promise<Offlin
     for (const bytes of entries) options.onEntry(readEntry(bytes, 0));
     index += entries.length;
   }
-  const endsBeforeSnapshot = locations.isEmpty && locations.lastIndex < begin.index;
-  const lastIndex = endsBeforeSnapshot ? begin.index : locations.lastIndex;
-  if (endsBeforeSnapshot) lastTerm = begin.term;
+  const endsBeforeSnapshot = locations.isEmpty && locations.lastIndex < snapshotBase.index;
+  const lastIndex = endsBeforeSnapshot ? snapshotBase.index : locations.lastIndex;
+  if (endsBeforeSnapshot) lastTerm = snapshotBase.term;
   return {
     firstIndex: endsBeforeSnapshot ? lastIndex + 1 : locations.firstIndex,
     lastIndex,

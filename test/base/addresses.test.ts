@@ -1,9 +1,8 @@
 import { once } from 'node:events';
-import { type AddressInfo, connect, createServer, type LookupFunction, type Server } from 'node:net';
+import { type AddressInfo, connect, createServer, type LookupFunction } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it } from 'vitest';
 import { hostAndPort, isWildcard, listen } from '../../src/base/addresses.ts';
-import { acceptDirectly, receiveDirectly } from '../../src/base/sockets/receive.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 
 describe('an address', () => {
@@ -91,29 +90,11 @@ describe('listening', () => {
   });
 
   it.skipIf(process.platform !== 'linux')('serves both addresses of localhost in the same way', async () => {
-    const usesStream: boolean[] = [];
-    const listening: Server[] = [];
-    const server = createServer((socket) => {
-      receiveDirectly(
-        socket,
-        { room: () => null, keepsChunks: false },
-        () => {},
-        () => {},
-      );
-      usesStream.push(socket.listenerCount('data') > 0);
-      socket.end('hello', () => socket.destroy());
-    });
-    const onListening = (one: Server) => {
-      listening.push(one);
-      acceptDirectly(one);
-    };
-    await listen(server, { ...options(both), host: 'localhost', onListening });
+    const server = createServer((socket) => socket.end('hello', () => socket.destroy()));
+    await listen(server, { ...options(both), host: 'localhost' });
     const { port } = server.address() as AddressInfo;
-    await Promise.all(['127.0.0.2', '127.0.0.3'].map((host) => greetingAt(host, port)));
-    expect(usesStream).toEqual([false, false]);
-    const failed = once(server, 'error');
-    listening[1]?.emit('error', failure('EMFILE'));
-    expect(await failed).toMatchObject([{ code: 'EMFILE' }]);
+    const greetings = await Promise.all(['127.0.0.2', '127.0.0.3'].map((host) => greetingAt(host, port)));
+    expect(greetings).toEqual(['hello', 'hello']);
     await new Promise((resolve) => server.close(resolve));
   });
 

@@ -104,14 +104,6 @@ describe('the lifecycle of an embedded node', () => {
   }
   const failure = new RaftkvError('WAL_WRITE_FAILED', 'the disk is broken');
 
-  it('does not allow the node to block the application process', async () => {
-    const runNode: RunNode = async (_, __, { ownsProcess = false }) => {
-      throw new Error(`owns the process: ${ownsProcess}`);
-    };
-    const embedded = embedNode({ id: 1, config: await newConfig() }, runNode, systemClock);
-    await expect(embedded).rejects.toThrow('owns the process: false');
-  });
-
   it('shuts down gracefully after removal from the cluster', async () => {
     const { node, calls, emit } = await fakeNode();
     emit({ kind: 'removed' });

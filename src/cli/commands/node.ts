@@ -107,7 +107,7 @@ async function supervise(config: Config, options: NodeOptions, logger: PinoLogge
     if (event.kind === 'removed' && stopReason === '') void stop('removed from the cluster');
   };
   try {
-    running = await runNode(config, id, { join, ownsProcess: true, logger, interrupted: start.signal, onEvent });
+    running = await runNode(config, id, { join, logger, interrupted: start.signal, onEvent });
   } catch (error) {
     if (error === start.signal.reason) {
       logger.info({}, 'stopped');

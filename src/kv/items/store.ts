@@ -6,7 +6,6 @@ import { ExpiryQueue, UNQUEUED } from '../records/expiry-queue.ts';
 import { hashOf, hashSecret } from '../records/key-hash.ts';
 import { KeyTable } from '../records/key-table.ts';
 import { LongValue } from '../records/long-value.ts';
-import { Prefetcher } from '../records/prefetcher.ts';
 import { type Location, NOWHERE, placeOf, RecordMemory } from '../records/record-memory.ts';
 import { LONG, NO_LONG_VALUE, RECORD_HEADER_BYTES, recordSize, type Segment, Word } from '../records/segment.ts';
 import { KeyOrder } from './key-order.ts';
@@ -40,9 +39,6 @@ export const STORE_OVERHEAD_BYTES = 200;
  */
 const STORE_BYTES_CEILING = 32 * 1024 * 1024 * 1024;
 
-/** So much of a value is prefetched for a `get`, which does not know its length. */
-const READ_VALUE_BYTES = 256;
-
 /** A record is used again for a value that leaves at most this part of it unused. */
 const UNUSED_PART_MAX = 0.2;
 
@@ -72,7 +68,6 @@ export class Store {
   readonly #memory = new RecordMemory();
   readonly #table = new KeyTable(this.#memory);
   readonly #expiry = new ExpiryQueue(this.#memory);
-  readonly #prefetcher = new Prefetcher();
   readonly #keyBytes = Buffer.allocUnsafeSlow(KEY_BYTES_MAX);
   #items = 0;
   /** The sum over all items of key, value and `STORE_OVERHEAD_BYTES`. */
@@ -107,25 +102,6 @@ export class Store {
   find(bytes: Buffer, start: number, end: number): StoredItem | undefined {
     const location = this.#table.find(hashOf(this.#secret, bytes, start, end), bytes, start, end);
     return location === NOWHERE ? undefined : this.#itemAt(location);
-  }
-
-  /**
-   * A command on the key in `bytes` from `start` to `end` is to be applied after the next call of `prefetch`. Most
-   * commands write a value without looking at the old one, so it need not be read.
-   */
-  expect(bytes: Buffer, start: number, end: number, valueBytes = 0): void {
-    this.#prefetcher.add(hashOf(this.#secret, bytes, start, end), end - start + valueBytes);
-  }
-
-  /** A `get` of this key follows after the next call of `prefetch`. Any number of them may be expected. */
-  expectGet(key: string): void {
-    if (this.#prefetcher.isFull) this.prefetch();
-    this.expect(this.#bytesOf(key), 0, key.length, READ_VALUE_BYTES);
-  }
-
-  /** Makes the expected commands faster. At most `PREFETCHED_MAX` writes may be expected. */
-  prefetch(): void {
-    this.#prefetcher.run(this.#table, this.#memory);
   }
 
   /**

@@ -31,20 +31,6 @@ export class KeyTable {
     }
   }
 
-  /** Reads the place where the search for a hash begins; see `Prefetcher`. */
-  touch(hash: number): number {
-    const { entries, mask } = this.#shardOf(hash);
-    return entries[2 * (hash & mask)] as number;
-  }
-
-  /** Returns the first location that has this hash: nearly always that of the key, which is not compared. */
-  guess(hash: number): Location {
-    const { entries, mask } = this.#shardOf(hash);
-    let at = hash & mask;
-    while (entries[2 * at] !== hash && entries[2 * at + 1] !== NOWHERE) at = (at + 1) & mask;
-    return entries[2 * at + 1] ?? NOWHERE;
-  }
-
   /** Adds a record whose key has no entry. */
   add(hash: number, location: Location): void {
     this.#shardOf(hash).add(hash, location);

@@ -12,8 +12,6 @@ export const NOWHERE: Location = 0;
 const UNIT_SHIFT = 4;
 const NUMBER_SHIFT = 16;
 const UNITS_MASK = 0xffff;
-/** 64 bytes. */
-const CACHE_LINE_WORDS = 16;
 const SEGMENT_BYTES = UNIT_BYTES * (UNITS_MASK + 1);
 /** Most state machines of a test or a simulation never have more. */
 const FIRST_SEGMENT_BYTES = 64 * 1024;
@@ -63,22 +61,6 @@ export class RecordMemory {
   segmentOf(location: Location): Segment {
     // The caller has the location of a live record, so its segment is there.
     return this.#segments[location >>> NUMBER_SHIFT] as Segment;
-  }
-
-  /** Reads the first word of a record, if there is one; see `Prefetcher`. */
-  touchFirst(location: Location): number {
-    return location === NOWHERE ? 0 : (this.segmentOf(location).words[placeOf(location) >>> 2] as number);
-  }
-
-  /** Reads one word in each further cache line of its first `bytes`. */
-  touch(location: Location, bytes: number): number {
-    if (location === NOWHERE) return 0;
-    const { words } = this.segmentOf(location);
-    const start = placeOf(location) >>> 2;
-    const end = Math.min(start + (bytes >>> 2), words.length);
-    let sum = 0;
-    for (let at = start + CACHE_LINE_WORDS; at < end; at += CACHE_LINE_WORDS) sum ^= words[at] as number;
-    return sum;
   }
 
   /**

@@ -7,8 +7,7 @@ import type { LongValue } from './long-value.ts';
  *
  * ```
  *  records:  long-value.ts ◀─ segment.ts ◀─ record-memory.ts ◀─ key-table.ts (with key-hash.ts), expiry-queue.ts
- *                                                   ▲                ▲
- *                                                   │                └── prefetcher.ts
+ *                                                   ▲
  *                                     store.ts ─────┘ an item is found by its key, and by its time
  * ```
  *

@@ -149,7 +149,7 @@ async function makeNode(
     onDamage: null,
     onFatal() {},
     onFull() {},
-    newSink: async () => ({ begin: { index: 10, term: 3 }, onLogReset() {}, onEntry() {}, onHardState() {} }),
+    newSink: async () => ({ snapshotBase: { index: 10, term: 3 }, onLogReset() {}, onEntry() {}, onHardState() {} }),
     limits: { walSegmentBytes: SEGMENT_BYTES },
   });
   await new Promise<void>((done) => {
