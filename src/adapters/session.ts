@@ -59,9 +59,9 @@ const OPTION_RULES: Rules<SessionStoreOptions> = {
 };
 const DAY_SECONDS = 24 * 3600;
 /**
- * TTLs are rounded up to whole seconds, so an item can outlive its cookie by up to a second, and must then be treated as
- * expired. A renewed item also has an expired cookie in its value. To tell the two apart, a renewal adds this margin to
- * the TTL, and reads subtract it.
+ * TTLs are rounded up to whole seconds, so an item can outlive its cookie by up to a second, and must then be treated
+ * as expired. A renewed item also has an expired cookie in its value. To tell the two apart, a renewal adds this margin
+ * to the TTL, and reads subtract it.
  */
 const RENEWAL_MARGIN_MS = 1_000;
 /** express-session recomputes `originalMaxAge` from two clock readings on every request, so it drifts slightly. */

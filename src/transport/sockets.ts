@@ -27,8 +27,8 @@ const TLS_VERSION_MIN = 'TLSv1.3';
 
 export const plainSockets: Sockets = {
   ...PLAIN,
-  dial: ({ host, port }, onOpen) => connect({ host, port, lookup: lookupHost, noDelay: true }, onOpen),
-  createListener: (onSocket) => createServer({ noDelay: true }, onSocket),
+  dial: ({ host, port }, onOpen) => connect({ host, port, lookup: lookupHost }, onOpen).setNoDelay(true),
+  createListener: (onSocket) => createServer((socket) => onSocket(socket.setNoDelay(true))),
   proves: () => true,
 };
 

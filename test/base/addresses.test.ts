@@ -1,7 +1,7 @@
 import { once } from 'node:events';
-import { type AddressInfo, connect, createServer, type LookupFunction } from 'node:net';
+import { type AddressInfo, connect, createServer, type LookupFunction, Server } from 'node:net';
 import { text } from 'node:stream/consumers';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { hostAndPort, isWildcard, listen } from '../../src/base/addresses.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 
@@ -91,10 +91,15 @@ describe('listening', () => {
 
   it.skipIf(process.platform !== 'linux')('serves both addresses of localhost in the same way', async () => {
     const server = createServer((socket) => socket.end('hello', () => socket.destroy()));
+    const listenSpy = vi.spyOn(Server.prototype, 'listen');
     await listen(server, { ...options(both), host: 'localhost' });
     const { port } = server.address() as AddressInfo;
     const greetings = await Promise.all(['127.0.0.2', '127.0.0.3'].map((host) => greetingAt(host, port)));
     expect(greetings).toEqual(['hello', 'hello']);
+    const failed = once(server, 'error');
+    const twin = listenSpy.mock.contexts.findLast((each) => each !== server) as Server;
+    twin.emit('error', failure('EMFILE'));
+    expect(await failed).toMatchObject([{ code: 'EMFILE' }]);
     await new Promise((resolve) => server.close(resolve));
   });
 

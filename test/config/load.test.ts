@@ -334,7 +334,7 @@ describe('errors are reported with their field path', () => {
     [
       'a snapshot threshold that is too small',
       { ...valid, snapshotLogBytes: 1024 ** 2 - 1 },
-      /^snapshotLogBytes: must be a whole number of bytes from 1048576 to 68719476736 \(less would write snapshots/,
+      /^snapshotLogBytes: must be a whole number of bytes from 1048576 to 68719476736 \(a smaller value causes constant snapshots/,
     ],
     [
       'an item too large for the store',

@@ -48,9 +48,9 @@ describe('a PEM file', () => {
   it.each<[how: string, content: string, message: RegExp]>([
     ['half a certificate at its end', one + two.slice(0, 300), /contains an incomplete PEM block/],
     ['half a certificate before another', two.slice(0, 300) + one, /contains an incomplete PEM block/],
-    ['a certificate without its first line', one + two.slice(two.indexOf('\n')), /something else than whole/],
-    ['a certificate without both borders', one + two.replaceAll(/^-.*\n/gm, ''), /something else than whole/],
-    ['a border that is too short', one + two.replaceAll('-----', '----'), /something else than whole/],
+    ['a certificate without its first line', one + two.slice(two.indexOf('\n')), /an incomplete PEM block/],
+    ['a certificate without both borders', one + two.replaceAll(/^-.*\n/gm, ''), /an incomplete PEM block/],
+    ['a border that is too short', one + two.replaceAll('-----', '----'), /an incomplete PEM block/],
     ['a key with a passphrase', one.replaceAll('CERTIFICATE', 'ENCRYPTED PRIVATE KEY'), /it has a passphrase/],
     ['a binary certificate', '0\x82\x01\xc7', /no PEM block .* converts a binary certificate/],
     ['nothing', '', /no PEM block/],

@@ -70,7 +70,7 @@ describe('a claim and a renewal', () => {
 
     const claimedMs = clock.monotonicMs();
     while (claim.step() !== null) advanceClaim();
-    expect(claim.result()).toMatchObject({ number: 2 });
+    expect(claim.result()).toMatchObject({ generation: 2 });
     expect(clock.monotonicMs() - claimedMs).toBe(waits ? TAKEOVER_WAIT_MS : 0);
     expect(TAKEOVER_WAIT_MS).toBeGreaterThanOrEqual(2 * LEASE_MS);
   });
@@ -99,6 +99,6 @@ describe('a claim on a full disk', () => {
     expect([...files.keys()]).toEqual(['0000000001']);
     isFull = false;
     const neverWaits = () => Promise.reject(new Error('it waits'));
-    expect(await runSteps(acquire(contender), disk, neverWaits)).toMatchObject({ number: 2 });
+    expect(await runSteps(acquire(contender), disk, neverWaits)).toMatchObject({ generation: 2 });
   });
 });

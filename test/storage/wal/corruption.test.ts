@@ -161,7 +161,9 @@ describe('missing or altered segment files', () => {
     }
     disk.plant(pathOf(2), disk.contentOf(pathOf(1)));
     await expectDamage(disk, 'segment 1 as segment 2');
-    expect((await errorOf(open(disk, { limits: LIMITS }))).message).toContain('is segment 1, but has another name');
+    expect((await errorOf(open(disk, { limits: LIMITS }))).message).toContain(
+      'the header says segment 1, which does not match the file name',
+    );
   });
 
   it('a segment from a log with identical block sizes is detected by its content', async () => {
