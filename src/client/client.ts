@@ -26,7 +26,7 @@ export function createClient(
   options: ClientOptions,
   clock: Clock,
   random: () => number,
-  network: Pick<ClientSettings, 'dial'> = {},
+  network: Pick<ClientSettings, 'dial' | 'probeDelayMs'> = {},
 ): Client {
   const { observer, on, off } = createEvents();
   const settings = { ...resolveOptions(options), clock, random, observer, ...network };

@@ -21,6 +21,8 @@ async function newStore() {
 const dataOf = (maxAge: number | null, more = {}): SessionData => {
   const cookie = new session.Cookie();
   if (maxAge !== null) cookie.maxAge = maxAge;
+  // The setter derives this from two clock readings, so it can be a few milliseconds short.
+  cookie.originalMaxAge = maxAge;
   return { cookie, ...more };
 };
 

@@ -63,7 +63,9 @@ export async function fakeNode(behave: Behaviour) {
 
 /** A client that begins with the first node. */
 export function clientOf(nodes: readonly { readonly address: string }[], clock: Clock = systemClock) {
-  const client = createClient({ nodes: nodes.map(({ address }) => address) }, clock, () => 0);
+  // On the real clock, probes would depend on the machine's speed and disturb the scripted connections.
+  const network = clock === systemClock ? { probeDelayMs: 3_600_000 } : {};
+  const client = createClient({ nodes: nodes.map(({ address }) => address) }, clock, () => 0, network);
   // With a manual clock, `close` could wait forever for a frozen node.
   onTestFinished(() => void client.close());
   return client;

@@ -20,10 +20,12 @@ export async function probesAt(port: number, end: 'server' | 'client'): Promise<
 }
 
 function timersAt(port: number, end: 'server' | 'client'): string[] {
-  const place = `:${port.toString(16).toUpperCase().padStart(4, '0')}`;
+  const address = `0100007F:${port.toString(16).toUpperCase().padStart(4, '0')}`;
   const rows = readFileSync('/proc/net/tcp', 'utf8').split('\n').slice(1, -1);
-  return rows
+  const timers = rows
     .map((row) => row.trim().split(/\s+/))
-    .filter(([, local, remote, state]) => state === ESTABLISHED && (end === 'server' ? local : remote)?.endsWith(place))
-    .map(([, , , , , timer = '']) => timer.slice(0, 2));
+    .filter(([, local, remote, state]) => state === ESTABLISHED && (end === 'server' ? local : remote) === address)
+    .map(([, local, remote, , , timer = '']) => [`${local} ${remote}`, timer.slice(0, 2)] as const);
+  // The file is not an atomic snapshot: a row can appear twice while other processes open and close connections.
+  return [...new Map(timers).values()];
 }
