@@ -43,7 +43,7 @@ const URL_PATTERN = /^raftkv(?<secure>s)?:\/\/(?:(?<user>[^:]*)(?::(?<password>.
 /** @throws RaftkvError CONFIG_INVALID */
 export function resolveOptions(
   options: ClientOptions,
-): Pick<ClientSettings, 'nodes' | 'tls' | 'login' | 'timeoutMs' | 'silenceMsMax'> {
+): Pick<ClientSettings, 'nodes' | 'tls' | 'login' | 'timeoutMs' | 'nodeTimeoutMs'> {
   checkOptions(options, CLIENT_OPTIONS, 'CONFIG_INVALID');
   const { user, password = '', tls = null } = options;
   if (tls !== null) checkTls(tls);
@@ -54,7 +54,7 @@ export function resolveOptions(
     tls,
     login: user === undefined ? null : `${user} ${password}`,
     timeoutMs: options.timeoutMs ?? DEFAULT_TIMEOUT_MS,
-    silenceMsMax: options.nodeTimeoutMs ?? DEFAULT_NODE_TIMEOUT_MS,
+    nodeTimeoutMs: options.nodeTimeoutMs ?? DEFAULT_NODE_TIMEOUT_MS,
   };
 }
 

@@ -64,7 +64,7 @@ export class LibraryClient {
       tls: null,
       login: null,
       timeoutMs: plan.patienceMs * random.pick([2, 5, 20]),
-      silenceMsMax: plan.patienceMs,
+      nodeTimeoutMs: plan.patienceMs,
       // The real ratio to the election timeout is about 1. A shorter delay also causes needless failovers, which are
       // the dangerous ones: the old node is alive, and still executes what it has received.
       probeDelayMs: Math.min(plan.patienceMs / 6, plan.timing.electionTimeoutMs) * random.pick([0.1, 0.3, 1, 100]),

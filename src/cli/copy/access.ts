@@ -67,7 +67,7 @@ export function connectNodes(nodes: readonly ServerAccess[]): Sender {
     tls,
     login,
     timeoutMs: TARGET_TIMEOUT_MS,
-    silenceMsMax: NODE_TIMEOUT_MS,
+    nodeTimeoutMs: NODE_TIMEOUT_MS,
     clock: systemClock,
     random: systemRandom,
     hasSession: false,

@@ -32,7 +32,7 @@ export interface ClientSettings {
   /** `user password`, or null for none. It is sent only to nodes that require a login. */
   readonly login: string | null;
   /** The longest time to wait for a response before failing over. */
-  readonly silenceMsMax: number;
+  readonly nodeTimeoutMs: number;
   /** The timeout of a call, including all retries. */
   readonly timeoutMs: number;
   /** How long to wait for a response before starting a health check. `PROBE_DELAY_MS` by default. */
@@ -119,14 +119,14 @@ export class Connection<Request> {
     destination: Destination,
     settings: ClientSettings,
     events: ConnectionEvents<Request>,
-    responseTimeoutMs = settings.silenceMsMax,
+    responseTimeoutMs = settings.nodeTimeoutMs,
   ) {
-    const { clock, silenceMsMax, probeDelayMs = PROBE_DELAY_MS } = settings;
+    const { clock, nodeTimeoutMs, probeDelayMs = PROBE_DELAY_MS } = settings;
     this.#destination = destination;
     this.#login = settings.login;
     this.#events = events;
     this.#clock = clock;
-    this.#greetingTimer = new IdleTimer(clock, silenceMsMax, () => this.fail(`no answer within ${silenceMsMax} ms`));
+    this.#greetingTimer = new IdleTimer(clock, nodeTimeoutMs, () => this.fail(`no answer within ${nodeTimeoutMs} ms`));
     this.#responseTimer = new IdleTimer(clock, responseTimeoutMs, () =>
       events.onTimeout?.(`${destination.label} does not answer`),
     );

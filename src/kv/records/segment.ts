@@ -67,7 +67,6 @@ export class Segment {
   /** The upper part of the locations of its records. */
   readonly number: number;
   readonly bytes: Buffer;
-  readonly view: DataView;
   readonly words: Uint32Array;
   readonly doubles: Float64Array;
   readonly longValues: (LongValue | null)[] = [];
@@ -81,7 +80,6 @@ export class Segment {
     const memory = new ArrayBuffer(bytes);
     this.number = number;
     this.bytes = Buffer.from(memory);
-    this.view = new DataView(memory);
     this.words = new Uint32Array(memory);
     this.doubles = new Float64Array(memory);
   }

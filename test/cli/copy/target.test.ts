@@ -25,7 +25,7 @@ async function newTarget(beforeWrite: (write: () => Promise<unknown>) => Promise
     tls: null,
     login: null,
     timeoutMs: 60_000,
-    silenceMsMax: 60_000,
+    nodeTimeoutMs: 60_000,
     clock: systemClock,
     random: () => 0,
     hasSession: false,

@@ -104,7 +104,7 @@ export function createNetwork(nodes: readonly ScriptedNode[], overrides: Partial
     tls: null,
     login: null,
     timeoutMs: 15_000,
-    silenceMsMax: 3_000,
+    nodeTimeoutMs: 3_000,
     hasSession: true,
     clock: { ...time.clock, endOfTurn: (callback: () => void) => void immediates.push(callback) },
     random: () => 0,

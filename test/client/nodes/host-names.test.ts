@@ -18,7 +18,7 @@ const resolvesTo =
     );
 
 function settingsOf(host: string, port: number, overrides: Partial<ClientSettings>) {
-  const timing = { timeoutMs: Number.POSITIVE_INFINITY, silenceMsMax: Number.POSITIVE_INFINITY };
+  const timing = { timeoutMs: Number.POSITIVE_INFINITY, nodeTimeoutMs: Number.POSITIVE_INFINITY };
   const { clock } = createManualClock();
   return { nodes: [{ host, port }], tls: null, login: null, clock, random: () => 0, ...timing, ...overrides };
 }
