@@ -1,36 +1,19 @@
-import { execFile, spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
-import { promisify } from 'node:util';
+import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { findUnshareOptions, scenarioRunner } from '../support/namespaces.ts';
 
 /**
  * The configuration for Kubernetes, run as three pods with their own addresses, host names and name servers
  * (pods-world.ts). All that a scenario starts and creates ends with its namespaces.
  */
-const NAMESPACES = ['--net', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc'];
-/** Root may make namespaces, and often other users may too. */
-const UNSHARE = [NAMESPACES, ['--user', '--map-root-user', ...NAMESPACES]].find(
-  (options) => spawnSync('unshare', [...options, 'ip', 'link', 'add', 'pods', 'type', 'bridge']).status === 0,
-);
+const UNSHARE = findUnshareOptions(['ip', 'link', 'add', 'pods', 'type', 'bridge']);
 if (UNSHARE === undefined)
   console.warn('skipped: pods (network namespaces are not permitted, or there is no program ip)');
 
-const WORLD = [resolve(import.meta.dirname, '../../node_modules/.bin/tsx'), join(import.meta.dirname, 'pods-world.ts')];
+const WORLD = join(import.meta.dirname, 'pods-world.ts');
 const SCENARIO_MS_MAX = 300_000;
 
-async function run(scenario: string) {
-  const folder = mkdtempSync(join(tmpdir(), 'raftkv-pods-'));
-  const args = [...(UNSHARE ?? []), ...WORLD, scenario, folder];
-  try {
-    const { stdout } = await promisify(execFile)('unshare', args, { timeout: SCENARIO_MS_MAX, maxBuffer: 2 ** 28 });
-    console.log(`${scenario}: ${stdout.trim()}`);
-    return JSON.parse(stdout);
-  } finally {
-    rmSync(folder, { recursive: true });
-  }
-}
+const run = scenarioRunner(UNSHARE, WORLD, SCENARIO_MS_MAX);
 
 describe.skipIf(UNSHARE === undefined)('three pods', () => {
   it('find each other when their names appear, and fail no request while they restart at other addresses', async () => {
