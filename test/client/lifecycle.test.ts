@@ -1,7 +1,8 @@
 import { once } from 'node:events';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { elect } from '../../src/client/election.ts';
 import { holdItem } from '../../src/client/hold.ts';
+import { Lifecycle } from '../../src/client/lifecycle.ts';
 import { takeLock } from '../../src/client/lock.ts';
 import { waitForLock } from '../../src/client/lock-waiter.ts';
 import type { Client } from '../../src/client/main.ts';
@@ -108,6 +109,20 @@ describe('close with drain', () => {
     time.advance(15_000);
     await closed;
     expect(time.pending()).toBe(0);
+  });
+
+  it('signals the end to pending calls only after the drain, and disconnects once', async () => {
+    const time = createManualClock();
+    const disconnect = vi.fn(async () => {});
+    const lifecycle = new Lifecycle(time.clock, disconnect);
+    lifecycle.callStarted();
+    const closed = lifecycle.close(1_000);
+    expect([lifecycle.closing.aborted, lifecycle.closed.aborted]).toEqual([true, false]);
+    time.advance(1_000);
+    expect(lifecycle.closed.reason).toMatchObject(CLOSED);
+    lifecycle.callFinished();
+    await Promise.all([closed, lifecycle.close(0)]);
+    expect(disconnect).toHaveBeenCalledTimes(1);
   });
 
   it('is cut short by a plain close', async () => {
