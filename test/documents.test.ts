@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
@@ -5,8 +6,8 @@ import { createProgram } from '../src/cli/program.ts';
 import { allMutants } from './sim/mutants/all-mutants.ts';
 
 /**
- * What the documents name exists: relative links lead to files and headings, paths in backticks to files and folders.
- * Pages state the present, and what the code cites is there.
+ * Checks the Markdown documents: links, anchors, paths and commands exist, in the repository and in the package; the
+ * index is complete; pages describe the present; and the pages and headings that the code cites exist.
  */
 const root = resolve(import.meta.dirname, '..');
 
@@ -43,7 +44,7 @@ function anchorsOf(text: string): Set<string> {
   return anchors;
 }
 
-/** Targets of inline links, of images and of link definitions, without those to other sites. */
+/** Returns the targets of inline links, images and link definitions, except for external URLs. */
 function relativeLinks(text: string): string[] {
   const plain = withoutCode(text);
   const inline = [...plain.matchAll(/\]\(<?([^)\s>]+)>?(?: +"[^"]*")?\)/g)];
@@ -51,22 +52,28 @@ function relativeLinks(text: string): string[] {
   return [...inline, ...definitions].map(([, target = '']) => target).filter((target) => !/^[a-z]+:/i.test(target));
 }
 
-/** Null if the link leads somewhere, else what is missing. */
+/** Returns the file or directory that a link points to, relative to the repository. */
+function linkedPath(from: string, target: string): string {
+  const [path = ''] = target.split('#');
+  return path === '' ? from : join(dirname(from), decodeURIComponent(path));
+}
+
+/** Describes why a link is broken, or returns null if it resolves. */
 function missingTarget(from: string, target: string): string | null {
-  const [path = '', anchor] = target.split('#');
-  const file = path === '' ? from : join(dirname(from), decodeURIComponent(path));
+  const [, anchor] = target.split('#');
+  const file = linkedPath(from, target);
   if (file.startsWith('..') || !existsSync(join(root, file))) return `${target}: there is no ${file}`;
   if (anchor === undefined) return null;
   return anchorsOf(readText(file)).has(anchor) ? null : `${target}: there is no such heading in ${file}`;
 }
 
-const TOP_FOLDERS = ['src', 'test', 'docs', 'bin', 'examples', 'deploy'];
+const TOP_FOLDERS = ['src', 'test', 'docs', 'bin', 'examples', 'deploy', 'scripts'];
 const SOURCE_FOLDERS = foldersIn('src');
 
-/** Where a word in backticks would be if it is a path below a folder of the repository or of `src`; else null. */
-function placeOf(word: string): string | null {
+/** Resolves a word that looks like a path in the repository or in `src`. Returns null for any other word. */
+function repositoryPathOf(word: string): string | null {
   const [, first = '', rest = ''] = /^([\w.-]+)\/([\w./*{},-]*)$/.exec(word) ?? [];
-  // Of a pattern, the folder before it.
+  // For a glob, check the directory that contains it.
   const path = join(first, rest.replace(/(^|\/)[^/]*[*{].*$/, ''));
   if (TOP_FOLDERS.includes(first)) return path;
   return SOURCE_FOLDERS.includes(first) ? join('src', path) : null;
@@ -75,8 +82,8 @@ function placeOf(word: string): string | null {
 function missingPaths(text: string): string[] {
   const words = [...withoutFences(text).matchAll(/`([^`\n]+)`/g)].flatMap(([, code = '']) => code.split(/\s+/));
   return words.filter((word) => {
-    const place = placeOf(word);
-    return place !== null && !existsSync(join(root, place));
+    const path = repositoryPathOf(word);
+    return path !== null && !existsSync(join(root, path));
   });
 }
 
@@ -114,7 +121,10 @@ function unknownIn(line: string): string | null {
   return null;
 }
 
-const documents = ['README.md', 'CHANGELOG.md', ...markdownUnder('docs')];
+const INDEX = 'docs/README.md';
+const documents = ['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', 'SECURITY.md', ...markdownUnder('docs')];
+
+const linkedPathsIn = (path: string) => relativeLinks(readText(path)).map((target) => linkedPath(path, target));
 
 describe('documents', () => {
   it.each(documents)('%s has no broken link', (path) => {
@@ -149,9 +159,44 @@ describe('documents', () => {
     expect([...anchorsOf(text)]).toEqual(['a-b-c', 'a-b-c-1']);
     expect(relativeLinks(text)).toEqual(['y.md#z', 'e.md']);
     expect(missingPaths(text)).toEqual(['src/no.ts', 'raft/no.ts']);
-    expect(missingTarget('docs/security.md', '../README.md#raftkv')).toBeNull();
-    expect(missingTarget('docs/security.md', '../README.md#no')).not.toBeNull();
-    expect(missingTarget('docs/security.md', 'README.md')).not.toBeNull();
+    expect(missingTarget(INDEX, '../README.md#raftkv')).toBeNull();
+    expect(missingTarget(INDEX, '../README.md#no')).not.toBeNull();
+    expect(missingTarget(INDEX, 'CHANGELOG.md')).not.toBeNull();
+  });
+
+  it('are all linked from the index', () => {
+    const linked = [INDEX, ...linkedPathsIn(INDEX)];
+    expect(documents.filter((path) => !linked.includes(path))).toEqual([]);
+  });
+});
+
+/** Returns the files that `npm publish` would include. */
+function packagedFiles(): string[] {
+  const json = execFileSync('npm', ['pack', '--dry-run', '--json', '--ignore-scripts'], {
+    cwd: root,
+    encoding: 'utf8',
+  });
+  // Some versions of npm run `prepare` despite --ignore-scripts, and its output comes first.
+  const [{ files }]: [{ files: { path: string }[] }] = JSON.parse(json.slice(json.search(/^\[$/m)));
+  return files.map(({ path }) => path);
+}
+
+describe('the installed package', () => {
+  /** Pages for contributors assume a clone, so they may link to source code. All other links must work offline. */
+  const isForContributors = (path: string) => path === 'CONTRIBUTING.md' || path.startsWith('docs/internals/');
+
+  it('contains every document and everything that it links to', () => {
+    const files = packagedFiles();
+    const isPackaged = (path: string) => files.some((file) => file === path || file.startsWith(join(path, '/')));
+    expect(documents.filter((path) => !isPackaged(path))).toEqual([]);
+
+    const broken = documents.flatMap((page) =>
+      linkedPathsIn(page)
+        .filter((path) => existsSync(join(root, path)) && !isPackaged(path))
+        .filter((path) => !isForContributors(page) || path.startsWith('docs/'))
+        .map((path) => `${page} links to ${path}`),
+    );
+    expect(broken).toEqual([]);
   });
 });
 
@@ -183,13 +228,23 @@ describe('the unpublished package name', () => {
   });
 });
 
-/** Words of a diary. A page says what is, and git what was. */
+/** Words that narrate history. Pages describe the present; history belongs in git and the changelog. */
 const DIARY = /\b\d{4}-\d\d-\d\d\b|\b(?:superseded|until now|up to now|as of today|when this was|recently|formerly)\b/i;
 
-/** Files that explain themselves by a heading of a page. */
+/** An abbreviated or full commit hash. Requiring a digit and a letter excludes numbers and words. */
+const COMMIT_HASH = /\b(?=[a-f]*\d)(?=\d*[a-f])(?:[\da-f]{7,12}|[\da-f]{40})\b/g;
+
+/** Sample output in code blocks contains ids and digests, so only the hashes of releases are searched for there. */
+function commitHashesIn(text: string): string[] {
+  const releases = readText('CHANGELOG.md').match(COMMIT_HASH) ?? [];
+  const inProse = withoutFences(text).match(COMMIT_HASH) ?? [];
+  return [...new Set([...inProse, ...releases.filter((hash) => text.includes(hash))])];
+}
+
+/** Directories whose comments and messages cite pages and headings. */
 const CITING_FOLDERS = ['src', 'test', 'scripts', 'deploy'];
 
-/** What `docs/page.md` and `docs/page.md, "Heading"` lead to, in comments and messages. */
+/** Finds citations of the form `docs/page.md` or `docs/page.md, "Heading"` in comments and messages. */
 function citationsIn(text: string): { readonly page: string; readonly heading?: string }[] {
   const joined = text.replace(/\n\s*(?:\*|\/\/|#)?[ \t]*/g, ' ');
   const citations = joined.matchAll(/\b(docs\/[\w/-]+\.md)(?:, "([^"]+)")?/g);
@@ -197,8 +252,19 @@ function citationsIn(text: string): { readonly page: string; readonly heading?: 
 }
 
 describe('what is written about the code', () => {
-  it.each(documents.filter((path) => path !== 'CHANGELOG.md'))('%s is no diary', (path) => {
+  const pages = documents.filter((path) => path !== 'CHANGELOG.md');
+
+  it.each(pages)('%s does not narrate history', (path) => {
     expect(withoutCode(readText(path)).match(DIARY)).toBeNull();
+  });
+
+  it.each(pages)('%s has no commit hash', (path) => {
+    expect(commitHashesIn(readText(path))).toEqual([]);
+  });
+
+  it('is searched for commit hashes', () => {
+    const text = 'Since `1a2b3c4`, 1048576 bytes are defaced.\n```\n0.3.0 (3a92c93a3a7e)\ngit checkout 06fd9c8\n```\n';
+    expect(commitHashesIn(text)).toEqual(['1a2b3c4', '06fd9c8']);
   });
 
   const paths = CITING_FOLDERS.flatMap(filesUnder).filter((path) => path !== 'test/documents.test.ts');
@@ -216,32 +282,34 @@ describe('what is written about the code', () => {
     expect(wrong).toEqual([]);
   });
 
-  it('is searched for citations over the ends of lines', () => {
-    const text = ' * see docs/a.md, "One\n * two", and `docs/why/b.md`.\n// (docs/c-d.md,\n// "E")';
+  it('is searched for citations across line breaks', () => {
+    const text = ' * see docs/a.md, "One\n * two", and `docs/guides/b.md`.\n// (docs/c-d.md,\n// "E")';
     expect(citationsIn(text)).toEqual([
       { page: 'docs/a.md', heading: 'One two' },
-      { page: 'docs/why/b.md' },
+      { page: 'docs/guides/b.md' },
       { page: 'docs/c-d.md', heading: 'E' },
     ]);
   });
 });
 
-/** So that a page of reasons is read to its end. What needs more belongs into the code, or into a page of its own. */
+/** Keeps design rationale short enough to be read. Longer explanations belong in the code or on their own page. */
 const WORDS_PER_REASON_MAX = 120;
 
-describe('the pages of docs/why', () => {
-  const pages = documents.filter((path) => path.startsWith('docs/why/'));
+describe('the design rationale', () => {
+  const pages = documents.filter((path) => path.startsWith('docs/internals/design/'));
   const wordsIn = (text: string) => text.split(/\s+/).filter((word) => word !== '').length;
 
-  it.each(pages)('%s gives each reason in a few words', (path) => {
+  it('has pages', () => expect(pages).not.toEqual([]));
+
+  it.each(pages)('%s keeps each section short', (path) => {
     const reasons = readText(path).split(/^## /m).slice(1);
     expect(reasons.length).toBeGreaterThan(1);
     const long = reasons.filter((reason) => wordsIn(reason.replace(/.*/, '')) > WORDS_PER_REASON_MAX);
     expect(long).toEqual([]);
   });
 
-  it.each(pages)('%s names only deliberate faults that exist', (path) => {
-    const lists = [...readText(path).matchAll(/\*Faults?:\*((?:,?\s+`[\w-]+`)+)/g)];
+  it.each(pages)('%s names only planted bugs that exist', (path) => {
+    const lists = [...readText(path).matchAll(/\*(?:Fault|Planted bug|Mutant)s?:\*+((?:,?\s+`[\w-]+`)+)/g)];
     const names = lists.flatMap(([, list = '']) => [...list.matchAll(/`([\w-]+)`/g)].map(([, name]) => name));
     const known = allMutants.map(({ name }) => name);
     expect(names.filter((name) => !known.includes(name ?? ''))).toEqual([]);
