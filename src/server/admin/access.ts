@@ -5,10 +5,10 @@ import { isFromWebPage, isOwnName } from '../../base/addresses.ts';
 import { isOperatorCertificate, operatorUri } from '../../base/node-names.ts';
 import type { PortTls } from '../../base/tls.ts';
 import { type Credentials, hasPassword } from '../access/credentials.ts';
-import { type Answer, failure } from './answers.ts';
+import { type AdminResponse, errorResponse } from './answers.ts';
 
 /** Returns null for a request that may be answered, otherwise the answer that refuses it. */
-export type CheckAccess = (request: IncomingMessage) => Answer | null;
+export type CheckAccess = (request: IncomingMessage) => AdminResponse | null;
 
 /**
  * Who may ask for what at the admin port:
@@ -20,54 +20,56 @@ export type CheckAccess = (request: IncomingMessage) => Answer | null;
  * @param host the node's own, as its configuration file lists it
  * @param credentials the users of the client port, who are operators if no certificate is asked for
  */
-export function createAccess(
+export function createAccessCheck(
   cluster: string,
   host: string,
   tls: PortTls | null,
   credentials: Pick<Credentials, 'accept'> | null,
 ): CheckAccess {
-  const asksForCertificates = tls !== null && tls.clientCertificates !== 'none';
+  const requiresCertificate = tls !== null && tls.clientCertificates !== 'none';
   return (request) => {
     const { headers } = request;
-    if (isFromWebPage(headers.origin, headers['sec-fetch-site']) && !followsLink(request)) {
-      return failure(403, 'requests from web pages are refused');
+    if (isFromWebPage(headers.origin, headers['sec-fetch-site']) && !isPageNavigation(request)) {
+      return errorResponse(403, 'requests from web pages are refused');
     }
     if (!isOwnName(headers.host, host)) {
-      return failure(
+      return errorResponse(
         403,
         'the Host header names another server',
         `Use an IP address, localhost, or ${host}. A web page could otherwise reach this port under a name of its own.`,
       );
     }
-    if (asksForCertificates) {
-      return isOperatorCertificate(certifiedNames(request.socket), cluster) ? null : noOperator(cluster);
+    if (requiresCertificate) {
+      return isOperatorCertificate(verifiedAltNames(request.socket), cluster)
+        ? null
+        : operatorCertificateRequired(cluster);
     }
     if (credentials === null || hasPassword(headers.authorization, credentials)) return null;
     const remedy = 'Send a user and a password of the authFile (HTTP Basic).';
-    const answer = failure(401, 'this port asks for a user and a password', remedy);
-    return { ...answer, headers: { 'www-authenticate': 'Basic realm="raftkv", charset="UTF-8"' } };
+    const unauthorized = errorResponse(401, 'this port asks for a user and a password', remedy);
+    return { ...unauthorized, headers: { 'www-authenticate': 'Basic realm="raftkv", charset="UTF-8"' } };
   };
 }
 
 /** They say nothing by themselves. */
-const PAGES: readonly (string | undefined)[] = ['/', '/learn'];
+const PAGE_PATHS: readonly (string | undefined)[] = ['/', '/learn'];
 
 /**
  * A person has followed a link to a page, as from the live page of another node. The page that has the link learns
  * nothing of the answer, and cannot show it in a frame.
  */
-function followsLink({ method, url, headers }: IncomingMessage): boolean {
+function isPageNavigation({ method, url, headers }: IncomingMessage): boolean {
   const isDocument = headers['sec-fetch-mode'] === 'navigate' && headers['sec-fetch-dest'] === 'document';
-  return method === 'GET' && PAGES.includes(url) && isDocument && headers.origin === undefined;
+  return method === 'GET' && PAGE_PATHS.includes(url) && isDocument && headers.origin === undefined;
 }
 
 /** The subject alternative names of the certificate that the client has proved to have. */
-function certifiedNames(socket: Socket | TLSSocket): string | undefined {
+function verifiedAltNames(socket: Socket | TLSSocket): string | undefined {
   return 'authorized' in socket && socket.authorized ? socket.getPeerCertificate().subjectaltname : undefined;
 }
 
-function noOperator(cluster: string): Answer {
-  return failure(
+function operatorCertificateRequired(cluster: string): AdminResponse {
+  return errorResponse(
     403,
     'this port asks for the certificate of an operator',
     `Present one with the subject alternative name URI:${operatorUri(cluster)}; \`raftkv certs\` makes one.`,

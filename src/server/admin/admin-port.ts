@@ -15,14 +15,14 @@ import type { Replica, ReplicaStatus } from '../../replica/replica.ts';
 import type { Credentials } from '../access/credentials.ts';
 import type { ClusterFeed } from '../feed/feed.ts';
 import type { Reading } from '../feed/reading.ts';
-import { type CheckAccess, createAccess } from './access.ts';
-import { type Answer, failure, STARTING, send } from './answers.ts';
+import { type CheckAccess, createAccessCheck } from './access.ts';
+import { type AdminResponse, errorResponse, REPLICA_UNAVAILABLE, send } from './answers.ts';
 import { limitConnections } from './connections.ts';
-import { createEvents } from './events.ts';
-import { type LeaderContext, type LeaderDoor, leaderAnswer, raiseLevel, readChange } from './members.ts';
-import { pageAnswer } from './page.ts';
+import { createEventsHandler } from './events.ts';
+import { type LeaderContext, type LeaderReplica, leaderResponse, raiseLevel, readMemberChange } from './members.ts';
+import { pageResponse } from './page.ts';
 import type { Readiness, ReadinessWatch } from './readiness.ts';
-import { createDownloads } from './snapshot.ts';
+import { createSnapshotHandler } from './snapshot.ts';
 
 /**
  * The operator's port: a small HTTP server.
@@ -60,8 +60,8 @@ const REQUEST_MS_MAX = 5_000;
 /** The interval at which Node checks for requests that take too long. */
 const REQUEST_CHECK_INTERVAL_MS = 1_000;
 const KEEP_ALIVE_MS = 5_000;
-const PROBES: readonly string[] = ['/livez', '/readyz'];
-const PROBE_PORT_PATHS: readonly string[] = [...PROBES, '/metrics'];
+const PROBE_PATHS: readonly string[] = ['/livez', '/readyz'];
+const PROBE_PORT_PATHS: readonly string[] = [...PROBE_PATHS, '/metrics'];
 
 interface NodeIdentity {
   readonly version: string;
@@ -74,7 +74,7 @@ interface NodeIdentity {
   readonly addresses: { readonly client: string; readonly peer: string; readonly admin: string };
 }
 
-export type AdminDoor = LeaderDoor & Pick<Replica, 'backup'>;
+export type AdminReplica = LeaderReplica & Pick<Replica, 'backup'>;
 
 export interface AdminPortOptions extends Pick<ListenOptions, 'host' | 'port' | 'signal'> {
   readonly clock: Clock;
@@ -87,7 +87,7 @@ export interface AdminPortOptions extends Pick<ListenOptions, 'host' | 'port' | 
   /** The file of the live page, or of the lessons. Read with each request, so that a node keeps none in memory. */
   readonly page: (name: 'page' | 'learn') => Promise<Buffer>;
   /** The replica for `/members` and `/snapshot`; null while there is none, or it stops. */
-  readonly door: () => AdminDoor | null;
+  readonly door: () => AdminReplica | null;
   /** Null or absent: plain HTTP. */
   readonly tls?: PortTls | null;
   /** See `createAccess`; absent: none. */
@@ -119,14 +119,14 @@ interface Route {
 /** Rejects with PORT_UNAVAILABLE. */
 export function openAdminPort(options: AdminPortOptions): Promise<AdminPort> {
   const { identity, listedNodes, tls = null, credentials = null } = options;
-  const dialedHost = listedNodes.find(({ id }) => id === identity.nodeId)?.host ?? options.host;
-  const checkAccess = createAccess(identity.cluster, dialedHost, tls, credentials);
-  return openPort('admin', options, routesOf(options), checkAccess);
+  const advertisedHost = listedNodes.find(({ id }) => id === identity.nodeId)?.host ?? options.host;
+  const checkAccess = createAccessCheck(identity.cluster, advertisedHost, tls, credentials);
+  return openPort('admin', options, createRoutes(options), checkAccess);
 }
 
 /** Rejects with PORT_UNAVAILABLE. */
 export function openProbePort(options: Omit<AdminPortOptions, 'tls' | 'credentials'>): Promise<AdminPort> {
-  const routes = [...routesOf(options)].filter(([path]) => PROBE_PORT_PATHS.includes(path));
+  const routes = [...createRoutes(options)].filter(([path]) => PROBE_PORT_PATHS.includes(path));
   return openPort('probe', options, new Map(routes), () => null);
 }
 
@@ -137,25 +137,25 @@ async function openPort(
   checkAccess: CheckAccess,
 ) {
   const { server, security } = await createHttpServer(options);
-  const beginRequest = limitConnections(server);
-  const refusalOf = (request: IncomingMessage, response: ServerResponse): Answer | null =>
-    checkAccess(request) ?? (beginRequest(request.socket, response) ? null : BUSY);
+  const tryStartRequest = limitConnections(server);
+  const admitRequest = (request: IncomingMessage, response: ServerResponse): AdminResponse | null =>
+    checkAccess(request) ?? (tryStartRequest(request.socket, response) ? null : BUSY);
   server.on('request', (request, response) => {
     response.setHeader('cache-control', 'no-store').setHeader('x-content-type-options', 'nosniff');
     const path = (request.url ?? '/').split('?', 1)[0] ?? '/';
-    const refusal = PROBES.includes(path) ? null : refusalOf(request, response);
-    if (refusal === null) void respond(path, request, response, routes, options.logger);
-    else send(request, response, refusal);
+    const rejection = PROBE_PATHS.includes(path) ? null : admitRequest(request, response);
+    if (rejection === null) void dispatchRequest(path, request, response, routes, options.logger);
+    else send(request, response, rejection);
   });
-  server.on('clientError', (error, socket) => refuse(error, socket, options.clock));
-  const { host, port: wantedPort, clock, logger, signal } = options;
+  server.on('clientError', (error, socket) => handleClientError(error, socket, options.clock));
+  const { host, port: requestedPort, clock, logger, signal } = options;
   const names = { portName: `${kind} port`, setting: `${kind}Port` };
-  const port = await listen(server, { host, port: wantedPort, ...names, clock, logger, signal });
+  const port = await listen(server, { host, port: requestedPort, ...names, clock, logger, signal });
   server.on('error', (err) => options.logger.error({ err }, `the ${kind} port failed`));
   return { port, replaceIdentity: security.replaceIdentity, close: () => close(server, security) };
 }
 
-const BUSY = failure(503, 'too many requests are being answered', 'Try again in a moment.');
+const BUSY = errorResponse(503, 'too many requests are being answered', 'Try again in a moment.');
 
 const HTTP_LIMITS = {
   maxHeaderSize: HEADER_BYTES_MAX,
@@ -173,25 +173,25 @@ async function createHttpServer({ tls, clock, logger }: AdminPortOptions) {
   return { server, security: secure(server, { clock, rateLimitedLog, portName: 'the admin port' }) };
 }
 
-function routesOf(options: AdminPortOptions): ReadonlyMap<string, Route> {
+function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
   const { identity, listedNodes, read, readiness, door, tls } = options;
   const { cluster, nodeId } = identity;
   const context = { cluster, nodeId, listedNodes, scheme: tls ? 'https' : 'http' } as const;
   const withReplica =
-    (handle: (replica: AdminDoor, ...exchange: Parameters<Handler>) => void | Promise<void>): Handler =>
+    (handle: (replica: AdminReplica, ...handlerArgs: Parameters<Handler>) => void | Promise<void>): Handler =>
     (request, response) => {
       const replica = door();
-      return replica === null ? send(request, response, STARTING) : handle(replica, request, response);
+      return replica === null ? send(request, response, REPLICA_UNAVAILABLE) : handle(replica, request, response);
     };
-  const ofReplica = (answer: (replica: AdminDoor, request: IncomingMessage) => Promise<Answer>) =>
-    withReplica(async (replica, request, response) => send(request, response, await answer(replica, request)));
-  const atLeader = (path: string, act: (replica: AdminDoor) => object | Promise<object>) =>
-    ofReplica((replica) => leaderAnswer(replica, context, path, () => act(replica)));
-  const members = atLeader('/members', (replica) => replica.members());
-  const changeMembers = ofReplica(async (replica, request) => {
-    const change = await readChange(request);
+  const replicaHandler = (buildResponse: (replica: AdminReplica, request: IncomingMessage) => Promise<AdminResponse>) =>
+    withReplica(async (replica, request, response) => send(request, response, await buildResponse(replica, request)));
+  const leaderHandler = (path: string, action: (replica: AdminReplica) => object | Promise<object>) =>
+    replicaHandler((replica) => leaderResponse(replica, context, path, () => action(replica)));
+  const members = leaderHandler('/members', (replica) => replica.members());
+  const changeMembers = replicaHandler(async (replica, request) => {
+    const change = await readMemberChange(request);
     if ('status' in change) return change;
-    return leaderAnswer(replica, context, '/members', async () => {
+    return leaderResponse(replica, context, '/members', async () => {
       await replica.changeMembers(change);
       return { committed: true };
     });
@@ -201,48 +201,48 @@ function routesOf(options: AdminPortOptions): ReadonlyMap<string, Route> {
     return { ...identity, uptimeSeconds, ready, reason, certificateExpiryMs, replica: status };
   };
   return new Map<string, Route>([
-    ['/', shown(() => pageAnswer(() => options.page('page')))],
-    ['/learn', shown(() => pageAnswer(() => options.page('learn')))],
-    ['/livez', shown(() => ({ status: 200, body: { live: true } }))],
-    ['/readyz', { GET: answerReadiness(readiness), HEAD: answerReadiness(readiness) }],
-    ['/status', shown(() => ({ status: 200, body: statusBody() }))],
-    ['/events', { GET: createEvents(options.feed) }],
-    ['/metrics', shown(async () => ({ status: 200, body: await metricsOf(read) }))],
+    ['/', readOnlyRoute(() => pageResponse(() => options.page('page')))],
+    ['/learn', readOnlyRoute(() => pageResponse(() => options.page('learn')))],
+    ['/livez', readOnlyRoute(() => ({ status: 200, body: { live: true } }))],
+    ['/readyz', { GET: createReadinessHandler(readiness), HEAD: createReadinessHandler(readiness) }],
+    ['/status', readOnlyRoute(() => ({ status: 200, body: statusBody() }))],
+    ['/events', { GET: createEventsHandler(options.feed) }],
+    ['/metrics', readOnlyRoute(async () => ({ status: 200, body: await renderMetrics(read) }))],
     ['/members', { GET: members, HEAD: members, POST: changeMembers }],
-    ['/check', { POST: atLeader('/check', (replica) => replica.check()) }],
-    ['/upgrade', { POST: atLeader('/upgrade', raiseLevel) }],
-    ['/snapshot', { GET: withReplica(createDownloads(cluster, options.clock, options.logger)) }],
+    ['/check', { POST: leaderHandler('/check', (replica) => replica.check()) }],
+    ['/upgrade', { POST: leaderHandler('/upgrade', raiseLevel) }],
+    ['/snapshot', { GET: withReplica(createSnapshotHandler(cluster, options.clock, options.logger)) }],
   ]);
 }
 
 /** The table is loaded with the first request, with `prom-client`, so that a start does not wait for it. */
-async function metricsOf(read: () => Reading): Promise<string> {
+async function renderMetrics(read: () => Reading): Promise<string> {
   const { formatMetrics } = await import('./metric-table.ts');
   return formatMetrics(read());
 }
 
 /** A route that only shows something. */
-function shown(answer: () => Answer | Promise<Answer>): Route {
-  const handler: Handler = async (request, response) => send(request, response, await answer());
+function readOnlyRoute(buildResponse: () => AdminResponse | Promise<AdminResponse>): Route {
+  const handler: Handler = async (request, response) => send(request, response, await buildResponse());
   return { GET: handler, HEAD: handler };
 }
 
-function answerReadiness(readiness: ReadinessWatch): Handler {
+function createReadinessHandler(readiness: ReadinessWatch): Handler {
   return (request, response) => {
-    const answer = ({ ready, reason }: Readiness) => {
-      request.socket.off('end', hurry);
+    const sendReadiness = ({ ready, reason }: Readiness) => {
+      request.socket.off('end', respondNow);
       if (response.headersSent) return;
       send(request, response, ready ? { status: 200, body: { ready } } : { status: 503, body: { ready, reason } });
     };
     // A client that ends its side after the request, as `nc -N` does, gets only what can be said before the server ends
     // the other.
-    const hurry = () => answer(readiness.current());
-    request.socket.prependOnceListener('end', hurry);
-    void readiness.confirm().then(answer);
+    const respondNow = () => sendReadiness(readiness.current());
+    request.socket.prependOnceListener('end', respondNow);
+    void readiness.confirm().then(sendReadiness);
   };
 }
 
-async function respond(
+async function dispatchRequest(
   path: string,
   request: IncomingMessage,
   response: ServerResponse,
@@ -274,31 +274,35 @@ async function respond(
  * For so long a client that is refused may go on sending. If the connection closed before, its system would drop the
  * answer.
  */
-const REFUSED_MS_MAX = 1_000;
+const LINGER_MS_MAX = 1_000;
 
-function refuse(error: NodeJS.ErrnoException, socket: Duplex, clock: Clock): void {
+function handleClientError(error: NodeJS.ErrnoException, socket: Duplex, clock: Clock): void {
   // Whatever it still sends is another error.
   if (socket.writableEnded) return;
   if (!socket.writable) {
     socket.destroy();
     return;
   }
-  const { status, body } = refusalFor(error);
+  const { status, body } = clientErrorResponse(error);
   const text = `${JSON.stringify(body)}\n`;
   const head = `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\nconnection: close\r\ncontent-type: application/json; charset=utf-8`;
   socket.end(`${head}\r\ncontent-length: ${Buffer.byteLength(text)}\r\n\r\n${text}`);
   socket.resume();
-  const cancel = clock.after(REFUSED_MS_MAX, () => socket.destroy());
+  const cancel = clock.after(LINGER_MS_MAX, () => socket.destroy());
   socket.once('close', cancel);
   socket.once('end', () => socket.destroy());
 }
 
-function refusalFor({ code, message }: NodeJS.ErrnoException): Answer {
+function clientErrorResponse({ code, message }: NodeJS.ErrnoException): AdminResponse {
   if (code === 'HPE_HEADER_OVERFLOW')
-    return failure(431, `the request line and the headers are longer than ${HEADER_BYTES_MAX} bytes`);
+    return errorResponse(431, `the request line and the headers are longer than ${HEADER_BYTES_MAX} bytes`);
   if (code === 'ERR_HTTP_REQUEST_TIMEOUT')
-    return failure(408, `no complete request has come within ${REQUEST_MS_MAX / 1000} s`);
-  return failure(400, `this is no HTTP request: ${message}`, 'With `tls`, this port speaks HTTPS; without, HTTP.');
+    return errorResponse(408, `no complete request has come within ${REQUEST_MS_MAX / 1000} s`);
+  return errorResponse(
+    400,
+    `this is no HTTP request: ${message}`,
+    'With `tls`, this port speaks HTTPS; without, HTTP.',
+  );
 }
 
 /** Stops listening and closes every connection. */

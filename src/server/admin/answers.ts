@@ -3,7 +3,7 @@ import { RaftkvError } from '../../base/errors.ts';
 
 /** Helpers of all routes of the admin port: JSON answers, small request bodies, errors. */
 
-export interface Answer {
+export interface AdminResponse {
   readonly status: number;
   /** Sent as JSON. Text is sent as it is, as Prometheus expects it, and so are bytes, whose type is in `headers`. */
   readonly body: object | string | Buffer;
@@ -21,20 +21,28 @@ export interface FailureBody {
   readonly remedy: string;
 }
 
-export function failure(status: number, error: string, remedy = ''): Answer {
+export function errorResponse(status: number, error: string, remedy = ''): AdminResponse {
   return { status, body: { error, code: '', remedy } satisfies FailureBody };
 }
 
-export function failureOf(status: number, error: unknown): Answer {
+export function responseFromError(status: number, error: unknown): AdminResponse {
   if (error instanceof RaftkvError) {
     return { status, body: { error: error.message, code: error.code, remedy: error.remedy } satisfies FailureBody };
   }
-  return failure(status, error instanceof Error ? error.message : String(error));
+  return errorResponse(status, error instanceof Error ? error.message : String(error));
 }
 
-export const STARTING = failure(503, 'this node is still recovering its log, or is stopping', 'Ask another node.');
+export const REPLICA_UNAVAILABLE = errorResponse(
+  503,
+  'this node is still recovering its log, or is stopping',
+  'Ask another node.',
+);
 
-export function send(request: IncomingMessage, response: ServerResponse, { status, body, headers }: Answer): void {
+export function send(
+  request: IncomingMessage,
+  response: ServerResponse,
+  { status, body, headers }: AdminResponse,
+): void {
   const isText = typeof body === 'string';
   const content = isText || Buffer.isBuffer(body) ? body : `${JSON.stringify(body)}\n`;
   response.writeHead(status, {
@@ -56,17 +64,17 @@ export function readBody(request: IncomingMessage, bytesMax: number): Promise<st
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
     let bytes = 0;
-    const take = (chunk: Buffer) => {
+    const onData = (chunk: Buffer) => {
       bytes += chunk.length;
       if (bytes <= bytesMax) {
         chunks.push(chunk);
         return;
       }
-      request.off('data', take);
+      request.off('data', onData);
       request.pause();
       resolve(null);
     };
-    request.on('data', take);
+    request.on('data', onData);
     request.once('end', () => resolve(Buffer.concat(chunks).toString('utf8')));
     request.once('error', reject);
     request.once('close', () => reject(new Error('the connection was lost')));

@@ -20,25 +20,25 @@ interface Connection {
   readonly key: string;
   readonly socket: Socket;
   /** Being answered, probes not counted. */
-  requests: number;
+  activeRequests: number;
 }
 
 /** Counts a request until its answer is sent or its connection closed. Returns false if too many are being answered. */
-export type BeginRequest = (socket: Socket, response: ServerResponse) => boolean;
+export type TryStartRequest = (socket: Socket, response: ServerResponse) => boolean;
 
-export function limitConnections(server: Server): BeginRequest {
+export function limitConnections(server: Server): TryStartRequest {
   /** By `key`. The one that was idle for longest comes first. */
   const connections = new Map<string, Connection>();
 
   const add = (socket: Socket) => {
     const key = addressOf(socket);
-    connections.set(key, { key, socket, requests: 0 });
+    connections.set(key, { key, socket, activeRequests: 0 });
     socket.once('close', () => {
       if (connections.get(key)?.socket === socket) connections.delete(key);
     });
   };
   server.prependListener('connection', (socket: Socket) => {
-    const idle = connections.size < CONNECTIONS_MAX ? undefined : longestIdle([...connections.values()]);
+    const idle = connections.size < CONNECTIONS_MAX ? undefined : pickConnectionToEvict([...connections.values()]);
     if (idle !== undefined) {
       connections.delete(idle.key);
       idle.socket.destroy();
@@ -50,13 +50,13 @@ export function limitConnections(server: Server): BeginRequest {
 
   return (socket, response) => {
     const connection = connections.get(addressOf(socket));
-    let running = 0;
-    for (const { requests } of connections.values()) running += requests;
+    let totalActive = 0;
+    for (const { activeRequests: requests } of connections.values()) totalActive += requests;
     // Undefined: it has been closed, so the answer goes nowhere.
-    if (connection === undefined || running >= REQUESTS_MAX) return false;
-    connection.requests++;
+    if (connection === undefined || totalActive >= REQUESTS_MAX) return false;
+    connection.activeRequests++;
     response.once('close', () => {
-      connection.requests--;
+      connection.activeRequests--;
       const { key } = connection;
       if (connections.get(key) !== connection) return;
       connections.delete(key);
@@ -67,13 +67,13 @@ export function limitConnections(server: Server): BeginRequest {
 }
 
 /** Of the client with the most idle connections, so that one that floods the port shuts out no other. */
-function longestIdle(connections: readonly Connection[]): Connection | undefined {
+function pickConnectionToEvict(connections: readonly Connection[]): Connection | undefined {
   const byClient = new Map<string, Connection[]>();
   for (const connection of connections) {
-    if (connection.requests > 0) continue;
+    if (connection.activeRequests > 0) continue;
     const client = connection.socket.remoteAddress ?? '';
     byClient.set(client, [...(byClient.get(client) ?? []), connection]);
   }
-  const [most] = [...byClient.values()].sort((a, b) => b.length - a.length);
-  return most?.[0];
+  const [largestGroup] = [...byClient.values()].sort((a, b) => b.length - a.length);
+  return largestGroup?.[0];
 }

@@ -6,7 +6,7 @@ import { NODE_ID_MAX } from '../../base/node-names.ts';
 import type { MemberChange } from '../../raft/state/types.ts';
 import { NotLeaderError, type Refusal, RefusedError } from '../../replica/operators/leader-requests.ts';
 import type { CheckOutcome, MembersView, Replica } from '../../replica/replica.ts';
-import { type Answer, type FailureBody, failure, failureOf, readBody } from './answers.ts';
+import { type AdminResponse, errorResponse, type FailureBody, readBody, responseFromError } from './answers.ts';
 
 /**
  * What only the leader answers:
@@ -23,20 +23,20 @@ import { type Answer, type FailureBody, failure, failureOf, readBody } from './a
  * A change is taken only as `application/json`, for which a browser would have to ask permission first.
  */
 
-export type LeaderDoor = Pick<Replica, 'members' | 'changeMembers' | 'status' | 'check' | 'raiseLevel'>;
+export type LeaderReplica = Pick<Replica, 'members' | 'changeMembers' | 'status' | 'check' | 'raiseLevel'>;
 
 /** A part of all these answers. */
-interface Answering {
+interface Responder {
   readonly cluster: string;
   /** The node that answered. */
   readonly nodeId: number;
 }
 
-export interface MembersBody extends MembersView, Answering {}
+export interface MembersBody extends MembersView, Responder {}
 
-export interface CheckBody extends CheckOutcome, Answering {}
+export interface CheckBody extends CheckOutcome, Responder {}
 
-export interface UpgradeBody extends Answering {
+export interface UpgradeBody extends Responder {
   /** Equal to `level` if there was nothing to raise. */
   readonly previousLevel: number;
   readonly level: number;
@@ -48,7 +48,7 @@ interface AdminAddress {
 }
 
 /** The answer of a node that does not lead, with `code` NOT_LEADER. */
-export interface NotLeaderBody extends FailureBody, Answering {
+export interface NotLeaderBody extends FailureBody, Responder {
   /** Null if no leader is known. */
   readonly leader: KnownLeader | null;
 }
@@ -62,7 +62,7 @@ export interface KnownLeader {
 }
 
 /** The identity of a node in its answers, and the addresses that it knows of the others. */
-export interface LeaderContext extends Answering {
+export interface LeaderContext extends Responder {
   /** The nodes of the configuration file, whose addresses take precedence over those in the log. */
   readonly listedNodes: readonly (AdminAddress & { readonly id: number })[];
   /** The scheme of this node's admin port; the other nodes have the same. */
@@ -73,13 +73,13 @@ export interface LeaderContext extends Answering {
 const CHANGE_BYTES_MAX = 4 * 1024;
 const PORT_MAX = 65_535;
 
-function whole(min: number, max: number) {
+function integerInRange(min: number, max: number) {
   const error = `must be a whole number from ${min} to ${max}`;
   return z.int({ error }).check(z.minimum(min, { error }), z.maximum(max, { error }));
 }
 
-const id = whole(1, NODE_ID_MAX);
-const port = whole(1, PORT_MAX);
+const id = integerInRange(1, NODE_ID_MAX);
+const port = integerInRange(1, PORT_MAX);
 const address = z
   .strictObject(
     {
@@ -109,7 +109,7 @@ const changeSchema = z.discriminatedUnion(
         id,
         address,
         joins: z._default(z.boolean('must be true or false'), true),
-        replaces: z._default(whole(0, NODE_ID_MAX), 0),
+        replaces: z._default(integerInRange(0, NODE_ID_MAX), 0),
       },
       UNKNOWN_FIELD,
     ),
@@ -121,78 +121,89 @@ const changeSchema = z.discriminatedUnion(
 );
 
 /** Answers with what `act` returns, if this node leads. */
-export async function leaderAnswer(
-  door: LeaderDoor,
+export async function leaderResponse(
+  replica: LeaderReplica,
   context: LeaderContext,
   path: string,
-  act: () => object | Promise<object>,
-): Promise<Answer> {
+  action: () => object | Promise<object>,
+): Promise<AdminResponse> {
   const { cluster, nodeId } = context;
   try {
-    return { status: 200, body: { cluster, nodeId, ...(await act()) } };
+    return { status: 200, body: { cluster, nodeId, ...(await action()) } };
   } catch (error) {
-    if (error instanceof NotLeaderError) return redirection(error, door, context, path);
-    if (!(error instanceof RaftkvError)) return failureOf(500, error);
-    return error instanceof RefusedError && PASSING.has(error.refusal)
-      ? failureOf(503, withHealthProblem(error, door))
-      : failureOf(409, error);
+    if (error instanceof NotLeaderError) return redirectToLeader(error, replica, context, path);
+    if (!(error instanceof RaftkvError)) return responseFromError(500, error);
+    return error instanceof RefusedError && TRANSIENT_REJECTIONS.has(error.refusal)
+      ? responseFromError(503, withHealthProblem(error, replica))
+      : responseFromError(409, error);
   }
 }
 
 /** Refusals that a short wait resolves. */
-const PASSING: ReadonlySet<Refusal> = new Set(['NOT_LEADER', 'LEADER_NOT_READY', 'TIMEOUT', 'BUSY', 'STOPPING']);
+const TRANSIENT_REJECTIONS: ReadonlySet<Refusal> = new Set([
+  'NOT_LEADER',
+  'LEADER_NOT_READY',
+  'TIMEOUT',
+  'BUSY',
+  'STOPPING',
+]);
 
-export async function raiseLevel(door: LeaderDoor): Promise<Omit<UpgradeBody, keyof Answering>> {
-  const previousLevel = door.status().level;
-  await door.raiseLevel();
-  return { previousLevel, level: door.status().level };
+export async function raiseLevel(replica: LeaderReplica): Promise<Omit<UpgradeBody, keyof Responder>> {
+  const previousLevel = replica.status().level;
+  await replica.raiseLevel();
+  return { previousLevel, level: replica.status().level };
 }
 
 /** 307 keeps the method and the body, so that any HTTP client can follow it with a change. */
-function redirection(error: NotLeaderError, door: LeaderDoor, context: LeaderContext, path: string): Answer {
+function redirectToLeader(
+  error: NotLeaderError,
+  replica: LeaderReplica,
+  context: LeaderContext,
+  path: string,
+): AdminResponse {
   const { cluster, nodeId, listedNodes, scheme } = context;
   const { leader } = error;
   const known = leader && (listedNodes.find(({ id }) => id === leader.id) ?? leader.address);
   const address = known && { host: known.host, adminPort: known.adminPort };
-  const { message, code, remedy } = withHealthProblem(error, door);
+  const { message, code, remedy } = withHealthProblem(error, replica);
   const logged = leader?.address && { host: leader.address.host, adminPort: leader.address.adminPort };
-  const isElsewhere = logged && (logged.host !== address?.host || logged.adminPort !== address.adminPort);
+  const loggedAddressDiffers = logged && (logged.host !== address?.host || logged.adminPort !== address.adminPort);
   const body: NotLeaderBody = {
     error: message,
     code,
     remedy,
     cluster,
     nodeId,
-    leader: leader && { id: leader.id, address, ...(isElsewhere && { loggedAddress: logged }) },
+    leader: leader && { id: leader.id, address, ...(loggedAddressDiffers && { loggedAddress: logged }) },
   };
   if (address === null) return { status: 503, body };
-  const place = hostAndPort(address.host, address.adminPort);
-  return { status: 307, body, headers: { location: `${scheme}://${place}${path}` } };
+  const authority = hostAndPort(address.host, address.adminPort);
+  return { status: 307, body, headers: { location: `${scheme}://${authority}${path}` } };
 }
 
 /** Adds the health problem to an error, because "no leader" alone seldom explains it. */
-function withHealthProblem(error: RaftkvError, door: LeaderDoor): RaftkvError {
-  const { healthProblem } = door.status();
+function withHealthProblem(error: RaftkvError, replica: LeaderReplica): RaftkvError {
+  const { healthProblem } = replica.status();
   if (healthProblem === '') return error;
   return new RaftkvError(error.code, `${error.message}: ${healthProblem}`, error.remedy, error);
 }
 
 /** Returns the change that a request asks for, or the answer that refuses it. */
-export async function readChange(request: IncomingMessage): Promise<MemberChange | Answer> {
+export async function readMemberChange(request: IncomingMessage): Promise<MemberChange | AdminResponse> {
   const { 'content-type': contentType = '' } = request.headers;
   if (!/^application\/json\s*(;|$)/i.test(contentType)) {
-    return failure(415, 'the content type must be application/json', 'Send content-type: application/json.');
+    return errorResponse(415, 'the content type must be application/json', 'Send content-type: application/json.');
   }
   const text = await readBody(request, CHANGE_BYTES_MAX);
-  if (text === null) return failure(413, `the body is larger than ${CHANGE_BYTES_MAX} bytes`);
+  if (text === null) return errorResponse(413, `the body is larger than ${CHANGE_BYTES_MAX} bytes`);
   let raw: unknown;
   try {
     raw = JSON.parse(text);
   } catch {
-    return failure(400, 'the body is not JSON');
+    return errorResponse(400, 'the body is not JSON');
   }
   const parsed = changeSchema.safeParse(raw);
   if (parsed.success) return parsed.data;
   const problems = parsed.error.issues.map(({ path, message }) => `${path.join('.') || 'the change'}: ${message}`);
-  return failure(400, `the body is not a valid member change: ${problems.join('; ')}`);
+  return errorResponse(400, `the body is not a valid member change: ${problems.join('; ')}`);
 }

@@ -11,7 +11,7 @@ import type { Reading } from '../feed/reading.ts';
  * Names follow Prometheus' conventions: base units, `_total` for counters.
  */
 
-interface Row<V> {
+interface MetricDefinition<V> {
   readonly help: string;
   /** If it has one, `read` returns a value for each of some labels. */
   readonly label?: string;
@@ -20,24 +20,24 @@ interface Row<V> {
 }
 
 /** By the name of the metric. */
-type Table<V> = Readonly<Record<string, Row<V>>>;
+type MetricTable<V> = Readonly<Record<string, MetricDefinition<V>>>;
 
 type ByLabel<V> = Iterable<readonly [label: string | number, value: V]>;
 
 /** Makes rows whose values are fields of one part of a reading. */
-const rowsOf =
-  <Part>(partOf: (reading: Reading) => Part | null | undefined) =>
-  <Field extends keyof Part>(field: Field, help: string) => ({
+const fieldMetrics =
+  <Section>(selectSection: (reading: Reading) => Section | null | undefined) =>
+  <Field extends keyof Section>(field: Field, help: string) => ({
     help,
-    read: (reading: Reading) => partOf(reading)?.[field],
+    read: (reading: Reading) => selectSection(reading)?.[field],
   });
-const ofStatus = rowsOf(({ status }) => status);
-const ofReplica = rowsOf(({ replica }) => replica);
-const ofDisk = rowsOf(({ disk }) => disk);
-const ofClients = rowsOf(({ clients }) => clients);
-const ofCounters = rowsOf(({ clients }) => clients?.counters);
+const statusMetric = fieldMetrics(({ status }) => status);
+const replicaMetric = fieldMetrics(({ replica }) => replica);
+const diskMetric = fieldMetrics(({ disk }) => disk);
+const clientMetric = fieldMetrics(({ clients }) => clients);
+const clientCounter = fieldMetrics(({ clients }) => clients?.counters);
 
-const GAUGES: Table<number> = {
+const GAUGES: MetricTable<number> = {
   raftkv_ready: { help: '1 if this node can serve, as /readyz says.', read: ({ ready }) => Number(ready) },
   raftkv_has_leader: {
     help: '1 if this node knows a leader.',
@@ -52,35 +52,38 @@ const GAUGES: Table<number> = {
     help: 'Things to correct although the cluster serves, such as a wrong clock. /status says which.',
     read: ({ status }) => status?.warnings.length,
   },
-  raftkv_term: ofStatus('term', 'The Raft term.'),
+  raftkv_term: statusMetric('term', 'The Raft term.'),
   raftkv_voters: {
     help: 'Members with a vote, in the newest configuration that this node knows.',
     read: ({ status }) => status?.voters.length,
   },
-  raftkv_level: ofStatus(
+  raftkv_level: statusMetric(
     'level',
     'The level of the cluster: which rules for the log its nodes use. It rises at the end of an upgrade.',
   ),
-  raftkv_commit_index: ofStatus('commitIndex', 'The last log entry that this node knows to be committed.'),
-  raftkv_applied_index: ofStatus('appliedIndex', 'The last log entry that this node has applied.'),
-  raftkv_proposals_pending: ofStatus('pendingWrites', "Writes of this node's clients that wait for their result."),
-  raftkv_reads_pending: ofStatus('pendingReads', "Reads of this node's clients that wait until they are confirmed."),
-  raftkv_log_bytes: ofStatus('logBytes', 'Disk space of the log, with what is reserved ahead of it.'),
-  raftkv_snapshot_bytes: ofStatus('snapshotBytes', 'The size of the newest snapshot.'),
-  raftkv_snapshot_index: ofStatus(
+  raftkv_commit_index: statusMetric('commitIndex', 'The last log entry that this node knows to be committed.'),
+  raftkv_applied_index: statusMetric('appliedIndex', 'The last log entry that this node has applied.'),
+  raftkv_proposals_pending: statusMetric('pendingWrites', "Writes of this node's clients that wait for their result."),
+  raftkv_reads_pending: statusMetric(
+    'pendingReads',
+    "Reads of this node's clients that wait until they are confirmed.",
+  ),
+  raftkv_log_bytes: statusMetric('logBytes', 'Disk space of the log, with what is reserved ahead of it.'),
+  raftkv_snapshot_bytes: statusMetric('snapshotBytes', 'The size of the newest snapshot.'),
+  raftkv_snapshot_index: statusMetric(
     'snapshotIndex',
     'The last log entry that the newest snapshot contains; 0 if there is no snapshot.',
   ),
-  raftkv_disk_free_bytes: ofDisk('freeBytes', 'Free space on the file system of the data directory.'),
-  raftkv_disk_size_bytes: ofDisk('sizeBytes', 'The size of the file system of the data directory.'),
-  raftkv_store_items: ofStatus('items', 'Items in the store.'),
-  raftkv_store_bytes: ofStatus('storeBytes', 'The size of all items, as limits.storeBytesMax counts it.'),
+  raftkv_disk_free_bytes: diskMetric('freeBytes', 'Free space on the file system of the data directory.'),
+  raftkv_disk_size_bytes: diskMetric('sizeBytes', 'The size of the file system of the data directory.'),
+  raftkv_store_items: statusMetric('items', 'Items in the store.'),
+  raftkv_store_bytes: statusMetric('storeBytes', 'The size of all items, as limits.storeBytesMax counts it.'),
   raftkv_store_limit_bytes: {
     help: 'limits.storeBytesMax: beyond it, writes are refused.',
     read: ({ storeBytesMax }) => storeBytesMax,
   },
-  raftkv_client_connections: ofClients('connections', 'Open connections of clients.'),
-  raftkv_client_connections_limit: ofClients('connectionsMax', 'Connections beyond this number are refused.'),
+  raftkv_client_connections: clientMetric('connections', 'Open connections of clients.'),
+  raftkv_client_connections_limit: clientMetric('connectionsMax', 'Connections beyond this number are refused.'),
   raftkv_followers: { help: 'Clients that follow items.', read: ({ clients }) => clients?.subscribers.clients },
   raftkv_followers_lag_bytes: {
     help: 'Names of changed items that the slowest follower has still to hear of. At 8 MiB its copy begins again.',
@@ -122,12 +125,12 @@ const GAUGES: Table<number> = {
   },
 };
 
-const COUNTERS: Table<number> = {
-  raftkv_leader_changes_total: ofReplica(
+const COUNTERS: MetricTable<number> = {
+  raftkv_leader_changes_total: replicaMetric(
     'leaderChanges',
     'How often this node has learned of another leader than before.',
   ),
-  raftkv_elections_total: ofReplica('elections', 'Elections for which this node has stood.'),
+  raftkv_elections_total: replicaMetric('elections', 'Elections for which this node has stood.'),
   raftkv_proposals_committed_total: {
     help: "Writes of this node's clients that are committed.",
     read: ({ replica }) => replica && replica.writes.count + replica.writesOvertaken,
@@ -139,12 +142,12 @@ const COUNTERS: Table<number> = {
   raftkv_proposals_failed_total: {
     help: "Writes of this node's clients that were answered with an error of the cluster.",
     label: 'reason',
-    read: ({ clients }) => clients && reasons(clients.counters.failed_writes),
+    read: ({ clients }) => clients && countsByReason(clients.counters.failed_writes),
   },
   raftkv_reads_failed_total: {
     help: "Reads of this node's clients that were answered with an error of the cluster.",
     label: 'reason',
-    read: ({ clients }) => clients && reasons(clients.counters.failed_reads),
+    read: ({ clients }) => clients && countsByReason(clients.counters.failed_reads),
   },
   raftkv_requests_refused_total: {
     help: 'Requests that were refused for an item that is too large, a full store, or a wrong password.',
@@ -156,7 +159,7 @@ const COUNTERS: Table<number> = {
         ['login', clients.counters.auth_errors],
       ],
   },
-  raftkv_flushes_total: ofCounters('cmd_flush', 'flush_all commands that clients of this node have executed.'),
+  raftkv_flushes_total: clientCounter('cmd_flush', 'flush_all commands that clients of this node have executed.'),
   raftkv_keys_read_total: {
     help: 'Keys that clients have asked for.',
     label: 'result',
@@ -170,16 +173,16 @@ const COUNTERS: Table<number> = {
     help: 'Connections that clients have opened.',
     read: ({ clients }) => clients && clients.counters.total_connections - clients.counters.rejected_connections,
   },
-  raftkv_client_connections_rejected_total: ofCounters(
+  raftkv_client_connections_rejected_total: clientCounter(
     'rejected_connections',
     'Connections that were refused because there were too many.',
   ),
-  raftkv_client_sessions_refused_total: ofCounters(
+  raftkv_client_sessions_refused_total: clientCounter(
     'sessions_refused',
     'Client sessions that could not be opened because the cluster had reached its session limit.',
   ),
-  raftkv_client_received_bytes_total: ofCounters('bytes_read', 'Bytes received from clients.'),
-  raftkv_client_sent_bytes_total: ofCounters('bytes_written', 'Bytes sent to clients.'),
+  raftkv_client_received_bytes_total: clientCounter('bytes_read', 'Bytes received from clients.'),
+  raftkv_client_sent_bytes_total: clientCounter('bytes_written', 'Bytes sent to clients.'),
   raftkv_peer_received_bytes_total: peerCounter(
     'Bytes received from the peer.',
     ({ bytesIn, bulk }) => bytesIn + bulk.bytesIn,
@@ -206,7 +209,7 @@ const COUNTERS: Table<number> = {
   },
 };
 
-const HISTOGRAMS: Table<Histogram> = {
+const HISTOGRAMS: MetricTable<Histogram> = {
   raftkv_request_duration_seconds: {
     help: 'From when this node takes a request of a client until it has the result.',
     label: 'kind',
@@ -216,15 +219,18 @@ const HISTOGRAMS: Table<Histogram> = {
         ['write', replica.writes],
       ],
   },
-  raftkv_commit_duration_seconds: ofReplica(
+  raftkv_commit_duration_seconds: replicaMetric(
     'commits',
     "From when a batch of writes of this node's clients is complete until it is known to be committed.",
   ),
-  raftkv_apply_duration_seconds: ofReplica('applies', 'The application of one log entry to the store.'),
-  raftkv_log_write_duration_seconds: ofReplica('logWrites', 'One write to the log, until it is durable.'),
-  raftkv_batch_writes: ofReplica('batchWrites', "Writes in a batch of this node's clients. A batch is one log entry."),
-  raftkv_batch_bytes: ofReplica('batchBytes', "The size of a batch of this node's clients."),
-  raftkv_snapshot_duration_seconds: ofReplica(
+  raftkv_apply_duration_seconds: replicaMetric('applies', 'The application of one log entry to the store.'),
+  raftkv_log_write_duration_seconds: replicaMetric('logWrites', 'One write to the log, until it is durable.'),
+  raftkv_batch_writes: replicaMetric(
+    'batchWrites',
+    "Writes in a batch of this node's clients. A batch is one log entry.",
+  ),
+  raftkv_batch_bytes: replicaMetric('batchBytes', "The size of a batch of this node's clients."),
+  raftkv_snapshot_duration_seconds: replicaMetric(
     'snapshots',
     'Taking a snapshot of the store. The count is the number of snapshots.',
   ),
@@ -241,16 +247,20 @@ function lacksLeader({ leader, voters, nodeId }: ReplicaStatus): boolean {
   return leader === 0 && voters.includes(nodeId);
 }
 
-function peerCounter(help: string, count: (peer: PeerStats) => number): Row<number> {
+function peerCounter(help: string, count: (peer: PeerStats) => number): MetricDefinition<number> {
   return { help, label: 'peer', read: ({ transport }) => transport?.peers.map((peer) => [peer.peer, count(peer)]) };
 }
 
-function reasons({ timeout, stopping, overtaken, outOfService, diskFull }: Record<Failure, number>) {
+function countsByReason({ timeout, stopping, overtaken, outOfService, diskFull }: Record<Failure, number>) {
   return Object.entries({ timeout, stopping, overtaken, out_of_service: outOfService, disk_full: diskFull });
 }
 
 /** Gauges that `prom-client` names like counters, which `promtool check metrics` refuses. */
-const MISNAMED = ['nodejs_active_handles_total', 'nodejs_active_requests_total', 'nodejs_active_resources_total'];
+const MISNAMED_GAUGES = [
+  'nodejs_active_handles_total',
+  'nodejs_active_requests_total',
+  'nodejs_active_resources_total',
+];
 
 /**
  * How often the delay of the event loop is sampled. The default of 10 ms would cost an idle node as much as all else.
@@ -260,17 +270,19 @@ const EVENT_LOOP_SAMPLE_MS = 50;
 /** Has the metrics of the process that `prom-client` knows. */
 const registry = new Registry();
 collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: EVENT_LOOP_SAMPLE_MS });
-for (const name of MISNAMED) registry.removeSingleMetric(name);
+for (const name of MISNAMED_GAUGES) registry.removeSingleMetric(name);
 
 /** Returns a reading as the text that Prometheus reads. */
 export async function formatMetrics(reading: Reading): Promise<string> {
   const build = `version="${reading.version}",revision="${readCommit()}",node_version="${process.version}"`;
   return [
     await registry.metrics(),
-    metric('raftkv_build_info', 'gauge', BUILD_HELP, samplesOf('raftkv_build_info', build, 1)),
-    ...Object.entries(GAUGES).map(([name, row]) => metricOf(name, 'gauge', row, reading)),
-    ...Object.entries(COUNTERS).map(([name, row]) => metricOf(name, 'counter', row, reading)),
-    ...Object.entries(HISTOGRAMS).map(([name, row]) => metricOf(name, 'histogram', row, reading)),
+    formatMetric('raftkv_build_info', 'gauge', BUILD_HELP, formatSamples('raftkv_build_info', build, 1)),
+    ...Object.entries(GAUGES).map(([name, definition]) => readAndFormatMetric(name, 'gauge', definition, reading)),
+    ...Object.entries(COUNTERS).map(([name, definition]) => readAndFormatMetric(name, 'counter', definition, reading)),
+    ...Object.entries(HISTOGRAMS).map(([name, definition]) =>
+      readAndFormatMetric(name, 'histogram', definition, reading),
+    ),
   ].join('\n');
 }
 
@@ -278,16 +290,21 @@ const BUILD_HELP =
   'Always 1. The labels name the versions of raftkv and Node.js, and the commit that raftkv was built from.';
 
 /** A metric in Prometheus' text format. */
-function metric(name: string, type: string, help: string, samples: readonly string[]): string {
+function formatMetric(name: string, type: string, help: string, samples: readonly string[]): string {
   return [`# HELP ${name} ${help}`, `# TYPE ${name} ${type}`, ...samples, ''].join('\n');
 }
 
-function metricOf<V extends number | Histogram>(name: string, type: string, row: Row<V>, reading: Reading): string {
-  const { help, label, read } = row;
+function readAndFormatMetric<V extends number | Histogram>(
+  name: string,
+  type: string,
+  definition: MetricDefinition<V>,
+  reading: Reading,
+): string {
+  const { help, label, read } = definition;
   const values = read(reading) ?? [];
-  if (!isByLabel(values)) return metric(name, type, help, samplesOf(name, '', values));
-  const samples = Array.from(values, ([of, value]) => samplesOf(name, `${label}="${of}"`, value));
-  return metric(name, type, help, samples.flat());
+  if (!isByLabel(values)) return formatMetric(name, type, help, formatSamples(name, '', values));
+  const samples = Array.from(values, ([labelValue, value]) => formatSamples(name, `${label}="${labelValue}"`, value));
+  return formatMetric(name, type, help, samples.flat());
 }
 
 function isByLabel<V extends number | Histogram>(values: V | ByLabel<V>): values is ByLabel<V> {
@@ -295,9 +312,9 @@ function isByLabel<V extends number | Histogram>(values: V | ByLabel<V>): values
 }
 
 /** Prometheus counts a value of a histogram in its bucket and in all larger ones. */
-function samplesOf(name: string, labels: string, value: number | Histogram): string[] {
-  const within = labels === '' ? '' : `{${labels}}`;
-  if (typeof value === 'number') return [`${name}${within} ${value}`];
+function formatSamples(name: string, labels: string, value: number | Histogram): string[] {
+  const labelSet = labels === '' ? '' : `{${labels}}`;
+  if (typeof value === 'number') return [`${name}${labelSet} ${value}`];
   const { upperBounds, counts, sum } = value;
   let count = 0;
   const buckets = Array.from(upperBounds, (bound, i) => {
@@ -305,5 +322,5 @@ function samplesOf(name: string, labels: string, value: number | Histogram): str
     const le = `le="${Number.isFinite(bound) ? bound : '+Inf'}"`;
     return `${name}_bucket{${labels === '' ? le : `${labels},${le}`}} ${count}`;
   });
-  return [...buckets, `${name}_sum${within} ${sum}`, `${name}_count${within} ${count}`];
+  return [...buckets, `${name}_sum${labelSet} ${sum}`, `${name}_count${labelSet} ${count}`];
 }

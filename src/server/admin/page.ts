@@ -1,4 +1,4 @@
-import { type Answer, failureOf } from './answers.ts';
+import { type AdminResponse, responseFromError } from './answers.ts';
 
 /**
  * `GET /` and `GET /learn`: the live page and the lessons, each one file that the build has made (src/page). They hold
@@ -13,10 +13,10 @@ const HEADERS = {
 };
 
 /** @param read resolves with the file; rejects if the program was not built */
-export async function pageAnswer(read: () => Promise<Buffer>): Promise<Answer> {
+export async function pageResponse(read: () => Promise<Buffer>): Promise<AdminResponse> {
   try {
     return { status: 200, body: await read(), headers: HEADERS };
   } catch (error) {
-    return failureOf(503, error);
+    return responseFromError(503, error);
   }
 }

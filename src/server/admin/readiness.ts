@@ -52,67 +52,68 @@ export function watchReadiness(
   onServing: () => void,
 ): ReadinessWatch {
   let hasServed = false;
-  const first: ReadCompletion = {
+  const firstRead: ReadCompletion = {
     readable() {
       hasServed = true;
       onServing();
     },
     readFailed(failure) {
       // The replica held the read for a whole request timeout, so asking again at once is no busy loop.
-      if (failure === 'timeout') replica.read(first);
+      if (failure === 'timeout') replica.read(firstRead);
     },
   };
-  replica.read(first);
+  replica.read(firstRead);
 
   const current = (): Readiness => {
     const status = replica.status();
     if (hasServed && status.leader !== 0 && status.catchingUp === '') return READY;
-    return notReady(reasonOf(status));
+    return notReady(notReadyReason(status));
   };
   /** Whether the cluster confirms a read in time. The answer may also be from before a pause of this process. */
-  const prove = () =>
+  const confirmWithRead = () =>
     new Promise<boolean>((resolve) => {
-      const begunMs = clock.monotonicMs();
-      const end = (isConfirmed: boolean) => {
+      const startMs = clock.monotonicMs();
+      const finish = (isConfirmed: boolean) => {
         cancel();
-        resolve(isConfirmed && clock.monotonicMs() - begunMs <= CONFIRM_MS_MAX);
+        resolve(isConfirmed && clock.monotonicMs() - startMs <= CONFIRM_MS_MAX);
       };
-      const cancel = clock.after(CONFIRM_MS_MAX, () => end(false));
-      replica.read({ readable: () => end(true), readFailed: () => end(false) });
+      const cancel = clock.after(CONFIRM_MS_MAX, () => finish(false));
+      replica.read({ readable: () => finish(true), readFailed: () => finish(false) });
     });
   return {
     current,
     async confirm() {
-      const known = current();
-      if (!known.ready) return known;
-      const isProven = await prove();
-      const now = current();
-      return isProven || !now.ready ? now : notReady(progressOf(replica.status()));
+      const before = current();
+      if (!before.ready) return before;
+      const isConfirmed = await confirmWithRead();
+      const after = current();
+      return isConfirmed || !after.ready ? after : notReady(describeCatchUp(replica.status()));
     },
   };
 }
 
-function reasonOf(status: ReplicaStatus): string {
+function notReadyReason(status: ReplicaStatus): string {
   const { healthProblem, catchingUp, leader, nodeId, peersMissing } = status;
   // The replica knows better than any guess from here.
   if (healthProblem !== '') return healthProblem;
   // A newcomer learns from its snapshot that it is a member. And on a line that is full with one, heartbeats come late.
-  if (catchingUp !== '' && peersMissing.length === 0) return progressOf(status);
-  if (isNotMember(status)) return `this node is not a member of the cluster; to add it: raftkv member add ${nodeId}`;
-  if (leader !== 0) return progressOf(status);
+  if (catchingUp !== '' && peersMissing.length === 0) return describeCatchUp(status);
+  if (isWaitingToBeAdded(status))
+    return `this node is not a member of the cluster; to add it: raftkv member add ${nodeId}`;
+  if (leader !== 0) return describeCatchUp(status);
   return peersMissing.length === 0 ? 'no leader' : `no leader; ${notConnected(peersMissing)}`;
 }
 
-function progressOf({ catchingUp, appliedIndex, commitIndex, lastLogIndex }: ReplicaStatus): string {
-  const known = Math.max(commitIndex, lastLogIndex);
+function describeCatchUp({ catchingUp, appliedIndex, commitIndex, lastLogIndex }: ReplicaStatus): string {
+  const lastKnownIndex = Math.max(commitIndex, lastLogIndex);
   const parts = catchingUp === '' ? [] : [catchingUp];
-  if (appliedIndex < known) parts.push(`it has applied ${appliedIndex} of ${known} log entries`);
+  if (appliedIndex < lastKnownIndex) parts.push(`it has applied ${appliedIndex} of ${lastKnownIndex} log entries`);
   if (parts.length === 0) parts.push('no majority confirms yet that it has all that is committed');
   return `catching up: ${parts.join('; ')}`;
 }
 
 /** A newcomer that was not added to the cluster yet. */
-function isNotMember({ lifecycle, nodeId, voters, learners }: ReplicaStatus): boolean {
+function isWaitingToBeAdded({ lifecycle, nodeId, voters, learners }: ReplicaStatus): boolean {
   return lifecycle === 'recovering' && !voters.includes(nodeId) && !learners.includes(nodeId);
 }
 

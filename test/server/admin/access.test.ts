@@ -21,7 +21,7 @@ import { newAuthority, type TestAuthority } from '../../support/certificates.ts'
 const HOST = '127.0.0.1';
 const CLUSTER = 'demo';
 /** As many as the port keeps, and more. */
-const MANY = 100;
+const CONNECTION_COUNT = 100;
 
 const opened: AdminPort[] = [];
 const sockets: Socket[] = [];
@@ -36,15 +36,15 @@ async function open(changes: Partial<AdminPortOptions> = {}, openPort = openAdmi
   return port;
 }
 
-async function ask({ port }: AdminPort, path: string, options: ClientRequestArgs & Partial<TlsIdentity> = {}) {
-  const asked = options.ca === undefined ? request : requestTls;
-  const sent = asked({ host: HOST, port, path, agent: false, ...options });
-  sent.end();
-  const [response] = (await once(sent, 'response')) as [IncomingMessage];
+async function sendRequest({ port }: AdminPort, path: string, options: ClientRequestArgs & Partial<TlsIdentity> = {}) {
+  const requestFn = options.ca === undefined ? request : requestTls;
+  const clientRequest = requestFn({ host: HOST, port, path, agent: false, ...options });
+  clientRequest.end();
+  const [response] = (await once(clientRequest, 'response')) as [IncomingMessage];
   return { status: response.statusCode, headers: response.headers, body: await text(response) };
 }
 
-const statusOf = async (...args: Parameters<typeof ask>) => (await ask(...args)).status;
+const statusOf = async (...args: Parameters<typeof sendRequest>) => (await sendRequest(...args)).status;
 const basic = (user: string) => ({
   headers: { authorization: `Basic ${Buffer.from(user, 'latin1').toString('base64')}` },
 });
@@ -100,8 +100,8 @@ describe('with passwords and without certificates', () => {
   it('everything but probes wants a user and a password', async () => {
     const port = await open({ credentials });
     for (const path of ['/status', '/members', '/snapshot', '/check', '/upgrade', '/']) {
-      const answer = await ask(port, path);
-      expect([answer.status, answer.headers['www-authenticate']]).toEqual([401, expect.stringMatching(/^Basic /)]);
+      const response = await sendRequest(port, path);
+      expect([response.status, response.headers['www-authenticate']]).toEqual([401, expect.stringMatching(/^Basic /)]);
     }
     expect(await statusOf(port, '/status', basic('ada:love:lace'))).toBe(200);
     for (const path of ['/livez', '/readyz']) expect(await statusOf(port, path)).toBe(200);
@@ -113,27 +113,27 @@ describe('with passwords and without certificates', () => {
 });
 
 describe('with certificates', () => {
-  let authority: TestAuthority;
+  let testCa: TestAuthority;
   let node: TlsIdentity;
   beforeAll(async () => {
-    authority = await newAuthority();
-    node = await authority.node(2, CLUSTER);
+    testCa = await newAuthority();
+    node = await testCa.node(2, CLUSTER);
   });
   const openTls = (changes: Partial<AdminPortOptions> = {}) =>
     open({ tls: { identity: node, clientCertificates: 'requested' }, ...changes });
 
   it('only an operator and a node of the cluster get in', async () => {
     const port = await openTls({ credentials: createCredentials([]) });
-    const named = (...uris: string[]) => authority.issue({ commonName: 'x', uris });
+    const issueWithUris = (...uris: string[]) => testCa.issue({ commonName: 'x', uris });
     const { ca } = node;
-    expect(await statusOf(port, '/status', await named(operatorUri(CLUSTER)))).toBe(200);
-    expect(await statusOf(port, '/status', await authority.node(3, CLUSTER))).toBe(200);
+    expect(await statusOf(port, '/status', await issueWithUris(operatorUri(CLUSTER)))).toBe(200);
+    expect(await statusOf(port, '/status', await testCa.node(3, CLUSTER))).toBe(200);
     const others = [
       { ca },
-      await authority.client(),
-      await named(operatorUri('other')),
-      await named(`${operatorUri(CLUSTER)}/x`),
-      await authority.node(2, 'other'),
+      await testCa.client(),
+      await issueWithUris(operatorUri('other')),
+      await issueWithUris(`${operatorUri(CLUSTER)}/x`),
+      await testCa.node(2, 'other'),
       { ...(await (await newAuthority('test CA')).issue({ commonName: 'x', uris: [operatorUri(CLUSTER)] })), ca },
     ];
     for (const identity of others) expect(await statusOf(port, '/status', identity)).toBe(403);
@@ -142,7 +142,7 @@ describe('with certificates', () => {
 
   it('probes are answered however many connections are held open', async () => {
     const port = await openTls();
-    await hold(port, '');
+    await holdConnections(port, '');
     expect(await statusOf(port, '/livez', { ca: node.ca })).toBe(200);
   });
 });
@@ -151,19 +151,19 @@ it('the probe port shows everybody how the node fares, under any name and withou
   const port = await open({}, openProbePort);
   const headers = { host: 'metrics.example' };
   for (const path of ['/livez', '/readyz']) expect(await statusOf(port, path, { headers })).toBe(200);
-  expect((await ask(port, '/metrics', { headers })).body).toContain('\nraftkv_ready 1\n');
+  expect((await sendRequest(port, '/metrics', { headers })).body).toContain('\nraftkv_ready 1\n');
   for (const path of ['/status', '/members', '/snapshot', '/check', '/upgrade', '/']) {
     for (const method of ['GET', 'POST']) expect(await statusOf(port, path, { method })).toBe(404);
   }
 });
 
 /** Opens connections, sends the same on each, and keeps them. */
-async function hold({ port }: AdminPort, words: string): Promise<void> {
-  for (let i = 0; i < MANY; i++) {
+async function holdConnections({ port }: AdminPort, payload: string): Promise<void> {
+  for (let i = 0; i < CONNECTION_COUNT; i++) {
     const socket = connect(port, HOST).on('error', () => {});
     sockets.push(socket);
     await once(socket, 'connect');
-    socket.write(words);
+    socket.write(payload);
   }
 }
 
@@ -172,15 +172,15 @@ describe('a probe is answered', () => {
     ['silent', ''],
     ['kept alive after a probe', 'GET /livez HTTP/1.1\r\nhost: x\r\n\r\n'],
     ['in the middle of a request', 'GET /livez HTTP/1.1\r\nho'],
-  ])('while others hold connections that are %s', async (_what, words) => {
+  ])('while others hold connections that are %s', async (_what, payload) => {
     const port = await open();
-    await hold(port, words);
+    await holdConnections(port, payload);
     expect(await statusOf(port, '/livez')).toBe(200);
   });
 
   it('while requests that take long are being answered, of which there is a limit', async () => {
-    const port = await open({ door: () => ({ ...NO_DOOR, check: () => new Promise(() => {}) }) });
-    await hold(port, 'POST /check HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-length: 0\r\n\r\n');
+    const port = await open({ door: () => ({ ...UNUSED_REPLICA, check: () => new Promise(() => {}) }) });
+    await holdConnections(port, 'POST /check HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-length: 0\r\n\r\n');
     expect(await statusOf(port, '/readyz')).toBe(200);
     expect(await statusOf(port, '/status')).toBe(503);
     for (const socket of sockets.splice(0)) socket.destroy();
@@ -191,7 +191,7 @@ describe('a probe is answered', () => {
 const unexpected = () => {
   throw new Error('unexpected');
 };
-const NO_DOOR = {
+const UNUSED_REPLICA = {
   members: unexpected,
   changeMembers: unexpected,
   status: unexpected,

@@ -11,9 +11,9 @@ import type { MemberChange, NodeAddress } from '../../../src/raft/state/types.ts
 import { NotLeaderError, RefusedError } from '../../../src/replica/operators/leader-requests.ts';
 import type { BackupOptions, MembersView, ReplicaStatus } from '../../../src/replica/replica.ts';
 import {
-  type AdminDoor,
   type AdminPort,
   type AdminPortOptions,
+  type AdminReplica,
   openAdminPort,
 } from '../../../src/server/admin/admin-port.ts';
 import { recovering } from '../../../src/server/admin/readiness.ts';
@@ -73,19 +73,19 @@ async function open(changes: Partial<AdminPortOptions> = {}): Promise<AdminPort>
   return port;
 }
 
-interface Answered {
+interface HttpResponse {
   readonly status: number;
   readonly headers: NodeJS.Dict<string | string[]>;
   readonly body: string;
 }
 
-function ask(
+function sendRequest(
   { port }: AdminPort,
   path: string,
   method = 'GET',
   headers: OutgoingHttpHeaders = {},
   content = '',
-): Promise<Answered> {
+): Promise<HttpResponse> {
   return new Promise((resolve, reject) => {
     request({ host: '127.0.0.1', port, path, method, headers, agent: false }, async (response) => {
       resolve({ status: response.statusCode ?? 0, headers: response.headers, body: await text(response) });
@@ -96,7 +96,7 @@ function ask(
 }
 
 /** What a raw connection gets until the server ends it. */
-async function talk({ port }: AdminPort, bytes: string): Promise<string> {
+async function sendRaw({ port }: AdminPort, bytes: string): Promise<string> {
   const socket = connect(port, '127.0.0.1');
   socket.write(bytes);
   return text(socket);
@@ -105,11 +105,11 @@ async function talk({ port }: AdminPort, bytes: string): Promise<string> {
 describe('the admin port', () => {
   it('is alive before the replica exists', async () => {
     const port = await open({ read: () => readingWith({}), readiness: recovering(() => 0) });
-    expect(await ask(port, '/livez')).toMatchObject({ status: 200, body: '{"live":true}\n' });
+    expect(await sendRequest(port, '/livez')).toMatchObject({ status: 200, body: '{"live":true}\n' });
   });
 
   it('is ready when the node can serve', async () => {
-    expect(await ask(await open(), '/readyz')).toMatchObject({ status: 200, body: '{"ready":true}\n' });
+    expect(await sendRequest(await open(), '/readyz')).toMatchObject({ status: 200, body: '{"ready":true}\n' });
   });
 
   it('tells a client that ends its side after the request what it knows by itself', async () => {
@@ -121,15 +121,15 @@ describe('the admin port', () => {
   });
 
   it('says why it is not ready, with 503', async () => {
-    const answer = await ask(await open({ readiness: recovering(() => 0) }), '/readyz');
-    expect(answer.status).toBe(503);
-    expect(JSON.parse(answer.body)).toEqual({ ready: false, reason: 'recovering the log: it has read 0.0 MB' });
+    const response = await sendRequest(await open({ readiness: recovering(() => 0) }), '/readyz');
+    expect(response.status).toBe(503);
+    expect(JSON.parse(response.body)).toEqual({ ready: false, reason: 'recovering the log: it has read 0.0 MB' });
   });
 
   it('gives the status of the node and of its replica', async () => {
-    const answer = await ask(await open(), '/status?pretty');
-    expect(answer.headers['content-type']).toBe('application/json; charset=utf-8');
-    expect(JSON.parse(answer.body)).toEqual({
+    const response = await sendRequest(await open(), '/status?pretty');
+    expect(response.headers['content-type']).toBe('application/json; charset=utf-8');
+    expect(JSON.parse(response.body)).toEqual({
       ...adminPortOptions().identity,
       uptimeSeconds: 12,
       certificateExpiryMs: null,
@@ -141,31 +141,31 @@ describe('the admin port', () => {
 
   it('gives a status without a replica while the node recovers', async () => {
     const read = () => readingWith({ ready: false, reason: 'recovering the log' });
-    const answer = await ask(await open({ read }), '/status');
-    expect(JSON.parse(answer.body)).toMatchObject({ replica: null, ready: false, reason: 'recovering the log' });
+    const response = await sendRequest(await open({ read }), '/status');
+    expect(JSON.parse(response.body)).toMatchObject({ replica: null, ready: false, reason: 'recovering the log' });
   });
 
   it('answers /metrics as the text that Prometheus reads', async () => {
-    const answer = await ask(await open(), '/metrics');
-    expect(answer).toMatchObject({ status: 200, body: expect.stringContaining('\nraftkv_ready 1\n') });
-    expect(answer.headers['content-type']).toBe('text/plain; version=0.0.4; charset=utf-8');
+    const response = await sendRequest(await open(), '/metrics');
+    expect(response).toMatchObject({ status: 200, body: expect.stringContaining('\nraftkv_ready 1\n') });
+    expect(response.headers['content-type']).toBe('text/plain; version=0.0.4; charset=utf-8');
   });
 
   it('answers HEAD with the length and no body', async () => {
-    const answer = await ask(await open(), '/livez', 'HEAD');
-    expect(answer).toMatchObject({ status: 200, body: '' });
-    expect(answer.headers['content-length']).toBe('14');
+    const response = await sendRequest(await open(), '/livez', 'HEAD');
+    expect(response).toMatchObject({ status: 200, body: '' });
+    expect(response.headers['content-length']).toBe('14');
   });
 
   it.each(['POST', 'PUT', 'DELETE', 'OPTIONS'])('refuses %s with 405', async (method) => {
-    const answer = await ask(await open(), '/status', method);
-    expect(answer.status).toBe(405);
-    expect(answer.headers['allow']).toBe('GET, HEAD');
+    const response = await sendRequest(await open(), '/status', method);
+    expect(response.status).toBe(405);
+    expect(response.headers['allow']).toBe('GET, HEAD');
   });
 
   it('serves the live page, which no other page may show in a frame', async () => {
     const port = await open({ page: async () => Buffer.from('<p>') });
-    const [page, head] = [await ask(port, '/'), await ask(port, '/', 'HEAD')];
+    const [page, head] = [await sendRequest(port, '/'), await sendRequest(port, '/', 'HEAD')];
     expect([page.status, page.body, head.body]).toEqual([200, '<p>', '']);
     expect(page.headers).toMatchObject({
       'content-type': 'text/html; charset=utf-8',
@@ -176,19 +176,19 @@ describe('the admin port', () => {
 
   it('serves the lessons', async () => {
     const port = await open({ page: async (name) => Buffer.from(name) });
-    expect((await ask(port, '/learn')).body).toBe('learn');
+    expect((await sendRequest(port, '/learn')).body).toBe('learn');
   });
 
   it('says so if the live page cannot be read', async () => {
     const page = () => Promise.reject(new Error('no such file'));
-    const answer = await ask(await open({ page }), '/');
-    expect([answer.status, JSON.parse(answer.body).error]).toEqual([503, 'no such file']);
+    const response = await sendRequest(await open({ page }), '/');
+    expect([response.status, JSON.parse(response.body).error]).toEqual([503, 'no such file']);
   });
 
   it('answers an unknown path with 404 and the paths there are', async () => {
-    const answer = await ask(await open(), '/metric');
-    expect(answer.status).toBe(404);
-    expect(JSON.parse(answer.body)).toEqual({
+    const response = await sendRequest(await open(), '/metric');
+    expect(response.status).toBe(404);
+    expect(JSON.parse(response.body)).toEqual({
       error: 'no /metric here',
       paths: [
         '/',
@@ -208,8 +208,8 @@ describe('the admin port', () => {
 
   it('refuses what is no HTTP, and goes on serving', async () => {
     const port = await open();
-    expect(await talk(port, 'set a 0 0 1\r\nx\r\n\r\n')).toMatch(/^HTTP\/1\.1 400 /);
-    expect((await ask(port, '/livez')).status).toBe(200);
+    expect(await sendRaw(port, 'set a 0 0 1\r\nx\r\n\r\n')).toMatch(/^HTTP\/1\.1 400 /);
+    expect((await sendRequest(port, '/livez')).status).toBe(200);
   });
 
   it.each([
@@ -222,14 +222,14 @@ describe('the admin port', () => {
     ['what is no HTTP', 'set a 0 0 1\r\nx\r\n\r\n', 400, 'this is no HTTP request'],
     ['TLS, which it does not speak', '\u0016\u0003\u0001\u0002\u0000', 400, 'With `tls`, this port speaks HTTPS'],
   ])('says why it refuses %s', async (_, bytes, status, reason) => {
-    const answer = await talk(await open(), bytes);
-    expect(answer).toMatch(new RegExp(`^HTTP/1\\.1 ${status} [A-Z]`));
-    expect(answer).toContain(reason);
+    const response = await sendRaw(await open(), bytes);
+    expect(response).toMatch(new RegExp(`^HTTP/1\\.1 ${status} [A-Z]`));
+    expect(response).toContain(reason);
   });
 
   it('refuses headers beyond its limit', async () => {
     const port = await open();
-    expect(await talk(port, `GET /livez HTTP/1.1\r\nhost: x\r\na: ${'b'.repeat(9_000)}\r\n\r\n`)).toMatch(
+    expect(await sendRaw(port, `GET /livez HTTP/1.1\r\nhost: x\r\na: ${'b'.repeat(9_000)}\r\n\r\n`)).toMatch(
       /^HTTP\/1\.1 4/,
     );
   });
@@ -248,15 +248,15 @@ describe('the admin port', () => {
   });
 
   it('rejects with PORT_UNAVAILABLE if the port is taken', async () => {
-    const squatter = createServer();
-    await new Promise<void>((resolve) => squatter.listen(0, '127.0.0.1', resolve));
-    const address = squatter.address();
+    const otherServer = createServer();
+    await new Promise<void>((resolve) => otherServer.listen(0, '127.0.0.1', resolve));
+    const address = otherServer.address();
     const port = typeof address === 'object' && address ? address.port : 0;
     await expect(open({ port })).rejects.toMatchObject({
       code: 'PORT_UNAVAILABLE',
       message: expect.stringContaining(`:${port}`),
     });
-    await new Promise((resolve) => squatter.close(resolve));
+    await new Promise((resolve) => otherServer.close(resolve));
   });
 });
 
@@ -277,7 +277,7 @@ const view: MembersView = {
   changing: false,
   members: [],
 };
-const CHECKED = { index: 9, digest: '0123456789abcdef', nodes: [{ id: 1, digest: null, differs: false }] };
+const CHECK_OUTCOME = { index: 9, digest: '0123456789abcdef', nodes: [{ id: 1, digest: null, differs: false }] };
 const address = { host: '10.0.0.4', clientPort: 1, peerPort: 2, adminPort: 3 };
 const JSON_BODY = { 'content-type': 'application/json' };
 
@@ -287,11 +287,11 @@ function configurationsOf(address: NodeAddress | null): ConfigurationTracker {
   return new ConfigurationTracker([{ index: 0, configuration: configurationOf([3], details) }], 0, 0);
 }
 
-function door(changes: Partial<AdminDoor> = {}): AdminDoor {
+function fakeReplica(changes: Partial<AdminReplica> = {}): AdminReplica {
   return {
     members: () => view,
     changeMembers: async () => {},
-    check: async () => CHECKED,
+    check: async () => CHECK_OUTCOME,
     backup: () => Promise.reject(new Error('unexpected')),
     raiseLevel: () => Promise.reject(new Error('unexpected')),
     status: () => replicaStatus,
@@ -303,11 +303,11 @@ describe('an address in a change of members', () => {
   it.each(['0.0.0.0', '::', '0', '0:0:0:0:0:0:0:0', '::0', '00.0.0.0'])(
     'is not %s, because others could not reach a node there',
     async (host) => {
-      const port = await open({ door });
+      const port = await open({ door: fakeReplica });
       for (const op of ['add', 'update']) {
         const body = JSON.stringify({ op, id: 4, address: { ...address, host } });
-        const answer = await ask(port, '/members', 'POST', JSON_BODY, body);
-        expect([answer.status, answer.body]).toEqual([
+        const response = await sendRequest(port, '/members', 'POST', JSON_BODY, body);
+        expect([response.status, response.body]).toEqual([
           400,
           expect.stringContaining('no address at which others can reach'),
         ]);
@@ -317,38 +317,43 @@ describe('an address in a change of members', () => {
 
   it.each(['::1', '10.0.0.0', 'node-0', '0a.example', 'fe80::1'])('may be %s', async (host) => {
     const body = JSON.stringify({ op: 'update', id: 4, address: { ...address, host } });
-    expect((await ask(await open({ door }), '/members', 'POST', JSON_BODY, body)).status).toBe(200);
+    expect((await sendRequest(await open({ door: fakeReplica }), '/members', 'POST', JSON_BODY, body)).status).toBe(
+      200,
+    );
   });
 });
 
 describe('/check', () => {
   it('has the leader compare the states', async () => {
-    const answer = await ask(await open({ door }), '/check', 'POST');
-    expect([answer.status, JSON.parse(answer.body)]).toEqual([200, { cluster: 'demo', nodeId: 2, ...CHECKED }]);
+    const response = await sendRequest(await open({ door: fakeReplica }), '/check', 'POST');
+    expect([response.status, JSON.parse(response.body)]).toEqual([
+      200,
+      { cluster: 'demo', nodeId: 2, ...CHECK_OUTCOME },
+    ]);
   });
 
   it('is answered elsewhere with where the leader is', async () => {
     const error = new NotLeaderError({ id: 2, leader: 3, configurations: configurationsOf(address) });
-    const port = await open({ door: () => door({ check: () => Promise.reject(error) }) });
-    const answer = await ask(port, '/check', 'POST');
-    expect([answer.status, answer.headers['location']]).toEqual([307, 'http://10.0.0.4:3/check']);
-    expect(JSON.parse(answer.body)).toMatchObject({ code: 'NOT_LEADER', leader: { id: 3 } });
+    const port = await open({ door: () => fakeReplica({ check: () => Promise.reject(error) }) });
+    const response = await sendRequest(port, '/check', 'POST');
+    expect([response.status, response.headers['location']]).toEqual([307, 'http://10.0.0.4:3/check']);
+    expect(JSON.parse(response.body)).toMatchObject({ code: 'NOT_LEADER', leader: { id: 3 } });
   });
 
   it('is answered with 503 while too many checks run', async () => {
     const error = new RefusedError('CHECK_REFUSED', 'BUSY', 'too many checks are running', 'Wait for one of them.');
-    const answer = await ask(
-      await open({ door: () => door({ check: () => Promise.reject(error) }) }),
+    const response = await sendRequest(
+      await open({ door: () => fakeReplica({ check: () => Promise.reject(error) }) }),
       '/check',
       'POST',
     );
-    expect([answer.status, JSON.parse(answer.body).code]).toEqual([503, 'CHECK_REFUSED']);
+    expect([response.status, JSON.parse(response.body).code]).toEqual([503, 'CHECK_REFUSED']);
   });
 
   it('is started neither by GET nor by a web page', async () => {
-    const port = await open({ door });
-    expect((await ask(port, '/check')).status).toBe(405);
-    expect((await ask(port, '/check', 'POST', { origin: 'http://evil.example' })).status).toBe(403);
+    const port = await open({ door: fakeReplica });
+    expect((await sendRequest(port, '/check')).status).toBe(405);
+    expect((await sendRequest(port, '/check', 'POST', { origin: 'http://evil.example' })).status).toBe(403);
   });
 });
 
@@ -359,23 +364,23 @@ describe('/upgrade', () => {
     const raiseLevel = async () => {
       level = await raise();
     };
-    return open({ door: () => door({ raiseLevel, status: () => ({ ...replicaStatus, level }) }) });
+    return open({ door: () => fakeReplica({ raiseLevel, status: () => ({ ...replicaStatus, level }) }) });
   };
 
   it.each([
     ['raises the level, and says from where', 6],
     ['succeeds if there is nothing to raise', 4],
   ])('%s', async (_what, level) => {
-    const answer = await ask(await leaderWith(() => level), '/upgrade', 'POST');
-    expect(answer.status).toBe(200);
-    expect(JSON.parse(answer.body)).toEqual({ cluster: 'demo', nodeId: 2, previousLevel: 4, level });
+    const response = await sendRequest(await leaderWith(() => level), '/upgrade', 'POST');
+    expect(response.status).toBe(200);
+    expect(JSON.parse(response.body)).toEqual({ cluster: 'demo', nodeId: 2, previousLevel: 4, level });
   });
 
   it('is refused with the reason if a member is in the way', async () => {
     const refusal = new RaftkvError('UPGRADE_REFUSED', 'node 3 runs an older program', 'Upgrade it.');
-    const answer = await ask(await leaderWith(() => Promise.reject(refusal)), '/upgrade', 'POST');
-    expect(answer.status).toBe(409);
-    expect(JSON.parse(answer.body)).toEqual({
+    const response = await sendRequest(await leaderWith(() => Promise.reject(refusal)), '/upgrade', 'POST');
+    expect(response.status).toBe(409);
+    expect(JSON.parse(response.body)).toEqual({
       error: 'node 3 runs an older program',
       code: 'UPGRADE_REFUSED',
       remedy: 'Upgrade it.',
@@ -384,38 +389,38 @@ describe('/upgrade', () => {
 
   it('is answered elsewhere with where the leader is', async () => {
     const error = new NotLeaderError({ id: 2, leader: 3, configurations: configurationsOf(address) });
-    const answer = await ask(await leaderWith(() => Promise.reject(error)), '/upgrade', 'POST');
-    expect([answer.status, answer.headers['location']]).toEqual([307, 'http://10.0.0.4:3/upgrade']);
+    const response = await sendRequest(await leaderWith(() => Promise.reject(error)), '/upgrade', 'POST');
+    expect([response.status, response.headers['location']]).toEqual([307, 'http://10.0.0.4:3/upgrade']);
   });
 
   it('happens neither by GET nor for a web page', async () => {
-    const port = await open({ door });
-    expect((await ask(port, '/upgrade')).status).toBe(405);
-    expect((await ask(port, '/upgrade', 'POST', { origin: 'http://evil.example' })).status).toBe(403);
+    const port = await open({ door: fakeReplica });
+    expect((await sendRequest(port, '/upgrade')).status).toBe(405);
+    expect((await sendRequest(port, '/upgrade', 'POST', { origin: 'http://evil.example' })).status).toBe(403);
   });
 });
 
 describe('/members', () => {
   const post = (port: AdminPort, change: unknown, headers: OutgoingHttpHeaders = JSON_BODY) =>
-    ask(port, '/members', 'POST', headers, typeof change === 'string' ? change : JSON.stringify(change));
+    sendRequest(port, '/members', 'POST', headers, typeof change === 'string' ? change : JSON.stringify(change));
   const refused = () =>
     Promise.reject(new RaftkvError('MEMBER_CHANGE_REFUSED', 'node 4 is a member already', 'Remove it first.'));
 
   it('shows the members, and who says so, if the node leads', async () => {
-    const answer = await ask(await open({ door: () => door() }), '/members');
-    expect([answer.status, JSON.parse(answer.body)]).toEqual([200, { cluster: 'demo', nodeId: 2, ...view }]);
+    const response = await sendRequest(await open({ door: () => fakeReplica() }), '/members');
+    expect([response.status, JSON.parse(response.body)]).toEqual([200, { cluster: 'demo', nodeId: 2, ...view }]);
   });
 
   it('answers 503 while there is no replica', async () => {
     const starting = await open();
-    for (const path of ['/members', '/snapshot']) expect((await ask(starting, path)).status).toBe(503);
+    for (const path of ['/members', '/snapshot']) expect((await sendRequest(starting, path)).status).toBe(503);
     expect((await post(starting, { op: 'remove', id: 1 })).status).toBe(503);
   });
 
   /** The door of a node that does not lead, and both answers of its admin port. */
-  const elsewhere = (leader: number, address: NodeAddress | null = null, status = replicaStatus) => {
+  const followerReplica = (leader: number, address: NodeAddress | null = null, status = replicaStatus) => {
     const error = new NotLeaderError({ id: 2, leader, configurations: configurationsOf(address) });
-    return door({
+    return fakeReplica({
       members() {
         throw error;
       },
@@ -423,16 +428,16 @@ describe('/members', () => {
       status: () => status,
     });
   };
-  const bothAnswers = async (port: AdminPort) => [
-    await ask(port, '/members'),
+  const getAndPostMembers = async (port: AdminPort) => [
+    await sendRequest(port, '/members'),
     await post(port, { op: 'remove', id: 1 }),
   ];
 
   it('redirects to the leader, with its id and admin address', async () => {
-    const port = await open({ door: () => elsewhere(3, address) });
-    for (const answer of await bothAnswers(port)) {
-      expect([answer.status, answer.headers['location']]).toEqual([307, 'http://10.0.0.4:3/members']);
-      expect(JSON.parse(answer.body)).toEqual({
+    const port = await open({ door: () => followerReplica(3, address) });
+    for (const response of await getAndPostMembers(port)) {
+      expect([response.status, response.headers['location']]).toEqual([307, 'http://10.0.0.4:3/members']);
+      expect(JSON.parse(response.body)).toEqual({
         error: 'node 2 is not the leader; node 3 is',
         code: 'NOT_LEADER',
         remedy: 'Ask node 3.',
@@ -441,24 +446,30 @@ describe('/members', () => {
         leader: { id: 3, address: { host: '10.0.0.4', adminPort: 3 } },
       });
     }
-    expect(await ask(port, '/members', 'HEAD')).toMatchObject({ status: 307, body: '' });
+    expect(await sendRequest(port, '/members', 'HEAD')).toMatchObject({ status: 307, body: '' });
   });
 
   it('redirects to the address that its configuration file lists, if it lists the leader', async () => {
     const listedNodes = [{ id: 3, host: '::1', adminPort: 4 }];
-    for (const answer of await bothAnswers(await open({ listedNodes, door: () => elsewhere(3, address) }))) {
-      expect([answer.status, answer.headers['location']]).toEqual([307, 'http://[::1]:4/members']);
+    for (const response of await getAndPostMembers(
+      await open({ listedNodes, door: () => followerReplica(3, address) }),
+    )) {
+      expect([response.status, response.headers['location']]).toEqual([307, 'http://[::1]:4/members']);
       // The file may be older than the log: the tools try both.
       const loggedAddress = { host: '10.0.0.4', adminPort: 3 };
-      expect(JSON.parse(answer.body).leader).toEqual({ id: 3, address: { host: '::1', adminPort: 4 }, loggedAddress });
+      expect(JSON.parse(response.body).leader).toEqual({
+        id: 3,
+        address: { host: '::1', adminPort: 4 },
+        loggedAddress,
+      });
     }
   });
 
   it('answers 503 without the address of the leader, and without a leader', async () => {
     for (const leader of [3, 0]) {
-      for (const answer of await bothAnswers(await open({ door: () => elsewhere(leader) }))) {
-        expect([answer.status, answer.headers['location']]).toEqual([503, undefined]);
-        expect(JSON.parse(answer.body)).toMatchObject({
+      for (const response of await getAndPostMembers(await open({ door: () => followerReplica(leader) }))) {
+        expect([response.status, response.headers['location']]).toEqual([503, undefined]);
+        expect(JSON.parse(response.body)).toMatchObject({
           code: 'NOT_LEADER',
           leader: leader === 0 ? null : { id: 3, address: null },
         });
@@ -468,8 +479,8 @@ describe('/members', () => {
 
   it('says why there is no leader, if that is known', async () => {
     const status = { ...replicaStatus, leader: 0, healthProblem: 'nodes 1 and 2 lost data' };
-    for (const answer of await bothAnswers(await open({ door: () => elsewhere(0, null, status) }))) {
-      expect([answer.status, JSON.parse(answer.body).error]).toEqual([
+    for (const response of await getAndPostMembers(await open({ door: () => followerReplica(0, null, status) }))) {
+      expect([response.status, JSON.parse(response.body).error]).toEqual([
         503,
         'no leader is known: nodes 1 and 2 lost data',
       ]);
@@ -486,7 +497,7 @@ describe('/members', () => {
     [409, 'WOULD_LOSE_QUORUM'],
   ] as const)('answers %d to the refusal %s, whatever its text says', async (status, refusal) => {
     const error = new RefusedError('MEMBER_CHANGE_REFUSED', refusal, 'node (BUSY) says no', 'Try again.');
-    const port = await open({ door: () => door({ changeMembers: () => Promise.reject(error) }) });
+    const port = await open({ door: () => fakeReplica({ changeMembers: () => Promise.reject(error) }) });
     expect((await post(port, { op: 'remove', id: 1 })).status).toBe(status);
   });
 
@@ -507,17 +518,22 @@ describe('/members', () => {
       { op: 'promote', id: 3 },
       { op: 'promote', id: 3 },
     ],
-  ])('takes the change %j', async (sent, taken) => {
+  ])('takes the change %j', async (sent, parsed) => {
     const changes: MemberChange[] = [];
-    const port = await open({ door: () => door({ changeMembers: async (change) => void changes.push(change) }) });
-    const answer = await post(port, sent, { 'content-type': 'application/json; charset=utf-8' });
-    expect([answer.status, JSON.parse(answer.body)]).toEqual([200, { cluster: 'demo', nodeId: 2, committed: true }]);
-    expect(changes).toEqual([taken]);
+    const port = await open({
+      door: () => fakeReplica({ changeMembers: async (change) => void changes.push(change) }),
+    });
+    const response = await post(port, sent, { 'content-type': 'application/json; charset=utf-8' });
+    expect([response.status, JSON.parse(response.body)]).toEqual([
+      200,
+      { cluster: 'demo', nodeId: 2, committed: true },
+    ]);
+    expect(changes).toEqual([parsed]);
   });
 
   it('names each mistake in a change', async () => {
     const sent = { op: 'add', id: 0, address: { ...address, host: '0.0.0.0', clientPort: 'x' }, force: true };
-    const { error } = JSON.parse((await post(await open({ door: () => door({}) }), sent)).body);
+    const { error } = JSON.parse((await post(await open({ door: () => fakeReplica({}) }), sent)).body);
     expect(error).toBe(
       'the body is not a valid member change: id: must be a whole number from 1 to 65535; address.host: this is no address at which ' +
         'others can reach a node; address.clientPort: must be a whole number from 1 to 65535; the change: has an unknown field',
@@ -525,8 +541,11 @@ describe('/members', () => {
   });
 
   it('answers a refusal with 409, its reason and what to do', async () => {
-    const answer = await post(await open({ door: () => door({ changeMembers: refused }) }), { op: 'remove', id: 3 });
-    expect([answer.status, JSON.parse(answer.body)]).toEqual([
+    const response = await post(await open({ door: () => fakeReplica({ changeMembers: refused }) }), {
+      op: 'remove',
+      id: 3,
+    });
+    expect([response.status, JSON.parse(response.body)]).toEqual([
       409,
       { error: 'node 4 is a member already', code: 'MEMBER_CHANGE_REFUSED', remedy: 'Remove it first.' },
     ]);
@@ -551,9 +570,9 @@ describe('/members', () => {
     ['a long body', 413, 'x'.repeat(5000), JSON_BODY],
   ])('refuses %s with %i, and changes nothing', async (_what, status, body, headers) => {
     let changes = 0;
-    const port = await open({ door: () => door({ changeMembers: async () => void changes++ }) });
-    const answer = await post(port, body, headers);
-    expect([answer.status, answer.headers['connection'] ?? 'close', changes]).toEqual([status, 'close', 0]);
+    const port = await open({ door: () => fakeReplica({ changeMembers: async () => void changes++ }) });
+    const response = await post(port, body, headers);
+    expect([response.status, response.headers['connection'] ?? 'close', changes]).toEqual([status, 'close', 0]);
   });
 });
 
@@ -601,23 +620,29 @@ describe('/snapshot', () => {
     const logger: Logger = { ...silentLogger, warn: (_fields, text) => texts.push(text) };
     return { texts, logger };
   }
-  const begin = ({ port }: AdminPort) =>
+  const startDownload = ({ port }: AdminPort) =>
     new Promise<IncomingMessage>((resolve, reject) => {
       get({ host: '127.0.0.1', port, path: '/snapshot', agent: false }, resolve).on('error', reject);
     });
 
   it('gives the whole file with its length, in pieces, and lets it go', async () => {
     const { log, backup } = backups();
-    const answer = await ask(await open({ door: () => door({ backup }) }), '/snapshot');
-    expect(answer.headers).toMatchObject({ 'content-length': '3000000', 'x-raftkv-index': '41', 'x-raftkv-term': '7' });
-    expect(Buffer.from(answer.body).equals(content)).toBe(true);
+    const response = await sendRequest(await open({ door: () => fakeReplica({ backup }) }), '/snapshot');
+    expect(response.headers).toMatchObject({
+      'content-length': '3000000',
+      'x-raftkv-index': '41',
+      'x-raftkv-term': '7',
+    });
+    expect(Buffer.from(response.body).equals(content)).toBe(true);
     expect(log).toMatchObject({ asked: 1, released: 1, read: 3_000_000, pieceBytesMax: 64 * 1024 });
   });
 
   it('reads no further than a slow reader does, and lets go when it leaves', async () => {
     const { log, large } = backups();
     const lines = warnings();
-    const response = await begin(await open({ logger: lines.logger, door: () => door({ backup: large }) }));
+    const response = await startDownload(
+      await open({ logger: lines.logger, door: () => fakeReplica({ backup: large }) }),
+    );
     const released = new Promise<void>((resolve) => {
       log.onReleased = resolve;
     });
@@ -641,8 +666,8 @@ describe('/snapshot', () => {
       },
     };
     const lines = warnings();
-    const options = { clock: manual, logger: lines.logger, door: () => door({ backup: large }) };
-    const response = await begin(await open(options));
+    const options = { clock: manual, logger: lines.logger, door: () => fakeReplica({ backup: large }) };
+    const response = await startDownload(await open(options));
     response.on('error', () => {});
     await released;
     response.destroy();
@@ -652,56 +677,59 @@ describe('/snapshot', () => {
   it('gives a slow reader all the time that it needs', async () => {
     const { log, backup } = backups();
     // A limit for the whole file would be above that for a reader that stands still.
-    const hasty: Clock = {
+    const expiringClock: Clock = {
       ...clock,
       after(delayMs, callback) {
         if (delayMs > 60_000) setImmediate(callback);
         return () => {};
       },
     };
-    const answer = await ask(await open({ clock: hasty, door: () => door({ backup }) }), '/snapshot');
-    expect([answer.body.length, log.released]).toEqual([INFO.byteLength, 1]);
+    const response = await sendRequest(
+      await open({ clock: expiringClock, door: () => fakeReplica({ backup }) }),
+      '/snapshot',
+    );
+    expect([response.body.length, log.released]).toEqual([INFO.byteLength, 1]);
   });
 
   it('wants a snapshot as long as anybody waits for one', async () => {
     const { backup } = backups();
-    const begun: { isWanted: () => boolean; finish: () => void }[] = [];
+    const started: { isWanted: () => boolean; finish: () => void }[] = [];
     const changed = createSignal();
     const slow = async ({ isWanted = () => true }: BackupOptions = {}) => {
       await new Promise<void>((finish) => {
-        begun.push({ isWanted, finish });
+        started.push({ isWanted, finish });
         changed.changed();
       });
       return backup();
     };
-    const port = await open({ door: () => door({ backup: slow }) });
+    const port = await open({ door: () => fakeReplica({ backup: slow }) });
     const callers = [1, 2].map(() =>
       get({ host: '127.0.0.1', port: port.port, path: '/snapshot', agent: false }).on('error', () => {}),
     );
-    const another = ask(port, '/snapshot');
-    await changed.until(() => begun.length === 3);
+    const another = sendRequest(port, '/snapshot');
+    await changed.until(() => started.length === 3);
     for (const caller of callers) caller.destroy();
-    for (let i = 0; i < 5; i++) await ask(port, '/livez');
-    expect(begun[0]?.isWanted()).toBe(true);
-    for (const { finish } of begun) finish();
+    for (let i = 0; i < 5; i++) await sendRequest(port, '/livez');
+    expect(started[0]?.isWanted()).toBe(true);
+    for (const { finish } of started) finish();
     expect((await another).body).toHaveLength(INFO.byteLength);
-    expect(begun[0]?.isWanted()).toBe(false);
+    expect(started[0]?.isWanted()).toBe(false);
   });
 
   it('asks no quorum for a stale one, and does not give it to a client that asks for a fresh one', async () => {
     const { backup } = backups();
-    const wanted: (boolean | undefined)[] = [];
+    const staleFlags: (boolean | undefined)[] = [];
     const port = await open({
       door: () =>
-        door({
+        fakeReplica({
           backup: ({ isStale }: BackupOptions = {}) => {
-            wanted.push(isStale);
+            staleFlags.push(isStale);
             return backup();
           },
         }),
     });
-    await Promise.all([ask(port, '/snapshot?stale'), ask(port, '/snapshot')]);
-    expect(wanted.sort()).toEqual([false, true]);
+    await Promise.all([sendRequest(port, '/snapshot?stale'), sendRequest(port, '/snapshot')]);
+    expect(staleFlags.sort()).toEqual([false, true]);
   });
 
   it('has two read at a time, and refuses a third with 429', async () => {
@@ -710,9 +738,9 @@ describe('/snapshot', () => {
       const made = await large();
       return { ...made, info: { ...made.info, index: log.asked } };
     };
-    const port = await open({ door: () => door({ backup }) });
-    const readers = [await begin(port), await begin(port)];
-    expect((await ask(port, '/snapshot')).status).toBe(429);
+    const port = await open({ door: () => fakeReplica({ backup }) });
+    const readers = [await startDownload(port), await startDownload(port)];
+    expect((await sendRequest(port, '/snapshot')).status).toBe(429);
     expect(log.asked).toBe(2);
     for (const reader of readers) reader.destroy();
   });
@@ -720,22 +748,22 @@ describe('/snapshot', () => {
   it('aborts the answer if the file cannot be read to its end', async () => {
     const { log, backup } = backups();
     const broken = async () => ({ ...(await backup()), read: () => Promise.reject(new Error('EIO')) });
-    const answered = ask(await open({ door: () => door({ backup: broken }) }), '/snapshot');
-    await expect(answered).rejects.toThrow();
+    const pendingResponse = sendRequest(await open({ door: () => fakeReplica({ backup: broken }) }), '/snapshot');
+    await expect(pendingResponse).rejects.toThrow();
     expect(log.released).toBe(1);
   });
 
   it('says where no snapshot is to be had', async () => {
     const backup = () => Promise.reject(new RaftkvError('QUORUM_LOST', 'no leader answers', 'Wait.'));
-    const answer = await ask(await open({ door: () => door({ backup }) }), '/snapshot');
-    expect([answer.status, JSON.parse(answer.body)]).toEqual([
+    const response = await sendRequest(await open({ door: () => fakeReplica({ backup }) }), '/snapshot');
+    expect([response.status, JSON.parse(response.body)]).toEqual([
       503,
       { error: 'no leader answers', code: 'QUORUM_LOST', remedy: 'Wait.' },
     ]);
   });
 
   it('is not made for a HEAD', async () => {
-    const answer = await ask(await open({ door: () => door() }), '/snapshot', 'HEAD');
-    expect([answer.status, answer.headers['allow']]).toEqual([405, 'GET']);
+    const response = await sendRequest(await open({ door: () => fakeReplica() }), '/snapshot', 'HEAD');
+    expect([response.status, response.headers['allow']]).toEqual([405, 'GET']);
   });
 });

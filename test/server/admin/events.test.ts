@@ -2,15 +2,15 @@ import { once } from 'node:events';
 import { createServer, get, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { createEvents } from '../../../src/server/admin/events.ts';
+import { createEventsHandler } from '../../../src/server/admin/events.ts';
 import type { Watcher } from '../../../src/server/feed/feed.ts';
 import { type Knowledge, viewOf } from '../../../src/server/feed/view.ts';
 import { hasPythonRequests, readWithRequests } from '../../support/python-requests.ts';
 import { sampleWith } from '../feed/samples.ts';
 
-const ending: (() => void)[] = [];
+const cleanups: (() => void)[] = [];
 afterEach(() => {
-  for (const end of ending.splice(0)) end();
+  for (const end of cleanups.splice(0)) end();
 });
 
 const known: Omit<Knowledge, 'atMs'> = {
@@ -23,7 +23,7 @@ const viewAt = (atMs: number) => viewOf({ ...known, atMs });
 /** A reader of events, and the feed that it watches. */
 async function watch() {
   const watchers = new Set<Watcher>();
-  const handler = createEvents({
+  const handler = createEventsHandler({
     watch(watcher) {
       if (watchers.size > 0) return null;
       watchers.add(watcher);
@@ -37,20 +37,20 @@ async function watch() {
   });
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
-  ending.push(
+  cleanups.push(
     () => server.close(),
     () => server.closeAllConnections(),
   );
   const { port } = server.address() as AddressInfo;
-  const ask = async () => {
+  const openStream = async () => {
     const [response] = (await once(get({ host: '127.0.0.1', port, agent: false }), 'response')) as [IncomingMessage];
     return response.setEncoding('utf8');
   };
-  const reader = await ask();
-  const tell = (atMs: number) => {
+  const reader = await openStream();
+  const publish = (atMs: number) => {
     for (const watcher of watchers) watcher(viewAt(atMs));
   };
-  return { reader, port, ask, tell, watchers, response: responses[0] as ServerResponse };
+  return { reader, port, ask: openStream, tell: publish, watchers, response: responses[0] as ServerResponse };
 }
 
 /** Reads until `text` has come. */
@@ -65,8 +65,8 @@ async function readUntil(reader: IncomingMessage, text: string): Promise<string>
 
 describe('GET /events', () => {
   it('sends each view as an event', async () => {
-    const { reader, tell } = await watch();
-    tell(7);
+    const { reader, tell: publish } = await watch();
+    publish(7);
     const text = await readUntil(reader, '}\n\n');
     expect(reader.headers['content-type']).toBe('text/event-stream; charset=utf-8');
     expect(text).toBe(`retry: 1000\n\nevent: cluster\ndata: ${JSON.stringify(viewAt(7))}\n\n`);
@@ -80,26 +80,26 @@ describe('GET /events', () => {
   });
 
   it('refuses a reader if too many watch', async () => {
-    const { ask } = await watch();
-    expect((await ask()).statusCode).toBe(503);
+    const { ask: openStream } = await watch();
+    expect((await openStream()).statusCode).toBe(503);
   });
 
   it('buffers no more than one event for a slow reader, and closes one that has stopped', async () => {
-    const { tell, response, watchers } = await watch();
+    const { tell: publish, response, watchers } = await watch();
     Object.defineProperty(response, 'writableLength', { value: 1, configurable: true });
     let written = 0;
     response.write = () => {
       written++;
       return true;
     };
-    for (let i = 0; i < 10; i++) tell(i);
+    for (let i = 0; i < 10; i++) publish(i);
     expect([written, response.destroyed]).toEqual([0, false]);
     Object.defineProperty(response, 'writableLength', { value: 0, configurable: true });
-    tell(10);
+    publish(10);
     expect(written).toBe(1);
     Object.defineProperty(response, 'writableLength', { value: 1, configurable: true });
     const closed = once(response, 'close');
-    for (let i = 0; i < 11; i++) tell(i);
+    for (let i = 0; i < 11; i++) publish(i);
     await closed;
     expect(watchers.size).toBe(0);
   });

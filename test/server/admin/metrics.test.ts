@@ -13,7 +13,7 @@ import { newAuthority } from '../../support/certificates.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 
-const NOTHING_YET: MeasuredParts = { replica: null, transport: null, clients: null, identity: null };
+const NO_PARTS: MeasuredParts = { replica: null, transport: null, clients: null, identity: null };
 
 function sourcesWith(changes: Partial<ReadingSources> = {}): ReadingSources {
   return {
@@ -34,7 +34,7 @@ const PAGE = readText('docs/monitoring.md');
 
 describe('/metrics', () => {
   it('has what docs/monitoring.md lists, and nothing else', async () => {
-    const text = await formatMetrics(createReader(NOTHING_YET, sourcesWith())());
+    const text = await formatMetrics(createReader(NO_PARTS, sourcesWith())());
     const described = text.matchAll(/^# HELP (raftkv_\w+) (.*)\n# TYPE \w+ (\w+)$/gm);
     const rows = [...described].map(([, name, help, type]) => `| \`${name}\` | ${type} | ${help} |`);
     const page = readFileSync(resolve(import.meta.dirname, '../../../docs/monitoring.md'), 'utf8');
@@ -61,7 +61,7 @@ describe('/metrics', () => {
     });
     const replica = { replica: { status: () => new FakeReplica().status(), members }, metrics };
     const parts = {
-      ...NOTHING_YET,
+      ...NO_PARTS,
       replica,
       clients: { connections: 4, connectionsMax: 10, counters, subscribers },
     };
@@ -98,7 +98,7 @@ describe('/metrics', () => {
       peersMissing,
     });
     const replica = { replica: { status, members: () => new FakeReplica().members() }, metrics: newMetrics() };
-    const text = await formatMetrics(createReader({ ...NOTHING_YET, replica }, sourcesWith())());
+    const text = await formatMetrics(createReader({ ...NO_PARTS, replica }, sourcesWith())());
     expect(samples(text, 'raftkv_level')).toEqual(['raftkv_level 5']);
     expect(samples(text, 'raftkv_peer_refused')).toEqual(
       [4, 2, 3].map((peer) => `raftkv_peer_refused{peer="${peer}"} ${Number(peer === 2)}`),
@@ -111,7 +111,7 @@ describe('/metrics', () => {
     const textOf = (changes: Partial<ReplicaStatus>) => {
       const status = () => ({ ...new FakeReplica().status(), nodeId: 1, ...changes });
       const replica = { replica: { status, members: () => new FakeReplica().members() }, metrics };
-      return formatMetrics(createReader({ ...NOTHING_YET, replica }, sourcesWith())());
+      return formatMetrics(createReader({ ...NO_PARTS, replica }, sourcesWith())());
     };
     const voter = await textOf({ role: 'follower', leader: 0, voters: [1, 2] });
     expect(samples(voter, 'raftkv_health_problem')).toEqual(['raftkv_health_problem 1']);
@@ -128,38 +128,38 @@ describe('/metrics', () => {
       commonName: 'a',
       validity: { notBefore: new Date(0), notAfter },
     });
-    const text = await formatMetrics(createReader({ ...NOTHING_YET, identity }, sourcesWith())());
+    const text = await formatMetrics(createReader({ ...NO_PARTS, identity }, sourcesWith())());
     expect(samples(text, 'raftkv_certificate')).toEqual([
       `raftkv_certificate_expiry_timestamp_seconds ${notAfter.getTime() / 1000}`,
     ]);
   });
 
   it('gives no value to what a node does not know while it recovers its log', async () => {
-    const text = await formatMetrics(createReader(NOTHING_YET, sourcesWith())());
+    const text = await formatMetrics(createReader(NO_PARTS, sourcesWith())());
     expect(samples(text, 'raftkv_has_leader')).toEqual(['raftkv_has_leader 0']);
     for (const name of ['raftkv_term', 'raftkv_store_bytes', 'raftkv_elections', 'raftkv_peer', 'raftkv_certificate'])
       expect(samples(text, name)).toEqual([]);
   });
 
   it('does not wait for a disk that hangs, and does not ask it again meanwhile', async () => {
-    let asked = 0;
+    let calls = 0;
     const diskSpace = () => {
-      asked++;
+      calls++;
       return new Promise<never>(() => {});
     };
-    const read = createReader(NOTHING_YET, sourcesWith({ diskSpace }));
+    const read = createReader(NO_PARTS, sourcesWith({ diskSpace }));
     for (let i = 0; i < 2; i++) expect(samples(await formatMetrics(read()), 'raftkv_disk')).toEqual([]);
-    expect(asked).toBe(1);
+    expect(calls).toBe(1);
   });
 
   it('tells how much room the disk had when it was asked last', async () => {
     let freeBytes = 40;
     const diskSpace = async () => ({ sizeBytes: 100, freeBytes });
-    const read = createReader(NOTHING_YET, sourcesWith({ diskSpace }));
+    const read = createReader(NO_PARTS, sourcesWith({ diskSpace }));
     await setImmediate();
     freeBytes = 30;
-    for (const told of [40, 30]) {
-      expect(samples(await formatMetrics(read()), 'raftkv_disk_free')).toEqual([`raftkv_disk_free_bytes ${told}`]);
+    for (const expected of [40, 30]) {
+      expect(samples(await formatMetrics(read()), 'raftkv_disk_free')).toEqual([`raftkv_disk_free_bytes ${expected}`]);
     }
   });
 });

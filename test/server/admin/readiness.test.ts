@@ -56,9 +56,9 @@ describe('readiness', () => {
     const readiness = watch();
     expect(await readiness.confirm()).toMatchObject({ ready: false });
     reads.splice(0)[0]?.readable();
-    const asked = readiness.confirm();
+    const confirmation = readiness.confirm();
     reads.splice(0)[0]?.readable();
-    expect(await asked).toEqual({ ready: true, reason: '' });
+    expect(await confirmation).toEqual({ ready: true, reason: '' });
     const later = readiness.confirm();
     reads.splice(0)[0]?.readFailed('timeout');
     expect(await later).toMatchObject({ ready: false, reason: expect.stringContaining('no majority confirms') });
@@ -67,14 +67,14 @@ describe('readiness', () => {
   it('does not come back with the process after a pause, but with what the process has missed', async () => {
     const readiness = watch({ appliedIndex: 70, commitIndex: 90, lastLogIndex: 80 });
     reads.splice(0)[0]?.readable();
-    const asked = readiness.confirm();
+    const confirmation = readiness.confirm();
     clock.advance(60_000);
-    expect(await asked).toEqual({ ready: false, reason: 'catching up: it has applied 70 of 90 log entries' });
+    expect(await confirmation).toEqual({ ready: false, reason: 'catching up: it has applied 70 of 90 log entries' });
     // The answer to the question from before the pause proves nothing.
     reads.splice(0)[0]?.readable();
-    const afresh = readiness.confirm();
+    const afterPause = readiness.confirm();
     reads.splice(0)[0]?.readable();
-    expect(await afresh).toEqual({ ready: true, reason: '' });
+    expect(await afterPause).toEqual({ ready: true, reason: '' });
   });
 
   it('waits for the vote of a node that is to have one, and says how far its snapshot is', () => {
