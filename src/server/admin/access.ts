@@ -7,18 +7,20 @@ import type { PortTls } from '../../base/tls.ts';
 import { type Credentials, hasPassword } from '../access/credentials.ts';
 import { type AdminResponse, errorResponse } from './answers.ts';
 
-/** Returns null for a request that may be answered, otherwise the answer that refuses it. */
+/** Access control for the admin port: cross-site protection, then a client certificate or password check. */
+
+/** Returns null if the request is allowed, or else the error response that rejects it. */
 export type CheckAccess = (request: IncomingMessage) => AdminResponse | null;
 
 /**
- * Who may ask for what at the admin port:
+ * Creates the access check for the admin port. The rules are:
  *
- *   /livez /readyz    everybody: probes have neither certificate nor password
- *   everything else   no page of another site, except that it may link to `PAGES`; and if the port checks
- *                     certificates, or else if there are passwords, only operators
+ *   /livez /readyz    open to everyone, because probes have neither a certificate nor a password
+ *   everything else   cross-site requests are rejected, except for links to `PAGE_PATHS`. If the port checks client
+ *                     certificates, an operator certificate is required; otherwise a password, if any are configured.
  *
- * @param host the node's own, as its configuration file lists it
- * @param credentials the users of the client port, who are operators if no certificate is asked for
+ * @param host this node's host, as listed in its configuration file
+ * @param credentials the users of the client port, who count as operators if the port does not check certificates
  */
 export function createAccessCheck(
   cluster: string,
@@ -30,13 +32,13 @@ export function createAccessCheck(
   return (request) => {
     const { headers } = request;
     if (isFromWebPage(headers.origin, headers['sec-fetch-site']) && !isPageNavigation(request)) {
-      return errorResponse(403, 'requests from web pages are refused');
+      return errorResponse(403, 'requests from web pages are not allowed');
     }
     if (!isOwnName(headers.host, host)) {
       return errorResponse(
         403,
         'the Host header names another server',
-        `Use an IP address, localhost, or ${host}. A web page could otherwise reach this port under a name of its own.`,
+        `Use an IP address, localhost, or ${host}. Other names are rejected to prevent DNS rebinding attacks.`,
       );
     }
     if (requiresCertificate) {
@@ -45,25 +47,27 @@ export function createAccessCheck(
         : operatorCertificateRequired(cluster);
     }
     if (credentials === null || hasPassword(headers.authorization, credentials)) return null;
-    const remedy = 'Send a user and a password of the authFile (HTTP Basic).';
-    const unauthorized = errorResponse(401, 'this port asks for a user and a password', remedy);
+    const remedy = 'Send a username and password from the authFile, using HTTP Basic authentication.';
+    const unauthorized = errorResponse(401, 'this port requires a username and password', remedy);
     return { ...unauthorized, headers: { 'www-authenticate': 'Basic realm="raftkv", charset="UTF-8"' } };
   };
 }
 
-/** They say nothing by themselves. */
+/** The static HTML pages. They contain no cluster data, so other sites may link to them. */
 const PAGE_PATHS: readonly (string | undefined)[] = ['/', '/learn'];
 
 /**
- * A person has followed a link to a page, as from the live page of another node. The page that has the link learns
- * nothing of the answer, and cannot show it in a frame.
+ * Whether the request is a top-level browser navigation to one of the HTML pages, such as a click on a link in another
+ * node's live page. This is safe to allow: the linking page cannot read the response or embed it in a frame.
  */
 function isPageNavigation({ method, url, headers }: IncomingMessage): boolean {
   const isDocument = headers['sec-fetch-mode'] === 'navigate' && headers['sec-fetch-dest'] === 'document';
   return method === 'GET' && PAGE_PATHS.includes(url) && isDocument && headers.origin === undefined;
 }
 
-/** The subject alternative names of the certificate that the client has proved to have. */
+/**
+ * Returns the subject alternative names of the client's certificate, or undefined if it has no verified certificate.
+ */
 function verifiedAltNames(socket: Socket | TLSSocket): string | undefined {
   return 'authorized' in socket && socket.authorized ? socket.getPeerCertificate().subjectaltname : undefined;
 }
@@ -71,7 +75,7 @@ function verifiedAltNames(socket: Socket | TLSSocket): string | undefined {
 function operatorCertificateRequired(cluster: string): AdminResponse {
   return errorResponse(
     403,
-    'this port asks for the certificate of an operator',
-    `Present one with the subject alternative name URI:${operatorUri(cluster)}; \`raftkv certs\` makes one.`,
+    'this port requires the certificate of an operator',
+    `Present a client certificate with the subject alternative name URI:${operatorUri(cluster)}; \`raftkv certs\` creates one.`,
   );
 }

@@ -25,39 +25,40 @@ import type { Readiness, ReadinessWatch } from './readiness.ts';
 import { createSnapshotHandler } from './snapshot.ts';
 
 /**
- * The operator's port: a small HTTP server.
+ * The admin port: a small HTTP server for operators, probes and monitoring.
  *
  *   GET  /          the live page, for browsers (admin/page.ts)
- *   GET  /learn     lessons about Raft, for browsers
- *   GET  /livez     200 as long as the event loop turns
- *   GET  /readyz    200 once this node can serve, else 503 and why not (admin/readiness.ts)
- *   GET  /status    what this node knows of itself and of the cluster, as JSON
- *   GET  /events    the cluster as a whole, each second and at each change (admin/events.ts)
- *   GET  /metrics   what it has counted and measured, for Prometheus (admin/metric-table.ts)
- *   GET  /members   the members as the leader sees them; POST changes them; both only at the leader (admin/members.ts)
- *   POST /check     compares the states of all replicas; only at the leader (admin/members.ts)
- *   POST /upgrade   raises the level of the cluster; only at the leader (admin/members.ts)
- *   GET  /snapshot  all that is stored, as one file (admin/snapshot.ts)
+ *   GET  /learn     interactive Raft lessons, for browsers
+ *   GET  /livez     200 as long as the event loop is responsive
+ *   GET  /readyz    200 if this node can serve requests, otherwise 503 with the reason (admin/readiness.ts)
+ *   GET  /status    this node's status and its view of the cluster, as JSON
+ *   GET  /events    a stream of cluster views, one per second and one per change (admin/events.ts)
+ *   GET  /metrics   Prometheus metrics (admin/metric-table.ts)
+ *   GET  /members   lists the members, and POST changes them; leader only (admin/members.ts)
+ *   POST /check     compares the state of all replicas; leader only (admin/members.ts)
+ *   POST /upgrade   raises the cluster level (the cluster's feature version); leader only (admin/members.ts)
+ *   GET  /snapshot  downloads a backup of the whole store (admin/snapshot.ts)
  *
- * It may be opened before the replica exists: until then the status is null and the node is alive, not ready.
+ * The port can be opened before the replica exists. Until then, the replica status is null and the node is live but not
+ * ready.
  *
- * `/livez` and `/readyz` answer everybody, whatever else goes on (admin/connections.ts). The rest is for operators
- * (admin/access.ts).
+ * `/livez` and `/readyz` need no authentication and are exempt from the request limit (admin/connections.ts). All other
+ * routes are for operators only (admin/access.ts).
  *
- * A node may also have a probe port. It serves `/livez`, `/readyz` and `/metrics` to everybody, without TLS.
+ * A node can also have a probe port, which serves `/livez`, `/readyz` and `/metrics` without authentication or TLS.
  */
 
 /**
- * Not imported: since Node.js 22, `import` from this module also loads a client for web sockets, which would take a
- * fifth of the CPU time of a node's start.
+ * Loaded with `getBuiltinModule` because, since Node.js 22, importing `node:http` also loads the WebSocket client,
+ * which noticeably slows down startup.
  */
 const { createServer, STATUS_CODES } = process.getBuiltinModule('node:http');
 
-/** Requests have few headers. */
+/** Limit on the request line plus headers. Admin requests have few headers. */
 const HEADER_BYTES_MAX = 8 * 1024;
-/** Probes send their request at once; a connection that does not is closed. */
+/** Time allowed for receiving a complete request before the connection is closed. Probes send theirs immediately. */
 const REQUEST_MS_MAX = 5_000;
-/** The interval at which Node checks for requests that take too long. */
+/** How often Node.js checks for requests that have exceeded `REQUEST_MS_MAX`. */
 const REQUEST_CHECK_INTERVAL_MS = 1_000;
 const KEEP_ALIVE_MS = 5_000;
 const PROBE_PATHS: readonly string[] = ['/livez', '/readyz'];
@@ -65,7 +66,7 @@ const PROBE_PORT_PATHS: readonly string[] = [...PROBE_PATHS, '/metrics'];
 
 interface NodeIdentity {
   readonly version: string;
-  /** As `raftkv --version` prints it: the version, and the commit if it is known. */
+  /** The output of `raftkv --version`: the version, plus the commit if known. */
   readonly build: string;
   readonly cluster: string;
   readonly nodeId: number;
@@ -84,39 +85,39 @@ export interface AdminPortOptions extends Pick<ListenOptions, 'host' | 'port' | 
   readonly read: () => Reading;
   readonly readiness: ReadinessWatch;
   readonly feed: Pick<ClusterFeed, 'watch'>;
-  /** The file of the live page, or of the lessons. Read with each request, so that a node keeps none in memory. */
+  /** Reads the HTML file of the live page or the lessons. Called on every request, so neither stays in memory. */
   readonly page: (name: 'page' | 'learn') => Promise<Buffer>;
-  /** The replica for `/members` and `/snapshot`; null while there is none, or it stops. */
+  /** Returns the replica for the routes that need it, or null before it exists and during shutdown. */
   readonly door: () => AdminReplica | null;
-  /** Null or absent: plain HTTP. */
+  /** If null or omitted, the port serves plain HTTP. */
   readonly tls?: PortTls | null;
-  /** See `createAccess`; absent: none. */
+  /** Users for HTTP Basic authentication; see `createAccessCheck`. If null or omitted, no password is required. */
   readonly credentials?: Pick<Credentials, 'accept'> | null;
 }
 
 export type AdminPort = Awaited<ReturnType<typeof openPort>>;
 
-/** The answer of `/status`. `replica` is null while the node recovers its log. */
+/** The response body of `/status`. `replica` is null while the node is recovering its log. */
 export interface StatusBody extends NodeIdentity {
   readonly uptimeSeconds: number;
   readonly ready: boolean;
-  /** Empty if ready. */
+  /** Why the node is not ready; empty if it is ready. */
   readonly reason: string;
-  /** In milliseconds since the Unix epoch; null without TLS. */
+  /** When this node's certificate expires, in milliseconds since the Unix epoch; null without TLS. */
   readonly certificateExpiryMs: number | null;
   readonly replica: ReplicaStatus | null;
 }
 
 type Handler = (request: IncomingMessage, response: ServerResponse) => void | Promise<void>;
 
-/** By method. HEAD is answered as GET if a route allows it. */
+/** The handlers for one path, by HTTP method. Routes that allow HEAD use their GET handler for it. */
 interface Route {
   readonly GET?: Handler;
   readonly HEAD?: Handler;
   readonly POST?: Handler;
 }
 
-/** Rejects with PORT_UNAVAILABLE. */
+/** Starts the admin server. Rejects with PORT_UNAVAILABLE if it cannot listen on the port. */
 export function openAdminPort(options: AdminPortOptions): Promise<AdminPort> {
   const { identity, listedNodes, tls = null, credentials = null } = options;
   const advertisedHost = listedNodes.find(({ id }) => id === identity.nodeId)?.host ?? options.host;
@@ -124,7 +125,7 @@ export function openAdminPort(options: AdminPortOptions): Promise<AdminPort> {
   return openPort('admin', options, createRoutes(options), checkAccess);
 }
 
-/** Rejects with PORT_UNAVAILABLE. */
+/** Starts the unauthenticated server for probes and metrics. Rejects with PORT_UNAVAILABLE if it cannot listen. */
 export function openProbePort(options: Omit<AdminPortOptions, 'tls' | 'credentials'>): Promise<AdminPort> {
   const routes = [...createRoutes(options)].filter(([path]) => PROBE_PORT_PATHS.includes(path));
   return openPort('probe', options, new Map(routes), () => null);
@@ -155,7 +156,7 @@ async function openPort(
   return { port, replaceIdentity: security.replaceIdentity, close: () => close(server, security) };
 }
 
-const BUSY = errorResponse(503, 'too many requests are being answered', 'Try again in a moment.');
+const BUSY = errorResponse(503, 'too many requests are in progress', 'Try again in a moment.');
 
 const HTTP_LIMITS = {
   maxHeaderSize: HEADER_BYTES_MAX,
@@ -215,13 +216,13 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
   ]);
 }
 
-/** The table is loaded with the first request, with `prom-client`, so that a start does not wait for it. */
+/** Loads the metric table and `prom-client` lazily, on the first request, so that they do not delay startup. */
 async function renderMetrics(read: () => Reading): Promise<string> {
   const { formatMetrics } = await import('./metric-table.ts');
   return formatMetrics(read());
 }
 
-/** A route that only shows something. */
+/** Creates a route that serves GET and HEAD. */
 function readOnlyRoute(buildResponse: () => AdminResponse | Promise<AdminResponse>): Route {
   const handler: Handler = async (request, response) => send(request, response, await buildResponse());
   return { GET: handler, HEAD: handler };
@@ -234,8 +235,8 @@ function createReadinessHandler(readiness: ReadinessWatch): Handler {
       if (response.headersSent) return;
       send(request, response, ready ? { status: 200, body: { ready } } : { status: 503, body: { ready, reason } });
     };
-    // A client that ends its side after the request, as `nc -N` does, gets only what can be said before the server ends
-    // the other.
+    // If the client half-closes after its request, as `nc -N` does, the server closes its side too, so there is no time
+    // to wait for a quorum. Respond immediately from local state instead.
     const respondNow = () => sendReadiness(readiness.current());
     request.socket.prependOnceListener('end', respondNow);
     void readiness.confirm().then(sendReadiness);
@@ -251,33 +252,33 @@ async function dispatchRequest(
 ): Promise<void> {
   const route = routes.get(path);
   if (route === undefined) {
-    send(request, response, { status: 404, body: { error: `no ${path} here`, paths: [...routes.keys()] } });
+    send(request, response, { status: 404, body: { error: `unknown path ${path}`, paths: [...routes.keys()] } });
     return;
   }
   const handler = Object.entries(route).find(([method]) => method === request.method)?.[1];
   if (handler === undefined) {
     const methods = Object.keys(route).join(', ');
     response.setHeader('allow', methods);
-    send(request, response, { status: 405, body: { error: `${path} answers ${methods}` } });
+    send(request, response, { status: 405, body: { error: `${path} only allows ${methods}` } });
     return;
   }
   try {
     await handler(request, response);
   } catch (err) {
-    // A caller that has gone is no news.
+    // An error caused by the client disconnecting is not worth logging.
     if (!response.destroyed) logger.error({ err, path }, 'an admin request failed');
     response.destroy();
   }
 }
 
 /**
- * For so long a client that is refused may go on sending. If the connection closed before, its system would drop the
- * answer.
+ * How long to keep reading from a client after rejecting its malformed request. Closing with unread input would reset
+ * the connection, and the client's kernel would discard the error response.
  */
 const LINGER_MS_MAX = 1_000;
 
 function handleClientError(error: NodeJS.ErrnoException, socket: Duplex, clock: Clock): void {
-  // Whatever it still sends is another error.
+  // The error response was already sent. Any further input from the client triggers this handler again.
   if (socket.writableEnded) return;
   if (!socket.writable) {
     socket.destroy();
@@ -295,13 +296,13 @@ function handleClientError(error: NodeJS.ErrnoException, socket: Duplex, clock: 
 
 function clientErrorResponse({ code, message }: NodeJS.ErrnoException): AdminResponse {
   if (code === 'HPE_HEADER_OVERFLOW')
-    return errorResponse(431, `the request line and the headers are longer than ${HEADER_BYTES_MAX} bytes`);
+    return errorResponse(431, `the request line and headers are longer than ${HEADER_BYTES_MAX} bytes`);
   if (code === 'ERR_HTTP_REQUEST_TIMEOUT')
-    return errorResponse(408, `no complete request has come within ${REQUEST_MS_MAX / 1000} s`);
+    return errorResponse(408, `no complete request was received within ${REQUEST_MS_MAX / 1000} s`);
   return errorResponse(
     400,
-    `this is no HTTP request: ${message}`,
-    'With `tls`, this port speaks HTTPS; without, HTTP.',
+    `invalid HTTP request: ${message}`,
+    'Use HTTPS if `tls` is configured, and HTTP otherwise.',
   );
 }
 

@@ -1,23 +1,26 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { RaftkvError } from '../../base/errors.ts';
 
-/** Helpers of all routes of the admin port: JSON answers, small request bodies, errors. */
+/** Helpers shared by all admin routes: sending responses, building error responses and reading small request bodies. */
 
 export interface AdminResponse {
   readonly status: number;
-  /** Sent as JSON. Text is sent as it is, as Prometheus expects it, and so are bytes, whose type is in `headers`. */
+  /**
+   * An object is sent as JSON, and a string as Prometheus text. A Buffer is sent as is and needs a content type in
+   * `headers`.
+   */
   readonly body: object | string | Buffer;
-  /** Besides those that every answer has. */
+  /** Headers to send in addition to the default ones. */
   readonly headers?: OutgoingHttpHeaders;
 }
 
-/** `body` of an answer that reports a failure. */
+/** The JSON body of an error response. */
 export interface FailureBody {
-  /** For people. */
+  /** A human-readable error message. */
   readonly error: string;
-  /** A code of `RaftkvError`, for programs; empty if the request itself was wrong. */
+  /** The machine-readable `RaftkvError` code; empty if the request itself was invalid. */
   readonly code: string;
-  /** What the caller can do; may be empty. */
+  /** What the caller can do about the error; may be empty. */
   readonly remedy: string;
 }
 
@@ -35,7 +38,7 @@ export function responseFromError(status: number, error: unknown): AdminResponse
 export const REPLICA_UNAVAILABLE = errorResponse(
   503,
   'this node is still recovering its log, or is stopping',
-  'Ask another node.',
+  'Try another node.',
 );
 
 export function send(
@@ -49,7 +52,7 @@ export function send(
     'content-type': isText ? 'text/plain; version=0.0.4; charset=utf-8' : 'application/json; charset=utf-8',
     'content-length': Buffer.byteLength(content),
     ...headers,
-    // A body that is not read must not keep the connection open.
+    // Close the connection if the request body has not been read, so that the unread body cannot hold it open.
     ...(request.complete || !hasBody(request) ? {} : { connection: 'close' }),
   });
   response.end(request.method === 'HEAD' ? undefined : content);
@@ -59,7 +62,10 @@ function hasBody({ headers }: IncomingMessage): boolean {
   return headers['transfer-encoding'] !== undefined || Number(headers['content-length'] ?? 0) > 0;
 }
 
-/** Null if it is longer than `bytesMax`; the rest is then not read. Rejects if the connection breaks. */
+/**
+ * Reads the request body as UTF-8. Stops reading and resolves with null if the body exceeds `bytesMax`. Rejects if the
+ * connection is lost.
+ */
 export function readBody(request: IncomingMessage, bytesMax: number): Promise<string | null> {
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];

@@ -3,31 +3,37 @@ import type { Socket } from 'node:net';
 import { addressOf } from '../../base/tls.ts';
 
 /**
- * Keeps the admin port reachable for probes, however many connections others hold open. An orchestrator would otherwise
- * kill a healthy node.
+ * Connection and request limits that keep the admin port reachable for probes, no matter how many connections other
+ * clients hold open. Otherwise an orchestrator could kill a healthy node.
  *
- *   new connection ─▶ all taken? the longest idle one makes room ─▶ request ─▶ answered: a probe always, others
- *                                                                              within a limit
+ * At the connection limit, a new connection evicts an idle one. Probe requests are always served; other requests are
+ * subject to a concurrency limit.
  */
 
-/** Probes, scrapers and a curious operator; not a service port. */
+/** Enough for probes, metrics scrapers and a few operators. The admin port carries no application traffic. */
 const CONNECTIONS_MAX = 64;
-/** Requests other than probes that are being answered. The rest of the connections are always idle, or about to be. */
+/**
+ * Limit on concurrent requests, excluding probes. It is below `CONNECTIONS_MAX`, so there is always a connection that
+ * can be evicted.
+ */
 const REQUESTS_MAX = 48;
 
 interface Connection {
   /** Address and port of the client. */
   readonly key: string;
   readonly socket: Socket;
-  /** Being answered, probes not counted. */
+  /** Number of requests in progress on this connection, excluding probes. */
   activeRequests: number;
 }
 
-/** Counts a request until its answer is sent or its connection closed. Returns false if too many are being answered. */
+/**
+ * Counts a request as in progress until its response is sent or its connection closes. Returns false if the request
+ * limit has been reached.
+ */
 export type TryStartRequest = (socket: Socket, response: ServerResponse) => boolean;
 
 export function limitConnections(server: Server): TryStartRequest {
-  /** By `key`. The one that was idle for longest comes first. */
+  /** Open connections by `key`, least recently used first. */
   const connections = new Map<string, Connection>();
 
   const add = (socket: Socket) => {
@@ -45,14 +51,14 @@ export function limitConnections(server: Server): TryStartRequest {
     }
     add(socket);
   });
-  // With TLS, this socket takes over the connection.
+  // With TLS, requests arrive on the TLS socket, so it replaces the raw socket in the map.
   server.on('secureConnection', add);
 
   return (socket, response) => {
     const connection = connections.get(addressOf(socket));
     let totalActive = 0;
     for (const { activeRequests: requests } of connections.values()) totalActive += requests;
-    // Undefined: it has been closed, so the answer goes nowhere.
+    // An unknown connection has already been closed, so no response could be delivered.
     if (connection === undefined || totalActive >= REQUESTS_MAX) return false;
     connection.activeRequests++;
     response.once('close', () => {
@@ -66,7 +72,10 @@ export function limitConnections(server: Server): TryStartRequest {
   };
 }
 
-/** Of the client with the most idle connections, so that one that floods the port shuts out no other. */
+/**
+ * Returns the longest-idle connection of the client that has the most idle connections, so that a client flooding the
+ * port cannot lock out others.
+ */
 function pickConnectionToEvict(connections: readonly Connection[]): Connection | undefined {
   const byClient = new Map<string, Connection[]>();
   for (const connection of connections) {

@@ -4,31 +4,36 @@ import type { ClusterView } from '../feed/types.ts';
 import { errorResponse, send } from './answers.ts';
 
 /**
- * `GET /events`: the cluster as a whole, as server-sent events named `cluster`. One comes at the start, one each
- * second, and one as soon as the leader, the term or a link changes. `server/feed/types.ts` describes their data.
+ * `GET /events`: streams views of the whole cluster as server-sent events named `cluster`. An event is sent on connect,
+ * once per second, and whenever the leader, the term or a peer connection changes. `server/feed/types.ts` describes the
+ * event data.
  */
 
-/** A reader that takes nothing for about ten seconds is closed. Its program connects again when it runs again. */
+/**
+ * A client is disconnected after this many consecutive skipped events (about ten seconds without reading). It can
+ * reconnect when it resumes.
+ */
 const SKIPPED_EVENTS_MAX = 10;
-/** A browser waits for so long before it connects again. */
+/** How long a browser waits before reconnecting. */
 const RETRY_MS = 1000;
 
 const TOO_MANY_WATCHERS = errorResponse(
   503,
-  'too many watch the cluster through this node',
-  'Watch it through another node.',
+  'too many clients are watching the cluster through this node',
+  'Try another node.',
 );
 
 export function createEventsHandler(
   feed: Pick<ClusterFeed, 'watch'>,
 ): (request: IncomingMessage, response: ServerResponse) => void {
-  /** All watchers get the same view, so it is made text once. */
+  /** All watchers receive the same view object, so it is serialized only once. */
   let lastView: ClusterView | null = null;
   let text = '';
   return (request, response) => {
     let skipped = 0;
     const unwatch = feed.watch((view) => {
-      // What a slow reader has not taken yet is not buffered: the next event says all again.
+      // Skip events for a slow client instead of buffering them. Each event is a complete view, so the next one makes
+      // up for it.
       skipped = response.writableLength === 0 ? 0 : skipped + 1;
       if (view !== lastView) text = `event: cluster\ndata: ${JSON.stringify(view)}\n\n`;
       lastView = view;
@@ -40,7 +45,7 @@ export function createEventsHandler(
       return;
     }
     response.once('close', unwatch);
-    // The second header tells nginx not to hold events back until its buffer is full.
+    // `x-accel-buffering` stops nginx from holding events back until its buffer is full.
     response.writeHead(200, { 'content-type': 'text/event-stream; charset=utf-8', 'x-accel-buffering': 'no' });
     response.write(`retry: ${RETRY_MS}\n\n`);
   };

@@ -9,26 +9,26 @@ import type { CheckOutcome, MembersView, Replica } from '../../replica/replica.t
 import { type AdminResponse, errorResponse, type FailureBody, readBody, responseFromError } from './answers.ts';
 
 /**
- * What only the leader answers:
+ * The admin routes that only the leader serves:
  *
- *   GET  /members  the members as the leader sees them
- *   POST /members  one change, as JSON: 200 once it is committed
- *   POST /check    the digests of all replicas as of a new entry, once all linked nodes have told theirs, or after a
- *                  time that grows with the store
- *   POST /upgrade  200 once the level of the cluster is what all members know (docs/versions.md)
+ *   GET  /members  lists the members as the leader sees them
+ *   POST /members  makes one membership change, given as JSON; responds with 200 once it is committed
+ *   POST /check    returns each replica's state digest as of a new log entry, once all connected nodes have reported
+ *                  theirs or after a timeout that grows with the size of the store
+ *   POST /upgrade  raises the cluster level to the highest that all members support (docs/versions.md)
  *
- * What the cluster refuses is answered with 409, or with 503 if the same may succeed in a moment. A node that does not
- * lead answers with 307 and the leader's address, or with 503 if it knows no leader.
+ * A request that the cluster rejects gets 409, or 503 if a retry may succeed shortly. A node that is not the leader
+ * responds with 307 and the leader's address, or with 503 if it knows of no leader.
  *
- * A change is taken only as `application/json`, for which a browser would have to ask permission first.
+ * A membership change must be sent as `application/json`, which forces browsers to make a CORS preflight request.
  */
 
 export type LeaderReplica = Pick<Replica, 'members' | 'changeMembers' | 'status' | 'check' | 'raiseLevel'>;
 
-/** A part of all these answers. */
+/** Identifies the responding node in the response bodies of the leader-only routes. */
 interface Responder {
   readonly cluster: string;
-  /** The node that answered. */
+  /** The id of the responding node. */
   readonly nodeId: number;
 }
 
@@ -37,7 +37,7 @@ export interface MembersBody extends MembersView, Responder {}
 export interface CheckBody extends CheckOutcome, Responder {}
 
 export interface UpgradeBody extends Responder {
-  /** Equal to `level` if there was nothing to raise. */
+  /** The cluster level before the request. Equal to `level` if the cluster was already up to date. */
   readonly previousLevel: number;
   readonly level: number;
 }
@@ -47,7 +47,7 @@ interface AdminAddress {
   readonly adminPort: number;
 }
 
-/** The answer of a node that does not lead, with `code` NOT_LEADER. */
+/** The response body from a node that is not the leader. Its `code` is NOT_LEADER. */
 export interface NotLeaderBody extends FailureBody, Responder {
   /** Null if no leader is known. */
   readonly leader: KnownLeader | null;
@@ -55,26 +55,32 @@ export interface NotLeaderBody extends FailureBody, Responder {
 
 export interface KnownLeader {
   readonly id: number;
-  /** From the configuration file of the answering node, or else from the log; null if neither has it. */
+  /**
+   * The leader's admin address from the responding node's configuration file, or else from the Raft log; null if
+   * neither has it.
+   */
   readonly address: AdminAddress | null;
-  /** The address in the log, if the file has another one: the leader may have moved since the file was written. */
+  /**
+   * The address in the Raft log, if it differs from `address`. The leader may have moved since the configuration file
+   * was written.
+   */
   readonly loggedAddress?: AdminAddress;
 }
 
-/** The identity of a node in its answers, and the addresses that it knows of the others. */
+/** What a node needs to identify itself in responses and to redirect requests to the leader. */
 export interface LeaderContext extends Responder {
   /** The nodes of the configuration file, whose addresses take precedence over those in the log. */
   readonly listedNodes: readonly (AdminAddress & { readonly id: number })[];
-  /** The scheme of this node's admin port; the other nodes have the same. */
+  /** The URL scheme of this node's admin port. All nodes use the same scheme. */
   readonly scheme: 'http' | 'https';
 }
 
-/** Far above any change. */
+/** Limit on the request body, far larger than any valid membership change. */
 const CHANGE_BYTES_MAX = 4 * 1024;
 const PORT_MAX = 65_535;
 
 function integerInRange(min: number, max: number) {
-  const error = `must be a whole number from ${min} to ${max}`;
+  const error = `must be an integer from ${min} to ${max}`;
   return z.int({ error }).check(z.minimum(min, { error }), z.maximum(max, { error }));
 }
 
@@ -83,9 +89,12 @@ const port = integerInRange(1, PORT_MAX);
 const address = z
   .strictObject(
     {
-      host: z.string('must be a text').check(
+      host: z.string('must be a string').check(
         z.refine(isHost, 'must be a host name or an IP address'),
-        z.refine((host) => !isWildcard(host), 'this is no address at which others can reach a node'),
+        z.refine(
+          (host) => !isWildcard(host),
+          'must not be a wildcard address, because other nodes cannot connect to it',
+        ),
       ),
       clientPort: port,
       peerPort: port,
@@ -120,7 +129,10 @@ const changeSchema = z.discriminatedUnion(
   'must be add, remove, promote or update',
 );
 
-/** Answers with what `act` returns, if this node leads. */
+/**
+ * Runs a leader-only action and converts its result or error to a response, which is a redirect if this node is not the
+ * leader.
+ */
 export async function leaderResponse(
   replica: LeaderReplica,
   context: LeaderContext,
@@ -139,7 +151,7 @@ export async function leaderResponse(
   }
 }
 
-/** Refusals that a short wait resolves. */
+/** Rejections for which a retry after a short wait may succeed. */
 const TRANSIENT_REJECTIONS: ReadonlySet<Refusal> = new Set([
   'NOT_LEADER',
   'LEADER_NOT_READY',
@@ -154,7 +166,7 @@ export async function raiseLevel(replica: LeaderReplica): Promise<Omit<UpgradeBo
   return { previousLevel, level: replica.status().level };
 }
 
-/** 307 keeps the method and the body, so that any HTTP client can follow it with a change. */
+/** Redirects with 307, which preserves the method and body, so that any HTTP client can resend a POST to the leader. */
 function redirectToLeader(
   error: NotLeaderError,
   replica: LeaderReplica,
@@ -181,14 +193,17 @@ function redirectToLeader(
   return { status: 307, body, headers: { location: `${scheme}://${authority}${path}` } };
 }
 
-/** Adds the health problem to an error, because "no leader" alone seldom explains it. */
+/**
+ * Appends the replica's health problem, if any, to the error message, because "no leader" alone rarely explains the
+ * cause.
+ */
 function withHealthProblem(error: RaftkvError, replica: LeaderReplica): RaftkvError {
   const { healthProblem } = replica.status();
   if (healthProblem === '') return error;
   return new RaftkvError(error.code, `${error.message}: ${healthProblem}`, error.remedy, error);
 }
 
-/** Returns the change that a request asks for, or the answer that refuses it. */
+/** Parses the membership change in the request body. Returns an error response if the request is invalid. */
 export async function readMemberChange(request: IncomingMessage): Promise<MemberChange | AdminResponse> {
   const { 'content-type': contentType = '' } = request.headers;
   if (!/^application\/json\s*(;|$)/i.test(contentType)) {
@@ -200,7 +215,7 @@ export async function readMemberChange(request: IncomingMessage): Promise<Member
   try {
     raw = JSON.parse(text);
   } catch {
-    return errorResponse(400, 'the body is not JSON');
+    return errorResponse(400, 'the body is not valid JSON');
   }
   const parsed = changeSchema.safeParse(raw);
   if (parsed.success) return parsed.data;

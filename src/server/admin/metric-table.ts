@@ -7,24 +7,24 @@ import type { PeerStats } from '../../transport/peers.ts';
 import type { Reading } from '../feed/reading.ts';
 
 /**
- * Every metric of a node: its name, what it means, and where its value comes from. `docs/monitoring.md` lists them.
- * Names follow Prometheus' conventions: base units, `_total` for counters.
+ * Defines every Prometheus metric of a node (its name, description and source) and formats them for `GET /metrics`.
+ * Names follow the Prometheus conventions: base units, and `_total` for counters.
  */
 
 interface MetricDefinition<V> {
   readonly help: string;
-  /** If it has one, `read` returns a value for each of some labels. */
+  /** The name of the metric's label, if any. `read` then returns one sample per label value. */
   readonly label?: string;
-  /** Undefined or null if there is no value at present. */
+  /** Extracts the metric's value from a reading. Returns undefined or null if it currently has no value. */
   readonly read: (reading: Reading) => V | ByLabel<V> | undefined | null;
 }
 
-/** By the name of the metric. */
+/** Metric definitions by metric name. */
 type MetricTable<V> = Readonly<Record<string, MetricDefinition<V>>>;
 
 type ByLabel<V> = Iterable<readonly [label: string | number, value: V]>;
 
-/** Makes rows whose values are fields of one part of a reading. */
+/** Returns a function that defines metrics whose values are fields of one section of a `Reading`. */
 const fieldMetrics =
   <Section>(selectSection: (reading: Reading) => Section | null | undefined) =>
   <Field extends keyof Section>(field: Field, help: string) => ({
@@ -38,72 +38,84 @@ const clientMetric = fieldMetrics(({ clients }) => clients);
 const clientCounter = fieldMetrics(({ clients }) => clients?.counters);
 
 const GAUGES: MetricTable<number> = {
-  raftkv_ready: { help: '1 if this node can serve, as /readyz says.', read: ({ ready }) => Number(ready) },
+  raftkv_ready: {
+    help: '1 if this node is ready to serve requests, as reported by /readyz.',
+    read: ({ ready }) => Number(ready),
+  },
   raftkv_has_leader: {
-    help: '1 if this node knows a leader.',
+    help: '1 if this node knows of a current leader.',
     read: ({ status }) => Number(status !== null && status.leader !== 0),
   },
-  raftkv_is_leader: { help: '1 if this node leads.', read: ({ status }) => Number(status?.role === 'leader') },
+  raftkv_is_leader: { help: '1 if this node is the leader.', read: ({ status }) => Number(status?.role === 'leader') },
   raftkv_health_problem: {
-    help: '1 if this node sees a reason why the cluster cannot serve or takes no writes. /status says which.',
+    help: '1 if this node detects a problem that keeps the cluster from serving requests or accepting writes. See /status.',
     read: ({ status }) => status && Number(status.healthProblem !== '' || lacksLeader(status)),
   },
   raftkv_warnings: {
-    help: 'Things to correct although the cluster serves, such as a wrong clock. /status says which.',
+    help: 'Number of warnings: problems that do not stop the cluster, such as clock skew. See /status.',
     read: ({ status }) => status?.warnings.length,
   },
-  raftkv_term: statusMetric('term', 'The Raft term.'),
+  raftkv_term: statusMetric('term', 'The current Raft term.'),
   raftkv_voters: {
-    help: 'Members with a vote, in the newest configuration that this node knows.',
+    help: 'Number of voting members in the latest configuration known to this node.',
     read: ({ status }) => status?.voters.length,
   },
   raftkv_level: statusMetric(
     'level',
-    'The level of the cluster: which rules for the log its nodes use. It rises at the end of an upgrade.',
+    'The cluster level: the feature version that all nodes use for the log. Raised at the end of an upgrade.',
   ),
-  raftkv_commit_index: statusMetric('commitIndex', 'The last log entry that this node knows to be committed.'),
-  raftkv_applied_index: statusMetric('appliedIndex', 'The last log entry that this node has applied.'),
-  raftkv_proposals_pending: statusMetric('pendingWrites', "Writes of this node's clients that wait for their result."),
+  raftkv_commit_index: statusMetric('commitIndex', 'Index of the last log entry that this node knows to be committed.'),
+  raftkv_applied_index: statusMetric('appliedIndex', 'Index of the last log entry that this node has applied.'),
+  raftkv_proposals_pending: statusMetric(
+    'pendingWrites',
+    "Number of writes from this node's clients that are waiting for a result.",
+  ),
   raftkv_reads_pending: statusMetric(
     'pendingReads',
-    "Reads of this node's clients that wait until they are confirmed.",
+    "Number of reads from this node's clients that are waiting for confirmation.",
   ),
-  raftkv_log_bytes: statusMetric('logBytes', 'Disk space of the log, with what is reserved ahead of it.'),
-  raftkv_snapshot_bytes: statusMetric('snapshotBytes', 'The size of the newest snapshot.'),
+  raftkv_log_bytes: statusMetric('logBytes', 'Disk space used by the log, including preallocated space.'),
+  raftkv_snapshot_bytes: statusMetric('snapshotBytes', 'Size of the latest snapshot.'),
   raftkv_snapshot_index: statusMetric(
     'snapshotIndex',
-    'The last log entry that the newest snapshot contains; 0 if there is no snapshot.',
+    'Index of the last log entry included in the latest snapshot; 0 if there is no snapshot.',
   ),
-  raftkv_disk_free_bytes: diskMetric('freeBytes', 'Free space on the file system of the data directory.'),
-  raftkv_disk_size_bytes: diskMetric('sizeBytes', 'The size of the file system of the data directory.'),
-  raftkv_store_items: statusMetric('items', 'Items in the store.'),
-  raftkv_store_bytes: statusMetric('storeBytes', 'The size of all items, as limits.storeBytesMax counts it.'),
+  raftkv_disk_free_bytes: diskMetric('freeBytes', 'Free space on the file system that holds the data directory.'),
+  raftkv_disk_size_bytes: diskMetric('sizeBytes', 'Total size of the file system that holds the data directory.'),
+  raftkv_store_items: statusMetric('items', 'Number of items in the store.'),
+  raftkv_store_bytes: statusMetric('storeBytes', 'Total size of all items, as counted against limits.storeBytesMax.'),
   raftkv_store_limit_bytes: {
-    help: 'limits.storeBytesMax: beyond it, writes are refused.',
+    help: 'The value of limits.storeBytesMax. Writes that would exceed it are rejected.',
     read: ({ storeBytesMax }) => storeBytesMax,
   },
-  raftkv_client_connections: clientMetric('connections', 'Open connections of clients.'),
-  raftkv_client_connections_limit: clientMetric('connectionsMax', 'Connections beyond this number are refused.'),
-  raftkv_followers: { help: 'Clients that follow items.', read: ({ clients }) => clients?.subscribers.clients },
+  raftkv_client_connections: clientMetric('connections', 'Number of open client connections.'),
+  raftkv_client_connections_limit: clientMetric(
+    'connectionsMax',
+    'Maximum number of client connections. Further connections are refused.',
+  ),
+  raftkv_followers: {
+    help: 'Number of clients subscribed to item changes (not Raft followers).',
+    read: ({ clients }) => clients?.subscribers.clients,
+  },
   raftkv_followers_lag_bytes: {
-    help: 'Names of changed items that the slowest follower has still to hear of. At 8 MiB its copy begins again.',
+    help: 'Size of the changed keys not yet sent to the slowest subscriber. At 8 MiB, it must resync from scratch.',
     read: ({ clients }) => clients?.subscribers.lagBytes,
   },
   raftkv_recent_changes_bytes: {
-    help: 'Memory for the names of the items that have changed last, which followers need. At most 8 MiB.',
+    help: 'Memory used to track recently changed keys for subscribers. At most 8 MiB.',
     read: ({ clients }) => clients?.subscribers.changesBytes,
   },
   raftkv_key_order_bytes: {
-    help: 'Memory for the order of the keys, which listings need.',
+    help: 'Memory used by the sorted key index for listings.',
     read: ({ clients }) => clients?.subscribers.orderBytes,
   },
   raftkv_peer_up: {
-    help: '1 if the link to the peer is up.',
+    help: '1 if the connection to the peer is up.',
     label: 'peer',
     read: ({ transport }) => transport?.peers.map(({ peer, up }) => [peer, Number(up)] as const),
   },
   raftkv_peer_refused: {
-    help: '1 if this node and the peer refuse each other, as programs do whose versions do not fit. /status says why.',
+    help: '1 if the peer connection is refused by either side, for example for incompatible versions. See /status.',
     label: 'peer',
     read: ({ status }) =>
       status && [
@@ -112,7 +124,7 @@ const GAUGES: MetricTable<number> = {
       ],
   },
   raftkv_peer_lag_entries: {
-    help: "Log entries of the leader that are not known to be on the peer's disk. Only the leader has this metric.",
+    help: "Number of the leader's log entries not yet known to be on the peer's disk. Reported only by the leader.",
     label: 'peer',
     read: ({ members }) =>
       members?.members
@@ -120,37 +132,34 @@ const GAUGES: MetricTable<number> = {
         .map(({ id, matchIndex }) => [id, members.lastIndex - matchIndex] as const) ?? [],
   },
   raftkv_certificate_expiry_timestamp_seconds: {
-    help: "When this node's certificate expires, in seconds since 1970. Absent without TLS.",
+    help: "Expiry time of this node's certificate, in seconds since the Unix epoch. Absent without TLS.",
     read: ({ certificateExpiryMs }) => certificateExpiryMs && Math.floor(certificateExpiryMs / 1000),
   },
 };
 
 const COUNTERS: MetricTable<number> = {
-  raftkv_leader_changes_total: replicaMetric(
-    'leaderChanges',
-    'How often this node has learned of another leader than before.',
-  ),
-  raftkv_elections_total: replicaMetric('elections', 'Elections for which this node has stood.'),
+  raftkv_leader_changes_total: replicaMetric('leaderChanges', 'Number of leader changes seen by this node.'),
+  raftkv_elections_total: replicaMetric('elections', 'Number of elections in which this node was a candidate.'),
   raftkv_proposals_committed_total: {
-    help: "Writes of this node's clients that are committed.",
+    help: "Number of writes from this node's clients that were committed.",
     read: ({ replica }) => replica && replica.writes.count + replica.writesOvertaken,
   },
   raftkv_proposals_applied_total: {
-    help: "Writes of this node's clients that this node has applied.",
+    help: "Number of writes from this node's clients that this node has applied.",
     read: ({ replica }) => replica?.writes.count,
   },
   raftkv_proposals_failed_total: {
-    help: "Writes of this node's clients that were answered with an error of the cluster.",
+    help: "Number of writes from this node's clients that failed with a cluster error.",
     label: 'reason',
     read: ({ clients }) => clients && countsByReason(clients.counters.failed_writes),
   },
   raftkv_reads_failed_total: {
-    help: "Reads of this node's clients that were answered with an error of the cluster.",
+    help: "Number of reads from this node's clients that failed with a cluster error.",
     label: 'reason',
     read: ({ clients }) => clients && countsByReason(clients.counters.failed_reads),
   },
   raftkv_requests_refused_total: {
-    help: 'Requests that were refused for an item that is too large, a full store, or a wrong password.',
+    help: 'Number of requests rejected because of an oversized item, a full store or a wrong password.',
     label: 'reason',
     read: ({ clients }) =>
       clients && [
@@ -159,9 +168,9 @@ const COUNTERS: MetricTable<number> = {
         ['login', clients.counters.auth_errors],
       ],
   },
-  raftkv_flushes_total: clientCounter('cmd_flush', 'flush_all commands that clients of this node have executed.'),
+  raftkv_flushes_total: clientCounter('cmd_flush', "Number of flush_all commands executed by this node's clients."),
   raftkv_keys_read_total: {
-    help: 'Keys that clients have asked for.',
+    help: 'Number of keys requested by clients.',
     label: 'result',
     read: ({ clients }) =>
       clients && [
@@ -170,16 +179,16 @@ const COUNTERS: MetricTable<number> = {
       ],
   },
   raftkv_client_connections_accepted_total: {
-    help: 'Connections that clients have opened.',
+    help: 'Number of client connections accepted.',
     read: ({ clients }) => clients && clients.counters.total_connections - clients.counters.rejected_connections,
   },
   raftkv_client_connections_rejected_total: clientCounter(
     'rejected_connections',
-    'Connections that were refused because there were too many.',
+    'Number of client connections refused because of the connection limit.',
   ),
   raftkv_client_sessions_refused_total: clientCounter(
     'sessions_refused',
-    'Client sessions that could not be opened because the cluster had reached its session limit.',
+    'Number of client sessions that could not be opened because the cluster had reached its session limit.',
   ),
   raftkv_client_received_bytes_total: clientCounter('bytes_read', 'Bytes received from clients.'),
   raftkv_client_sent_bytes_total: clientCounter('bytes_written', 'Bytes sent to clients.'),
@@ -192,26 +201,26 @@ const COUNTERS: MetricTable<number> = {
     ({ bytesOut, bulk }) => bytesOut + bulk.bytesOut,
   ),
   raftkv_peer_reconnects_total: peerCounter(
-    'How often the link to the peer was made again.',
+    'Number of times the connection to the peer was reestablished.',
     ({ reconnects }) => reconnects,
   ),
   raftkv_peer_dropped_frames_total: peerCounter(
-    'Frames for the peer that were dropped, because the link was down or its buffer full.',
+    'Number of frames to the peer that were dropped because the connection was down or its send buffer was full.',
     ({ drops, bulk }) => drops + bulk.drops,
   ),
   raftkv_peer_rejected_frames_total: peerCounter(
-    'Frames of the peer that were invalid. Each has closed the link.',
+    'Number of invalid frames received from the peer. Each one closes the connection.',
     ({ invalidFrames, bulk }) => invalidFrames + bulk.invalidFrames,
   ),
   raftkv_peer_connections_rejected_total: {
-    help: 'Connections to the peer port that did not become a link.',
+    help: 'Number of connections to the peer port that did not complete the peer handshake.',
     read: ({ transport }) => transport?.rejected,
   },
 };
 
 const HISTOGRAMS: MetricTable<Histogram> = {
   raftkv_request_duration_seconds: {
-    help: 'From when this node takes a request of a client until it has the result.',
+    help: 'Time from when this node accepts a client request until the result is available.',
     label: 'kind',
     read: ({ replica }) =>
       replica && [
@@ -221,28 +230,31 @@ const HISTOGRAMS: MetricTable<Histogram> = {
   },
   raftkv_commit_duration_seconds: replicaMetric(
     'commits',
-    "From when a batch of writes of this node's clients is complete until it is known to be committed.",
+    "Time from when a write batch from this node's clients is complete until it is known to be committed.",
   ),
-  raftkv_apply_duration_seconds: replicaMetric('applies', 'The application of one log entry to the store.'),
-  raftkv_log_write_duration_seconds: replicaMetric('logWrites', 'One write to the log, until it is durable.'),
+  raftkv_apply_duration_seconds: replicaMetric('applies', 'Time to apply one log entry to the store.'),
+  raftkv_log_write_duration_seconds: replicaMetric('logWrites', 'Time for one write to the log to become durable.'),
   raftkv_batch_writes: replicaMetric(
     'batchWrites',
-    "Writes in a batch of this node's clients. A batch is one log entry.",
+    'Number of writes per batch proposed by this node. Each batch is one log entry.',
   ),
-  raftkv_batch_bytes: replicaMetric('batchBytes', "The size of a batch of this node's clients."),
+  raftkv_batch_bytes: replicaMetric('batchBytes', 'Size of each write batch proposed by this node.'),
   raftkv_snapshot_duration_seconds: replicaMetric(
     'snapshots',
-    'Taking a snapshot of the store. The count is the number of snapshots.',
+    'Time to take a snapshot of the store. The count is the number of snapshots taken.',
   ),
   raftkv_peer_round_trip_seconds: {
-    help: 'From a heartbeat of the leader to the answer of the peer. Only a leader measures it.',
+    help: 'Time from sending a heartbeat until the peer responds. Measured only by the leader.',
     label: 'peer',
     read: ({ replica, status }) =>
       status && [...(replica?.roundTrips ?? [])].filter(([id]) => [...status.voters, ...status.learners].includes(id)),
   },
 };
 
-/** A node that waits to be added knows no leader either, and that is no problem of the cluster. */
+/**
+ * Whether this node is a voter without a leader. A node waiting to be added has no leader either, but that is not a
+ * cluster problem.
+ */
 function lacksLeader({ leader, voters, nodeId }: ReplicaStatus): boolean {
   return leader === 0 && voters.includes(nodeId);
 }
@@ -255,24 +267,22 @@ function countsByReason({ timeout, stopping, overtaken, outOfService, diskFull }
   return Object.entries({ timeout, stopping, overtaken, out_of_service: outOfService, disk_full: diskFull });
 }
 
-/** Gauges that `prom-client` names like counters, which `promtool check metrics` refuses. */
+/** Default `prom-client` gauges that are named like counters, which `promtool check metrics` rejects. */
 const MISNAMED_GAUGES = [
   'nodejs_active_handles_total',
   'nodejs_active_requests_total',
   'nodejs_active_resources_total',
 ];
 
-/**
- * How often the delay of the event loop is sampled. The default of 10 ms would cost an idle node as much as all else.
- */
+/** Sampling interval for event loop delay. The default of 10 ms would double the CPU usage of an idle node. */
 const EVENT_LOOP_SAMPLE_MS = 50;
 
-/** Has the metrics of the process that `prom-client` knows. */
+/** Holds the default process metrics of `prom-client`. */
 const registry = new Registry();
 collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: EVENT_LOOP_SAMPLE_MS });
 for (const name of MISNAMED_GAUGES) registry.removeSingleMetric(name);
 
-/** Returns a reading as the text that Prometheus reads. */
+/** Formats all metrics in the Prometheus text format. */
 export async function formatMetrics(reading: Reading): Promise<string> {
   const build = `version="${reading.version}",revision="${readCommit()}",node_version="${process.version}"`;
   return [
@@ -287,9 +297,9 @@ export async function formatMetrics(reading: Reading): Promise<string> {
 }
 
 const BUILD_HELP =
-  'Always 1. The labels name the versions of raftkv and Node.js, and the commit that raftkv was built from.';
+  'Always 1. The labels give the raftkv version, the commit it was built from and the Node.js version.';
 
-/** A metric in Prometheus' text format. */
+/** Formats one metric in the Prometheus text format. */
 function formatMetric(name: string, type: string, help: string, samples: readonly string[]): string {
   return [`# HELP ${name} ${help}`, `# TYPE ${name} ${type}`, ...samples, ''].join('\n');
 }
@@ -311,7 +321,7 @@ function isByLabel<V extends number | Histogram>(values: V | ByLabel<V>): values
   return typeof values === 'object' && Symbol.iterator in values;
 }
 
-/** Prometheus counts a value of a histogram in its bucket and in all larger ones. */
+/** Formats the sample lines for one value. Histogram buckets are cumulative, as Prometheus requires. */
 function formatSamples(name: string, labels: string, value: number | Histogram): string[] {
   const labelSet = labels === '' ? '' : `{${labels}}`;
   if (typeof value === 'number') return [`${name}${labelSet} ${value}`];

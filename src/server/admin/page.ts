@@ -1,10 +1,10 @@
 import { type AdminResponse, responseFromError } from './answers.ts';
 
 /**
- * `GET /` and `GET /learn`: the live page and the lessons, each one file that the build has made (src/page). They hold
- * nothing of the cluster: the live page reads `/events`, under the rules of that path, and the lessons read nothing.
- * Their own policies allow no other request and no other script; what a file cannot forbid by itself is that another
- * page shows it in a frame.
+ * `GET /` and `GET /learn`: serve the live page and the lessons, each a single HTML file built from src/page. Neither
+ * file contains cluster data: the live page fetches it from `/events`, subject to that route's access check, and the
+ * lessons make no requests. Each file has its own Content Security Policy that blocks all other requests and scripts,
+ * but `frame-ancestors` only works as a header, so it is set here.
  */
 const HEADERS = {
   'content-type': 'text/html; charset=utf-8',
@@ -12,7 +12,7 @@ const HEADERS = {
   'referrer-policy': 'no-referrer',
 };
 
-/** @param read resolves with the file; rejects if the program was not built */
+/** @param read resolves with the HTML file; rejects if raftkv has not been built */
 export async function pageResponse(read: () => Promise<Buffer>): Promise<AdminResponse> {
   try {
     return { status: 200, body: await read(), headers: HEADERS };

@@ -2,28 +2,33 @@ import type { Clock } from '../../base/clock.ts';
 import type { ReadCompletion, Replica, ReplicaStatus } from '../../replica/replica.ts';
 import { notConnected } from '../../transport/link-problems.ts';
 
-/** Whether this node can serve now, and if not, why. `reason` is empty if it can. */
+/** Decides whether this node is ready to serve requests, for `/readyz` and `/status`, and explains why if it is not. */
+
+/** Whether this node can serve requests now. `reason` explains why not, and is empty if the node is ready. */
 export interface Readiness {
   readonly ready: boolean;
   readonly reason: string;
 }
 
 export interface ReadinessWatch {
-  /** As far as this node knows by itself. */
+  /** Returns readiness based on local state only. */
   current(): Readiness;
-  /** Has the cluster confirm it: a node that was paused, or that is cut off, does not know that yet. */
+  /** Confirms readiness with a quorum, because a node that was paused or is partitioned may not have noticed yet. */
   confirm(): Promise<Readiness>;
 }
 
-/** Below the second after which probes give up. */
+/** Timeout for confirming readiness with a quorum. Shorter than the typical probe timeout of one second. */
 const CONFIRM_MS_MAX = 500;
 
 const READY: Readiness = { ready: true, reason: '' };
-/** A committed change of members removes this node. */
+/** Reported once a committed membership change removes this node. */
 const LEAVING = notReady('this node is being removed from the cluster');
 const MB = 1_000_000;
 
-/** There is no replica yet. `readBytes`: what has been read of the log and the snapshot. */
+/**
+ * Readiness during startup, before the replica exists. `readBytes` returns how much of the log and snapshot has been
+ * read so far.
+ */
 export function recovering(readBytes: () => number): ReadinessWatch {
   const current = () => notReady(`recovering the log: it has read ${(readBytes() / MB).toFixed(1)} MB`);
   return { current, confirm: async () => current() };
@@ -31,7 +36,10 @@ export function recovering(readBytes: () => number): ReadinessWatch {
 
 export const STOPPING = always(notReady('stopping'));
 
-/** `isLeaving`: whether a committed change of members removes this node. */
+/**
+ * Wraps `watch` to report not ready while `isLeaving` is true, that is, once a committed membership change removes this
+ * node.
+ */
 export function unlessLeaving(watch: () => ReadinessWatch, isLeaving: () => boolean): ReadinessWatch {
   return {
     current: () => (isLeaving() ? LEAVING : watch().current()),
@@ -40,11 +48,12 @@ export function unlessLeaving(watch: () => ReadinessWatch, isLeaving: () => bool
 }
 
 /**
- * Watches a fresh replica become able to serve. One linearizable read proves it: it completes once a quorum has
- * confirmed a commit index and this node has applied up to it. `onServing` is called once, at that moment.
+ * Tracks the readiness of a newly started replica. The first successful linearizable read proves that it can serve: the
+ * read completes only after a quorum has confirmed a commit index and this node has applied up to that index.
+ * `onServing` is called once, at that point.
  *
- * A node that is to vote is ready only when it does. Otherwise a rolling restart would go on to the next node while the
- * cluster tolerates no failure.
+ * A node that is meant to be a voter is not ready until it can vote. Otherwise a rolling restart would move on to the
+ * next node while the cluster cannot tolerate a failure.
  */
 export function watchReadiness(
   replica: Pick<Replica, 'read' | 'status'>,
@@ -58,7 +67,7 @@ export function watchReadiness(
       onServing();
     },
     readFailed(failure) {
-      // The replica held the read for a whole request timeout, so asking again at once is no busy loop.
+      // The read already waited for a full request timeout, so retrying immediately is not a busy loop.
       if (failure === 'timeout') replica.read(firstRead);
     },
   };
@@ -69,7 +78,10 @@ export function watchReadiness(
     if (hasServed && status.leader !== 0 && status.catchingUp === '') return READY;
     return notReady(notReadyReason(status));
   };
-  /** Whether the cluster confirms a read in time. The answer may also be from before a pause of this process. */
+  /**
+   * Resolves with whether a linearizable read succeeds within `CONFIRM_MS_MAX`. Elapsed time is checked too, because
+   * the confirmation could date from before a pause of this process.
+   */
   const confirmWithRead = () =>
     new Promise<boolean>((resolve) => {
       const startMs = clock.monotonicMs();
@@ -94,9 +106,10 @@ export function watchReadiness(
 
 function notReadyReason(status: ReplicaStatus): string {
   const { healthProblem, catchingUp, leader, nodeId, peersMissing } = status;
-  // The replica knows better than any guess from here.
+  // Prefer the replica's own diagnosis to the guesses below.
   if (healthProblem !== '') return healthProblem;
-  // A newcomer learns from its snapshot that it is a member. And on a line that is full with one, heartbeats come late.
+  // Report catch-up first: a new node only learns that it is a member from its snapshot, and a snapshot transfer that
+  // saturates the network delays heartbeats, so the leader may appear to be missing.
   if (catchingUp !== '' && peersMissing.length === 0) return describeCatchUp(status);
   if (isWaitingToBeAdded(status))
     return `this node is not a member of the cluster; to add it: raftkv member add ${nodeId}`;
@@ -108,11 +121,11 @@ function describeCatchUp({ catchingUp, appliedIndex, commitIndex, lastLogIndex }
   const lastKnownIndex = Math.max(commitIndex, lastLogIndex);
   const parts = catchingUp === '' ? [] : [catchingUp];
   if (appliedIndex < lastKnownIndex) parts.push(`it has applied ${appliedIndex} of ${lastKnownIndex} log entries`);
-  if (parts.length === 0) parts.push('no majority confirms yet that it has all that is committed');
+  if (parts.length === 0) parts.push('no majority has confirmed yet that it has all committed entries');
   return `catching up: ${parts.join('; ')}`;
 }
 
-/** A newcomer that was not added to the cluster yet. */
+/** Whether this is a new node that has not been added to the cluster yet. */
 function isWaitingToBeAdded({ lifecycle, nodeId, voters, learners }: ReplicaStatus): boolean {
   return lifecycle === 'recovering' && !voters.includes(nodeId) && !learners.includes(nodeId);
 }
@@ -121,7 +134,7 @@ function notReady(reason: string): Readiness {
   return { ready: false, reason };
 }
 
-/** What does not depend on a replica. */
+/** Returns a watch that always reports the given readiness. */
 export function always(readiness: Readiness): ReadinessWatch {
   return { current: () => readiness, confirm: async () => readiness };
 }

@@ -6,29 +6,31 @@ import type { Backup, Replica } from '../../replica/replica.ts';
 import { errorResponse, responseFromError, send } from './answers.ts';
 
 /**
- * `GET /snapshot`: everything that had been acknowledged before the request, as one file. `GET /snapshot?stale`: what
- * this node has applied, without asking a quorum; the file is marked as such.
+ * `GET /snapshot` downloads a backup file that contains every write acknowledged before the request. `GET
+ * /snapshot?stale` downloads this node's applied state without contacting a quorum, and the file is marked as stale.
  *
- * A backup writes the whole store to the disk. So the replica takes only one at a time, and those who ask meanwhile
- * share the next one, because the present one may lack what was acknowledged before they asked. It is abandoned when
- * nobody waits for one any more.
+ * A backup writes the whole store to disk, so the replica takes only one at a time. Requests that arrive in the
+ * meantime share the next backup, because the current one may lack writes acknowledged before they arrived. A backup is
+ * abandoned once no request is waiting for one.
  *
- * A download takes as long as the line needs. Only a reader that takes nothing any more is dropped.
+ * Downloads have no overall timeout. A client is disconnected only if it stops reading.
  */
 
-/** Each keeps its file, and with it room on the disk, until it is read. */
+/**
+ * Limit on distinct snapshots being downloaded. Each keeps its file, and so its disk space, until its downloads end.
+ */
 const SNAPSHOTS_MAX = 2;
-/** A reader that does not take a piece for this long is gone, and must not keep the file. */
+/** A client that does not read a chunk within this time is disconnected, so that the snapshot file can be released. */
 const STALLED_MS_MAX = 60_000;
-/** One is in memory per download. Any line carries so much in that time. */
+/** Each download holds one chunk in memory. Even a slow network can transfer a chunk within `STALLED_MS_MAX`. */
 const CHUNK_BYTES = 64 * 1024;
 
-/** Returns what answers `GET /snapshot`. */
+/** Creates the handler for `GET /snapshot`. */
 export function createSnapshotHandler(cluster: string, clock: Clock, logger: Logger) {
   const backups = new Set<Backup>();
-  /** Those who have no backup yet. */
+  /** Responses that are still waiting for their backup to be taken. */
   const waiting = new Set<ServerResponse>();
-  /** How many snapshots are read or taken. */
+  /** Counts the distinct snapshots being downloaded, plus the one being taken, if any. */
   const countActiveSnapshots = () =>
     new Set(Array.from(backups, ({ info }) => info.index)).size + Math.min(1, waiting.size);
   return async (
@@ -39,8 +41,8 @@ export function createSnapshotHandler(cluster: string, clock: Clock, logger: Log
     if (countActiveSnapshots() >= SNAPSHOTS_MAX) {
       const rejection = errorResponse(
         429,
-        `too many snapshot downloads: ${SNAPSHOTS_MAX} snapshots are being read on this node`,
-        'Try again later, or ask another node.',
+        `too many snapshot downloads: ${SNAPSHOTS_MAX} snapshots are already being downloaded from this node`,
+        'Try again later, or use another node.',
       );
       return send(request, response, rejection);
     }
@@ -57,15 +59,15 @@ export function createSnapshotHandler(cluster: string, clock: Clock, logger: Log
       writeHead(response, backup, cluster);
       const { sentBytes, hasStalled, isComplete } = await streamBackup(backup, response, clock);
       if (isComplete) return;
-      const reason = hasStalled ? `its reader took nothing for ${STALLED_MS_MAX / 1000} s` : 'the connection was lost';
+      const reason = hasStalled ? `the client read nothing for ${STALLED_MS_MAX / 1000} s` : 'the connection was lost';
       const reader = request.socket.remoteAddress;
-      logger.warn({ reader, sentBytes, bytes: backup.info.byteLength }, `a backup was not sent to its end: ${reason}`);
+      logger.warn({ reader, sentBytes, bytes: backup.info.byteLength }, `a backup download was interrupted: ${reason}`);
     } catch (error) {
       if (response.destroyed) return;
       if (!response.headersSent)
         return send(request, response, responseFromError(error instanceof RaftkvError ? 503 : 500, error));
       logger.warn({ err: error }, 'a snapshot download failed');
-      // Abort the response, so that no client takes the part for the whole.
+      // Abort the response, so that the client cannot mistake a partial file for a complete one.
       response.destroy();
     } finally {
       if (backup !== null) {
@@ -87,7 +89,7 @@ function writeHead(response: ServerResponse, { info }: Backup, cluster: string):
   });
 }
 
-/** Returns when the system has all bytes, or the reader is gone. */
+/** Writes the backup to the response. Resolves once all bytes are handed to the kernel or the client is gone. */
 async function streamBackup(backup: Backup, response: ServerResponse, clock: Clock) {
   const { byteLength } = backup.info;
   let sentBytes = 0;
@@ -113,7 +115,9 @@ async function streamBackup(backup: Backup, response: ServerResponse, clock: Clo
   return { sentBytes, hasStalled, isComplete };
 }
 
-/** Resolves with the event, or when the other end is gone. */
+/**
+ * Resolves when `event` fires or the connection closes. Calls `onStalled` if neither happens within `STALLED_MS_MAX`.
+ */
 function waitForEvent(
   response: ServerResponse,
   event: 'drain' | 'finish',

@@ -16,11 +16,11 @@ import {
 import { adminPortOptions } from '../../support/admin-port.ts';
 import { newAuthority, type TestAuthority } from '../../support/certificates.ts';
 
-/** Who gets what at the admin port, and that probes always get their answer. */
+/** Tests access control on the admin port, and that probes always get a response. */
 
 const HOST = '127.0.0.1';
 const CLUSTER = 'demo';
-/** As many as the port keeps, and more. */
+/** More than the port's connection limit. */
 const CONNECTION_COUNT = 100;
 
 const opened: AdminPort[] = [];
@@ -51,7 +51,7 @@ const basic = (user: string) => ({
 
 describe('a web page', () => {
   it.each(['evil.example', 'evil.example:13211', 'localhost.evil.example', '1.2.3.4.evil.example', '[::1].evil'])(
-    'reads nothing under the name "%s" that it has made point here',
+    'cannot read anything by rebinding the DNS name "%s"',
     async (host) => {
       const port = await open();
       for (const path of ['/status', '/members', '/snapshot'])
@@ -59,13 +59,13 @@ describe('a web page', () => {
     },
   );
 
-  it.each(['cross-site', 'same-site'])('causes nothing from another site (%s), whatever the method', async (site) => {
+  it.each(['cross-site', 'same-site'])('is rejected if it is on another site (%s), for any method', async (site) => {
     const port = await open();
     for (const method of ['GET', 'HEAD', 'POST'])
       expect(await statusOf(port, '/snapshot', { method, headers: { 'sec-fetch-site': site } })).toBe(403);
   });
 
-  it('may link to the pages, but neither fetch it nor show it in a frame, nor link to anything else', async () => {
+  it('may link to the HTML pages, but may not fetch them, frame them or link to other routes', async () => {
     const port = await open();
     const link = { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'document' };
     for (const page of ['/', '/learn']) expect(await statusOf(port, page, { headers: link })).toBe(200);
@@ -83,21 +83,21 @@ describe('a web page', () => {
 });
 
 it.each(['127.0.0.1', '10.1.2.3:80', '[::1]:13211', 'localhost', 'LOCALHOST:1', 'Node-2.example:5'])(
-  'the port answers to the name %s',
+  'the port accepts the Host header %s',
   async (host) => {
     const port = await open({ listedNodes: [{ id: 2, host: 'node-2.example', adminPort: 1 }] });
     expect(await statusOf(port, '/status', { headers: { host } })).toBe(200);
   },
 );
 
-it('a person who has typed the address sees the status', async () => {
+it('a user who types the URL into a browser can see the status', async () => {
   expect(await statusOf(await open(), '/status', { headers: { 'sec-fetch-site': 'none' } })).toBe(200);
 });
 
 describe('with passwords and without certificates', () => {
   const credentials = createCredentials([{ user: 'ada', password: 'love:lace' }]);
 
-  it('everything but probes wants a user and a password', async () => {
+  it('every route except the probes requires a username and password', async () => {
     const port = await open({ credentials });
     for (const path of ['/status', '/members', '/snapshot', '/check', '/upgrade', '/']) {
       const response = await sendRequest(port, path);
@@ -107,9 +107,12 @@ describe('with passwords and without certificates', () => {
     for (const path of ['/livez', '/readyz']) expect(await statusOf(port, path)).toBe(200);
   });
 
-  it.each(['ada:lovelace', 'ada:', ':love:lace', 'ada love:lace', 'ada'])('%s does not open it', async (user) => {
-    expect(await statusOf(await open({ credentials }), '/status', basic(user))).toBe(401);
-  });
+  it.each(['ada:lovelace', 'ada:', ':love:lace', 'ada love:lace', 'ada'])(
+    'rejects the credentials %s',
+    async (user) => {
+      expect(await statusOf(await open({ credentials }), '/status', basic(user))).toBe(401);
+    },
+  );
 });
 
 describe('with certificates', () => {
@@ -122,7 +125,7 @@ describe('with certificates', () => {
   const openTls = (changes: Partial<AdminPortOptions> = {}) =>
     open({ tls: { identity: node, clientCertificates: 'requested' }, ...changes });
 
-  it('only an operator and a node of the cluster get in', async () => {
+  it("only operators and the cluster's own nodes are allowed", async () => {
     const port = await openTls({ credentials: createCredentials([]) });
     const issueWithUris = (...uris: string[]) => testCa.issue({ commonName: 'x', uris });
     const { ca } = node;
@@ -140,14 +143,14 @@ describe('with certificates', () => {
     for (const path of ['/livez', '/readyz']) expect(await statusOf(port, path, { ca })).toBe(200);
   });
 
-  it('probes are answered however many connections are held open', async () => {
+  it('probes succeed no matter how many connections are held open', async () => {
     const port = await openTls();
     await holdConnections(port, '');
     expect(await statusOf(port, '/livez', { ca: node.ca })).toBe(200);
   });
 });
 
-it('the probe port shows everybody how the node fares, under any name and without TLS, and nothing else', async () => {
+it('the probe port serves only probes and metrics, to anyone, for any Host header and without TLS', async () => {
   const port = await open({}, openProbePort);
   const headers = { host: 'metrics.example' };
   for (const path of ['/livez', '/readyz']) expect(await statusOf(port, path, { headers })).toBe(200);
@@ -157,7 +160,7 @@ it('the probe port shows everybody how the node fares, under any name and withou
   }
 });
 
-/** Opens connections, sends the same on each, and keeps them. */
+/** Opens many connections, sends `payload` on each, and leaves them open. */
 async function holdConnections({ port }: AdminPort, payload: string): Promise<void> {
   for (let i = 0; i < CONNECTION_COUNT; i++) {
     const socket = connect(port, HOST).on('error', () => {});
@@ -167,7 +170,7 @@ async function holdConnections({ port }: AdminPort, payload: string): Promise<vo
   }
 }
 
-describe('a probe is answered', () => {
+describe('a probe succeeds', () => {
   it.each([
     ['silent', ''],
     ['kept alive after a probe', 'GET /livez HTTP/1.1\r\nhost: x\r\n\r\n'],
@@ -178,7 +181,7 @@ describe('a probe is answered', () => {
     expect(await statusOf(port, '/livez')).toBe(200);
   });
 
-  it('while requests that take long are being answered, of which there is a limit', async () => {
+  it('while slow requests have reached the concurrency limit', async () => {
     const port = await open({ door: () => ({ ...UNUSED_REPLICA, check: () => new Promise(() => {}) }) });
     await holdConnections(port, 'POST /check HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-length: 0\r\n\r\n');
     expect(await statusOf(port, '/readyz')).toBe(200);

@@ -55,7 +55,7 @@ const replicaStatus: ReplicaStatus = {
 };
 const clock: Clock = { wallMs: () => 0, monotonicMs: () => 0, after: () => () => {}, endOfTurn() {} };
 
-/** Below the time after which the port would end half a request anyway. */
+/** Shorter than the port's request timeout, which would close an incomplete request anyway. */
 const HALF_REQUEST_MS_MAX = 4_500;
 const opened: AdminPort[] = [];
 afterEach(async () => {
@@ -95,7 +95,7 @@ function sendRequest(
   });
 }
 
-/** What a raw connection gets until the server ends it. */
+/** Sends `bytes` on a raw connection and returns everything received until the server closes it. */
 async function sendRaw({ port }: AdminPort, bytes: string): Promise<string> {
   const socket = connect(port, '127.0.0.1');
   socket.write(bytes);
@@ -103,7 +103,7 @@ async function sendRaw({ port }: AdminPort, bytes: string): Promise<string> {
 }
 
 describe('the admin port', () => {
-  it('is alive before the replica exists', async () => {
+  it('is live before the replica exists', async () => {
     const port = await open({ read: () => readingWith({}), readiness: recovering(() => 0) });
     expect(await sendRequest(port, '/livez')).toMatchObject({ status: 200, body: '{"live":true}\n' });
   });
@@ -112,7 +112,7 @@ describe('the admin port', () => {
     expect(await sendRequest(await open(), '/readyz')).toMatchObject({ status: 200, body: '{"ready":true}\n' });
   });
 
-  it('tells a client that ends its side after the request what it knows by itself', async () => {
+  it('reports readiness from local state to a client that half-closes after its request', async () => {
     const hanging = { current: () => ({ ready: true, reason: '' }), confirm: () => new Promise<never>(() => {}) };
     const { port } = await open({ readiness: hanging });
     const socket = connect({ port, host: '127.0.0.1', allowHalfOpen: true });
@@ -120,13 +120,13 @@ describe('the admin port', () => {
     expect(await text(socket)).toMatch(/^HTTP\/1.1 200 .*"ready":true/s);
   });
 
-  it('says why it is not ready, with 503', async () => {
+  it('responds with 503 and the reason when it is not ready', async () => {
     const response = await sendRequest(await open({ readiness: recovering(() => 0) }), '/readyz');
     expect(response.status).toBe(503);
     expect(JSON.parse(response.body)).toEqual({ ready: false, reason: 'recovering the log: it has read 0.0 MB' });
   });
 
-  it('gives the status of the node and of its replica', async () => {
+  it('returns the status of the node and its replica', async () => {
     const response = await sendRequest(await open(), '/status?pretty');
     expect(response.headers['content-type']).toBe('application/json; charset=utf-8');
     expect(JSON.parse(response.body)).toEqual({
@@ -139,31 +139,31 @@ describe('the admin port', () => {
     });
   });
 
-  it('gives a status without a replica while the node recovers', async () => {
+  it('returns a status without a replica during recovery', async () => {
     const read = () => readingWith({ ready: false, reason: 'recovering the log' });
     const response = await sendRequest(await open({ read }), '/status');
     expect(JSON.parse(response.body)).toMatchObject({ replica: null, ready: false, reason: 'recovering the log' });
   });
 
-  it('answers /metrics as the text that Prometheus reads', async () => {
+  it('serves /metrics in the Prometheus text format', async () => {
     const response = await sendRequest(await open(), '/metrics');
     expect(response).toMatchObject({ status: 200, body: expect.stringContaining('\nraftkv_ready 1\n') });
     expect(response.headers['content-type']).toBe('text/plain; version=0.0.4; charset=utf-8');
   });
 
-  it('answers HEAD with the length and no body', async () => {
+  it('responds to HEAD with the content length and no body', async () => {
     const response = await sendRequest(await open(), '/livez', 'HEAD');
     expect(response).toMatchObject({ status: 200, body: '' });
     expect(response.headers['content-length']).toBe('14');
   });
 
-  it.each(['POST', 'PUT', 'DELETE', 'OPTIONS'])('refuses %s with 405', async (method) => {
+  it.each(['POST', 'PUT', 'DELETE', 'OPTIONS'])('rejects %s with 405', async (method) => {
     const response = await sendRequest(await open(), '/status', method);
     expect(response.status).toBe(405);
     expect(response.headers['allow']).toBe('GET, HEAD');
   });
 
-  it('serves the live page, which no other page may show in a frame', async () => {
+  it('serves the live page and forbids framing it', async () => {
     const port = await open({ page: async () => Buffer.from('<p>') });
     const [page, head] = [await sendRequest(port, '/'), await sendRequest(port, '/', 'HEAD')];
     expect([page.status, page.body, head.body]).toEqual([200, '<p>', '']);
@@ -179,17 +179,17 @@ describe('the admin port', () => {
     expect((await sendRequest(port, '/learn')).body).toBe('learn');
   });
 
-  it('says so if the live page cannot be read', async () => {
+  it('reports an error if the live page cannot be read', async () => {
     const page = () => Promise.reject(new Error('no such file'));
     const response = await sendRequest(await open({ page }), '/');
     expect([response.status, JSON.parse(response.body).error]).toEqual([503, 'no such file']);
   });
 
-  it('answers an unknown path with 404 and the paths there are', async () => {
+  it('responds to an unknown path with 404 and the list of valid paths', async () => {
     const response = await sendRequest(await open(), '/metric');
     expect(response.status).toBe(404);
     expect(JSON.parse(response.body)).toEqual({
-      error: 'no /metric here',
+      error: 'unknown path /metric',
       paths: [
         '/',
         '/learn',
@@ -206,7 +206,7 @@ describe('the admin port', () => {
     });
   });
 
-  it('refuses what is no HTTP, and goes on serving', async () => {
+  it('rejects input that is not HTTP, and keeps serving', async () => {
     const port = await open();
     expect(await sendRaw(port, 'set a 0 0 1\r\nx\r\n\r\n')).toMatch(/^HTTP\/1\.1 400 /);
     expect((await sendRequest(port, '/livez')).status).toBe(200);
@@ -219,22 +219,22 @@ describe('the admin port', () => {
       431,
       'longer than 8192 bytes',
     ],
-    ['what is no HTTP', 'set a 0 0 1\r\nx\r\n\r\n', 400, 'this is no HTTP request'],
-    ['TLS, which it does not speak', '\u0016\u0003\u0001\u0002\u0000', 400, 'With `tls`, this port speaks HTTPS'],
-  ])('says why it refuses %s', async (_, bytes, status, reason) => {
+    ['input that is not HTTP', 'set a 0 0 1\r\nx\r\n\r\n', 400, 'invalid HTTP request'],
+    ['TLS on a plain HTTP port', '\u0016\u0003\u0001\u0002\u0000', 400, 'Use HTTPS if `tls` is configured'],
+  ])('explains why it rejects %s', async (_, bytes, status, reason) => {
     const response = await sendRaw(await open(), bytes);
     expect(response).toMatch(new RegExp(`^HTTP/1\\.1 ${status} [A-Z]`));
     expect(response).toContain(reason);
   });
 
-  it('refuses headers beyond its limit', async () => {
+  it('rejects headers that exceed the limit', async () => {
     const port = await open();
     expect(await sendRaw(port, `GET /livez HTTP/1.1\r\nhost: x\r\na: ${'b'.repeat(9_000)}\r\n\r\n`)).toMatch(
       /^HTTP\/1\.1 4/,
     );
   });
 
-  it('closes at once when it is closed, also a connection in the middle of a request', {
+  it('closes immediately, even with a connection in the middle of a request', {
     timeout: HALF_REQUEST_MS_MAX,
   }, async () => {
     const port = await open();
@@ -247,7 +247,7 @@ describe('the admin port', () => {
     opened.splice(0);
   });
 
-  it('rejects with PORT_UNAVAILABLE if the port is taken', async () => {
+  it('rejects with PORT_UNAVAILABLE if the port is in use', async () => {
     const otherServer = createServer();
     await new Promise<void>((resolve) => otherServer.listen(0, '127.0.0.1', resolve));
     const address = otherServer.address();
@@ -281,7 +281,7 @@ const CHECK_OUTCOME = { index: 9, digest: '0123456789abcdef', nodes: [{ id: 1, d
 const address = { host: '10.0.0.4', clientPort: 1, peerPort: 2, adminPort: 3 };
 const JSON_BODY = { 'content-type': 'application/json' };
 
-/** Configurations in which node 3 has this address. */
+/** Returns a configuration tracker in which node 3 has the given address. */
 function configurationsOf(address: NodeAddress | null): ConfigurationTracker {
   const details = [{ id: 3, address, directoryId: 0, joins: false, replaces: 0 }];
   return new ConfigurationTracker([{ index: 0, configuration: configurationOf([3], details) }], 0, 0);
@@ -299,9 +299,9 @@ function fakeReplica(changes: Partial<AdminReplica> = {}): AdminReplica {
   };
 }
 
-describe('an address in a change of members', () => {
+describe('the host in a membership change', () => {
   it.each(['0.0.0.0', '::', '0', '0:0:0:0:0:0:0:0', '::0', '00.0.0.0'])(
-    'is not %s, because others could not reach a node there',
+    'must not be the wildcard address %s',
     async (host) => {
       const port = await open({ door: fakeReplica });
       for (const op of ['add', 'update']) {
@@ -309,7 +309,7 @@ describe('an address in a change of members', () => {
         const response = await sendRequest(port, '/members', 'POST', JSON_BODY, body);
         expect([response.status, response.body]).toEqual([
           400,
-          expect.stringContaining('no address at which others can reach'),
+          expect.stringContaining('must not be a wildcard address'),
         ]);
       }
     },
@@ -324,7 +324,7 @@ describe('an address in a change of members', () => {
 });
 
 describe('/check', () => {
-  it('has the leader compare the states', async () => {
+  it('makes the leader compare the state of the replicas', async () => {
     const response = await sendRequest(await open({ door: fakeReplica }), '/check', 'POST');
     expect([response.status, JSON.parse(response.body)]).toEqual([
       200,
@@ -332,7 +332,7 @@ describe('/check', () => {
     ]);
   });
 
-  it('is answered elsewhere with where the leader is', async () => {
+  it('redirects to the leader from other nodes', async () => {
     const error = new NotLeaderError({ id: 2, leader: 3, configurations: configurationsOf(address) });
     const port = await open({ door: () => fakeReplica({ check: () => Promise.reject(error) }) });
     const response = await sendRequest(port, '/check', 'POST');
@@ -340,7 +340,7 @@ describe('/check', () => {
     expect(JSON.parse(response.body)).toMatchObject({ code: 'NOT_LEADER', leader: { id: 3 } });
   });
 
-  it('is answered with 503 while too many checks run', async () => {
+  it('responds with 503 while too many checks are running', async () => {
     const error = new RefusedError('CHECK_REFUSED', 'BUSY', 'too many checks are running', 'Wait for one of them.');
     const response = await sendRequest(
       await open({ door: () => fakeReplica({ check: () => Promise.reject(error) }) }),
@@ -350,7 +350,7 @@ describe('/check', () => {
     expect([response.status, JSON.parse(response.body).code]).toEqual([503, 'CHECK_REFUSED']);
   });
 
-  it('is started neither by GET nor by a web page', async () => {
+  it('cannot be triggered by GET or by a web page', async () => {
     const port = await open({ door: fakeReplica });
     expect((await sendRequest(port, '/check')).status).toBe(405);
     expect((await sendRequest(port, '/check', 'POST', { origin: 'http://evil.example' })).status).toBe(403);
@@ -358,7 +358,7 @@ describe('/check', () => {
 });
 
 describe('/upgrade', () => {
-  /** A leader at level 4, which `raise` changes. */
+  /** Opens the admin port of a leader at cluster level 4. An upgrade sets the level to the result of `raise`. */
   const leaderWith = (raise: () => number | Promise<never>) => {
     let level = 4;
     const raiseLevel = async () => {
@@ -368,15 +368,15 @@ describe('/upgrade', () => {
   };
 
   it.each([
-    ['raises the level, and says from where', 6],
-    ['succeeds if there is nothing to raise', 4],
+    ['raises the cluster level and reports the previous level', 6],
+    ['succeeds if the cluster level is already up to date', 4],
   ])('%s', async (_what, level) => {
     const response = await sendRequest(await leaderWith(() => level), '/upgrade', 'POST');
     expect(response.status).toBe(200);
     expect(JSON.parse(response.body)).toEqual({ cluster: 'demo', nodeId: 2, previousLevel: 4, level });
   });
 
-  it('is refused with the reason if a member is in the way', async () => {
+  it('is rejected with the reason if a member blocks the upgrade', async () => {
     const refusal = new RaftkvError('UPGRADE_REFUSED', 'node 3 runs an older program', 'Upgrade it.');
     const response = await sendRequest(await leaderWith(() => Promise.reject(refusal)), '/upgrade', 'POST');
     expect(response.status).toBe(409);
@@ -387,13 +387,13 @@ describe('/upgrade', () => {
     });
   });
 
-  it('is answered elsewhere with where the leader is', async () => {
+  it('redirects to the leader from other nodes', async () => {
     const error = new NotLeaderError({ id: 2, leader: 3, configurations: configurationsOf(address) });
     const response = await sendRequest(await leaderWith(() => Promise.reject(error)), '/upgrade', 'POST');
     expect([response.status, response.headers['location']]).toEqual([307, 'http://10.0.0.4:3/upgrade']);
   });
 
-  it('happens neither by GET nor for a web page', async () => {
+  it('cannot be triggered by GET or by a web page', async () => {
     const port = await open({ door: fakeReplica });
     expect((await sendRequest(port, '/upgrade')).status).toBe(405);
     expect((await sendRequest(port, '/upgrade', 'POST', { origin: 'http://evil.example' })).status).toBe(403);
@@ -406,18 +406,18 @@ describe('/members', () => {
   const refused = () =>
     Promise.reject(new RaftkvError('MEMBER_CHANGE_REFUSED', 'node 4 is a member already', 'Remove it first.'));
 
-  it('shows the members, and who says so, if the node leads', async () => {
+  it('returns the members and the id of the responding node on the leader', async () => {
     const response = await sendRequest(await open({ door: () => fakeReplica() }), '/members');
     expect([response.status, JSON.parse(response.body)]).toEqual([200, { cluster: 'demo', nodeId: 2, ...view }]);
   });
 
-  it('answers 503 while there is no replica', async () => {
+  it('responds with 503 while there is no replica', async () => {
     const starting = await open();
     for (const path of ['/members', '/snapshot']) expect((await sendRequest(starting, path)).status).toBe(503);
     expect((await post(starting, { op: 'remove', id: 1 })).status).toBe(503);
   });
 
-  /** The door of a node that does not lead, and both answers of its admin port. */
+  /** A fake replica that is not the leader. */
   const followerReplica = (leader: number, address: NodeAddress | null = null, status = replicaStatus) => {
     const error = new NotLeaderError({ id: 2, leader, configurations: configurationsOf(address) });
     return fakeReplica({
@@ -455,7 +455,7 @@ describe('/members', () => {
       await open({ listedNodes, door: () => followerReplica(3, address) }),
     )) {
       expect([response.status, response.headers['location']]).toEqual([307, 'http://[::1]:4/members']);
-      // The file may be older than the log: the tools try both.
+      // The configuration file may be out of date, so the CLI tries both addresses.
       const loggedAddress = { host: '10.0.0.4', adminPort: 3 };
       expect(JSON.parse(response.body).leader).toEqual({
         id: 3,
@@ -465,7 +465,7 @@ describe('/members', () => {
     }
   });
 
-  it('answers 503 without the address of the leader, and without a leader', async () => {
+  it('responds with 503 if the leader or its address is unknown', async () => {
     for (const leader of [3, 0]) {
       for (const response of await getAndPostMembers(await open({ door: () => followerReplica(leader) }))) {
         expect([response.status, response.headers['location']]).toEqual([503, undefined]);
@@ -477,7 +477,7 @@ describe('/members', () => {
     }
   });
 
-  it('says why there is no leader, if that is known', async () => {
+  it('explains why there is no leader, if the reason is known', async () => {
     const status = { ...replicaStatus, leader: 0, healthProblem: 'nodes 1 and 2 lost data' };
     for (const response of await getAndPostMembers(await open({ door: () => followerReplica(0, null, status) }))) {
       expect([response.status, JSON.parse(response.body).error]).toEqual([
@@ -495,7 +495,7 @@ describe('/members', () => {
     [503, 'STOPPING'],
     [409, 'CHANGE_RUNNING'],
     [409, 'WOULD_LOSE_QUORUM'],
-  ] as const)('answers %d to the refusal %s, whatever its text says', async (status, refusal) => {
+  ] as const)('responds with %d to the rejection %s, regardless of its message', async (status, refusal) => {
     const error = new RefusedError('MEMBER_CHANGE_REFUSED', refusal, 'node (BUSY) says no', 'Try again.');
     const port = await open({ door: () => fakeReplica({ changeMembers: () => Promise.reject(error) }) });
     expect((await post(port, { op: 'remove', id: 1 })).status).toBe(status);
@@ -518,7 +518,7 @@ describe('/members', () => {
       { op: 'promote', id: 3 },
       { op: 'promote', id: 3 },
     ],
-  ])('takes the change %j', async (sent, parsed) => {
+  ])('accepts the change %j', async (sent, parsed) => {
     const changes: MemberChange[] = [];
     const port = await open({
       door: () => fakeReplica({ changeMembers: async (change) => void changes.push(change) }),
@@ -531,16 +531,16 @@ describe('/members', () => {
     expect(changes).toEqual([parsed]);
   });
 
-  it('names each mistake in a change', async () => {
+  it('reports every validation error in a change', async () => {
     const sent = { op: 'add', id: 0, address: { ...address, host: '0.0.0.0', clientPort: 'x' }, force: true };
     const { error } = JSON.parse((await post(await open({ door: () => fakeReplica({}) }), sent)).body);
     expect(error).toBe(
-      'the body is not a valid member change: id: must be a whole number from 1 to 65535; address.host: this is no address at which ' +
-        'others can reach a node; address.clientPort: must be a whole number from 1 to 65535; the change: has an unknown field',
+      'the body is not a valid member change: id: must be an integer from 1 to 65535; address.host: must not be a wildcard address, ' +
+        'because other nodes cannot connect to it; address.clientPort: must be an integer from 1 to 65535; the change: has an unknown field',
     );
   });
 
-  it('answers a refusal with 409, its reason and what to do', async () => {
+  it('responds to a rejected change with 409, the reason and a remedy', async () => {
     const response = await post(await open({ door: () => fakeReplica({ changeMembers: refused }) }), {
       op: 'remove',
       id: 3,
@@ -552,23 +552,18 @@ describe('/members', () => {
   });
 
   it.each<[what: string, status: number, body: unknown, headers: OutgoingHttpHeaders]>([
-    ['what a form sends', 415, { op: 'remove', id: 3 }, { 'content-type': 'text/plain' }],
-    ['what has no type', 415, { op: 'remove', id: 3 }, {}],
-    [
-      'what a page of the same origin sends',
-      403,
-      { op: 'remove', id: 3 },
-      { ...JSON_BODY, origin: 'http://evil.test' },
-    ],
-    ['no JSON', 400, '{', JSON_BODY],
+    ['a form submission', 415, { op: 'remove', id: 3 }, { 'content-type': 'text/plain' }],
+    ['a body without a content type', 415, { op: 'remove', id: 3 }, {}],
+    ['a request from a web page', 403, { op: 'remove', id: 3 }, { ...JSON_BODY, origin: 'http://evil.test' }],
+    ['invalid JSON', 400, '{', JSON_BODY],
     ['an unknown change', 400, { op: 'rename', id: 3 }, JSON_BODY],
     ['an id out of range', 400, { op: 'remove', id: 0 }, JSON_BODY],
     ['a node without an address', 400, { op: 'add', id: 4 }, JSON_BODY],
     ['a host with a line break', 400, { op: 'add', id: 4, address: { ...address, host: 'a\nb' } }, JSON_BODY],
-    ['half an IP address', 400, { op: 'add', id: 4, address: { ...address, host: '10.0.0' } }, JSON_BODY],
-    ['one port twice', 400, { op: 'add', id: 4, address: { ...address, peerPort: 1 } }, JSON_BODY],
-    ['a long body', 413, 'x'.repeat(5000), JSON_BODY],
-  ])('refuses %s with %i, and changes nothing', async (_what, status, body, headers) => {
+    ['an incomplete IP address', 400, { op: 'add', id: 4, address: { ...address, host: '10.0.0' } }, JSON_BODY],
+    ['a duplicate port', 400, { op: 'add', id: 4, address: { ...address, peerPort: 1 } }, JSON_BODY],
+    ['an oversized body', 413, 'x'.repeat(5000), JSON_BODY],
+  ])('rejects %s with %i and changes nothing', async (_what, status, body, headers) => {
     let changes = 0;
     const port = await open({ door: () => fakeReplica({ changeMembers: async () => void changes++ }) });
     const response = await post(port, body, headers);
@@ -588,14 +583,14 @@ describe('/snapshot', () => {
   const content = Buffer.alloc(INFO.byteLength, 'raftkv');
 
   function backups() {
-    const log = { asked: 0, released: 0, read: 0, pieceBytesMax: 0, onReleased: () => {} };
+    const log = { requested: 0, released: 0, read: 0, chunkBytesMax: 0, onReleased: () => {} };
     const backup = async () => {
-      log.asked++;
+      log.requested++;
       return {
         info: INFO,
         async read(offset: number, length: number) {
           log.read += length;
-          log.pieceBytesMax = Math.max(log.pieceBytesMax, length);
+          log.chunkBytesMax = Math.max(log.chunkBytesMax, length);
           return content.subarray(offset, offset + length);
         },
         release() {
@@ -604,7 +599,7 @@ describe('/snapshot', () => {
         },
       };
     };
-    /** Far beyond what the sockets on the way hold. */
+    /** A backup far larger than the socket buffers. */
     const large = async () => ({
       ...(await backup()),
       info: { ...INFO, byteLength: 1_000_000_000 },
@@ -625,7 +620,7 @@ describe('/snapshot', () => {
       get({ host: '127.0.0.1', port, path: '/snapshot', agent: false }, resolve).on('error', reject);
     });
 
-  it('gives the whole file with its length, in pieces, and lets it go', async () => {
+  it('sends the whole file in chunks with its length, then releases the backup', async () => {
     const { log, backup } = backups();
     const response = await sendRequest(await open({ door: () => fakeReplica({ backup }) }), '/snapshot');
     expect(response.headers).toMatchObject({
@@ -634,10 +629,10 @@ describe('/snapshot', () => {
       'x-raftkv-term': '7',
     });
     expect(Buffer.from(response.body).equals(content)).toBe(true);
-    expect(log).toMatchObject({ asked: 1, released: 1, read: 3_000_000, pieceBytesMax: 64 * 1024 });
+    expect(log).toMatchObject({ requested: 1, released: 1, read: 3_000_000, chunkBytesMax: 64 * 1024 });
   });
 
-  it('reads no further than a slow reader does, and lets go when it leaves', async () => {
+  it('applies backpressure, and releases the backup when the client disconnects', async () => {
     const { log, large } = backups();
     const lines = warnings();
     const response = await startDownload(
@@ -649,15 +644,15 @@ describe('/snapshot', () => {
     response.destroy();
     await released;
     expect(log.read).toBeLessThan(50_000_000);
-    await vi.waitFor(() => expect(lines.texts).toEqual([expect.stringMatching(/not sent to its end: the connection/)]));
+    await vi.waitFor(() => expect(lines.texts).toEqual([expect.stringMatching(/was interrupted: the connection/)]));
   });
 
-  it('drops a reader that takes nothing for too long', async () => {
+  it('disconnects a client that stops reading', async () => {
     const { log, large } = backups();
     const released = new Promise<void>((resolve) => {
       log.onReleased = resolve;
     });
-    // The first wait for the reader is the last: time flies.
+    // Timers fire immediately, so the first wait for the client times out.
     const manual: Clock = {
       ...clock,
       after(_delayMs, callback) {
@@ -671,12 +666,12 @@ describe('/snapshot', () => {
     response.on('error', () => {});
     await released;
     response.destroy();
-    await vi.waitFor(() => expect(lines.texts).toEqual([expect.stringMatching(/its reader took nothing for 60 s/)]));
+    await vi.waitFor(() => expect(lines.texts).toEqual([expect.stringMatching(/the client read nothing for 60 s/)]));
   });
 
-  it('gives a slow reader all the time that it needs', async () => {
+  it('has no overall timeout for a slow client', async () => {
     const { log, backup } = backups();
-    // A limit for the whole file would be above that for a reader that stands still.
+    // An overall timeout would be longer than the 60 s stall timeout, so fire any such timer immediately.
     const expiringClock: Clock = {
       ...clock,
       after(delayMs, callback) {
@@ -691,7 +686,7 @@ describe('/snapshot', () => {
     expect([response.body.length, log.released]).toEqual([INFO.byteLength, 1]);
   });
 
-  it('wants a snapshot as long as anybody waits for one', async () => {
+  it('keeps taking a snapshot as long as any request is waiting for one', async () => {
     const { backup } = backups();
     const started: { isWanted: () => boolean; finish: () => void }[] = [];
     const changed = createSignal();
@@ -716,7 +711,7 @@ describe('/snapshot', () => {
     expect(started[0]?.isWanted()).toBe(false);
   });
 
-  it('asks no quorum for a stale one, and does not give it to a client that asks for a fresh one', async () => {
+  it('requests a stale backup only for ?stale, and does not share it with a request for a fresh one', async () => {
     const { backup } = backups();
     const staleFlags: (boolean | undefined)[] = [];
     const port = await open({
@@ -732,20 +727,20 @@ describe('/snapshot', () => {
     expect(staleFlags.sort()).toEqual([false, true]);
   });
 
-  it('has two read at a time, and refuses a third with 429', async () => {
+  it('allows two snapshots to be downloaded at a time, and rejects a third with 429', async () => {
     const { log, large } = backups();
     const backup = async () => {
       const made = await large();
-      return { ...made, info: { ...made.info, index: log.asked } };
+      return { ...made, info: { ...made.info, index: log.requested } };
     };
     const port = await open({ door: () => fakeReplica({ backup }) });
     const readers = [await startDownload(port), await startDownload(port)];
     expect((await sendRequest(port, '/snapshot')).status).toBe(429);
-    expect(log.asked).toBe(2);
+    expect(log.requested).toBe(2);
     for (const reader of readers) reader.destroy();
   });
 
-  it('aborts the answer if the file cannot be read to its end', async () => {
+  it('aborts the response if reading the file fails', async () => {
     const { log, backup } = backups();
     const broken = async () => ({ ...(await backup()), read: () => Promise.reject(new Error('EIO')) });
     const pendingResponse = sendRequest(await open({ door: () => fakeReplica({ backup: broken }) }), '/snapshot');
@@ -753,7 +748,7 @@ describe('/snapshot', () => {
     expect(log.released).toBe(1);
   });
 
-  it('says where no snapshot is to be had', async () => {
+  it('responds with 503 and the reason if no snapshot can be taken', async () => {
     const backup = () => Promise.reject(new RaftkvError('QUORUM_LOST', 'no leader answers', 'Wait.'));
     const response = await sendRequest(await open({ door: () => fakeReplica({ backup }) }), '/snapshot');
     expect([response.status, JSON.parse(response.body)]).toEqual([
@@ -762,7 +757,7 @@ describe('/snapshot', () => {
     ]);
   });
 
-  it('is not made for a HEAD', async () => {
+  it('rejects HEAD', async () => {
     const response = await sendRequest(await open({ door: () => fakeReplica() }), '/snapshot', 'HEAD');
     expect([response.status, response.headers['allow']]).toEqual([405, 'GET']);
   });

@@ -20,7 +20,7 @@ const known: Omit<Knowledge, 'atMs'> = {
 };
 const viewAt = (atMs: number) => viewOf({ ...known, atMs });
 
-/** A reader of events, and the feed that it watches. */
+/** Starts a server with a fake feed and connects one client to its event stream. */
 async function watch() {
   const watchers = new Set<Watcher>();
   const handler = createEventsHandler({
@@ -53,7 +53,7 @@ async function watch() {
   return { reader, port, ask: openStream, tell: publish, watchers, response: responses[0] as ServerResponse };
 }
 
-/** Reads until `text` has come. */
+/** Reads until the received data contains `text`. */
 async function readUntil(reader: IncomingMessage, text: string): Promise<string> {
   let read = '';
   for await (const chunk of reader.iterator({ destroyOnReturn: false })) {
@@ -72,19 +72,19 @@ describe('GET /events', () => {
     expect(text).toBe(`retry: 1000\n\nevent: cluster\ndata: ${JSON.stringify(viewAt(7))}\n\n`);
   });
 
-  it('ends the watch when the reader goes', async () => {
+  it('stops watching the feed when the client disconnects', async () => {
     const { reader, watchers, response } = await watch();
     reader.destroy();
     await once(response, 'close');
     expect(watchers.size).toBe(0);
   });
 
-  it('refuses a reader if too many watch', async () => {
+  it('rejects a client if there are too many watchers', async () => {
     const { ask: openStream } = await watch();
     expect((await openStream()).statusCode).toBe(503);
   });
 
-  it('buffers no more than one event for a slow reader, and closes one that has stopped', async () => {
+  it('buffers at most one event for a slow client, and disconnects a stalled client', async () => {
     const { tell: publish, response, watchers } = await watch();
     Object.defineProperty(response, 'writableLength', { value: 1, configurable: true });
     let written = 0;
@@ -105,7 +105,7 @@ describe('GET /events', () => {
   });
 });
 
-it.skipIf(!hasPythonRequests)("sends each event to Python's requests at once, as UTF-8", async () => {
+it.skipIf(!hasPythonRequests)("delivers each event to Python's requests library immediately, as UTF-8", async () => {
   const { reader, port, watchers } = await watch();
   expect(reader.headers).toMatchObject({ 'transfer-encoding': 'chunked', 'x-accel-buffering': 'no' });
   reader.destroy();

@@ -26,7 +26,7 @@ function sourcesWith(changes: Partial<ReadingSources> = {}): ReadingSources {
   };
 }
 
-/** The lines of the samples whose names begin with `prefix`. */
+/** Returns the sample lines whose metric names start with `prefix`. */
 const samples = (text: string, prefix: string) => text.split('\n').filter((line) => line.startsWith(prefix));
 
 const readText = (path: string) => readFileSync(resolve(import.meta.dirname, '../../..', path), 'utf8');
@@ -46,7 +46,7 @@ describe('/metrics', () => {
     ).toEqual(rows.sort());
   });
 
-  it('shows what the parts of the node have counted', async () => {
+  it("reports the statistics of the node's components", async () => {
     const metrics = newMetrics();
     metrics.reads.record(0.002, 3);
     metrics.reads.record(20);
@@ -85,7 +85,7 @@ describe('/metrics', () => {
     ]);
   });
 
-  it('says who is refused, and the level', async () => {
+  it('reports refused peers and the cluster level', async () => {
     const peersMissing = [
       { id: 2, refused: true, problem: 'refused by a peer (version)' },
       { id: 3, refused: false, problem: 'connection refused' },
@@ -105,7 +105,7 @@ describe('/metrics', () => {
     );
   });
 
-  it('measures only the members, and knows a voter without a leader for a problem', async () => {
+  it('reports round trips only for members, and a health problem for a voter without a leader', async () => {
     const metrics = newMetrics();
     for (const id of [2, 3]) metrics.roundTrips.set(id, new DurationHistogram());
     const textOf = (changes: Partial<ReplicaStatus>) => {
@@ -122,7 +122,7 @@ describe('/metrics', () => {
     expect(samples(newcomer, 'raftkv_health_problem')).toEqual(['raftkv_health_problem 0']);
   });
 
-  it('shows when the certificate of the node expires', async () => {
+  it("reports when the node's certificate expires", async () => {
     const notAfter = new Date('2030-01-02T03:04:05Z');
     const identity = await (await newAuthority()).issue({
       commonName: 'a',
@@ -134,14 +134,14 @@ describe('/metrics', () => {
     ]);
   });
 
-  it('gives no value to what a node does not know while it recovers its log', async () => {
+  it('omits values that are unknown while the node recovers its log', async () => {
     const text = await formatMetrics(createReader(NO_PARTS, sourcesWith())());
     expect(samples(text, 'raftkv_has_leader')).toEqual(['raftkv_has_leader 0']);
     for (const name of ['raftkv_term', 'raftkv_store_bytes', 'raftkv_elections', 'raftkv_peer', 'raftkv_certificate'])
       expect(samples(text, name)).toEqual([]);
   });
 
-  it('does not wait for a disk that hangs, and does not ask it again meanwhile', async () => {
+  it('does not wait for a hung disk, and does not query it again in the meantime', async () => {
     let calls = 0;
     const diskSpace = () => {
       calls++;
@@ -152,7 +152,7 @@ describe('/metrics', () => {
     expect(calls).toBe(1);
   });
 
-  it('tells how much room the disk had when it was asked last', async () => {
+  it('reports the free disk space from the previous query', async () => {
     let freeBytes = 40;
     const diskSpace = async () => ({ sizeBytes: 100, freeBytes });
     const read = createReader(NO_PARTS, sourcesWith({ diskSpace }));
@@ -167,7 +167,7 @@ describe('/metrics', () => {
 describe('the alert rules and the dashboard', () => {
   const rules = readText('deploy/prometheus/raftkv.rules.yml');
 
-  it('name only metrics that exist', () => {
+  it('refer only to metrics that exist', () => {
     const listed = new Set(Array.from(PAGE.matchAll(/^\| `(raftkv_\w+)` \|/gm), ([, name]) => name));
     const used = `${rules}${readText('deploy/grafana/raftkv.json')}`.matchAll(
       /raftkv_\w+?(?=(_bucket|_sum|_count)?\b)/g,

@@ -21,7 +21,7 @@ describe('readiness', () => {
     return watchReadiness(replica, clock.clock, () => served++);
   };
 
-  it('begins with the first read that the cluster confirms', () => {
+  it('becomes ready after the first read that the cluster confirms', () => {
     const readiness = watch();
     expect(readiness.current().ready).toBe(false);
     reads[0]?.readable();
@@ -29,7 +29,7 @@ describe('readiness', () => {
     expect([reads.length, served]).toEqual([1, 1]);
   });
 
-  it('asks again after a read that found no quorum in time', () => {
+  it('retries a read that timed out', () => {
     const readiness = watch();
     reads[0]?.readFailed('timeout');
     expect(readiness.current().ready).toBe(false);
@@ -37,13 +37,13 @@ describe('readiness', () => {
     expect(readiness.current().ready).toBe(true);
   });
 
-  it('asks no more when the node stops', () => {
+  it('does not retry when the node is stopping', () => {
     watch();
     reads[0]?.readFailed('stopping');
     expect(reads).toHaveLength(1);
   });
 
-  it('ends while no leader is known, and comes back with one', () => {
+  it('is not ready while no leader is known, and is ready again once there is one', () => {
     const readiness = watch();
     reads[0]?.readable();
     status = { ...status, leader: 0 };
@@ -52,7 +52,7 @@ describe('readiness', () => {
     expect(readiness.current().ready).toBe(true);
   });
 
-  it('is confirmed by the cluster each time', async () => {
+  it('is confirmed with a quorum on every call', async () => {
     const readiness = watch();
     expect(await readiness.confirm()).toMatchObject({ ready: false });
     reads.splice(0)[0]?.readable();
@@ -61,23 +61,23 @@ describe('readiness', () => {
     expect(await confirmation).toEqual({ ready: true, reason: '' });
     const later = readiness.confirm();
     reads.splice(0)[0]?.readFailed('timeout');
-    expect(await later).toMatchObject({ ready: false, reason: expect.stringContaining('no majority confirms') });
+    expect(await later).toMatchObject({ ready: false, reason: expect.stringContaining('no majority has confirmed') });
   });
 
-  it('does not come back with the process after a pause, but with what the process has missed', async () => {
+  it('is not ready after a process pause until the node has caught up', async () => {
     const readiness = watch({ appliedIndex: 70, commitIndex: 90, lastLogIndex: 80 });
     reads.splice(0)[0]?.readable();
     const confirmation = readiness.confirm();
     clock.advance(60_000);
     expect(await confirmation).toEqual({ ready: false, reason: 'catching up: it has applied 70 of 90 log entries' });
-    // The answer to the question from before the pause proves nothing.
+    // The result of the read that started before the pause proves nothing.
     reads.splice(0)[0]?.readable();
     const afterPause = readiness.confirm();
     reads.splice(0)[0]?.readable();
     expect(await afterPause).toEqual({ ready: true, reason: '' });
   });
 
-  it('waits for the vote of a node that is to have one, and says how far its snapshot is', () => {
+  it('is not ready until a future voter can vote, and reports snapshot progress', () => {
     const readiness = watch({ catchingUp: 'it has received 3.5 of 30.1 MB of a snapshot' });
     reads[0]?.readable();
     expect(readiness.current().reason).toBe('catching up: it has received 3.5 of 30.1 MB of a snapshot');
@@ -89,7 +89,7 @@ describe('readiness', () => {
     expect(readiness.current().ready).toBe(true);
   });
 
-  it('names what is wrong with the cluster, or with being no member of it, rather than guess', () => {
+  it('reports a health problem or missing membership instead of guessing', () => {
     const reason = (changes: Partial<ReplicaStatus>) => watch(changes).current().reason;
     expect(reason({ healthProblem: 'nodes 1 and 3 have lost data' })).toBe('nodes 1 and 3 have lost data');
     expect(reason({ healthProblem: '', lifecycle: 'recovering', voters: [1, 3] })).toContain('raftkv member add 2');
@@ -103,7 +103,7 @@ describe('readiness', () => {
     );
   });
 
-  it('names the members without a link while there is no leader, and why one is refused, so that nobody waits in vain', () => {
+  it('lists the disconnected peers and why they are disconnected while there is no leader', () => {
     const reasonWith = (peersMissing: ReplicaStatus['peersMissing']) =>
       watch({ leader: 0, peersMissing }).current().reason;
     const unknown = { id: 1, refused: false, problem: '' };
@@ -116,7 +116,7 @@ describe('readiness', () => {
     expect(reasonWith([down, other])).toBe(`no leader; nodes 1 and 3 are not connected: ${other.problem}`);
   });
 
-  it('says how much has been read while a node starts', async () => {
+  it('reports how much of the log has been read during startup', async () => {
     let bytes = 0;
     const readiness = recovering(() => bytes);
     expect(readiness.current()).toEqual({ ready: false, reason: 'recovering the log: it has read 0.0 MB' });
@@ -124,7 +124,7 @@ describe('readiness', () => {
     expect((await readiness.confirm()).reason).toBe('recovering the log: it has read 123.5 MB');
   });
 
-  it('ends while the cluster removes the node', async () => {
+  it('is not ready while the node is being removed from the cluster', async () => {
     let isLeaving = false;
     const readiness = unlessLeaving(
       () => recovering(() => 0),
