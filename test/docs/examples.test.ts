@@ -1,5 +1,5 @@
 import { execFile, spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { promisify, stripVTControlCharacters } from 'node:util';
@@ -8,14 +8,14 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
 
 /**
- * Plays the examples of these pages to a real cluster, in their order,
- * if their fence says so: ```console played, ```js played.
+ * Runs the examples in README.md and docs/ whose fence is marked ```console played or ```js played. Each page gets a
+ * cluster and a working directory of its own, and its examples run in order. To run one page, pass `-t docs/PAGE.md`.
  *
- * - What follows `$ ` is typed into a terminal. The lines below it are what must appear, but for numbers, digests and
- *   who leads, which vary. Nothing is demanded of a command without such lines but that it succeeds.
- * - In a program, `// …` behind an awaited or printed value is that value. A program without a `store` gets one.
+ * - A line that starts with `$ ` runs in a terminal. The lines below it are the expected output, ignoring numbers,
+ *   digests and node roles. A command without expected output only has to succeed.
+ * - In JavaScript, a `// …` comment after an awaited or printed value is the expected value. An example that does not
+ *   declare `store` is given a connected client.
  */
-const PAGES = ['README.md', 'docs/client-library.md', 'docs/embedding.md', 'docs/frameworks.md', 'docs/operations.md'];
 
 const run = promisify(execFile);
 const root = resolve(import.meta.dirname, '../..');
@@ -23,55 +23,70 @@ const hasTerminal = ['script', 'nc'].every((program) => spawnSync(program, ['--v
 if (!hasTerminal) console.warn("skipped: no script or nc on this machine (Debian's bsdutils and netcat-openbsd)");
 
 interface Example {
-  readonly page: string;
   readonly line: number;
   readonly kind: string;
   readonly text: string;
 }
 
-const examples: readonly Example[] = PAGES.flatMap((page) => {
+function examplesOn(page: string): Example[] {
   const text = readFileSync(join(root, page), 'utf8');
-  return [...text.matchAll(/^```(console|js) played\n([\s\S]*?)^```$/gm)].map(([, kind = '', body = ''], at, all) => ({
-    page,
-    line: text.slice(0, all[at]?.index).split('\n').length,
-    kind,
-    text: body,
-  }));
-});
+  return [...text.matchAll(/^```(console|js) played\n([\s\S]*?)^```$/gm)].map(
+    ({ 1: kind = '', 2: body = '', index }) => ({
+      line: text.slice(0, index).split('\n').length,
+      kind,
+      text: body,
+    }),
+  );
+}
 
+const docs = readdirSync(join(root, 'docs'), { recursive: true, encoding: 'utf8' }).map((path) => `docs/${path}`);
+/** The examples of the HTTP reference have a format of their own, and http.test.ts runs them. */
+const HTTP_REFERENCE = /\/http(-api)?\.md$/;
+const pages = ['README.md', ...docs.sort()].filter(
+  (path) => path.endsWith('.md') && !HTTP_REFERENCE.test(path) && examplesOn(path).length > 0,
+);
+
+/** The cluster and the working directory of the page that is being tested. */
 let cluster: Cluster;
 let folder: string;
 showLogOfFailure(() => cluster);
-beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), 'raftkv-examples-'));
-  writeFileSync(join(folder, 'cat.jpg'), Buffer.from([0xff, 0xd8, 0, 10, 13]));
-  cluster = await startCluster({ inProcess: true, settings: { cluster: 'demo' } });
-});
-afterAll(async () => {
-  await cluster?.stop();
-  if (folder !== undefined) rmSync(folder, { recursive: true, force: true });
+
+it('finds examples in the README and in the manual', () => {
+  expect(pages).toContain('README.md');
+  expect(pages.length).toBeGreaterThan(1);
 });
 
-describe('the example', () => {
-  it('is found on each page', () => {
-    expect(PAGES.filter((page) => !examples.some((example) => example.page === page))).toEqual([]);
-  });
-
-  for (const { page, line, kind, text } of examples) {
-    const isPlayable = kind === 'js' || hasTerminal;
-    it.skipIf(!isPlayable)(`in line ${line} of ${page} does what it says`, async () => {
-      if (kind === 'js') await runProgram(withPorts(text));
-      else for (const { command, shown } of commandsIn(text)) await type(withPorts(command), shown);
+for (const page of pages) {
+  describe(page, () => {
+    beforeAll(async () => {
+      folder = mkdtempSync(join(tmpdir(), 'raftkv-examples-'));
+      writeFileSync(join(folder, 'cat.jpg'), Buffer.from([0xff, 0xd8, 0, 10, 13]));
+      cluster = await startCluster({ inProcess: true, httpOrigins: [], settings: { cluster: 'demo' } });
     });
-  }
-});
+    afterAll(async () => {
+      await cluster?.stop();
+      rmSync(folder, { recursive: true, force: true });
+    });
 
-/** The first three nodes of any address in the pages are those of the cluster. */
+    for (const { line, kind, text } of examplesOn(page)) {
+      const isRunnable = kind === 'js' || hasTerminal;
+      it.skipIf(!isRunnable)(`the example at line ${line} works as shown`, async () => {
+        if (kind === 'js') await runProgram(withPorts(text));
+        else for (const { command, shown } of commandsIn(text)) await type(withPorts(command), shown);
+      });
+    }
+  });
+}
+
+/** Redirects the example addresses and default ports of nodes 1 to 3 to the test cluster. */
 function withPorts(text: string): string {
-  const portOf = (id: string) => `${cluster.node(Number(id)).clientPort}`;
-  return text
-    .replace(/10\.0\.0\.([123]):11211/g, (_, id: string) => `127.0.0.1:${portOf(id)}`)
-    .replace(/1121([123])\b/g, (_, id: string) => portOf(id));
+  const portOf = (prefix: string, id: string) => {
+    const { clientPort, adminPort, httpPort } = cluster.node(Number(id));
+    return `${{ 11: clientPort, 13: adminPort, 15: httpPort }[prefix]}`;
+  };
+  return text.replace(/10\.0\.0\.([123]):(1[135])211|\b(1[135])21([123])\b/g, (_, host, hostPrefix, prefix, id) =>
+    host === undefined ? portOf(prefix, id) : `127.0.0.1:${portOf(hostPrefix, host)}`,
+  );
 }
 
 function commandsIn(text: string): { readonly command: string; readonly shown: string }[] {
