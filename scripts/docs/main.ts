@@ -1,0 +1,9 @@
+import { writeFileSync } from 'node:fs';
+import { absolutePath, GENERATED_PAGES } from './pages.ts';
+
+/** `npm run docs`: updates the generated parts of the manual. */
+
+for (const { path, render } of GENERATED_PAGES) {
+  writeFileSync(absolutePath(path), await render());
+  console.log(`Wrote ${path}`);
+}
