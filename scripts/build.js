@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { dirname, join } from 'node:path';
 
 /**
  * Makes `dist/` from the source, if it is not that of this source already. Nodes may be running from it meanwhile, and
@@ -40,9 +40,6 @@ const source = `${commit} ${hashOf(SOURCES)}`;
 const last = readRecord();
 // Tests start programs that use the modules in `build/`, too.
 if (last.source !== source || isClean || !existsSync('build/cli')) buildAll();
-// Also for a build that another release of Node.js has made.
-const { writeCodeCache } = await import('../build/node/code-cache.js');
-writeCodeCache(resolve(OUT, 'node.cjs'));
 
 function buildAll() {
   rmSync(NEW, { recursive: true, force: true });

@@ -89,8 +89,8 @@ const commonJs = {
   banner: { js: "'use strict'; const { Buffer } = globalThis;" },
   define: { ...options.define, 'import.meta.url': '__filename', 'import.meta.dirname': '__dirname' },
 };
-// All that runs a node is one file of its own, for which there is a code cache (docs/why/speed.md, "A node starts with
-// compiled code"). What it reaches by `import()` runs slower ("The hot path is imported at the start").
+// A node runs from a single file. Modules that it loads with `import()` run slower, so the hot path must be imported
+// statically (docs/why/speed.md, "The hot path is imported at the start").
 await build({
   ...commonJs,
   stdin: {
@@ -99,7 +99,7 @@ await build({
   },
   outdir: undefined,
   outfile: `${OUT}/node.cjs`,
-  // `import` in a script needs a loader, and finds modules of Node.js no sooner than `require`.
+  // `import()` would start the ES module loader, which a node does not otherwise need.
   supported: { 'dynamic-import': false },
 });
 await build({

@@ -1,8 +1,7 @@
-import { join } from 'node:path';
-import { requireWithCodeCache } from '../node/code-cache.ts';
+/** Entry point of `raftkv node`. Loads `node-program.ts`, which the build bundles into `node.cjs`. */
+import { createRequire } from 'node:module';
 
-/** The entry point of `raftkv node`. The build makes `node.cjs` of `node-program.ts` and all that it imports. */
-const program = requireWithCodeCache(join(import.meta.dirname, 'node.cjs')) as typeof import('./node-program.ts');
+const program = createRequire(import.meta.url)('./node.cjs') as typeof import('./node-program.ts');
 program.runNodeProgram(process.argv.slice(2)).then(
   (exitCode) => {
     if (exitCode !== null) process.exit(exitCode);

@@ -1,4 +1,4 @@
-import { execFile, spawn, spawnSync } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, existsSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -46,12 +46,6 @@ it('records its source files, for profiles and stack traces', () => {
     expect(own.length, file).toBeGreaterThan(0);
     expect(own.filter((source) => !existsSync(resolve(dist, file, '..', source)))).toEqual([]);
   }
-});
-
-it('starts a node with the V8 code cache from the build', () => {
-  const args = ['--profile-deserialization', BIN, 'node', '--id', 'none'];
-  const { stdout } = spawnSync(process.execPath, args, { encoding: 'utf8' });
-  expect(stdout).toMatch(/Deserializing from \d{7} bytes/);
 });
 
 it('runs a node in strict mode, with constants and classes that V8 can treat as immutable', () => {
