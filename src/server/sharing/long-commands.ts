@@ -4,26 +4,26 @@ import type { Failure } from '../../replica/failure.ts';
 import type { Replica, WriteCompletion } from '../../replica/replica.ts';
 import type { ClientLimits } from './limits.ts';
 
-/** One part is on its way while the one before it is applied. */
-const PARTS_MAX = 2;
+/** Two parts keep the pipeline full: one is being replicated while the previous one is applied. */
+const PARTS_IN_FLIGHT_MAX = 2;
 
 const part = new WriteCommand();
 
 /**
- * Proposes the writes of all clients of a node. A long one goes through the log in parts, so that those of others pass
- * between them (docs/why/raft.md, "A long command comes in parts"). One that `LargeWrites` admits meanwhile goes in one
- * piece, and so do all while the cluster does not know parts.
+ * Proposes the writes of a node's clients. A large command is split into parts, so that other clients' writes can be
+ * committed in between (docs/why/raft.md, "A long command comes in parts"). Only one command is split at a time. Others
+ * are proposed whole, as are all commands while the cluster level is too low for parts.
  */
 export class LongCommands implements WriteCompletion {
   readonly #replica: Pick<Replica, 'propose' | 'mayPropose'>;
   readonly #limits: Pick<ClientLimits, 'longCommandBytes' | 'partBytesMax'>;
-  /** Has the command that is being sent. Its memory serves the next one. */
+  /** The encoded command that is being split. The buffer is reused for the next one. */
   readonly #encoded = new CommandList(0, 0);
-  /** Who waits for its result; null if no command is being sent. */
+  /** Receives the result of the command that is being split; null if there is none. */
   #completion: WriteCompletion | null = null;
   #sentBytes = 0;
-  /** The parts that have no answer yet. Some may be of a command that has failed. */
-  #underWay = 0;
+  /** How many proposed parts have no result yet. Some may belong to a command that has already failed. */
+  #partsInFlight = 0;
 
   constructor(
     replica: Pick<Replica, 'propose' | 'mayPropose'>,
@@ -34,9 +34,9 @@ export class LongCommands implements WriteCompletion {
   }
 
   propose(command: WriteCommand, completion: WriteCompletion): void {
-    const isLong = command.valueEnd - command.valueStart >= this.#limits.longCommandBytes;
-    const isIdle = this.#completion === null && this.#underWay === 0;
-    if (!isLong || !isIdle || !this.#replica.mayPropose(Op.part)) {
+    const isLarge = command.valueEnd - command.valueStart >= this.#limits.longCommandBytes;
+    const isIdle = this.#completion === null && this.#partsInFlight === 0;
+    if (!isLarge || !isIdle || !this.#replica.mayPropose(Op.part)) {
       this.#replica.propose(command, completion);
       return;
     }
@@ -44,44 +44,44 @@ export class LongCommands implements WriteCompletion {
     this.#encoded.add(command);
     this.#completion = completion;
     this.#sentBytes = 0;
-    this.#sendOn();
+    this.#proposeNextParts();
   }
 
-  /** Whether the write of `completion` goes in parts: until it has its answer, one that is proposed later passes it. */
+  /** Whether this write is being sent in parts, in which case a write proposed after it could be applied first. */
   isInParts(completion: WriteCompletion): boolean {
     return this.#completion === completion;
   }
 
-  readonly #sendOn = (): void => {
+  readonly #proposeNextParts = (): void => {
     const { bytes, length } = this.#encoded;
-    while (this.#completion !== null && this.#underWay < PARTS_MAX && this.#sentBytes < length) {
+    while (this.#completion !== null && this.#partsInFlight < PARTS_IN_FLIGHT_MAX && this.#sentBytes < length) {
       const start = this.#sentBytes;
       this.#sentBytes = Math.min(length, start + this.#limits.partBytesMax);
-      this.#underWay++;
+      this.#partsInFlight++;
       part.begin(Op.part, bytes, 0, 0).store(0, 0, start, this.#sentBytes).arg(length, start);
       this.#replica.propose(part, this);
     }
   };
 
-  /** A part has its answer. */
+  /** Called when a part has been applied. */
   written(code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void {
-    this.#underWay--;
+    this.#partsInFlight--;
     const completion = this.#completion;
     if (completion === null) return;
-    if (this.#underWay > 0 || this.#sentBytes < this.#encoded.length) {
-      // The replica is not to be asked for more from within its call.
-      queueMicrotask(this.#sendOn);
+    if (this.#partsInFlight > 0 || this.#sentBytes < this.#encoded.length) {
+      // `Replica.propose` must not be called from within a completion.
+      queueMicrotask(this.#proposeNextParts);
       return;
     }
     this.#completion = null;
-    // The last part has the result of the command, unless another process has ended the session of this node meanwhile.
+    // The last part returns the command's result, or a plain 'ok' if this node's proposer session was replaced midway.
     if (code === 'ok') completion.writeFailed('overtaken');
     else completion.written(code, item, text, detail);
   }
 
-  /** The others are not sent, so the command takes no effect, unless the last one is under way, too. */
+  /** Abandons the remaining parts. The command can then take effect only if its last part was already proposed. */
   writeFailed(failure: Failure): void {
-    this.#underWay--;
+    this.#partsInFlight--;
     const completion = this.#completion;
     this.#completion = null;
     completion?.writeFailed(failure);
