@@ -70,7 +70,7 @@ export interface ListenOptions {
 /** An orchestrator gives a new pod its name some seconds after its start. */
 const UNRESOLVED_RETRY_MS = 1_000;
 /** The name of this machine is not known yet, or no name server answers. */
-const UNRESOLVED = ['ENOTFOUND', 'EAI_AGAIN', 'ETIMEOUT'];
+const UNRESOLVED_CODES = ['ENOTFOUND', 'EAI_AGAIN', 'ETIMEOUT'];
 
 /**
  * Resolves with its port when `server` listens. If the name `host` cannot be resolved yet, it says so and tries again
@@ -82,8 +82,8 @@ export async function listen(server: Server, options: ListenOptions): Promise<nu
   for (let attempts = 1; ; attempts++) {
     const failure = await tryToListen(server, options);
     if (failure === null) return (server.address() as AddressInfo).port;
-    if (!UNRESOLVED.includes(failure.code ?? ''))
-      throw unavailable(failure, hostAndPort(host, port), portName, setting);
+    if (!UNRESOLVED_CODES.includes(failure.code ?? ''))
+      throw portUnavailableError(failure, hostAndPort(host, port), portName, setting);
     if (attempts === 1) logger.warn({ host, why: failure.message }, `waiting for the name ${host} to be resolved`);
     await new Promise<void>((resolve) => {
       clock.after(UNRESOLVED_RETRY_MS, resolve);
@@ -109,32 +109,34 @@ function tryToListen(server: Server, options: ListenOptions): Promise<ListenFail
 /**
  * The hosts file may name an address that this machine does not have: many list ::1, and some machines have no IPv6.
  */
-const NO_SUCH_ADDRESS = ['EADDRNOTAVAIL', 'EAFNOSUPPORT'];
+const NO_SUCH_ADDRESS_CODES = ['EADDRNOTAVAIL', 'EAFNOSUPPORT'];
 
 /**
  * `localhost` is 127.0.0.1 and ::1, and a client may know only one of them. A server has one address, so the other one
  * gets a listener of its own, which hands its connections over.
  */
 async function listenAt(server: Server, addresses: readonly string[], options: ListenOptions): Promise<ListenFailure> {
-  const [address = '', other] = addresses;
+  const [address = '', secondAddress] = addresses;
   const failure = await bind(server, address, options.port, options);
-  if (other === undefined) return failure;
-  if (NO_SUCH_ADDRESS.includes(failure?.code ?? '')) return listenAt(server, addresses.slice(1), options);
+  if (secondAddress === undefined) return failure;
+  if (NO_SUCH_ADDRESS_CODES.includes(failure?.code ?? '')) return listenAt(server, addresses.slice(1), options);
   if (failure !== null) return failure;
-  const twin = createServer({ allowHalfOpen: true, noDelay: true }, (socket) => server.emit('connection', socket));
+  const secondServer = createServer({ allowHalfOpen: true, noDelay: true }, (socket) =>
+    server.emit('connection', socket),
+  );
   const { port } = server.address() as AddressInfo;
-  const failureOfTwin = await bind(twin, other, port, options);
-  if (failureOfTwin === null) {
-    twin.on('error', (error) => server.emit('error', error));
+  const secondFailure = await bind(secondServer, secondAddress, port, options);
+  if (secondFailure === null) {
+    secondServer.on('error', (error) => server.emit('error', error));
     const { close } = server;
     server.close = (closed) => {
-      const twinClosed = new Promise((resolve) => twin.close(resolve));
-      return close.call(server, (error) => void twinClosed.then(() => closed?.(error)));
+      const secondClosed = new Promise((resolve) => secondServer.close(resolve));
+      return close.call(server, (error) => void secondClosed.then(() => closed?.(error)));
     };
-  } else if (!NO_SUCH_ADDRESS.includes(failureOfTwin.code ?? '')) {
+  } else if (!NO_SUCH_ADDRESS_CODES.includes(secondFailure.code ?? '')) {
     // Another program has it, and would get the clients of this one.
     server.close();
-    return failureOfTwin;
+    return secondFailure;
   }
   return null;
 }
@@ -150,7 +152,12 @@ function bind(server: Server, host: string, port: number, options: ListenOptions
   });
 }
 
-function unavailable(cause: NodeJS.ErrnoException, place: string, portName: string, setting: string): RaftkvError {
+function portUnavailableError(
+  cause: NodeJS.ErrnoException,
+  address: string,
+  portName: string,
+  setting: string,
+): RaftkvError {
   const remedies: Record<string, string> = {
     EADDRINUSE: `Stop the program that uses the port, or give this node another ${setting} in cluster.json. \`raftkv status\` shows whether this node runs already.`,
     EADDRNOTAVAIL:
@@ -162,7 +169,7 @@ function unavailable(cause: NodeJS.ErrnoException, place: string, portName: stri
   };
   return new RaftkvError(
     'PORT_UNAVAILABLE',
-    `cannot listen on ${place} for the ${portName}: ${cause.message}`,
+    `cannot listen on ${address} for the ${portName}: ${cause.message}`,
     remedies[cause.code ?? ''] ?? `Check the host and the ${setting} of this node in cluster.json.`,
     cause,
   );

@@ -11,13 +11,13 @@ export function viewOf(bytes: Buffer): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
-let recent: { readonly bytes: Buffer; readonly view: DataView } = {
+let lastView: { readonly bytes: Buffer; readonly view: DataView } = {
   bytes: Buffer.alloc(0),
   view: new DataView(new ArrayBuffer(0)),
 };
 
 /** Like `viewOf`, and nearly free if the last call was for the same buffer. That one stays in memory until the next. */
-export function recentView(bytes: Buffer): DataView {
-  if (recent.bytes !== bytes) recent = { bytes, view: viewOf(bytes) };
-  return recent.view;
+export function cachedViewOf(bytes: Buffer): DataView {
+  if (lastView.bytes !== bytes) lastView = { bytes, view: viewOf(bytes) };
+  return lastView.view;
 }

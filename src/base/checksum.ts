@@ -7,38 +7,38 @@ import { crc32 } from 'node:zlib';
  */
 
 /** Up to this length another pass takes hardly longer than to combine two checksums, which takes up to 2 µs. */
-const REMEMBERED_BYTES_MIN = 16 * 1024;
+const CACHED_BYTES_MIN = 16 * 1024;
 
 /** Up to this length a loop takes less time than a call into zlib. Headers and most messages are so short. */
-const SHORT_BYTES_MAX = 64;
+const LOOP_BYTES_MAX = 64;
 
-const remembered = new WeakMap<Buffer, number>();
+const checksumCache = new WeakMap<Buffer, number>();
 
 /**
  * Returns the CRC-32 of some bytes whose CRC-32 is `before`, followed by `bytes`.
  * @param bytes must not change before the last call for them, or for their end
  */
-export function checksumOfFinal(bytes: Buffer, before = 0): number {
-  if (bytes.length <= SHORT_BYTES_MAX) return checksumOfShort(bytes, 0, bytes.length, before);
-  if (bytes.length < REMEMBERED_BYTES_MIN) return crc32(bytes, before);
-  let checksum = remembered.get(bytes);
+export function checksumOfFinal(bytes: Buffer, seed = 0): number {
+  if (bytes.length <= LOOP_BYTES_MAX) return checksumOfShort(bytes, 0, bytes.length, seed);
+  if (bytes.length < CACHED_BYTES_MIN) return crc32(bytes, seed);
+  let checksum = checksumCache.get(bytes);
   if (checksum === undefined) {
     checksum = crc32(bytes);
-    remembered.set(bytes, checksum);
+    checksumCache.set(bytes, checksum);
   }
-  return before === 0 ? checksum : combineChecksums(before, checksum, bytes.length);
+  return seed === 0 ? checksum : combineChecksums(seed, checksum, bytes.length);
 }
 
 /**
  * To be called if `end` is the end of `bytes`, behind little else. Whoever has the CRC-32 of `bytes` then has that of
  * `end`, too, without reading it again.
  */
-export function expectChecksumOf(end: Buffer, bytes: Buffer): void {
-  const checksum = remembered.get(bytes);
-  const headBytes = bytes.length - end.length;
-  if (checksum === undefined || end.length < REMEMBERED_BYTES_MIN || headBytes >= REMEMBERED_BYTES_MIN) return;
+export function expectChecksumOf(suffix: Buffer, bytes: Buffer): void {
+  const checksum = checksumCache.get(bytes);
+  const headBytes = bytes.length - suffix.length;
+  if (checksum === undefined || suffix.length < CACHED_BYTES_MIN || headBytes >= CACHED_BYTES_MIN) return;
   // What is combined is exclusive-or, which undoes itself.
-  remembered.set(end, combineChecksums(crc32(bytes.subarray(0, headBytes)), checksum, end.length));
+  checksumCache.set(suffix, combineChecksums(crc32(bytes.subarray(0, headBytes)), checksum, suffix.length));
 }
 
 /**
@@ -63,8 +63,8 @@ function multiply(a: number, b: number): number {
 const BYTE_REMAINDERS = Int32Array.from({ length: 256 }, (_, byte) => multiply(ONE >>> 8, byte));
 
 /** Returns the CRC-32 of some bytes whose CRC-32 is `before`, followed by the few from `start` to `end` of `bytes`. */
-export function checksumOfShort(bytes: Buffer, start: number, end: number, before = 0): number {
-  let crc = ~before;
+export function checksumOfShort(bytes: Buffer, start: number, end: number, seed = 0): number {
+  let crc = ~seed;
   for (let at = start; at < end; at++)
     crc = (BYTE_REMAINDERS[(crc ^ (bytes[at] as number)) & 0xff] as number) ^ (crc >>> 8);
   return ~crc >>> 0;

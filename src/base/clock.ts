@@ -20,19 +20,19 @@ export interface Clock {
  * this, whose promise resolves when no call is under way any more. `work` must not reject.
  */
 export function repeat(clock: Clock, intervalMs: number, work: () => Promise<void>): () => Promise<void> {
-  let hasEnded = false;
+  let isStopped = false;
   let running = Promise.resolve();
   let cancel = () => {};
   const schedule = () => {
     cancel = clock.after(intervalMs, () => {
       running = work().then(() => {
-        if (!hasEnded) schedule();
+        if (!isStopped) schedule();
       });
     });
   };
   schedule();
   return () => {
-    hasEnded = true;
+    isStopped = true;
     cancel();
     return running;
   };

@@ -84,7 +84,7 @@ export function isError(value: unknown): value is Error {
   return value instanceof Error || Object.prototype.toString.call(value) === '[object Error]';
 }
 
-const SHOWN_CHARACTERS_MAX = 60;
+const PREVIEW_CHARACTERS_MAX = 60;
 
 /** A value as its writer knows it, in a readable length. */
 export function shown(value: unknown): string {
@@ -95,18 +95,18 @@ export function shown(value: unknown): string {
   } catch {
     text = typeof value;
   }
-  return text.length <= SHOWN_CHARACTERS_MAX ? text : `${text.slice(0, SHOWN_CHARACTERS_MAX)}…`;
+  return text.length <= PREVIEW_CHARACTERS_MAX ? text : `${text.slice(0, PREVIEW_CHARACTERS_MAX)}…`;
 }
 
 /** A name is taken for a typing error if at most this share of its letters differs. */
-const DISTANCE_SHARE_MAX = 0.4;
+const EDIT_DISTANCE_FRACTION_MAX = 0.4;
 
 /** The member of `known` nearest to `name` in typing errors (Levenshtein), or undefined if none is near. */
 export function nearest(name: string, known: readonly string[]): string | undefined {
   let best: string | undefined;
   let bestDistance = Number.POSITIVE_INFINITY;
   for (const candidate of known) {
-    const allowed = Math.max(name.length, candidate.length) * DISTANCE_SHARE_MAX;
+    const allowed = Math.max(name.length, candidate.length) * EDIT_DISTANCE_FRACTION_MAX;
     // To compare a long text takes long.
     if (Math.abs(name.length - candidate.length) > allowed) continue;
     const distance = editDistance(name.toLowerCase(), candidate.toLowerCase());
@@ -120,8 +120,8 @@ export function nearest(name: string, known: readonly string[]): string | undefi
 
 /** "; did you mean x?", or nothing. */
 export function didYouMean(name: string, known: readonly string[]): string {
-  const near = nearest(name, known);
-  return near === undefined ? '' : `; did you mean ${near}?`;
+  const match = nearest(name, known);
+  return match === undefined ? '' : `; did you mean ${match}?`;
 }
 
 /** Letters to insert, leave out or replace, and neighbours to swap. */

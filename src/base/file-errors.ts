@@ -25,9 +25,9 @@ interface Failure {
 
 /**
  * Returns null if `cause` is no error of the file system.
- * @param folder a folder whose files all belong to one user, such as a data directory: the remedy is then for all of it
+ * @param directory a folder whose files all belong to one user, such as a data directory: the remedy is then for all of it
  */
-export function explainFileError(cause: unknown, folder = ''): RaftkvError | null {
+export function explainFileError(cause: unknown, directory = ''): RaftkvError | null {
   if (!isError(cause) || cause instanceof RaftkvError || !('code' in cause)) return null;
   const code = String(cause.code);
   const path = 'path' in cause ? String(cause.path) : '';
@@ -49,18 +49,24 @@ export function explainFileError(cause: unknown, folder = ''): RaftkvError | nul
       );
     case 'ENOSPC':
     case 'EDQUOT': {
-      const where = path || folder || 'a file';
-      const what = code === 'ENOSPC' ? `the disk of ${where} is full` : `${where} exceeds the disk quota of this user`;
-      return new RaftkvError('DISK_FULL', what, 'Free disk space.', cause);
+      const target = path || directory || 'a file';
+      const problem =
+        code === 'ENOSPC' ? `the disk of ${target} is full` : `${target} exceeds the disk quota of this user`;
+      return new RaftkvError('DISK_FULL', problem, 'Free disk space.', cause);
     }
     case 'EFBIG': {
-      const what = `${path || folder || 'a file'} would exceed the size that this process may write (EFBIG)`;
-      return new RaftkvError('FILE_SYSTEM_FAILED', what, FILE_SIZE_REMEDY, cause);
+      const problem = `${path || directory || 'a file'} would exceed the size that this process may write (EFBIG)`;
+      return new RaftkvError('FILE_SYSTEM_FAILED', problem, FILE_SIZE_REMEDY, cause);
     }
     case 'EIO':
-      return failed({ code, path: path || folder || 'a file', syscall, cause }, 'Check the disk: `dmesg` tells more.');
+      return operationFailedError(
+        { code, path: path || directory || 'a file', syscall, cause },
+        'Check the disk: `dmesg` tells more.',
+      );
     default:
-      return path === '' ? null : explainPath({ code: hiddenCode(code, syscall, path), path, syscall, cause }, folder);
+      return path === ''
+        ? null
+        : explainPath({ code: underlyingCode(code, syscall, path), path, syscall, cause }, directory);
   }
 }
 
@@ -77,14 +83,14 @@ export function messageOf(error: unknown, path: string): string {
  * `mkdir` of Node.js reports ENOENT if it may not create a folder: for
  * example, on a file system that is mounted read-only.
  */
-function hiddenCode(code: string, syscall: string, path: string): string {
+function underlyingCode(code: string, syscall: string, path: string): string {
   if (code === 'ERR_FS_EISDIR') return 'EISDIR';
   if (code !== 'ENOENT' || syscall !== 'mkdir') return code;
-  return whyNot(nearest(path).path, constants.W_OK) ?? code;
+  return accessErrorCode(nearestExisting(path).path, constants.W_OK) ?? code;
 }
 
 /** Returns the code of the error if this process may not use `path` in this way. */
-function whyNot(path: string, mode: number): string | undefined {
+function accessErrorCode(path: string, mode: number): string | undefined {
   try {
     accessSync(path, mode);
     return undefined;
@@ -93,12 +99,12 @@ function whyNot(path: string, mode: number): string | undefined {
   }
 }
 
-function explainPath(failure: Failure, folder: string): RaftkvError {
+function explainPath(failure: Failure, directory: string): RaftkvError {
   const { code, path, syscall, cause } = failure;
   switch (code) {
     case 'EACCES':
     case 'EPERM':
-      return denied(failure, folder);
+      return accessDeniedError(failure, directory);
     case 'EROFS':
       return new RaftkvError(
         'FILE_SYSTEM_READ_ONLY',
@@ -111,40 +117,43 @@ function explainPath(failure: Failure, folder: string): RaftkvError {
     case 'EEXIST':
     case 'EISDIR':
     case 'ENOTEMPTY':
-      return occupied(failure);
+      return pathConflictError(failure);
     case 'EBUSY':
-      return failed(failure, 'It is a mount point, or another program uses it.');
+      return operationFailedError(failure, 'It is a mount point, or another program uses it.');
     case 'EXDEV':
-      return failed(failure, 'Keep all files of one node on one file system.');
+      return operationFailedError(failure, 'Keep all files of one node on one file system.');
     case 'ENOTSUP':
     case 'EOPNOTSUPP':
     case 'ENOSYS':
     case 'EINVAL':
-      return failed(failure, `Its file system does not support ${syscall}. Use another one, such as ext4 or XFS.`);
+      return operationFailedError(
+        failure,
+        `Its file system does not support ${syscall}. Use another one, such as ext4 or XFS.`,
+      );
     default:
-      return failed(failure, 'Check the path and its file system.');
+      return operationFailedError(failure, 'Check the path and its file system.');
   }
 }
 
-function failed({ code, path, syscall, cause }: Failure, remedy: string): RaftkvError {
+function operationFailedError({ code, path, syscall, cause }: Failure, remedy: string): RaftkvError {
   return new RaftkvError('FILE_SYSTEM_FAILED', `${syscall} of ${path} failed with ${code}`, remedy, cause);
 }
 
-function denied({ code, path, cause }: Failure, folder: string): RaftkvError {
-  const { path: blocked, stats } = nearest(path);
+function accessDeniedError({ code, path, cause }: Failure, directory: string): RaftkvError {
+  const { path: blocked, stats } = nearestExisting(path);
   const user = process.getuid?.();
   const message = `${path} cannot be accessed (${code})`;
   if (stats === null || user === undefined)
     return new RaftkvError('FILE_ACCESS_DENIED', message, 'Check the permissions of the file.', cause);
   const mode = (stats.mode & 0o7777).toString(8);
-  const whose = `${blocked === path ? 'it' : blocked} belongs to user ${stats.uid} and has mode ${mode}`;
+  const ownership = `${blocked === path ? 'it' : blocked} belongs to user ${stats.uid} and has mode ${mode}`;
   const remedy =
     stats.uid === user
       ? `Check the mode and the attributes of ${blocked} (ls -ld, lsattr), and the rules of SELinux or AppArmor.`
-      : `Run raftkv as user ${stats.uid}, or ${remedyAsRoot(blocked, folder, user)}`;
+      : `Run raftkv as user ${stats.uid}, or ${remedyAsRoot(blocked, directory, user)}`;
   return new RaftkvError(
     'FILE_ACCESS_DENIED',
-    `${message}; ${whose}; this process runs as user ${user}`,
+    `${message}; ${ownership}; this process runs as user ${user}`,
     remedy,
     cause,
   );
@@ -154,31 +163,31 @@ function denied({ code, path, cause }: Failure, folder: string): RaftkvError {
  * What root can do. No full stop follows a command, since it would be copied. It never suggests to give away a folder
  * that may contain other things, such as `/`.
  */
-function remedyAsRoot(blocked: string, folder: string, user: number): string {
-  const command = `chown -R ${user} ${shellWord(folder)}`;
-  if (folder !== '' && `${blocked}/`.startsWith(`${folder}/`)) return `as root: ${command}`;
-  if (folder !== '' && whyNot(blocked, constants.X_OK) === undefined)
-    return `as root: mkdir -p ${shellWord(folder)} && ${command}`;
+function remedyAsRoot(blocked: string, directory: string, user: number): string {
+  const command = `chown -R ${user} ${shellWord(directory)}`;
+  if (directory !== '' && `${blocked}/`.startsWith(`${directory}/`)) return `as root: ${command}`;
+  if (directory !== '' && accessErrorCode(blocked, constants.X_OK) === undefined)
+    return `as root: mkdir -p ${shellWord(directory)} && ${command}`;
   return `give user ${user} access to ${blocked}, or choose another path.`;
 }
 
 /** Something else is where a file or a folder should be, or nothing is. */
-function occupied({ code, path, syscall, cause }: Failure): RaftkvError {
-  const { path: found, stats } = nearest(path);
-  const missing = (what: string, remedy: string) => new RaftkvError('FILE_MISSING', what, remedy, cause);
+function pathConflictError({ code, path, syscall, cause }: Failure): RaftkvError {
+  const { path: found, stats } = nearestExisting(path);
+  const missing = (problem: string, remedy: string) => new RaftkvError('FILE_MISSING', problem, remedy, cause);
   if (stats?.isSymbolicLink())
     return missing(`${found} is a link to a path that does not exist`, 'Create it, or remove the link.');
   if (code === 'ENOENT') {
-    const first = firstBelow(found, path);
+    const first = childOnPath(found, path);
     return missing(`${first === path ? path : `the folder ${first}`} does not exist`, 'Check the path.');
   }
-  let what = code === 'ENOTDIR' || syscall === 'mkdir' ? 'is a file, not a folder' : 'already exists';
-  if (stats?.isDirectory()) what = code === 'ENOTEMPTY' ? 'is not empty' : 'is a folder, not a file';
-  return new RaftkvError('FILE_IN_THE_WAY', `${found} ${what}`, 'Move it away, or choose another path.', cause);
+  let problem = code === 'ENOTDIR' || syscall === 'mkdir' ? 'is a file, not a folder' : 'already exists';
+  if (stats?.isDirectory()) problem = code === 'ENOTEMPTY' ? 'is not empty' : 'is a folder, not a file';
+  return new RaftkvError('FILE_IN_THE_WAY', `${found} ${problem}`, 'Move it away, or choose another path.', cause);
 }
 
 /** The path itself, or the nearest folder above it that this process can see. */
-function nearest(path: string): { readonly path: string; readonly stats: Stats | null } {
+function nearestExisting(path: string): { readonly path: string; readonly stats: Stats | null } {
   for (let found = path; ; found = dirname(found)) {
     // A link that leads nowhere is told by itself.
     const stats = statOf(statSync, found) ?? statOf(lstatSync, found);
@@ -187,9 +196,9 @@ function nearest(path: string): { readonly path: string; readonly stats: Stats |
 }
 
 /** The part of `path` that is directly in `folder`, which is above it. */
-function firstBelow(folder: string, path: string): string {
+function childOnPath(directory: string, path: string): string {
   let part = path;
-  while (part !== folder && dirname(part) !== folder && dirname(part) !== part) part = dirname(part);
+  while (part !== directory && dirname(part) !== directory && dirname(part) !== part) part = dirname(part);
   return part;
 }
 

@@ -29,14 +29,14 @@ export function createRateLimitedLog(clock: Clock, logger: Logger, intervalMs = 
   return {
     warn(kind, error, fields) {
       const nowMs = clock.monotonicMs();
-      const known = kinds.get(kind);
-      if (known !== undefined && nowMs - known.lastMs < intervalMs) {
-        known.suppressed += 1;
+      const previous = kinds.get(kind);
+      if (previous !== undefined && nowMs - previous.lastMs < intervalMs) {
+        previous.suppressed += 1;
         return;
       }
       kinds.set(kind, { lastMs: nowMs, suppressed: 0 });
       const codeAndRemedy = error instanceof RaftkvError ? { code: error.code, remedy: error.remedy } : {};
-      logger.warn({ ...fields, ...codeAndRemedy, suppressed: known?.suppressed ?? 0 }, error.message);
+      logger.warn({ ...fields, ...codeAndRemedy, suppressed: previous?.suppressed ?? 0 }, error.message);
     },
   };
 }

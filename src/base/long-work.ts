@@ -6,7 +6,7 @@ export interface Job {
 }
 
 /** So many keys are looked up or listed between two looks at the clock: some 50 µs. */
-const KEYS_PER_LOOK = 32;
+const KEYS_PER_CLOCK_CHECK = 32;
 /** A value from this size on takes noticeable time to write. */
 const LARGE_VALUE_BYTES = 16 * 1024;
 /**
@@ -14,13 +14,13 @@ const LARGE_VALUE_BYTES = 16 * 1024;
  * the processor to the threads that write the log, and accepts the next clients, of which Node.js takes one in a turn
  * (docs/why/speed.md, "Long work has half a millisecond in a turn").
  */
-const REST_MS = 1;
+const PAUSE_MS = 1;
 
 /**
  * So many connections go on in one turn, besides those that end. One that was waiting within a long request is then
  * read on, and that takes its time only after its turn has come.
  */
-const CONNECTIONS_PER_TURN = 4;
+const CONNECTIONS_PER_ITERATION = 4;
 
 /**
  * Who waits for a turn. A job does one piece when its turn comes, and joins the line again if it has more. So each
@@ -55,10 +55,10 @@ export class Line {
   }
 
   /** Serves one after the other, until there is no room for the next, which is asked before each. */
-  serve(hasRoom: () => boolean): void {
+  serve(hasBudget: () => boolean): void {
     if (this.isEmpty) return;
     for (const job of this.#waiting) {
-      if (!hasRoom()) return;
+      if (!hasBudget()) return;
       this.#waiting.delete(job);
       this.#admitted = job;
       job.serve();
@@ -77,25 +77,25 @@ export class Line {
  */
 export class LongWork {
   readonly #clock: Clock;
-  readonly #turnMsMax: number;
+  readonly #sliceMsMax: number;
   readonly #isWriting: () => boolean;
   /** When the first long work of this turn began; null if there was none, -Infinity if there is to be none. */
-  #beganMs: number | null = null;
+  #sliceStartMs: number | null = null;
   /** Whether a client has connected since the last turn with long work: others may be waiting behind it. */
   #isAccepting = false;
-  #isResting = false;
+  #isPaused = false;
   #keys = 0;
   /** How many connections have gone on in this turn. */
-  #wentOn = 0;
+  #resumedConnections = 0;
   /** The connections that go on in the next turns. */
   readonly #postponed = new Line();
   /** What the node does for itself, which goes on in the next turn. */
-  readonly #ownWork = new Line();
+  readonly #internalJobs = new Line();
 
   /** `isWriting` tells whether clients wait for a write. */
-  constructor(clock: Clock, turnMsMax: number, isWriting: () => boolean) {
+  constructor(clock: Clock, sliceMsMax: number, isWriting: () => boolean) {
     this.#clock = clock;
-    this.#turnMsMax = turnMsMax;
+    this.#sliceMsMax = sliceMsMax;
     this.#isWriting = isWriting;
   }
 
@@ -107,7 +107,7 @@ export class LongWork {
   /** Resolves when there is time for the next piece of what the node does for itself. */
   turn(): Promise<void> {
     return new Promise((resolve) => {
-      if (this.#isSpent()) this.#ownWork.join({ serve: resolve });
+      if (this.#isSliceUsedUp()) this.#internalJobs.join({ serve: resolve });
       else resolve();
     });
   }
@@ -115,7 +115,7 @@ export class LongWork {
   /** To be called after each key. False if `job` has to go on later: it will be served again. */
   mayDoKey(job: Job): boolean {
     this.#keys++;
-    return this.#keys % KEYS_PER_LOOK !== 0 || this.mayGoOn(job);
+    return this.#keys % KEYS_PER_CLOCK_CHECK !== 0 || this.mayGoOn(job);
   }
 
   /** To be called before a value of so many bytes is written; see `mayDoKey`. */
@@ -126,10 +126,10 @@ export class LongWork {
   /** To be called before or after a larger piece of work; see `mayDoKey`. */
   mayGoOn(job: Job): boolean {
     if (this.#postponed.admits(job)) {
-      this.#wentOn++;
+      this.#resumedConnections++;
       return true;
     }
-    if (!this.#isSpent()) return true;
+    if (!this.#isSliceUsedUp()) return true;
     this.#postponed.join(job);
     return false;
   }
@@ -139,29 +139,29 @@ export class LongWork {
     return this.#postponed.has(job);
   }
 
-  #isSpent(): boolean {
+  #isSliceUsedUp(): boolean {
     const nowMs = this.#clock.monotonicMs();
-    if (this.#beganMs !== null) return nowMs - this.#beganMs >= this.#turnMsMax;
-    this.#beganMs = nowMs;
-    this.#clock.endOfTurn(this.#nextTurn);
+    if (this.#sliceStartMs !== null) return nowMs - this.#sliceStartMs >= this.#sliceMsMax;
+    this.#sliceStartMs = nowMs;
+    this.#clock.endOfTurn(this.#startNextSlice);
     return false;
   }
 
-  readonly #nextTurn = (): void => {
-    const isLeft = !this.#ownWork.isEmpty || !this.#postponed.isEmpty;
-    const othersWait = this.#isAccepting || (isLeft && this.#isWriting());
+  readonly #startNextSlice = (): void => {
+    const hasQueuedJobs = !this.#internalJobs.isEmpty || !this.#postponed.isEmpty;
+    const shouldYield = this.#isAccepting || (hasQueuedJobs && this.#isWriting());
     this.#isAccepting = false;
-    this.#isResting = othersWait && !this.#isResting;
-    if (this.#isResting) {
-      this.#beganMs = Number.NEGATIVE_INFINITY;
-      this.#clock.after(REST_MS, this.#nextTurn);
+    this.#isPaused = shouldYield && !this.#isPaused;
+    if (this.#isPaused) {
+      this.#sliceStartMs = Number.NEGATIVE_INFINITY;
+      this.#clock.after(PAUSE_MS, this.#startNextSlice);
       return;
     }
-    this.#beganMs = null;
-    this.#wentOn = 0;
+    this.#sliceStartMs = null;
+    this.#resumedConnections = 0;
     // The first look at the time begins that of this turn, which ends at the end of the next one. The node's own work
     // is only woken here, and done when the connections have had their time.
-    this.#ownWork.serve(() => !this.#isSpent());
-    this.#postponed.serve(() => !this.#isSpent() && this.#wentOn < CONNECTIONS_PER_TURN);
+    this.#internalJobs.serve(() => !this.#isSliceUsedUp());
+    this.#postponed.serve(() => !this.#isSliceUsedUp() && this.#resumedConnections < CONNECTIONS_PER_ITERATION);
   };
 }

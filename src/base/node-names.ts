@@ -43,7 +43,7 @@ function clusterUri(clusterName: string): string {
 
 /** @param alternativeNames the subject alternative names of a certificate, as Node.js formats them. */
 export function isNodeCertificate(alternativeNames: string | undefined, clusterName: string, nodeId: number): boolean {
-  return namesIn(alternativeNames).includes(withoutSlashes(nodeUri(clusterName, nodeId)));
+  return urisIn(alternativeNames).includes(withoutSlashes(nodeUri(clusterName, nodeId)));
 }
 
 /**
@@ -54,11 +54,11 @@ export function isNodeCertificate(alternativeNames: string | undefined, clusterN
 export function isOperatorCertificate(alternativeNames: string | undefined, clusterName: string): boolean {
   const operator = withoutSlashes(operatorUri(clusterName));
   const nodes = withoutSlashes(nodeUri(clusterName, 0)).slice(0, -1);
-  return namesIn(alternativeNames).some((name) => name === operator || name.startsWith(nodes));
+  return urisIn(alternativeNames).some((name) => name === operator || name.startsWith(nodes));
 }
 
 /** The URIs of a certificate, each without the slashes before the name of the cluster. */
-function namesIn(alternativeNames: string | undefined): string[] {
+function urisIn(alternativeNames: string | undefined): string[] {
   // Node.js quotes names that contain separators. Such a name could contain the text of ours, which is never quoted.
   if (alternativeNames === undefined || alternativeNames.includes('"')) return [];
   const names = alternativeNames.split(', ');

@@ -30,13 +30,13 @@ export function packageFile(name: string): string {
 }
 
 /** Without a bundle: the version in package.json, once it was asked for. */
-let versionInFile: string | null = null;
+let cachedVersion: string | null = null;
 
 /** The version in package.json. To find and read that file would take 3 ms of each start. */
 export function readVersion(): string {
   if (typeof RAFTKV_VERSION === 'string') return RAFTKV_VERSION;
-  versionInFile ??= String(JSON.parse(readFileSync(packageFile('package.json'), 'utf8')).version);
-  return versionInFile;
+  cachedVersion ??= String(JSON.parse(readFileSync(packageFile('package.json'), 'utf8')).version);
+  return cachedVersion;
 }
 
 /** The commit that the program was built from; empty if it is unknown. */

@@ -11,7 +11,7 @@ export interface Platform {
   /** What tells whether a process of this machine is alive, and since when. */
   readonly processesBy: 'proc' | 'sysctl' | 'nothing';
   /** What tells how many files this process may open. */
-  readonly openFilesBy: 'proc' | 'shell';
+  readonly openFilesLimitSource: 'proc' | 'shell';
   /**
    * Whether /proc/self/fd has a path for each open file. A file below an open folder can then be opened although the
    * folder's own path may lead elsewhere by now.
@@ -19,8 +19,18 @@ export interface Platform {
   readonly hasDescriptorPaths: boolean;
 }
 
-const LINUX: Platform = { durableBy: 'dataSync', processesBy: 'proc', openFilesBy: 'proc', hasDescriptorPaths: true };
-const MACOS: Platform = { durableBy: 'sync', processesBy: 'sysctl', openFilesBy: 'shell', hasDescriptorPaths: false };
+const LINUX: Platform = {
+  durableBy: 'dataSync',
+  processesBy: 'proc',
+  openFilesLimitSource: 'proc',
+  hasDescriptorPaths: true,
+};
+const MACOS: Platform = {
+  durableBy: 'sync',
+  processesBy: 'sysctl',
+  openFilesLimitSource: 'shell',
+  hasDescriptorPaths: false,
+};
 /** Assumes nothing that POSIX does not promise. */
 const OTHER_UNIX: Platform = { ...MACOS, processesBy: 'nothing' };
 

@@ -87,14 +87,14 @@ function guardHandshakes(server: Server, guard: HandshakeGuard): () => void {
     unfinished.get(key)?.cancel();
     unfinished.delete(key);
   };
-  const refuse = (socket: Socket, why: string) => {
+  const refuse = (socket: Socket, reason: string) => {
     // A socket that has been closed has no remote address.
     const from = socket.remoteAddress === undefined ? '' : ` from ${socket.remoteAddress}`;
     rateLimitedLog.warn(
       `tls ${portName}`,
       new RaftkvError(
         'TLS_REFUSED',
-        `refused a connection to ${portName}${from}: ${why}`,
+        `refused a connection to ${portName}${from}: ${reason}`,
         'If the client is legitimate, let it use TLS, with a certificate signed by an authority that this node trusts.',
       ),
       {},
@@ -142,13 +142,13 @@ function wasAborted(error: Error, socket: TLSSocket): boolean {
 }
 
 /** What OpenSSL makes of a line of text and of an HTTP request. */
-const NO_TLS = ['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_HTTP_REQUEST'];
+const NOT_TLS_CODES = ['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_HTTP_REQUEST'];
 
 function reasonOf(error: Error, { authorizationError }: TLSSocket): string {
   const code = 'code' in error ? error.code : error.message;
   if (code === 'ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE') return 'the client sent no certificate';
   if (authorizationError) return `its certificate was rejected (${authorizationError})`;
-  if (NO_TLS.includes(String(code))) return 'it does not use TLS';
+  if (NOT_TLS_CODES.includes(String(code))) return 'it does not use TLS';
   return `the handshake failed (${code})`;
 }
 

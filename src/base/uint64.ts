@@ -4,7 +4,7 @@
  * integer is read as a number that is not a safe integer, so a decoder can refuse it.
  */
 
-const HIGH = 0x1_0000_0000;
+const TWO_TO_32 = 0x1_0000_0000;
 
 /**
  * The largest term, index, sequence or other count that a node takes from a peer or a file. It leaves room above for as
@@ -19,10 +19,10 @@ export const COUNT_MAX = 2 ** 52;
  */
 export function readUint32(buffer: Buffer, offset: number): number {
   const last = buffer[offset + 3];
-  if (last === undefined) throw noNumberAt(buffer, offset);
-  const rest =
+  if (last === undefined) throw outOfBoundsError(buffer, offset);
+  const lowBytes =
     (buffer[offset] as number) | ((buffer[offset + 1] as number) << 8) | ((buffer[offset + 2] as number) << 16);
-  return (rest | (last << 24)) >>> 0;
+  return (lowBytes | (last << 24)) >>> 0;
 }
 
 /**
@@ -30,24 +30,24 @@ export function readUint32(buffer: Buffer, offset: number): number {
  * @throws RangeError if the buffer is too short
  */
 export function writeUint32(buffer: Buffer, value: number, offset: number): void {
-  if (buffer[offset + 3] === undefined) throw noNumberAt(buffer, offset);
+  if (buffer[offset + 3] === undefined) throw outOfBoundsError(buffer, offset);
   buffer[offset] = value;
   buffer[offset + 1] = value >>> 8;
   buffer[offset + 2] = value >>> 16;
   buffer[offset + 3] = value >>> 24;
 }
 
-function noNumberAt(buffer: Buffer, offset: number): RangeError {
+function outOfBoundsError(buffer: Buffer, offset: number): RangeError {
   return new RangeError(`a buffer of ${buffer.length} bytes has no number at ${offset}`);
 }
 
 /** @throws RangeError if the buffer is too short, or `value` is negative or too large */
 export function writeUint64(buffer: Buffer, value: number, offset: number): void {
-  if (value < 0 || value >= HIGH * HIGH) throw new RangeError(`${value} is no unsigned integer of 64 bits`);
+  if (value < 0 || value >= TWO_TO_32 * TWO_TO_32) throw new RangeError(`${value} is no unsigned integer of 64 bits`);
   writeUint32(buffer, value, offset);
-  writeUint32(buffer, value / HIGH, offset + 4);
+  writeUint32(buffer, value / TWO_TO_32, offset + 4);
 }
 
 export function readUint64(buffer: Buffer, offset: number): number {
-  return readUint32(buffer, offset) + readUint32(buffer, offset + 4) * HIGH;
+  return readUint32(buffer, offset) + readUint32(buffer, offset + 4) * TWO_TO_32;
 }

@@ -9,7 +9,7 @@ import { printable } from './logger.ts';
 /** The level of a log before its first level entry. */
 export const FIRST_LEVEL = 4;
 
-interface Program {
+interface VersionSupport {
   /** The versions of the links between nodes that it speaks. */
   readonly oldestSpoken: number;
   readonly newestSpoken: number;
@@ -23,7 +23,7 @@ interface Program {
 /**
  * What this program speaks and knows. To be read anew each time, so that a test can take the part of another program.
  */
-export const thisProgram: Program = { oldestSpoken: 5, newestSpoken: 6, logLevels: [FIRST_LEVEL, 5, 6] };
+export const thisProgram: VersionSupport = { oldestSpoken: 5, newestSpoken: 6, logLevels: [FIRST_LEVEL, 5, 6] };
 
 /** What to do about data that a newer program wrote. */
 export const NEWER = 'Start the release of raftkv that wrote it, or a newer one.';
@@ -42,10 +42,10 @@ export function highestLevel(): number {
  * What `holder` holds can only be applied by programs that know its level. All others must not get past it.
  * @throws RaftkvError FORMAT_UNSUPPORTED
  */
-export function checkLevel(level: number, holder: string): void {
+export function checkLevel(level: number, subject: string): void {
   if (level <= highestLevel()) return;
   const known = `this program knows levels up to ${highestLevel()}`;
-  throw new RaftkvError('FORMAT_UNSUPPORTED', `${holder} is of level ${level}; ${known}; nothing was changed`, NEWER);
+  throw new RaftkvError('FORMAT_UNSUPPORTED', `${subject} is of level ${level}; ${known}; nothing was changed`, NEWER);
 }
 
 /**
@@ -70,16 +70,17 @@ export function faultOfVersion(
   writer = '',
 ): RaftkvError | null {
   const unsupported = (reads: string, remedy: string) => {
-    const what = `${path} has ${format} ${version}, and this program reads ${reads}; nothing was changed`;
-    return new RaftkvError('FORMAT_UNSUPPORTED', what, remedy);
+    const message = `${path} has ${format} ${version}, and this program reads ${reads}; nothing was changed`;
+    return new RaftkvError('FORMAT_UNSUPPORTED', message, remedy);
   };
   if (version > newest) return unsupported(`up to ${newest}`, newerRemedy(writer));
-  if (version < oldest) return unsupported(`${oldest} and later`, OLDER);
+  if (version < oldest) return unsupported(`${oldest} and later`, OLDER_DATA_REMEDY);
   return null;
 }
 
 /** No release has written such data, but many a build of the time before. */
-const OLDER = 'Start the build that wrote it, beside a new cluster, and take over its items with `raftkv copy`.';
+const OLDER_DATA_REMEDY =
+  'Start the build that wrote it, beside a new cluster, and take over its items with `raftkv copy`.';
 
 /**
  * What to do about data that a newer program wrote.

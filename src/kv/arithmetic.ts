@@ -39,14 +39,14 @@ export function addDelta(value: string, deltaHigh: number, deltaLow: number, dir
 
   if (end - start > UINT64_DIGITS_MAX) return null;
   if (end - start > EXACT_DIGITS_MAX || deltaHigh > 0) {
-    return addDeltaExactly(BigInt(value.slice(start, end)), deltaHigh, deltaLow, direction);
+    return addBigDelta(BigInt(value.slice(start, end)), deltaHigh, deltaLow, direction);
   }
   let number = 0;
   for (let i = start; i < end; i++) number = number * 10 + value.charCodeAt(i) - ZERO;
   return String(direction === 'up' ? number + deltaLow : Math.max(0, number - deltaLow));
 }
 
-function addDeltaExactly(number: bigint, deltaHigh: number, deltaLow: number, direction: 'up' | 'down'): string | null {
+function addBigDelta(number: bigint, deltaHigh: number, deltaLow: number, direction: 'up' | 'down'): string | null {
   if (number > UINT64_MAX) return null;
   const delta = BigInt(deltaHigh) * BigInt(TWO_TO_32) + BigInt(deltaLow);
   if (direction === 'up') return String((number + delta) & UINT64_MAX);

@@ -49,7 +49,7 @@ export function changeOf(
   if (verb === null) return null;
   const written = code === 'stored' || code === 'number' ? item : undefined;
   const expiresAtMs = written?.expiresAtMs ?? expiryOf(command.exptimeSeconds, timeMs);
-  const valueBytes = verb === 'delete' ? bytesBefore : (written?.valueLength ?? givenBytes(command));
+  const valueBytes = verb === 'delete' ? bytesBefore : (written?.valueLength ?? commandValueBytes(command));
   return { timeMs, key, verb, code, expiresAtMs, valueBytes };
 }
 
@@ -86,10 +86,10 @@ const VERBS: Readonly<Record<Op, ChangeVerb | 'byFlags' | null>> = {
 
 const VERBS_BY_MODE: Readonly<Record<MetaMode, ChangeVerb>> = ['set', 'add', 'replace', 'append', 'prepend'];
 
-/** @param isThere whether the store has an item of this key after the command */
-function verbOf(op: Op, block: MetaBlock, code: ResultCode, isThere: boolean): ChangeVerb | null {
-  const listed = VERBS[op];
-  const verb = listed === 'byFlags' ? metaVerbOf(op, block) : listed;
+/** @param itemExists whether the store has an item of this key after the command */
+function verbOf(op: Op, block: MetaBlock, code: ResultCode, itemExists: boolean): ChangeVerb | null {
+  const tableVerb = VERBS[op];
+  const verb = tableVerb === 'byFlags' ? metaVerbOf(op, block) : tableVerb;
   switch (verb) {
     case null:
       return null;
@@ -98,7 +98,7 @@ function verbOf(op: Op, block: MetaBlock, code: ResultCode, isThere: boolean): C
       return code === 'number' ? verb : null;
     case 'delete':
       // A delete that only marks its item as stale, or empties it, leaves the item in the store.
-      return code === 'deleted' && !isThere ? verb : null;
+      return code === 'deleted' && !itemExists ? verb : null;
     case 'set':
     case 'add':
     case 'replace':
@@ -115,7 +115,7 @@ function metaVerbOf(op: Op, block: MetaBlock): ChangeVerb {
 }
 
 /** Returns the length of the value that the command itself has. */
-function givenBytes(command: CommandReader): number {
+function commandValueBytes(command: CommandReader): number {
   if (command.op === Op.metaSet) return command.valueLength - META_BLOCK_BYTES;
   return opTraits(command.op).stores ? command.valueLength : 0;
 }

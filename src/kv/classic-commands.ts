@@ -1,5 +1,5 @@
 import { ItemCommands } from './item-commands.ts';
-import { bytesOf, growthOf, isTooLarge } from './items/store.ts';
+import { accountedBytesOf, growthOf, isTooLarge } from './items/store.ts';
 import type { StoredItem } from './items/stored-item.ts';
 import { nextCas } from './machine-state.ts';
 import type { BatchHeader } from './operations/batch.ts';
@@ -13,24 +13,24 @@ import { type ClassicOp, expiryOf, Op, type ResultCode } from './operations/oper
  */
 export class ClassicCommands extends ItemCommands {
   /** By how many bytes the store grows with the command that `refuse` has just accepted. */
-  growth = 0;
+  growthBytes = 0;
   /** When the item expires after a command that has an exptime. */
   #expiresAtMs = 0;
 
   execute(op: ClassicOp, item: StoredItem | undefined, payload: Buffer, limits: BatchHeader): ResultCode {
-    const refusal = this.refuse(op, item, limits) ?? this.refuseForRoom(this.growth, limits);
-    if (refusal === null) return this.perform(op, item, payload);
+    const rejection = this.refuse(op, item, limits) ?? this.checkCapacity(this.growthBytes, limits);
+    if (rejection === null) return this.perform(op, item, payload);
     this.text = '';
     // As in memcached, a failed `set` removes the old item. Otherwise clients would continue to read it.
     if (op === Op.set && item !== undefined) this.store.remove(item);
-    return refusal;
+    return rejection;
   }
 
   /** Returns why the command can't be done; null if it can, provided that the store has room for `growth`. */
   refuse(op: ClassicOp, item: StoredItem | undefined, limits: BatchHeader): ResultCode | null {
     this.item = null;
     this.text = '';
-    this.growth = 0;
+    this.growthBytes = 0;
     this.nowMs = this.state.timeMs;
     switch (op) {
       case Op.set:
@@ -40,13 +40,13 @@ export class ClassicCommands extends ItemCommands {
       case Op.put:
       case Op.putKeepTtl:
       case Op.casKeepTtl:
-        return this.#refuseSet(op, item, limits);
+        return this.#prepareSet(op, item, limits);
       case Op.append:
       case Op.prepend:
-        return this.#refuseJoin(item, limits);
+        return this.#prepareConcat(item, limits);
       case Op.delete:
         if (item === undefined) return 'notFound';
-        this.growth = -bytesOf(item);
+        this.growthBytes = -accountedBytesOf(item);
         return null;
       case Op.incr:
       case Op.decr:
@@ -54,12 +54,12 @@ export class ClassicCommands extends ItemCommands {
       case Op.touch:
       case Op.getAndTouch:
         if (item === undefined) return 'notFound';
-        if (this.#expiresAtOnce()) this.growth = -bytesOf(item);
+        if (this.#expiresImmediately()) this.growthBytes = -accountedBytesOf(item);
         return null;
       case Op.get:
         return item === undefined ? 'notFound' : null;
       case Op.check:
-        return this.#refuseUnique(item);
+        return this.#checkCas(item);
     }
   }
 
@@ -82,7 +82,7 @@ export class ClassicCommands extends ItemCommands {
     switch (op) {
       case Op.append:
       case Op.prepend:
-        return this.#join(op, item, payload);
+        return this.#concat(op, item, payload);
       case Op.delete:
         this.store.remove(item);
         return 'deleted';
@@ -101,12 +101,12 @@ export class ClassicCommands extends ItemCommands {
     }
   }
 
-  #expiresAtOnce(): boolean {
+  #expiresImmediately(): boolean {
     this.#expiresAtMs = expiryOf(this.command.exptimeSeconds, this.nowMs);
     return this.#expiresAtMs <= this.nowMs;
   }
 
-  #refuseSet(op: Op, item: StoredItem | undefined, limits: BatchHeader): ResultCode | null {
+  #prepareSet(op: Op, item: StoredItem | undefined, limits: BatchHeader): ResultCode | null {
     const { keyLength, valueLength } = this.command;
     if (isTooLarge(keyLength + valueLength, limits)) return 'tooLarge';
     if (op === Op.add && item !== undefined) return 'notStored';
@@ -117,8 +117,8 @@ export class ClassicCommands extends ItemCommands {
     }
     const keepsTtl = item !== undefined && (op === Op.putKeepTtl || op === Op.casKeepTtl);
     this.#expiresAtMs = keepsTtl ? item.expiresAtMs : expiryOf(this.command.exptimeSeconds, this.nowMs);
-    if (this.#expiresAtMs > this.nowMs) this.growth = growthOf(keyLength, item, valueLength);
-    else if (item !== undefined) this.growth = -bytesOf(item);
+    if (this.#expiresAtMs > this.nowMs) this.growthBytes = growthOf(keyLength, item, valueLength);
+    else if (item !== undefined) this.growthBytes = -accountedBytesOf(item);
     return null;
   }
 
@@ -137,18 +137,18 @@ export class ClassicCommands extends ItemCommands {
     return 'stored';
   }
 
-  #refuseJoin(item: StoredItem | undefined, limits: BatchHeader): ResultCode | null {
+  #prepareConcat(item: StoredItem | undefined, limits: BatchHeader): ResultCode | null {
     const { keyLength, valueLength: addedLength } = this.command;
     if (isTooLarge(keyLength + addedLength, limits)) return 'tooLarge';
     if (item === undefined) return 'notStored';
     if (isTooLarge(keyLength + item.valueLength + addedLength, limits)) return 'tooLarge';
-    this.growth = addedLength;
+    this.growthBytes = addedLength;
     return null;
   }
 
-  #join(op: Op, item: StoredItem, payload: Buffer): ResultCode {
+  #concat(op: Op, item: StoredItem, payload: Buffer): ResultCode {
     const { valueStart, valueLength: addedLength } = this.command;
-    const value = this.value.ofJoined(item, op === Op.prepend, payload, valueStart, valueStart + addedLength);
+    const value = this.value.ofConcatenation(item, op === Op.prepend, payload, valueStart, valueStart + addedLength);
     this.state.totalItems++;
     this.store.update(item, value, item.flags, item.expiresAtMs, nextCas(this.state), this.nowMs);
     this.item = item;
@@ -162,7 +162,7 @@ export class ClassicCommands extends ItemCommands {
     if (text === null) return 'nonNumeric';
     this.text = text;
     if (text.length <= item.valueLength) return null;
-    this.growth = text.length - item.valueLength;
+    this.growthBytes = text.length - item.valueLength;
     return isTooLarge(item.keyLength + text.length, limits) ? 'tooLarge' : null;
   }
 
@@ -174,9 +174,9 @@ export class ClassicCommands extends ItemCommands {
   }
 
   /** 0 stands for no item. */
-  #refuseUnique(item: StoredItem | undefined): ResultCode | null {
-    const unique = this.command.cas();
-    if (item === undefined) return unique === 0 ? null : 'notFound';
-    return item.cas === unique ? null : 'exists';
+  #checkCas(item: StoredItem | undefined): ResultCode | null {
+    const expectedCas = this.command.cas();
+    if (item === undefined) return expectedCas === 0 ? null : 'notFound';
+    return item.cas === expectedCas ? null : 'exists';
   }
 }

@@ -1,10 +1,10 @@
 import { type ChangeObserver, changeOf } from './changes.ts';
 import { ClassicCommands } from './classic-commands.ts';
 import { NewValue } from './items/new-value.ts';
-import { type MachineState, nextCas, tidyStore, unexpired } from './machine-state.ts';
+import { type MachineState, maintainStore, nextCas, removeIfExpired } from './machine-state.ts';
 import { MetaCommands } from './meta-commands.ts';
 import type { BatchHeader } from './operations/batch.ts';
-import { levelOfWhole } from './operations/batch-validation.ts';
+import { levelOfAssembledCommand } from './operations/batch-validation.ts';
 import { CommandReader } from './operations/command-reader.ts';
 import {
   type ClassicOp,
@@ -18,8 +18,8 @@ import {
   type ResultCode,
   type ResultDetail,
 } from './operations/operations.ts';
-import { recalledResult, rememberedText } from './remembered-results.ts';
-import type { Answer } from './sessions.ts';
+import { decodeCachedResult, encodeCachedText } from './remembered-results.ts';
+import type { CachedResult } from './sessions.ts';
 import { Transactions } from './transactions.ts';
 
 /**
@@ -31,25 +31,25 @@ export class CommandExecutor {
   text = '';
   detail: ResultDetail | null = null;
   readonly #state: MachineState;
-  readonly #observed: { readonly observer: ChangeObserver | null };
+  readonly #observerHolder: { readonly observer: ChangeObserver | null };
   readonly #command = new CommandReader();
   readonly #classic: ClassicCommands;
   readonly #meta: MetaCommands;
   readonly #transactions: Transactions;
 
-  /** @param observed has the observer of the changes */
-  constructor(state: MachineState, observed: { readonly observer: ChangeObserver | null }) {
+  /** @param observerHolder has the observer of the changes */
+  constructor(state: MachineState, observerHolder: { readonly observer: ChangeObserver | null }) {
     const value = new NewValue();
     this.#state = state;
-    this.#observed = observed;
+    this.#observerHolder = observerHolder;
     this.#classic = new ClassicCommands(state, this.#command, value);
     this.#meta = new MetaCommands(state, this.#command, value);
-    this.#transactions = new Transactions(state, this.#command, this.#classic, this.#tell);
+    this.#transactions = new Transactions(state, this.#command, this.#classic, this.#notifyObserver);
   }
 
   /** Reads the command at `at`, which `execute` then executes. Returns where it ends. */
   read(payload: Buffer, at: number): number {
-    tidyStore(this.#state);
+    maintainStore(this.#state);
     return this.#command.read(payload, at);
   }
 
@@ -59,35 +59,42 @@ export class CommandExecutor {
     this.item = null;
     this.text = '';
     this.detail = null;
-    if (op === Op.part) return this.#gather(payload, limits);
-    if (isSessionOp(op)) return this.#report(clients.execute(op, sessionId, number, nextCas(this.#state), timeMs));
-    const answer = sessionId === 0 ? null : clients.answerTo(sessionId, way, number, timeMs);
-    if (answer !== null) return this.#answer(answer);
+    if (op === Op.part) return this.#addPart(payload, limits);
+    if (isSessionOp(op)) return this.#setResult(clients.execute(op, sessionId, number, nextCas(this.#state), timeMs));
+    const cached = sessionId === 0 ? null : clients.admitWrite(sessionId, way, number, timeMs);
+    if (cached !== null) return this.#replayCachedResult(cached);
     let code: ResultCode;
-    if (op === Op.transaction) code = this.#report(this.#transactions.execute(payload, limits));
+    if (op === Op.transaction) code = this.#setResult(this.#transactions.execute(payload, limits));
     else if (op === Op.flushAll) code = this.#flushAll();
     else code = this.#executeOnItem(op, payload, limits);
-    if (sessionId > 0) clients.remember(sessionId, code, rememberedText(this.text, this.detail));
+    if (sessionId > 0) clients.cacheResult(sessionId, code, encodeCachedText(this.text, this.detail));
     return code;
   }
 
   /** The last part of a command executes it, and has its result. */
-  #gather(payload: Buffer, limits: BatchHeader): ResultCode {
-    const { argHigh: total, argLow: offset, valueStart, valueLength } = this.#command;
+  #addPart(payload: Buffer, limits: BatchHeader): ResultCode {
+    const { argHigh: totalBytes, argLow: offset, valueStart, valueLength } = this.#command;
     const { sessions, level } = this.#state;
-    const whole = sessions.gather(limits.proposer, total, offset, payload, valueStart, valueStart + valueLength);
+    const assembled = sessions.addPart(
+      limits.proposer,
+      totalBytes,
+      offset,
+      payload,
+      valueStart,
+      valueStart + valueLength,
+    );
     // What is malformed here is malformed on all nodes, and has no effect.
-    if (whole === null || (levelOfWhole(whole) ?? Number.POSITIVE_INFINITY) > level) return 'ok';
-    this.read(whole, 0);
-    return this.execute(whole, limits);
+    if (assembled === null || (levelOfAssembledCommand(assembled) ?? Number.POSITIVE_INFINITY) > level) return 'ok';
+    this.read(assembled, 0);
+    return this.execute(assembled, limits);
   }
 
   /** Reports what a session has answered instead of executing the command. */
-  #answer(answer: Answer): ResultCode {
-    return this.#report(recalledResult(answer));
+  #replayCachedResult(cached: CachedResult): ResultCode {
+    return this.#setResult(decodeCachedResult(cached));
   }
 
-  #report({ code, text, detail }: Result): ResultCode {
+  #setResult({ code, text, detail }: Result): ResultCode {
     this.text = text;
     this.detail = detail;
     return code;
@@ -96,7 +103,7 @@ export class CommandExecutor {
   #executeOnItem(op: ClassicOp | MetaOp, payload: Buffer, limits: BatchHeader): ResultCode {
     const { store } = this.#state;
     const { keyStart, valueStart } = this.#command;
-    const item = unexpired(store.find(payload, keyStart, valueStart), this.#state);
+    const item = removeIfExpired(store.find(payload, keyStart, valueStart), this.#state);
     const bytesBefore = item?.valueLength ?? 0;
     const commands = isMetaOp(op) ? this.#meta : this.#classic;
     const code = isMetaOp(op)
@@ -106,13 +113,13 @@ export class CommandExecutor {
     this.text = commands.text;
     this.detail = commands.detail;
     commands.item = null;
-    this.#tell(payload, code, bytesBefore);
+    this.#notifyObserver(payload, code, bytesBefore);
     return code;
   }
 
   /** Tells the observer what the command that was read last has changed; see `changeOf`. */
-  readonly #tell = (payload: Buffer, code: ResultCode, bytesBefore: number): void => {
-    const { observer } = this.#observed;
+  readonly #notifyObserver = (payload: Buffer, code: ResultCode, bytesBefore: number): void => {
+    const { observer } = this.#observerHolder;
     if (observer === null) return;
     const change = changeOf(this.#command, payload, code, this.#state, this.#meta.block, bytesBefore);
     if (change !== null) observer.changed(change);

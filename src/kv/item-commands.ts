@@ -26,8 +26,8 @@ export abstract class ItemCommands {
     this.value = value;
   }
 
-  protected refuseForRoom(growth: number, { storeBytesMax }: BatchHeader): ResultCode | null {
-    return this.store.lacksRoom(growth, storeBytesMax, this.nowMs) ? 'outOfMemory' : null;
+  protected checkCapacity(growthBytes: number, { storeBytesMax }: BatchHeader): ResultCode | null {
+    return this.store.lacksCapacity(growthBytes, storeBytesMax, this.nowMs) ? 'outOfMemory' : null;
   }
 
   /** Returns the number of the item with the delta added, or null if its value is no number. */

@@ -39,14 +39,14 @@ export function nextCas(state: MachineState): number {
 }
 
 /** To be called before each command. No item that was found before may be used afterwards. */
-export function tidyStore({ store, timeMs }: MachineState): void {
+export function maintainStore({ store, timeMs }: MachineState): void {
   // So a batch removes no fewer items than it makes, and those that are gone do not accumulate.
   if (store.earliestExpiryMs <= timeMs) store.removeExpired(timeMs, 1);
-  store.moveSome();
+  store.compactStep();
 }
 
 /** Returns the item that was found in the store for a command, unless it has expired: then it is removed. */
-export function unexpired(item: StoredItem | undefined, { store, timeMs }: MachineState): StoredItem | undefined {
+export function removeIfExpired(item: StoredItem | undefined, { store, timeMs }: MachineState): StoredItem | undefined {
   if (item === undefined || item.expiresAtMs > timeMs) return item;
   store.remove(item);
   return undefined;

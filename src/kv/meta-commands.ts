@@ -26,7 +26,7 @@ export class MetaCommands extends ItemCommands {
       case Op.metaDelete:
         return this.#delete(item);
       case Op.metaArithmetic:
-        return this.#count(item, payload, limits);
+        return this.#arithmetic(item, payload, limits);
     }
   }
 
@@ -34,26 +34,28 @@ export class MetaCommands extends ItemCommands {
     const block = this.block;
     if (found === undefined && !block.has(MetaFlag.vivify)) return 'notFound';
     if (found === undefined) {
-      const refusal = this.#refusal(undefined, 0, limits);
-      if (refusal !== null) return refusal;
+      const rejection = this.#checkLimits(undefined, 0, limits);
+      if (rejection !== null) return rejection;
     }
-    const item = found ?? this.#make(payload, '');
-    const isMade = found === undefined;
-    const isLow = this.#isLow(block.has(MetaFlag.recacheFirst) ? item.expiresAtMs : this.#expiryAfter(item, isMade));
-    const isFree = (item.tokens & WON) === 0;
-    const won = isMade || (isFree && (isLow || (item.tokens & STALE) !== 0));
+    const item = found ?? this.#createItem(payload, '');
+    const wasCreated = found === undefined;
+    const needsRecache = this.#needsRecache(
+      block.has(MetaFlag.recacheFirst) ? item.expiresAtMs : this.#expiryAfter(item, wasCreated),
+    );
+    const isTokenAvailable = (item.tokens & WON) === 0;
+    const won = wasCreated || (isTokenAvailable && (needsRecache || (item.tokens & STALE) !== 0));
     if (won) this.store.setTokens(item, item.tokens | WON);
-    this.#finish(item, isMade, '', won);
+    this.#finish(item, wasCreated, '', won);
     return 'value';
   }
 
   /** Sets the time at which the item expires as T and N say, and the results. */
-  #finish(item: StoredItem, isMade: boolean, number: string, won: boolean): void {
-    const expiresAtMs = this.#expiryAfter(item, isMade);
-    const betweenMs = this.#expiryBetween(item, isMade, expiresAtMs);
+  #finish(item: StoredItem, wasCreated: boolean, number: string, won: boolean): void {
+    const expiresAtMs = this.#expiryAfter(item, wasCreated);
+    const betweenMs = this.#expiryBetween(item, wasCreated, expiresAtMs);
     this.text = number;
     this.detail = { kind: 'meta', won, beforeMs: item.expiresAtMs, betweenMs };
-    this.#expire(item, expiresAtMs);
+    this.#setExpiry(item, expiresAtMs);
     this.item = item;
   }
 
@@ -61,63 +63,63 @@ export class MetaCommands extends ItemCommands {
    * Whether R applies: the item has fewer seconds to live than R says. As in memcached, whole seconds are compared, and
    * an item that never expires has enough.
    */
-  #isLow(expiresAtMs: number): boolean {
+  #needsRecache(expiresAtMs: number): boolean {
     const { recacheSeconds } = this.block;
     if (!this.block.has(MetaFlag.recache) || recacheSeconds === 0) return false;
     if (expiresAtMs === Number.POSITIVE_INFINITY) return false;
-    return this.#secondsTo(expiresAtMs) < this.#secondsTo(expiryOf(recacheSeconds, this.nowMs));
+    return this.#secondsUntil(expiresAtMs) < this.#secondsUntil(expiryOf(recacheSeconds, this.nowMs));
   }
 
-  #secondsTo(momentMs: number): number {
-    return Math.ceil((momentMs - this.nowMs) / 1000);
+  #secondsUntil(timeMs: number): number {
+    return Math.ceil((timeMs - this.nowMs) / 1000);
   }
 
   #set(item: StoredItem | undefined, payload: Buffer, limits: BatchHeader): ResultCode {
     const block = this.block;
     const { mode } = block;
     const dataLength = this.command.valueLength - META_BLOCK_BYTES;
-    const isJoin = mode === MetaMode.append || mode === MetaMode.prepend;
-    const unique = this.command.cas();
+    const isConcat = mode === MetaMode.append || mode === MetaMode.prepend;
+    const expectedCas = this.command.cas();
     // As in memcached, append and prepend ignore a unique of 0. In the other modes it matches no item.
-    const hasCas = block.has(MetaFlag.cas) && !(isJoin && unique === 0);
+    const hasCas = block.has(MetaFlag.cas) && !(isConcat && expectedCas === 0);
     if (item === undefined) {
       if (mode === MetaMode.replace || mode === MetaMode.set) {
         if (hasCas) return 'notFound';
         if (mode === MetaMode.replace) return 'notStored';
       }
-      if (isJoin && !block.has(MetaFlag.vivify)) return 'notStored';
+      if (isConcat && !block.has(MetaFlag.vivify)) return 'notStored';
     } else if (mode === MetaMode.add) {
       return 'notStored';
     }
     let isOlder = false;
-    if (item !== undefined && hasCas && item.cas !== unique) {
-      isOlder = !isJoin && unique !== 0 && block.has(MetaFlag.invalidate) && unique < item.cas;
+    if (item !== undefined && hasCas && item.cas !== expectedCas) {
+      isOlder = !isConcat && expectedCas !== 0 && block.has(MetaFlag.invalidate) && expectedCas < item.cas;
       if (!isOlder) return 'exists';
     }
-    const valueLength = isJoin && item !== undefined ? item.valueLength + dataLength : dataLength;
-    const refusal = this.#refusal(item, valueLength, limits);
-    if (refusal !== null) {
+    const valueLength = isConcat && item !== undefined ? item.valueLength + dataLength : dataLength;
+    const rejection = this.#checkLimits(item, valueLength, limits);
+    if (rejection !== null) {
       // Otherwise clients would continue to read the value that was to be replaced.
       if (mode === MetaMode.set && item !== undefined && !hasCas) this.store.remove(item);
-      return refusal;
+      return rejection;
     }
-    this.#write(item, payload, isJoin, isOlder);
+    this.#write(item, payload, isConcat, isOlder);
     return 'stored';
   }
 
-  #write(item: StoredItem | undefined, payload: Buffer, isJoin: boolean, isOlder: boolean): void {
-    const value = this.#valueAfter(item, isJoin, payload);
+  #write(item: StoredItem | undefined, payload: Buffer, isConcat: boolean, isOlder: boolean): void {
+    const value = this.#valueAfter(item, isConcat, payload);
     const { flags, exptimeSeconds } = this.command;
     this.state.totalItems++;
-    const cas = this.#casToGive();
+    const cas = this.#newCas();
     if (item === undefined) {
-      const made = this.#insert(payload, value, flags, cas);
-      this.item = made;
-      this.#expire(made, expiryOf(isJoin ? this.block.vivifySeconds : exptimeSeconds, this.nowMs));
+      const created = this.#insert(payload, value, flags, cas);
+      this.item = created;
+      this.#setExpiry(created, expiryOf(isConcat ? this.block.vivifySeconds : exptimeSeconds, this.nowMs));
       return;
     }
     this.item = item;
-    if (isJoin) {
+    if (isConcat) {
       this.store.update(item, value, item.flags, item.expiresAtMs, cas, this.nowMs);
       return;
     }
@@ -125,14 +127,14 @@ export class MetaCommands extends ItemCommands {
     const tokens = isOlder ? STALE | (item.tokens & WON) : 0;
     this.store.update(item, value, flags, item.expiresAtMs, cas, this.nowMs);
     this.store.setTokens(item, tokens);
-    if (!isOlder) this.#expire(item, expiryOf(exptimeSeconds, this.nowMs));
+    if (!isOlder) this.#setExpiry(item, expiryOf(exptimeSeconds, this.nowMs));
   }
 
-  #valueAfter(item: StoredItem | undefined, isJoin: boolean, payload: Buffer): NewValue {
+  #valueAfter(item: StoredItem | undefined, isConcat: boolean, payload: Buffer): NewValue {
     const start = this.command.valueStart + META_BLOCK_BYTES;
     const end = this.command.valueStart + this.command.valueLength;
-    if (!isJoin || item === undefined) return this.value.ofBytes(payload, start, end);
-    return this.value.ofJoined(item, this.block.mode === MetaMode.prepend, payload, start, end);
+    if (!isConcat || item === undefined) return this.value.ofBytes(payload, start, end);
+    return this.value.ofConcatenation(item, this.block.mode === MetaMode.prepend, payload, start, end);
   }
 
   #delete(item: StoredItem | undefined): ResultCode {
@@ -144,45 +146,45 @@ export class MetaCommands extends ItemCommands {
       this.store.remove(item);
       return 'deleted';
     }
-    const cas = this.#casToGive();
+    const cas = this.#newCas();
     if (removeValue) {
       this.store.update(item, this.value.ofText(''), this.command.flags, Number.POSITIVE_INFINITY, cas, this.nowMs);
     }
     this.store.setCas(item, cas);
     if (block.has(MetaFlag.invalidate)) this.store.setTokens(item, STALE);
-    if (block.has(MetaFlag.exptime)) this.#expire(item, expiryOf(this.command.exptimeSeconds, this.nowMs));
+    if (block.has(MetaFlag.exptime)) this.#setExpiry(item, expiryOf(this.command.exptimeSeconds, this.nowMs));
     return 'deleted';
   }
 
-  #count(found: StoredItem | undefined, payload: Buffer, limits: BatchHeader): ResultCode {
+  #arithmetic(found: StoredItem | undefined, payload: Buffer, limits: BatchHeader): ResultCode {
     const block = this.block;
-    if (found === undefined) return this.#countFromNothing(payload, limits);
+    if (found === undefined) return this.#createCounter(payload, limits);
     if (found.valueLength === 0) return 'nonNumeric';
-    const unique = this.command.cas();
-    if (block.has(MetaFlag.cas) && unique !== 0 && found.cas !== unique) return 'exists';
+    const expectedCas = this.command.cas();
+    if (block.has(MetaFlag.cas) && expectedCas !== 0 && found.cas !== expectedCas) return 'exists';
     const direction = block.has(MetaFlag.decrement) ? 'down' : 'up';
     const text = this.count(found, block.deltaHigh, block.deltaLow, direction);
     if (text === null) return 'nonNumeric';
-    const refusal = text.length > found.valueLength ? this.#refusal(found, text.length, limits) : null;
-    if (refusal !== null) return refusal;
-    this.storeNumber(found, text, this.#casToGive());
+    const rejection = text.length > found.valueLength ? this.#checkLimits(found, text.length, limits) : null;
+    if (rejection !== null) return rejection;
+    this.storeNumber(found, text, this.#newCas());
     this.#finish(found, false, text, false);
     return 'number';
   }
 
-  #countFromNothing(payload: Buffer, limits: BatchHeader): ResultCode {
+  #createCounter(payload: Buffer, limits: BatchHeader): ResultCode {
     const block = this.block;
     if (!block.has(MetaFlag.vivify)) return 'notFound';
     const text = String(casOf(block.initialHigh, block.initialLow));
-    const refusal = this.#refusal(undefined, text.length, limits);
-    if (refusal !== null) return refusal;
-    this.#finish(this.#make(payload, text), true, text, true);
+    const rejection = this.#checkLimits(undefined, text.length, limits);
+    if (rejection !== null) return rejection;
+    this.#finish(this.#createItem(payload, text), true, text, true);
     return 'number';
   }
 
-  #make(payload: Buffer, value: string): StoredItem {
+  #createItem(payload: Buffer, value: string): StoredItem {
     this.state.totalItems++;
-    return this.#insert(payload, this.value.ofText(value), 0, this.#casToGive());
+    return this.#insert(payload, this.value.ofText(value), 0, this.#newCas());
   }
 
   /** Adds an item that does not expire, with the key of the command. */
@@ -192,7 +194,7 @@ export class MetaCommands extends ItemCommands {
     return this.store.insert(payload, keyStart, valueStart, value, flags, never, cas, this.nowMs);
   }
 
-  #casToGive(): Cas {
+  #newCas(): Cas {
     const { newCasHigh, newCasLow } = this.block;
     return this.block.has(MetaFlag.newCas) ? casOf(newCasHigh, newCasLow) : nextCas(this.state);
   }
@@ -201,30 +203,30 @@ export class MetaCommands extends ItemCommands {
    * When the item expires after the command: as T says, or N if the item was just made. If both apply, the last one
    * does.
    */
-  #expiryAfter(item: StoredItem, isMade: boolean): number {
+  #expiryAfter(item: StoredItem, wasCreated: boolean): number {
     const block = this.block;
-    const touches = block.has(MetaFlag.exptime);
-    if (isMade && (!touches || block.has(MetaFlag.vivifyLast))) return expiryOf(block.vivifySeconds, this.nowMs);
-    return touches ? expiryOf(this.command.exptimeSeconds, this.nowMs) : item.expiresAtMs;
+    const setsTtl = block.has(MetaFlag.exptime);
+    if (wasCreated && (!setsTtl || block.has(MetaFlag.vivifyLast))) return expiryOf(block.vivifySeconds, this.nowMs);
+    return setsTtl ? expiryOf(this.command.exptimeSeconds, this.nowMs) : item.expiresAtMs;
   }
 
   /** When the item expires after the first of N and T, if the command has both. A flag t between them shows it. */
-  #expiryBetween(item: StoredItem, isMade: boolean, finallyMs: number): number {
+  #expiryBetween(item: StoredItem, wasCreated: boolean, finalExpiryMs: number): number {
     const block = this.block;
-    if (!block.has(MetaFlag.exptime) || !block.has(MetaFlag.vivify)) return finallyMs;
+    if (!block.has(MetaFlag.exptime) || !block.has(MetaFlag.vivify)) return finalExpiryMs;
     if (block.has(MetaFlag.vivifyLast)) return expiryOf(this.command.exptimeSeconds, this.nowMs);
-    return isMade ? expiryOf(block.vivifySeconds, this.nowMs) : item.expiresAtMs;
+    return wasCreated ? expiryOf(block.vivifySeconds, this.nowMs) : item.expiresAtMs;
   }
 
   /** Sets the expiration time, and removes the item if it has passed: the store must not contain an expired item. */
-  #expire(item: StoredItem, expiresAtMs: number): void {
+  #setExpiry(item: StoredItem, expiresAtMs: number): void {
     if (expiresAtMs > this.nowMs) this.store.reschedule(item, expiresAtMs);
     else this.store.expire(item, expiresAtMs);
   }
 
-  #refusal(item: StoredItem | undefined, valueLength: number, limits: BatchHeader): ResultCode | null {
+  #checkLimits(item: StoredItem | undefined, valueLength: number, limits: BatchHeader): ResultCode | null {
     const { keyLength } = this.command;
     if (isTooLarge(keyLength + valueLength, limits)) return 'tooLarge';
-    return this.refuseForRoom(growthOf(keyLength, item, valueLength), limits);
+    return this.checkCapacity(growthOf(keyLength, item, valueLength), limits);
   }
 }

@@ -1,12 +1,12 @@
 import type { Result, ResultCode, ResultDetail } from './operations/operations.ts';
-import type { Answer } from './sessions.ts';
+import type { CachedResult } from './sessions.ts';
 
 /**
  * Converts between results and the text in which a session remembers them. That text is part of snapshots and state
  * digests, so its format must never change.
  */
 
-export function rememberedText(text: string, detail: ResultDetail | null): string {
+export function encodeCachedText(text: string, detail: ResultDetail | null): string {
   if (detail === null) return text;
   switch (detail.kind) {
     case 'meta':
@@ -21,7 +21,7 @@ export function rememberedText(text: string, detail: ResultDetail | null): strin
   }
 }
 
-export function recalledResult({ code, text }: Answer): Result {
+export function decodeCachedResult({ code, text }: CachedResult): Result {
   if (code === 'committed') return { code, text: '', detail: { kind: 'commit', cas: Number(text), results: [] } };
   if (code === 'notCommitted') {
     const [position, reason] = text.split(' ');

@@ -11,16 +11,16 @@ export interface SessionProgress {
   readonly lastSequence: number;
 }
 
-interface Progress extends SessionProgress {
+interface SessionRow extends SessionProgress {
   lastSequence: number;
-  unfinished: Gathered | undefined;
+  unfinished: PartBuffer | undefined;
 }
 
 /** The parts of a command that have come. */
-interface Gathered {
+interface PartBuffer {
   readonly memory: Buffer;
   /** The length of the whole command. */
-  readonly total: number;
+  readonly totalBytes: number;
   length: number;
   /** A snapshot or a digest reads the bytes that have come, so they must not change. */
   isShared: boolean;
@@ -30,7 +30,7 @@ interface Gathered {
 export interface UnfinishedCommand {
   readonly proposer: number;
   /** The length of the whole command. */
-  readonly total: number;
+  readonly totalBytes: number;
   readonly bytes: Buffer;
 }
 
@@ -41,9 +41,9 @@ export interface UnfinishedCommand {
  * duplicates and batches after a gap are skipped.
  */
 export class Sessions {
-  readonly #byProposer = new Map<number, Progress>();
+  readonly #byProposer = new Map<number, SessionRow>();
   /** Serves the next command that comes in parts (docs/why/speed.md, "New memory costs more than a copy"). */
-  #free: Buffer | null = null;
+  #spareBuffer: Buffer | null = null;
 
   /**
    * Begins a session with the entry at `index`, which ends the session of any other incarnation. A second registration
@@ -74,30 +74,37 @@ export class Sessions {
    * has no effect, but the first part begins another command. Returns the command with its last part: its bytes are
    * valid until the next call.
    */
-  gather(proposer: number, total: number, offset: number, source: Buffer, start: number, end: number): Buffer | null {
+  addPart(
+    proposer: number,
+    totalBytes: number,
+    offset: number,
+    source: Buffer,
+    start: number,
+    end: number,
+  ): Buffer | null {
     const row = this.#byProposer.get(proposer);
     if (row === undefined) return null;
     if (offset === 0) {
       this.#release(row);
-      row.unfinished = { memory: this.#memoryFor(total), total, length: 0, isShared: false };
+      row.unfinished = { memory: this.#allocate(totalBytes), totalBytes, length: 0, isShared: false };
     }
     const { unfinished } = row;
-    if (unfinished === undefined || unfinished.total !== total || unfinished.length !== offset) return null;
+    if (unfinished === undefined || unfinished.totalBytes !== totalBytes || unfinished.length !== offset) return null;
     unfinished.length += source.copy(unfinished.memory, offset, start, end);
-    if (unfinished.length < total) return null;
+    if (unfinished.length < totalBytes) return null;
     this.#release(row);
-    return unfinished.memory.subarray(0, total);
+    return unfinished.memory.subarray(0, totalBytes);
   }
 
-  #release(row: Progress): void {
-    if (row.unfinished?.isShared === false) this.#free = row.unfinished.memory;
+  #release(row: SessionRow): void {
+    if (row.unfinished?.isShared === false) this.#spareBuffer = row.unfinished.memory;
     row.unfinished = undefined;
   }
 
-  #memoryFor(bytes: number): Buffer {
-    const free = this.#free;
-    this.#free = null;
-    return free !== null && free.length >= bytes ? free : Buffer.allocUnsafeSlow(bytes);
+  #allocate(bytes: number): Buffer {
+    const spare = this.#spareBuffer;
+    this.#spareBuffer = null;
+    return spare !== null && spare.length >= bytes ? spare : Buffer.allocUnsafeSlow(bytes);
   }
 
   hasUnfinished(proposer: number): boolean {
@@ -110,7 +117,11 @@ export class Sessions {
     for (const [proposer, { unfinished }] of this.#byProposer) {
       if (unfinished === undefined) continue;
       unfinished.isShared = true;
-      commands.push({ proposer, total: unfinished.total, bytes: unfinished.memory.subarray(0, unfinished.length) });
+      commands.push({
+        proposer,
+        totalBytes: unfinished.totalBytes,
+        bytes: unfinished.memory.subarray(0, unfinished.length),
+      });
     }
     return commands;
   }
@@ -135,14 +146,14 @@ export class Sessions {
 
 /** So many sessions of clients there are at most. When they are reached, one that was idle for long makes room. */
 const CLIENT_SESSIONS_MAX = 1024;
-const IDLE_MAKES_ROOM_MS = 5 * 60 * 1000;
+const EVICTABLE_IDLE_MS = 5 * 60 * 1000;
 /** A session ends when no write has come for so long. */
-const IDLE_ENDS_MS = 60 * 60 * 1000;
+const IDLE_TIMEOUT_MS = 60 * 60 * 1000;
 /** The answers to so many writes of a session are remembered, so that many may be open. */
-export const ANSWERS_MAX = 256;
+export const CACHED_RESULTS_MAX = 256;
 
 /** What a write of a session has answered: all that its reply is made of (remembered-results.ts). */
-export interface Answer {
+export interface CachedResult {
   readonly code: ResultCode;
   readonly text: string;
 }
@@ -152,13 +163,13 @@ export interface ClientSession {
   /** No other session of this history has, had or will have the same. */
   readonly id: number;
   /** Rises with each connection over which the client goes on. Only the newest may write. */
-  way: number;
+  epoch: number;
   /** The last write that was applied, or that never will be. */
   last: number;
   /** Cluster time. */
-  usedMs: number;
+  lastUsedMs: number;
   /** The answer of write n is at n % ANSWERS_MAX. */
-  readonly answers: (Answer | undefined)[];
+  readonly cachedResults: (CachedResult | undefined)[];
 }
 
 /**
@@ -184,24 +195,24 @@ export class ClientSessions {
    * with the last write that was applied or given up before. `unique` was never used before. A client that resumes will
    * not ask again for writes before `next`, so those that were not applied never will be.
    */
-  execute(op: SessionOp, id: number, next: number, unique: number, nowMs: number): Result {
+  execute(op: SessionOp, id: number, next: number, freshId: number, nowMs: number): Result {
     switch (op) {
       case Op.beginSession:
-        if (this.#sessions.size >= CLIENT_SESSIONS_MAX && !this.#makeRoom(nowMs)) return TOO_MANY_SESSIONS;
-        this.#sessions.set(unique, { id: unique, way: unique, last: 0, usedMs: nowMs, answers: [] });
-        return opened(unique, unique, 0);
+        if (this.#sessions.size >= CLIENT_SESSIONS_MAX && !this.#evictIdlest(nowMs)) return TOO_MANY_SESSIONS;
+        this.#sessions.set(freshId, { id: freshId, epoch: freshId, last: 0, lastUsedMs: nowMs, cachedResults: [] });
+        return openedResult(freshId, freshId, 0);
       case Op.resumeSession: {
         const session = this.#find(id, nowMs);
         if (session === undefined) return SESSION_ENDED;
         // The writes behind it could not be counted any more.
         if (next > COUNT_MAX) return OUT_OF_ORDER;
-        const { last, answers } = session;
-        session.way = unique;
-        session.usedMs = nowMs;
+        const { last, cachedResults } = session;
+        session.epoch = freshId;
+        session.lastUsedMs = nowMs;
         session.last = Math.max(last, next - 1);
-        for (let n = Math.max(last, session.last - ANSWERS_MAX) + 1; n <= session.last; n++)
-          answers[n % ANSWERS_MAX] = undefined;
-        return opened(id, unique, last);
+        for (let n = Math.max(last, session.last - CACHED_RESULTS_MAX) + 1; n <= session.last; n++)
+          cachedResults[n % CACHED_RESULTS_MAX] = undefined;
+        return openedResult(id, freshId, last);
       }
       case Op.endSession:
         this.#sessions.delete(id);
@@ -212,22 +223,22 @@ export class ClientSessions {
   /**
    * Null if the write is the next of its session, and counts from now on: `remember` must follow. Otherwise its answer.
    */
-  answerTo(id: number, way: number, number: number, nowMs: number): Answer | null {
+  admitWrite(id: number, epoch: number, number: number, nowMs: number): CachedResult | null {
     const session = this.#find(id, nowMs);
     if (session === undefined) return SESSION_ENDED;
-    if (way !== session.way) return SESSION_MOVED;
-    session.usedMs = nowMs;
+    if (epoch !== session.epoch) return SESSION_MOVED;
+    session.lastUsedMs = nowMs;
     if (number === session.last + 1) {
       session.last = number;
       return null;
     }
-    const isKnown = number > session.last - ANSWERS_MAX && number <= session.last;
-    return (isKnown ? session.answers[number % ANSWERS_MAX] : undefined) ?? OUT_OF_ORDER;
+    const isCached = number > session.last - CACHED_RESULTS_MAX && number <= session.last;
+    return (isCached ? session.cachedResults[number % CACHED_RESULTS_MAX] : undefined) ?? OUT_OF_ORDER;
   }
 
-  remember(id: number, code: ResultCode, text: string): void {
+  cacheResult(id: number, code: ResultCode, text: string): void {
     const session = this.#sessions.get(id);
-    if (session !== undefined) session.answers[session.last % ANSWERS_MAX] = { code, text };
+    if (session !== undefined) session.cachedResults[session.last % CACHED_RESULTS_MAX] = { code, text };
   }
 
   /** Adds a session of a snapshot. */
@@ -241,21 +252,21 @@ export class ClientSessions {
 
   #find(id: number, nowMs: number): ClientSession | undefined {
     const session = this.#sessions.get(id);
-    if (session === undefined || nowMs - session.usedMs < IDLE_ENDS_MS) return session;
+    if (session === undefined || nowMs - session.lastUsedMs < IDLE_TIMEOUT_MS) return session;
     this.#sessions.delete(id);
     return undefined;
   }
 
-  #makeRoom(nowMs: number): boolean {
+  #evictIdlest(nowMs: number): boolean {
     let idlest: ClientSession | undefined;
     for (const session of this.#sessions.values())
-      if (session.usedMs < (idlest?.usedMs ?? Number.POSITIVE_INFINITY)) idlest = session;
-    if (idlest === undefined || nowMs - idlest.usedMs < IDLE_MAKES_ROOM_MS) return false;
+      if (session.lastUsedMs < (idlest?.lastUsedMs ?? Number.POSITIVE_INFINITY)) idlest = session;
+    if (idlest === undefined || nowMs - idlest.lastUsedMs < EVICTABLE_IDLE_MS) return false;
     return this.#sessions.delete(idlest.id);
   }
 }
 
-function opened(sessionId: number, epoch: number, last: number): Result {
+function openedResult(sessionId: number, epoch: number, last: number): Result {
   return { code: 'number', text: `${sessionId}`, detail: { kind: 'session', sessionId, epoch, last } };
 }
 
@@ -265,7 +276,7 @@ const OUT_OF_ORDER: Result = { code: 'outOfOrder', text: '', detail: null };
 const TOO_MANY_SESSIONS: Result = { code: 'tooManySessions', text: '', detail: null };
 
 /** The place of a code is its number in snapshots, so it never changes. */
-const ANSWER_CODES: readonly (ResultCode | undefined)[] = [
+const CACHED_RESULT_CODES: readonly (ResultCode | undefined)[] = [
   undefined,
   'stored',
   'notStored',
@@ -284,22 +295,22 @@ const ANSWER_CODES: readonly (ResultCode | undefined)[] = [
 const SESSION_BYTES = 36;
 
 /** Encodes all sessions of clients behind `headroomBytes` for a snapshot, whose format has it. */
-export function encodeClients(clients: ClientSessions, headroomBytes: number): Buffer {
+export function encodeClientSessions(clients: ClientSessions, headroomBytes: number): Buffer {
   const parts = [Buffer.alloc(headroomBytes)];
-  for (const { id, way, last, usedMs, answers } of clients.values()) {
-    const first = Math.max(1, last - ANSWERS_MAX + 1);
+  for (const { id, epoch, last, lastUsedMs, cachedResults } of clients.values()) {
+    const first = Math.max(1, last - CACHED_RESULTS_MAX + 1);
     const head = Buffer.alloc(SESSION_BYTES);
     writeUint64(head, id, 0);
-    writeUint64(head, way, 8);
+    writeUint64(head, epoch, 8);
     writeUint64(head, last, 16);
-    head.writeDoubleLE(usedMs, 24);
+    head.writeDoubleLE(lastUsedMs, 24);
     head.writeUInt32LE(last - first + 1, 32);
     parts.push(head);
     let text = '';
     for (let n = first; n <= last; n++) {
-      const answer = answers[n % ANSWERS_MAX];
-      const code = answer === undefined ? 0 : ANSWER_CODES.indexOf(answer.code);
-      text += String.fromCharCode(code, answer?.text.length ?? 0) + (answer?.text ?? '');
+      const cached = cachedResults[n % CACHED_RESULTS_MAX];
+      const code = cached === undefined ? 0 : CACHED_RESULT_CODES.indexOf(cached.code);
+      text += String.fromCharCode(code, cached?.text.length ?? 0) + (cached?.text ?? '');
     }
     parts.push(Buffer.from(text, 'latin1'));
   }
@@ -307,28 +318,29 @@ export function encodeClients(clients: ClientSessions, headroomBytes: number): B
 }
 
 /** Reads the sessions from `at` to the end. Returns null if the bytes are none that `encodeClients` writes. */
-export function decodeClients(bytes: Buffer, at: number): ClientSessions | null {
+export function decodeClientSessions(bytes: Buffer, at: number): ClientSessions | null {
   const clients = new ClientSessions();
   let position = at;
   while (position < bytes.length) {
     if (position + SESSION_BYTES > bytes.length) return null;
-    const [id = 0, way = 0, last = 0] = [0, 8, 16].map((field) => readUint64(bytes, position + field));
-    const usedMs = bytes.readDoubleLE(position + 24);
+    const [id = 0, epoch = 0, last = 0] = [0, 8, 16].map((field) => readUint64(bytes, position + field));
+    const lastUsedMs = bytes.readDoubleLE(position + 24);
     const count = bytes.readUInt32LE(position + 32);
-    const isPossible = [id, way, last].every(Number.isSafeInteger) && id > 0 && way >= id && Number.isFinite(usedMs);
-    if (!isPossible || count !== Math.min(last, ANSWERS_MAX)) return null;
+    const isValid =
+      [id, epoch, last].every(Number.isSafeInteger) && id > 0 && epoch >= id && Number.isFinite(lastUsedMs);
+    if (!isValid || count !== Math.min(last, CACHED_RESULTS_MAX)) return null;
     position += SESSION_BYTES;
-    const answers: (Answer | undefined)[] = [];
+    const cachedResults: (CachedResult | undefined)[] = [];
     for (let n = last - count + 1; n <= last; n++) {
-      const code = bytes[position] ?? ANSWER_CODES.length;
+      const code = bytes[position] ?? CACHED_RESULT_CODES.length;
       const end = position + 2 + (bytes[position + 1] ?? 0);
-      if (code >= ANSWER_CODES.length || end > bytes.length) return null;
-      const known = ANSWER_CODES[code];
-      if (known !== undefined)
-        answers[n % ANSWERS_MAX] = { code: known, text: bytes.toString('latin1', position + 2, end) };
+      if (code >= CACHED_RESULT_CODES.length || end > bytes.length) return null;
+      const resultCode = CACHED_RESULT_CODES[code];
+      if (resultCode !== undefined)
+        cachedResults[n % CACHED_RESULTS_MAX] = { code: resultCode, text: bytes.toString('latin1', position + 2, end) };
       position = end;
     }
-    clients.load({ id, way, last, usedMs, answers });
+    clients.load({ id, epoch, last, lastUsedMs, cachedResults });
   }
   return clients;
 }

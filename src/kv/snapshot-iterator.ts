@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import { copyBytes, recentView } from '../base/bytes.ts';
+import { cachedViewOf, copyBytes } from '../base/bytes.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { writeUint64 } from '../base/uint64.ts';
 import { checkLevel, FIRST_LEVEL } from '../base/versions.ts';
@@ -8,7 +8,7 @@ import type { StoredItem } from './items/stored-item.ts';
 import type { MachineState } from './machine-state.ts';
 import { KEY_BYTES_MAX } from './operations/batch.ts';
 import { Word } from './records/segment.ts';
-import { encodeClients, type UnfinishedCommand } from './sessions.ts';
+import { encodeClientSessions, type UnfinishedCommand } from './sessions.ts';
 
 /**
  * The format of a snapshot of the state machine: a sequence of chunks. Little-endian. The file around them has a
@@ -86,7 +86,7 @@ export const HEADER_BYTES = 64;
 export const SESSION_BYTES = 32;
 export const ITEM_HEADER_BYTES = 36;
 /** The room that a chunk must have to begin another item: its header and the longest key. */
-const ITEM_ROOM_BYTES = ITEM_HEADER_BYTES + KEY_BYTES_MAX;
+const ITEM_START_BYTES_MAX = ITEM_HEADER_BYTES + KEY_BYTES_MAX;
 
 /**
  * The number of items that one call of `next` looks at. Without this limit a call could take long for a nearly empty
@@ -96,7 +96,7 @@ const ITEM_ROOM_BYTES = ITEM_HEADER_BYTES + KEY_BYTES_MAX;
 const STEPS_PER_SLICE_MAX = 4096;
 const NO_BYTES = Buffer.alloc(0);
 /** The length of the smallest chunk that `next` accepts: with less, no item could begin in it. */
-const CHUNK_BYTES_MIN = CHECKSUM_BYTES + ITEM_ROOM_BYTES;
+const CHUNK_BYTES_MIN = CHECKSUM_BYTES + ITEM_START_BYTES_MAX;
 
 /** Encodes the state as it was at one moment, chunk by chunk, while the state machine continues to change. */
 export class SnapshotIterator {
@@ -106,9 +106,9 @@ export class SnapshotIterator {
   readonly #unfinished: UnfinishedCommand[];
   /** The next of the chunks before the items. */
   #header: Buffer | null;
-  #clients: Buffer | null;
+  #clientSessionsChunk: Buffer | null;
   /** The part of the last value that did not fit into the last chunk. The next chunk begins with it. */
-  #rest: Buffer = NO_BYTES;
+  #valueRemainder: Buffer = NO_BYTES;
   /** The checksum of the last chunk; null if this version has none. */
   #crc: number | null;
   /**
@@ -125,7 +125,8 @@ export class SnapshotIterator {
     this.#unfinished = state.sessions.unfinished();
     this.#header = headerOf(state, this.#iterator);
     this.#crc = state.level === FIRST_LEVEL ? 0 : null;
-    this.#clients = state.level === FIRST_LEVEL ? null : encodeClients(state.clients, CHECKSUM_BYTES);
+    this.#clientSessionsChunk =
+      state.level === FIRST_LEVEL ? null : encodeClientSessions(state.clients, CHECKSUM_BYTES);
   }
 
   /** True until `next` has returned null, or `close` was called. */
@@ -140,15 +141,15 @@ export class SnapshotIterator {
    * @throws RaftkvError INVARIANT_BROKEN if the iterator was closed before its end, or if `bytesMax` is too small
    */
   next(bytesMax: number): Buffer | null {
-    if (bytesMax < CHUNK_BYTES_MIN) throw broken(`was asked for a chunk of ${bytesMax} bytes`);
-    if (this.#stage === 'closed') throw broken('was asked for a chunk after it was closed');
+    if (bytesMax < CHUNK_BYTES_MIN) throw invariantError(`was asked for a chunk of ${bytesMax} bytes`);
+    if (this.#stage === 'closed') throw invariantError('was asked for a chunk after it was closed');
     const header = this.#header;
     if (header !== null) {
-      this.#header = this.#clients;
-      this.#clients = null;
+      this.#header = this.#clientSessionsChunk;
+      this.#clientSessionsChunk = null;
       return this.#seal(header);
     }
-    if (this.#rest.length === 0 && this.#unfinished.length === 0 && !this.#iterator.isOpen) {
+    if (this.#valueRemainder.length === 0 && this.#unfinished.length === 0 && !this.#iterator.isOpen) {
       this.#stage = 'ended';
       return null;
     }
@@ -161,7 +162,7 @@ export class SnapshotIterator {
     if (this.#stage === 'ended') return;
     this.#stage = 'closed';
     this.#header = null;
-    this.#rest = NO_BYTES;
+    this.#valueRemainder = NO_BYTES;
     this.#iterator.close();
   }
 
@@ -169,21 +170,21 @@ export class SnapshotIterator {
    * Fills the chunk with the rest of the last value, then unfinished commands and items. Returns where the chunk ends.
    */
   #fill(chunk: Buffer): number {
-    const view = recentView(chunk);
+    const view = cachedViewOf(chunk);
     const iterator = this.#iterator;
-    let at = this.#writeValue(chunk, this.#rest, CHECKSUM_BYTES);
-    while (at + ITEM_ROOM_BYTES <= chunk.length) {
+    let at = this.#writeValue(chunk, this.#valueRemainder, CHECKSUM_BYTES);
+    while (at + ITEM_START_BYTES_MAX <= chunk.length) {
       const command = this.#unfinished.pop();
       if (command === undefined) break;
       chunk.fill(0, at, at + ITEM_HEADER_BYTES);
       view.setUint32(at + 4, command.proposer, true);
       view.setUint32(at + 8, command.bytes.length, true);
-      view.setUint32(at + 12, command.total, true);
+      view.setUint32(at + 12, command.totalBytes, true);
       at = this.#writeValue(chunk, command.bytes, at + ITEM_HEADER_BYTES);
     }
     for (
       let steps = 0;
-      steps < STEPS_PER_SLICE_MAX && iterator.isOpen && at + ITEM_ROOM_BYTES <= chunk.length;
+      steps < STEPS_PER_SLICE_MAX && iterator.isOpen && at + ITEM_START_BYTES_MAX <= chunk.length;
       steps++
     ) {
       const item = iterator.step();
@@ -196,18 +197,18 @@ export class SnapshotIterator {
 
   #writeKeyAndValue(chunk: Buffer, item: StoredItem, at: number): number {
     const { segment, keyAt, valueAt, valueLength, longValue } = item;
-    const isWhole = longValue === null && at + valueAt - keyAt + valueLength <= chunk.length;
-    const end = isWhole ? valueAt + valueLength : valueAt;
+    const fitsInChunk = longValue === null && at + valueAt - keyAt + valueLength <= chunk.length;
+    const end = fitsInChunk ? valueAt + valueLength : valueAt;
     copyBytes(segment.bytes, keyAt, end, chunk, at);
     const keyEnd = at + end - keyAt;
     // The rest may be written after the item has changed.
-    return isWhole ? keyEnd : this.#writeValue(chunk, longValue?.bytes ?? Buffer.from(item.bytes), keyEnd);
+    return fitsInChunk ? keyEnd : this.#writeValue(chunk, longValue?.bytes ?? Buffer.from(item.bytes), keyEnd);
   }
 
   /** Writes as much of the value as fits and keeps the rest for the next chunk. Returns where the written part ends. */
   #writeValue(chunk: Buffer, value: Buffer, at: number): number {
     const written = value.copy(chunk, at);
-    this.#rest = value.subarray(written);
+    this.#valueRemainder = value.subarray(written);
     return at + written;
   }
 
@@ -251,6 +252,6 @@ function writeItemHeader(view: DataView, at: number, item: StoredItem): void {
   view.setFloat64(at + 28, item.accessedAtSeconds, true);
 }
 
-function broken(what: string): RaftkvError {
-  return new RaftkvError('INVARIANT_BROKEN', `a snapshot of the state ${what}`);
+function invariantError(problem: string): RaftkvError {
+  return new RaftkvError('INVARIANT_BROKEN', `a snapshot of the state ${problem}`);
 }

@@ -1,13 +1,13 @@
 import { RaftkvError } from '../base/errors.ts';
 import { readUint64 } from '../base/uint64.ts';
 import { FIRST_LEVEL } from '../base/versions.ts';
-import { NewValue, SHORT_BYTES_MAX } from './items/new-value.ts';
+import { INLINE_VALUE_BYTES_MAX, NewValue } from './items/new-value.ts';
 import { ITEM_BYTES_CEILING, STORE_OVERHEAD_BYTES, Store } from './items/store.ts';
 import type { MachineState } from './machine-state.ts';
 import { CLOCK_PROPOSER, COMMAND_BYTES_MAX, INCARNATIONS, KEY_BYTES_MAX, TIME_MS_MAX } from './operations/batch.ts';
 import { casOf, STALE, WON } from './operations/meta.ts';
-import { LongValue } from './records/long-value.ts';
-import { ClientSessions, decodeClients, Sessions } from './sessions.ts';
+import { LargeValue } from './records/long-value.ts';
+import { ClientSessions, decodeClientSessions, Sessions } from './sessions.ts';
 import {
   CHECKSUM_BYTES,
   HEADER_BYTES,
@@ -42,16 +42,16 @@ export class SnapshotLoader {
   readonly #store = new Store();
   readonly #sessions = new Sessions();
   /** Null until their chunk has come. */
-  #clients: ClientSessions | null = null;
+  #clientSessions: ClientSessions | null = null;
   #header: Header | null = null;
   readonly #value = new NewValue();
   /**
    * If the last chunk ended within a value: the item up to the value,
    * the memory for the value, and how far that is filled.
    */
-  #broken: Buffer | null = null;
-  #brokenValue = NO_BYTES;
-  #filled = 0;
+  #splitItem: Buffer | null = null;
+  #splitValue = NO_BYTES;
+  #splitValueFilledBytes = 0;
 
   /** The number of items loaded so far. */
   get items(): number {
@@ -63,13 +63,13 @@ export class SnapshotLoader {
    * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED: the loader must not be used any more
    */
   push(chunk: Buffer): void {
-    if (chunk.length < CHECKSUM_BYTES) throw damaged('has a chunk that is too short');
+    if (chunk.length < CHECKSUM_BYTES) throw corruptError('has a chunk that is too short');
     if (this.#header === null) {
       this.#header = this.#readHeader(chunk);
-      if (this.#header.level === FIRST_LEVEL) this.#clients = new ClientSessions();
-    } else if (this.#clients === null) {
-      this.#clients = decodeClients(chunk, CHECKSUM_BYTES);
-      if (this.#clients === null) throw damaged('has an impossible session of a client');
+      if (this.#header.level === FIRST_LEVEL) this.#clientSessions = new ClientSessions();
+    } else if (this.#clientSessions === null) {
+      this.#clientSessions = decodeClientSessions(chunk, CHECKSUM_BYTES);
+      if (this.#clientSessions === null) throw corruptError('has an impossible session of a client');
     } else {
       this.#readItems(chunk);
     }
@@ -81,26 +81,26 @@ export class SnapshotLoader {
    */
   finish(index = 0): StateMachine {
     const header = this.#header;
-    const clients = this.#clients;
-    if (header === null || clients === null) throw damaged('is empty');
-    const { items, itemBytes, ...rest } = header;
+    const clients = this.#clientSessions;
+    if (header === null || clients === null) throw corruptError('is empty');
+    const { items, itemBytes, ...scalars } = header;
     const loadedBytes = this.#store.bytes - this.items * STORE_OVERHEAD_BYTES;
-    if (this.items !== items || loadedBytes !== itemBytes || this.#broken !== null) {
-      throw damaged(`should have ${items} items of ${itemBytes} bytes and has ${this.items} of ${loadedBytes}`);
+    if (this.items !== items || loadedBytes !== itemBytes || this.#splitItem !== null) {
+      throw corruptError(`should have ${items} items of ${itemBytes} bytes and has ${this.items} of ${loadedBytes}`);
     }
-    return new StateMachine({ store: this.#store, sessions: this.#sessions, clients, ...rest }, index);
+    return new StateMachine({ store: this.#store, sessions: this.#sessions, clients, ...scalars }, index);
   }
 
   #readHeader(chunk: Buffer): Header {
-    if (chunk.length < HEADER_BYTES) throw damaged('has a header that is truncated');
+    if (chunk.length < HEADER_BYTES) throw corruptError('has a header that is truncated');
     const level = levelOf(chunk.readUInt32LE(4));
     const timeMs = chunk.readDoubleLE(8);
     const flushAtMs = chunk.readDoubleLE(16);
-    if (!(timeMs >= 0 && timeMs <= TIME_MS_MAX)) throw damaged('has an impossible time');
-    if (!(flushAtMs > timeMs)) throw damaged('has a delayed flush in the past');
+    if (!(timeMs >= 0 && timeMs <= TIME_MS_MAX)) throw corruptError('has an impossible time');
+    if (!(flushAtMs > timeMs)) throw corruptError('has a delayed flush in the past');
     const [casCounter = 0, totalItems = 0, items = 0, itemBytes = 0] = [24, 32, 40, 48].map((at) => {
       const number = readUint64(chunk, at);
-      if (!Number.isSafeInteger(number)) throw damaged('has a number out of range');
+      if (!Number.isSafeInteger(number)) throw corruptError('has a number out of range');
       return number;
     });
     this.#readSessions(chunk);
@@ -109,37 +109,37 @@ export class SnapshotLoader {
 
   #readSessions(chunk: Buffer): void {
     const count = chunk.readUInt32LE(56);
-    if (chunk.readUInt32LE(60) !== 0) throw damaged('has reserved bits set');
-    if (chunk.length !== HEADER_BYTES + count * SESSION_BYTES) throw damaged('has a header of a wrong length');
+    if (chunk.readUInt32LE(60) !== 0) throw corruptError('has reserved bits set');
+    if (chunk.length !== HEADER_BYTES + count * SESSION_BYTES) throw corruptError('has a header of a wrong length');
     for (let at = HEADER_BYTES; at < chunk.length; at += SESSION_BYTES) {
       const proposer = chunk.readUInt32LE(at);
       const sessionId = readUint64(chunk, at + 8);
       const incarnation = readUint64(chunk, at + 16);
       const lastSequence = readUint64(chunk, at + 24);
-      const isPossible = proposer !== CLOCK_PROPOSER && sessionId > 0 && incarnation > 0 && incarnation < INCARNATIONS;
-      if (!isPossible || !Number.isSafeInteger(sessionId) || !Number.isSafeInteger(lastSequence)) {
-        throw damaged('has an impossible session');
+      const isValid = proposer !== CLOCK_PROPOSER && sessionId > 0 && incarnation > 0 && incarnation < INCARNATIONS;
+      if (!isValid || !Number.isSafeInteger(sessionId) || !Number.isSafeInteger(lastSequence)) {
+        throw corruptError('has an impossible session');
       }
-      if (chunk.readUInt32LE(at + 4) !== 0) throw damaged('has reserved bits set');
+      if (chunk.readUInt32LE(at + 4) !== 0) throw corruptError('has reserved bits set');
       this.#sessions.load(proposer, { sessionId, incarnation, lastSequence });
     }
-    if (this.#sessions.size !== count) throw damaged('has two sessions of one node');
+    if (this.#sessions.size !== count) throw corruptError('has two sessions of one node');
   }
 
   #readItems(chunk: Buffer): void {
     let at = CHECKSUM_BYTES;
-    if (this.#broken !== null) at = this.#readRest(chunk, this.#broken, at);
+    if (this.#splitItem !== null) at = this.#readSplitValue(chunk, this.#splitItem, at);
     while (at < chunk.length) {
-      if (at + ITEM_HEADER_BYTES > chunk.length) throw damaged('has an item that is truncated');
+      if (at + ITEM_HEADER_BYTES > chunk.length) throw corruptError('has an item that is truncated');
       const valueAt = at + ITEM_HEADER_BYTES + chunk.readUInt8(at);
       const valueLength = chunk.readUInt32LE(at + 8);
-      if (valueLength > ITEM_BYTES_CEILING) throw damaged('has an item with a value of an impossible length');
-      if (valueAt > chunk.length) throw damaged('has an item whose key is truncated');
+      if (valueLength > ITEM_BYTES_CEILING) throw corruptError('has an item with a value of an impossible length');
+      if (valueAt > chunk.length) throw corruptError('has an item whose key is truncated');
       if (valueAt + valueLength > chunk.length) {
-        this.#broken = Buffer.from(chunk.subarray(at, valueAt));
-        this.#brokenValue = Buffer.allocUnsafeSlow(valueLength);
-        this.#filled = 0;
-        at = this.#readRest(chunk, this.#broken, valueAt);
+        this.#splitItem = Buffer.from(chunk.subarray(at, valueAt));
+        this.#splitValue = Buffer.allocUnsafeSlow(valueLength);
+        this.#splitValueFilledBytes = 0;
+        at = this.#readSplitValue(chunk, this.#splitItem, valueAt);
       } else {
         this.#load(chunk, at, this.#value.ofBytes(chunk, valueAt, valueAt + valueLength));
         at = valueAt + valueLength;
@@ -148,15 +148,19 @@ export class SnapshotLoader {
   }
 
   /** Reads a further part of the value of `item`. Returns where it ends. */
-  #readRest(chunk: Buffer, item: Buffer, at: number): number {
-    const value = this.#brokenValue;
-    const copied = chunk.copy(value, this.#filled, at);
-    this.#filled += copied;
-    if (this.#filled < value.length) return at + copied;
-    const isLong = value.length > SHORT_BYTES_MAX;
-    this.#load(item, 0, isLong ? this.#value.ofOwn(LongValue.of(value)) : this.#value.ofBytes(value, 0, value.length));
-    this.#brokenValue = NO_BYTES;
-    this.#broken = null;
+  #readSplitValue(chunk: Buffer, item: Buffer, at: number): number {
+    const value = this.#splitValue;
+    const copied = chunk.copy(value, this.#splitValueFilledBytes, at);
+    this.#splitValueFilledBytes += copied;
+    if (this.#splitValueFilledBytes < value.length) return at + copied;
+    const isLarge = value.length > INLINE_VALUE_BYTES_MAX;
+    this.#load(
+      item,
+      0,
+      isLarge ? this.#value.ofLargeValue(LargeValue.of(value)) : this.#value.ofBytes(value, 0, value.length),
+    );
+    this.#splitValue = NO_BYTES;
+    this.#splitItem = null;
     return at + copied;
   }
 
@@ -174,28 +178,29 @@ export class SnapshotLoader {
     const expiresAtMs = bytes.readDoubleLE(at + 20);
     const accessedAtSeconds = bytes.readDoubleLE(at + 28);
     // `tokens` includes the 16 reserved bits, so this also refuses an item in which they are not zero.
-    if (tokens > (STALE | WON)) throw damaged('has an item with unknown tokens');
-    if (keyLength === 0 || keyLength > KEY_BYTES_MAX) throw damaged('has an item with a key of an impossible length');
+    if (tokens > (STALE | WON)) throw corruptError('has an item with unknown tokens');
+    if (keyLength === 0 || keyLength > KEY_BYTES_MAX)
+      throw corruptError('has an item with a key of an impossible length');
     // An item that has expired may still be in the store, and so in a snapshot.
-    if (!(expiresAtMs > 0)) throw damaged('has an item with an impossible expiration time');
-    if (!Number.isFinite(accessedAtSeconds)) throw damaged('has an item with an impossible access time');
+    if (!(expiresAtMs > 0)) throw corruptError('has an item with an impossible expiration time');
+    if (!Number.isFinite(accessedAtSeconds)) throw corruptError('has an item with an impossible access time');
     const keyEnd = keyAt + keyLength;
-    if (this.#store.find(bytes, keyAt, keyEnd) !== undefined) throw damaged('has two items of one key');
+    if (this.#store.find(bytes, keyAt, keyEnd) !== undefined) throw corruptError('has two items of one key');
     const flags = bytes.readUInt32LE(at + 4);
     const item = this.#store.insert(bytes, keyAt, keyEnd, value, flags, expiresAtMs, cas, 0);
     item.tokens = tokens;
     item.accessedAtSeconds = accessedAtSeconds;
   }
 
-  #loadUnfinished(proposer: number, total: number, { bytes, start, end }: NewValue): void {
-    const isKnown = this.#sessions.get(proposer) !== undefined && !this.#sessions.hasUnfinished(proposer);
-    if (!isKnown || end - start >= total || total > COMMAND_BYTES_MAX)
-      throw damaged('has an impossible beginning of a command');
-    this.#sessions.gather(proposer, total, 0, bytes, start, end);
+  #loadUnfinished(proposer: number, totalBytes: number, { bytes, start, end }: NewValue): void {
+    const isExpected = this.#sessions.get(proposer) !== undefined && !this.#sessions.hasUnfinished(proposer);
+    if (!isExpected || end - start >= totalBytes || totalBytes > COMMAND_BYTES_MAX)
+      throw corruptError('has an impossible beginning of a command');
+    this.#sessions.addPart(proposer, totalBytes, 0, bytes, start, end);
   }
 }
 
-function damaged(what: string): RaftkvError {
+function corruptError(problem: string): RaftkvError {
   const remedy = 'The state was not changed. Use another snapshot, or let the node get one from its peers.';
-  return new RaftkvError('SNAPSHOT_DAMAGED', `the snapshot ${what}`, remedy);
+  return new RaftkvError('SNAPSHOT_DAMAGED', `the snapshot ${problem}`, remedy);
 }

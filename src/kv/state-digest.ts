@@ -2,18 +2,18 @@ import { FIRST_LEVEL } from '../base/versions.ts';
 import type { StoreIterator } from './items/store-iterator.ts';
 import type { StoredItem } from './items/stored-item.ts';
 import type { MachineState } from './machine-state.ts';
-import { ANSWERS_MAX, type UnfinishedCommand } from './sessions.ts';
+import { CACHED_RESULTS_MAX, type UnfinishedCommand } from './sessions.ts';
 
 /**
  * The digest of the replicated state: of all items, sessions and counters, but not of access times, which differ
  * between replicas. It is computed from what is in memory, so it also finds an item that memory has corrupted.
  */
-const ITEM = 1;
-const SESSION = 2;
-const COUNTERS = 3;
+const KIND_ITEM = 1;
+const KIND_SESSION = 2;
+const KIND_COUNTERS = 3;
 const LEVEL = 4;
-const CLIENT_SESSION = 5;
-const UNFINISHED = 6;
+const KIND_CLIENT_SESSION = 5;
+const KIND_UNFINISHED = 6;
 
 /** Items that one call of `next` looks at: as many short ones take about as long as `BYTES_PER_SLICE` of one. */
 const STEPS_PER_SLICE = 2048;
@@ -72,13 +72,13 @@ export class StateDigest {
     let bytesLeft = BYTES_PER_SLICE;
     for (let steps = STEPS_PER_SLICE; steps > 0 && bytesLeft > 0; steps--) {
       if (this.#value !== null) {
-        bytesLeft -= this.#digestPart(this.#value, bytesLeft);
+        bytesLeft -= this.#digestValueChunk(this.#value, bytesLeft);
         continue;
       }
       const command = this.#unfinished.pop();
       if (command !== undefined) {
         beginUnfinished(this.#digest, command);
-        this.#beginPart(command.bytes);
+        this.#startValue(command.bytes);
         continue;
       }
       if (!this.#iterator.isOpen) {
@@ -103,20 +103,20 @@ export class StateDigest {
     const { segment, valueAt, valueLength, longValue } = item;
     beginItem(this.#digest, item);
     if (longValue !== null) {
-      this.#beginPart(longValue.bytes);
+      this.#startValue(longValue.bytes);
       return 0;
     }
     this.#digest.bytes(segment.bytes, valueAt, valueAt + valueLength).end();
     return valueLength;
   }
 
-  #beginPart(value: Buffer): void {
+  #startValue(value: Buffer): void {
     this.#value = value;
     this.#position = 0;
   }
 
   /** Digests at most `bytesMax` of the long value. Returns how many. */
-  #digestPart(value: Buffer, bytesMax: number): number {
+  #digestValueChunk(value: Buffer, bytesMax: number): number {
     const from = this.#position;
     this.#position = Math.min(value.length, from + bytesMax);
     this.#digest.bytes(value, from, this.#position);
@@ -131,15 +131,15 @@ export class StateDigest {
 /** Digests all of an item but its value, which must follow. */
 function beginItem(digest: SetDigest, item: StoredItem): void {
   const { segment, keyAt, valueAt, valueLength, flags, expiresAtMs, tokens, cas } = item;
-  digest.begin(ITEM).part(segment.bytes, keyAt, valueAt).number(flags).number(expiresAtMs).number(tokens);
+  digest.begin(KIND_ITEM).sizedBytes(segment.bytes, keyAt, valueAt).number(flags).number(expiresAtMs).number(tokens);
   if (typeof cas === 'number') digest.number(cas);
   else digest.text(String(cas));
   digest.number(valueLength);
 }
 
 /** Digests all of a command that comes in parts but the bytes that have come, which must follow. */
-function beginUnfinished(digest: SetDigest, { proposer, total, bytes }: UnfinishedCommand): void {
-  digest.begin(UNFINISHED).number(proposer).number(total).number(bytes.length);
+function beginUnfinished(digest: SetDigest, { proposer, totalBytes: total, bytes }: UnfinishedCommand): void {
+  digest.begin(KIND_UNFINISHED).number(proposer).number(total).number(bytes.length);
 }
 
 /** Digests all but the items and unfinished commands. */
@@ -147,16 +147,16 @@ function addRest(digest: SetDigest, state: MachineState): void {
   const { sessions, clients, level, timeMs, flushAtMs, casCounter, totalItems } = state;
   // The digest of a state of the first level is that of the first release, with which this node compares it.
   if (level > FIRST_LEVEL) digest.begin(LEVEL).number(level).end();
-  for (const { id, way, last, usedMs, answers } of clients.values()) {
-    digest.begin(CLIENT_SESSION).number(id).number(way).number(last).number(usedMs);
+  for (const { id, epoch: way, last, lastUsedMs: usedMs, cachedResults: answers } of clients.values()) {
+    digest.begin(KIND_CLIENT_SESSION).number(id).number(way).number(last).number(usedMs);
     // The last answer stands for all: each follows from the log, as `last` does.
-    const answer = answers[last % ANSWERS_MAX];
-    digest.text(answer === undefined ? '' : answer.code + answer.text).end();
+    const cached = answers[last % CACHED_RESULTS_MAX];
+    digest.text(cached === undefined ? '' : cached.code + cached.text).end();
   }
   for (const [proposer, { sessionId, incarnation, lastSequence }] of sessions.entries()) {
-    digest.begin(SESSION).number(proposer).number(sessionId).number(incarnation).number(lastSequence).end();
+    digest.begin(KIND_SESSION).number(proposer).number(sessionId).number(incarnation).number(lastSequence).end();
   }
-  digest.begin(COUNTERS).number(timeMs).number(flushAtMs).number(casCounter).number(totalItems).end();
+  digest.begin(KIND_COUNTERS).number(timeMs).number(flushAtMs).number(casCounter).number(totalItems).end();
 }
 
 /**
@@ -177,11 +177,11 @@ class SetDigest {
   }
 
   text(text: string): this {
-    return this.part(Buffer.from(text, 'latin1'), 0, text.length);
+    return this.sizedBytes(Buffer.from(text, 'latin1'), 0, text.length);
   }
 
   /** Adds bytes and how many they are. */
-  part(source: Buffer, from: number, to: number): this {
+  sizedBytes(source: Buffer, from: number, to: number): this {
     this.#mix(to - from);
     return this.bytes(source, from, to);
   }

@@ -146,52 +146,55 @@ export class StateMachine {
     start: number,
     index: number,
     sink: ResultSink | null,
-    pace: Pace | null = null,
+    timeSlice: Pace | null = null,
   ): ApplyOutcome {
-    this.#mustBeWhole();
-    const outcome = this.#apply(payload, start, index, sink, pace);
+    this.#assertAtEntryBoundary();
+    const outcome = this.#apply(payload, start, index, sink, timeSlice);
     if (outcome !== 'paused') this.appliedIndex = index;
     return outcome;
   }
 
-  #apply(payload: Buffer, start: number, index: number, sink: ResultSink | null, pace: Pace | null): ApplyOutcome {
+  #apply(payload: Buffer, start: number, index: number, sink: ResultSink | null, timeSlice: Pace | null): ApplyOutcome {
     const header = validateBatch(payload, start);
-    this.#state.store.changes.begin(index);
+    this.#state.store.changes.startEntry(index);
     this.#advanceTo(header.timeMs);
     this.#state.store.removeExpired(this.#state.timeMs, EXPIRED_PER_ENTRY_MAX);
-    this.#state.store.moveSome();
+    this.#state.store.compactStep();
     const { proposer, sessionId, sequence } = header;
     if (proposer === CLOCK_PROPOSER) return sequence === CHECKPOINT_SEQUENCE ? 'checkpoint' : 'clock';
     if (sequence === REGISTRATION_SEQUENCE) return this.#state.sessions.register(proposer, sessionId, index);
     const outcome = this.#state.sessions.admit(proposer, sessionId, sequence);
     if (outcome !== 'applied') return outcome;
     if (header.level > this.#state.level) return 'aboveLevel';
-    return this.#applyCommands({ payload, header, index, sink, at: start + BATCH_HEADER_BYTES, position: 0 }, pace);
+    return this.#applyCommands(
+      { payload, header, index, sink, at: start + BATCH_HEADER_BYTES, position: 0 },
+      timeSlice,
+    );
   }
 
   /** Goes on with the batch that is partly applied; see `apply`. */
-  resume(pace: Pace): 'applied' | 'paused' {
+  resume(timeSlice: Pace): 'applied' | 'paused' {
     const paused = this.#paused;
     if (paused === null) return 'applied';
     this.#paused = null;
-    const outcome = this.#applyCommands(paused, pace);
+    const outcome = this.#applyCommands(paused, timeSlice);
     if (outcome === 'applied') this.appliedIndex = paused.index;
     return outcome;
   }
 
   /** Applies the commands of a batch from `at` on, of which the first has this position in it. */
-  #applyCommands(batch: PausedBatch, pace: Pace | null): 'applied' | 'paused' {
+  #applyCommands(batch: PausedBatch, timeSlice: Pace | null): 'applied' | 'paused' {
     const executor = this.#executor;
     const { payload, header, sink } = batch;
     let { at } = batch;
-    let stepEnd = pace === null ? Number.POSITIVE_INFINITY : at + pace.stepBytes;
+    let stepEnd = timeSlice === null ? Number.POSITIVE_INFINITY : at + timeSlice.stepBytes;
     for (let { position } = batch; position < header.count; position++) {
-      if (at >= stepEnd && pace !== null) {
-        if (pace.isOver()) {
+      if (at >= stepEnd && timeSlice !== null) {
+        if (timeSlice.isOver()) {
           this.#paused = { ...batch, at, position };
           return 'paused';
         }
-        stepEnd = at + pace.stepBytes;
+        stepEnd = at + timeSlice.stepBytes;
       }
       at = executor.read(payload, at);
       const code = executor.execute(payload, header);
@@ -206,20 +209,20 @@ export class StateMachine {
    * @throws RaftkvError INVARIANT_BROKEN if another snapshot is open, or a batch is partly applied
    */
   beginSnapshot(): SnapshotIterator {
-    this.#mustBeWhole();
+    this.#assertAtEntryBoundary();
     this.#digest?.close();
     this.#iterator = new SnapshotIterator(this.#state);
     return this.#iterator;
   }
 
   /** Becomes the state of `other`, which ends with that. The observer stays. Snapshots of both are closed. */
-  adopt(other: StateMachine): void {
+  adopt(source: StateMachine): void {
     this.#closeIterators();
-    other.#closeIterators();
+    source.#closeIterators();
     const { changes } = this.#state.store;
     changes.forget();
-    this.#state = other.#state;
-    this.appliedIndex = other.appliedIndex;
+    this.#state = source.#state;
+    this.appliedIndex = source.appliedIndex;
     this.#state.store.changes = changes;
     this.#executor = new CommandExecutor(this.#state, this);
     this.#paused = null;
@@ -231,14 +234,14 @@ export class StateMachine {
    * @throws RaftkvError INVARIANT_BROKEN if a batch is partly applied
    */
   beginDigest(): StateDigest | null {
-    this.#mustBeWhole();
+    this.#assertAtEntryBoundary();
     this.#digest?.close();
     if (this.#iterator?.isOpen) return null;
     this.#digest = new StateDigest(this.#state);
     return this.#digest;
   }
 
-  #mustBeWhole(): void {
+  #assertAtEntryBoundary(): void {
     if (!this.isWhole) throw new RaftkvError('INVARIANT_BROKEN', 'a batch is partly applied');
   }
 
@@ -249,7 +252,7 @@ export class StateMachine {
 
   /** A digest of the state, 16 hexadecimal digits, as `beginDigest` makes it. Takes time proportional to its size. */
   hash(): string {
-    this.#mustBeWhole();
+    this.#assertAtEntryBoundary();
     return digestOf(this.#state);
   }
 

@@ -1,8 +1,8 @@
 import type { ClassicCommands } from './classic-commands.ts';
-import { type MachineState, nextCas, tidyStore, unexpired } from './machine-state.ts';
+import { type MachineState, maintainStore, nextCas, removeIfExpired } from './machine-state.ts';
 import type { BatchHeader } from './operations/batch.ts';
 import type { CommandReader } from './operations/command-reader.ts';
-import { type ClassicOp, Op, type RefusalDetail, type Result, type ResultCode } from './operations/operations.ts';
+import { type ClassicOp, Op, type RejectionDetail, type Result, type ResultCode } from './operations/operations.ts';
 
 /**
  * Transactions: several commands of which all take effect, or none. Contains no replicated state.
@@ -16,29 +16,29 @@ export class Transactions {
   readonly #state: MachineState;
   readonly #command: CommandReader;
   readonly #classic: ClassicCommands;
-  readonly #tell: (payload: Buffer, code: ResultCode, bytesBefore: number) => void;
+  readonly #notifyObserver: (payload: Buffer, code: ResultCode, bytesBefore: number) => void;
 
   /**
    * @param command has read the transaction when `execute` is called, and then reads its commands
-   * @param tell is called after each command, with the length of the value before it
+   * @param notifyObserver is called after each command, with the length of the value before it
    */
   constructor(
     state: MachineState,
     command: CommandReader,
     classic: ClassicCommands,
-    tell: (payload: Buffer, code: ResultCode, bytesBefore: number) => void,
+    notifyObserver: (payload: Buffer, code: ResultCode, bytesBefore: number) => void,
   ) {
     this.#state = state;
     this.#command = command;
     this.#classic = classic;
-    this.#tell = tell;
+    this.#notifyObserver = notifyObserver;
   }
 
   execute(payload: Buffer, limits: BatchHeader): Result {
     const { valueStart: start, valueLength } = this.#command;
     const end = start + valueLength;
-    const refusal = this.#refuse(payload, start, end, limits);
-    if (refusal !== null) return { code: 'notCommitted', text: '', detail: refusal };
+    const rejection = this.#validate(payload, start, end, limits);
+    if (rejection !== null) return { code: 'notCommitted', text: '', detail: rejection };
     const { casCounter } = this.#state;
     const results = this.#perform(payload, start, end, limits);
     this.#state.casCounter = casCounter;
@@ -46,34 +46,34 @@ export class Transactions {
   }
 
   /** Returns the first command that can't be done, counted from 1, and why; null if all can. */
-  #refuse(payload: Buffer, start: number, end: number, limits: BatchHeader): RefusalDetail | null {
+  #validate(payload: Buffer, start: number, end: number, limits: BatchHeader): RejectionDetail | null {
     const { store, timeMs } = this.#state;
-    const written = new Set<string>();
-    let growth = 0;
+    const writtenKeys = new Set<string>();
+    let growthBytes = 0;
     let position = 0;
-    let lastThatGrows = 0;
+    let lastGrowingPosition = 0;
     for (let at = start; at < end; ) {
       at = this.#command.read(payload, at);
       position++;
-      const refusal = this.#refuseOne(payload, limits, written);
-      if (refusal !== null) return { kind: 'refusal', position, reason: refusal };
-      growth += this.#classic.growth;
-      if (this.#classic.growth > 0) lastThatGrows = position;
+      const rejection = this.#validateCommand(payload, limits, writtenKeys);
+      if (rejection !== null) return { kind: 'refusal', position, reason: rejection };
+      growthBytes += this.#classic.growthBytes;
+      if (this.#classic.growthBytes > 0) lastGrowingPosition = position;
     }
-    if (!store.lacksRoom(growth, limits.storeBytesMax, timeMs)) return null;
-    return { kind: 'refusal', position: lastThatGrows, reason: 'outOfMemory' };
+    if (!store.lacksCapacity(growthBytes, limits.storeBytesMax, timeMs)) return null;
+    return { kind: 'refusal', position: lastGrowingPosition, reason: 'outOfMemory' };
   }
 
-  /** @param written the keys of the commands before this one that write */
-  #refuseOne(payload: Buffer, limits: BatchHeader, written: Set<string>): ResultCode | null {
+  /** @param writtenKeys the keys of the commands before this one that write */
+  #validateCommand(payload: Buffer, limits: BatchHeader, writtenKeys: Set<string>): ResultCode | null {
     const op = this.#command.op as ClassicOp;
     if (op !== Op.check) {
-      const { size } = written;
-      if (written.add(this.#command.key(payload)).size === size) return 'writtenTwice';
+      const { size } = writtenKeys;
+      if (writtenKeys.add(this.#command.key(payload)).size === size) return 'writtenTwice';
     }
-    const refusal = this.#classic.refuse(op, this.#find(payload), limits);
+    const rejection = this.#classic.refuse(op, this.#find(payload), limits);
     // What is to be gone is gone.
-    return op === Op.delete && refusal === 'notFound' ? null : refusal;
+    return op === Op.delete && rejection === 'notFound' ? null : rejection;
   }
 
   #perform(payload: Buffer, start: number, end: number, limits: BatchHeader): Result[] {
@@ -81,7 +81,7 @@ export class Transactions {
     const { casCounter } = state;
     const results: Result[] = [];
     for (let at = start; at < end; ) {
-      tidyStore(state);
+      maintainStore(state);
       at = this.#command.read(payload, at);
       const op = this.#command.op as ClassicOp;
       const item = this.#find(payload);
@@ -91,14 +91,14 @@ export class Transactions {
       this.#classic.refuse(op, item, limits);
       const code = this.#classic.perform(op, item, payload);
       results.push({ code, text: code === 'number' ? this.#classic.text : '', detail: null });
-      this.#tell(payload, code, bytesBefore);
+      this.#notifyObserver(payload, code, bytesBefore);
     }
     this.#classic.item = null;
     return results;
   }
 
-  #find(payload: Buffer): ReturnType<typeof unexpired> {
+  #find(payload: Buffer): ReturnType<typeof removeIfExpired> {
     const { keyStart, valueStart } = this.#command;
-    return unexpired(this.#state.store.find(payload, keyStart, valueStart), this.#state);
+    return removeIfExpired(this.#state.store.find(payload, keyStart, valueStart), this.#state);
   }
 }

@@ -34,19 +34,19 @@ export const NO_NEWS: NodeNews = {
 };
 
 /** @param message from a process, which may also send what is no message of a node */
-export function withMessage(news: NodeNews, message: unknown): NodeNews {
-  if (!isNodeMessage(message)) return news;
+export function withMessage(state: NodeNews, message: unknown): NodeNews {
+  if (!isNodeMessage(message)) return state;
   switch (message.kind) {
     case 'listening':
-      return { ...news, isListening: true };
+      return { ...state, isListening: true };
     case 'serving':
-      return { ...news, isServing: true };
+      return { ...state, isServing: true };
     case 'removed':
-      return { ...news, isRemoved: true };
+      return { ...state, isRemoved: true };
     case 'leaderChanged':
-      return { ...news, leader: message.leader, term: message.term };
+      return { ...state, leader: message.leader, term: message.term };
     case 'fatal':
-      return { ...news, fatal: message };
+      return { ...state, fatal: message };
   }
 }
 

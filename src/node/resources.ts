@@ -12,9 +12,9 @@ import type { Config } from '../config/schema.ts';
  */
 
 /** Files of the log, links to peers and their handshakes, the admin port, and Node's own. */
-const DESCRIPTORS_BESIDE_CLIENTS = 256;
+const RESERVED_DESCRIPTORS = 256;
 /** A process with very few descriptors still gives this share of them to clients. */
-const CLIENTS_SHARE_MIN = 1 / 8;
+const CLIENT_FRACTION_MIN = 1 / 8;
 
 /**
  * Between two full garbage collections the heap may grow by this part of what was alive, which is 10 MiB and more. That
@@ -34,7 +34,7 @@ export function collectGarbageRarely(): void {
 export function resourceWarnings(config: Config, openFilesMax: number): string[] {
   const connectionsMax = clientConnectionsMax(config, openFilesMax);
   if (connectionsMax === config.limits.connectionsMax) return [];
-  const descriptors = config.limits.connectionsMax + descriptorsBesideClients(config);
+  const descriptors = config.limits.connectionsMax + reservedDescriptors(config);
   return [
     `limits.connectionsMax: needs ${descriptors} open files, but the limit of this process is ${openFilesMax}: ` +
       `accepting ${connectionsMax} clients; raise ulimit -n, or lower the limit`,
@@ -56,21 +56,24 @@ export function requireOpenFiles(openFilesMax: number): void {
  * cannot write its log. So the files, the peers and the admin port come first.
  */
 export function clientConnectionsMax(config: Config, openFilesMax: number): number {
-  const left = Math.max(openFilesMax - descriptorsBesideClients(config), Math.floor(openFilesMax * CLIENTS_SHARE_MIN));
-  return Math.min(config.limits.connectionsMax, left);
+  const available = Math.max(
+    openFilesMax - reservedDescriptors(config),
+    Math.floor(openFilesMax * CLIENT_FRACTION_MIN),
+  );
+  return Math.min(config.limits.connectionsMax, available);
 }
 
-function descriptorsBesideClients({ tls, nodes }: Config): number {
+function reservedDescriptors({ tls, nodes }: Config): number {
   const encryptsClients = tls !== undefined && tls.clients !== 'plain';
   const ports = nodes.some(({ httpPort }) => httpPort !== undefined) ? 2 : 1;
-  return DESCRIPTORS_BESIDE_CLIENTS + (encryptsClients ? ports * HANDSHAKES_UNFINISHED_MAX : 0);
+  return RESERVED_DESCRIPTORS + (encryptsClients ? ports * HANDSHAKES_UNFINISHED_MAX : 0);
 }
 
 /**
  * How many files this process may open; Infinity if that is unknown or unlimited. Node has raised the soft limit to the
  * hard one when it started, and a shell inherits it.
  */
-export function readOpenFilesMax({ openFilesBy }: Platform = thisPlatform): number {
+export function readOpenFilesMax({ openFilesLimitSource: openFilesBy }: Platform = thisPlatform): number {
   try {
     const soft =
       openFilesBy === 'proc'

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { copyBytes, recentView } from '../../src/base/bytes.ts';
+import { cachedViewOf, copyBytes } from '../../src/base/bytes.ts';
 
 it('copies ranges of any length between views like Buffer.copy, and writes nothing else', () => {
   const all = Buffer.from(Array.from({ length: 600 }, (_, i) => i % 251));
@@ -20,7 +20,7 @@ it('copies ranges of any length between views like Buffer.copy, and writes nothi
 
 it('makes one view for a buffer that is used again and again, and another for another part of its memory', () => {
   const bytes = Buffer.from([1, 2, 3]);
-  expect(recentView(bytes)).toBe(recentView(bytes));
-  const view = recentView(bytes.subarray(1));
+  expect(cachedViewOf(bytes)).toBe(cachedViewOf(bytes));
+  const view = cachedViewOf(bytes.subarray(1));
   expect([view.byteLength, view.getUint8(0)]).toEqual([2, 2]);
 });

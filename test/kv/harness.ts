@@ -10,7 +10,7 @@ import {
   type ResultSink,
   type Item as StoredItem,
 } from '../../src/kv/operations/operations.ts';
-import { rememberedText } from '../../src/kv/remembered-results.ts';
+import { encodeCachedText } from '../../src/kv/remembered-results.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { commandOf } from '../support/write-command.ts';
 
@@ -120,7 +120,7 @@ export function applyTo(
 /** The number and the detail of a result as one string, which is easier to compare. */
 export function describeResult(text: string, detail: ResultDetail | null): string {
   if (detail?.kind === 'session') return `${detail.epoch} ${detail.last}`;
-  if (detail?.kind !== 'commit') return rememberedText(text, detail);
+  if (detail?.kind !== 'commit') return encodeCachedText(text, detail);
   return [detail.cas, ...detail.results.map((result) => result.text || result.code)].join(' ');
 }
 

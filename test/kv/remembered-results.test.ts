@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import type { Result } from '../../src/kv/operations/operations.ts';
-import { recalledResult, rememberedText } from '../../src/kv/remembered-results.ts';
+import { decodeCachedResult, encodeCachedText } from '../../src/kv/remembered-results.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -15,6 +15,6 @@ it.each<[string, Result]>([
   ['1102', { code: 'committed', text: '', detail: { kind: 'commit', cas: 1102, results: [] } }],
   ['2 exists', { code: 'notCommitted', text: '', detail: { kind: 'refusal', position: 2, reason: 'exists' } }],
 ])('remembers a result in the released format "%s", and recalls it', (text, result) => {
-  expect(rememberedText(result.text, result.detail)).toBe(text);
-  expect(recalledResult({ code: result.code, text })).toEqual(result);
+  expect(encodeCachedText(result.text, result.detail)).toBe(text);
+  expect(decodeCachedResult({ code: result.code, text })).toEqual(result);
 });

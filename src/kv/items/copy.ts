@@ -97,9 +97,9 @@ export class Copy {
 
   /** A change says only which item it was, so the state of each is written once, however often it has changed. */
   #scanChanges(store: Store, pendingBytesMax: number): void {
-    let left = CHANGES_PER_STEP;
+    let remaining = CHANGES_PER_STEP;
     this.at = store.changes.read(this.at, (block, start, end) => {
-      if (left-- === 0 || this.#pendingBytes >= pendingBytesMax) return false;
+      if (remaining-- === 0 || this.#pendingBytes >= pendingBytesMax) return false;
       if (!this.#isCopied(block, start, end)) return true;
       const key = block.toString('latin1', start, end);
       if (!this.#pending.has(key)) this.#pendingBytes += key.length + PENDING_KEY_OVERHEAD_BYTES;
@@ -125,13 +125,13 @@ export class Copy {
 }
 
 /** So many records are put in order in one step: some 0.3 ms. */
-const ORDERED_PER_STEP = 256;
+const INDEXED_RECORDS_PER_STEP = 256;
 
 /**
  * Whether `writeItems` may be called. If not, a part of what it needs was done, and the rest is to be asked for later.
  */
 export function isOrdered(store: Store, selection: Selection): boolean {
-  return selection.isExact || store.order(ORDERED_PER_STEP);
+  return selection.isExact || store.order(INDEXED_RECORDS_PER_STEP);
 }
 
 /**
@@ -152,7 +152,7 @@ export function writeItems(
     return null;
   }
   let next: Buffer | null = null;
-  store.inOrder(from.compare(key) > 0 ? from : key, (item) => {
+  store.forEachInKeyOrder(from.compare(key) > 0 ? from : key, (item) => {
     const { segment, keyAt, valueAt } = item;
     if (!isSelected(selection, segment.bytes, keyAt, valueAt)) return false;
     if (writer.isFull) {
@@ -186,8 +186,8 @@ export function goOnBehind(
   if (!store.changes.has(at)) return from;
   let first = next;
   store.changes.read(at, (block, start, end) => {
-    const isPassed = first.compare(block, start, end) > 0 && from.compare(block, start, end) <= 0;
-    if (!isPassed || !isSelected(selection, block, start, end)) return true;
+    const wasScanned = first.compare(block, start, end) > 0 && from.compare(block, start, end) <= 0;
+    if (!wasScanned || !isSelected(selection, block, start, end)) return true;
     const item = store.find(block, start, end);
     if (item !== undefined && item.expiresAtMs > timeMs) first = Buffer.from(block.subarray(start, end));
     return true;

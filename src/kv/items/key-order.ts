@@ -1,33 +1,39 @@
-import { type Location, locationOf, placeOf, type RecordMemory, type Walk } from '../records/record-memory.ts';
-import { DEAD, KEY_LENGTH, RECORD_HEADER_BYTES, type Segment, Word } from '../records/segment.ts';
-import { SORTED_MAX, sortByKey } from './key-sort.ts';
+import {
+  type Location,
+  locationOf,
+  offsetOf,
+  type RecordAllocator,
+  type SegmentCursor,
+} from '../records/record-memory.ts';
+import { DEAD, KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, Word } from '../records/segment.ts';
+import { SORT_RECORDS_MAX, sortByKey } from './key-sort.ts';
 
 /** A block that is full becomes two. Longer ones take longer to sort, shorter ones take more memory. */
-const BLOCK_KEYS = SORTED_MAX;
+const BLOCK_KEYS = SORT_RECORDS_MAX;
 
 /** Records whose keys come before those of the next block. */
 class Block {
   /** No key of this block comes before it. One character per byte. */
-  readonly lowest: string;
+  readonly lowerBound: string;
   readonly locations = new Uint32Array(BLOCK_KEYS);
   count = 0;
   isSorted = true;
 
-  constructor(lowest: string) {
-    this.lowest = lowest;
+  constructor(lowerBound: string) {
+    this.lowerBound = lowerBound;
   }
 
   /** Returns the place of a location, or -1. What is behind `count` is left from before. */
-  placeOf(location: Location): number {
-    const place = this.locations.indexOf(location);
-    return place < this.count ? place : -1;
+  slotOf(location: Location): number {
+    const slot = this.locations.indexOf(location);
+    return slot < this.count ? slot : -1;
   }
 
   /** Moves what is from `place` on to the end of `other`. */
-  moveTo(other: Block, place: number): void {
-    other.locations.set(this.locations.subarray(place, this.count), other.count);
-    other.count += this.count - place;
-    this.count = place;
+  moveTo(target: Block, slot: number): void {
+    target.locations.set(this.locations.subarray(slot, this.count), target.count);
+    target.count += this.count - slot;
+    this.count = slot;
   }
 }
 
@@ -41,17 +47,17 @@ class Block {
  * ```
  */
 export class KeyOrder {
-  readonly #memory: RecordMemory;
+  readonly #memory: RecordAllocator;
   #blocks: Block[] = [new Block('')];
-  #walks: Walk[];
+  #cursors: SegmentCursor[];
 
-  constructor(memory: RecordMemory) {
+  constructor(memory: RecordAllocator) {
     this.#memory = memory;
-    this.#walks = memory.walks();
+    this.#cursors = memory.createCursors();
   }
 
   get isComplete(): boolean {
-    return this.#walks.length === 0;
+    return this.#cursors.length === 0;
   }
 
   /** The memory that it uses. */
@@ -61,24 +67,24 @@ export class KeyOrder {
 
   /** Looks at so many more records, and returns whether that were all. */
   fill(records: number): boolean {
-    for (let left = records; left > 0; ) {
-      const walk = this.#walks.at(-1);
-      if (walk === undefined) return true;
-      const { segment, at } = walk;
-      if (at >= walk.end) {
-        this.#walks.pop();
+    for (let remaining = records; remaining > 0; ) {
+      const cursor = this.#cursors.at(-1);
+      if (cursor === undefined) return true;
+      const { segment, at } = cursor;
+      if (at >= cursor.end) {
+        this.#cursors.pop();
         continue;
       }
-      walk.at += segment.word(at, Word.size);
+      cursor.at += segment.word(at, Word.size);
       if ((segment.word(at, Word.lengths) & DEAD) === 0) this.add(segment, at);
-      left--;
+      remaining--;
     }
     return this.isComplete;
   }
 
   /** A record is new. */
   add(segment: Segment, at: number): void {
-    const index = this.#indexOf(keyOf(segment, at));
+    const index = this.#blockIndexOf(keyOf(segment, at));
     const block = this.#blocks[index] as Block;
     block.locations[block.count++] = locationOf(segment, at);
     block.isSorted = false;
@@ -87,57 +93,57 @@ export class KeyOrder {
 
   /** A record has a copy at another place, and is about to be freed at `location`. */
   moved(segment: Segment, at: number, location: Location): void {
-    const block = this.#blocks[this.#indexOf(keyOf(segment, at))] as Block;
-    const place = block.placeOf(location);
+    const block = this.#blocks[this.#blockIndexOf(keyOf(segment, at))] as Block;
+    const slot = block.slotOf(location);
     // The walk was still to come to it, and passes what is freed.
-    if (place === -1) this.add(segment, at);
-    else block.locations[place] = locationOf(segment, at);
+    if (slot === -1) this.add(segment, at);
+    else block.locations[slot] = locationOf(segment, at);
   }
 
   /** A record is about to be freed. */
   remove(segment: Segment, at: number): void {
-    const index = this.#indexOf(keyOf(segment, at));
+    const index = this.#blockIndexOf(keyOf(segment, at));
     const block = this.#blocks[index] as Block;
-    const place = block.placeOf(locationOf(segment, at));
-    if (place === -1) return;
-    block.locations.copyWithin(place, place + 1, block.count);
+    const slot = block.slotOf(locationOf(segment, at));
+    if (slot === -1) return;
+    block.locations.copyWithin(slot, slot + 1, block.count);
     block.count--;
     // So two neighbors are never nearly empty, and a key never takes more than a few places.
-    if (!this.#join(index)) this.#join(index - 1);
+    if (!this.#merge(index)) this.#merge(index - 1);
   }
 
   /** The store has no records any more. */
   clear(): void {
     this.#blocks = [new Block('')];
-    this.#walks = [];
+    this.#cursors = [];
   }
 
   /** Calls `visit` for each record from the key `from` on, until it returns false. */
   read(from: Buffer, visit: (segment: Segment, at: number) => boolean): void {
     const key = from.toString('latin1');
-    let index = this.#indexOf(key);
-    for (let place = this.#placeOf(key, this.#sorted(index)); index < this.#blocks.length; place = 0) {
-      const { locations, count } = this.#sorted(index++);
-      for (; place < count; place++) {
-        const location = locations[place] as Location;
-        if (!visit(this.#memory.segmentOf(location), placeOf(location))) return;
+    let index = this.#blockIndexOf(key);
+    for (let slot = this.#findSlot(key, this.#sortedBlock(index)); index < this.#blocks.length; slot = 0) {
+      const { locations, count } = this.#sortedBlock(index++);
+      for (; slot < count; slot++) {
+        const location = locations[slot] as Location;
+        if (!visit(this.#memory.segmentOf(location), offsetOf(location))) return;
       }
     }
   }
 
   /** Returns the number of the block to which the key belongs. */
-  #indexOf(key: string): number {
+  #blockIndexOf(key: string): number {
     let low = 0;
     for (let high = this.#blocks.length; high - low > 1; ) {
       const middle = (low + high) >>> 1;
-      if ((this.#blocks[middle] as Block).lowest <= key) low = middle;
+      if ((this.#blocks[middle] as Block).lowerBound <= key) low = middle;
       else high = middle;
     }
     return low;
   }
 
   /** Returns the place of the first record of a sorted block that does not come before the key. */
-  #placeOf(key: string, { locations, count }: Block): number {
+  #findSlot(key: string, { locations, count }: Block): number {
     let low = 0;
     for (let high = count; low < high; ) {
       const middle = (low + high) >>> 1;
@@ -148,14 +154,14 @@ export class KeyOrder {
   }
 
   #keyAt(location: Location): string {
-    return keyOf(this.#memory.segmentOf(location), placeOf(location));
+    return keyOf(this.#memory.segmentOf(location), offsetOf(location));
   }
 
-  #sorted(index: number): Block {
+  #sortedBlock(index: number): Block {
     const block = this.#blocks[index] as Block;
     if (!block.isSorted) {
       const next = this.#blocks[index + 1];
-      const depth = next === undefined ? 0 : commonLength(block.lowest, next.lowest);
+      const depth = next === undefined ? 0 : commonPrefixLength(block.lowerBound, next.lowerBound);
       sortByKey(this.#memory, block.locations, 0, block.count, depth);
       block.isSorted = true;
     }
@@ -163,14 +169,14 @@ export class KeyOrder {
   }
 
   #split(index: number): void {
-    const block = this.#sorted(index);
+    const block = this.#sortedBlock(index);
     const upper = new Block(this.#keyAt(block.locations[BLOCK_KEYS / 2] as Location));
     block.moveTo(upper, BLOCK_KEYS / 2);
     this.#blocks.splice(index + 1, 0, upper);
   }
 
   /** Puts two neighbors together if they fill at most half a block. */
-  #join(index: number): boolean {
+  #merge(index: number): boolean {
     const lower = this.#blocks[index];
     const upper = this.#blocks[index + 1];
     if (lower === undefined || upper === undefined || lower.count + upper.count > BLOCK_KEYS / 2) return false;
@@ -184,11 +190,11 @@ export class KeyOrder {
 /** With one character per byte. */
 function keyOf(segment: Segment, at: number): string {
   const start = at + RECORD_HEADER_BYTES;
-  return segment.bytes.toString('latin1', start, start + (segment.word(at, Word.lengths) & KEY_LENGTH));
+  return segment.bytes.toString('latin1', start, start + (segment.word(at, Word.lengths) & KEY_LENGTH_MASK));
 }
 
 /** All keys between the two begin with as many equal characters. */
-function commonLength(a: string, b: string): number {
+function commonPrefixLength(a: string, b: string): number {
   let length = 0;
   while (length < a.length && a.charCodeAt(length) === b.charCodeAt(length)) length++;
   return length;

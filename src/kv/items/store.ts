@@ -5,9 +5,9 @@ import type { Cas } from '../operations/operations.ts';
 import { ExpiryQueue, UNQUEUED } from '../records/expiry-queue.ts';
 import { hashOf, hashSecret } from '../records/key-hash.ts';
 import { KeyTable } from '../records/key-table.ts';
-import { LongValue } from '../records/long-value.ts';
-import { type Location, NOWHERE, placeOf, RecordMemory } from '../records/record-memory.ts';
-import { LONG, NO_LONG_VALUE, RECORD_HEADER_BYTES, recordSize, type Segment, Word } from '../records/segment.ts';
+import { LargeValue } from '../records/long-value.ts';
+import { type Location, NO_LOCATION, offsetOf, RecordAllocator } from '../records/record-memory.ts';
+import { LARGE, NO_LARGE_VALUE, RECORD_HEADER_BYTES, recordSize, type Segment, Word } from '../records/segment.ts';
 import { KeyOrder } from './key-order.ts';
 import type { NewValue } from './new-value.ts';
 import { RecentChanges } from './recent-changes.ts';
@@ -40,14 +40,14 @@ export const STORE_OVERHEAD_BYTES = 200;
 const STORE_BYTES_CEILING = 32 * 1024 * 1024 * 1024;
 
 /** A record is used again for a value that leaves at most this part of it unused. */
-const UNUSED_PART_MAX = 0.2;
+const UNUSED_FRACTION_MAX = 0.2;
 
 export function isTooLarge(keyAndValueBytes: number, { itemBytesMax }: Pick<BatchHeader, 'itemBytesMax'>): boolean {
   return keyAndValueBytes + ITEM_OVERHEAD_BYTES > Math.min(itemBytesMax, ITEM_BYTES_CEILING);
 }
 
 /** What the item counts against the limit of the store. */
-export function bytesOf({ keyLength, valueLength }: StoredItem): number {
+export function accountedBytesOf({ keyLength, valueLength }: StoredItem): number {
   return keyLength + valueLength + STORE_OVERHEAD_BYTES;
 }
 
@@ -65,7 +65,7 @@ export class Store {
   /** Told of each item that is inserted, changed or removed. The owner of the store may bring its own. */
   changes = new RecentChanges();
   readonly #secret = hashSecret();
-  readonly #memory = new RecordMemory();
+  readonly #memory = new RecordAllocator();
   readonly #table = new KeyTable(this.#memory);
   readonly #expiry = new ExpiryQueue(this.#memory);
   readonly #keyBytes = Buffer.allocUnsafeSlow(KEY_BYTES_MAX);
@@ -76,8 +76,8 @@ export class Store {
   #snapshotNumber = 0;
   #iterator: StoreIterator | null = null;
   /** Null while nobody needs it. */
-  #order: KeyOrder | null = null;
-  #isOrderUsed = false;
+  #keyOrder: KeyOrder | null = null;
+  #wasKeyOrderUsed = false;
 
   get items(): number {
     return this.#items;
@@ -95,13 +95,13 @@ export class Store {
   /** `key` has one character per byte. */
   get(key: string): StoredItem | undefined {
     if (key.length > KEY_BYTES_MAX) return undefined;
-    return this.find(this.#bytesOf(key), 0, key.length);
+    return this.find(this.#encodeKey(key), 0, key.length);
   }
 
   /** Returns the item whose key is in `bytes` from `start` to `end`. */
   find(bytes: Buffer, start: number, end: number): StoredItem | undefined {
     const location = this.#table.find(hashOf(this.#secret, bytes, start, end), bytes, start, end);
-    return location === NOWHERE ? undefined : this.#itemAt(location);
+    return location === NO_LOCATION ? undefined : this.#itemAt(location);
   }
 
   /**
@@ -118,8 +118,8 @@ export class Store {
     cas: Cas,
     nowMs: number,
   ): ItemInPlace {
-    const size = recordSize(end - start + (value.isLong ? 0 : value.length));
-    const segment = this.#memory.room(size);
+    const size = recordSize(end - start + (value.isLarge ? 0 : value.length));
+    const segment = this.#memory.reserve(size);
     const at = segment.end;
     const hash = hashOf(this.#secret, keys, start, end);
     segment.setWord(at, Word.size, size);
@@ -127,17 +127,17 @@ export class Store {
     segment.setWord(at, Word.lengths, end - start);
     segment.setWord(at, Word.snapshotNumber, this.#snapshotNumber);
     segment.setWord(at, Word.queueIndex, UNQUEUED);
-    segment.setWord(at, Word.longIndex, NO_LONG_VALUE);
+    segment.setWord(at, Word.largeValueIndex, NO_LARGE_VALUE);
     copyBytes(keys, start, end, segment.bytes, at + RECORD_HEADER_BYTES);
-    this.#memory.taken(segment, size);
+    this.#memory.commit(segment, size);
     const item = new ItemInPlace(segment, at);
     this.#table.add(hash, item.location);
-    this.#order?.add(segment, at);
+    this.#keyOrder?.add(segment, at);
     this.changes.add(segment, at);
     this.#items++;
     this.#bytes += end - start + value.length + STORE_OVERHEAD_BYTES;
     this.#write(item, value, flags, expiresAtMs, cas, nowMs);
-    this.#memory.owe(size);
+    this.#memory.addCompactionDebt(size);
     return item;
   }
 
@@ -146,11 +146,11 @@ export class Store {
     if (item.snapshotNumber !== this.#snapshotNumber) this.#keepCopy(item);
     this.changes.add(item.segment, item.at);
     this.#bytes += value.length - item.valueLength;
-    const size = recordSize(item.keyLength + (value.isLong ? 0 : value.length));
-    const sizeNow = item.segment.word(item.at, Word.size);
-    if (size > sizeNow || sizeNow - size > UNUSED_PART_MAX * sizeNow) {
+    const size = recordSize(item.keyLength + (value.isLarge ? 0 : value.length));
+    const currentSize = item.segment.word(item.at, Word.size);
+    if (size > currentSize || currentSize - size > UNUSED_FRACTION_MAX * currentSize) {
       this.#move(item, size);
-      this.#memory.owe(size);
+      this.#memory.addCompactionDebt(size);
     }
     this.#write(item, value, flags, expiresAtMs, cas, nowMs);
   }
@@ -179,13 +179,13 @@ export class Store {
     // The record is about to lose a long value.
     item.removedValue = item.longValue;
     this.changes.add(segment, at);
-    this.#order?.remove(segment, at);
+    this.#keyOrder?.remove(segment, at);
     this.#expiry.remove(segment, at);
     this.#table.remove(segment.word(at, Word.hash), item.location);
     this.#items--;
     this.#bytes -= item.keyLength + item.valueLength + STORE_OVERHEAD_BYTES;
     this.#memory.free(segment, at);
-    this.#memory.owe(segment.word(at, Word.size));
+    this.#memory.addCompactionDebt(segment.word(at, Word.size));
   }
 
   /**
@@ -202,7 +202,7 @@ export class Store {
    * time the first by key. So replicas remove the same items, whatever order they keep them in.
    */
   removeExpired(nowMs: number, itemsMax: number): void {
-    for (let left = itemsMax; left > 0 && this.#expiry.earliestMs <= nowMs; left--) {
+    for (let remaining = itemsMax; remaining > 0 && this.#expiry.earliestMs <= nowMs; remaining--) {
       this.remove(this.#itemAt(this.#expiry.first()));
     }
   }
@@ -212,26 +212,26 @@ export class Store {
    * have been lowered. Items that have expired make room: each frees at least `STORE_OVERHEAD_BYTES`, which bounds how
    * many are removed for one command.
    */
-  lacksRoom(growth: number, storeBytesMax: number, nowMs: number): boolean {
+  lacksCapacity(growthBytes: number, storeBytesMax: number, nowMs: number): boolean {
     const bytesMax = Math.min(storeBytesMax, STORE_BYTES_CEILING);
-    if (growth <= 0 || this.#bytes + growth <= bytesMax) return false;
-    this.removeExpired(nowMs, Math.ceil(growth / STORE_OVERHEAD_BYTES));
-    return this.#bytes + growth > bytesMax;
+    if (growthBytes <= 0 || this.#bytes + growthBytes <= bytesMax) return false;
+    this.removeExpired(nowMs, Math.ceil(growthBytes / STORE_OVERHEAD_BYTES));
+    return this.#bytes + growthBytes > bytesMax;
   }
 
   clear(): void {
     this.#memory.clear(this.#iterator?.isOpen === true);
     this.#table.clear();
     this.#expiry.clear();
-    this.#order?.clear();
+    this.#keyOrder?.clear();
     this.changes.forget();
     this.#items = 0;
     this.#bytes = 0;
   }
 
   /** Moves a few records if memory is to be gained by that. To be called between two commands. */
-  moveSome(): void {
-    if (this.#memory.owesMoves) this.#memory.moveSome(this.#moveAsItIs);
+  compactStep(): void {
+    if (this.#memory.needsCompaction) this.#memory.compactStep(this.#moveAsItIs);
   }
 
   readonly #moveAsItIs = (segment: Segment, at: number): void => {
@@ -250,7 +250,12 @@ export class Store {
       throw new RaftkvError('INVARIANT_BROKEN', 'a snapshot was begun while another was open');
     this.#snapshotNumber++;
     const keyAndValueBytes = this.#bytes - this.#items * STORE_OVERHEAD_BYTES;
-    this.#iterator = new StoreIterator(this.#snapshotNumber, this.#memory.walks(), this.#items, keyAndValueBytes);
+    this.#iterator = new StoreIterator(
+      this.#snapshotNumber,
+      this.#memory.createCursors(),
+      this.#items,
+      keyAndValueBytes,
+    );
     return this.#iterator;
   }
 
@@ -267,37 +272,37 @@ export class Store {
 
   /** Puts so many more records in the order of their keys, if they are not in it yet. Returns whether all are. */
   order(records: number): boolean {
-    this.#isOrderUsed = true;
-    this.#order ??= new KeyOrder(this.#memory);
-    return this.#order.fill(records);
+    this.#wasKeyOrderUsed = true;
+    this.#keyOrder ??= new KeyOrder(this.#memory);
+    return this.#keyOrder.fill(records);
   }
 
   /** Frees the memory of the order if nobody has asked for it since the last call. */
   dropUnusedOrder(): void {
-    if (!this.#isOrderUsed) this.#order = null;
-    this.#isOrderUsed = false;
+    if (!this.#wasKeyOrderUsed) this.#keyOrder = null;
+    this.#wasKeyOrderUsed = false;
   }
 
   /** The memory of the order. */
   get orderBytes(): number {
-    return this.#order?.bytes ?? 0;
+    return this.#keyOrder?.bytes ?? 0;
   }
 
   /**
    * Calls `visit` for each item from the key `from` on, in the order of the bytes of their keys, until it returns
    * false. To be called when `order` has just returned true.
    */
-  inOrder(from: Buffer, visit: (item: StoredItem) => boolean): void {
-    this.#order?.read(from, (segment, at) => visit(new ItemInPlace(segment, at)));
+  forEachInKeyOrder(from: Buffer, visit: (item: StoredItem) => boolean): void {
+    this.#keyOrder?.read(from, (segment, at) => visit(new ItemInPlace(segment, at)));
   }
 
-  #bytesOf(key: string): Buffer {
+  #encodeKey(key: string): Buffer {
     for (let i = 0; i < key.length; i++) this.#keyBytes[i] = key.charCodeAt(i);
     return this.#keyBytes;
   }
 
   #itemAt(location: Location): ItemInPlace {
-    return new ItemInPlace(this.#memory.segmentOf(location), placeOf(location));
+    return new ItemInPlace(this.#memory.segmentOf(location), offsetOf(location));
   }
 
   /** Must be called before an item changes, if an open snapshot has not received it yet: gives the snapshot a copy. */
@@ -309,26 +314,26 @@ export class Store {
   /** Moves the item to a record of `size`. Of its value only what fits there is kept. */
   #move(item: ItemInPlace, size: number): void {
     const { segment, at, location } = item;
-    const target = this.#memory.room(size);
+    const target = this.#memory.reserve(size);
     target.copy(segment, at, size);
     item.segment = target;
     item.at = target.end;
-    this.#memory.taken(target, size);
+    this.#memory.commit(target, size);
     this.#table.moved(segment.word(at, Word.hash), location, item.location);
     this.#expiry.moved(target, item.at, item.location);
-    this.#order?.moved(target, item.at, location);
+    this.#keyOrder?.moved(target, item.at, location);
     this.#memory.free(segment, at);
   }
 
   #write(item: ItemInPlace, value: NewValue, flags: number, expiresAtMs: number, cas: Cas, nowMs: number): void {
     const { segment, at } = item;
     const { keyLength } = item;
-    const { bytes, start, end, isLong } = value;
-    if (isLong) segment.setLongValue(at, value.own ?? this.#copyOf(value, item.longValue));
-    else segment.dropLongValue(at);
+    const { bytes, start, end, isLarge: isLong } = value;
+    if (isLong) segment.setLargeValue(at, value.largeValue ?? this.#copyLargeValue(value, item.longValue));
+    else segment.dropLargeValue(at);
     segment.setWord(at, Word.valueLength, value.length);
     // Without tokens.
-    segment.setWord(at, Word.lengths, isLong ? keyLength | LONG : keyLength);
+    segment.setWord(at, Word.lengths, isLong ? keyLength | LARGE : keyLength);
     if (!isLong) copyBytes(bytes, start, end, segment.bytes, item.valueAt);
     item.flags = flags;
     item.cas = cas;
@@ -336,7 +341,7 @@ export class Store {
     this.#expiry.schedule(segment, at, item.location, expiresAtMs);
   }
 
-  #copyOf({ bytes, start, end }: NewValue, before: LongValue | null): LongValue {
-    return LongValue.copyOf(bytes, start, end, before, this.#iterator?.unusedValues ?? []);
+  #copyLargeValue({ bytes, start, end }: NewValue, previous: LargeValue | null): LargeValue {
+    return LargeValue.copyOf(bytes, start, end, previous, this.#iterator?.unusedValues ?? []);
   }
 }

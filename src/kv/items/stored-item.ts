@@ -1,16 +1,16 @@
 import { copyBytes } from '../../base/bytes.ts';
 import { casOf } from '../operations/meta.ts';
 import type { Cas, Item } from '../operations/operations.ts';
-import type { LongValue } from '../records/long-value.ts';
+import type { LargeValue } from '../records/long-value.ts';
 import { type Location, locationOf } from '../records/record-memory.ts';
-import { Double, KEY_LENGTH, LONG, RECORD_HEADER_BYTES, type Segment, Word } from '../records/segment.ts';
+import { DoubleField, KEY_LENGTH_MASK, LARGE, RECORD_HEADER_BYTES, type Segment, Word } from '../records/segment.ts';
 
 /** An item in the store. Only the store changes it, and it may do so with the next write. */
 export type StoredItem = Readonly<ItemInPlace>;
 
 const TWO_TO_32 = 0x1_0000_0000;
 const TOKENS_SHIFT = 8;
-const TOKENS = 0xff << TOKENS_SHIFT;
+const TOKENS_MASK = 0xff << TOKENS_SHIFT;
 
 /**
  * A record as an object, through which the store changes it. It is made when the item is looked for, and is of no use
@@ -21,7 +21,7 @@ export class ItemInPlace implements Item {
   /** Where in the segment the record begins, in bytes. */
   at: number;
   /** The long value that the item had when it was removed. */
-  removedValue: LongValue | null = null;
+  removedValue: LargeValue | null = null;
 
   constructor(segment: Segment, at: number) {
     this.segment = segment;
@@ -33,7 +33,7 @@ export class ItemInPlace implements Item {
   }
 
   get keyLength(): number {
-    return this.segment.word(this.at, Word.lengths) & KEY_LENGTH;
+    return this.segment.word(this.at, Word.lengths) & KEY_LENGTH_MASK;
   }
 
   /** Where the key begins in `segment.bytes`. */
@@ -55,9 +55,9 @@ export class ItemInPlace implements Item {
   }
 
   /** Null if the value is in the record. */
-  get longValue(): LongValue | null {
-    const isLong = (this.segment.word(this.at, Word.lengths) & LONG) !== 0;
-    return isLong ? (this.removedValue ?? this.segment.longValue(this.at)) : null;
+  get longValue(): LargeValue | null {
+    const isLarge = (this.segment.word(this.at, Word.lengths) & LARGE) !== 0;
+    return isLarge ? (this.removedValue ?? this.segment.largeValue(this.at)) : null;
   }
 
   /** The value, valid until the next command. */
@@ -91,20 +91,20 @@ export class ItemInPlace implements Item {
   }
 
   get expiresAtMs(): number {
-    return this.segment.doubles[(this.at >>> 3) + Double.expiresAtMs] as number;
+    return this.segment.doubles[(this.at >>> 3) + DoubleField.expiresAtMs] as number;
   }
 
   /** Only for an item that was removed. The time of any other is that of the expiry queue. */
   set expiresAtMs(expiresAtMs: number) {
-    this.segment.doubles[(this.at >>> 3) + Double.expiresAtMs] = expiresAtMs;
+    this.segment.doubles[(this.at >>> 3) + DoubleField.expiresAtMs] = expiresAtMs;
   }
 
   get accessedAtSeconds(): number {
-    return this.segment.doubles[(this.at >>> 3) + Double.accessedAtSeconds] as number;
+    return this.segment.doubles[(this.at >>> 3) + DoubleField.accessedAtSeconds] as number;
   }
 
   set accessedAtSeconds(seconds: number) {
-    this.segment.doubles[(this.at >>> 3) + Double.accessedAtSeconds] = seconds;
+    this.segment.doubles[(this.at >>> 3) + DoubleField.accessedAtSeconds] = seconds;
   }
 
   get cas(): Cas {
@@ -118,12 +118,12 @@ export class ItemInPlace implements Item {
   }
 
   get tokens(): number {
-    return (this.segment.word(this.at, Word.lengths) & TOKENS) >>> TOKENS_SHIFT;
+    return (this.segment.word(this.at, Word.lengths) & TOKENS_MASK) >>> TOKENS_SHIFT;
   }
 
   set tokens(tokens: number) {
     const lengths = this.segment.word(this.at, Word.lengths);
-    this.segment.setWord(this.at, Word.lengths, (lengths & ~TOKENS) | (tokens << TOKENS_SHIFT));
+    this.segment.setWord(this.at, Word.lengths, (lengths & ~TOKENS_MASK) | (tokens << TOKENS_SHIFT));
   }
 
   /**

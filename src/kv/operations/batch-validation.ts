@@ -1,4 +1,4 @@
-import { recentView } from '../../base/bytes.ts';
+import { cachedViewOf } from '../../base/bytes.ts';
 import { FIRST_LEVEL } from '../../base/versions.ts';
 import {
   BATCH_HEADER_BYTES,
@@ -30,7 +30,7 @@ export function validateBatch(bytes: Buffer, offset: number): BatchHeader {
  * Checks a command that came in parts as `validateBatch` does those of a batch. Returns the level that it needs; null
  * if it is malformed.
  */
-export function levelOfWhole(bytes: Buffer): number | null {
+export function levelOfAssembledCommand(bytes: Buffer): number | null {
   if (bytes[0] === Op.part) return null;
   try {
     return validateCommands(bytes, 0, bytes.length, 1, false, 0);
@@ -48,20 +48,20 @@ function validateCommands(
   isInTransaction: boolean,
   offset: number,
 ): number {
-  const view = recentView(bytes);
+  const view = cachedViewOf(bytes);
   let level = FIRST_LEVEL;
   let at = start;
-  for (let left = count; left > 0; left--) {
+  for (let remaining = count; remaining > 0; remaining--) {
     if (at + COMMAND_HEADER_BYTES > end) throw invalidBatch('ends within a command', offset);
     const head = view.getUint32(at, true);
     const op = head & 0xff;
     const keyLength = head >>> 8;
     const isInSession = op === Op.inSession;
-    const applied = isInSession && !isInTransaction ? opInSession(bytes, at, offset) : op;
-    const traits = traitsOfNumber(applied);
-    if (traits === undefined) throw invalidBatch(`has a command of unknown operation ${applied}`, offset);
-    if (!(isInTransaction ? traits.isInTransaction : traits.isAlone))
-      throw invalidBatch(`has a command of operation ${applied} where it can't be`, offset);
+    const effectiveOp = isInSession && !isInTransaction ? opInSession(bytes, at, offset) : op;
+    const traits = traitsOfNumber(effectiveOp);
+    if (traits === undefined) throw invalidBatch(`has a command of unknown operation ${effectiveOp}`, offset);
+    if (!(isInTransaction ? traits.isInTransaction : traits.isAllowedStandalone))
+      throw invalidBatch(`has a command of operation ${effectiveOp} where it can't be`, offset);
     // `keyLength` includes the 16 reserved bits, so this also refuses a command in which they are not zero.
     if (keyLength > KEY_BYTES_MAX) throw invalidBatch('has a key that is too long', offset);
     if (keyLength === 0 && traits.hasKey) throw invalidBatch('has a command without a key', offset);
@@ -70,15 +70,15 @@ function validateCommands(
     const valueAt = at + COMMAND_HEADER_BYTES + (isInSession ? SESSION_BLOCK_BYTES : 0) + keyLength;
     const valueLength = view.getUint32(at + 16, true);
     if (
-      applied === Op.part &&
+      effectiveOp === Op.part &&
       view.getUint32(at + 24, true) + valueLength > Math.min(view.getUint32(at + 20, true), COMMAND_BYTES_MAX)
     )
       throw invalidBatch('has a part that is not within its command', offset);
-    const innerCount = applied === Op.transaction ? view.getUint32(at + 24, true) : 0;
-    if (traits.hasBlock) validateMetaBlock(bytes, valueAt, valueLength, offset);
+    const innerCount = effectiveOp === Op.transaction ? view.getUint32(at + 24, true) : 0;
+    if (traits.hasMetaBlock) validateMetaBlock(bytes, valueAt, valueLength, offset);
     level = Math.max(level, traits.level, isInSession ? opTraits(op).level : FIRST_LEVEL);
     at = valueAt + valueLength;
-    if (applied === Op.transaction && at <= end)
+    if (effectiveOp === Op.transaction && at <= end)
       level = Math.max(level, validateCommands(bytes, valueAt, at, innerCount, true, offset));
   }
   if (at > end) throw invalidBatch('ends within a value', offset);
@@ -97,6 +97,6 @@ function opInSession(bytes: Buffer, at: number, offset: number): number {
 function validateMetaBlock(bytes: Buffer, blockStart: number, valueLength: number, offset: number): void {
   if (valueLength < META_BLOCK_BYTES) throw invalidBatch('has a meta command without its block', offset);
   if (blockStart + META_BLOCK_BYTES > bytes.length) throw invalidBatch('ends within a meta command', offset);
-  const fault = faultOfMetaBlock(bytes, blockStart);
-  if (fault !== '') throw invalidBatch(`has a meta command that ${fault}`, offset);
+  const problem = faultOfMetaBlock(bytes, blockStart);
+  if (problem !== '') throw invalidBatch(`has a meta command that ${problem}`, offset);
 }

@@ -164,6 +164,6 @@ export function writeBatchHeader(
 }
 
 /** The error for a batch that no builder makes. */
-export function invalidBatch(what: string, offset: number): RaftkvError {
-  return new RaftkvError('MESSAGE_INVALID', `the batch at byte ${offset} ${what}`);
+export function invalidBatch(problem: string, offset: number): RaftkvError {
+  return new RaftkvError('MESSAGE_INVALID', `the batch at byte ${offset} ${problem}`);
 }

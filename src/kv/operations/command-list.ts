@@ -13,14 +13,14 @@ import { Op, type SessionPlace, type WriteCommand } from './operations.ts';
 /** So many commands a transaction has at most: all are applied without a pause. */
 const TRANSACTION_COMMANDS_MAX = 1000;
 /** Keys and values may have so many bytes more than the largest item: room for others beside it. */
-const MORE_BYTES_MAX = 64 * 1024;
+const TRANSACTION_EXTRA_BYTES_MAX = 64 * 1024;
 
 /** Whether a transaction of `commands` has room for one more. */
 export function fitsTransaction(commands: CommandList, write: WriteCommand, itemBytesMax: number): boolean {
   const { keyStart, keyEnd, valueStart, valueEnd } = write;
   const bytesBefore = commands.length - commands.count * COMMAND_HEADER_BYTES;
   const bytes = bytesBefore + keyEnd - keyStart + valueEnd - valueStart;
-  return commands.count < TRANSACTION_COMMANDS_MAX && bytes <= itemBytesMax + MORE_BYTES_MAX;
+  return commands.count < TRANSACTION_COMMANDS_MAX && bytes <= itemBytesMax + TRANSACTION_EXTRA_BYTES_MAX;
 }
 
 /** Commands one after the other, encoded as in a batch (batch.ts). */
@@ -34,12 +34,12 @@ export class CommandList {
 
   /**
    * @param headroomBytes the number of bytes that stay free before the commands
-   * @param roomBytes for commands at first; there is always more if they need it
+   * @param capacityBytes for commands at first; there is always more if they need it
    */
-  constructor(headroomBytes: number, roomBytes: number) {
+  constructor(headroomBytes: number, capacityBytes: number) {
     this.#headroomBytes = headroomBytes;
     this.length = headroomBytes;
-    this.bytes = Buffer.allocUnsafeSlow(headroomBytes + roomBytes);
+    this.bytes = Buffer.allocUnsafeSlow(headroomBytes + capacityBytes);
     this.#view = viewOf(this.bytes);
   }
 
@@ -60,7 +60,7 @@ export class CommandList {
     if (end > this.bytes.length) this.#grow(end);
     const view = this.#view;
     view.setUint32(start, (session === null ? command.op : Op.inSession) | (keyLength << 8), true);
-    if (session !== null) this.#addPlace(start + COMMAND_HEADER_BYTES, session, command.op);
+    if (session !== null) this.#writeSessionBlock(start + COMMAND_HEADER_BYTES, session, command.op);
     view.setUint32(start + 4, command.flags, true);
     view.setFloat64(start + 8, command.exptimeSeconds, true);
     view.setUint32(start + 16, valueLength, true);
@@ -78,7 +78,7 @@ export class CommandList {
     this.count = 0;
   }
 
-  #addPlace(at: number, { sessionId, way, number }: SessionPlace, op: Op): void {
+  #writeSessionBlock(at: number, { sessionId, way, number }: SessionPlace, op: Op): void {
     writeUint64(this.bytes, sessionId, at);
     writeUint64(this.bytes, way, at + 8);
     writeUint64(this.bytes, number, at + 16);
@@ -88,11 +88,11 @@ export class CommandList {
   #grow(bytesNeeded: number): void {
     const grown = Buffer.allocUnsafeSlow(Math.max(bytesNeeded, this.bytes.length * 2));
     this.bytes.copy(grown, 0, 0, this.length);
-    this.use(grown);
+    this.setBuffer(grown);
   }
 
   /** Goes on in other memory, which has the same commands. */
-  protected use(bytes: Buffer): void {
+  protected setBuffer(bytes: Buffer): void {
     this.bytes = bytes;
     this.#view = viewOf(bytes);
   }
@@ -116,15 +116,15 @@ export class BatchBuilder extends CommandList {
   /** Returns the headroom and the batch in memory of its own, and begins an empty batch. */
   seal(proposer: number, sessionId: number, sequence: number, itemBytesMax: number, storeBytesMax: number): Buffer {
     const { bytes: scratch, length, count } = this;
-    const isKept = scratch.length <= SCRATCH_BYTES_KEPT_MAX;
+    const keepsScratch = scratch.length <= SCRATCH_BYTES_KEPT_MAX;
     // A buffer that is not kept needs no copy, if it is nearly full.
-    const isGivenAway = !isKept && length > scratch.length * 0.9;
-    const bytes = isGivenAway ? scratch.subarray(0, length) : Buffer.allocUnsafeSlow(length);
-    if (!isGivenAway) scratch.copy(bytes, 0, 0, length);
+    const returnsScratch = !keepsScratch && length > scratch.length * 0.9;
+    const bytes = returnsScratch ? scratch.subarray(0, length) : Buffer.allocUnsafeSlow(length);
+    if (!returnsScratch) scratch.copy(bytes, 0, 0, length);
     bytes.fill(0, 0, this.#headroomBytes);
     writeBatchHeader(bytes, this.#headroomBytes, proposer, sessionId, sequence, count, itemBytesMax, storeBytesMax);
     this.clear();
-    if (!isKept) this.use(Buffer.allocUnsafeSlow(SCRATCH_BYTES_INITIAL));
+    if (!keepsScratch) this.setBuffer(Buffer.allocUnsafeSlow(SCRATCH_BYTES_INITIAL));
     return bytes;
   }
 }

@@ -1,4 +1,4 @@
-import { recentView } from '../../base/bytes.ts';
+import { cachedViewOf } from '../../base/bytes.ts';
 import { readUint64 } from '../../base/uint64.ts';
 import { COMMAND_HEADER_BYTES, SESSION_BLOCK_BYTES } from './batch.ts';
 import { casOf } from './meta.ts';
@@ -23,7 +23,7 @@ export class CommandReader {
 
   /** Reads the command at `offset` and returns the offset of the next. */
   read(bytes: Buffer, offset: number): number {
-    const view = recentView(bytes);
+    const view = cachedViewOf(bytes);
     const head = view.getUint32(offset, true);
     const keyLength = (head >>> 8) & 0xff;
     this.op = (head & 0xff) as AppliedOp;
@@ -34,12 +34,12 @@ export class CommandReader {
     this.argLow = view.getUint32(offset + 24, true);
     this.keyStart = offset + COMMAND_HEADER_BYTES;
     this.sessionId = 0;
-    if ((head & 0xff) === Op.inSession) this.#readPlace(bytes, this.keyStart);
+    if ((head & 0xff) === Op.inSession) this.#readSessionBlock(bytes, this.keyStart);
     this.valueStart = this.keyStart + keyLength;
     return this.valueStart + this.valueLength;
   }
 
-  #readPlace(bytes: Buffer, at: number): void {
+  #readSessionBlock(bytes: Buffer, at: number): void {
     this.sessionId = readUint64(bytes, at);
     this.way = readUint64(bytes, at + 8);
     this.number = readUint64(bytes, at + 16);

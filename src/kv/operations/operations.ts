@@ -60,9 +60,9 @@ export interface OpTraits {
   readonly stores: boolean;
   readonly hasExptime: boolean;
   /** The value of the command begins with a block of further arguments (meta.ts). */
-  readonly hasBlock: boolean;
+  readonly hasMetaBlock: boolean;
   /** Where it may stand: alone in a batch, in a transaction (transactions.ts), or in both. */
-  readonly isAlone: boolean;
+  readonly isAllowedStandalone: boolean;
   readonly isInTransaction: boolean;
   /** The level of the cluster from which on the operation may be in the log (docs/versions.md). */
   readonly level: number;
@@ -72,32 +72,32 @@ const STORES: OpTraits = {
   hasKey: true,
   stores: true,
   hasExptime: true,
-  hasBlock: false,
-  isAlone: true,
+  hasMetaBlock: false,
+  isAllowedStandalone: true,
   isInTransaction: true,
   level: FIRST_LEVEL,
 };
 /** A thousand of them on one large value would stop every node for seconds. */
-const JOINS: OpTraits = { ...STORES, isInTransaction: false };
+const CONCATENATES: OpTraits = { ...STORES, isInTransaction: false };
 const KEY_ONLY: OpTraits = { ...STORES, stores: false, hasExptime: false };
-const SETS_TIME: OpTraits = { ...STORES, stores: false };
+const SETS_EXPIRY: OpTraits = { ...STORES, stores: false };
 const READS: OpTraits = { ...KEY_ONLY, isInTransaction: false };
 const NO_KEY: OpTraits = { ...READS, hasKey: false };
-const META: OpTraits = { ...SETS_TIME, hasBlock: true, isInTransaction: false };
+const META: OpTraits = { ...SETS_EXPIRY, hasMetaBlock: true, isInTransaction: false };
 const SESSION: OpTraits = { ...NO_KEY, level: 5 };
 
 const TRAITS: Readonly<Record<Op, OpTraits>> = {
   [Op.set]: STORES,
   [Op.add]: STORES,
   [Op.replace]: STORES,
-  [Op.append]: JOINS,
-  [Op.prepend]: JOINS,
+  [Op.append]: CONCATENATES,
+  [Op.prepend]: CONCATENATES,
   [Op.cas]: STORES,
   [Op.delete]: KEY_ONLY,
   [Op.incr]: KEY_ONLY,
   [Op.decr]: KEY_ONLY,
-  [Op.touch]: SETS_TIME,
-  [Op.getAndTouch]: { ...SETS_TIME, isInTransaction: false },
+  [Op.touch]: SETS_EXPIRY,
+  [Op.getAndTouch]: { ...SETS_EXPIRY, isInTransaction: false },
   [Op.flushAll]: NO_KEY,
   [Op.metaGet]: META,
   [Op.metaSet]: META,
@@ -109,7 +109,7 @@ const TRAITS: Readonly<Record<Op, OpTraits>> = {
   [Op.endSession]: SESSION,
   [Op.inSession]: SESSION,
   [Op.transaction]: { ...NO_KEY, level: 5 },
-  [Op.check]: { ...KEY_ONLY, isAlone: false, level: 5 },
+  [Op.check]: { ...KEY_ONLY, isAllowedStandalone: false, level: 5 },
   [Op.part]: { ...NO_KEY, level: 5 },
   [Op.put]: { ...STORES, level: 6 },
   [Op.putKeepTtl]: { ...STORES, level: 6 },
@@ -121,7 +121,7 @@ export function opTraits(op: Op): OpTraits {
 }
 
 export function isMetaOp(op: Op): op is MetaOp {
-  return TRAITS[op].hasBlock;
+  return TRAITS[op].hasMetaBlock;
 }
 
 export function isSessionOp(op: Op): op is SessionOp {
@@ -205,7 +205,7 @@ export interface Item {
 }
 
 /** The part of a result that only some operations have. */
-export type ResultDetail = MetaDetail | SessionDetail | CommitDetail | RefusalDetail;
+export type ResultDetail = MetaDetail | SessionDetail | CommitDetail | RejectionDetail;
 
 /** Of a metaGet or metaArithmetic that found or created its item. */
 export interface MetaDetail {
@@ -236,7 +236,7 @@ interface CommitDetail {
   readonly results: readonly Result[];
 }
 
-export interface RefusalDetail {
+export interface RejectionDetail {
   readonly kind: 'refusal';
   /** The first command of the transaction that was refused, counted from 1. */
   readonly position: number;

@@ -1,6 +1,6 @@
-import { PagedNumbers } from './paged-numbers.ts';
-import { type Location, NOWHERE, placeOf, type RecordMemory } from './record-memory.ts';
-import { Double, KEY_LENGTH, RECORD_HEADER_BYTES, type Segment, Word } from './segment.ts';
+import { PagedArray } from './paged-numbers.ts';
+import { type Location, NO_LOCATION, offsetOf, type RecordAllocator } from './record-memory.ts';
+import { DoubleField, KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, Word } from './segment.ts';
 
 /** The `queueIndex` of a record that never expires. */
 export const UNQUEUED = 0xffff_ffff;
@@ -14,14 +14,14 @@ export const UNQUEUED = 0xffff_ffff;
  * about, because replicas that loaded a snapshot have another heap than those that wrote it.
  */
 export class ExpiryQueue {
-  readonly #memory: RecordMemory;
-  readonly #locations = new PagedNumbers();
+  readonly #memory: RecordAllocator;
+  readonly #locations = new PagedArray();
   /**
    * When the record at the same index of `#locations` expires. Comparing these is faster than looking at each record.
    */
-  readonly #times = new PagedNumbers();
+  readonly #times = new PagedArray();
 
-  constructor(memory: RecordMemory) {
+  constructor(memory: RecordAllocator) {
     this.#memory = memory;
   }
 
@@ -37,16 +37,16 @@ export class ExpiryQueue {
   /** Sets the expiration time of a record; `Infinity` for never. */
   schedule(segment: Segment, at: number, location: Location, expiresAtMs: number): void {
     const index = segment.word(at, Word.queueIndex);
-    const time = (at >>> 3) + Double.expiresAtMs;
-    const wasAtMs = segment.doubles[time] as number;
-    segment.doubles[time] = expiresAtMs;
+    const expiryField = (at >>> 3) + DoubleField.expiresAtMs;
+    const previousExpiryMs = segment.doubles[expiryField] as number;
+    segment.doubles[expiryField] = expiresAtMs;
     if (index === UNQUEUED) {
       if (expiresAtMs !== Number.POSITIVE_INFINITY) this.#siftUp(location, expiresAtMs, this.#locations.length);
       return;
     }
-    if (expiresAtMs === wasAtMs) return;
+    if (expiresAtMs === previousExpiryMs) return;
     if (expiresAtMs === Number.POSITIVE_INFINITY) this.remove(segment, at);
-    else if (expiresAtMs < wasAtMs) this.#siftUp(location, expiresAtMs, index);
+    else if (expiresAtMs < previousExpiryMs) this.#siftUp(location, expiresAtMs, index);
     else this.#siftDown(location, expiresAtMs, index);
   }
 
@@ -71,7 +71,7 @@ export class ExpiryQueue {
 
   /** Returns the record that expires first; `NOWHERE` if none does. */
   first(): Location {
-    return this.#locations.length === 0 ? NOWHERE : this.#locations.at(0);
+    return this.#locations.length === 0 ? NO_LOCATION : this.#locations.at(0);
   }
 
   clear(): void {
@@ -109,7 +109,7 @@ export class ExpiryQueue {
   #place(location: Location, timeMs: number, index: number): void {
     this.#locations.set(index, location);
     this.#times.set(index, timeMs);
-    this.#memory.segmentOf(location).setWord(placeOf(location), Word.queueIndex, index);
+    this.#memory.segmentOf(location).setWord(offsetOf(location), Word.queueIndex, index);
   }
 
   /** Whether a record expires before the one at `index`. The keys are looked at only if the times are the same. */
@@ -119,11 +119,11 @@ export class ExpiryQueue {
   }
 
   /** In the order of the bytes; a key comes before those that begin with it. */
-  #hasLowerKey(one: Location, other: Location): boolean {
-    const [segment, otherSegment] = [this.#memory.segmentOf(one), this.#memory.segmentOf(other)];
-    const [at, otherAt] = [placeOf(one), placeOf(other)];
-    const length = segment.word(at, Word.lengths) & KEY_LENGTH;
-    const otherLength = otherSegment.word(otherAt, Word.lengths) & KEY_LENGTH;
+  #hasLowerKey(location: Location, otherLocation: Location): boolean {
+    const [segment, otherSegment] = [this.#memory.segmentOf(location), this.#memory.segmentOf(otherLocation)];
+    const [at, otherAt] = [offsetOf(location), offsetOf(otherLocation)];
+    const length = segment.word(at, Word.lengths) & KEY_LENGTH_MASK;
+    const otherLength = otherSegment.word(otherAt, Word.lengths) & KEY_LENGTH_MASK;
     for (let i = RECORD_HEADER_BYTES; i < RECORD_HEADER_BYTES + Math.min(length, otherLength); i++) {
       const difference = (segment.bytes[at + i] ?? 0) - (otherSegment.bytes[otherAt + i] ?? 0);
       if (difference !== 0) return difference < 0;

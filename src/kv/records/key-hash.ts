@@ -16,15 +16,15 @@ export interface HashSecret {
   readonly second: number;
 }
 
-let secretOfProcess: HashSecret = { first: 0, second: 0 };
+let processSecret: HashSecret = { first: 0, second: 0 };
 
 /** Sets the secret of the stores that are made from now on. To be called when a node starts, with random numbers. */
 export function setHashSecret(secret: HashSecret): void {
-  secretOfProcess = secret;
+  processSecret = secret;
 }
 
 export function hashSecret(): HashSecret {
-  return secretOfProcess;
+  return processSecret;
 }
 
 /**

@@ -1,5 +1,5 @@
-import { type Location, NOWHERE, placeOf, type RecordMemory } from './record-memory.ts';
-import { KEY_LENGTH, RECORD_HEADER_BYTES, Word } from './segment.ts';
+import { type Location, NO_LOCATION, offsetOf, type RecordAllocator } from './record-memory.ts';
+import { KEY_LENGTH_MASK, RECORD_HEADER_BYTES, Word } from './segment.ts';
 
 /**
  * The tables that the keys are spread over. A table that grows moves all its entries at once. One table of three
@@ -9,15 +9,15 @@ const SHARDS = 256;
 const SHARD_SHIFT = 24;
 const ENTRIES_INITIAL = 8;
 /** A table is between an eighth and three quarters full, unless it is as small as at the beginning. */
-const FULL_MAX = 0.75;
-const FULL_MIN = 0.125;
+const LOAD_FACTOR_MAX = 0.75;
+const LOAD_FACTOR_MIN = 0.125;
 
 /** Finds records by their keys: hash tables with linear probing. An entry is two words, the hash and the location. */
 export class KeyTable {
-  readonly #memory: RecordMemory;
+  readonly #memory: RecordAllocator;
   #shards: readonly Shard[] = emptyShards();
 
-  constructor(memory: RecordMemory) {
+  constructor(memory: RecordAllocator) {
     this.#memory = memory;
   }
 
@@ -25,8 +25,8 @@ export class KeyTable {
   find(hash: number, bytes: Uint8Array, start: number, end: number): Location {
     const { entries, mask } = this.#shardOf(hash);
     for (let at = hash & mask; ; at = (at + 1) & mask) {
-      const location = entries[2 * at + 1] ?? NOWHERE;
-      if (location === NOWHERE) return NOWHERE;
+      const location = entries[2 * at + 1] ?? NO_LOCATION;
+      if (location === NO_LOCATION) return NO_LOCATION;
       if (entries[2 * at] === hash && this.#hasKey(location, bytes, start, end)) return location;
     }
   }
@@ -57,10 +57,10 @@ export class KeyTable {
 
   #hasKey(location: Location, bytes: Uint8Array, start: number, end: number): boolean {
     const segment = this.#memory.segmentOf(location);
-    const at = placeOf(location);
-    if ((segment.word(at, Word.lengths) & KEY_LENGTH) !== end - start) return false;
-    const own = segment.bytes;
-    for (let i = start, j = at + RECORD_HEADER_BYTES; i < end; i++, j++) if (own[j] !== bytes[i]) return false;
+    const at = offsetOf(location);
+    if ((segment.word(at, Word.lengths) & KEY_LENGTH_MASK) !== end - start) return false;
+    const recordBytes = segment.bytes;
+    for (let i = start, j = at + RECORD_HEADER_BYTES; i < end; i++, j++) if (recordBytes[j] !== bytes[i]) return false;
     return true;
   }
 
@@ -86,29 +86,30 @@ class Shard {
   mask = 0;
 
   add(hash: number, location: Location): void {
-    if (this.count + 1 > FULL_MAX * (this.mask + 1)) this.#resize(Math.max(ENTRIES_INITIAL, 2 * (this.mask + 1)));
+    if (this.count + 1 > LOAD_FACTOR_MAX * (this.mask + 1))
+      this.#resize(Math.max(ENTRIES_INITIAL, 2 * (this.mask + 1)));
     this.count++;
     this.#put(hash, location);
   }
 
   replace(hash: number, from: Location, to: Location): void {
-    this.entries[2 * this.#placeOf(hash, from) + 1] = to;
+    this.entries[2 * this.#slotOf(hash, from) + 1] = to;
   }
 
   /** Moves the entries behind the gap up, as far as they may stand there, so that no search ends at the gap. */
   remove(hash: number, location: Location): void {
     const { entries, mask } = this;
-    let gap = this.#placeOf(hash, location);
-    for (let at = (gap + 1) & mask; entries[2 * at + 1] !== NOWHERE; at = (at + 1) & mask) {
-      const wanted = (entries[2 * at] ?? 0) & mask;
-      if (((at - wanted) & mask) < ((at - gap) & mask)) continue;
+    let gap = this.#slotOf(hash, location);
+    for (let at = (gap + 1) & mask; entries[2 * at + 1] !== NO_LOCATION; at = (at + 1) & mask) {
+      const homeSlot = (entries[2 * at] ?? 0) & mask;
+      if (((at - homeSlot) & mask) < ((at - gap) & mask)) continue;
       entries[2 * gap] = entries[2 * at] ?? 0;
-      entries[2 * gap + 1] = entries[2 * at + 1] ?? NOWHERE;
+      entries[2 * gap + 1] = entries[2 * at + 1] ?? NO_LOCATION;
       gap = at;
     }
-    entries[2 * gap + 1] = NOWHERE;
+    entries[2 * gap + 1] = NO_LOCATION;
     this.count--;
-    if (mask >= ENTRIES_INITIAL && this.count < FULL_MIN * (mask + 1)) this.#resize((mask + 1) / 2);
+    if (mask >= ENTRIES_INITIAL && this.count < LOAD_FACTOR_MIN * (mask + 1)) this.#resize((mask + 1) / 2);
   }
 
   clear(): void {
@@ -120,13 +121,13 @@ class Shard {
   locations(): Location[] {
     const locations: Location[] = [];
     for (let at = 1; at < this.entries.length; at += 2) {
-      const location = this.entries[at] ?? NOWHERE;
-      if (location !== NOWHERE) locations.push(location);
+      const location = this.entries[at] ?? NO_LOCATION;
+      if (location !== NO_LOCATION) locations.push(location);
     }
     return locations;
   }
 
-  #placeOf(hash: number, location: Location): number {
+  #slotOf(hash: number, location: Location): number {
     let at = hash & this.mask;
     while (this.entries[2 * at + 1] !== location) at = (at + 1) & this.mask;
     return at;
@@ -134,7 +135,7 @@ class Shard {
 
   #put(hash: number, location: Location): void {
     let at = hash & this.mask;
-    while (this.entries[2 * at + 1] !== NOWHERE) at = (at + 1) & this.mask;
+    while (this.entries[2 * at + 1] !== NO_LOCATION) at = (at + 1) & this.mask;
     this.entries[2 * at] = hash;
     this.entries[2 * at + 1] = location;
   }
@@ -144,8 +145,8 @@ class Shard {
     this.entries = new Uint32Array(2 * length);
     this.mask = length - 1;
     for (let i = 0; i < entries.length; i += 2) {
-      const location = entries[i + 1] ?? NOWHERE;
-      if (location !== NOWHERE) this.#put(entries[i] ?? 0, location);
+      const location = entries[i + 1] ?? NO_LOCATION;
+      if (location !== NO_LOCATION) this.#put(entries[i] ?? 0, location);
     }
   }
 }

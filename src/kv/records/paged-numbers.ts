@@ -9,7 +9,7 @@ const FIRST_PAGE_LENGTH = 16;
  * A list of numbers outside the heap that grows by pages. An array of JavaScript is copied when it grows, which takes
  * 50 ms for two million numbers.
  */
-export class PagedNumbers {
+export class PagedArray {
   length = 0;
   readonly #pages: Float64Array[] = [];
 
@@ -44,9 +44,9 @@ export class PagedNumbers {
     if (last === undefined) {
       this.#pages.push(new Float64Array(this.length === 0 ? FIRST_PAGE_LENGTH : PAGE_LENGTH));
     } else if (used === last.length) {
-      const whole = new Float64Array(PAGE_LENGTH);
-      whole.set(last);
-      this.#pages[this.length >>> PAGE_SHIFT] = whole;
+      const fullPage = new Float64Array(PAGE_LENGTH);
+      fullPage.set(last);
+      this.#pages[this.length >>> PAGE_SHIFT] = fullPage;
     }
     this.length++;
   }

@@ -7,10 +7,10 @@ import { DEAD, Segment, UNIT_BYTES, Word } from './segment.ts';
 export type Location = number;
 
 /** No record is there, because the first unit of a segment is not used. */
-export const NOWHERE: Location = 0;
+export const NO_LOCATION: Location = 0;
 
 const UNIT_SHIFT = 4;
-const NUMBER_SHIFT = 16;
+const SEGMENT_NUMBER_SHIFT = 16;
 const UNITS_MASK = 0xffff;
 const SEGMENT_BYTES = UNIT_BYTES * (UNITS_MASK + 1);
 /** Most state machines of a test or a simulation never have more. */
@@ -19,15 +19,15 @@ const FIRST_SEGMENT_BYTES = 64 * 1024;
 /**
  * The records of a segment are moved once dead ones take more than this part of the memory, and more than a segment.
  */
-const DEAD_PART_MAX = 0.2;
+const DEAD_FRACTION_MAX = 0.2;
 /**
  * For each byte that was written or freed, so many bytes of records are moved. If a fifth of the memory is dead, the
  * segment with most dead records is at most four fifths alive. So moving four bytes of it frees one.
  */
-const MOVED_PER_BYTE = 4;
+const COMPACTION_BYTES_PER_BYTE = 4;
 
 /** Records that have to be looked at: those from `at` to `end`. */
-export interface Walk {
+export interface SegmentCursor {
   readonly segment: Segment;
   at: number;
   readonly end: number;
@@ -38,40 +38,40 @@ export interface Walk {
  * If too much of the memory is dead, the live records of the segment with most dead ones have to move, a few with each
  * command, so that no command waits for many.
  */
-export class RecordMemory {
+export class RecordAllocator {
   /** By number; null for a segment that was dropped. */
   readonly #segments: (Segment | null)[] = [];
-  readonly #freeNumbers: number[] = [];
+  readonly #freeSegmentNumbers: number[] = [];
   #newest: Segment | null = null;
   /** The bytes of all records, and of those that are alive. */
   #usedBytes = 0;
   #liveBytes = 0;
   /** The segment whose records are being moved, and the next of them. */
-  #emptied: Segment | null = null;
-  #emptiedTo = 0;
+  #compacting: Segment | null = null;
+  #compactionOffset = 0;
   /** So many bytes are still to be moved for what was written and freed. */
-  #owedBytes = 0;
+  #compactionDebtBytes = 0;
 
   /** Begins to look at all records that there are now. */
-  walks(): Walk[] {
+  createCursors(): SegmentCursor[] {
     const segments = this.#segments.filter((segment) => segment !== null);
     return segments.map((segment) => ({ segment, at: segment.start, end: segment.end }));
   }
 
   segmentOf(location: Location): Segment {
     // The caller has the location of a live record, so its segment is there.
-    return this.#segments[location >>> NUMBER_SHIFT] as Segment;
+    return this.#segments[location >>> SEGMENT_NUMBER_SHIFT] as Segment;
   }
 
   /**
    * Returns a segment that has room for `size` bytes behind its `end`.
    * The caller writes a record there and calls `taken`.
    */
-  room(size: number): Segment {
+  reserve(size: number): Segment {
     const newest = this.#newest;
     if (newest !== null && newest.end + size <= newest.bytes.length) return newest;
     const isFirst = newest === null && size <= FIRST_SEGMENT_BYTES / 2;
-    const number = this.#freeNumbers.pop() ?? this.#segments.length;
+    const number = this.#freeSegmentNumbers.pop() ?? this.#segments.length;
     const segment = new Segment(number, isFirst ? FIRST_SEGMENT_BYTES : SEGMENT_BYTES);
     segment.start = UNIT_BYTES;
     segment.end = UNIT_BYTES;
@@ -82,7 +82,7 @@ export class RecordMemory {
   }
 
   /** A record was written behind the end of the segment that `room` returned. */
-  taken(segment: Segment, size: number): void {
+  commit(segment: Segment, size: number): void {
     segment.end += size;
     segment.liveBytes += size;
     this.#usedBytes += size;
@@ -93,7 +93,7 @@ export class RecordMemory {
   free(segment: Segment, at: number): void {
     const size = segment.word(at, Word.size);
     const lengths = segment.word(at, Word.lengths);
-    segment.dropLongValue(at);
+    segment.dropLargeValue(at);
     segment.setWord(at, Word.lengths, lengths | DEAD);
     segment.liveBytes -= size;
     this.#liveBytes -= size;
@@ -104,16 +104,16 @@ export class RecordMemory {
    * Frees all records. With `keepsBytes` their bytes stay as they are. Otherwise the memory of the newest segment is
    * used again, because thousands of commands may each clear a store of a few items.
    */
-  clear(keepsBytes: boolean): void {
+  clear(preservesBytes: boolean): void {
     const newest = this.#newest;
     for (const segment of this.#segments) if (segment !== null && segment !== newest) this.#drop(segment);
-    if (newest !== null && keepsBytes && newest.longValues.length > 0) {
+    if (newest !== null && preservesBytes && newest.largeValues.length > 0) {
       // Its long values would stay in memory with it.
       this.#drop(newest);
       this.#newest = null;
     } else if (newest !== null) {
-      if (!keepsBytes) newest.end = UNIT_BYTES;
-      newest.longValues.length = 0;
+      if (!preservesBytes) newest.end = UNIT_BYTES;
+      newest.largeValues.length = 0;
       newest.start = newest.end;
       newest.liveBytes = 0;
     }
@@ -122,63 +122,63 @@ export class RecordMemory {
   }
 
   /** Bytes were written or freed by a command: if much is dead, as many times more are to be moved. */
-  owe(bytes: number): void {
+  addCompactionDebt(bytes: number): void {
     const deadBytes = this.#usedBytes - this.#liveBytes;
-    if (deadBytes > SEGMENT_BYTES && deadBytes > DEAD_PART_MAX * this.#usedBytes) {
-      this.#owedBytes += MOVED_PER_BYTE * bytes;
+    if (deadBytes > SEGMENT_BYTES && deadBytes > DEAD_FRACTION_MAX * this.#usedBytes) {
+      this.#compactionDebtBytes += COMPACTION_BYTES_PER_BYTE * bytes;
     }
   }
 
-  get owesMoves(): boolean {
-    return this.#owedBytes > 0;
+  get needsCompaction(): boolean {
+    return this.#compactionDebtBytes > 0;
   }
 
   /** Calls `move` for live records that have to move to another segment, until that is enough for now. */
-  moveSome(move: (segment: Segment, at: number) => void): void {
-    while (this.#owedBytes > 0) {
-      const segment = this.#emptied;
-      if (segment === null || segment.liveBytes === 0 || this.#emptiedTo >= segment.end) {
-        if (!this.#beginEmptying()) return;
+  compactStep(move: (segment: Segment, at: number) => void): void {
+    while (this.#compactionDebtBytes > 0) {
+      const segment = this.#compacting;
+      if (segment === null || segment.liveBytes === 0 || this.#compactionOffset >= segment.end) {
+        if (!this.#selectSegmentToCompact()) return;
         continue;
       }
-      const at = this.#emptiedTo;
+      const at = this.#compactionOffset;
       const size = segment.word(at, Word.size);
-      this.#emptiedTo += size;
+      this.#compactionOffset += size;
       const isDead = (segment.word(at, Word.lengths) & DEAD) !== 0;
-      this.#owedBytes -= isDead ? UNIT_BYTES : size;
+      this.#compactionDebtBytes -= isDead ? UNIT_BYTES : size;
       if (!isDead) move(segment, at);
     }
   }
 
   /** Chooses the segment with most dead bytes. Returns false if there is none. */
-  #beginEmptying(): boolean {
-    let most = 0;
-    this.#emptied = null;
+  #selectSegmentToCompact(): boolean {
+    let mostDeadBytes = 0;
+    this.#compacting = null;
     for (const segment of this.#segments) {
       if (segment === null || segment === this.#newest) continue;
       const deadBytes = segment.end - segment.start - segment.liveBytes;
-      if (deadBytes <= most) continue;
-      most = deadBytes;
-      this.#emptied = segment;
-      this.#emptiedTo = segment.start;
+      if (deadBytes <= mostDeadBytes) continue;
+      mostDeadBytes = deadBytes;
+      this.#compacting = segment;
+      this.#compactionOffset = segment.start;
     }
-    if (this.#emptied === null) this.#owedBytes = 0;
-    return this.#emptied !== null;
+    if (this.#compacting === null) this.#compactionDebtBytes = 0;
+    return this.#compacting !== null;
   }
 
   #drop(segment: Segment): void {
     this.#usedBytes -= segment.end - segment.start;
     this.#segments[segment.number] = null;
-    this.#freeNumbers.push(segment.number);
-    if (this.#emptied === segment) this.#emptied = null;
+    this.#freeSegmentNumbers.push(segment.number);
+    if (this.#compacting === segment) this.#compacting = null;
   }
 }
 
 export function locationOf(segment: Segment, at: number): Location {
-  return ((segment.number << NUMBER_SHIFT) | (at >>> UNIT_SHIFT)) >>> 0;
+  return ((segment.number << SEGMENT_NUMBER_SHIFT) | (at >>> UNIT_SHIFT)) >>> 0;
 }
 
 /** Returns where in its segment a record is, in bytes. */
-export function placeOf(location: Location): number {
+export function offsetOf(location: Location): number {
   return (location & UNITS_MASK) << UNIT_SHIFT;
 }

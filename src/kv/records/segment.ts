@@ -1,4 +1,4 @@
-import type { LongValue } from './long-value.ts';
+import type { LargeValue } from './long-value.ts';
 
 /**
  * The memory of the items: records in segments of bytes. To the garbage collector a segment is one object, however many
@@ -45,23 +45,23 @@ export const Word = {
   queueIndex: 6,
   casHigh: 7,
   casLow: 8,
-  longIndex: 9,
+  largeValueIndex: 9,
 } as const;
 
 /** The places of the fields of 8 bytes, counted in doubles. */
-export const Double = { expiresAtMs: 5, accessedAtSeconds: 6 } as const;
+export const DoubleField = { expiresAtMs: 5, accessedAtSeconds: 6 } as const;
 
 /** In the word `lengths`: the bits of the length of the key. */
-export const KEY_LENGTH = 0xff;
+export const KEY_LENGTH_MASK = 0xff;
 /** In the word `lengths`: the record was freed. */
 export const DEAD = 0x1_0000;
 /** In the word `lengths`: the value is in `Segment.longValues`. */
-export const LONG = 0x2_0000;
+export const LARGE = 0x2_0000;
 
 export const UNIT_BYTES = 16;
 
 /** The `longIndex` of a record that never had a long value. */
-export const NO_LONG_VALUE = 0xffff_ffff;
+export const NO_LARGE_VALUE = 0xffff_ffff;
 
 export class Segment {
   /** The upper part of the locations of its records. */
@@ -69,7 +69,7 @@ export class Segment {
   readonly bytes: Buffer;
   readonly words: Uint32Array;
   readonly doubles: Float64Array;
-  readonly longValues: (LongValue | null)[] = [];
+  readonly largeValues: (LargeValue | null)[] = [];
   /** The records are from `start` to `end`. What is before `start` was there before the store was cleared. */
   start = 0;
   end = 0;
@@ -94,23 +94,23 @@ export class Segment {
   }
 
   /** Returns null if the value of the record at `at` is not long. */
-  longValue(at: number): LongValue | null {
-    return this.longValues[this.word(at, Word.longIndex)] ?? null;
+  largeValue(at: number): LargeValue | null {
+    return this.largeValues[this.word(at, Word.largeValueIndex)] ?? null;
   }
 
   /**
    * Sets the long value of the record at `at`; null for none. It keeps
    * its place in `longValues`, so that many writes need only one.
    */
-  setLongValue(at: number, value: LongValue | null): void {
-    const index = this.word(at, Word.longIndex);
-    if (index === NO_LONG_VALUE) this.setWord(at, Word.longIndex, this.longValues.push(value) - 1);
-    else this.longValues[index] = value;
+  setLargeValue(at: number, value: LargeValue | null): void {
+    const index = this.word(at, Word.largeValueIndex);
+    if (index === NO_LARGE_VALUE) this.setWord(at, Word.largeValueIndex, this.largeValues.push(value) - 1);
+    else this.largeValues[index] = value;
   }
 
   /** Frees the long value of the record at `at`, if it has one. */
-  dropLongValue(at: number): void {
-    if ((this.word(at, Word.lengths) & LONG) !== 0) this.setLongValue(at, null);
+  dropLargeValue(at: number): void {
+    if ((this.word(at, Word.lengths) & LARGE) !== 0) this.setLargeValue(at, null);
   }
 
   /** Copies a record behind the end of this segment. Only its first `size` bytes: it is to be as long there. */
@@ -118,8 +118,8 @@ export class Segment {
     const at = this.end;
     from.bytes.copy(this.bytes, at, recordAt, recordAt + Math.min(size, from.word(recordAt, Word.size)));
     this.setWord(at, Word.size, size);
-    this.setWord(at, Word.longIndex, NO_LONG_VALUE);
-    if ((from.word(recordAt, Word.lengths) & LONG) !== 0) this.setLongValue(at, from.longValue(recordAt));
+    this.setWord(at, Word.largeValueIndex, NO_LARGE_VALUE);
+    if ((from.word(recordAt, Word.lengths) & LARGE) !== 0) this.setLargeValue(at, from.largeValue(recordAt));
   }
 }
 

@@ -86,7 +86,7 @@ describe('a copy', () => {
       };
       const copies = Array.from({ length: 5 }, begin);
       for (let nowMs = 1; nowMs < 2500; nowMs++) {
-        store.changes.begin(nowMs);
+        store.changes.startEntry(nowMs);
         for (let i = below(4); i > 0; i--) change(writer, below, nowMs);
         if (below(200) === 0) store.dropUnusedOrder();
         const index = below(5);
@@ -109,9 +109,9 @@ describe('a copy', () => {
   it('goes on from the changes that it has seen, and begins again if they were forgotten', () => {
     const writer = new StoreWriter();
     const { store } = writer;
-    store.changes.begin(1);
+    store.changes.startEntry(1);
     for (const key of ['a', 'b', 'c']) writer.set(key, '1');
-    store.changes.begin(2);
+    store.changes.startEntry(2);
     writer.set('b', '2');
     writer.remove('c');
     const items = new Items();
@@ -152,7 +152,7 @@ describe('the order of the keys', () => {
     }
     while (!writer.store.order(100));
     const keys: string[] = [];
-    writer.store.inOrder(Buffer.alloc(0), (item) => keys.push(item.key) > 0);
+    writer.store.forEachInKeyOrder(Buffer.alloc(0), (item) => keys.push(item.key) > 0);
     expect(keys).toEqual([...writer.content().keys()].toSorted());
   });
 
@@ -172,7 +172,7 @@ describe('the order of the keys', () => {
         if (!isComplete || below(1000) > 0) continue;
         const keys: string[] = [];
         const from = `${below(5000)}`;
-        store.inOrder(Buffer.from(from), (item) => keys.push(item.key) > 0);
+        store.forEachInKeyOrder(Buffer.from(from), (item) => keys.push(item.key) > 0);
         const all = [...store.entries()].map(([name]) => name);
         expect(keys).toEqual(all.filter((name) => name >= from).toSorted());
       }
@@ -205,7 +205,7 @@ describe('a page', () => {
   it('finds the first item after a pause, also one that has come to where there was none', () => {
     const writer = new StoreWriter();
     const { store } = writer;
-    store.changes.begin(1);
+    store.changes.startEntry(1);
     for (const key of ['b1', 'b2', 'b3', 'b9']) writer.set(key, '', key === 'b9' ? 100 : 5);
     const from = Buffer.from('b2');
     const passed = { next: Buffer.from('b9'), at: store.changes.end };

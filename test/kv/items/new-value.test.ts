@@ -24,7 +24,7 @@ class Joined {
 
   join(isPrepend: boolean, bytes: Buffer, start: number, end: number): void {
     const { item } = this;
-    this.#store.update(item, this.#value.ofJoined(item, isPrepend, bytes, start, end), 0, NEVER, 1, 0);
+    this.#store.update(item, this.#value.ofConcatenation(item, isPrepend, bytes, start, end), 0, NEVER, 1, 0);
   }
 }
 

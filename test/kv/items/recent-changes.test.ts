@@ -31,7 +31,7 @@ describe('the recent changes', () => {
     const log: string[][] = [];
     let forgottenOnce = false;
     for (let index = 1; index <= 1500; index++) {
-      changes.begin(index);
+      changes.startEntry(index);
       // Some entries have more than a block.
       const keys = Array.from({ length: below(20) === 0 ? below(900) : below(40) }, (_, i) =>
         `${index}-${i}-`.padEnd(200 + below(51), '\xfe').slice(0, 250),
@@ -58,23 +58,23 @@ describe('the recent changes', () => {
 
   it('knows all of an entry or nothing when its first changes were overwritten', () => {
     const changes = new RecentChanges();
-    changes.begin(1);
+    changes.startEntry(1);
     add(changes, 'first');
-    changes.begin(2);
+    changes.startEntry(2);
     const offset = changes.end;
     const key = 'k'.repeat(250);
     for (let i = 0; changes.has(offset); i++) add(changes, `${i}`.padStart(250, key));
     // Most of entry 2 is still there.
     expect(changes.behind(1)).toBeNull();
     expect(changes.behind(2)).toBe(changes.end);
-    changes.begin(3);
+    changes.startEntry(3);
     add(changes, 'last');
     expect(keysFrom(changes, changes.behind(2) ?? Number.NaN)).toEqual(['last']);
   });
 
   it('goes on from a change that was not taken', () => {
     const changes = new RecentChanges();
-    changes.begin(5);
+    changes.startEntry(5);
     for (const key of ['a', 'b', 'c']) add(changes, key);
     let at = changes.behind(4) ?? Number.NaN;
     for (const key of ['a', 'b', 'c']) {
@@ -91,13 +91,13 @@ describe('the recent changes', () => {
 
   it('forgets everything, for those at its end, too', () => {
     const changes = new RecentChanges();
-    changes.begin(1);
+    changes.startEntry(1);
     add(changes, 'a');
     const { end } = changes;
     changes.forget();
     expect(changes.has(end)).toBe(false);
     expect(changes.has(changes.end)).toBe(true);
-    changes.begin(9);
+    changes.startEntry(9);
     add(changes, 'b');
     expect(changes.behind(7)).toBeNull();
     expect(keysFrom(changes, changes.behind(8) ?? Number.NaN)).toEqual(['b']);

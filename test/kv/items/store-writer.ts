@@ -9,7 +9,7 @@ export class StoreWriter {
   readonly #value = new NewValue();
 
   set(key: string, value: string, expiresAtMs = NEVER): void {
-    this.store.moveSome();
+    this.store.compactStep();
     const item = this.store.get(key);
     const bytes = Buffer.from(key, 'latin1');
     const newValue = this.#value.ofBytes(Buffer.from(value, 'latin1'), 0, value.length);
@@ -18,7 +18,7 @@ export class StoreWriter {
   }
 
   remove(key: string): void {
-    this.store.moveSome();
+    this.store.compactStep();
     const item = this.store.get(key);
     if (item !== undefined) this.store.remove(item);
   }

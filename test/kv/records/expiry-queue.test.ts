@@ -1,28 +1,28 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { ExpiryQueue, UNQUEUED } from '../../../src/kv/records/expiry-queue.ts';
-import { locationOf, placeOf, RecordMemory } from '../../../src/kv/records/record-memory.ts';
-import { Double, RECORD_HEADER_BYTES, recordSize, Word } from '../../../src/kv/records/segment.ts';
+import { locationOf, offsetOf, RecordAllocator } from '../../../src/kv/records/record-memory.ts';
+import { DoubleField, RECORD_HEADER_BYTES, recordSize, Word } from '../../../src/kv/records/segment.ts';
 import { sampleOf } from '../../support/sweep.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 
 /** A queue, and the records that it may contain. */
 class Queued {
-  readonly #memory = new RecordMemory();
+  readonly #memory = new RecordAllocator();
   readonly queue = new ExpiryQueue(this.#memory);
 
   record(key: string) {
     const { queue } = this;
     const size = recordSize(key.length);
-    const segment = this.#memory.room(size);
+    const segment = this.#memory.reserve(size);
     const at = segment.end;
     segment.setWord(at, Word.size, size);
     segment.setWord(at, Word.lengths, key.length);
     segment.setWord(at, Word.queueIndex, UNQUEUED);
-    segment.doubles[at / 8 + Double.expiresAtMs] = NEVER;
+    segment.doubles[at / 8 + DoubleField.expiresAtMs] = NEVER;
     segment.bytes.write(key, at + RECORD_HEADER_BYTES, 'latin1');
-    this.#memory.taken(segment, size);
+    this.#memory.commit(segment, size);
     return {
       key,
       schedule: (expiresAtMs: number) => queue.schedule(segment, at, locationOf(segment, at), expiresAtMs),
@@ -37,7 +37,7 @@ class Queued {
     while (this.queue.earliestMs <= nowMs) {
       const location = this.queue.first();
       const segment = this.#memory.segmentOf(location);
-      const at = placeOf(location);
+      const at = offsetOf(location);
       const keyAt = at + RECORD_HEADER_BYTES;
       due.push(segment.bytes.toString('latin1', keyAt, keyAt + segment.word(at, Word.lengths)));
       this.queue.remove(segment, at);

@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
-import { LongValue } from '../../../src/kv/records/long-value.ts';
+import { LargeValue } from '../../../src/kv/records/long-value.ts';
 
 const filled = (length: number, byte: string): Buffer => Buffer.alloc(length, byte);
-const replaced = (before: LongValue, length: number): LongValue =>
-  LongValue.copyOf(filled(length, 'n'), 0, length, before, []);
+const replaced = (before: LargeValue, length: number): LargeValue =>
+  LargeValue.copyOf(filled(length, 'n'), 0, length, before, []);
 
 describe('a long value', () => {
   it('takes the memory of the value before if it fits and leaves little of it unused', () => {
-    const value = LongValue.of(filled(20_000, 'o'));
+    const value = LargeValue.of(filled(20_000, 'o'));
     const takes = [20_000, 19_000, 20_001, 10_000].map(
       (length) => replaced(value, length).bytes.buffer === value.bytes.buffer,
     );
@@ -15,10 +15,10 @@ describe('a long value', () => {
   });
 
   it('does not change once it is shared, if another is joined to it or replaces it', () => {
-    const first = LongValue.of(filled(20_000, 'o')).join(false, filled(1, '1'), 0, 1);
+    const first = LargeValue.of(filled(20_000, 'o')).concat(false, filled(1, '1'), 0, 1);
     const shared = first.share();
     const asItWas = Buffer.from(shared);
-    const joined = first.join(true, filled(9, '2'), 0, 9).join(false, filled(9, '3'), 0, 9);
+    const joined = first.concat(true, filled(9, '2'), 0, 9).concat(false, filled(9, '3'), 0, 9);
     // There was room for the joined bytes in the same memory.
     expect(joined.bytes.buffer).toBe(shared.buffer);
     const last = replaced(joined, 20_000);

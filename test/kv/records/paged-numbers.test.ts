@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { PagedNumbers } from '../../../src/kv/records/paged-numbers.ts';
+import { PagedArray } from '../../../src/kv/records/paged-numbers.ts';
 
 describe('a list of numbers in pages', () => {
   it('keeps each number while it grows and shrinks over several pages', () => {
-    const numbers = new PagedNumbers();
+    const numbers = new PagedArray();
     for (const length of [10, 20_000, 8191, 8193, 0, 30_000]) {
       while (numbers.length < length) numbers.set(numbers.length, numbers.length + 0.5);
       const popped: number[] = [];

@@ -1,31 +1,31 @@
 import { describe, expect, it } from 'vitest';
-import { LongValue } from '../../../src/kv/records/long-value.ts';
-import { RecordMemory } from '../../../src/kv/records/record-memory.ts';
-import { LONG, NO_LONG_VALUE, type Segment, Word } from '../../../src/kv/records/segment.ts';
+import { LargeValue } from '../../../src/kv/records/long-value.ts';
+import { RecordAllocator } from '../../../src/kv/records/record-memory.ts';
+import { LARGE, NO_LARGE_VALUE, type Segment, Word } from '../../../src/kv/records/segment.ts';
 
 const RECORD_BYTES = 16 * 1024;
 
-function take(memory: RecordMemory, longText = ''): { segment: Segment; at: number } {
-  const segment = memory.room(RECORD_BYTES);
+function take(memory: RecordAllocator, longText = ''): { segment: Segment; at: number } {
+  const segment = memory.reserve(RECORD_BYTES);
   const at = segment.end;
   segment.setWord(at, Word.size, RECORD_BYTES);
-  segment.setWord(at, Word.lengths, longText === '' ? 0 : LONG);
-  segment.setWord(at, Word.longIndex, NO_LONG_VALUE);
-  if (longText !== '') segment.setLongValue(at, LongValue.of(Buffer.from(longText)));
-  memory.taken(segment, RECORD_BYTES);
+  segment.setWord(at, Word.lengths, longText === '' ? 0 : LARGE);
+  segment.setWord(at, Word.largeValueIndex, NO_LARGE_VALUE);
+  if (longText !== '') segment.setLargeValue(at, LargeValue.of(Buffer.from(longText)));
+  memory.commit(segment, RECORD_BYTES);
   return { segment, at };
 }
 
 describe('the memory of the records', () => {
   it('has records moved once a fifth of it is dead, also if it was cleared during a snapshot before', () => {
-    const memory = new RecordMemory();
+    const memory = new RecordAllocator();
     for (let i = 0; i < 60; i++) take(memory, 'a long value');
     memory.clear(true);
     const records = Array.from({ length: 400 }, () => take(memory));
-    memory.owe(1);
-    expect(memory.owesMoves).toBe(false);
+    memory.addCompactionDebt(1);
+    expect(memory.needsCompaction).toBe(false);
     for (const [i, { segment, at }] of records.entries()) if (i % 4 === 0) memory.free(segment, at);
-    memory.owe(1);
-    expect(memory.owesMoves).toBe(true);
+    memory.addCompactionDebt(1);
+    expect(memory.needsCompaction).toBe(true);
   });
 });

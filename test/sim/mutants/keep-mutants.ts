@@ -15,7 +15,7 @@ export const keepMutants: readonly Mutant[] = [
     name: 'kept-ttl-rounded',
     fault: 'rounds a kept TTL up to whole seconds, so an item that is updated often never expires',
     file: 'kv/classic-commands.ts',
-    within: '#refuseSet',
+    within: '#prepareSet',
     find: 'keepsTtl ? item.expiresAtMs :',
     replace: 'keepsTtl ? this.nowMs + Math.ceil((item.expiresAtMs - this.nowMs) / 1000) * 1000 :',
     test: 'test/client/keep.test.ts',

@@ -25,7 +25,7 @@ export const partMutants: readonly Mutant[] = [
     name: 'part-out-of-place',
     fault: 'takes a part that does not continue what has come',
     file: 'kv/sessions.ts',
-    within: 'gather',
+    within: 'addPart',
     find: ' || unfinished.length !== offset',
     replace: '',
     test,

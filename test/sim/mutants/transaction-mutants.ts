@@ -7,9 +7,9 @@ export const transactionMutants: readonly Mutant[] = [
     fault: 'does the first command of a transaction though a later one is refused',
     file: 'kv/transactions.ts',
     within: 'execute',
-    find: 'const refusal = this.#refuse(payload, start, end, limits);',
-    replace: `const refusal = this.#refuse(payload, start, end, limits);
-      if (refusal !== null && refusal.position !== 1)
+    find: 'const rejection = this.#validate(payload, start, end, limits);',
+    replace: `const rejection = this.#validate(payload, start, end, limits);
+      if (rejection !== null && rejection.position !== 1)
         this.#perform(payload, start, this.#command.read(payload, start), limits);`,
   },
   {
@@ -17,9 +17,9 @@ export const transactionMutants: readonly Mutant[] = [
     fault: 'applies a transaction of a session again when a copy of it comes',
     file: 'kv/command-executor.ts',
     within: 'execute',
-    find: 'if (answer !== null) return this.#answer(answer);',
+    find: 'if (cached !== null) return this.#replayCachedResult(cached);',
     replace:
-      "if (answer !== null && (op !== Op.transaction || !answer.code.endsWith('ommitted'))) return this.#answer(answer);",
+      "if (cached !== null && (op !== Op.transaction || !cached.code.endsWith('ommitted'))) return this.#replayCachedResult(cached);",
   },
   {
     name: 'transaction-with-several-uniques',
@@ -42,9 +42,9 @@ export const transactionMutants: readonly Mutant[] = [
     name: 'room-for-each-only',
     fault: 'begins a transaction whose commands have room one by one, but not together',
     file: 'kv/transactions.ts',
-    within: '#refuse',
-    find: 'growth += this.#classic.growth;',
-    replace: 'growth = this.#classic.growth;',
+    within: '#validate',
+    find: 'growthBytes += this.#classic.growthBytes;',
+    replace: 'growthBytes = this.#classic.growthBytes;',
     test: 'test/kv/transactions.test.ts',
   },
 ];
