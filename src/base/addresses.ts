@@ -4,45 +4,45 @@ import { RaftkvError } from './errors.ts';
 import type { Logger } from './logger.ts';
 import { lookupHost } from './names.ts';
 
-/** How addresses are written and checked, and how a port begins to listen at one. */
+/** Formats and validates network addresses, checks the origin of HTTP requests, and binds listening ports. */
 
-/** `host:port`, with an IPv6 address in brackets. */
+/** Formats `host:port`, with an IPv6 address in brackets. */
 export function hostAndPort(host: string, port: number): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** The longest DNS name. */
+/** The maximum length of a DNS name. */
 const HOST_LENGTH_MAX = 253;
 const HOST_NAME = /^[A-Za-z0-9]([A-Za-z0-9_-]*[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9_-]*[A-Za-z0-9])?)*$/;
-/** A number with dots that is no address is a typing error, not a name. */
+/** Digits and dots that do not form an IP address are a typo, not a host name. */
 const NUMBERS_ONLY = /^[0-9.]+$/;
 
-/** Whether `text` is an IP address, or can be a host name. */
+/** Whether `text` is an IP address or a syntactically valid host name. */
 export function isHost(text: string): boolean {
   return text.length <= HOST_LENGTH_MAX && (isIP(text) !== 0 || (HOST_NAME.test(text) && !NUMBERS_ONLY.test(text)));
 }
 
 /**
- * Whether `host` stands for all addresses of a machine, as 0.0.0.0 and :: do. A server may listen there, but a node
- * that dials it reaches itself.
+ * Whether `host` is a wildcard address such as 0.0.0.0 or ::. A server can listen on it, but a node that connects to it
+ * reaches itself.
  */
 export function isWildcard(host: string): boolean {
   return /^(0+(\.0+){0,3}|[0:]*::?[0:]*)$/.test(host);
 }
 
 /**
- * Whether the fields `Origin` and `Sec-Fetch-Site` say that a page of another server has made the request. A browser
- * tells where it comes from, and a page cannot change that. `none` is an address that a person has typed, `same-origin`
- * a page of this port.
+ * Whether the `Origin` and `Sec-Fetch-Site` headers show that a web page from another origin made the request. Browsers
+ * set these headers, and pages cannot forge them. `none` means that the user typed the URL, and `same-origin` means a
+ * page served by this port.
  */
 export function isFromWebPage(origin: string | undefined, site: string | undefined): boolean {
   return origin !== undefined || (site !== undefined && site !== 'none' && site !== 'same-origin');
 }
 
 /**
- * Whether the field `Host` of a request names this server. A page can have the name of its own server point to this
- * port, and so read the answers (DNS rebinding). The browser then sends that name as `Host`. It is absent only in
- * HTTP/1.0, which no browser speaks.
+ * Whether a request's `Host` header names this server. This defends against DNS rebinding, in which a page points its
+ * own domain at this port to read the responses; the browser then sends that domain as `Host`. The header is absent
+ * only in HTTP/1.0, which no browser uses.
  */
 export function isOwnName(header: string | undefined, ownHost: string): boolean {
   if (header === undefined) return true;
@@ -52,30 +52,30 @@ export function isOwnName(header: string | undefined, ownHost: string): boolean 
 
 export interface ListenOptions {
   readonly host: string;
-  /** 0 for any free one. */
+  /** 0 selects any free port. */
   readonly port: number;
-  /** Connections that wait to be accepted. */
+  /** The maximum number of connections waiting to be accepted. */
   readonly backlog?: number;
-  /** Names the port in messages, as in `client port`. */
+  /** The name of the port in error messages, such as `client port`. */
   readonly portName: string;
-  /** Its field in `cluster.json`. */
+  /** The name of the `cluster.json` field that configures this port. */
   readonly setting: string;
   readonly clock: Pick<Clock, 'after'>;
   readonly logger: Pick<Logger, 'warn'>;
   readonly lookup?: LookupFunction;
-  /** Ends the wait for a name: the promise is rejected with the signal's reason. */
+  /** Aborts waiting for the host name to resolve. The promise is then rejected with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** An orchestrator gives a new pod its name some seconds after its start. */
+/** The interval between lookups. An orchestrator may publish a new pod's DNS name seconds after starting it. */
 const UNRESOLVED_RETRY_MS = 1_000;
-/** The name of this machine is not known yet, or no name server answers. */
+/** The lookup errors worth retrying: the name does not exist yet, or no DNS server responded. */
 const UNRESOLVED_CODES = ['ENOTFOUND', 'EAI_AGAIN', 'ETIMEOUT'];
 
 /**
- * Resolves with its port when `server` listens. If the name `host` cannot be resolved yet, it says so and tries again
- * until it can.
- * @throws RaftkvError PORT_UNAVAILABLE; the reason of the signal
+ * Starts `server` listening and resolves with its port. If `host` does not resolve yet, logs a warning and retries
+ * indefinitely.
+ * @throws RaftkvError PORT_UNAVAILABLE, or the signal's reason if it is aborted
  */
 export async function listen(server: Server, options: ListenOptions): Promise<number> {
   const { host, port, portName, setting, clock, logger, signal } = options;
@@ -106,14 +106,12 @@ function tryToListen(server: Server, options: ListenOptions): Promise<ListenFail
   });
 }
 
-/**
- * The hosts file may name an address that this machine does not have: many list ::1, and some machines have no IPv6.
- */
+/** The errors for an address that this machine lacks. For example, many hosts files list ::1 even without IPv6. */
 const NO_SUCH_ADDRESS_CODES = ['EADDRNOTAVAIL', 'EAFNOSUPPORT'];
 
 /**
- * `localhost` is 127.0.0.1 and ::1, and a client may know only one of them. A server has one address, so the other one
- * gets a listener of its own, which hands its connections over.
+ * Listens on up to two addresses, because `localhost` is both 127.0.0.1 and ::1, and a client may try only one. A
+ * server binds a single address, so a second listener forwards its connections to `server`.
  */
 async function listenAt(server: Server, addresses: readonly string[], options: ListenOptions): Promise<ListenFailure> {
   const [address = '', secondAddress] = addresses;
@@ -134,7 +132,7 @@ async function listenAt(server: Server, addresses: readonly string[], options: L
       return close.call(server, (error) => void secondClosed.then(() => closed?.(error)));
     };
   } else if (!NO_SUCH_ADDRESS_CODES.includes(secondFailure.code ?? '')) {
-    // Another program has it, and would get the clients of this one.
+    // Another process owns the second address and would receive some of our clients.
     server.close();
     return secondFailure;
   }
@@ -159,13 +157,13 @@ function portUnavailableError(
   setting: string,
 ): RaftkvError {
   const remedies: Record<string, string> = {
-    EADDRINUSE: `Stop the program that uses the port, or give this node another ${setting} in cluster.json. \`raftkv status\` shows whether this node runs already.`,
+    EADDRINUSE: `Stop the process that is using the port, or give this node a different ${setting} in cluster.json. \`raftkv status\` shows whether this node is already running.`,
     EADDRNOTAVAIL:
-      'No network interface of this machine has the address. If others reach this node at an address that the machine does ' +
-      'not know, as behind a load balancer or in a container, set listenHost to 0.0.0.0 or to an address that it has.',
+      'No network interface on this machine has that address. If the node is reached through an external address, ' +
+      'for example behind a load balancer or in a container, set listenHost to 0.0.0.0 or to a local address.',
     EAFNOSUPPORT:
-      'This machine has no IPv6, or no IPv4. Set listenHost to an address of the other kind, such as 0.0.0.0 for all of IPv4.',
-    EACCES: `Choose a ${setting} above 1023, or allow this program to use lower ones.`,
+      'This machine does not support that address family (IPv6 or IPv4). Set listenHost to an address of the other family, such as 0.0.0.0 for IPv4.',
+    EACCES: `Choose a ${setting} above 1023, or allow this process to bind privileged ports.`,
   };
   return new RaftkvError(
     'PORT_UNAVAILABLE',

@@ -1,7 +1,9 @@
-/** Up to this length, a loop copies faster than a call into native code. */
+/** Buffer helpers for hot paths. */
+
+/** Up to this length, a JavaScript loop copies faster than a call into native code. */
 const LOOP_BYTES_MAX = 48;
 
-/** Copies the bytes of `source` from `start` to `end` to `target` at `at`. Both ranges must lie within the buffers. */
+/** Copies `source` from `start` to `end` into `target` at offset `at`. Both ranges must be within bounds. */
 export function copyBytes(source: Buffer, start: number, end: number, target: Uint8Array, at: number): void {
   if (end - start > LOOP_BYTES_MAX) source.copy(target, at, start, end);
   else for (let from = start, to = at; from < end; from++, to++) target[to] = source[from] as number;
@@ -16,7 +18,7 @@ let lastView: { readonly bytes: Buffer; readonly view: DataView } = {
   view: new DataView(new ArrayBuffer(0)),
 };
 
-/** Like `viewOf`, and nearly free if the last call was for the same buffer. That one stays in memory until the next. */
+/** Like `viewOf`, but reuses the view if the previous call had the same buffer, which it keeps alive until then. */
 export function cachedViewOf(bytes: Buffer): DataView {
   if (lastView.bytes !== bytes) lastView = { bytes, view: viewOf(bytes) };
   return lastView.view;

@@ -1,22 +1,22 @@
 import { crc32 } from 'node:zlib';
 
 /**
- * The CRC-32 of bytes of which several checksums are made. A log entry is part of a frame to each follower and of a
- * record in the log, and the next entry names its digest. For a value of 64 KiB each pass over the bytes takes about
- * 17 µs. So each node reads a long entry once, and its CRC-32 is combined with that of what stands before it.
+ * CRC-32 helpers that avoid reading the same bytes repeatedly. A log entry is checksummed in the frame to each
+ * follower, in its WAL record, and for the digest that the next entry refers to. The CRC-32 of a large entry is
+ * therefore computed once, cached, and combined with the CRC-32 of whatever precedes it.
  */
 
-/** Up to this length another pass takes hardly longer than to combine two checksums, which takes up to 2 µs. */
+/** Below this length, recomputing a checksum is about as fast as combining two, so it is not cached. */
 const CACHED_BYTES_MIN = 16 * 1024;
 
-/** Up to this length a loop takes less time than a call into zlib. Headers and most messages are so short. */
+/** Up to this length, a JavaScript loop is faster than a call into zlib. This covers headers and most messages. */
 const LOOP_BYTES_MAX = 64;
 
 const checksumCache = new WeakMap<Buffer, number>();
 
 /**
- * Returns the CRC-32 of some bytes whose CRC-32 is `before`, followed by `bytes`.
- * @param bytes must not change before the last call for them, or for their end
+ * Returns the CRC-32 of `bytes`, continuing from the CRC-32 `seed`. Caches the checksum of large buffers.
+ * @param bytes must not change while its checksum, or that of a suffix, may still be requested
  */
 export function checksumOfFinal(bytes: Buffer, seed = 0): number {
   if (bytes.length <= LOOP_BYTES_MAX) return checksumOfShort(bytes, 0, bytes.length, seed);
@@ -30,21 +30,21 @@ export function checksumOfFinal(bytes: Buffer, seed = 0): number {
 }
 
 /**
- * To be called if `end` is the end of `bytes`, behind little else. Whoever has the CRC-32 of `bytes` then has that of
- * `end`, too, without reading it again.
+ * Derives and caches the CRC-32 of `suffix` from the cached CRC-32 of `bytes`, without reading `suffix` again. `bytes`
+ * must end with `suffix`. Does nothing unless the suffix is large and the prefix before it is small.
  */
 export function expectChecksumOf(suffix: Buffer, bytes: Buffer): void {
   const checksum = checksumCache.get(bytes);
   const headBytes = bytes.length - suffix.length;
   if (checksum === undefined || suffix.length < CACHED_BYTES_MIN || headBytes >= CACHED_BYTES_MIN) return;
-  // What is combined is exclusive-or, which undoes itself.
+  // Combining is an XOR, which is its own inverse, so combining with the prefix again removes it.
   checksumCache.set(suffix, combineChecksums(crc32(bytes.subarray(0, headBytes)), checksum, suffix.length));
 }
 
 /**
- * A CRC is the remainder of a polynomial over GF(2), whose coefficients are the bits;
- * the highest bit of the number is that of x^0. To append `n` bytes multiplies it by
- * x^(8n). The method is that of zlib's `crc32_combine`, which Node does not offer.
+ * A CRC is the remainder of a polynomial over GF(2) whose coefficients are the message bits; the highest bit of the
+ * number is the coefficient of x^0. Appending `n` bytes multiplies it by x^(8n). This is the method of zlib's
+ * `crc32_combine`, which Node.js does not expose.
  */
 const POLYNOMIAL = 0xedb88320;
 const ONE = 0x8000_0000;
@@ -59,10 +59,10 @@ function multiply(a: number, b: number): number {
   return product;
 }
 
-/** The remainder of each byte. */
+/** The CRC-32 lookup table, indexed by byte value. */
 const BYTE_REMAINDERS = Int32Array.from({ length: 256 }, (_, byte) => multiply(ONE >>> 8, byte));
 
-/** Returns the CRC-32 of some bytes whose CRC-32 is `before`, followed by the few from `start` to `end` of `bytes`. */
+/** Returns the CRC-32 of a small range of `bytes`, continuing from the CRC-32 `seed`. */
 export function checksumOfShort(bytes: Buffer, start: number, end: number, seed = 0): number {
   let crc = ~seed;
   for (let at = start; at < end; at++)
@@ -70,11 +70,11 @@ export function checksumOfShort(bytes: Buffer, start: number, end: number, seed 
   return ~crc >>> 0;
 }
 
-/** x^(8·2^k), by k. */
+/** Element k is x^(8·2^k) modulo the polynomial. */
 const POWERS: number[] = [ONE >>> 8];
 for (let k = 1; k < 32; k++) POWERS.push(multiply(POWERS[k - 1] ?? 0, POWERS[k - 1] ?? 0));
 
-/** Returns the CRC-32 of two parts, one behind the other, from those of each. */
+/** Returns the CRC-32 of two concatenated byte sequences, given the CRC-32 of each and the length of the second. */
 export function combineChecksums(first: number, second: number, secondBytes: number): number {
   let shifted = first;
   for (let k = 0, left = secondBytes; left > 0; k++, left >>>= 1) {

@@ -1,23 +1,24 @@
 import { randomBytes } from 'node:crypto';
 
 /**
- * The time and the event loop. A node gets `systemClock`, and the simulator passes its own clock. So code that the
- * simulator runs must not call `Date.now`, `performance.now`, `setTimeout` or `setImmediate` itself.
+ * An abstraction of time and the event loop. A real node uses `systemClock`, and the simulator injects its own clock.
+ * Code that runs in the simulator must therefore not call `Date.now`, `performance.now`, `setTimeout` or `setImmediate`
+ * directly.
  */
 export interface Clock {
-  /** Milliseconds since the Unix epoch. May jump in either direction, so durations are measured with `monotonicMs`. */
+  /** Milliseconds since the Unix epoch. May jump in either direction, so use `monotonicMs` to measure durations. */
   wallMs(): number;
-  /** Milliseconds since an arbitrary moment. Never goes back. */
+  /** Milliseconds since an arbitrary origin. Never decreases. */
   monotonicMs(): number;
-  /** Calls back once after at least `delayMs`. The returned function cancels the call. */
+  /** Calls `callback` once, after at least `delayMs`. Returns a function that cancels the timer. */
   after(delayMs: number, callback: () => void): () => void;
-  /** Calls back at the end of this turn of the event loop, after the sockets that had bytes were read. */
+  /** Calls `callback` at the end of this event loop iteration, after pending I/O, like `setImmediate`. */
   endOfTurn(callback: () => void): void;
 }
 
 /**
- * Calls `work` again and again, each time `intervalMs` after the last call has ended. Returns a function that ends
- * this, whose promise resolves when no call is under way any more. `work` must not reject.
+ * Calls `work` repeatedly, waiting `intervalMs` after each call finishes. Returns a stop function, whose promise
+ * resolves once no call is in progress. `work` must not reject.
  */
 export function repeat(clock: Clock, intervalMs: number, work: () => Promise<void>): () => Promise<void> {
   let isStopped = false;
@@ -38,7 +39,7 @@ export function repeat(clock: Clock, intervalMs: number, work: () => Promise<voi
   };
 }
 
-/** Returns a function that has `run` called at the end of the present callback, once however often it is called. */
+/** Returns a function that schedules `run` as a microtask. Repeated calls before it runs have no further effect. */
 export function endOfCallback(run: () => void): () => void {
   let isScheduled = false;
   const runNow = () => {
@@ -53,17 +54,17 @@ export function endOfCallback(run: () => void): () => void {
 }
 
 /**
- * Returns a number in [0, 1) of 48 random bits from the operating
- * system, so that two copies of a machine do not draw the same ones.
+ * Returns a number in [0, 1) made of 48 random bits from the operating system, so that clones of a virtual machine do
+ * not generate the same sequence.
  */
 export function systemRandom(): number {
   return randomBytes(6).readUIntBE(0, 6) / 2 ** 48;
 }
 
-/** A longer delay would end after 1 ms, with a warning of Node.js. */
+/** The longest delay that `setTimeout` supports. With a longer one, Node.js warns and fires after 1 ms. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
-/** The clock and the event loop of the system. */
+/** The real clock and event loop. */
 export const systemClock: Clock = {
   wallMs: () => Date.now(),
   monotonicMs: () => performance.now(),

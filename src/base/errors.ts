@@ -1,4 +1,6 @@
-/** The kind of an error. A code never changes its meaning, so scripts may depend on it. */
+/** raftkv's error class and error codes, and helpers for writing error messages. */
+
+/** Identifies the kind of an error. A code never changes its meaning, so scripts may depend on it. */
 export type ErrorCode =
   | 'PLATFORM_UNSUPPORTED'
   | 'CONFIG_INVALID'
@@ -53,10 +55,10 @@ export type ErrorCode =
   | 'NODE_ENDED'
   | 'INVARIANT_BROKEN';
 
-/** Marks the errors of every copy of the package in a process, such as its ES module and CommonJS builds. */
+/** Makes `instanceof` work across copies of the package in one process, such as its ESM and CommonJS builds. */
 const BRAND = Symbol.for('raftkv.RaftkvError');
 
-/** An error that raftkv raises on purpose. The message says what happened and where. */
+/** An error that raftkv raises deliberately. The message says what happened and where. */
 export class RaftkvError extends Error {
   readonly code: ErrorCode;
   /** What the operator can do about the error; empty if there is nothing to do. */
@@ -86,11 +88,11 @@ export function isError(value: unknown): value is Error {
 
 const PREVIEW_CHARACTERS_MAX = 60;
 
-/** A value as its writer knows it, in a readable length. */
+/** Formats a value as JSON for an error message, truncated to a readable length. */
 export function shown(value: unknown): string {
   let text: string;
   try {
-    // What has no JSON is a function, a symbol or undefined; a bigint, or an object that contains itself, throws.
+    // JSON.stringify returns undefined for functions, symbols and undefined, and throws on bigints and cycles.
     text = JSON.stringify(value) ?? typeof value;
   } catch {
     text = typeof value;
@@ -98,16 +100,16 @@ export function shown(value: unknown): string {
   return text.length <= PREVIEW_CHARACTERS_MAX ? text : `${text.slice(0, PREVIEW_CHARACTERS_MAX)}…`;
 }
 
-/** A name is taken for a typing error if at most this share of its letters differs. */
+/** A name counts as a typo of another if their edit distance is at most this fraction of the longer one's length. */
 const EDIT_DISTANCE_FRACTION_MAX = 0.4;
 
-/** The member of `known` nearest to `name` in typing errors (Levenshtein), or undefined if none is near. */
+/** Returns the member of `known` with the smallest edit distance to `name`, or undefined if none is close. */
 export function nearest(name: string, known: readonly string[]): string | undefined {
   let best: string | undefined;
   let bestDistance = Number.POSITIVE_INFINITY;
   for (const candidate of known) {
     const allowed = Math.max(name.length, candidate.length) * EDIT_DISTANCE_FRACTION_MAX;
-    // To compare a long text takes long.
+    // Skip the quadratic comparison if the lengths alone rule out a match.
     if (Math.abs(name.length - candidate.length) > allowed) continue;
     const distance = editDistance(name.toLowerCase(), candidate.toLowerCase());
     if (distance < bestDistance && distance <= allowed) {
@@ -118,13 +120,13 @@ export function nearest(name: string, known: readonly string[]): string | undefi
   return best;
 }
 
-/** "; did you mean x?", or nothing. */
+/** Returns "; did you mean x?" for the closest known name, or '' if none is close. */
 export function didYouMean(name: string, known: readonly string[]): string {
   const match = nearest(name, known);
   return match === undefined ? '' : `; did you mean ${match}?`;
 }
 
-/** Letters to insert, leave out or replace, and neighbours to swap. */
+/** Counts the insertions, deletions, substitutions and adjacent transpositions that turn `a` into `b`. */
 function editDistance(a: string, b: string): number {
   let beforePrevious: number[] = [];
   let previous = Array.from({ length: b.length + 1 }, (_, column) => column);
@@ -142,7 +144,7 @@ function editDistance(a: string, b: string): number {
   return previous[b.length] ?? 0;
 }
 
-/** `text` as one word of a shell, for commands that people copy. */
+/** Quotes `text` as a single shell argument, for commands that users copy from a message. */
 export function shellWord(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

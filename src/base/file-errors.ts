@@ -3,15 +3,15 @@ import { dirname } from 'node:path';
 import { isError, RaftkvError, shellWord } from './errors.ts';
 
 /**
- * Turns an error of the file system into one that an operator can act on. Node's own error names a system call; this
- * one names the path that is wrong, which is often a folder above it, whose it is, and what to do.
+ * Translates file system errors into errors that an operator can act on. A Node.js error names only the system call and
+ * its path; the translation names the path at fault (often a parent directory), its owner, and a remedy.
  */
 
-/** Raises the limits where most people set them. */
+/** How to raise the open file limit in the most common environments. */
 export const DESCRIPTORS_REMEDY =
   'Raise the limit: `ulimit -n 65536` in a shell, LimitNOFILE=65536 in a systemd unit, --ulimit nofile=65536 for Docker.';
 
-/** The same for the largest file that a process may write. */
+/** How to raise the file size limit in the most common environments. */
 export const FILE_SIZE_REMEDY =
   'Raise the limit: `ulimit -f unlimited` in a shell, LimitFSIZE=infinity in a systemd unit, --ulimit fsize=-1 for Docker.';
 
@@ -24,8 +24,8 @@ interface Failure {
 }
 
 /**
- * Returns null if `cause` is no error of the file system.
- * @param directory a folder whose files all belong to one user, such as a data directory: the remedy is then for all of it
+ * Returns an actionable error for `cause`, or null if `cause` is not a file system error.
+ * @param directory a directory that one user should own entirely, such as a data directory; remedies then cover it all
  */
 export function explainFileError(cause: unknown, directory = ''): RaftkvError | null {
   if (!isError(cause) || cause instanceof RaftkvError || !('code' in cause)) return null;
@@ -36,15 +36,15 @@ export function explainFileError(cause: unknown, directory = ''): RaftkvError | 
     case 'EMFILE':
       return new RaftkvError(
         'TOO_MANY_OPEN_FILES',
-        'this process has as many files and connections open as it may (EMFILE)',
+        'this process has reached its limit of open files and connections (EMFILE)',
         DESCRIPTORS_REMEDY,
         cause,
       );
     case 'ENFILE':
       return new RaftkvError(
         'TOO_MANY_OPEN_FILES',
-        'all processes together have as many files open as the system allows (ENFILE)',
-        'Raise fs.file-max with sysctl, or stop other programs.',
+        'the system-wide limit of open files has been reached (ENFILE)',
+        'Raise fs.file-max with sysctl, or stop other processes.',
         cause,
       );
     case 'ENOSPC':
@@ -55,13 +55,13 @@ export function explainFileError(cause: unknown, directory = ''): RaftkvError | 
       return new RaftkvError('DISK_FULL', problem, 'Free disk space.', cause);
     }
     case 'EFBIG': {
-      const problem = `${path || directory || 'a file'} would exceed the size that this process may write (EFBIG)`;
+      const problem = `${path || directory || 'a file'} would exceed the file size limit of this process (EFBIG)`;
       return new RaftkvError('FILE_SYSTEM_FAILED', problem, FILE_SIZE_REMEDY, cause);
     }
     case 'EIO':
       return operationFailedError(
         { code, path: path || directory || 'a file', syscall, cause },
-        'Check the disk: `dmesg` tells more.',
+        'Check the disk: see `dmesg` for details.',
       );
     default:
       return path === ''
@@ -70,9 +70,7 @@ export function explainFileError(cause: unknown, directory = ''): RaftkvError | 
   }
 }
 
-/**
- * Returns the message of an error that concerns `path`, explained if it is one of the file system: "it does not exist".
- */
+/** Returns a message for an error about `path`. File system errors refer to the path as "it": "it does not exist". */
 export function messageOf(error: unknown, path: string): string {
   const explained = explainFileError(error);
   if (explained !== null) return explained.message.replaceAll(path, 'it');
@@ -80,8 +78,8 @@ export function messageOf(error: unknown, path: string): string {
 }
 
 /**
- * `mkdir` of Node.js reports ENOENT if it may not create a folder: for
- * example, on a file system that is mounted read-only.
+ * Recovers the real error code where Node.js hides it. For example, `mkdir` reports ENOENT when it cannot create a
+ * directory on a read-only file system.
  */
 function underlyingCode(code: string, syscall: string, path: string): string {
   if (code === 'ERR_FS_EISDIR') return 'EISDIR';
@@ -89,7 +87,7 @@ function underlyingCode(code: string, syscall: string, path: string): string {
   return accessErrorCode(nearestExisting(path).path, constants.W_OK) ?? code;
 }
 
-/** Returns the code of the error if this process may not use `path` in this way. */
+/** Returns the error code if this process cannot access `path` with `mode`, or undefined if it can. */
 function accessErrorCode(path: string, mode: number): string | undefined {
   try {
     accessSync(path, mode);
@@ -109,7 +107,7 @@ function explainPath(failure: Failure, directory: string): RaftkvError {
       return new RaftkvError(
         'FILE_SYSTEM_READ_ONLY',
         `${path} cannot be changed: its file system is read-only`,
-        'Mount it writable. Linux also makes a file system read-only when its disk fails: see `dmesg`.',
+        'Mount it read-write. Linux also makes a file system read-only when its disk fails: see `dmesg`.',
         cause,
       );
     case 'ENOENT':
@@ -119,7 +117,7 @@ function explainPath(failure: Failure, directory: string): RaftkvError {
     case 'ENOTEMPTY':
       return pathConflictError(failure);
     case 'EBUSY':
-      return operationFailedError(failure, 'It is a mount point, or another program uses it.');
+      return operationFailedError(failure, 'It is a mount point, or another process is using it.');
     case 'EXDEV':
       return operationFailedError(failure, 'Keep all files of one node on one file system.');
     case 'ENOTSUP':
@@ -160,8 +158,8 @@ function accessDeniedError({ code, path, cause }: Failure, directory: string): R
 }
 
 /**
- * What root can do. No full stop follows a command, since it would be copied. It never suggests to give away a folder
- * that may contain other things, such as `/`.
+ * Suggests how root can grant access. A command has no trailing period, which would be copied with it. Never suggests
+ * changing the owner of a directory that may hold unrelated files, such as `/`.
  */
 function remedyAsRoot(blocked: string, directory: string, user: number): string {
   const command = `chown -R ${user} ${shellWord(directory)}`;
@@ -171,7 +169,7 @@ function remedyAsRoot(blocked: string, directory: string, user: number): string 
   return `give user ${user} access to ${blocked}, or choose another path.`;
 }
 
-/** Something else is where a file or a folder should be, or nothing is. */
+/** Explains a path that is missing, already exists, or has the wrong type (file versus directory). */
 function pathConflictError({ code, path, syscall, cause }: Failure): RaftkvError {
   const { path: found, stats } = nearestExisting(path);
   const missing = (problem: string, remedy: string) => new RaftkvError('FILE_MISSING', problem, remedy, cause);
@@ -179,23 +177,23 @@ function pathConflictError({ code, path, syscall, cause }: Failure): RaftkvError
     return missing(`${found} is a link to a path that does not exist`, 'Create it, or remove the link.');
   if (code === 'ENOENT') {
     const first = childOnPath(found, path);
-    return missing(`${first === path ? path : `the folder ${first}`} does not exist`, 'Check the path.');
+    return missing(`${first === path ? path : `the directory ${first}`} does not exist`, 'Check the path.');
   }
-  let problem = code === 'ENOTDIR' || syscall === 'mkdir' ? 'is a file, not a folder' : 'already exists';
-  if (stats?.isDirectory()) problem = code === 'ENOTEMPTY' ? 'is not empty' : 'is a folder, not a file';
-  return new RaftkvError('FILE_IN_THE_WAY', `${found} ${problem}`, 'Move it away, or choose another path.', cause);
+  let problem = code === 'ENOTDIR' || syscall === 'mkdir' ? 'is a file, not a directory' : 'already exists';
+  if (stats?.isDirectory()) problem = code === 'ENOTEMPTY' ? 'is not empty' : 'is a directory, not a file';
+  return new RaftkvError('FILE_IN_THE_WAY', `${found} ${problem}`, 'Move it elsewhere, or choose another path.', cause);
 }
 
-/** The path itself, or the nearest folder above it that this process can see. */
+/** Returns the path itself if this process can stat it, otherwise its nearest ancestor that it can. */
 function nearestExisting(path: string): { readonly path: string; readonly stats: Stats | null } {
   for (let found = path; ; found = dirname(found)) {
-    // A link that leads nowhere is told by itself.
+    // Fall back to lstat, so that a dangling symbolic link is reported as such.
     const stats = statOf(statSync, found) ?? statOf(lstatSync, found);
     if (stats !== null || found === dirname(found)) return { path: found, stats };
   }
 }
 
-/** The part of `path` that is directly in `folder`, which is above it. */
+/** Returns the direct child of `directory` that leads to `path`. `directory` must be an ancestor of `path`. */
 function childOnPath(directory: string, path: string): string {
   let part = path;
   while (part !== directory && dirname(part) !== directory && dirname(part) !== part) part = dirname(part);

@@ -1,7 +1,9 @@
 import type { Clock } from './clock.ts';
 import { RaftkvError } from './errors.ts';
 
-/** The part of a logger that raftkv uses. pino implements it, and so do the recorders of tests. */
+/** The logger interface, rate limiting for repeated warnings, and escaping of untrusted text. */
+
+/** The subset of the pino logger interface that raftkv uses. Tests implement it too. */
 export interface Logger {
   debug(fields: object, message: string): void;
   info(fields: object, message: string): void;
@@ -12,15 +14,15 @@ export interface Logger {
 /** Discards every line. For tests and tools. */
 export const silentLogger: Logger = { debug() {}, info() {}, warn() {}, error() {} };
 
-/** A warning of the same kind is logged at most this often. */
+/** The minimum interval between two warnings of the same kind. */
 export const REPEATED_WARNING_MS = 10_000;
 
 /**
- * Logs warnings that may repeat without end. The first warning of a kind is logged at once; later ones at most once per
- * interval, with the number of those that were suppressed since.
+ * Logs warnings that may repeat indefinitely. The first warning of a kind is logged immediately; later ones are logged
+ * at most once per interval, with a count of those suppressed in between.
  */
 export interface RateLimitedLog {
-  /** The number of kinds must be bounded, because each kind keeps a counter forever. */
+  /** The number of distinct kinds must be bounded, because a counter is kept for each one forever. */
   warn(kind: string, error: Error, fields: object): void;
 }
 
@@ -42,20 +44,20 @@ export function createRateLimitedLog(clock: Clock, logger: Logger, intervalMs = 
 }
 
 /**
- * The log levels, least severe first. They are not in the configuration schema, because `--help` needs them and must
- * not load the schema.
+ * The log levels, least severe first. They are defined here because `--help` needs them and must not load the
+ * configuration schema.
  */
 export const LOG_LEVELS = ['debug', 'info', 'warn', 'error'] as const;
 
 /**
- * Everything that a terminal obeys or that can hide text: controls, bidirectional marks, half characters, line
- * separators. Joiners, soft hyphens and tags are parts of words, emoji and flags.
+ * Characters that can control a terminal or hide text: control characters, bidirectional marks, lone surrogates and
+ * line separators. Joiners, soft hyphens and tags are allowed, because words, emoji and flags contain them.
  */
 const UNPRINTABLE = /(?!\t|\u00ad|\u200c|\u200d|[\u{e0020}-\u{e007f}])[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/gu;
 
 /**
- * Text from a peer, a client or a file, made safe for a log line and a terminal: one line, whose control characters are
- * written as `\u001b`. In JSON that is the same text.
+ * Makes text from a peer, a client or a file safe for logs and terminals, by escaping line breaks and control
+ * characters as in `\u001b`. The escapes are valid JSON, so escaped JSON still parses to the same value.
  */
 export function printable(text: string): string {
   return text.replace(UNPRINTABLE, (character) => {

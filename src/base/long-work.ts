@@ -1,34 +1,37 @@
 import type { Clock } from './clock.ts';
 
-/** What takes long, such as a listing for a connection: `serve` does the next pieces, as far as `LongWork` allows. */
+/** Cooperative time slicing for background work, so that large requests and snapshots do not delay small requests. */
+
+/** A long-running task, such as a listing for a connection. `resume` continues it until its time slice runs out. */
 export interface Job {
   serve(): void;
 }
 
-/** So many keys are looked up or listed between two looks at the clock: some 50 µs. */
+/** How many keys are looked up or listed between two reads of the clock. */
 const KEYS_PER_CLOCK_CHECK = 32;
-/** A value from this size on takes noticeable time to write. */
+/** Values of at least this size take long enough to write that the time slice is checked first. */
 const LARGE_VALUE_BYTES = 16 * 1024;
 /**
- * So long does long work rest after a turn if a write is under way or a client has just connected. The node then leaves
- * the processor to the threads that write the log, and accepts the next clients, of which Node.js takes one in a turn
- * (docs/why/speed.md, "Long work has half a millisecond in a turn").
+ * How long background work pauses after a slice if a write is in flight or a client has just connected. The pause frees
+ * the CPU for the threads that write the log, and lets the node accept waiting clients, which Node.js does one per
+ * event loop iteration (docs/why/speed.md, "Long work has half a millisecond in a turn").
  */
 const PAUSE_MS = 1;
 
 /**
- * So many connections go on in one turn, besides those that end. One that was waiting within a long request is then
- * read on, and that takes its time only after its turn has come.
+ * The maximum number of postponed connections resumed per event loop iteration, not counting those that close. The time
+ * check alone is not enough: a connection in the middle of a large request only resumes reading here, and its work
+ * happens later.
  */
 const CONNECTIONS_PER_ITERATION = 4;
 
 /**
- * Who waits for a turn. A job does one piece when its turn comes, and joins the line again if it has more. So each
- * waits for one piece of every other, however much they are.
+ * A round-robin queue of jobs. A job does one step when it reaches the front, and enqueues itself again if it has more
+ * to do. Each job therefore waits for only one step of every other job, however large they are.
  */
 export class Line {
   #waiting = new Set<Job>();
-  /** The job whose turn has just come: it may do one piece, however late it is. */
+  /** The job that was just dequeued. It may do one step even if the time slice is used up. */
   #admitted: Job | null = null;
 
   get isEmpty(): boolean {
@@ -43,7 +46,7 @@ export class Line {
     return this.#admitted === job;
   }
 
-  /** Whether the turn of `job` has just come. This takes it. */
+  /** Returns whether `job` was just dequeued, and clears the admission so that it is used only once. */
   admits(job: Job): boolean {
     const isAdmitted = this.isAdmitted(job);
     this.#admitted = null;
@@ -54,7 +57,7 @@ export class Line {
     this.#waiting.add(job);
   }
 
-  /** Serves one after the other, until there is no room for the next, which is asked before each. */
+  /** Resumes the queued jobs in order, for as long as `hasBudget` returns true before each one. */
   serve(hasBudget: () => boolean): void {
     if (this.isEmpty) return;
     for (const job of this.#waiting) {
@@ -64,47 +67,47 @@ export class Line {
       job.serve();
       this.#admitted = null;
     }
-    // V8 would keep the jobs of the old set in memory (docs/why/speed.md, "Closed connections leave no trace").
+    // V8 would keep deleted jobs reachable from the old set (docs/why/speed.md, "Closed connections leave no trace").
     if (this.isEmpty) this.#waiting = new Set();
   }
 }
 
 /**
- * The time that all long work of a node together may take in one turn of the event loop: multi-gets, listings, large
- * values, long requests, connections that end, snapshots and digests. What is left over waits for the next turns, one
- * job after the other, so that short requests are served in between, however much there is to do. What the node does
- * for itself does a piece in each of these turns: otherwise a snapshot would take the longer, the more clients wait.
+ * Limits the total time per event loop iteration that a node spends on background work: multi-gets, listings, large
+ * values, large requests, closing connections, snapshots and digests. Remaining jobs are queued for later iterations,
+ * so small requests are served in between regardless of the backlog. Internal jobs such as snapshots get a step in
+ * every slice; otherwise they would slow down in proportion to the number of waiting clients.
  */
 export class LongWork {
   readonly #clock: Clock;
   readonly #sliceMsMax: number;
   readonly #isWriting: () => boolean;
-  /** When the first long work of this turn began; null if there was none, -Infinity if there is to be none. */
+  /** When the current time slice started; null if none has started, and -Infinity during a pause. */
   #sliceStartMs: number | null = null;
-  /** Whether a client has connected since the last turn with long work: others may be waiting behind it. */
+  /** Whether a client has connected since the last time slice, in which case more may be waiting to be accepted. */
   #isAccepting = false;
   #isPaused = false;
   #keys = 0;
-  /** How many connections have gone on in this turn. */
+  /** The number of postponed connections resumed in this iteration. */
   #resumedConnections = 0;
-  /** The connections that go on in the next turns. */
+  /** The connections waiting for a later time slice. */
   readonly #postponed = new Line();
-  /** What the node does for itself, which goes on in the next turn. */
+  /** The node's internal jobs, such as snapshots and digests, that are waiting for the next time slice. */
   readonly #internalJobs = new Line();
 
-  /** `isWriting` tells whether clients wait for a write. */
+  /** @param isWriting returns whether any client is waiting for a write to complete */
   constructor(clock: Clock, sliceMsMax: number, isWriting: () => boolean) {
     this.#clock = clock;
     this.#sliceMsMax = sliceMsMax;
     this.#isWriting = isWriting;
   }
 
-  /** To be called for each accepted connection. */
+  /** Must be called for each accepted connection. */
   accepted(): void {
     this.#isAccepting = true;
   }
 
-  /** Resolves when there is time for the next piece of what the node does for itself. */
+  /** Resolves when an internal job, such as a snapshot, may do its next step. */
   turn(): Promise<void> {
     return new Promise((resolve) => {
       if (this.#isSliceUsedUp()) this.#internalJobs.join({ serve: resolve });
@@ -112,18 +115,18 @@ export class LongWork {
     });
   }
 
-  /** To be called after each key. False if `job` has to go on later: it will be served again. */
+  /** Call after each key. Returns false if `job` must yield, in which case it is queued and resumed later. */
   mayDoKey(job: Job): boolean {
     this.#keys++;
     return this.#keys % KEYS_PER_CLOCK_CHECK !== 0 || this.mayGoOn(job);
   }
 
-  /** To be called before a value of so many bytes is written; see `mayDoKey`. */
+  /** Call before writing a value of this size. Returns false if `job` must yield; see `canProcessKey`. */
   mayDoValue(bytes: number, job: Job): boolean {
     return bytes < LARGE_VALUE_BYTES || this.mayGoOn(job);
   }
 
-  /** To be called before or after a larger piece of work; see `mayDoKey`. */
+  /** Call before or after a larger step. Returns false if `job` must yield; see `canProcessKey`. */
   mayGoOn(job: Job): boolean {
     if (this.#postponed.admits(job)) {
       this.#resumedConnections++;
@@ -134,7 +137,7 @@ export class LongWork {
     return false;
   }
 
-  /** Whether `job` was put off and its turn has not come. */
+  /** Whether `job` has yielded and is still waiting to be resumed. */
   isPostponed(job: Job): boolean {
     return this.#postponed.has(job);
   }
@@ -159,8 +162,8 @@ export class LongWork {
     }
     this.#sliceStartMs = null;
     this.#resumedConnections = 0;
-    // The first look at the time begins that of this turn, which ends at the end of the next one. The node's own work
-    // is only woken here, and done when the connections have had their time.
+    // The first time check starts the new slice, which lasts until the end of the next iteration. Internal jobs only
+    // have their promises resolved here, so they run after the connections have used their time.
     this.#internalJobs.serve(() => !this.#isSliceUsedUp());
     this.#postponed.serve(() => !this.#isSliceUsedUp() && this.#resumedConnections < CONNECTIONS_PER_ITERATION);
   };

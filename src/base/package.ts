@@ -3,16 +3,18 @@ import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { RaftkvError } from './errors.ts';
 
+/** Locates the files of the raftkv package, and reports its version. */
+
 /**
- * The version of the program, and the commit that it was built from. `scripts/bundle.js` defines them; code that runs
- * without a bundle has none.
+ * The raftkv version and the commit that it was built from. `scripts/bundle.js` defines them, so they are undefined in
+ * unbundled code.
  */
 declare const RAFTKV_VERSION: string | undefined;
 declare const RAFTKV_COMMIT: string | undefined;
 
 /**
- * The path of a file of this package. The package finds itself by its
- * name, because `src`, `build` and `dist` differ in depth.
+ * Returns the path of a file in the raftkv package. The package is resolved by name, because `src`, `build` and `dist`
+ * are at different depths.
  * @throws RaftkvError FILE_MISSING if this code was bundled into an application that runs without the package
  */
 export function packageFile(name: string): string {
@@ -29,22 +31,22 @@ export function packageFile(name: string): string {
   }
 }
 
-/** Without a bundle: the version in package.json, once it was asked for. */
+/** The version read from package.json. Used only in unbundled code. */
 let cachedVersion: string | null = null;
 
-/** The version in package.json. To find and read that file would take 3 ms of each start. */
+/** Returns the raftkv version. Bundles have it compiled in, which saves reading package.json at every startup. */
 export function readVersion(): string {
   if (typeof RAFTKV_VERSION === 'string') return RAFTKV_VERSION;
   cachedVersion ??= String(JSON.parse(readFileSync(packageFile('package.json'), 'utf8')).version);
   return cachedVersion;
 }
 
-/** The commit that the program was built from; empty if it is unknown. */
+/** Returns the commit that this binary was built from, or '' if it is unknown. */
 export function readCommit(): string {
   return typeof RAFTKV_COMMIT === 'string' ? RAFTKV_COMMIT : '';
 }
 
-/** The version, and the commit if it is known, as in `0.1.0 (1a2b3c4d5e6f)`. */
+/** Returns the version, followed by the commit if it is known, as in `0.1.0 (1a2b3c4d5e6f)`. */
 export function describeVersion(): string {
   const commit = readCommit();
   return commit === '' ? readVersion() : `${readVersion()} (${commit})`;

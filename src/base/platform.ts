@@ -1,20 +1,20 @@
 import { RaftkvError } from './errors.ts';
 
-/** All that raftkv does in another way on another operating system. */
+/** Everything that raftkv does differently depending on the operating system. */
 export interface Platform {
   /**
-   * How a write becomes durable. `dataSync`: by itself, because its descriptor was opened with O_DSYNC. `sync`: by a
-   * sync after it. macOS has O_DSYNC too, but its writes end in the cache of the drive, which a power failure empties.
-   * Node's sync uses F_FULLFSYNC there, which waits until the cache was written.
+   * How writes are made durable. `dataSync`: the file is opened with O_DSYNC. `sync`: each write is followed by an
+   * fsync. macOS has O_DSYNC too, but it only reaches the drive's cache, which is lost on power failure. Node.js
+   * implements fsync there with F_FULLFSYNC, which flushes that cache.
    */
   readonly durableBy: 'dataSync' | 'sync';
-  /** What tells whether a process of this machine is alive, and since when. */
+  /** Where to find out whether a local process is alive, and when it started. */
   readonly processesBy: 'proc' | 'sysctl' | 'nothing';
-  /** What tells how many files this process may open. */
+  /** Where to read this process's open file limit. */
   readonly openFilesLimitSource: 'proc' | 'shell';
   /**
-   * Whether /proc/self/fd has a path for each open file. A file below an open folder can then be opened although the
-   * folder's own path may lead elsewhere by now.
+   * Whether /proc/self/fd provides a path for each open descriptor. If so, a file inside an open directory can be
+   * opened even after the directory has been renamed or replaced.
    */
   readonly hasDescriptorPaths: boolean;
 }
@@ -31,10 +31,10 @@ const MACOS: Platform = {
   openFilesLimitSource: 'shell',
   hasDescriptorPaths: false,
 };
-/** Assumes nothing that POSIX does not promise. */
+/** Assumes only what POSIX guarantees. */
 const OTHER_UNIX: Platform = { ...MACOS, processesBy: 'nothing' };
 
-/** @param name as in `process.platform` */
+/** @param name a value of `process.platform` */
 export function platformOf(name: NodeJS.Platform): Platform {
   if (name === 'linux') return LINUX;
   return name === 'darwin' ? MACOS : OTHER_UNIX;
@@ -43,7 +43,7 @@ export function platformOf(name: NodeJS.Platform): Platform {
 export const thisPlatform = platformOf(process.platform);
 
 /**
- * Windows has no signals to stop a node with, and cannot make the name of a file durable.
+ * Fails on native Windows, which has no signals for stopping a node and cannot make directory entries durable.
  * @throws RaftkvError PLATFORM_UNSUPPORTED
  */
 export function refuseWindows(name: NodeJS.Platform): void {

@@ -6,19 +6,19 @@ import { RaftkvError } from './errors.ts';
 import type { RateLimitedLog } from './logger.ts';
 
 /**
- * The code that all encrypted ports share. Only types are imported from `node:tls`, because loading it takes about
- * 20 ms. So a node without encrypted ports doesn't load it.
+ * TLS options and handshake limits shared by all encrypted ports. Only types are imported from `node:tls`, so that a
+ * node without encrypted ports does not pay for loading it at startup.
  */
 
-/** A certificate with its key, and the authority that the other end must trust, all in PEM. */
+/** A certificate, its private key, and the CA used to verify the other side, all in PEM format. */
 export interface TlsIdentity {
   readonly ca: Buffer;
-  /** May contain the intermediate certificates after the certificate itself. */
+  /** The certificate, optionally followed by intermediate certificates. */
   readonly cert: Buffer;
   readonly key: Buffer;
 }
 
-/** When its certificate expires, in milliseconds since the Unix epoch. */
+/** Returns when the identity's certificate expires, in milliseconds since the Unix epoch. */
 export function expiryMsOf({ cert }: TlsIdentity): number {
   return Date.parse(new X509Certificate(cert).validTo);
 }
@@ -26,19 +26,17 @@ export function expiryMsOf({ cert }: TlsIdentity): number {
 export interface PortTls {
   readonly identity: TlsIdentity;
   /**
-   * `required`: the client must have a certificate signed by `identity.ca`. `requested`: also without one the handshake
-   * succeeds, and the socket tells (`authorized`). `none`: the client shows no certificate.
+   * `required`: the client must present a certificate signed by `identity.ca`. `requested`: the handshake also succeeds
+   * without one, and `socket.authorized` shows the result. `none`: no certificate is requested.
    */
   readonly clientCertificates: 'required' | 'requested' | 'none';
 }
 
-/**
- * The time limit of a handshake. A healthy client takes a few ms; the rest is for slow networks and a busy event loop.
- */
+/** The handshake timeout. A healthy client needs a few ms; the margin is for slow networks and a busy event loop. */
 const HANDSHAKE_MS_MAX = 5_000;
 /**
- * The number of unfinished handshakes on one port. At the limit the oldest connection is closed: healthy clients finish
- * within milliseconds, so the oldest one is most likely idle or hostile.
+ * The maximum number of pending handshakes per port. At the limit, the oldest connection is closed: healthy clients
+ * finish within milliseconds, so the oldest is most likely idle or hostile.
  */
 export const HANDSHAKES_UNFINISHED_MAX = 256;
 
@@ -48,7 +46,7 @@ export function contextOptions({ ca, cert, key }: TlsIdentity, minVersion: Secur
     cert,
     key,
     minVersion,
-    // A renegotiation costs the server more than the client. A resumed session could outlive the client's certificate.
+    // Renegotiation costs the server more than the client, and a resumed session could outlive its certificate.
     secureOptions: constants.SSL_OP_NO_RENEGOTIATION | constants.SSL_OP_NO_TICKET,
   };
 }
@@ -70,16 +68,16 @@ export interface HandshakeGuard {
 }
 
 /**
- * Limits how long a handshake on `server` may take and how many may be unfinished, and logs those that fail. Returns a
- * function that closes the connections with unfinished handshakes. Call it after `server.close`, which waits for every
- * connection, otherwise it waits until those handshakes time out.
+ * Limits the duration and number of pending handshakes on `server`, and logs failed ones. Returns a function that
+ * closes all connections with a pending handshake. Call it after `server.close`, which would otherwise wait for those
+ * handshakes to time out.
  */
 function guardHandshakes(server: Server, guard: HandshakeGuard): () => void {
   const { clock, rateLimitedLog, portName } = guard;
   const handshakeMsMax = guard.handshakeMsMax ?? HANDSHAKE_MS_MAX;
   /**
-   * Keyed by the remote address and port: 'connection' reports the TCP socket and 'secureConnection' the TLS socket,
-   * and only these two values are the same in both. Oldest first.
+   * The pending handshakes, oldest first. Keyed by remote address and port, which are all that the TCP socket from
+   * 'connection' and the TLS socket from 'secureConnection' have in common.
    */
   const unfinished = new Map<string, { readonly socket: Socket; readonly cancel: () => void }>();
 
@@ -88,14 +86,14 @@ function guardHandshakes(server: Server, guard: HandshakeGuard): () => void {
     unfinished.delete(key);
   };
   const refuse = (socket: Socket, reason: string) => {
-    // A socket that has been closed has no remote address.
+    // A closed socket has no remote address.
     const from = socket.remoteAddress === undefined ? '' : ` from ${socket.remoteAddress}`;
     rateLimitedLog.warn(
       `tls ${portName}`,
       new RaftkvError(
         'TLS_REFUSED',
         `refused a connection to ${portName}${from}: ${reason}`,
-        'If the client is legitimate, let it use TLS, with a certificate signed by an authority that this node trusts.',
+        'If the client is legitimate, configure it to use TLS, with a certificate signed by a CA that this node trusts.',
       ),
       {},
     );
@@ -128,20 +126,20 @@ function guardHandshakes(server: Server, guard: HandshakeGuard): () => void {
   };
 }
 
-/** Identifies a connection: the TCP socket and the TLS socket on it have the same. Of no use once they are closed. */
+/** Returns a key that is the same for a TCP socket and the TLS socket wrapping it. Valid only while they are open. */
 export function addressOf(socket: Socket): string {
   return `${socket.remoteAddress} ${socket.remotePort}`;
 }
 
 /**
- * Whether a handshake ended because its connection was closed, by the client or by us. That needs no warning: a client
- * may disconnect at any time, and a timeout is logged if it closes the connection.
+ * Whether a handshake failed only because either side closed the connection. This needs no warning: a client may
+ * disconnect at any time, and handshake timeouts are logged separately.
  */
 function wasAborted(error: Error, socket: TLSSocket): boolean {
   return !socket.authorizationError && 'code' in error && error.code === 'ECONNRESET';
 }
 
-/** What OpenSSL makes of a line of text and of an HTTP request. */
+/** The errors that OpenSSL reports when it receives plain text or an HTTP request instead of a TLS handshake. */
 const NOT_TLS_CODES = ['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_HTTP_REQUEST'];
 
 function reasonOf(error: Error, { authorizationError }: TLSSocket): string {
@@ -152,20 +150,20 @@ function reasonOf(error: Error, { authorizationError }: TLSSocket): string {
   return `the handshake failed (${code})`;
 }
 
-/** For the client port and the admin port, whose clients may be old. */
+/** The minimum TLS version on the client and admin ports, which must support older clients. */
 export const CLIENT_TLS_VERSION_MIN: SecureVersion = 'TLSv1.2';
 
-/** What a port can do beside its server. */
+/** The TLS controls of a listening port. They do nothing on a plaintext port. */
 export interface PortSecurity {
-  /** For connections from now on; changes nothing if the port is plain. */
+  /** Uses a new certificate, key and CA for future connections. */
   replaceIdentity(identity: TlsIdentity): void;
-  /** Closes the connections whose handshake is not done. */
+  /** Closes all connections that have not completed their handshake. */
   endHandshakes(): void;
 }
 
 export const PLAIN: PortSecurity = { replaceIdentity() {}, endHandshakes() {} };
 
-/** Of a server that has the `listenerOptions` for `minVersion`. */
+/** Adds handshake limits to a TLS server, which must have been created with `listenerOptions` for `minVersion`. */
 export function secure(server: Server, guard: HandshakeGuard, minVersion = CLIENT_TLS_VERSION_MIN): PortSecurity {
   return {
     replaceIdentity: (identity) => server.setSecureContext(contextOptions(identity, minVersion)),

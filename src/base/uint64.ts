@@ -1,20 +1,19 @@
 /**
- * Unsigned little-endian integers of 64 bits, and of 32, as JavaScript numbers, which
- * are exact below 2^53. Terms, indexes and sequences stay below that. A larger
- * integer is read as a number that is not a safe integer, so a decoder can refuse it.
+ * Reads and writes unsigned little-endian 32-bit and 64-bit integers as JavaScript numbers, which are exact below 2^53.
+ * Terms, indexes and sequence numbers stay below that. A larger value is read as an unsafe integer, so that decoders
+ * can reject it.
  */
 
 const TWO_TO_32 = 0x1_0000_0000;
 
 /**
- * The largest term, index, sequence or other count that a node takes from a peer or a file. It leaves room above for as
- * many more: a node that has the largest exact number could never go on to the next.
+ * The largest term, index, sequence number or other counter that a node accepts from a peer or a file. It leaves ample
+ * headroom below 2^53, where incrementing a number stops working.
  */
 export const COUNT_MAX = 2 ** 52;
 
 /**
- * Does the same as `Buffer.readUInt32LE`, which calls a function to check the type of its argument. That takes 7 ns
- * for each number.
+ * A faster `Buffer.readUInt32LE` that skips the argument type check.
  * @throws RangeError if the buffer is too short
  */
 export function readUint32(buffer: Buffer, offset: number): number {
@@ -26,7 +25,7 @@ export function readUint32(buffer: Buffer, offset: number): number {
 }
 
 /**
- * Likewise for `Buffer.writeUInt32LE`. Writes the lowest 32 bits of `value`.
+ * A faster `Buffer.writeUInt32LE` that writes the low 32 bits of `value`.
  * @throws RangeError if the buffer is too short
  */
 export function writeUint32(buffer: Buffer, value: number, offset: number): void {
@@ -38,12 +37,12 @@ export function writeUint32(buffer: Buffer, value: number, offset: number): void
 }
 
 function outOfBoundsError(buffer: Buffer, offset: number): RangeError {
-  return new RangeError(`a buffer of ${buffer.length} bytes has no number at ${offset}`);
+  return new RangeError(`a buffer of ${buffer.length} bytes is too short for an integer at offset ${offset}`);
 }
 
 /** @throws RangeError if the buffer is too short, or `value` is negative or too large */
 export function writeUint64(buffer: Buffer, value: number, offset: number): void {
-  if (value < 0 || value >= TWO_TO_32 * TWO_TO_32) throw new RangeError(`${value} is no unsigned integer of 64 bits`);
+  if (value < 0 || value >= TWO_TO_32 * TWO_TO_32) throw new RangeError(`${value} is not an unsigned 64-bit integer`);
   writeUint32(buffer, value, offset);
   writeUint32(buffer, value / TWO_TO_32, offset + 4);
 }

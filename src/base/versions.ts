@@ -2,55 +2,58 @@ import { RaftkvError } from './errors.ts';
 import { printable } from './logger.ts';
 
 /**
- * The versions on which nodes have to agree, as one series of numbers; `docs/versions.md` says how nodes of two
- * versions work together. 4 is the version of the first release.
+ * Version numbers and compatibility checks. Peer protocol versions and cluster levels (feature versions) share one
+ * numbering, in which 4 is the first release. `docs/versions.md` explains how different versions work together.
  */
 
-/** The level of a log before its first level entry. */
+/** The cluster level in effect until a log entry raises it. */
 export const FIRST_LEVEL = 4;
 
 interface VersionSupport {
-  /** The versions of the links between nodes that it speaks. */
+  /** The range of peer protocol versions that the binary supports. */
   readonly oldestSpoken: number;
   readonly newestSpoken: number;
   /**
-   * Ascending: the versions that brought a new rule for the log, such as an operation. A rule is used from the moment
-   * that the level of the cluster, which is part of the replicated state, has reached its version.
+   * The versions that introduced a new rule for applying the log, such as a new operation, in ascending order. A rule
+   * takes effect once the cluster level, which is part of the replicated state, reaches its version.
    */
   readonly logLevels: readonly number[];
 }
 
-/**
- * What this program speaks and knows. To be read anew each time, so that a test can take the part of another program.
- */
+/** The versions that this binary supports. Do not cache its fields: tests change them to simulate other versions. */
 export const thisProgram: VersionSupport = { oldestSpoken: 5, newestSpoken: 6, logLevels: [FIRST_LEVEL, 5, 6] };
 
-/** What to do about data that a newer program wrote. */
+/** The remedy for data written by a newer version of raftkv. */
 export const NEWER = 'Start the release of raftkv that wrote it, or a newer one.';
 
-/** The highest level whose rules this program and one that speaks `newestSpoken` both know. */
+/** Returns the highest cluster level supported by both this binary and a peer with protocol `newestSpoken`. */
 export function levelFor(newestSpoken: number): number {
   return thisProgram.logLevels.findLast((level) => level <= newestSpoken) ?? FIRST_LEVEL;
 }
 
-/** The highest level whose rules this program knows. */
+/** Returns the highest cluster level that this binary supports. */
 export function highestLevel(): number {
   return levelFor(thisProgram.newestSpoken);
 }
 
 /**
- * What `holder` holds can only be applied by programs that know its level. All others must not get past it.
+ * Throws if this binary does not support the cluster level `level`, because it would apply the data incorrectly.
+ * @param subject names the data in the error message, such as `the snapshot`
  * @throws RaftkvError FORMAT_UNSUPPORTED
  */
 export function checkLevel(level: number, subject: string): void {
   if (level <= highestLevel()) return;
-  const known = `this program knows levels up to ${highestLevel()}`;
-  throw new RaftkvError('FORMAT_UNSUPPORTED', `${subject} is of level ${level}; ${known}; nothing was changed`, NEWER);
+  const known = `this binary supports levels up to ${highestLevel()}`;
+  throw new RaftkvError(
+    'FORMAT_UNSUPPORTED',
+    `${subject} requires cluster level ${level}; ${known}; nothing was changed`,
+    NEWER,
+  );
 }
 
 /**
- * The versions of a file format that this program reads; it writes the newest. What a release has written stays
- * readable, so `oldest` is the version of the first release for good.
+ * The range of versions of a file format that this binary reads; it writes the newest. Data written by any release must
+ * stay readable, so `oldest` is permanently the version of the first release.
  */
 export interface FormatVersions {
   readonly oldest: number;
@@ -58,8 +61,8 @@ export interface FormatVersions {
 }
 
 /**
- * Returns why a file cannot be read; null if its version is known. To be asked before anything is changed.
- * @param format as in `log format`
+ * Returns an error if a file's format version is unsupported, otherwise null. Call this before modifying anything.
+ * @param format the name of the format, such as `log format`
  * @param writer see `newerRemedy`
  */
 export function faultOfVersion(
@@ -70,7 +73,7 @@ export function faultOfVersion(
   writer = '',
 ): RaftkvError | null {
   const unsupported = (reads: string, remedy: string) => {
-    const message = `${path} has ${format} ${version}, and this program reads ${reads}; nothing was changed`;
+    const message = `${path} has ${format} ${version}, but this binary reads ${reads}; nothing was changed`;
     return new RaftkvError('FORMAT_UNSUPPORTED', message, remedy);
   };
   if (version > newest) return unsupported(`up to ${newest}`, newerRemedy(writer));
@@ -78,13 +81,13 @@ export function faultOfVersion(
   return null;
 }
 
-/** No release has written such data, but many a build of the time before. */
+/** The remedy for data older than the first release, which only pre-release builds wrote. */
 const OLDER_DATA_REMEDY =
-  'Start the build that wrote it, beside a new cluster, and take over its items with `raftkv copy`.';
+  'Run the build that wrote it alongside a new cluster, and migrate the items with `raftkv copy`.';
 
 /**
- * What to do about data that a newer program wrote.
- * @param writer that program, as `describeVersion` names it; empty if it is not known
+ * Returns the remedy for data written by a newer version of raftkv.
+ * @param writer that version, as formatted by `describeVersion`; empty if unknown
  */
 export function newerRemedy(writer = ''): string {
   return writer === '' ? NEWER : `Start raftkv ${printable(writer)}, or a newer one.`;

@@ -1,24 +1,25 @@
 /**
- * The arithmetic of `incr` and `decr` on unsigned 64-bit integers: `incr` wraps around, and `decr` stops at 0. Short
- * numbers are computed as doubles, and only long ones as BigInt, which is about ten times slower.
+ * Arithmetic for `incr` and `decr` on unsigned 64-bit integers: `incr` wraps around, and `decr` stops at 0. Small
+ * numbers are computed as doubles; only large ones use BigInt, which is much slower.
  *
- * A value is a number if memcached's use of strtoull accepts it: leading white space and a plus sign are skipped, and
- * the digits end at white space, a NUL or the end of the value (so `5 apples` is 5). Two differences: a minus sign is
- * never accepted, whereas strtoull wraps some large negative numbers to positive ones; and a long value is no number.
+ * A value is numeric if memcached's use of strtoull accepts it: leading white space and a plus sign are skipped, and
+ * the digits end at white space, a NUL or the end of the value (so `5 apples` is 5). There are two differences: a minus
+ * sign is never accepted, whereas strtoull wraps some large negative numbers to positive ones; and a value longer than
+ * `NUMBER_BYTES_MAX` is never numeric.
  */
 
 /**
- * The length of the longest value that can be a number. The largest has 20 digits, and what `decr` shortens keeps its
- * length. The rest is room for leading zeros and white space. Without a limit, a command of 30 bytes would read and
- * copy a value of any size, on every replica and again at each start.
+ * The maximum length of a numeric value. The largest number has 20 digits, and `decr` pads a shorter result to the old
+ * length; the remainder allows for leading zeros and white space. Without a limit, a 30-byte command could read and
+ * copy a value of any size, on every replica and again on every restart.
  */
 export const NUMBER_BYTES_MAX = 64;
 
 const UINT64_MAX = 0xffff_ffff_ffff_ffffn;
 const TWO_TO_32 = 0x1_0000_0000;
-/** Every number with at most this many digits is exact as a double, also after adding a 32-bit delta. */
+/** Any number with at most this many digits is exact as a double, even after adding a 32-bit delta. */
 const EXACT_DIGITS_MAX = 15;
-/** The number of digits of the largest 64-bit number. */
+/** The number of decimal digits in the largest 64-bit integer. */
 const UINT64_DIGITS_MAX = 20;
 
 const SPACE = 0x20;
@@ -26,7 +27,7 @@ const PLUS = 0x2b;
 const ZERO = 0x30;
 const NINE = 0x39;
 
-/** Returns the new number as text, or null if `value` is not a number of 64 bits. */
+/** Returns the new number as decimal text, or null if `value` is not an unsigned 64-bit integer. */
 export function addDelta(value: string, deltaHigh: number, deltaLow: number, direction: 'up' | 'down'): string | null {
   if (value.length > NUMBER_BYTES_MAX) return null;
   let start = 0;
@@ -59,7 +60,7 @@ function endOfDigits(value: string, start: number): number {
   return end;
 }
 
-/** The characters of C's isspace: space, tab, newline, vertical tab, form feed, carriage return. */
+/** Matches C's isspace: space, tab, newline, vertical tab, form feed and carriage return. */
 function isWhiteSpace(code: number): boolean {
   return code === SPACE || (code >= 0x09 && code <= 0x0d);
 }

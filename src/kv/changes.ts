@@ -3,36 +3,35 @@ import type { CommandReader } from './operations/command-reader.ts';
 import { META_BLOCK_BYTES, type MetaBlock, MetaFlag, MetaMode } from './operations/meta.ts';
 import { expiryOf, Op, opTraits, type ResultCode } from './operations/operations.ts';
 
+/** Describes applied commands as change events, which the `watch mutations` command streams to clients. */
+
 /**
- * The outcome of a storage command, incr, decr or delete, for `watch mutations`. A storage command is reported even if
- * it was refused, and `code` says why. The others are reported only if they changed or deleted the item.
+ * The outcome of a storage command, incr, decr or delete. A storage command is reported even if it was rejected, and
+ * `code` gives the reason. The other commands are reported only if they changed or deleted the item.
  */
 export interface Change {
-  /** Cluster time of the entry. */
+  /** The cluster time of the log entry. */
   readonly timeMs: number;
   readonly key: string;
   readonly verb: ChangeVerb;
   readonly code: ResultCode;
-  /** When the item expires now, or would have expired if it had been stored, in cluster time. `Infinity` for never. */
+  /** The item's expiration in cluster time, or the requested one if nothing was stored. `Infinity` means never. */
   readonly expiresAtMs: number;
-  /**
-   * The length of the value that is stored now, or of the command's
-   * value if nothing was stored, or of the deleted value.
-   */
+  /** The length of the stored value, of the command's value if nothing was stored, or of the deleted value. */
   readonly valueBytes: number;
 }
 
 type ChangeVerb = 'set' | 'add' | 'replace' | 'append' | 'prepend' | 'cas' | 'incr' | 'decr' | 'delete';
 
-/** Receives each change when it is applied, in the order of the log. Must not throw. */
+/** Receives each change as it is applied, in log order. Must not throw. */
 export interface ChangeObserver {
   changed(change: Change): void;
 }
 
 /**
- * Returns what a command whose result was `code` has changed; null if no change is to be reported.
- * @param block that of the command, if it is a meta command
- * @param bytesBefore the length of the value before the command
+ * Builds the change event for a command that finished with `code`. Returns null if there is nothing to report.
+ * @param block the command's arguments, if it is a meta command
+ * @param bytesBefore the length of the item's value before the command
  */
 export function changeOf(
   command: CommandReader,
@@ -53,7 +52,7 @@ export function changeOf(
   return { timeMs, key, verb, code, expiresAtMs, valueBytes };
 }
 
-/** Null for an operation that is not reported. */
+/** The verb reported for each operation: `byFlags` if it depends on the meta flags, null if never reported. */
 const VERBS: Readonly<Record<Op, ChangeVerb | 'byFlags' | null>> = {
   [Op.set]: 'set',
   [Op.add]: 'add',
@@ -86,7 +85,7 @@ const VERBS: Readonly<Record<Op, ChangeVerb | 'byFlags' | null>> = {
 
 const VERBS_BY_MODE: Readonly<Record<MetaMode, ChangeVerb>> = ['set', 'add', 'replace', 'append', 'prepend'];
 
-/** @param itemExists whether the store has an item of this key after the command */
+/** @param itemExists whether the key is in the store after the command */
 function verbOf(op: Op, block: MetaBlock, code: ResultCode, itemExists: boolean): ChangeVerb | null {
   const tableVerb = VERBS[op];
   const verb = tableVerb === 'byFlags' ? metaVerbOf(op, block) : tableVerb;
@@ -97,7 +96,7 @@ function verbOf(op: Op, block: MetaBlock, code: ResultCode, itemExists: boolean)
     case 'decr':
       return code === 'number' ? verb : null;
     case 'delete':
-      // A delete that only marks its item as stale, or empties it, leaves the item in the store.
+      // A meta delete that only marks the item as stale, or empties its value, leaves the item in the store.
       return code === 'deleted' && !itemExists ? verb : null;
     case 'set':
     case 'add':
@@ -114,7 +113,7 @@ function metaVerbOf(op: Op, block: MetaBlock): ChangeVerb {
   return block.mode === MetaMode.set && block.has(MetaFlag.cas) ? 'cas' : VERBS_BY_MODE[block.mode];
 }
 
-/** Returns the length of the value that the command itself has. */
+/** Returns the length of the value carried by the command, excluding any meta block. */
 function commandValueBytes(command: CommandReader): number {
   if (command.op === Op.metaSet) return command.valueLength - META_BLOCK_BYTES;
   return opTraits(command.op).stores ? command.valueLength : 0;

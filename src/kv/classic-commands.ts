@@ -6,27 +6,27 @@ import type { BatchHeader } from './operations/batch.ts';
 import { type ClassicOp, expiryOf, Op, type ResultCode } from './operations/operations.ts';
 
 /**
- * Executes the commands on one item, except the meta commands. Contains no replicated state.
+ * Executes the classic (non-meta) memcached commands that act on a single item. Holds no replicated state.
  *
- * A command has two steps: `refuse` changes nothing, and `perform` can't fail. So a transaction can ask all of its
- * commands before it performs the first.
+ * A command runs in two phases: `prepare` validates it without changing the store, and `perform` cannot fail. This lets
+ * a transaction validate all of its commands before it performs any.
  */
 export class ClassicCommands extends ItemCommands {
-  /** By how many bytes the store grows with the command that `refuse` has just accepted. */
+  /** How many bytes the store will grow by if the command that `prepare` just accepted is performed. */
   growthBytes = 0;
-  /** When the item expires after a command that has an exptime. */
+  /** The item's new expiration time, computed by `prepare` for commands that have an exptime. */
   #expiresAtMs = 0;
 
   execute(op: ClassicOp, item: StoredItem | undefined, payload: Buffer, limits: BatchHeader): ResultCode {
     const rejection = this.refuse(op, item, limits) ?? this.checkCapacity(this.growthBytes, limits);
     if (rejection === null) return this.perform(op, item, payload);
     this.text = '';
-    // As in memcached, a failed `set` removes the old item. Otherwise clients would continue to read it.
+    // As in memcached, a failed `set` removes the old item, so that clients do not keep reading an outdated value.
     if (op === Op.set && item !== undefined) this.store.remove(item);
     return rejection;
   }
 
-  /** Returns why the command can't be done; null if it can, provided that the store has room for `growth`. */
+  /** Validates the command. Returns the reason to reject it, or null; the caller must still check store capacity. */
   refuse(op: ClassicOp, item: StoredItem | undefined, limits: BatchHeader): ResultCode | null {
     this.item = null;
     this.text = '';
@@ -63,7 +63,7 @@ export class ClassicCommands extends ItemCommands {
     }
   }
 
-  /** Does what `refuse` has just accepted, for the same item. */
+  /** Performs the command that `prepare` just accepted. Must be given the same item. */
   perform(op: ClassicOp, item: StoredItem | undefined, payload: Buffer): ResultCode {
     switch (op) {
       case Op.set:
@@ -77,7 +77,7 @@ export class ClassicCommands extends ItemCommands {
       case Op.check:
         return 'ok';
     }
-    // `refuse` accepts no other command without an item.
+    // `prepare` rejects all remaining operations when the item is missing.
     if (item === undefined) return 'notFound';
     switch (op) {
       case Op.append:
@@ -173,7 +173,7 @@ export class ClassicCommands extends ItemCommands {
     return code;
   }
 
-  /** 0 stands for no item. */
+  /** Compares the item's CAS value with the command's. An expected value of 0 means that the item must not exist. */
   #checkCas(item: StoredItem | undefined): ResultCode | null {
     const expectedCas = this.command.cas();
     if (item === undefined) return expectedCas === 0 ? null : 'notFound';

@@ -23,10 +23,11 @@ import type { CachedResult } from './sessions.ts';
 import { Transactions } from './transactions.ts';
 
 /**
- * Executes the commands of batches on the state, one after the other. Its own fields describe the last command only.
+ * Executes the commands of a write batch one at a time, dispatching each to the code for its kind of operation. Its own
+ * fields describe only the most recent command.
  */
 export class CommandExecutor {
-  /** The results of the last command besides its code. */
+  /** Together with `text` and `detail`, the result of the most recent command, apart from its result code. */
   item: Item | null = null;
   text = '';
   detail: ResultDetail | null = null;
@@ -37,7 +38,7 @@ export class CommandExecutor {
   readonly #meta: MetaCommands;
   readonly #transactions: Transactions;
 
-  /** @param observerHolder has the observer of the changes */
+  /** @param observerHolder holds the change observer, which may be replaced at any time */
   constructor(state: MachineState, observerHolder: { readonly observer: ChangeObserver | null }) {
     const value = new NewValue();
     this.#state = state;
@@ -47,7 +48,7 @@ export class CommandExecutor {
     this.#transactions = new Transactions(state, this.#command, this.#classic, this.#notifyObserver);
   }
 
-  /** Reads the command at `at`, which `execute` then executes. Returns where it ends. */
+  /** Decodes the command at offset `at` for the next call to `execute`. Returns the offset of the next command. */
   read(payload: Buffer, at: number): number {
     maintainStore(this.#state);
     return this.#command.read(payload, at);
@@ -71,7 +72,7 @@ export class CommandExecutor {
     return code;
   }
 
-  /** The last part of a command executes it, and has its result. */
+  /** Buffers one part of a large command. The final part executes the assembled command and returns its result. */
   #addPart(payload: Buffer, limits: BatchHeader): ResultCode {
     const { argHigh: totalBytes, argLow: offset, valueStart, valueLength } = this.#command;
     const { sessions, level } = this.#state;
@@ -83,13 +84,13 @@ export class CommandExecutor {
       valueStart,
       valueStart + valueLength,
     );
-    // What is malformed here is malformed on all nodes, and has no effect.
+    // A malformed command is malformed on every replica, so all of them ignore it.
     if (assembled === null || (levelOfAssembledCommand(assembled) ?? Number.POSITIVE_INFINITY) > level) return 'ok';
     this.read(assembled, 0);
     return this.execute(assembled, limits);
   }
 
-  /** Reports what a session has answered instead of executing the command. */
+  /** Returns the result that the client session supplied (a cached result or a rejection) without executing. */
   #replayCachedResult(cached: CachedResult): ResultCode {
     return this.#setResult(decodeCachedResult(cached));
   }
@@ -117,7 +118,7 @@ export class CommandExecutor {
     return code;
   }
 
-  /** Tells the observer what the command that was read last has changed; see `changeOf`. */
+  /** Reports the change made by the current command to the observer, if there is one; see `changeOf`. */
   readonly #notifyObserver = (payload: Buffer, code: ResultCode, bytesBefore: number): void => {
     const { observer } = this.#observerHolder;
     if (observer === null) return;
@@ -125,7 +126,7 @@ export class CommandExecutor {
     if (change !== null) observer.changed(change);
   };
 
-  /** A flush replaces a pending one. A time that is not in the future means now. */
+  /** A new flush replaces any pending one. If its time is not in the future, the store is cleared immediately. */
   #flushAll(): ResultCode {
     const state = this.#state;
     const delaySeconds = this.#command.arg();

@@ -7,9 +7,9 @@ import type { BatchHeader } from './operations/batch.ts';
 import type { CommandReader } from './operations/command-reader.ts';
 import type { Cas, Item, MetaDetail, ResultCode } from './operations/operations.ts';
 
-/** What classic and meta commands on one item share. Contains no replicated state. */
+/** The base class shared by classic and meta commands that act on a single item. Holds no replicated state. */
 export abstract class ItemCommands {
-  /** The results of the last command besides its code: the item that it wrote, touched or read; see `Result`. */
+  /** The item that the most recent command wrote, touched or read. For `text` and `detail`, see `Result`. */
   item: Item | null = null;
   text = '';
   detail: MetaDetail | null = null;
@@ -30,12 +30,12 @@ export abstract class ItemCommands {
     return this.store.lacksCapacity(growthBytes, storeBytesMax, this.nowMs) ? 'outOfMemory' : null;
   }
 
-  /** Returns the number of the item with the delta added, or null if its value is no number. */
+  /** Returns the item's value incremented or decremented by the delta, or null if the value is not numeric. */
   protected count(item: StoredItem, high: number, low: number, direction: 'up' | 'down'): string | null {
     return item.valueLength > NUMBER_BYTES_MAX ? null : addDelta(item.value, high, low, direction);
   }
 
-  /** As in memcached, a shorter number is padded with spaces, and the tokens stay if the number fits. */
+  /** As in memcached, a shorter number is padded with spaces, and the STALE and WON bits survive if it fits. */
   protected storeNumber(item: StoredItem, number: string, cas: Cas): void {
     const { valueLength, flags, expiresAtMs, tokens } = item;
     this.store.update(item, this.value.ofText(number.padEnd(valueLength)), flags, expiresAtMs, cas, this.nowMs);

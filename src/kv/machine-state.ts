@@ -3,20 +3,22 @@ import { Store } from './items/store.ts';
 import type { StoredItem } from './items/stored-item.ts';
 import { ClientSessions, Sessions } from './sessions.ts';
 
-/** The replicated state: all that entries of the log change. Snapshots and digests have all of it. */
+/** The data of the replicated state machine, and small helpers that all kinds of commands share. */
+
+/** The replicated state: everything that log entries change. Snapshots and digests cover all of it. */
 export interface MachineState {
   readonly store: Store;
   sessions: Sessions;
   clients: ClientSessions;
-  /** By which rules entries are applied (docs/versions.md). */
+  /** The cluster level (feature version), which selects the rules for applying entries (docs/versions.md). */
   level: number;
-  /** Cluster time: the latest time of any applied batch. An item in the store with `expiresAtMs <= timeMs` is gone. */
+  /** Cluster time: the latest timestamp of any applied batch. Items with `expiresAtMs <= timeMs` count as absent. */
   timeMs: number;
-  /** When the pending `flush_all` with a delay is due; `Infinity` for none. Always above `timeMs`. */
+  /** When the pending delayed `flush_all` takes effect; `Infinity` if there is none. Always after `timeMs`. */
   flushAtMs: number;
-  /** The last cas unique that was taken from the counter. */
+  /** The most recently generated CAS value. */
   casCounter: number;
-  /** Items ever stored. */
+  /** The total number of times that an item has been stored. */
   totalItems: number;
 }
 
@@ -33,19 +35,19 @@ export function emptyState(): MachineState {
   };
 }
 
-/** Takes a cas unique from the counter. */
+/** Generates the next CAS value. */
 export function nextCas(state: MachineState): number {
   return ++state.casCounter;
 }
 
-/** To be called before each command. No item that was found before may be used afterwards. */
+/** Runs incremental expiry and compaction before each command. Invalidates all previously returned items. */
 export function maintainStore({ store, timeMs }: MachineState): void {
-  // So a batch removes no fewer items than it makes, and those that are gone do not accumulate.
+  // Removing one expired item per command keeps pace with inserts, so expired items cannot accumulate.
   if (store.earliestExpiryMs <= timeMs) store.removeExpired(timeMs, 1);
   store.compactStep();
 }
 
-/** Returns the item that was found in the store for a command, unless it has expired: then it is removed. */
+/** Returns `item` if it is live. If it has expired, removes it from the store and returns undefined. */
 export function removeIfExpired(item: StoredItem | undefined, { store, timeMs }: MachineState): StoredItem | undefined {
   if (item === undefined || item.expiresAtMs > timeMs) return item;
   store.remove(item);

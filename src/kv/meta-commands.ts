@@ -7,9 +7,12 @@ import type { BatchHeader } from './operations/batch.ts';
 import { casOf, META_BLOCK_BYTES, MetaBlock, MetaFlag, MetaMode, STALE, WON } from './operations/meta.ts';
 import { type Cas, expiryOf, type MetaOp, Op, type ResultCode } from './operations/operations.ts';
 
-/** Executes meta commands. */
+/**
+ * Executes memcached's meta commands: `mg`, `ms`, `md` and `ma`. Single capital letters in comments are their flags,
+ * such as T (set the TTL), N (create on a miss) and R (win the right to recache).
+ */
 export class MetaCommands extends ItemCommands {
-  /** The arguments of the last command that was executed. */
+  /** The decoded arguments of the most recent command. */
   readonly block = new MetaBlock();
 
   execute(op: MetaOp, item: StoredItem | undefined, payload: Buffer, limits: BatchHeader): ResultCode {
@@ -49,7 +52,7 @@ export class MetaCommands extends ItemCommands {
     return 'value';
   }
 
-  /** Sets the time at which the item expires as T and N say, and the results. */
+  /** Applies the expiration time requested by the T and N flags, and fills in the command's result. */
   #finish(item: StoredItem, wasCreated: boolean, number: string, won: boolean): void {
     const expiresAtMs = this.#expiryAfter(item, wasCreated);
     const betweenMs = this.#expiryBetween(item, wasCreated, expiresAtMs);
@@ -60,8 +63,8 @@ export class MetaCommands extends ItemCommands {
   }
 
   /**
-   * Whether R applies: the item has fewer seconds to live than R says. As in memcached, whole seconds are compared, and
-   * an item that never expires has enough.
+   * Whether the item's remaining TTL is below the threshold in the R flag. As in memcached, whole seconds are compared,
+   * and an item that never expires never needs recaching.
    */
   #needsRecache(expiresAtMs: number): boolean {
     const { recacheSeconds } = this.block;
@@ -80,7 +83,7 @@ export class MetaCommands extends ItemCommands {
     const dataLength = this.command.valueLength - META_BLOCK_BYTES;
     const isConcat = mode === MetaMode.append || mode === MetaMode.prepend;
     const expectedCas = this.command.cas();
-    // As in memcached, append and prepend ignore a unique of 0. In the other modes it matches no item.
+    // As in memcached, append and prepend ignore a CAS value of 0. In the other modes, 0 matches no item.
     const hasCas = block.has(MetaFlag.cas) && !(isConcat && expectedCas === 0);
     if (item === undefined) {
       if (mode === MetaMode.replace || mode === MetaMode.set) {
@@ -99,7 +102,7 @@ export class MetaCommands extends ItemCommands {
     const valueLength = isConcat && item !== undefined ? item.valueLength + dataLength : dataLength;
     const rejection = this.#checkLimits(item, valueLength, limits);
     if (rejection !== null) {
-      // Otherwise clients would continue to read the value that was to be replaced.
+      // Remove the old item, so that clients do not keep reading the value that this set was meant to replace.
       if (mode === MetaMode.set && item !== undefined && !hasCas) this.store.remove(item);
       return rejection;
     }
@@ -123,7 +126,7 @@ export class MetaCommands extends ItemCommands {
       this.store.update(item, value, item.flags, item.expiresAtMs, cas, this.nowMs);
       return;
     }
-    // A value that is older than the one it replaces is stale: it gets no new time to live, and the WON bit stays.
+    // With the I flag, a write with an older CAS value is stored as stale, and keeps the old TTL and WON bit.
     const tokens = isOlder ? STALE | (item.tokens & WON) : 0;
     this.store.update(item, value, flags, item.expiresAtMs, cas, this.nowMs);
     this.store.setTokens(item, tokens);
@@ -187,7 +190,7 @@ export class MetaCommands extends ItemCommands {
     return this.#insert(payload, this.value.ofText(value), 0, this.#newCas());
   }
 
-  /** Adds an item that does not expire, with the key of the command. */
+  /** Inserts a non-expiring item under the command's key. */
   #insert(payload: Buffer, value: NewValue, flags: number, cas: Cas): StoredItem {
     const { keyStart, valueStart } = this.command;
     const never = Number.POSITIVE_INFINITY;
@@ -200,8 +203,8 @@ export class MetaCommands extends ItemCommands {
   }
 
   /**
-   * When the item expires after the command: as T says, or N if the item was just made. If both apply, the last one
-   * does.
+   * Returns the item's expiration time after the command: from the T flag, or from N if the item was just created. If
+   * both apply, the flag that came last in the request wins.
    */
   #expiryAfter(item: StoredItem, wasCreated: boolean): number {
     const block = this.block;
@@ -210,7 +213,7 @@ export class MetaCommands extends ItemCommands {
     return setsTtl ? expiryOf(this.command.exptimeSeconds, this.nowMs) : item.expiresAtMs;
   }
 
-  /** When the item expires after the first of N and T, if the command has both. A flag t between them shows it. */
+  /** Returns the expiration time after only the first of the N and T flags, as reported by a t flag between them. */
   #expiryBetween(item: StoredItem, wasCreated: boolean, finalExpiryMs: number): number {
     const block = this.block;
     if (!block.has(MetaFlag.exptime) || !block.has(MetaFlag.vivify)) return finalExpiryMs;
@@ -218,7 +221,7 @@ export class MetaCommands extends ItemCommands {
     return wasCreated ? expiryOf(block.vivifySeconds, this.nowMs) : item.expiresAtMs;
   }
 
-  /** Sets the expiration time, and removes the item if it has passed: the store must not contain an expired item. */
+  /** Sets the item's expiration time, or removes the item immediately if that time has already passed. */
   #setExpiry(item: StoredItem, expiresAtMs: number): void {
     if (expiresAtMs > this.nowMs) this.store.reschedule(item, expiresAtMs);
     else this.store.expire(item, expiresAtMs);

@@ -2,8 +2,8 @@ import type { Result, ResultCode, ResultDetail } from './operations/operations.t
 import type { CachedResult } from './sessions.ts';
 
 /**
- * Converts between results and the text in which a session remembers them. That text is part of snapshots and state
- * digests, so its format must never change.
+ * Converts between results and the text form in which a client session caches them for retries. This text is part of
+ * snapshots and state digests, so its format must never change.
  */
 
 export function encodeCachedText(text: string, detail: ResultDetail | null): string {
@@ -15,7 +15,7 @@ export function encodeCachedText(text: string, detail: ResultDetail | null): str
       return `${detail.cas}`;
     case 'refusal':
       return `${detail.position} ${detail.reason}`;
-    // Operations on the session itself are not remembered.
+    // The results of operations on the session itself are never cached.
     case 'session':
       return text;
   }

@@ -1,13 +1,18 @@
 import { COUNT_MAX, readUint64, writeUint64 } from '../base/uint64.ts';
 import { Op, type Result, type ResultCode, type SessionOp } from './operations/operations.ts';
 
-/** A row of the session table. */
+/**
+ * Deduplication at two levels. Proposer sessions make each write batch take effect at most once, even if a node resends
+ * it. Client sessions do the same for each write, even if a client retries it through another node.
+ */
+
+/** One row of the proposer session table. */
 export interface SessionProgress {
-  /** The index of the entry with which the session began. No two sessions have the same one. */
+  /** The log index of the entry that registered the session, which makes the id unique. */
   readonly sessionId: number;
-  /** The incarnation of the proposer's node that began the session. */
+  /** The incarnation of the node that registered the session. */
   readonly incarnation: number;
-  /** The sequence of the last batch of the session that was applied; 0 for none. */
+  /** The sequence number of the last batch applied in this session; 0 if there is none. */
   readonly lastSequence: number;
 }
 
@@ -16,38 +21,38 @@ interface SessionRow extends SessionProgress {
   unfinished: PartBuffer | undefined;
 }
 
-/** The parts of a command that have come. */
+/** The parts of a large command that have been applied so far. */
 interface PartBuffer {
   readonly memory: Buffer;
-  /** The length of the whole command. */
+  /** The length of the complete command. */
   readonly totalBytes: number;
   length: number;
-  /** A snapshot or a digest reads the bytes that have come, so they must not change. */
+  /** Whether a snapshot or digest may be reading the buffer, in which case it must not be reused. */
   isShared: boolean;
 }
 
-/** The beginning of a command that comes in parts, as snapshots and digests have it. */
+/** The received prefix of a command that is split into parts, as stored in snapshots and digests. */
 export interface UnfinishedCommand {
   readonly proposer: number;
-  /** The length of the whole command. */
+  /** The length of the complete command. */
   readonly totalBytes: number;
   readonly bytes: Buffer;
 }
 
 /**
- * The session table makes sure that each batch takes effect at most once (dissertation §6.3; the proof is in
- * docs/why/raft.md, "Why a write takes effect once"). A batch is applied only if it is the next one of its proposer's
- * present session. A proposer resends all batches that it has not applied yet, oldest first. So no batch is lost when
- * duplicates and batches after a gap are skipped.
+ * The proposer session table, which ensures that each batch takes effect at most once (dissertation §6.3; the proof is
+ * in docs/why/raft.md, "Why a write takes effect once"). A batch is applied only if it is the next in its proposer's
+ * current session. A proposer resends every batch that it has not seen applied, oldest first, so skipping duplicates
+ * and batches after a gap loses nothing.
  */
 export class Sessions {
   readonly #byProposer = new Map<number, SessionRow>();
-  /** Serves the next command that comes in parts (docs/why/speed.md, "New memory costs more than a copy"). */
+  /** Reused for the next multi-part command (docs/why/speed.md, "New memory costs more than a copy"). */
   #spareBuffer: Buffer | null = null;
 
   /**
-   * Begins a session with the entry at `index`, which ends the session of any other incarnation. A second registration
-   * of the same incarnation must not: batches of the session that it began may be under way.
+   * Starts a session at log entry `index`, replacing the session of any other incarnation of the node. A repeated
+   * registration by the same incarnation is ignored, because batches of its session may still be in flight.
    */
   register(proposer: number, incarnation: number, index: number): 'registered' | 'duplicate' {
     if (this.#byProposer.get(proposer)?.incarnation === incarnation) return 'duplicate';
@@ -56,9 +61,9 @@ export class Sessions {
   }
 
   /**
-   * Returns `applied` and records the batch if it is the next one of its proposer's session. Otherwise returns why the
-   * batch must be skipped. `staleSession`: its session has ended. A session that has ended never returns, because each
-   * new one has the index of another entry.
+   * Records the batch and returns `applied` if it is the next in its proposer's session. Otherwise returns the reason
+   * to skip it. `staleSession` means that the session has been replaced; it can never become current again, because
+   * every new session has a different log index as its id.
    */
   admit(proposer: number, sessionId: number, sequence: number): 'applied' | 'duplicate' | 'gap' | 'staleSession' {
     const progress = this.#byProposer.get(proposer);
@@ -70,9 +75,9 @@ export class Sessions {
   }
 
   /**
-   * Adds a part to the command that `proposer` sends in parts. One that does not continue what has come in its session
-   * has no effect, but the first part begins another command. Returns the command with its last part: its bytes are
-   * valid until the next call.
+   * Adds a part to the large command that `proposer` is sending. A part at offset 0 starts a new command; any other
+   * part is ignored unless it directly follows the parts received in this session. After the final part, returns the
+   * complete command, whose bytes are valid until the next call.
    */
   addPart(
     proposer: number,
@@ -111,7 +116,7 @@ export class Sessions {
     return this.#byProposer.get(proposer)?.unfinished !== undefined;
   }
 
-  /** The commands of which some parts have come. Their bytes stay as they are from now on. */
+  /** Returns the partially received commands. Their buffers are marked as shared and never reused. */
   unfinished(): UnfinishedCommand[] {
     const commands: UnfinishedCommand[] = [];
     for (const [proposer, { unfinished }] of this.#byProposer) {
@@ -134,7 +139,7 @@ export class Sessions {
     return this.#byProposer.size;
   }
 
-  /** Adds a session of a snapshot. */
+  /** Restores a session from a snapshot. */
   load(proposer: number, progress: SessionProgress): void {
     this.#byProposer.set(proposer, { ...progress, unfinished: undefined });
   }
@@ -144,44 +149,43 @@ export class Sessions {
   }
 }
 
-/** So many sessions of clients there are at most. When they are reached, one that was idle for long makes room. */
+/** The maximum number of client sessions. At the limit, a new session evicts one idle for `EVICTABLE_IDLE_MS`. */
 const CLIENT_SESSIONS_MAX = 1024;
 const EVICTABLE_IDLE_MS = 5 * 60 * 1000;
-/** A session ends when no write has come for so long. */
+/** A client session expires after this long without a write. */
 const IDLE_TIMEOUT_MS = 60 * 60 * 1000;
-/** The answers to so many writes of a session are remembered, so that many may be open. */
+/** The number of recent results cached per session, which limits how many writes a client may have in flight. */
 export const CACHED_RESULTS_MAX = 256;
 
-/** What a write of a session has answered: all that its reply is made of (remembered-results.ts). */
+/** The cached result of a write in a client session: enough to repeat its reply (cached-results.ts). */
 export interface CachedResult {
   readonly code: ResultCode;
   readonly text: string;
 }
 
-/** The session of one client. */
 export interface ClientSession {
-  /** No other session of this history has, had or will have the same. */
+  /** Unique within the cluster and never reused. */
   readonly id: number;
-  /** Rises with each connection over which the client goes on. Only the newest may write. */
+  /** Increases each time the client resumes the session on a new connection. Only the current epoch may write. */
   epoch: number;
-  /** The last write that was applied, or that never will be. */
+  /** The number of the last write that was applied or abandoned. */
   last: number;
-  /** Cluster time. */
+  /** When the session was last used, in cluster time. */
   lastUsedMs: number;
-  /** The answer of write n is at n % ANSWERS_MAX. */
+  /** A ring buffer: the result of write n is at index n % CACHED_RESULTS_MAX. */
   readonly cachedResults: (CachedResult | undefined)[];
 }
 
 /**
- * The sessions of clients: each write of a session is applied at most once, through whichever nodes and however often
- * it comes (dissertation §6.3). All limits are part of how the log is applied, so they must be the same on all nodes.
+ * The client session table, which ensures that each write in a session is applied at most once, no matter how often or
+ * through which nodes it is sent (dissertation §6.3). Its limits affect how the log is applied, so they must be the
+ * same on all nodes.
  *
- * - The client numbers its writes from 1. One is applied only if it is the next; an older one has no effect, and gets
- *   the answer of the first time. So a copy in a node that was frozen can't undo anything, however late it comes.
- * - Only the entry that begins a session makes one. If any write
- *   could, a late copy would bring back a session that has ended.
- * - A client goes on over another connection by an entry, too. Copies from earlier connections, and from a clone of the
- *   program, are refused from then on.
+ * - The client numbers its writes from 1. Only the next write is applied; an older one has no effect and gets its
+ *   cached result. A duplicate held up in a frozen node therefore cannot undo a later write, however late it arrives.
+ * - Only `beginSession` creates a session. If any write could, a late duplicate would revive an expired session.
+ * - Resuming on another connection is also a log entry, and starts a new epoch. From then on, writes from earlier
+ *   connections, or from a clone of the application, are rejected.
  */
 export class ClientSessions {
   readonly #sessions = new Map<number, ClientSession>();
@@ -191,9 +195,10 @@ export class ClientSessions {
   }
 
   /**
-   * Executes an operation on a session itself, and answers with the way over which the client writes from now on, and
-   * with the last write that was applied or given up before. `unique` was never used before. A client that resumes will
-   * not ask again for writes before `next`, so those that were not applied never will be.
+   * Opens, resumes or closes a session. Opening and resuming return the client's new epoch, and the last write that was
+   * applied or abandoned before.
+   * @param next on resume, the first write that the client may still send; earlier unapplied writes are abandoned
+   * @param freshId a number that has never been used before, for the new session id or epoch
    */
   execute(op: SessionOp, id: number, next: number, freshId: number, nowMs: number): Result {
     switch (op) {
@@ -204,7 +209,7 @@ export class ClientSessions {
       case Op.resumeSession: {
         const session = this.#find(id, nowMs);
         if (session === undefined) return SESSION_ENDED;
-        // The writes behind it could not be counted any more.
+        // With a larger number, later write numbers could exceed the safe integer range.
         if (next > COUNT_MAX) return OUT_OF_ORDER;
         const { last, cachedResults } = session;
         session.epoch = freshId;
@@ -221,7 +226,8 @@ export class ClientSessions {
   }
 
   /**
-   * Null if the write is the next of its session, and counts from now on: `remember` must follow. Otherwise its answer.
+   * Returns null and records the write if it is the next in its session; the caller must then execute it and call
+   * `cacheResult`. Otherwise returns the write's cached result or a rejection.
    */
   admitWrite(id: number, epoch: number, number: number, nowMs: number): CachedResult | null {
     const session = this.#find(id, nowMs);
@@ -241,7 +247,7 @@ export class ClientSessions {
     if (session !== undefined) session.cachedResults[session.last % CACHED_RESULTS_MAX] = { code, text };
   }
 
-  /** Adds a session of a snapshot. */
+  /** Restores a session from a snapshot. */
   load(session: ClientSession): void {
     this.#sessions.set(session.id, session);
   }
@@ -275,7 +281,7 @@ const SESSION_MOVED: Result = { code: 'sessionMoved', text: '', detail: null };
 const OUT_OF_ORDER: Result = { code: 'outOfOrder', text: '', detail: null };
 const TOO_MANY_SESSIONS: Result = { code: 'tooManySessions', text: '', detail: null };
 
-/** The place of a code is its number in snapshots, so it never changes. */
+/** Snapshots store a result code as its index in this array, so the order must never change. */
 const CACHED_RESULT_CODES: readonly (ResultCode | undefined)[] = [
   undefined,
   'stored',
@@ -294,7 +300,7 @@ const CACHED_RESULT_CODES: readonly (ResultCode | undefined)[] = [
 ];
 const SESSION_BYTES = 36;
 
-/** Encodes all sessions of clients behind `headroomBytes` for a snapshot, whose format has it. */
+/** Encodes all client sessions for a snapshot, after `headroomBytes`. For the format, see snapshot-iterator.ts. */
 export function encodeClientSessions(clients: ClientSessions, headroomBytes: number): Buffer {
   const parts = [Buffer.alloc(headroomBytes)];
   for (const { id, epoch, last, lastUsedMs, cachedResults } of clients.values()) {
@@ -317,7 +323,7 @@ export function encodeClientSessions(clients: ClientSessions, headroomBytes: num
   return Buffer.concat(parts);
 }
 
-/** Reads the sessions from `at` to the end. Returns null if the bytes are none that `encodeClients` writes. */
+/** Decodes the client sessions from offset `at` to the end of `bytes`. Returns null if they are malformed. */
 export function decodeClientSessions(bytes: Buffer, at: number): ClientSessions | null {
   const clients = new ClientSessions();
   let position = at;

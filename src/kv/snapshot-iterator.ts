@@ -11,21 +11,22 @@ import { Word } from './records/segment.ts';
 import { encodeClientSessions, type UnfinishedCommand } from './sessions.ts';
 
 /**
- * The format of a snapshot of the state machine: a sequence of chunks. Little-endian. The file around them has a
- * checksum for each chunk, seeded with that of the chunk before (storage/snapshots/format.ts). In version 2, each chunk
- * begins with another such checksum, which only the first release verifies. From version 5 on, that field is 0.
+ * Encodes the state machine as a snapshot, which is a sequence of chunks. All fields are little-endian. The enclosing
+ * file has a checksum for each chunk, seeded with the previous chunk's checksum (storage/snapshots/format.ts). In
+ * version 2, each chunk also starts with such a checksum, which only the first release verifies. From version 5 on,
+ * that field is 0.
  *
  * ```
  * the first chunk:
  *  0  u32 crc           CRC-32 of the rest of the chunk
- *  4  u32 version       2 at the first level; from then on, the level of the cluster (docs/versions.md)
+ *  4  u32 version       2 at the first cluster level; otherwise the cluster level (docs/versions.md)
  *  8  f64 timeMs        cluster time
  * 16  f64 flushAtMs     when the pending delayed flush is due; Infinity for none
- * 24  u64 casCounter    the last cas unique that was taken from the counter
+ * 24  u64 casCounter    the most recently generated CAS value
  * 32  u64 totalItems    number of times that an item was stored
  * 40  u64 items         number of items in the chunks that follow
  * 48  u64 itemBytes     bytes of their keys and values together
- * 56  u32 sessions      number of sessions
+ * 56  u32 sessions      number of proposer sessions
  * 60  u32 zero
  * 64  sessions, each:
  *      0  u32 proposer
@@ -36,18 +37,18 @@ import { encodeClientSessions, type UnfinishedCommand } from './sessions.ts';
  *
  * from version 5 on, the second chunk:
  *  0  u32 zero
- *  4  sessions of clients, each:
+ *  4  client sessions, each:
  *      0  u64 id
- *      8  u64 way
+ *      8  u64 epoch
  *     16  u64 last
- *     24  f64 usedMs
- *     32  u32 answers       number of answers: those to `last` and the writes before it, the oldest first
- *     36  answers, each: u8 code (0: none), u8 length of the text, text
+ *     24  f64 lastUsedMs
+ *     32  u32 count         number of cached results; they are stored oldest first and end with write `last`
+ *     36  cached results, each: u8 code (0: none), u8 length of the text, text
  *
- * every other chunk:
- *  0  u32 crc           CRC-32 of the rest of the chunk, seeded with the crc of the chunk before
- *  4  if the chunk before ended within a value: the next bytes of that value
- *  …  items, in no order, each:
+ * all remaining chunks:
+ *  0  u32 crc           CRC-32 of the rest of the chunk, seeded with the previous chunk's crc
+ *  4  if the previous chunk ended in the middle of a value: the continuation of that value
+ *  …  items, in no particular order, each:
  *      0  u8  keyLength
  *      1  u8  tokens             STALE and WON (meta.ts)
  *      2  u16 zero
@@ -58,20 +59,20 @@ import { encodeClientSessions, type UnfinishedCommand } from './sessions.ts';
  *     20  f64 expiresAtMs        Infinity for never
  *     28  f64 accessedAtSeconds  at the node that wrote the snapshot (operations/operations.ts)
  *     36  key, value: a chunk may end within the value, but not within the key
- *  From version 5 on, an item without a key is a command that comes in parts (operations/batch.ts). Its value is what
- *  has come, `flags` is the proposer, `casHigh` the length of the whole command, and all other fields are zero.
+ *  From version 5 on, an item without a key is an unfinished multi-part command (operations/batch.ts). Its value is
+ *  the bytes received so far, `flags` is the proposer, `casHigh` is the total length, and all other fields are zero.
  * ```
  */
 const FIRST_LEVEL_VERSION = 2;
 
-/** So a program that does not know the level refuses the snapshot. */
+/** The snapshot version follows the cluster level, so a binary that does not support the level rejects the snapshot. */
 function versionOf(level: number): number {
   return level === FIRST_LEVEL ? FIRST_LEVEL_VERSION : level;
 }
 
 /**
- * The level of a state from the version of its snapshot.
- * @throws RaftkvError FORMAT_UNSUPPORTED if this program does not know it
+ * Returns the cluster level that corresponds to a snapshot version.
+ * @throws RaftkvError FORMAT_UNSUPPORTED if this binary does not support the version
  */
 export function levelOf(version: number): number {
   if (version === FIRST_LEVEL_VERSION) return FIRST_LEVEL;
@@ -85,35 +86,34 @@ export const CHECKSUM_BYTES = 4;
 export const HEADER_BYTES = 64;
 export const SESSION_BYTES = 32;
 export const ITEM_HEADER_BYTES = 36;
-/** The room that a chunk must have to begin another item: its header and the longest key. */
+/** The free space that a chunk needs to start another item: an item header and the longest key. */
 const ITEM_START_BYTES_MAX = ITEM_HEADER_BYTES + KEY_BYTES_MAX;
 
 /**
- * The number of items that one call of `next` looks at. Without this limit a call could take long for a nearly empty
- * chunk, because items that were returned as kept items before are skipped. About 0.4 ms, at 100 ns for an item that is
- * in no CPU cache.
+ * The maximum number of records that one call to `next` examines. Dead records and items that were already returned are
+ * skipped, so without this limit a call could run for a long time and still produce a nearly empty chunk.
  */
 const STEPS_PER_SLICE_MAX = 4096;
 const NO_BYTES = Buffer.alloc(0);
-/** The length of the smallest chunk that `next` accepts: with less, no item could begin in it. */
+/** The smallest chunk size that `next` accepts. A smaller chunk could not hold the start of an item. */
 const CHUNK_BYTES_MIN = CHECKSUM_BYTES + ITEM_START_BYTES_MAX;
 
-/** Encodes the state as it was at one moment, chunk by chunk, while the state machine continues to change. */
+/** Encodes a point-in-time view of the state, chunk by chunk, while the state machine keeps changing. */
 export class SnapshotIterator {
   /** The number of items in the whole snapshot. */
   readonly items: number;
   readonly #iterator: StoreIterator;
   readonly #unfinished: UnfinishedCommand[];
-  /** The next of the chunks before the items. */
+  /** The next header chunk to return before the items; null once all have been returned. */
   #header: Buffer | null;
   #clientSessionsChunk: Buffer | null;
-  /** The part of the last value that did not fit into the last chunk. The next chunk begins with it. */
+  /** The end of a value that did not fit into the previous chunk. The next chunk starts with it. */
   #valueRemainder: Buffer = NO_BYTES;
-  /** The checksum of the last chunk; null if this version has none. */
+  /** The checksum of the previous chunk; null if this snapshot version has no checksums of its own. */
   #crc: number | null;
   /**
-   * One buffer for all chunks. With a buffer for each chunk, a snapshot of a million items would allocate 150 MB and
-   * cause several full garbage collections, which stall a process with so many items for 200 ms each.
+   * One buffer is reused for all chunks. Allocating one per chunk would trigger several full garbage collections during
+   * a large snapshot, each of which stalls the node.
    */
   #chunk = Buffer.alloc(0);
   #stage: 'open' | 'ended' | 'closed' = 'open';
@@ -129,16 +129,16 @@ export class SnapshotIterator {
       state.level === FIRST_LEVEL ? null : encodeClientSessions(state.clients, CHECKSUM_BYTES);
   }
 
-  /** True until `next` has returned null, or `close` was called. */
+  /** True until `next` returns null or `close` is called. */
   get isOpen(): boolean {
     return this.#stage === 'open';
   }
 
   /**
-   * Returns the next chunk, which is valid until the next call; null after the last. A chunk has at most `bytesMax`
-   * bytes, except the first, which has `SESSION_BYTES` for each node that ever wrote. Its size also bounds the work of
-   * a call.
-   * @throws RaftkvError INVARIANT_BROKEN if the iterator was closed before its end, or if `bytesMax` is too small
+   * Returns the next chunk, which is valid until the next call, or null after the last chunk. `bytesMax` limits the
+   * size of item chunks, and so the work per call. It does not apply to header chunks; the first has `SESSION_BYTES`
+   * for each node that has ever proposed a write.
+   * @throws RaftkvError INVARIANT_BROKEN if the iterator was closed early, or if `bytesMax` is too small
    */
   next(bytesMax: number): Buffer | null {
     if (bytesMax < CHUNK_BYTES_MIN) throw invariantError(`was asked for a chunk of ${bytesMax} bytes`);
@@ -157,7 +157,7 @@ export class SnapshotIterator {
     return this.#seal(this.#chunk.subarray(0, this.#fill(this.#chunk)));
   }
 
-  /** Ends the snapshot early and frees its items. Has no effect if `next` has returned null. */
+  /** Aborts the snapshot and frees its preserved items. Has no effect after `next` has returned null. */
   close(): void {
     if (this.#stage === 'ended') return;
     this.#stage = 'closed';
@@ -167,7 +167,8 @@ export class SnapshotIterator {
   }
 
   /**
-   * Fills the chunk with the rest of the last value, then unfinished commands and items. Returns where the chunk ends.
+   * Fills the chunk with the remainder of the previous value, then unfinished commands, then items. Returns the number
+   * of bytes used.
    */
   #fill(chunk: Buffer): number {
     const view = cachedViewOf(chunk);
@@ -201,11 +202,11 @@ export class SnapshotIterator {
     const end = fitsInChunk ? valueAt + valueLength : valueAt;
     copyBytes(segment.bytes, keyAt, end, chunk, at);
     const keyEnd = at + end - keyAt;
-    // The rest may be written after the item has changed.
+    // Copy an inline value, because the item may change before the remainder is written to the next chunk.
     return fitsInChunk ? keyEnd : this.#writeValue(chunk, longValue?.bytes ?? Buffer.from(item.bytes), keyEnd);
   }
 
-  /** Writes as much of the value as fits and keeps the rest for the next chunk. Returns where the written part ends. */
+  /** Writes as much of the value as fits and saves the remainder for the next chunk. Returns the end offset. */
   #writeValue(chunk: Buffer, value: Buffer, at: number): number {
     const written = value.copy(chunk, at);
     this.#valueRemainder = value.subarray(written);

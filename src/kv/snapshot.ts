@@ -19,7 +19,8 @@ import {
 import { StateMachine } from './state-machine.ts';
 
 /**
- * Saves and loads the whole state. Loading refuses whatever no state can hold.
+ * Loads a state machine from the chunks of a snapshot, rejecting any contents that a valid state could not have. The
+ * format and the encoder are in snapshot-iterator.ts.
  *
  * ```
  *  stateMachine.beginSnapshot() ─▶ SnapshotIterator.next ─▶ chunks ─▶ SnapshotLoader.push … finish ─▶ a StateMachine
@@ -37,17 +38,17 @@ interface Header extends Omit<MachineState, 'store' | 'sessions' | 'clients'> {
 
 const NO_BYTES = Buffer.alloc(0);
 
-/** Makes a state machine from the chunks of a snapshot. */
+/** Builds a state machine from the chunks of a snapshot. */
 export class SnapshotLoader {
   readonly #store = new Store();
   readonly #sessions = new Sessions();
-  /** Null until their chunk has come. */
+  /** Null until the chunk with the client sessions has been loaded. */
   #clientSessions: ClientSessions | null = null;
   #header: Header | null = null;
   readonly #value = new NewValue();
   /**
-   * If the last chunk ended within a value: the item up to the value,
-   * the memory for the value, and how far that is filled.
+   * For an item whose value continues in the next chunk: its header and key, the buffer for its value, and how much of
+   * that buffer is filled.
    */
   #splitItem: Buffer | null = null;
   #splitValue = NO_BYTES;
@@ -59,8 +60,8 @@ export class SnapshotLoader {
   }
 
   /**
-   * Loads the next chunk, which the checksum of its file has verified. The caller may reuse the buffer afterwards.
-   * @throws RaftkvError SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED: the loader must not be used any more
+   * Loads the next chunk, whose file checksum must already be verified. The caller may reuse the buffer afterward.
+   * @throws RaftkvError SNAPSHOT_DAMAGED or FORMAT_UNSUPPORTED, after which the loader must not be used
    */
   push(chunk: Buffer): void {
     if (chunk.length < CHECKSUM_BYTES) throw corruptError('has a chunk that is too short');
@@ -69,15 +70,15 @@ export class SnapshotLoader {
       if (this.#header.level === FIRST_LEVEL) this.#clientSessions = new ClientSessions();
     } else if (this.#clientSessions === null) {
       this.#clientSessions = decodeClientSessions(chunk, CHECKSUM_BYTES);
-      if (this.#clientSessions === null) throw corruptError('has an impossible session of a client');
+      if (this.#clientSessions === null) throw corruptError('has an invalid client session');
     } else {
       this.#readItems(chunk);
     }
   }
 
   /**
-   * Returns the state machine, which has applied all entries up to `index`. To be called after the last chunk.
-   * @throws RaftkvError SNAPSHOT_DAMAGED if something is missing
+   * Returns the loaded state machine, with `index` as its applied index. Call this after the last chunk.
+   * @throws RaftkvError SNAPSHOT_DAMAGED if the snapshot is incomplete
    */
   finish(index = 0): StateMachine {
     const header = this.#header;
@@ -86,17 +87,17 @@ export class SnapshotLoader {
     const { items, itemBytes, ...scalars } = header;
     const loadedBytes = this.#store.bytes - this.items * STORE_OVERHEAD_BYTES;
     if (this.items !== items || loadedBytes !== itemBytes || this.#splitItem !== null) {
-      throw corruptError(`should have ${items} items of ${itemBytes} bytes and has ${this.items} of ${loadedBytes}`);
+      throw corruptError(`should have ${items} items of ${itemBytes} bytes but has ${this.items} of ${loadedBytes}`);
     }
     return new StateMachine({ store: this.#store, sessions: this.#sessions, clients, ...scalars }, index);
   }
 
   #readHeader(chunk: Buffer): Header {
-    if (chunk.length < HEADER_BYTES) throw corruptError('has a header that is truncated');
+    if (chunk.length < HEADER_BYTES) throw corruptError('has a truncated header');
     const level = levelOf(chunk.readUInt32LE(4));
     const timeMs = chunk.readDoubleLE(8);
     const flushAtMs = chunk.readDoubleLE(16);
-    if (!(timeMs >= 0 && timeMs <= TIME_MS_MAX)) throw corruptError('has an impossible time');
+    if (!(timeMs >= 0 && timeMs <= TIME_MS_MAX)) throw corruptError('has an invalid time');
     if (!(flushAtMs > timeMs)) throw corruptError('has a delayed flush in the past');
     const [casCounter = 0, totalItems = 0, items = 0, itemBytes = 0] = [24, 32, 40, 48].map((at) => {
       const number = readUint64(chunk, at);
@@ -110,7 +111,7 @@ export class SnapshotLoader {
   #readSessions(chunk: Buffer): void {
     const count = chunk.readUInt32LE(56);
     if (chunk.readUInt32LE(60) !== 0) throw corruptError('has reserved bits set');
-    if (chunk.length !== HEADER_BYTES + count * SESSION_BYTES) throw corruptError('has a header of a wrong length');
+    if (chunk.length !== HEADER_BYTES + count * SESSION_BYTES) throw corruptError('has a header of the wrong length');
     for (let at = HEADER_BYTES; at < chunk.length; at += SESSION_BYTES) {
       const proposer = chunk.readUInt32LE(at);
       const sessionId = readUint64(chunk, at + 8);
@@ -118,22 +119,22 @@ export class SnapshotLoader {
       const lastSequence = readUint64(chunk, at + 24);
       const isValid = proposer !== CLOCK_PROPOSER && sessionId > 0 && incarnation > 0 && incarnation < INCARNATIONS;
       if (!isValid || !Number.isSafeInteger(sessionId) || !Number.isSafeInteger(lastSequence)) {
-        throw corruptError('has an impossible session');
+        throw corruptError('has an invalid session');
       }
       if (chunk.readUInt32LE(at + 4) !== 0) throw corruptError('has reserved bits set');
       this.#sessions.load(proposer, { sessionId, incarnation, lastSequence });
     }
-    if (this.#sessions.size !== count) throw corruptError('has two sessions of one node');
+    if (this.#sessions.size !== count) throw corruptError('has two sessions for the same node');
   }
 
   #readItems(chunk: Buffer): void {
     let at = CHECKSUM_BYTES;
     if (this.#splitItem !== null) at = this.#readSplitValue(chunk, this.#splitItem, at);
     while (at < chunk.length) {
-      if (at + ITEM_HEADER_BYTES > chunk.length) throw corruptError('has an item that is truncated');
+      if (at + ITEM_HEADER_BYTES > chunk.length) throw corruptError('has a truncated item');
       const valueAt = at + ITEM_HEADER_BYTES + chunk.readUInt8(at);
       const valueLength = chunk.readUInt32LE(at + 8);
-      if (valueLength > ITEM_BYTES_CEILING) throw corruptError('has an item with a value of an impossible length');
+      if (valueLength > ITEM_BYTES_CEILING) throw corruptError('has an item with an invalid value length');
       if (valueAt > chunk.length) throw corruptError('has an item whose key is truncated');
       if (valueAt + valueLength > chunk.length) {
         this.#splitItem = Buffer.from(chunk.subarray(at, valueAt));
@@ -147,7 +148,7 @@ export class SnapshotLoader {
     }
   }
 
-  /** Reads a further part of the value of `item`. Returns where it ends. */
+  /** Continues reading a value that spans chunks, and loads `item` once it is complete. Returns the end offset. */
   #readSplitValue(chunk: Buffer, item: Buffer, at: number): number {
     const value = this.#splitValue;
     const copied = chunk.copy(value, this.#splitValueFilledBytes, at);
@@ -164,7 +165,7 @@ export class SnapshotLoader {
     return at + copied;
   }
 
-  /** Adds the item whose header and key are at `at` in `bytes`. */
+  /** Inserts the item whose header and key start at offset `at` of `bytes`. */
   #load(bytes: Buffer, at: number, value: NewValue): void {
     const keyAt = at + ITEM_HEADER_BYTES;
     const head = bytes.readUInt32LE(at);
@@ -177,15 +178,14 @@ export class SnapshotLoader {
     const cas = casOf(bytes.readUInt32LE(at + 12), bytes.readUInt32LE(at + 16));
     const expiresAtMs = bytes.readDoubleLE(at + 20);
     const accessedAtSeconds = bytes.readDoubleLE(at + 28);
-    // `tokens` includes the 16 reserved bits, so this also refuses an item in which they are not zero.
+    // `tokens` includes the 16 reserved bits, so this also rejects an item in which they are not zero.
     if (tokens > (STALE | WON)) throw corruptError('has an item with unknown tokens');
-    if (keyLength === 0 || keyLength > KEY_BYTES_MAX)
-      throw corruptError('has an item with a key of an impossible length');
-    // An item that has expired may still be in the store, and so in a snapshot.
-    if (!(expiresAtMs > 0)) throw corruptError('has an item with an impossible expiration time');
-    if (!Number.isFinite(accessedAtSeconds)) throw corruptError('has an item with an impossible access time');
+    if (keyLength === 0 || keyLength > KEY_BYTES_MAX) throw corruptError('has an item with an invalid key length');
+    // Expired items are removed lazily, so a snapshot may contain expiration times in the past.
+    if (!(expiresAtMs > 0)) throw corruptError('has an item with an invalid expiration time');
+    if (!Number.isFinite(accessedAtSeconds)) throw corruptError('has an item with an invalid access time');
     const keyEnd = keyAt + keyLength;
-    if (this.#store.find(bytes, keyAt, keyEnd) !== undefined) throw corruptError('has two items of one key');
+    if (this.#store.find(bytes, keyAt, keyEnd) !== undefined) throw corruptError('has two items with the same key');
     const flags = bytes.readUInt32LE(at + 4);
     const item = this.#store.insert(bytes, keyAt, keyEnd, value, flags, expiresAtMs, cas, 0);
     item.tokens = tokens;
@@ -195,12 +195,12 @@ export class SnapshotLoader {
   #loadUnfinished(proposer: number, totalBytes: number, { bytes, start, end }: NewValue): void {
     const isExpected = this.#sessions.get(proposer) !== undefined && !this.#sessions.hasUnfinished(proposer);
     if (!isExpected || end - start >= totalBytes || totalBytes > COMMAND_BYTES_MAX)
-      throw corruptError('has an impossible beginning of a command');
+      throw corruptError('has an invalid unfinished command');
     this.#sessions.addPart(proposer, totalBytes, 0, bytes, start, end);
   }
 }
 
 function corruptError(problem: string): RaftkvError {
-  const remedy = 'The state was not changed. Use another snapshot, or let the node get one from its peers.';
+  const remedy = 'The state was not changed. Use another snapshot, or let the node fetch one from its peers.';
   return new RaftkvError('SNAPSHOT_DAMAGED', `the snapshot ${problem}`, remedy);
 }

@@ -5,8 +5,9 @@ import type { MachineState } from './machine-state.ts';
 import { CACHED_RESULTS_MAX, type UnfinishedCommand } from './sessions.ts';
 
 /**
- * The digest of the replicated state: of all items, sessions and counters, but not of access times, which differ
- * between replicas. It is computed from what is in memory, so it also finds an item that memory has corrupted.
+ * Computes a digest of the replicated state, which replicas compare to detect divergence. It covers all items, sessions
+ * and counters, but not access times, which differ between replicas. It is computed from the data in memory, so it also
+ * detects memory corruption.
  */
 const KIND_ITEM = 1;
 const KIND_SESSION = 2;
@@ -15,15 +16,15 @@ const LEVEL = 4;
 const KIND_CLIENT_SESSION = 5;
 const KIND_UNFINISHED = 6;
 
-/** Items that one call of `next` looks at: as many short ones take about as long as `BYTES_PER_SLICE` of one. */
+/** The maximum number of items per call to `next`. This many small items take about as long as `BYTES_PER_SLICE`. */
 const STEPS_PER_SLICE = 2048;
 /**
- * Bytes of values that one call of `next` digests, and the rest of a
- * short one: about a quarter of a millisecond, at 1 ns each.
+ * The value bytes to digest per call to `next`, which keeps a call well under a millisecond. An inline value is never
+ * split, so a call may slightly exceed this.
  */
 const BYTES_PER_SLICE = 256 * 1024;
 
-/** The digest of the whole state as it is now. Takes time proportional to its size. */
+/** Computes the digest of the entire state synchronously, in time proportional to its size. */
 export function digestOf(state: MachineState): string {
   const digest = new SetDigest();
   addRest(digest, state);
@@ -38,17 +39,14 @@ export function digestOf(state: MachineState): string {
   return digest.toString();
 }
 
-/**
- * Computes the digest of the state as it was at one moment, slice by
- * slice, while the state machine continues to change.
- */
+/** Computes the digest of a point-in-time view of the state in small slices, while the state machine keeps changing. */
 export class StateDigest {
   readonly #digest = new SetDigest();
   readonly #iterator: StoreIterator;
   readonly #unfinished: UnfinishedCommand[];
   /**
-   * The long value or unfinished command that is being digested, and how far that is; null between two of them. The
-   * item itself may change.
+   * The large value or unfinished command being digested, and the offset reached in it; null between values. These
+   * bytes stay valid even if the item changes.
    */
   #value: Buffer | null = null;
   #position = 0;
@@ -62,12 +60,12 @@ export class StateDigest {
     addRest(this.#digest, state);
   }
 
-  /** Whether it was closed before its end, because a snapshot began or another state took the place of this one. */
+  /** Whether the digest was aborted, because a snapshot started or the state was replaced. */
   get isClosed(): boolean {
     return this.#isClosed;
   }
 
-  /** Digests the next slice. Returns the digest, 16 hexadecimal digits, once all is digested; until then null. */
+  /** Digests the next slice. Returns the digest as 16 hexadecimal digits once it is complete, and null until then. */
   next(): string | null {
     let bytesLeft = BYTES_PER_SLICE;
     for (let steps = STEPS_PER_SLICE; steps > 0 && bytesLeft > 0; steps--) {
@@ -91,14 +89,14 @@ export class StateDigest {
     return null;
   }
 
-  /** Ends the work and frees what it still needed. No effect after the end. */
+  /** Aborts the digest and frees its preserved items. Has no effect once the digest is complete. */
   close(): void {
     if (this.#isDone) return;
     this.#isClosed = true;
     this.#iterator.close();
   }
 
-  /** Digests an item, but only begins one with a long value. Returns how many bytes of the value it has digested. */
+  /** Digests an item, leaving a large value for later steps. Returns the number of value bytes digested. */
   #digestItem(item: StoredItem): number {
     const { segment, valueAt, valueLength, longValue } = item;
     beginItem(this.#digest, item);
@@ -115,7 +113,7 @@ export class StateDigest {
     this.#position = 0;
   }
 
-  /** Digests at most `bytesMax` of the long value. Returns how many. */
+  /** Digests up to `bytesMax` more bytes of the current value. Returns the number of bytes digested. */
   #digestValueChunk(value: Buffer, bytesMax: number): number {
     const from = this.#position;
     this.#position = Math.min(value.length, from + bytesMax);
@@ -128,7 +126,7 @@ export class StateDigest {
   }
 }
 
-/** Digests all of an item but its value, which must follow. */
+/** Digests an item's key and metadata. The caller must add the value next. */
 function beginItem(digest: SetDigest, item: StoredItem): void {
   const { segment, keyAt, valueAt, valueLength, flags, expiresAtMs, tokens, cas } = item;
   digest.begin(KIND_ITEM).sizedBytes(segment.bytes, keyAt, valueAt).number(flags).number(expiresAtMs).number(tokens);
@@ -137,19 +135,19 @@ function beginItem(digest: SetDigest, item: StoredItem): void {
   digest.number(valueLength);
 }
 
-/** Digests all of a command that comes in parts but the bytes that have come, which must follow. */
+/** Digests the metadata of an unfinished multi-part command. The caller must add its received bytes next. */
 function beginUnfinished(digest: SetDigest, { proposer, totalBytes: total, bytes }: UnfinishedCommand): void {
   digest.begin(KIND_UNFINISHED).number(proposer).number(total).number(bytes.length);
 }
 
-/** Digests all but the items and unfinished commands. */
+/** Digests everything except items and unfinished commands. */
 function addRest(digest: SetDigest, state: MachineState): void {
   const { sessions, clients, level, timeMs, flushAtMs, casCounter, totalItems } = state;
-  // The digest of a state of the first level is that of the first release, with which this node compares it.
+  // Omitted at the first level, where the digest must match that of nodes running the first release.
   if (level > FIRST_LEVEL) digest.begin(LEVEL).number(level).end();
   for (const { id, epoch: way, last, lastUsedMs: usedMs, cachedResults: answers } of clients.values()) {
     digest.begin(KIND_CLIENT_SESSION).number(id).number(way).number(last).number(usedMs);
-    // The last answer stands for all: each follows from the log, as `last` does.
+    // Only the latest cached result is digested. Like `last`, all of them are determined by the log.
     const cached = answers[last % CACHED_RESULTS_MAX];
     digest.text(cached === undefined ? '' : cached.code + cached.text).end();
   }
@@ -160,8 +158,8 @@ function addRest(digest: SetDigest, state: MachineState): void {
 }
 
 /**
- * A 64-bit digest of a set, for comparing replicas: the sum of the digests of its members, so their order does not
- * matter. It detects accidental differences; it is not cryptographic.
+ * An order-independent 64-bit digest of a set: the sum of the digests of its members. It detects accidental differences
+ * between replicas, and is not cryptographic.
  */
 class SetDigest {
   #sumA = 0;
@@ -169,7 +167,9 @@ class SetDigest {
   #a = 0;
   #b = 0;
 
-  /** Begins a member of the set. Members of different `kind` have different digests, even if all else is equal. */
+  /**
+   * Starts a member of the set. `kind` keeps otherwise equal members of different types from having the same digest.
+   */
   begin(kind: number): this {
     this.#a = 0x811c9dc5 ^ kind;
     this.#b = 0x9e3779b9 ^ Math.imul(kind, 0x85ebca6b);
@@ -180,13 +180,13 @@ class SetDigest {
     return this.sizedBytes(Buffer.from(text, 'latin1'), 0, text.length);
   }
 
-  /** Adds bytes and how many they are. */
+  /** Adds a byte range, prefixed with its length. */
   sizedBytes(source: Buffer, from: number, to: number): this {
     this.#mix(to - from);
     return this.bytes(source, from, to);
   }
 
-  /** Adds the bytes between two positions. Bytes in several parts give the same digest as in one. */
+  /** Adds a byte range without its length, so splitting the bytes across several calls gives the same digest. */
   bytes(source: Buffer, from: number, to: number): this {
     let a = this.#a;
     let b = this.#b;
@@ -212,7 +212,7 @@ class SetDigest {
     this.#sumB = (this.#sumB + scramble(this.#b)) | 0;
   }
 
-  /** 16 hexadecimal digits. */
+  /** Returns the digest as 16 hexadecimal digits. */
   toString(): string {
     return hex(this.#sumA) + hex(this.#sumB);
   }
@@ -226,7 +226,7 @@ class SetDigest {
 const doubles = new Float64Array(1);
 const words = new Uint32Array(doubles.buffer);
 
-/** The finalizer of MurmurHash3: a change of any input bit changes about half of the output bits. */
+/** The MurmurHash3 finalizer: flipping any input bit flips about half of the output bits. */
 function scramble(word: number): number {
   let mixed = Math.imul(word ^ (word >>> 16), 0x85ebca6b);
   mixed = Math.imul(mixed ^ (mixed >>> 13), 0xc2b2ae35);

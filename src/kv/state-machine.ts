@@ -17,16 +17,16 @@ import { SnapshotIterator } from './snapshot-iterator.ts';
 import { digestOf, StateDigest } from './state-digest.ts';
 
 /**
- * The replicated state machine. What this folder promises:
+ * The replicated key-value state machine, and the entry point of this module. It guarantees:
  *
- * - Replicas that applied the same log have the same state, except for the access times of items: it depends on no
- *   clock, randomness or local setting.
- * - A batch that is applied several times takes effect once. A malformed batch takes no effect at all.
- * - An item that expires is gone at the same entry on every node, for commands and for reads (docs/why/time.md,
- *   "Expired items leave memory with later entries").
+ * - Replicas that have applied the same log have the same state, except for item access times. The state depends on no
+ *   local clock, randomness or configuration.
+ * - A batch that appears in the log several times takes effect once. A malformed batch has no effect at all.
+ * - An item expires at the same log entry on every node, for both commands and reads (docs/why/time.md, "Expired items
+ *   leave memory with later entries").
  *
  * ```
- *  commands of one turn ─▶ BatchBuilder ─▶ log entry ─ ─ ─ ▶ apply
+ *    client commands ────▶ BatchBuilder ─▶ log entry ─ ─ ─ ▶ apply
  *                                                              │ validate the whole batch
  *                                                              ▼
  *                                                    time ─▶ flush, expiry
@@ -39,30 +39,30 @@ import { digestOf, StateDigest } from './state-digest.ts';
  * ```
  */
 export class StateMachine {
-  /** Receives every change that is applied. Not part of the state. */
+  /** Receives every applied change. Not part of the replicated state. */
   observer: ChangeObserver | null = null;
-  /** The last entry that is applied as a whole. */
+  /** The index of the last fully applied log entry. */
   appliedIndex: number;
   #state: MachineState;
   #executor: CommandExecutor;
-  /** The batch of which some commands are applied and some are not. */
+  /** The partially applied batch, if `apply` or `resume` ran out of time. */
   #paused: PausedBatch | null = null;
   #iterator: SnapshotIterator | null = null;
   #digest: StateDigest | null = null;
 
-  /** @param state that of the snapshot up to entry `appliedIndex`; empty by default */
+  /** @param state the state from a snapshot that ends at `appliedIndex`; empty by default */
   constructor(state = emptyState(), appliedIndex = 0) {
     this.#state = state;
     this.appliedIndex = appliedIndex;
     this.#executor = new CommandExecutor(state, this);
   }
 
-  /** The state is that of an entry: no batch is partly applied. */
+  /** Whether the state corresponds exactly to `appliedIndex`, with no batch partially applied. */
   get isWhole(): boolean {
     return this.#paused === null;
   }
 
-  /** To be looked at only. */
+  /** For reading only. Callers must not modify the items. */
   get store(): Store {
     return this.#state.store;
   }
@@ -71,7 +71,7 @@ export class StateMachine {
     return this.#state.store.items;
   }
 
-  /** The bytes of all keys and values, and `STORE_OVERHEAD_BYTES` for each item. */
+  /** The size of all keys and values, plus `STORE_OVERHEAD_BYTES` per item. */
   get storeBytes(): number {
     return this.#state.store.bytes;
   }
@@ -84,17 +84,17 @@ export class StateMachine {
     return this.#state.timeMs;
   }
 
-  /** The level of the cluster as of the last applied entry. Operations of this level may be proposed. */
+  /** The cluster level as of the last applied entry. Operations up to this level may be proposed. */
   get level(): number {
     return this.#state.level;
   }
 
-  /** Applies a level entry. Two leaders may each have proposed one; the level never falls. */
+  /** Applies an entry that raises the cluster level. Two leaders may each have proposed one, so it never decreases. */
   raiseLevel(level: number): void {
     this.#state.level = Math.max(this.#state.level, level);
   }
 
-  /** When the pending delayed flush is due, in cluster time; `Infinity` for none. */
+  /** When the pending delayed flush takes effect, in cluster time; `Infinity` if there is none. */
   get flushAtMs(): number {
     return this.#state.flushAtMs;
   }
@@ -103,12 +103,12 @@ export class StateMachine {
     return this.#state.casCounter;
   }
 
-  /** When the next item expires or the pending flush is due, in cluster time; `Infinity` for never. */
+  /** Returns the cluster time of the next item expiration or delayed flush; `Infinity` if there is none. */
   nextEventMs(): number {
     return Math.min(this.#state.store.earliestExpiryMs, this.#state.flushAtMs);
   }
 
-  /** Returns the item as of the last applied command. The next one may change the object, so use it at once. */
+  /** Returns the item as of the last applied command. The returned object is valid only until the next command. */
   get(key: string): Item | undefined {
     const item = this.#state.store.get(key);
     return item !== undefined && item.expiresAtMs > this.#state.timeMs ? item : undefined;
@@ -126,7 +126,7 @@ export class StateMachine {
     return this.#state.sessions.entries();
   }
 
-  /** Begins a new history with this state: there are no sessions, and the next cas unique is behind `casCounter`. */
+  /** Prepares restored state for a new cluster: drops all sessions, and continues CAS values after `casCounter`. */
   beginHistory(casCounter: number): void {
     this.#state.sessions = new Sessions();
     this.#state.clients = new ClientSessions();
@@ -134,11 +134,12 @@ export class StateMachine {
   }
 
   /**
-   * Applies the batch that runs from `start` to the end of `payload` and is the entry at `index`. If the outcome is
-   * `applied`, the sink has received the result of every command, otherwise none. The sink must not throw.
-   * With a pace, the outcome may be `paused`: some commands are applied. Then `resume` is to be called until the
-   * outcome is another one. Until then there is no other batch, snapshot or digest. Reads may see the state in between:
-   * they are linearizable, because each command is an operation of its own.
+   * Applies log entry `index`, whose batch runs from `start` to the end of `payload`. If the outcome is `applied`, the
+   * sink has received the result of every command; if the batch is skipped, it receives none. The sink must not throw.
+   *
+   * With a time slice, the outcome may be `paused`. The caller must then call `resume` until the batch is done, and
+   * must not start another batch, snapshot or digest in the meantime. Reads may see the intermediate state; they remain
+   * linearizable, because each command is an independent operation.
    * @throws RaftkvError MESSAGE_INVALID for a malformed batch, which has no effect
    */
   apply(
@@ -172,7 +173,7 @@ export class StateMachine {
     );
   }
 
-  /** Goes on with the batch that is partly applied; see `apply`. */
+  /** Continues applying a paused batch; see `apply`. */
   resume(timeSlice: Pace): 'applied' | 'paused' {
     const paused = this.#paused;
     if (paused === null) return 'applied';
@@ -182,7 +183,7 @@ export class StateMachine {
     return outcome;
   }
 
-  /** Applies the commands of a batch from `at` on, of which the first has this position in it. */
+  /** Applies the remaining commands of a batch, until it is done or the time slice runs out. */
   #applyCommands(batch: PausedBatch, timeSlice: Pace | null): 'applied' | 'paused' {
     const executor = this.#executor;
     const { payload, header, sink } = batch;
@@ -205,8 +206,8 @@ export class StateMachine {
   }
 
   /**
-   * Begins a snapshot of the state as it is now. Batches may be applied while it is read. An open digest is closed.
-   * @throws RaftkvError INVARIANT_BROKEN if another snapshot is open, or a batch is partly applied
+   * Starts a point-in-time snapshot, aborting any open digest. Batches may be applied while the snapshot is read.
+   * @throws RaftkvError INVARIANT_BROKEN if another snapshot is open, or a batch is partially applied
    */
   beginSnapshot(): SnapshotIterator {
     this.#assertAtEntryBoundary();
@@ -215,7 +216,10 @@ export class StateMachine {
     return this.#iterator;
   }
 
-  /** Becomes the state of `other`, which ends with that. The observer stays. Snapshots of both are closed. */
+  /**
+   * Takes over the state of `source`, which must not be used afterward. Keeps the observer, and closes the open
+   * snapshots and digests of both.
+   */
   adopt(source: StateMachine): void {
     this.#closeIterators();
     source.#closeIterators();
@@ -229,9 +233,9 @@ export class StateMachine {
   }
 
   /**
-   * Begins a digest of the replicated state as it is now. Batches may be applied while it is computed. An older digest
-   * is closed. Returns null if a snapshot is open.
-   * @throws RaftkvError INVARIANT_BROKEN if a batch is partly applied
+   * Starts a point-in-time digest of the replicated state, aborting any earlier digest. Batches may be applied while it
+   * is computed. Returns null if a snapshot is open.
+   * @throws RaftkvError INVARIANT_BROKEN if a batch is partially applied
    */
   beginDigest(): StateDigest | null {
     this.#assertAtEntryBoundary();
@@ -242,7 +246,7 @@ export class StateMachine {
   }
 
   #assertAtEntryBoundary(): void {
-    if (!this.isWhole) throw new RaftkvError('INVARIANT_BROKEN', 'a batch is partly applied');
+    if (!this.isWhole) throw new RaftkvError('INVARIANT_BROKEN', 'a batch is partially applied');
   }
 
   #closeIterators(): void {
@@ -250,7 +254,7 @@ export class StateMachine {
     this.#digest?.close();
   }
 
-  /** A digest of the state, 16 hexadecimal digits, as `beginDigest` makes it. Takes time proportional to its size. */
+  /** Computes the same digest as `beginDigest`, but synchronously, in time proportional to the size of the state. */
   hash(): string {
     this.#assertAtEntryBoundary();
     return digestOf(this.#state);
@@ -265,16 +269,19 @@ export class StateMachine {
   }
 }
 
-/** A batch of which the commands before `position` are applied. The next one begins at `at`. */
+/** The progress through a batch: the next command has index `position` and starts at byte offset `at`. */
 interface PausedBatch {
   readonly payload: Buffer;
   readonly header: BatchHeader;
-  /** Of the entry. */
+  /** The log index of the batch. */
   readonly index: number;
   readonly sink: ResultSink | null;
   readonly at: number;
   readonly position: number;
 }
 
-/** Expired items that one entry removes, and one more for each command: under 1 ms. All nodes must agree on it. */
+/**
+ * The maximum number of expired items removed per log entry, in addition to one per command. It affects the replicated
+ * state, so it must be the same on all nodes.
+ */
 const EXPIRED_PER_ENTRY_MAX = 256;

@@ -5,12 +5,12 @@ import type { CommandReader } from './operations/command-reader.ts';
 import { type ClassicOp, Op, type RejectionDetail, type Result, type ResultCode } from './operations/operations.ts';
 
 /**
- * Transactions: several commands of which all take effect, or none. Contains no replicated state.
+ * Executes transactions: groups of commands that take effect all together or not at all. Holds no replicated state.
  *
- * - Nothing comes between the commands: neither another command nor a read.
- * - The first pass asks each command whether it can be done, and the store whether it has room for all of them. It
- *   changes nothing. The second pass does them, and can't fail, because no two commands write the same item.
- * - All items that are written get the same new cas unique.
+ * - No other command or read runs between the commands of a transaction.
+ * - The first pass validates each command, and checks that the store has capacity for all of them, without changing any
+ *   live item. The second pass performs them, and cannot fail, because no two commands write the same item.
+ * - All written items get the same new CAS value.
  */
 export class Transactions {
   readonly #state: MachineState;
@@ -19,8 +19,8 @@ export class Transactions {
   readonly #notifyObserver: (payload: Buffer, code: ResultCode, bytesBefore: number) => void;
 
   /**
-   * @param command has read the transaction when `execute` is called, and then reads its commands
-   * @param notifyObserver is called after each command, with the length of the value before it
+   * @param command positioned at the transaction when `execute` is called, and then reused to read its commands
+   * @param notifyObserver called after each command, with the length of the item's previous value
    */
   constructor(
     state: MachineState,
@@ -45,7 +45,7 @@ export class Transactions {
     return { code: 'committed', text: '', detail: { kind: 'commit', cas: nextCas(this.#state), results } };
   }
 
-  /** Returns the first command that can't be done, counted from 1, and why; null if all can. */
+  /** Returns the position of the first command that would fail and the reason, or null if all would succeed. */
   #validate(payload: Buffer, start: number, end: number, limits: BatchHeader): RejectionDetail | null {
     const { store, timeMs } = this.#state;
     const writtenKeys = new Set<string>();
@@ -64,7 +64,7 @@ export class Transactions {
     return { kind: 'refusal', position: lastGrowingPosition, reason: 'outOfMemory' };
   }
 
-  /** @param writtenKeys the keys of the commands before this one that write */
+  /** @param writtenKeys the keys written by the earlier commands of the transaction */
   #validateCommand(payload: Buffer, limits: BatchHeader, writtenKeys: Set<string>): ResultCode | null {
     const op = this.#command.op as ClassicOp;
     if (op !== Op.check) {
@@ -72,7 +72,7 @@ export class Transactions {
       if (writtenKeys.add(this.#command.key(payload)).size === size) return 'writtenTwice';
     }
     const rejection = this.#classic.refuse(op, this.#find(payload), limits);
-    // What is to be gone is gone.
+    // Deleting a missing item does not fail the transaction.
     return op === Op.delete && rejection === 'notFound' ? null : rejection;
   }
 
@@ -86,7 +86,7 @@ export class Transactions {
       const op = this.#command.op as ClassicOp;
       const item = this.#find(payload);
       const bytesBefore = item?.valueLength ?? 0;
-      // So it takes the same unique as the command before it.
+      // Reset the counter, so that every command of the transaction generates the same CAS value.
       state.casCounter = casCounter;
       this.#classic.refuse(op, item, limits);
       const code = this.#classic.perform(op, item, payload);

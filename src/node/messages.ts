@@ -1,7 +1,9 @@
 import { RaftkvError } from '../base/errors.ts';
 import type { NodeEvent } from './types.ts';
 
-/** What the process of a node tells the program that has started it, over the IPC channel. */
+/** The IPC messages that a node's process sends to its parent, and the parent's view of the node based on them. */
+
+/** A message from a node's process to the parent process that started it. */
 export type NodeMessage = Exclude<NodeEvent, { kind: 'fatal' }> | FatalMessage;
 
 interface FatalMessage {
@@ -16,13 +18,13 @@ export function fatalMessage(error: unknown): FatalMessage {
   return { kind: 'fatal', code, message: error instanceof Error ? error.message : String(error), remedy };
 }
 
-/** What the process of a node has said since it began. */
+/** A node's state, accumulated from all the messages that its process has sent. */
 export interface NodeNews {
-  /** `serving` may come first. */
+  /** Whether all ports are open. The `serving` message may arrive before `listening`. */
   readonly isListening: boolean;
   readonly isServing: boolean;
   readonly isRemoved: boolean;
-  /** 0 if it knows none. */
+  /** The leader's node id, or 0 if the node knows of no leader. */
   readonly leader: number;
   readonly term: number;
   readonly fatal: FatalMessage | null;
@@ -33,7 +35,7 @@ export const NO_NEWS: NodeNews = {
   ...{ leader: 0, term: 0, fatal: null },
 };
 
-/** @param message from a process, which may also send what is no message of a node */
+/** Returns the state updated by an IPC message. Anything that is not a node message is ignored. */
 export function withMessage(state: NodeNews, message: unknown): NodeNews {
   if (!isNodeMessage(message)) return state;
   switch (message.kind) {
@@ -54,14 +56,14 @@ export function isNodeMessage(value: unknown): value is NodeMessage {
   return typeof value === 'object' && value !== null && 'kind' in value && typeof value.kind === 'string';
 }
 
-/** Tells the program that has started this process, if there is one. Whether it still hears is for `onceParentGone`. */
+/** Sends a message to the parent process, if there is one. Ignores errors; `onParentExit` detects a dead parent. */
 export function tellParent(message: NodeMessage): void {
   if (process.connected) process.send?.(message, undefined, undefined, () => {});
 }
 
-/** Calls back when that program has ended, however it ended. */
+/** Calls `callback` once the parent process has exited, for any reason. */
 export function onceParentGone(callback: () => void): void {
   process.once('disconnect', callback);
-  // It may have ended before this listener was added.
+  // The parent may have exited before the listener was added.
   if (!process.connected) callback();
 }

@@ -8,24 +8,25 @@ import { HANDSHAKES_UNFINISHED_MAX } from '../base/tls.ts';
 import type { Config } from '../config/schema.ts';
 
 /**
- * Whether this process may use what its configuration allows it to: better said at the start than found at the limit.
+ * Process resources: checks at startup that the open file limit is high enough for the configuration, and tunes the
+ * garbage collector.
  */
 
-/** Files of the log, links to peers and their handshakes, the admin port, and Node's own. */
+/** Descriptors reserved for WAL files, peer connections and their handshakes, the admin port, and Node.js itself. */
 const RESERVED_DESCRIPTORS = 256;
-/** A process with very few descriptors still gives this share of them to clients. */
+/** Clients get at least this fraction of the descriptors, even if the open file limit is very low. */
 const CLIENT_FRACTION_MIN = 1 / 8;
 
 /**
- * Between two full garbage collections the heap may grow by this part of what was alive, which is 10 MiB and more. That
- * must be more than the 32 MiB of young buffers that V8 lets gather: otherwise these alone bring full collections.
+ * How much the heap may grow between full garbage collections, relative to the live heap (10 MiB or more). The growth
+ * must exceed the 32 MiB of young buffers that V8 lets accumulate, or those alone trigger full collections.
  */
 const HEAP_GROWTH_PERCENT = 400;
 
 /**
- * Makes full garbage collections rare (docs/why/speed.md, "Full garbage collections are rare"). V8 sets their pace by
- * the heap, which is small, but also counts the buffers of requests and messages. The flag holds for the whole process,
- * so this is only for one that runs nothing but a node.
+ * Makes full garbage collections less frequent (docs/why/speed.md, "Full garbage collections are rare"). V8 schedules
+ * them by heap size, which is small here, but also counts the buffers of requests and messages. The flag is
+ * process-wide, so call this only in a process dedicated to one node.
  */
 export function collectGarbageRarely(): void {
   setFlagsFromString(`--heap-growing-percent=${HEAP_GROWTH_PERCENT}`);
@@ -41,10 +42,10 @@ export function resourceWarnings(config: Config, openFilesMax: number): string[]
   ];
 }
 
-/** A node opens so many files and links before it has a client. */
+/** The file descriptors that a node needs for its files and peer connections, even without clients. */
 const OPEN_FILES_MIN = 64;
 
-/** @throws TOO_MANY_OPEN_FILES if a node would run out of file descriptors before it serves */
+/** @throws TOO_MANY_OPEN_FILES if a node would run out of file descriptors during startup */
 export function requireOpenFiles(openFilesMax: number): void {
   if (openFilesMax >= OPEN_FILES_MIN) return;
   const message = `this process may open ${openFilesMax} files, but a node needs at least ${OPEN_FILES_MIN}`;
@@ -52,8 +53,8 @@ export function requireOpenFiles(openFilesMax: number): void {
 }
 
 /**
- * The number of clients that this process can accept. Each takes a file descriptor, and a node without descriptors
- * cannot write its log. So the files, the peers and the admin port come first.
+ * Returns how many client connections this process can accept. Each needs a file descriptor, and a node that runs out
+ * cannot write its log, so descriptors for files, peers and the admin port are reserved first.
  */
 export function clientConnectionsMax(config: Config, openFilesMax: number): number {
   const available = Math.max(
@@ -70,8 +71,8 @@ function reservedDescriptors({ tls, nodes }: Config): number {
 }
 
 /**
- * How many files this process may open; Infinity if that is unknown or unlimited. Node has raised the soft limit to the
- * hard one when it started, and a shell inherits it.
+ * Returns this process's open file limit, or Infinity if it is unknown or unlimited. Node.js raises the soft limit to
+ * the hard limit at startup, and a child shell inherits the raised limit.
  */
 export function readOpenFilesMax({ openFilesLimitSource: openFilesBy }: Platform = thisPlatform): number {
   try {
@@ -81,7 +82,7 @@ export function readOpenFilesMax({ openFilesLimitSource: openFilesBy }: Platform
         : /^\d+/.exec(execFileSync('/bin/sh', ['-c', 'ulimit -n'], { encoding: 'utf8' }))?.[0];
     return soft === undefined ? Number.POSITIVE_INFINITY : Number(soft);
   } catch {
-    // The system does not tell: nothing to compare with.
+    // The limit cannot be determined, so treat it as unlimited.
     return Number.POSITIVE_INFINITY;
   }
 }

@@ -2,44 +2,45 @@ import type { Logger } from '../base/logger.ts';
 import type { Config } from '../config/schema.ts';
 
 /**
- * One node, without the process around it: how to start it, how it reports its state, how to stop it. `run-node.ts`
- * builds the real one. Nothing in this folder handles signals, ends the process or writes to its output.
+ * The interface of a node, independent of the process that hosts it: how it starts, reports its state and stops.
+ * `run-node.ts` has the implementation. Nothing in this directory handles signals, exits the process or writes to
+ * standard output.
  */
 
 export type NodeEvent =
   /** All ports are open. */
   | { readonly kind: 'listening' }
-  /** This node learned of another leader; 0 if it knows none. */
+  /** The leader known to this node has changed. `leader` is 0 if none is known. */
   | { readonly kind: 'leaderChanged'; readonly leader: number; readonly term: number }
-  /** This node can serve: it has applied up to a commit index confirmed since its start. */
+  /** The node can serve requests: it has applied the log up to a commit index confirmed since it started. */
   | { readonly kind: 'serving' }
-  /** The cluster has removed this node: its work is done, and it should stop. */
+  /** The node has been removed from the cluster and should stop. */
   | { readonly kind: 'removed' }
   /**
-   * This node can't go on, for example after a failed sync. It sends
-   * nothing more to other nodes. Its process ends, or abandons it.
+   * The node cannot continue, for example after a failed fsync, and sends nothing more to its peers. The host must exit
+   * or call `abandon`.
    */
   | { readonly kind: 'fatal'; readonly error: unknown };
 
 export interface NodeContext {
-  /** A newcomer: it waits to be added to the cluster of the other nodes, and never forms one. */
+  /** Whether the node waits to be added to an existing cluster instead of bootstrapping a new one. */
   readonly join: boolean;
-  /** See `InitialCluster`: a new cluster begins sooner. */
+  /** Whether no existing cluster can know this node, which lets it bootstrap without waiting; see `InitialCluster`. */
   readonly isUnknown?: boolean;
   readonly logger: Logger;
-  /** Aborted if the node is to stop before it has started: it need not wait for a name or a data directory. */
+  /** Aborted to cancel startup, so that the node stops waiting for DNS or for its data directory. */
   readonly interrupted: AbortSignal;
   onEvent(event: NodeEvent): void;
 }
 
 export interface RunningNode {
-  /** Reads passwords and certificates again. What is wrong is logged, and the old stays in force. */
+  /** Reloads passwords and certificates. On an error, logs it and keeps using the previous ones. */
   reload(): void;
-  /** Hands over leadership, stops accepting, answers pending requests, closes the files. */
+  /** Shuts down gracefully: transfers leadership, stops accepting clients, drains requests and closes files. */
   stop(): Promise<void>;
-  /** After a fatal event, instead of `stop`: closes ports, links and files, and answers no pending request. */
+  /** Replaces `stop` after a fatal event: closes ports, connections and files without answering pending requests. */
   abandon(): Promise<void>;
 }
 
-/** Resolves once all ports are open; rejects, with everything closed again, if the node can't start. */
+/** Starts a node. Resolves once all ports are open; if startup fails, closes everything and rejects. */
 export type RunNode = (config: Config, nodeId: number, context: NodeContext) => Promise<RunningNode>;

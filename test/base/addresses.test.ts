@@ -141,9 +141,9 @@ describe('listening', () => {
   });
 
   it.each([
-    ['EADDRINUSE', /Stop the program that uses the port/],
+    ['EADDRINUSE', /Stop the process that is using the port/],
     ['EADDRNOTAVAIL', /set listenHost to 0\.0\.0\.0/],
-    ['EAFNOSUPPORT', /has no IPv6.* Set listenHost/],
+    ['EAFNOSUPPORT', /does not support that address family.* Set listenHost/],
     ['EINVAL', /Check the host and the peerPort/],
   ])('ends with PORT_UNAVAILABLE for %s, and says what to do', async (code, remedy) => {
     const lookup: LookupFunction = (_name, _options, callback) => callback(failure(code), '', 0);

@@ -3,25 +3,27 @@ import type { ChangeOffset } from './recent-changes.ts';
 import type { Store } from './store.ts';
 import type { StoredItem } from './stored-item.ts';
 
-/** The items that a listing or a copy has: one, or all whose keys begin in the same way. */
+/** Reads selected items in key order and in bounded steps, for listings and for subscribers that mirror the store. */
+
+/** The items covered by a listing or a mirror: a single key, or all keys with a given prefix. */
 export interface Selection {
   readonly key: Buffer;
-  /** Only the item with exactly this key. */
+  /** Whether `key` must match exactly rather than as a prefix. */
   readonly isExact: boolean;
 }
 
-/** Receives the items of a copy. What was written before is replaced. */
+/** Receives the items of a listing or a mirror. An item replaces any earlier item with the same key. */
 export interface CopyWriter {
-  /** Nothing more is to be written in this step. */
+  /** Whether the writer has used up its budget for this step. */
   readonly isFull: boolean;
-  /** The size of a step. The changed keys that are waiting to be written may use as much memory. */
+  /** The byte budget of one step. It also limits the memory for changed keys that are waiting to be written. */
   readonly bytesMax: number;
-  /** Something was looked at in vain: that takes time, too. */
+  /** Reports that an expired item was skipped, so that the time spent on it counts against the step's budget. */
   passed(): void;
   item(item: StoredItem): void;
-  /** The item with this key has changed, or was removed (null). Changes come before all other items of a step. */
+  /** Reports a changed item, or a removed one (null). Within a step, changes come before all other items. */
   changed(key: string, item: StoredItem | null): void;
-  /** All that was written so far is void, because the store no longer knows what has changed since. */
+  /** Discards everything written so far, because the store has dropped changes that the mirror has not yet seen. */
   restart(): void;
 }
 
@@ -30,49 +32,49 @@ const keyBytes = Buffer.alloc(KEY_BYTES_MAX);
 
 /** The number of change records that one step scans, which takes about a millisecond. */
 export const CHANGES_PER_STEP = 16 * 1024;
-/** The approximate memory of a string in a set, apart from its characters. */
+/** The approximate memory overhead of a string in a `Set`, excluding its characters. */
 const PENDING_KEY_OVERHEAD_BYTES = 64;
 
 /**
- * A copy of some items, somewhere else, that follows the store. It is two places: one in the sequence of changes, up to
- * which the copy has them, and one in the order of the keys, up to which it has the items at all. So its memory is
- * bounded however far it is behind.
+ * Tracks how much of the store a subscriber's mirror has received. It holds two positions: an offset in the sequence of
+ * changes, and the next key of the initial scan in key order. Its memory is therefore bounded, no matter how far the
+ * subscriber lags.
  *
  * ```
  *  keys in order:   a  b  c  d │ e  f  g           changes:  ── b ── f ── c ──│── a ── e ── b
- *          all changes count ──┴── not copied yet                   known ──┘    to be written: a, b
+ *            already scanned ──┴── not scanned yet                written ──┘    still to write: a, b
  * ```
  */
 export class Copy {
   readonly selection: Selection;
-  /** The changes before it are in the copy, or pending. */
+  /** All changes before this offset have been written to the mirror or are in `#pending`. */
   at: ChangeOffset;
-  /** The items with lower keys are in the copy; null: all are. */
+  /** The key at which the initial scan resumes; all lower keys are mirrored. Null once the scan is complete. */
   #next: Buffer | null;
-  /** Keys whose changes were scanned but not yet written, oldest first. Empty whenever the copy is complete. */
+  /** Keys whose changes were scanned but not yet written, oldest first. Empty whenever the mirror is up to date. */
   readonly #pending = new Set<string>();
   #pendingBytes = 0;
 
-  /** @param since the changes that the copy lacks; null if it is still empty */
+  /** @param since the offset of the first change that an existing mirror is missing; null for an empty mirror */
   constructor(selection: Selection, store: Store, since: ChangeOffset | null) {
     this.selection = selection;
     this.at = since ?? store.changes.end;
     this.#next = since === null ? FIRST_KEY : null;
   }
 
-  /** Whether any item may have been written. Before that, all keys may have to be put in order, which takes a while. */
+  /** Whether the initial scan may have written items. Before it can, the key order may have to be built. */
   get isBegun(): boolean {
     return this.#next === null || this.#next.length > 0;
   }
 
-  /** The memory that the pending keys use. */
+  /** The approximate memory used by the pending keys. */
   get pendingBytes(): number {
     return this.#pendingBytes;
   }
 
   /**
-   * Writes what has changed, and then more of the items that were never written, until `writer` is full. Returns true
-   * if the copy is now equal to the store, but for items that are due at `timeMs`. To be called between two entries.
+   * Writes changed items, then continues the initial scan, until `writer` is full. Returns true if the mirror now
+   * matches the store, apart from items that have expired by `timeMs`. Must be called between log entries.
    */
   step(store: Store, timeMs: number, writer: CopyWriter): boolean {
     const { changes } = store;
@@ -84,8 +86,8 @@ export class Copy {
       this.#pendingBytes = 0;
     }
     this.#scanChanges(store, writer.bytesMax);
-    // Nothing is written until the scan has caught up. Otherwise a slow reader would never get a complete copy: while
-    // it reads the items of one partial scan, they change again and the backlog grows by more than a scan covers.
+    // Write nothing until the scan of changes has caught up. Otherwise a slow subscriber would never catch up: while it
+    // reads the items of one partial scan, they change again and the backlog grows by more than a scan covers.
     if (this.at < changes.end && this.#pendingBytes < writer.bytesMax) return false;
     this.#writePending(store, timeMs, writer);
     if (this.at < changes.end || this.#pending.size > 0) return false;
@@ -95,7 +97,7 @@ export class Copy {
     return this.#next === null;
   }
 
-  /** A change says only which item it was, so the state of each is written once, however often it has changed. */
+  /** Collects changed keys in a set, so that each item is written once no matter how often it has changed. */
   #scanChanges(store: Store, pendingBytesMax: number): void {
     let remaining = CHANGES_PER_STEP;
     this.at = store.changes.read(this.at, (block, start, end) => {
@@ -124,19 +126,20 @@ export class Copy {
   }
 }
 
-/** So many records are put in order in one step: some 0.3 ms. */
+/** The number of records added to the key order in one step, which keeps a step well under a millisecond. */
 const INDEXED_RECORDS_PER_STEP = 256;
 
 /**
- * Whether `writeItems` may be called. If not, a part of what it needs was done, and the rest is to be asked for later.
+ * Builds a little more of the key order if `selection` needs it. Returns true once `writeItems` may be called; until
+ * then, call it again in a later step.
  */
 export function isOrdered(store: Store, selection: Selection): boolean {
   return selection.isExact || store.order(INDEXED_RECORDS_PER_STEP);
 }
 
 /**
- * Writes the selected items from the key `from` on, in the order of their keys, until `writer` is full. Returns the key
- * to go on with, or null if there are no more.
+ * Writes the selected items in key order, starting at the key `from`, until `writer` is full. Returns the key to resume
+ * at, or null if there are no more items.
  */
 export function writeItems(
   store: Store,
@@ -166,15 +169,15 @@ export function writeItems(
   return next;
 }
 
-/** A search has found no item before the key `next`, when the changes ended at `at`. */
+/** The progress of an interrupted scan: as of change offset `at`, there was no matching item before key `next`. */
 export interface Passed {
   readonly next: Buffer;
   readonly at: ChangeOffset;
 }
 
 /**
- * Returns the key from which a search that began at `from` goes on, so that it finds the same as if it began again:
- * that is `next`, unless an item has come before it since.
+ * Returns the key at which an interrupted scan should resume to give the same result as restarting at `from`. That is
+ * `next`, unless a matching item with a lower key has been written in the meantime.
  */
 export function goOnBehind(
   store: Store,

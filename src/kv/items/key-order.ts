@@ -8,12 +8,14 @@ import {
 import { DEAD, KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, Word } from '../records/segment.ts';
 import { SORT_RECORDS_MAX, sortByKey } from './key-sort.ts';
 
-/** A block that is full becomes two. Longer ones take longer to sort, shorter ones take more memory. */
+/** An ordered index over the store's keys, built on demand for prefix listings and subscriptions. */
+
+/** The capacity of a block; a full block is split in two. Larger blocks sort slower, smaller ones use more memory. */
 const BLOCK_KEYS = SORT_RECORDS_MAX;
 
-/** Records whose keys come before those of the next block. */
+/** The records in one key range, which ends at the next block's lower bound. */
 class Block {
-  /** No key of this block comes before it. One character per byte. */
+  /** The inclusive lower bound of this block's keys, as a latin1 string. */
   readonly lowerBound: string;
   readonly locations = new Uint32Array(BLOCK_KEYS);
   count = 0;
@@ -23,13 +25,13 @@ class Block {
     this.lowerBound = lowerBound;
   }
 
-  /** Returns the place of a location, or -1. What is behind `count` is left from before. */
+  /** Returns the slot that holds `location`, or -1. Slots from `count` on hold stale data and are ignored. */
   slotOf(location: Location): number {
     const slot = this.locations.indexOf(location);
     return slot < this.count ? slot : -1;
   }
 
-  /** Moves what is from `place` on to the end of `other`. */
+  /** Moves the records from `slot` onward to the end of `target`. */
   moveTo(target: Block, slot: number): void {
     target.locations.set(this.locations.subarray(slot, this.count), target.count);
     target.count += this.count - slot;
@@ -38,12 +40,12 @@ class Block {
 }
 
 /**
- * The records in the order of the bytes of their keys. It is filled by a walk over the memory while the store goes on
- * to change. The store tells of each record that it makes, moves or removes meanwhile.
+ * The records in bytewise key order. The index is filled incrementally by a scan of the segments while the store keeps
+ * changing, so the store reports every record that it creates, moves or removes.
  *
  * ```
- *  blocks:   '' │ c a b ── 'd' │ f d ── 'k' │ k m p       a new key goes to the end of its block,
- *                 sorted when it is read, or full         and a record is found there by its location
+ *  blocks:   '' │ c a b ── 'd' │ f d ── 'k' │ k m p       a new key is appended to its block;
+ *                 sorted lazily, when read or full        within a block, records are found by location
  * ```
  */
 export class KeyOrder {
@@ -60,12 +62,12 @@ export class KeyOrder {
     return this.#cursors.length === 0;
   }
 
-  /** The memory that it uses. */
+  /** The memory used by the index. */
   get bytes(): number {
     return this.#blocks.length * BLOCK_KEYS * Uint32Array.BYTES_PER_ELEMENT;
   }
 
-  /** Looks at so many more records, and returns whether that were all. */
+  /** Scans up to `records` more records into the index. Returns whether the index is complete. */
   fill(records: number): boolean {
     for (let remaining = records; remaining > 0; ) {
       const cursor = this.#cursors.at(-1);
@@ -82,7 +84,7 @@ export class KeyOrder {
     return this.isComplete;
   }
 
-  /** A record is new. */
+  /** Adds a record to the index. */
   add(segment: Segment, at: number): void {
     const index = this.#blockIndexOf(keyOf(segment, at));
     const block = this.#blocks[index] as Block;
@@ -91,16 +93,16 @@ export class KeyOrder {
     if (block.count === BLOCK_KEYS) this.#split(index);
   }
 
-  /** A record has a copy at another place, and is about to be freed at `location`. */
+  /** Reports that the record at `location` was copied to `at` in `segment`. The original is about to be freed. */
   moved(segment: Segment, at: number, location: Location): void {
     const block = this.#blocks[this.#blockIndexOf(keyOf(segment, at))] as Block;
     const slot = block.slotOf(location);
-    // The walk was still to come to it, and passes what is freed.
+    // The initial scan had not reached the original yet, and will skip it once it is freed, so add the copy now.
     if (slot === -1) this.add(segment, at);
     else block.locations[slot] = locationOf(segment, at);
   }
 
-  /** A record is about to be freed. */
+  /** Removes a record from the index. Must be called before the record is freed. */
   remove(segment: Segment, at: number): void {
     const index = this.#blockIndexOf(keyOf(segment, at));
     const block = this.#blocks[index] as Block;
@@ -108,17 +110,17 @@ export class KeyOrder {
     if (slot === -1) return;
     block.locations.copyWithin(slot, slot + 1, block.count);
     block.count--;
-    // So two neighbors are never nearly empty, and a key never takes more than a few places.
+    // Merging ensures that two adjacent blocks are never both nearly empty, which bounds the memory per key.
     if (!this.#merge(index)) this.#merge(index - 1);
   }
 
-  /** The store has no records any more. */
+  /** Empties the index after the store was cleared. */
   clear(): void {
     this.#blocks = [new Block('')];
     this.#cursors = [];
   }
 
-  /** Calls `visit` for each record from the key `from` on, until it returns false. */
+  /** Calls `visit` for each record in key order, starting at the key `from`, until it returns false. */
   read(from: Buffer, visit: (segment: Segment, at: number) => boolean): void {
     const key = from.toString('latin1');
     let index = this.#blockIndexOf(key);
@@ -131,7 +133,7 @@ export class KeyOrder {
     }
   }
 
-  /** Returns the number of the block to which the key belongs. */
+  /** Returns the index of the block whose range contains `key`. */
   #blockIndexOf(key: string): number {
     let low = 0;
     for (let high = this.#blocks.length; high - low > 1; ) {
@@ -142,7 +144,7 @@ export class KeyOrder {
     return low;
   }
 
-  /** Returns the place of the first record of a sorted block that does not come before the key. */
+  /** Returns the slot of the first record in a sorted block whose key is not less than `key`. */
   #findSlot(key: string, { locations, count }: Block): number {
     let low = 0;
     for (let high = count; low < high; ) {
@@ -175,7 +177,7 @@ export class KeyOrder {
     this.#blocks.splice(index + 1, 0, upper);
   }
 
-  /** Puts two neighbors together if they fill at most half a block. */
+  /** Merges the block at `index` with the next block if together they fill at most half a block. */
   #merge(index: number): boolean {
     const lower = this.#blocks[index];
     const upper = this.#blocks[index + 1];
@@ -187,13 +189,13 @@ export class KeyOrder {
   }
 }
 
-/** With one character per byte. */
+/** Returns the record's key as a latin1 string. */
 function keyOf(segment: Segment, at: number): string {
   const start = at + RECORD_HEADER_BYTES;
   return segment.bytes.toString('latin1', start, start + (segment.word(at, Word.lengths) & KEY_LENGTH_MASK));
 }
 
-/** All keys between the two begin with as many equal characters. */
+/** Returns the length of the common prefix of `a` and `b`, which every key that sorts between them shares. */
 function commonPrefixLength(a: string, b: string): number {
   let length = 0;
   while (length < a.length && a.charCodeAt(length) === b.charCodeAt(length)) length++;

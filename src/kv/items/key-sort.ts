@@ -1,23 +1,25 @@
 import { type Location, offsetOf, type RecordAllocator } from '../records/record-memory.ts';
 import { KEY_LENGTH_MASK, RECORD_HEADER_BYTES, Word } from '../records/segment.ts';
 
-/** So many records can be sorted together. */
+/** Sorts records by key without a comparison callback, by packing key bytes into doubles and sorting those natively. */
+
+/** The maximum number of records in one sort. */
 export const SORT_RECORDS_MAX = 512;
 
-/** The bytes of a key that are compared at once. With their number and a place, they are a number below 2^53. */
+/** The key bytes compared per pass (one radix digit). Packed with their count and a slot, they stay below 2^53. */
 const DIGIT_BYTES = 5;
 const LENGTH_RADIX = 8;
 
-/** Used again for each call. */
+/** Scratch arrays, reused across calls. */
 const sortKeys = new Float64Array(SORT_RECORDS_MAX);
 const unsorted = new Uint32Array(SORT_RECORDS_MAX);
 
 /**
- * Puts the records at `locations`, from `start` to `end`, in the order of the bytes of their keys. No two have the same
- * key, and all begin with the same `depth` bytes.
+ * Sorts `locations` from `start` to `end` in bytewise key order. The keys must be distinct and share their first
+ * `depth` bytes.
  *
- * A part of each key, followed by its place, is one number, and these are sorted without a call for each comparison.
- * Keys whose parts are equal are sorted by what follows.
+ * This is a most-significant-digit radix sort: the next few bytes of each key and the record's slot are packed into one
+ * number, and the numbers are sorted natively. Runs of equal digits are sorted recursively by the next bytes.
  */
 export function sortByKey(
   memory: RecordAllocator,
@@ -44,12 +46,12 @@ export function sortByKey(
   }
 }
 
-/** Returns the part of the key without its place. */
+/** Returns the key digit packed into the sort key at `slot`. */
 function digitAt(slot: number): number {
   return Math.floor((sortKeys[slot] as number) / SORT_RECORDS_MAX);
 }
 
-/** A key that ends within the part comes before those that go on, even if with zeros. */
+/** Packs the key bytes at `depth` with their count, so that a key sorts before the same key followed by zeros. */
 function keyDigitOf(memory: RecordAllocator, location: Location, depth: number): number {
   const segment = memory.segmentOf(location);
   const at = offsetOf(location);

@@ -1,20 +1,23 @@
 import { LargeValue } from '../records/long-value.ts';
 import type { StoredItem } from './stored-item.ts';
 
+/** The value argument of a store write, which may come from a byte range, a string or an append or prepend. */
+
 /**
- * A value up to this length is in its record. A longer one has memory of its own, so that its record can move quickly.
+ * Values up to this length are stored inline in their record. Larger values get a separate allocation, so that records
+ * stay cheap to move.
  */
 export const INLINE_VALUE_BYTES_MAX = 16 * 1024;
 
 const NO_BYTES = Buffer.alloc(0);
 
-/** A value on its way into the store, which copies it. One object serves all commands. */
+/** A value that is about to be written to the store, which copies it. One instance is reused for all commands. */
 export class NewValue {
-  /** The value is in `bytes` from `start` to `end`. */
+  /** The value occupies `bytes` from `start` to `end`. */
   bytes: Buffer = NO_BYTES;
   start = 0;
   end = 0;
-  /** The same value if it is long and already has memory of its own, which the store takes over. */
+  /** Set if the value is large and already has its own allocation, which the store adopts instead of copying. */
   largeValue: LargeValue | null = null;
   readonly #scratch = Buffer.allocUnsafeSlow(INLINE_VALUE_BYTES_MAX);
 
@@ -39,14 +42,14 @@ export class NewValue {
     return this.ofBytes(this.#scratch, 0, this.#scratch.write(text, 'latin1'));
   }
 
-  /** `value` must be long. */
+  /** `value` must be longer than `INLINE_VALUE_BYTES_MAX`. */
   ofLargeValue(value: LargeValue): this {
     this.ofBytes(value.bytes, 0, value.bytes.length);
     this.largeValue = value;
     return this;
   }
 
-  /** The value of the item with the bytes from `start` to `end` at its end or, if `isPrepend`, before it. */
+  /** Sets this to the item's value with `bytes` from `start` to `end` appended or, if `isPrepend`, prepended. */
   ofConcatenation(item: StoredItem, isPrepend: boolean, bytes: Buffer, start: number, end: number): this {
     const { longValue, valueLength } = item;
     if (longValue !== null) return this.ofLargeValue(longValue.concat(isPrepend, bytes, start, end));

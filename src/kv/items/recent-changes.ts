@@ -1,20 +1,22 @@
 import { KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, Word } from '../records/segment.ts';
 
-/** A place in the sequence of all changes, in words of 4 bytes. What is recorded later has a higher one. */
+/** An in-memory ring buffer of recently changed keys, which subscribers read to keep their mirrors up to date. */
+
+/** A position in the sequence of all changes, counted in 4-byte words. Later changes have higher offsets. */
 export type ChangeOffset = number;
 
 const WORD_BYTES = 4;
 const WORD_SHIFT = 2;
 const BLOCK_WORDS = 16 * 1024;
-/** 8 MiB: some 300,000 changes of keys with 20 bytes. A copy that has missed more of them begins again. */
+/** 8 MiB in total, or about 300,000 changes to 20-byte keys. A mirror that lags further behind starts over. */
 const RING_BLOCKS = 128;
 
-/** In place of the length of a key: two words with an index follow. The next changes are of that entry. */
+/** Written instead of a key length. The next two words hold the log index of the changes that follow. */
 const ENTRY_MARKER = 0xffff_ffff;
 const ENTRY_WORDS = 3;
-/** In place of the length of a key: the sequence goes on in the next block. */
+/** Written instead of a key length. The sequence continues in the next block. */
 const NEXT_BLOCK_MARKER = 0xffff_fffe;
-/** The longest record, with its entry before it, and the word that ends the block. */
+/** The space that one change may need: an entry marker, a length, the longest key and the end-of-block marker. */
 const RESERVED_WORDS = ENTRY_WORDS + 1 + 64 + 1;
 
 const TWO_TO_32 = 0x1_0000_0000;
@@ -30,51 +32,51 @@ class Block {
 }
 
 /**
- * The names of the items that were inserted, changed or removed last, in a ring of memory. Whether an item exists now
- * is for the reader to look up, so one kind of record is enough. It is local and in memory only: a node that has just
- * started, or has installed a snapshot, knows nothing of what was before.
+ * The keys of the most recently inserted, updated or removed items. Readers look up an item's current state themselves,
+ * so one kind of record is enough. The ring is neither replicated nor persisted: it is empty after a restart or a
+ * snapshot installation.
  *
  * ```
- *  block:  ENTRY index │ length key │ length key │ ENTRY index │ length key │ CONTINUED
+ *  block:  ENTRY_MARKER index │ length key │ length key │ ENTRY_MARKER index │ length key │ NEXT_BLOCK_MARKER
  * ```
  */
 export class RecentChanges {
   readonly #blocks: (Block | null)[] = Array.from({ length: RING_BLOCKS }, () => null);
-  /** Those of the newest block; at first of none. */
+  /** The words of the newest block; empty until the first change. */
   #words = new Uint32Array(0);
-  /** The number of the newest block, counted since the beginning, and where its records end. */
+  /** The sequence number of the newest block (it never wraps), and the word offset at which its records end. */
   #newestBlock = -1;
   #writeOffset = BLOCK_WORDS;
-  /** The number of the oldest block. */
+  /** The sequence number of the oldest block that is still in the ring. */
   #oldest = 0;
-  /** The entry that is being applied, and the last one that is named in the newest block. */
+  /** The log index being applied, and the log index of the last entry marker in the newest block. */
   #entryIndex = 0;
   #markedIndex = 0;
-  /** All changes of the entries behind this one are here. `Infinity` until the next entry. */
+  /** The ring holds all changes of the entries after this log index. `Infinity` until the next entry is applied. */
   #completeAfterIndex = Number.POSITIVE_INFINITY;
 
-  /** Behind the newest change. */
+  /** The offset just past the newest change. */
   get end(): ChangeOffset {
     return this.#newestBlock * BLOCK_WORDS + this.#writeOffset;
   }
 
-  /** The memory that it uses. */
+  /** The memory used by the ring. */
   get bytes(): number {
     return this.#blocks.filter((block) => block !== null).length * BLOCK_WORDS * WORD_BYTES;
   }
 
-  /** The memory of the changes from `offset` on. At `BLOCKS` blocks they begin to be forgotten. */
+  /** The size of the changes from `offset` on. Once it reaches the ring's capacity, they start to be overwritten. */
   bytesBehind(offset: ChangeOffset): number {
     return (this.end - offset) * WORD_BYTES;
   }
 
-  /** The entry at `index` is about to be applied. */
+  /** Must be called before the log entry at `index` is applied. */
   startEntry(index: number): void {
     this.#entryIndex = index;
     if (this.#completeAfterIndex === Number.POSITIVE_INFINITY) this.#completeAfterIndex = index - 1;
   }
 
-  /** The item whose record is at `recordAt` has changed. Each write comes here, so the key is copied in words. */
+  /** Records a change to the item at `recordAt`. This runs for every write, so it copies the key word by word. */
   add(segment: Segment, recordAt: number): void {
     if (this.#writeOffset + RESERVED_WORDS > BLOCK_WORDS) this.#nextBlock();
     if (this.#markedIndex !== this.#entryIndex) this.#writeEntryMarker();
@@ -89,7 +91,7 @@ export class RecentChanges {
     this.#writeOffset = at;
   }
 
-  /** Any item may have changed. Who follows the changes has to begin again, even if it was at their end. */
+  /** Drops all history because any item may have changed. Every mirror must start over, even if it was up to date. */
   forget(): void {
     this.#newestBlock++;
     this.#writeOffset = BLOCK_WORDS;
@@ -97,12 +99,12 @@ export class RecentChanges {
     this.#completeAfterIndex = Number.POSITIVE_INFINITY;
   }
 
-  /** Whether all changes from `offset` on are here. */
+  /** Whether the ring still holds all changes from `offset` on. */
   has(offset: ChangeOffset): boolean {
     return offset >= this.#oldest * BLOCK_WORDS;
   }
 
-  /** Returns where the changes of the entries behind `index` begin; null if some of them were forgotten. */
+  /** Returns the offset of the first change after log entry `index`, or null if some of those changes are gone. */
   behind(index: number): ChangeOffset | null {
     if (index < this.#completeAfterIndex) return null;
     let first = this.#oldest;
@@ -115,14 +117,14 @@ export class RecentChanges {
   }
 
   /**
-   * Calls `visit` with the key of each change from `offset` on, which lies in `block` from `start` to `end`, until it
-   * returns false. Returns where that change begins, or the end.
+   * Calls `visit` with the key of each change from `offset` on (as a byte range of `block`) until it returns false.
+   * Returns the offset of the change at which it stopped, or `end`.
    */
   read(offset: ChangeOffset, visit: (block: Buffer, start: number, end: number) => boolean): ChangeOffset {
     return this.#walk(offset, () => true, visit);
   }
 
-  /** The same, but ends at the first entry for which `enter` returns false. */
+  /** Like `read`, but also stops at the first log entry for which `shouldEnter` returns false. */
   #walk(
     offset: ChangeOffset,
     shouldEnter: (entry: number) => boolean,
@@ -155,14 +157,14 @@ export class RecentChanges {
     return this.#blocks[slot];
   }
 
-  /** Each block begins with the entry of its first change. */
+  /** Starts a new block, overwriting the oldest if the ring is full. Every block begins with an entry marker. */
   #nextBlock(): void {
     if (this.#writeOffset < BLOCK_WORDS) this.#words[this.#writeOffset] = NEXT_BLOCK_MARKER;
     this.#newestBlock++;
     this.#writeOffset = 0;
     if (this.#newestBlock - this.#oldest === RING_BLOCKS) {
       this.#oldest++;
-      // Its first changes may have been in the block that is used again.
+      // The first entry of the new oldest block may have had earlier changes in the block being overwritten.
       this.#completeAfterIndex = Math.max(this.#completeAfterIndex, this.#blockOf(this.#oldest).entryAt(0));
     }
     this.#words = this.#blockOf(this.#newestBlock).words;

@@ -4,35 +4,37 @@ import type { SegmentCursor } from '../records/record-memory.ts';
 import { DEAD, Segment, Word } from '../records/segment.ts';
 import { ItemInPlace, type StoredItem } from './stored-item.ts';
 
-/** The size of the pieces of memory for kept items: room for at least seven of the largest records. */
+/** A point-in-time iterator over the store, used for snapshots and state digests. */
+
+/** The size of each segment for preserved records: enough for at least seven of the largest records. */
 const PRESERVED_SEGMENT_BYTES = 128 * 1024;
 
 /**
- * Returns all items as they were when the snapshot began, one by one, while the store continues to change. Each item is
- * returned once. The iterator walks over the segments of the store; an item that is changed, moved or removed before
- * the walk has reached it is passed to `keep` by the store.
+ * Returns each item exactly once, as it was when the snapshot began, while the store keeps changing. The iterator scans
+ * the store's segments. Before the store changes, moves or removes an item that the scan has not reached, it passes the
+ * item to `preserve` (copy-on-write).
  *
  * ```
- *  segments at start ── walk ──────────────────────────────▶ step() ─▶ the item as it was
+ *  segments at start ── scan ──────────────────────────────▶ step() ─▶ the item as it was
  *       │                                                         ▲
- *       └─ changed, moved or removed before the walk reached it ─▶ kept
+ *       └─ changed, moved or removed before the scan reached it ─▶ preserved
  * ```
  */
 export class StoreIterator {
-  /** True until all items were returned or `close` was called. */
+  /** True until all items have been returned or `close` is called. */
   isOpen = true;
   readonly #snapshotNumber: number;
   readonly #cursors: SegmentCursor[];
-  /** Copies of the records that were passed to `keep`, and those of them that were returned. */
+  /** Segments with copies of the records passed to `preserve`, and the read offset in the first segment. */
   readonly #preserved: Segment[] = [];
   #preservedOffset = 0;
-  /** A piece of memory whose items were all returned, for the next ones. */
+  /** A fully consumed segment, kept for reuse by `preserve`. */
   #spare: Segment | null = null;
-  /** The long value of the item that was returned last. */
+  /** The large value of the most recently returned item, which stays pinned until the next step. */
   #pinned: LargeValue | null = null;
-  /** Long values that were replaced before they were returned. Their memory is for the next that replace one. */
+  /** Large values that were overwritten during the snapshot and have since been read. New values reuse the memory. */
   readonly unusedValues: LargeValue[] = [];
-  /** The number of items that the iterator has not returned yet, and the bytes of their keys and values. */
+  /** The number of items not yet returned, and the total size of their keys and values. */
   itemsLeft: number;
   bytesLeft: number;
 
@@ -44,7 +46,7 @@ export class StoreIterator {
     if (items === 0) this.close();
   }
 
-  /** Copies an item that is about to change, as it was when the snapshot began. */
+  /** Saves a copy of an item that is about to change, so that the snapshot still sees its original state. */
   keep({ segment, at }: StoredItem): void {
     const size = segment.word(at, Word.size);
     let last = this.#preserved.at(-1);
@@ -61,10 +63,10 @@ export class StoreIterator {
   }
 
   /**
-   * Looks at one item. Returns it if it belongs to the snapshot and was not returned before, otherwise null. The caller
-   * must use it before the store changes; only its long value lasts until the next step. Kept items are returned first,
-   * so that their memory is freed soon.
-   * @throws RaftkvError INVARIANT_BROKEN if the number or size of the items is less than when the snapshot began
+   * Examines one record. Returns the item if it belongs to the snapshot and has not been returned before, otherwise
+   * null. The item is valid only until the store changes, except for a large value, which is valid until the next step.
+   * Preserved items are returned first, so that their memory is freed early.
+   * @throws RaftkvError INVARIANT_BROKEN if the items' count or total size is less than when the snapshot began
    */
   step(): StoredItem | null {
     this.#pinned?.unpin();
@@ -87,7 +89,7 @@ export class StoreIterator {
     return this.#emit(new ItemInPlace(segment, at));
   }
 
-  /** Ends the iteration and frees the items that were not returned yet. */
+  /** Stops the iteration and frees the preserved items that have not been returned. */
   close(): void {
     this.isOpen = false;
     this.#spare = null;
@@ -120,6 +122,6 @@ export class StoreIterator {
 
   #countMismatchError(): RaftkvError {
     const missing = `${this.itemsLeft} items and ${this.bytesLeft} bytes`;
-    return new RaftkvError('INVARIANT_BROKEN', `a snapshot of the store ended with ${missing} less than there were`);
+    return new RaftkvError('INVARIANT_BROKEN', `a snapshot of the store is missing ${missing}`);
   }
 }

@@ -15,54 +15,59 @@ import { StoreIterator } from './store-iterator.ts';
 import { ItemInPlace, type StoredItem } from './stored-item.ts';
 
 /**
- * The bytes that are added to key and value when the size of an item is compared with `itemBytesMax`: memcached's item
- * header (48), cas (8), key terminator (1) and line end (2). So the same values fit under the same limit.
+ * The in-memory item store. It ties together record allocation, the hash table, the expiry queue and the key order, and
+ * keeps an open snapshot consistent while items change.
+ */
+
+/**
+ * Added to the key and value lengths when an item is checked against `itemBytesMax`: memcached's item header (48), CAS
+ * value (8), key terminator (1) and line ending (2). The same values therefore fit under the same limit as in
+ * memcached.
  */
 export const ITEM_OVERHEAD_BYTES = 59;
 
 /**
- * The size of the largest item, whatever limit its batch contains. Some replies need the value as one string, so it
- * must stay below the longest string of the JavaScript engine (about 512 MiB).
+ * The hard limit on item size, regardless of the limit in a batch. Some replies need the value as a single string, so
+ * it must stay below V8's maximum string length (about 512 MiB).
  */
 export const ITEM_BYTES_CEILING = 256 * 1024 * 1024;
 
 /**
- * What an item counts against the limit of the store beside its key and value. Its
- * record has a header of 56 bytes and a rounded length, and the hash table and the
- * expiry queue need up to 40. The rest is for records that are dead and not reused yet.
+ * The per-item overhead charged against the store limit, in addition to key and value. It covers the 56-byte record
+ * header, alignment, up to 40 bytes in the hash table and expiry queue, and dead records awaiting compaction.
  */
 export const STORE_OVERHEAD_BYTES = 200;
 
 /**
- * The size of the largest store, whatever limit a batch contains. There are locations for 64 GiB of records, of which
- * those that are dead and the unused ends of others may take two fifths.
+ * The hard limit on store size, regardless of the limit in a batch. A `Location` can address 64 GiB, and dead records
+ * and unused space within records may take up two fifths of that.
  */
 const STORE_BYTES_CEILING = 32 * 1024 * 1024 * 1024;
 
-/** A record is used again for a value that leaves at most this part of it unused. */
+/** A record is overwritten in place if the new value leaves at most this fraction of it unused. */
 const UNUSED_FRACTION_MAX = 0.2;
 
 export function isTooLarge(keyAndValueBytes: number, { itemBytesMax }: Pick<BatchHeader, 'itemBytesMax'>): boolean {
   return keyAndValueBytes + ITEM_OVERHEAD_BYTES > Math.min(itemBytesMax, ITEM_BYTES_CEILING);
 }
 
-/** What the item counts against the limit of the store. */
+/** Returns the bytes that the item is charged against the store limit. */
 export function accountedBytesOf({ keyLength, valueLength }: StoredItem): number {
   return keyLength + valueLength + STORE_OVERHEAD_BYTES;
 }
 
-/** By how many bytes the store grows with a value of this length, which replaces that of `item` if there is one. */
+/** Returns how many bytes the store grows by when a value of this length is inserted or replaces that of `item`. */
 export function growthOf(keyLength: number, item: StoredItem | undefined, valueLength: number): number {
   return item === undefined ? keyLength + valueLength + STORE_OVERHEAD_BYTES : valueLength - item.valueLength;
 }
 
 /**
- * The items by key, with their expiry queue and their total size. Each is a record in
- * memory that the garbage collector does not look into (records/segment.ts). An item that
- * is returned may be used until the next command: `moveSome` may then move its record.
+ * The items by key, with their expiry queue and total size. Each item is a record in a buffer, which the garbage
+ * collector does not scan (records/segment.ts). A returned item is valid only until the next command, because
+ * `compactStep` may then move its record.
  */
 export class Store {
-  /** Told of each item that is inserted, changed or removed. The owner of the store may bring its own. */
+  /** Records the key of every inserted, updated or removed item. The store's owner may replace this object. */
   changes = new RecentChanges();
   readonly #secret = hashSecret();
   readonly #memory = new RecordAllocator();
@@ -70,12 +75,12 @@ export class Store {
   readonly #expiry = new ExpiryQueue(this.#memory);
   readonly #keyBytes = Buffer.allocUnsafeSlow(KEY_BYTES_MAX);
   #items = 0;
-  /** The sum over all items of key, value and `STORE_OVERHEAD_BYTES`. */
+  /** The sum of key length, value length and `STORE_OVERHEAD_BYTES` over all items. */
   #bytes = 0;
-  /** The number of the newest snapshot. It has not received the items that have a lower number yet. */
+  /** The number of the newest snapshot. Items stamped with a lower number have not been captured by it yet. */
   #snapshotNumber = 0;
   #iterator: StoreIterator | null = null;
-  /** Null while nobody needs it. */
+  /** The ordered key index. Built on demand, and null while no listing or subscription needs it. */
   #keyOrder: KeyOrder | null = null;
   #wasKeyOrderUsed = false;
 
@@ -87,26 +92,26 @@ export class Store {
     return this.#bytes;
   }
 
-  /** When the next item expires, in cluster time; `Infinity` if none does. */
+  /** The earliest expiration of any item, in cluster time; `Infinity` if no item expires. */
   get earliestExpiryMs(): number {
     return this.#expiry.earliestMs;
   }
 
-  /** `key` has one character per byte. */
+  /** Looks up an item by its key, given as a latin1 string. */
   get(key: string): StoredItem | undefined {
     if (key.length > KEY_BYTES_MAX) return undefined;
     return this.find(this.#encodeKey(key), 0, key.length);
   }
 
-  /** Returns the item whose key is in `bytes` from `start` to `end`. */
+  /** Looks up an item by its key, given as the range of `bytes` from `start` to `end`. */
   find(bytes: Buffer, start: number, end: number): StoredItem | undefined {
     const location = this.#table.find(hashOf(this.#secret, bytes, start, end), bytes, start, end);
     return location === NO_LOCATION ? undefined : this.#itemAt(location);
   }
 
   /**
-   * Adds an item with the key in `keys` from `start` to `end`. The store must not have an item of this key. `nowMs` is
-   * only recorded as the time of the write.
+   * Inserts an item whose key is the range of `keys` from `start` to `end`. The key must not be in the store already.
+   * `nowMs` is only recorded as the time of the write.
    */
   insert(
     keys: Buffer,
@@ -141,7 +146,7 @@ export class Store {
     return item;
   }
 
-  /** Replaces the value. The item has no tokens afterwards and counts as not fetched since this write. */
+  /** Replaces the item's value, clears its STALE and WON bits, and marks it as not fetched since this write. */
   update(item: ItemInPlace, value: NewValue, flags: number, expiresAtMs: number, cas: Cas, nowMs: number): void {
     if (item.snapshotNumber !== this.#snapshotNumber) this.#keepCopy(item);
     this.changes.add(item.segment, item.at);
@@ -155,7 +160,7 @@ export class Store {
     this.#write(item, value, flags, expiresAtMs, cas, nowMs);
   }
 
-  /** To those who follow the items, another time is no change. */
+  /** Changes the item's expiration time. This does not notify subscribers. */
   reschedule(item: ItemInPlace, expiresAtMs: number): void {
     if (item.snapshotNumber !== this.#snapshotNumber) this.#keepCopy(item);
     this.#expiry.schedule(item.segment, item.at, item.location, expiresAtMs);
@@ -172,11 +177,11 @@ export class Store {
     this.changes.add(item.segment, item.at);
   }
 
-  /** `item` still shows the item as it was. */
+  /** Removes the item from the store. `item` remains readable and shows its last state. */
   remove(item: ItemInPlace): void {
     if (item.snapshotNumber !== this.#snapshotNumber) this.#keepCopy(item);
     const { segment, at } = item;
-    // The record is about to lose a long value.
+    // Freeing the record drops its large value, so keep a reference in the view.
     item.removedValue = item.longValue;
     this.changes.add(segment, at);
     this.#keyOrder?.remove(segment, at);
@@ -189,8 +194,8 @@ export class Store {
   }
 
   /**
-   * Removes the item because its new expiration time is not in the future. `item` gets that time, because the
-   * result of the command shows it. An open snapshot has a copy with the old time.
+   * Removes an item whose new expiration time is not in the future. `item` is given that time, because the command's
+   * result reports it. An open snapshot keeps a copy with the old time.
    */
   expire(item: ItemInPlace, expiresAtMs: number): void {
     this.remove(item);
@@ -198,8 +203,8 @@ export class Store {
   }
 
   /**
-   * Removes items that expire at `nowMs` or before, at most `itemsMax`: the earliest first, and of those with the same
-   * time the first by key. So replicas remove the same items, whatever order they keep them in.
+   * Removes up to `itemsMax` items that have expired by `nowMs`, earliest first, with ties broken by key. All replicas
+   * therefore remove the same items, regardless of their memory layout.
    */
   removeExpired(nowMs: number, itemsMax: number): void {
     for (let remaining = itemsMax; remaining > 0 && this.#expiry.earliestMs <= nowMs; remaining--) {
@@ -208,9 +213,9 @@ export class Store {
   }
 
   /**
-   * Whether the store has no room for so many bytes more. If it does not become larger, there always is: the limit may
-   * have been lowered. Items that have expired make room: each frees at least `STORE_OVERHEAD_BYTES`, which bounds how
-   * many are removed for one command.
+   * Whether growing by `growthBytes` would exceed the store limit. A write that does not grow the store always fits,
+   * because the limit may have been lowered. Expired items are removed first to free space; each frees at least
+   * `STORE_OVERHEAD_BYTES`, which bounds how many one command removes.
    */
   lacksCapacity(growthBytes: number, storeBytesMax: number, nowMs: number): boolean {
     const bytesMax = Math.min(storeBytesMax, STORE_BYTES_CEILING);
@@ -229,25 +234,25 @@ export class Store {
     this.#bytes = 0;
   }
 
-  /** Moves a few records if memory is to be gained by that. To be called between two commands. */
+  /** Does a small amount of memory compaction, if any is due. Must be called between commands. */
   compactStep(): void {
     if (this.#memory.needsCompaction) this.#memory.compactStep(this.#moveAsItIs);
   }
 
   readonly #moveAsItIs = (segment: Segment, at: number): void => {
     const item = new ItemInPlace(segment, at);
-    // An open snapshot walks over the segments as they were, so it would miss the item or see it twice.
+    // An open snapshot scans the segments as they were, so it would miss a moved item or see it twice.
     if (item.snapshotNumber !== this.#snapshotNumber) this.#keepCopy(item);
     this.#move(item, segment.word(at, Word.size));
   };
 
   /**
-   * Begins a snapshot: an iteration over all items as they are now.
+   * Starts a snapshot: a point-in-time iteration over all items.
    * @throws RaftkvError INVARIANT_BROKEN if another snapshot is open
    */
   beginSnapshot(): StoreIterator {
     if (this.#iterator?.isOpen)
-      throw new RaftkvError('INVARIANT_BROKEN', 'a snapshot was begun while another was open');
+      throw new RaftkvError('INVARIANT_BROKEN', 'cannot start a snapshot while another is open');
     this.#snapshotNumber++;
     const keyAndValueBytes = this.#bytes - this.#items * STORE_OVERHEAD_BYTES;
     this.#iterator = new StoreIterator(
@@ -259,10 +264,10 @@ export class Store {
     return this.#iterator;
   }
 
-  /** Iterates in no particular order. It may or may not see items that are written while it runs. */
+  /** Iterates over the items in no particular order. Items written during the iteration may or may not appear. */
   *entries(): IterableIterator<[string, StoredItem]> {
     for (const locations of this.#table.locations()) {
-      // Records may move before the caller asks for the next one, so they are found by their keys again.
+      // Records may move while the generator is suspended, so look each one up again by its key.
       for (const key of locations.map((location) => this.#itemAt(location).key)) {
         const item = this.get(key);
         if (item !== undefined) yield [key, item];
@@ -270,27 +275,27 @@ export class Store {
     }
   }
 
-  /** Puts so many more records in the order of their keys, if they are not in it yet. Returns whether all are. */
+  /** Adds up to `records` more records to the ordered key index. Returns whether the index is complete. */
   order(records: number): boolean {
     this.#wasKeyOrderUsed = true;
     this.#keyOrder ??= new KeyOrder(this.#memory);
     return this.#keyOrder.fill(records);
   }
 
-  /** Frees the memory of the order if nobody has asked for it since the last call. */
+  /** Frees the ordered key index if it has not been used since the previous call. */
   dropUnusedOrder(): void {
     if (!this.#wasKeyOrderUsed) this.#keyOrder = null;
     this.#wasKeyOrderUsed = false;
   }
 
-  /** The memory of the order. */
+  /** The memory used by the ordered key index. */
   get orderBytes(): number {
     return this.#keyOrder?.bytes ?? 0;
   }
 
   /**
-   * Calls `visit` for each item from the key `from` on, in the order of the bytes of their keys, until it returns
-   * false. To be called when `order` has just returned true.
+   * Calls `visit` for each item in bytewise key order, starting at the key `from`, until it returns false. Call it only
+   * right after `buildKeyOrder` has returned true.
    */
   forEachInKeyOrder(from: Buffer, visit: (item: StoredItem) => boolean): void {
     this.#keyOrder?.read(from, (segment, at) => visit(new ItemInPlace(segment, at)));
@@ -305,13 +310,13 @@ export class Store {
     return new ItemInPlace(this.#memory.segmentOf(location), offsetOf(location));
   }
 
-  /** Must be called before an item changes, if an open snapshot has not received it yet: gives the snapshot a copy. */
+  /** Gives an open snapshot a copy of the item. Must be called before changing an item that it has not captured. */
   #keepCopy(item: ItemInPlace): void {
     if (this.#iterator?.isOpen) this.#iterator.keep(item);
     item.snapshotNumber = this.#snapshotNumber;
   }
 
-  /** Moves the item to a record of `size`. Of its value only what fits there is kept. */
+  /** Moves the item to a new record of `size` bytes, truncating an inline value that does not fit. */
   #move(item: ItemInPlace, size: number): void {
     const { segment, at, location } = item;
     const target = this.#memory.reserve(size);
@@ -332,7 +337,7 @@ export class Store {
     if (isLong) segment.setLargeValue(at, value.largeValue ?? this.#copyLargeValue(value, item.longValue));
     else segment.dropLargeValue(at);
     segment.setWord(at, Word.valueLength, value.length);
-    // Without tokens.
+    // This also clears the STALE and WON bits, which share the word.
     segment.setWord(at, Word.lengths, isLong ? keyLength | LARGE : keyLength);
     if (!isLong) copyBytes(bytes, start, end, segment.bytes, item.valueAt);
     item.flags = flags;

@@ -5,7 +5,9 @@ import type { LargeValue } from '../records/long-value.ts';
 import { type Location, locationOf } from '../records/record-memory.ts';
 import { DoubleField, KEY_LENGTH_MASK, LARGE, RECORD_HEADER_BYTES, type Segment, Word } from '../records/segment.ts';
 
-/** An item in the store. Only the store changes it, and it may do so with the next write. */
+/** Object views of the binary item records in a segment (records/segment.ts). */
+
+/** A read-only view of an item in the store. Its contents may change with the store's next write. */
 export type StoredItem = Readonly<ItemInPlace>;
 
 const TWO_TO_32 = 0x1_0000_0000;
@@ -13,14 +15,13 @@ const TOKENS_SHIFT = 8;
 const TOKENS_MASK = 0xff << TOKENS_SHIFT;
 
 /**
- * A record as an object, through which the store changes it. It is made when the item is looked for, and is of no use
- * after the next command, because that may move the record.
+ * A mutable view of a record, created by each lookup. It is invalid after the next command, which may move the record.
  */
 export class ItemInPlace implements Item {
   segment: Segment;
-  /** Where in the segment the record begins, in bytes. */
+  /** The byte offset of the record in its segment. */
   at: number;
-  /** The long value that the item had when it was removed. */
+  /** The large value that the item had when it was removed, so that the view remains readable. */
   removedValue: LargeValue | null = null;
 
   constructor(segment: Segment, at: number) {
@@ -36,7 +37,7 @@ export class ItemInPlace implements Item {
     return this.segment.word(this.at, Word.lengths) & KEY_LENGTH_MASK;
   }
 
-  /** Where the key begins in `segment.bytes`. */
+  /** The offset of the key in `segment.bytes`. */
   get keyAt(): number {
     return this.at + RECORD_HEADER_BYTES;
   }
@@ -49,18 +50,18 @@ export class ItemInPlace implements Item {
     return this.segment.word(this.at, Word.valueLength);
   }
 
-  /** Where the value begins in `segment.bytes`, unless it is long. */
+  /** The offset of an inline value in `segment.bytes`, which is also the end of the key. */
   get valueAt(): number {
     return this.keyAt + this.keyLength;
   }
 
-  /** Null if the value is in the record. */
+  /** The separately allocated value, or null if the value is stored inline. */
   get longValue(): LargeValue | null {
     const isLarge = (this.segment.word(this.at, Word.lengths) & LARGE) !== 0;
     return isLarge ? (this.removedValue ?? this.segment.largeValue(this.at)) : null;
   }
 
-  /** The value, valid until the next command. */
+  /** The value's bytes, valid until the next command. */
   get bytes(): Buffer {
     const { segment, valueAt, valueLength } = this;
     return this.longValue?.bytes ?? segment.bytes.subarray(valueAt, valueAt + valueLength);
@@ -94,7 +95,7 @@ export class ItemInPlace implements Item {
     return this.segment.doubles[(this.at >>> 3) + DoubleField.expiresAtMs] as number;
   }
 
-  /** Only for an item that was removed. The time of any other is that of the expiry queue. */
+  /** Use only on a removed item. For a live item, the expiry queue must set the time. */
   set expiresAtMs(expiresAtMs: number) {
     this.segment.doubles[(this.at >>> 3) + DoubleField.expiresAtMs] = expiresAtMs;
   }
@@ -127,8 +128,8 @@ export class ItemInPlace implements Item {
   }
 
   /**
-   * The number of the newest snapshot that doesn't need this item any more: it has received the item, or it began
-   * before the item was made. Never above the store's snapshot number.
+   * The number of the newest snapshot that no longer needs this item, because it has already captured the item or began
+   * before the item was created. Never greater than the store's snapshot number.
    */
   get snapshotNumber(): number {
     return this.segment.word(this.at, Word.snapshotNumber);

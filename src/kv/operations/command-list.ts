@@ -10,12 +10,14 @@ import {
 } from './batch.ts';
 import { Op, type SessionPlace, type WriteCommand } from './operations.ts';
 
-/** So many commands a transaction has at most: all are applied without a pause. */
+/** Encoders for command sequences: `CommandList` for transactions, and `BatchBuilder` for write batches. */
+
+/** The maximum number of commands in a transaction. All are applied without yielding to the event loop. */
 const TRANSACTION_COMMANDS_MAX = 1000;
-/** Keys and values may have so many bytes more than the largest item: room for others beside it. */
+/** How far a transaction's keys and values may exceed the item size limit, so that others fit with a full item. */
 const TRANSACTION_EXTRA_BYTES_MAX = 64 * 1024;
 
-/** Whether a transaction of `commands` has room for one more. */
+/** Whether `write` can be added to the transaction in `commands` without exceeding its limits. */
 export function fitsTransaction(commands: CommandList, write: WriteCommand, itemBytesMax: number): boolean {
   const { keyStart, keyEnd, valueStart, valueEnd } = write;
   const bytesBefore = commands.length - commands.count * COMMAND_HEADER_BYTES;
@@ -23,9 +25,9 @@ export function fitsTransaction(commands: CommandList, write: WriteCommand, item
   return commands.count < TRANSACTION_COMMANDS_MAX && bytes <= itemBytesMax + TRANSACTION_EXTRA_BYTES_MAX;
 }
 
-/** Commands one after the other, encoded as in a batch (batch.ts). */
+/** A growable buffer of commands, encoded as in a batch (batch.ts). */
 export class CommandList {
-  /** The commands are in it from `headroomBytes` to `length`. */
+  /** Holds the encoded commands from offset `headroomBytes` to `length`. */
   bytes: Buffer;
   length: number;
   count = 0;
@@ -33,8 +35,8 @@ export class CommandList {
   #view: DataView;
 
   /**
-   * @param headroomBytes the number of bytes that stay free before the commands
-   * @param capacityBytes for commands at first; there is always more if they need it
+   * @param headroomBytes the number of bytes reserved before the commands
+   * @param capacityBytes the initial capacity for commands; the buffer grows as needed
    */
   constructor(headroomBytes: number, capacityBytes: number) {
     this.#headroomBytes = headroomBytes;
@@ -45,7 +47,7 @@ export class CommandList {
 
   /**
    * Appends a command.
-   * @throws RaftkvError INVARIANT_BROKEN if the key is too long, which the parser should have refused
+   * @throws RaftkvError INVARIANT_BROKEN if the key is too long, which the parser should have rejected
    */
   add(command: WriteCommand): void {
     const { source, keyStart, keyEnd, valueStart, valueEnd, session } = command;
@@ -72,7 +74,7 @@ export class CommandList {
     this.count++;
   }
 
-  /** Forgets all commands. */
+  /** Removes all commands and keeps the buffer. */
   clear(): void {
     this.length = this.#headroomBytes;
     this.count = 0;
@@ -91,7 +93,7 @@ export class CommandList {
     this.setBuffer(grown);
   }
 
-  /** Goes on in other memory, which has the same commands. */
+  /** Switches to another buffer, which must already contain the current commands. */
   protected setBuffer(bytes: Buffer): void {
     this.bytes = bytes;
     this.#view = viewOf(bytes);
@@ -100,10 +102,10 @@ export class CommandList {
 
 /** The initial size of the builder's buffer. Most batches fit, so it seldom grows. */
 const SCRATCH_BYTES_INITIAL = 64 * 1024;
-/** If a batch made the buffer grow beyond this size, the buffer is replaced, because batches of that size are rare. */
+/** A buffer that has grown beyond this size is released after its batch, because such large batches are rare. */
 const SCRATCH_BYTES_KEPT_MAX = 1024 * 1024;
 
-/** Builds batches, one after the other. */
+/** Builds one write batch at a time in a reusable scratch buffer. */
 export class BatchBuilder extends CommandList {
   readonly #headroomBytes: number;
 
@@ -113,11 +115,11 @@ export class BatchBuilder extends CommandList {
     this.#headroomBytes = headroomBytes;
   }
 
-  /** Returns the headroom and the batch in memory of its own, and begins an empty batch. */
+  /** Finishes the batch and returns it, with its headroom, in a buffer that the caller owns. Resets the builder. */
   seal(proposer: number, sessionId: number, sequence: number, itemBytesMax: number, storeBytesMax: number): Buffer {
     const { bytes: scratch, length, count } = this;
     const keepsScratch = scratch.length <= SCRATCH_BYTES_KEPT_MAX;
-    // A buffer that is not kept needs no copy, if it is nearly full.
+    // If the scratch buffer is being released anyway and is nearly full, return it instead of copying it.
     const returnsScratch = !keepsScratch && length > scratch.length * 0.9;
     const bytes = returnsScratch ? scratch.subarray(0, length) : Buffer.allocUnsafeSlow(length);
     if (!returnsScratch) scratch.copy(bytes, 0, 0, length);

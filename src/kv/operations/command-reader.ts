@@ -4,9 +4,7 @@ import { COMMAND_HEADER_BYTES, SESSION_BLOCK_BYTES } from './batch.ts';
 import { casOf } from './meta.ts';
 import { type AppliedOp, type Cas, Op } from './operations.ts';
 
-/**
- * Reads the commands of a validated batch in place. Its fields describe the last command read, until the next `read`.
- */
+/** Decodes the commands of a validated batch without copying. Its fields describe the most recently read command. */
 export class CommandReader {
   op: AppliedOp = Op.set;
   flags = 0;
@@ -16,12 +14,12 @@ export class CommandReader {
   argLow = 0;
   keyStart = 0;
   valueStart = 0;
-  /** Its place in the session of a client; without one, `sessionId` is 0. */
+  /** The command's position in a client session (see `SessionPosition`). `sessionId` is 0 if it has no session. */
   sessionId = 0;
   way = 0;
   number = 0;
 
-  /** Reads the command at `offset` and returns the offset of the next. */
+  /** Reads the command at `offset` and returns the offset of the next command. */
   read(bytes: Buffer, offset: number): number {
     const view = cachedViewOf(bytes);
     const head = view.getUint32(offset, true);
@@ -55,7 +53,7 @@ export class CommandReader {
     return bytes.toString('latin1', this.keyStart, this.valueStart);
   }
 
-  /** The argument as a number, exact below 2^53. A larger one is rounded, but never to a number below 2^53. */
+  /** Returns the 64-bit argument as a number. A value of 2^53 or more is rounded, but never to less than 2^53. */
   arg(): number {
     return this.argHigh * 0x1_0000_0000 + this.argLow;
   }

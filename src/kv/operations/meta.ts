@@ -1,22 +1,23 @@
 import type { Cas } from './operations.ts';
 
 /**
- * The arguments of a meta command that have no field in the command header: a block before its value. Little-endian:
+ * The binary format of the meta block, which precedes a meta command's value and holds the arguments that have no field
+ * in the command header. All fields are little-endian:
  *
  * ```
- *  0  u16 asked        a MetaFlag for each argument that the client gave
+ *  0  u16 flagBits     a MetaFlag bit for each flag in the request
  *  2  u8  mode         MetaMode; metaSet only
  *  3  u8  zero
  *  4  u32 zero
- *  8  f64 vivify       N: exptime of an item that is made on a miss, in seconds
- * 16  f64 recache      R: a client that finds less time to live than this wins the token, in seconds
- * 24  u32 high, low    E: the new cas unique
- * 32  u32 high, low    J: the initial value of a counter that is made on a miss
+ *  8  f64 vivify       N: the exptime of an item created on a miss, in seconds
+ * 16  f64 recache      R: the TTL below which a client wins the right to recache, in seconds
+ * 24  u32 high, low    E: the new CAS value
+ * 32  u32 high, low    J: the initial value of a counter created on a miss
  * 40  u32 high, low    D: the delta
  * 48  the value; metaSet only
  * ```
  *
- * The command header has the arguments of F (flags), T (exptime) and C (arg).
+ * The arguments of the F (flags), T (exptime) and C (arg) flags are in the command header.
  */
 export const META_BLOCK_BYTES = 48;
 
@@ -29,9 +30,9 @@ export const MetaFlag = {
   invalidate: 32,
   removeValue: 64,
   decrement: 128,
-  /** R comes before T in the request, so R compares with the time to live before T changes it. */
+  /** R comes before T in the request, so R is compared with the TTL before T changes it. */
   recacheFirst: 256,
-  /** N comes after T in the request, so N sets the time to live of an item that is made. */
+  /** N comes after T in the request, so N determines the TTL of a newly created item. */
   vivifyLast: 512,
 } as const;
 
@@ -44,7 +45,7 @@ export type MetaMode = (typeof MetaMode)[keyof typeof MetaMode];
 export const STALE = 1;
 export const WON = 2;
 
-/** The decoded block of one command. Callers reuse one object for all commands. */
+/** The decoded meta block of one command. Callers reuse one instance for all commands. */
 export class MetaBlock {
   asked = 0;
   mode: MetaMode = MetaMode.set;
@@ -89,17 +90,17 @@ export class MetaBlock {
   }
 }
 
-/** Returns what is wrong with the block, in words; empty if it is valid. `bytes` must contain a whole block. */
+/** Describes why the block is invalid, or returns '' if it is valid. `bytes` must contain the entire block. */
 export function faultOfMetaBlock(bytes: Buffer, offset: number): string {
   if (bytes.readUInt16LE(offset) > META_FLAGS_ALL) return 'has an unknown flag';
   if (bytes.readUInt8(offset + 2) > MetaMode.prepend) return 'has an unknown mode';
   if (bytes.readUInt8(offset + 3) !== 0 || bytes.readUInt32LE(offset + 4) !== 0) return 'has reserved bits set';
   const wholeSeconds =
     Number.isInteger(bytes.readDoubleLE(offset + 8)) && Number.isInteger(bytes.readDoubleLE(offset + 16));
-  return wholeSeconds ? '' : 'has an exptime that is not whole seconds';
+  return wholeSeconds ? '' : 'has an exptime that is not an integer';
 }
 
-/** Returns a number below 2^53, otherwise a bigint. */
+/** Combines two 32-bit halves into a CAS value: a number if it is below 2^53, otherwise a bigint. */
 export function casOf(high: number, low: number): Cas {
   return high < 0x20_0000 ? high * 0x1_0000_0000 + low : (BigInt(high) << 32n) | BigInt(low);
 }

@@ -1,9 +1,9 @@
 import { FIRST_LEVEL } from '../../base/versions.ts';
 
-/** The types of what the state machine takes and returns: operations, items and results. */
+/** The input and output types of the state machine: operations, items and results. */
 
 /**
- * The operation of a command, as one byte in a batch. The numbers are part of the log format and never change their
+ * A command's operation, encoded as one byte in a batch. These numbers are part of the log format and must never change
  * meaning.
  */
 export const Op = {
@@ -38,33 +38,33 @@ export const Op = {
   casKeepTtl: 27,
 } as const;
 export type Op = (typeof Op)[keyof typeof Op];
-/** Those of the meta commands, which have a block of arguments (meta.ts). */
+/** The operations of the meta commands, which carry a block of extra arguments (meta.ts). */
 export type MetaOp = typeof Op.metaGet | typeof Op.metaSet | typeof Op.metaDelete | typeof Op.metaArithmetic;
-/** `inSession` stands before the operation of a write that belongs to a session (batch.ts). */
+/** Any operation except `inSession`, which is only a wrapper around a write in a client session (batch.ts). */
 export type AppliedOp = Exclude<Op, typeof Op.inSession>;
-/** Those on the sessions of clients. */
+/** The operations that open, resume and close client sessions. */
 export type SessionOp = typeof Op.beginSession | typeof Op.resumeSession | typeof Op.endSession;
-/** All others on one item. */
+/** The non-meta operations that act on a single item. */
 export type ClassicOp = Exclude<
   AppliedOp,
   MetaOp | SessionOp | typeof Op.flushAll | typeof Op.transaction | typeof Op.part
 >;
 
 /**
- * The traits of an operation. A new operation needs a number in `Op`, a row in `TRAITS`, and a handler in the state
- * machine.
+ * The static properties of an operation. A new operation needs a number in `Op`, a row in `TRAITS`, and a handler in
+ * the state machine.
  */
 export interface OpTraits {
   readonly hasKey: boolean;
-  /** The value of the command is (part of) the item's new value, so the command has flags and an expiration time. */
+  /** Whether the command carries all or part of the item's new value, along with flags and an expiration time. */
   readonly stores: boolean;
   readonly hasExptime: boolean;
-  /** The value of the command begins with a block of further arguments (meta.ts). */
+  /** Whether the command's value starts with a block of meta arguments (meta.ts). */
   readonly hasMetaBlock: boolean;
-  /** Where it may stand: alone in a batch, in a transaction (transactions.ts), or in both. */
+  /** Where the operation may appear: directly in a batch, inside a transaction (transactions.ts), or both. */
   readonly isAllowedStandalone: boolean;
   readonly isInTransaction: boolean;
-  /** The level of the cluster from which on the operation may be in the log (docs/versions.md). */
+  /** The minimum cluster level at which the operation may appear in the log (docs/versions.md). */
   readonly level: number;
 }
 
@@ -77,7 +77,7 @@ const STORES: OpTraits = {
   isInTransaction: true,
   level: FIRST_LEVEL,
 };
-/** A thousand of them on one large value would stop every node for seconds. */
+/** Not allowed in transactions, where a thousand appends to a large value would stall every node for seconds. */
 const CONCATENATES: OpTraits = { ...STORES, isInTransaction: false };
 const KEY_ONLY: OpTraits = { ...STORES, stores: false, hasExptime: false };
 const SETS_EXPIRY: OpTraits = { ...STORES, stores: false };
@@ -128,78 +128,78 @@ export function isSessionOp(op: Op): op is SessionOp {
   return op === Op.beginSession || op === Op.resumeSession || op === Op.endSession;
 }
 
-/** Undefined for an unknown number, which a peer or a file may contain. */
+/** Returns undefined for an unknown operation number, which may come from a peer or a file. */
 export function traitsOfNumber(op: number): OpTraits | undefined {
   return TRAITS[op as Op];
 }
 
 export type ResultCode =
-  /** `item` is the item, unless it expired at once. */
+  /** The result's `item` is the stored item, unless it expired immediately. */
   | 'stored'
   | 'notStored'
   | 'exists'
   | 'notFound'
   | 'deleted'
   | 'touched'
-  /** Also of a part that did not complete its command. */
+  /** Also the result of a `part` that did not complete its command. */
   | 'ok'
-  /** `item` is the item, and `text` is the new number. Also of a session that was opened or resumed. */
+  /** `item` is the counter and `text` its new value. Also the result of opening or resuming a session. */
   | 'number'
   | 'nonNumeric'
-  /** getAndTouch, metaGet, get: `item` is the item. */
+  /** A hit for getAndTouch, metaGet or get. The result's `item` is the item found. */
   | 'value'
   | 'tooLarge'
   | 'outOfMemory'
-  /** Of a transaction; see `CommitDetail`. */
+  /** A transaction took effect; see `CommitDetail`. */
   | 'committed'
-  /** Of a transaction that changed nothing; see `RefusalDetail`. */
+  /** A transaction was rejected and changed nothing; see `RejectionDetail`. */
   | 'notCommitted'
-  /** Only as the reason for `notCommitted`: an earlier command of the transaction writes the same item. */
+  /** Used only as a reason for `notCommitted`: an earlier command of the transaction writes the same key. */
   | 'writtenTwice'
-  /** Of a write in the session of a client, or of an operation on the session itself. Nothing was changed. */
+  /** A write in a client session, or an operation on the session itself, was rejected. Nothing was changed. */
   | SessionRefusal;
 
 export type SessionRefusal =
-  /** There is no such session, or it has ended. */
+  /** The session never existed, or has expired or been closed. */
   | 'sessionEnded'
-  /** The client has gone on over another connection. */
+  /** The client has resumed the session on another connection. */
   | 'sessionMoved'
-  /** An earlier write of the session was not applied. */
+  /** An earlier write in the session was not applied. */
   | 'outOfOrder'
   | 'tooManySessions';
 
 /**
- * A cas unique: 64 bits. It is a number below 2^53 and a bigint from there on, so that `===` compares correctly. The
- * counter of the state machine stays below 2^53; only a client can choose a larger one (flag E of the meta commands).
+ * A 64-bit CAS value, represented as a number below 2^53 and as a bigint otherwise, so that `===` compares correctly.
+ * The state machine's counter stays below 2^53; only a client can choose a larger value (meta flag E).
  */
 export type Cas = number | bigint;
 
 export interface Item {
-  /** One character per byte. The store makes this string each time. */
+  /** The value as a latin1 string. Each access creates a new string. */
   readonly value: string;
   readonly valueLength: number;
   /**
-   * The value as it is now, also after the next command. A long one is
-   * not copied: its bytes, which are the same `Buffer` each time.
+   * The current value in a form that stays valid after later commands: a string for a small value, or the underlying
+   * `Buffer` of a large value, which is not copied and is the same object on each access.
    */
   readonly lastingValue: string | Buffer;
-  /** Writes the value to `target` from `at` on, without making its string. */
+  /** Copies the value into `target` at offset `at` without creating a string. */
   copyValue(target: Buffer, at: number): void;
-  /** Unsigned 32 bits, opaque. */
+  /** The client's opaque flags, an unsigned 32-bit integer. */
   readonly flags: number;
-  /** Cluster time in milliseconds; `Infinity` for never. */
+  /** The expiration in cluster time; `Infinity` means never. */
   readonly expiresAtMs: number;
   /**
-   * memcached's cas unique. Unless a client chose it, it is taken from a counter that rises with every write of any
-   * item.
+   * The CAS value (memcached's "cas unique"). Unless a client chose it, it comes from a counter that increases with
+   * every write to any item.
    */
   readonly cas: Cas;
-  /** The bits STALE and WON of meta.ts. */
+  /** The STALE and WON bits (meta.ts). */
   readonly tokens: number;
   /**
-   * The Unix time in seconds of the last fetch at this node. If this node has not fetched the item since its last
-   * write, the negated time of that write. Not replicated: it differs between nodes and is not part of the hash of the
-   * state.
+   * The Unix time, in seconds, of the last fetch on this node. If this node has not fetched the item since its last
+   * write, it is the negated time of that write. Not replicated: it differs between nodes and is excluded from the
+   * state digest.
    */
   accessedAtSeconds: number;
 }
@@ -207,43 +207,43 @@ export interface Item {
 /** The part of a result that only some operations have. */
 export type ResultDetail = MetaDetail | SessionDetail | CommitDetail | RejectionDetail;
 
-/** Of a metaGet or metaArithmetic that found or created its item. */
+/** The extra result of a metaGet or metaArithmetic that found or created its item. */
 export interface MetaDetail {
   readonly kind: 'meta';
-  /** Whether this command won the token, or created the item. */
+  /** Whether this command won the right to recache the item, or created the item. */
   readonly won: boolean;
-  /** When the item would have expired, before the command changed that. */
+  /** The item's expiration time before the command. */
   readonly beforeMs: number;
-  /** When the item would have expired after the first of the flags N and T, if the command has both. */
+  /** The item's expiration time after only the first of the N and T flags, if the command has both. */
   readonly betweenMs: number;
 }
 
-/** Of a session that was opened or resumed. The result's `text` is the session id. */
+/** The extra result of opening or resuming a session. The result's `text` is the session id. */
 interface SessionDetail {
   readonly kind: 'session';
   readonly sessionId: number;
   /** Identifies the only connection that may write from now on. */
   readonly epoch: number;
-  /** The last write that was applied or abandoned before. */
+  /** The number of the last write that was applied or abandoned before this operation. */
   readonly last: number;
 }
 
 interface CommitDetail {
   readonly kind: 'commit';
-  /** The new cas unique of every item that the transaction wrote. */
+  /** The new CAS value, shared by all items that the transaction wrote. */
   readonly cas: number;
-  /** One per command. Empty for a retry in a session, which does not remember them because their size is unbounded. */
+  /** One result per command. Empty for a retry in a session, which does not cache results of unbounded size. */
   readonly results: readonly Result[];
 }
 
 export interface RejectionDetail {
   readonly kind: 'refusal';
-  /** The first command of the transaction that was refused, counted from 1. */
+  /** The 1-based position of the first rejected command in the transaction. */
   readonly position: number;
   readonly reason: ResultCode;
 }
 
-/** A result without its item. Writes to one item pass these fields as arguments instead, to avoid an allocation. */
+/** A result without its item. Single-item writes pass these fields as arguments instead, to avoid an allocation. */
 export interface Result {
   readonly code: ResultCode;
   /** The decimal digits of a `number` result, which may need 64 bits; otherwise empty. */
@@ -252,19 +252,21 @@ export interface Result {
 }
 
 /**
- * Receives the results of a batch, in the order of its commands, while the batch is applied. The next command may
- * change `item`, so use it before `result` returns.
+ * Receives the result of each command, in order, while a batch is applied. `item` is valid only during the call,
+ * because the next command may change it.
  */
 export interface ResultSink {
   result(position: number, code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void;
 }
 
 /**
- * The outcome of applying a batch. `clock`: it only advanced the time. `checkpoint`: the same, and every replica is to
- * compute the digest of its state as it is now. `registered`: it began a session. `duplicate`, `gap`
- * and `staleSession`: it was skipped, because it is not the next batch of its proposer's session (sessions.ts).
- * `aboveLevel`: none of its commands was applied, because the log must not contain one of them yet. `paused`: some of
- * its commands are applied.
+ * The outcome of applying a batch.
+ * - `clock`: the batch only advanced cluster time.
+ * - `checkpoint`: like `clock`, and every replica must now compute a digest of its state.
+ * - `registered`: the batch started a proposer session.
+ * - `duplicate`, `gap`, `staleSession`: skipped, because it is not the next batch of its session (sessions.ts).
+ * - `aboveLevel`: no command was applied, because one of them requires a higher cluster level.
+ * - `paused`: only some commands have been applied so far, because the time slice ran out.
  */
 export type ApplyOutcome =
   | 'applied'
@@ -277,9 +279,9 @@ export type ApplyOutcome =
   | 'clock'
   | 'paused';
 
-/** Says when to pause within a batch. */
+/** A time budget that lets the state machine pause in the middle of a large batch. */
 export interface Pace {
-  /** `isOver` is asked after each so many bytes of commands. */
+  /** How many bytes of commands are applied between calls to `isOver`. */
   readonly stepBytes: number;
   isOver(): boolean;
 }
@@ -288,8 +290,8 @@ export interface Pace {
 export const RELATIVE_EXPTIME_SECONDS_MAX = 30 * 24 * 60 * 60;
 
 /**
- * Returns the cluster time in ms that a client's exptime means; `Infinity` for never. It is not after `nowMs` for a
- * negative exptime and for a Unix time that has passed: the item expires at once.
+ * Converts a client's exptime to an expiration in cluster time; `Infinity` means never. For a negative exptime or a
+ * Unix time in the past, the result is at most `nowMs`, so the item expires immediately.
  */
 export function expiryOf(exptimeSeconds: number, nowMs: number): number {
   if (exptimeSeconds === 0) return Number.POSITIVE_INFINITY;
@@ -297,7 +299,7 @@ export function expiryOf(exptimeSeconds: number, nowMs: number): number {
   return nowMs + exptimeSeconds * 1000;
 }
 
-/** Which write of which session a command is; see `ClientSessions`. */
+/** Identifies a write within a client session; see `ClientSessions`. */
 export interface SessionPlace {
   readonly sessionId: number;
   readonly way: number;
@@ -307,30 +309,30 @@ export interface SessionPlace {
 const NO_BYTES = Buffer.alloc(0);
 
 /**
- * A command that is passed to `BatchBuilder.add`, which copies its key and value out of `source`. A caller reuses one
- * object for all requests, so the callee must not keep it after the call.
+ * The input to `BatchBuilder.add`, which copies the key and value out of `source`. Callers reuse one instance for all
+ * requests, so the callee must not retain it.
  */
 export class WriteCommand {
   op: Op = Op.set;
   source: Buffer = NO_BYTES;
   keyStart = 0;
   keyEnd = 0;
-  /** The item's flags: unsigned 32 bits. */
+  /** The item's flags, an unsigned 32-bit integer. */
   flags = 0;
-  /** A whole number, as the client gave it. */
+  /** The exptime exactly as the client sent it, an integer. */
   exptimeSeconds = 0;
   valueStart = 0;
   valueEnd = 0;
-  /** A cas unique, a delta or a delay in seconds, depending on the op: 64 bits in two halves. */
+  /** The two halves of a 64-bit argument: a CAS value, a delta or a delay in seconds, depending on `op`. */
   argHigh = 0;
   argLow = 0;
   /**
-   * Its place in the session of a client; null for a write that may take effect more than once if the client repeats
-   * it.
+   * The write's position in a client session. Null for a write outside any session, which may take effect more than
+   * once if the client retries it.
    */
   session: SessionPlace | null = null;
 
-  /** Resets the object to a command that has only a key: no value, and all numbers 0. */
+  /** Resets this object to a command with only a key: no value, and all numeric fields 0. */
   begin(op: Op, source: Buffer, keyStart: number, keyEnd: number): this {
     this.op = op;
     this.source = source;
@@ -346,7 +348,7 @@ export class WriteCommand {
     return this;
   }
 
-  /** Adds the fields of a storage command: a value, flags and an expiration time. */
+  /** Sets the fields of a storage command: flags, expiration time and value. */
   store(flags: number, exptimeSeconds: number, valueStart: number, valueEnd: number): this {
     this.flags = flags;
     this.exptimeSeconds = exptimeSeconds;

@@ -2,23 +2,23 @@ import { PagedArray } from './paged-numbers.ts';
 import { type Location, NO_LOCATION, offsetOf, type RecordAllocator } from './record-memory.ts';
 import { DoubleField, KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, Word } from './segment.ts';
 
+/** A priority queue of records, ordered by expiration time. */
+
 /** The `queueIndex` of a record that never expires. */
 export const UNQUEUED = 0xffff_ffff;
 
 /**
- * The records that will expire: a binary heap in which every record knows its index. So a record whose time changes is
- * moved rather than added again. The heap is never larger than the store, and no stale entries have to be swept out,
- * which would stall the node.
+ * The records that have an expiration time, in a binary min-heap. Each record stores its own heap index, so changing
+ * its time repositions it instead of adding a second entry. The heap is therefore never larger than the store, and
+ * needs no sweep for stale entries, which would stall the node.
  *
- * The order is that of the times, and of the keys if the times are the same. It must not depend on how the heap came
- * about, because replicas that loaded a snapshot have another heap than those that wrote it.
+ * Ties are broken by key. The order must not depend on the heap's history, because a replica that loaded a snapshot has
+ * a different heap layout than the replica that wrote it.
  */
 export class ExpiryQueue {
   readonly #memory: RecordAllocator;
   readonly #locations = new PagedArray();
-  /**
-   * When the record at the same index of `#locations` expires. Comparing these is faster than looking at each record.
-   */
+  /** The expiration times, parallel to `#locations`. Comparing them here is faster than reading each record. */
   readonly #times = new PagedArray();
 
   constructor(memory: RecordAllocator) {
@@ -29,12 +29,12 @@ export class ExpiryQueue {
     return this.#locations.length;
   }
 
-  /** When the next record expires, in cluster time; `Infinity` if none does. */
+  /** The earliest expiration of any record, in cluster time; `Infinity` if the queue is empty. */
   get earliestMs(): number {
     return this.#times.length === 0 ? Number.POSITIVE_INFINITY : this.#times.at(0);
   }
 
-  /** Sets the expiration time of a record; `Infinity` for never. */
+  /** Sets a record's expiration time and updates its position in the queue. `Infinity` means never. */
   schedule(segment: Segment, at: number, location: Location, expiresAtMs: number): void {
     const index = segment.word(at, Word.queueIndex);
     const expiryField = (at >>> 3) + DoubleField.expiresAtMs;
@@ -50,13 +50,13 @@ export class ExpiryQueue {
     else this.#siftDown(location, expiresAtMs, index);
   }
 
-  /** The record is at `location` now. */
+  /** Updates the queue after a record has moved to `location`. */
   moved(segment: Segment, at: number, location: Location): void {
     const index = segment.word(at, Word.queueIndex);
     if (index !== UNQUEUED) this.#locations.set(index, location);
   }
 
-  /** Takes a record out. It keeps its expiration time. */
+  /** Removes a record from the queue without changing its expiration time. */
   remove(segment: Segment, at: number): void {
     const hole = segment.word(at, Word.queueIndex);
     if (hole === UNQUEUED) return;
@@ -69,7 +69,7 @@ export class ExpiryQueue {
     else this.#siftDown(last, lastTimeMs, hole);
   }
 
-  /** Returns the record that expires first; `NOWHERE` if none does. */
+  /** Returns the location of the record that expires first, or `NO_LOCATION` if the queue is empty. */
   first(): Location {
     return this.#locations.length === 0 ? NO_LOCATION : this.#locations.at(0);
   }
@@ -79,7 +79,7 @@ export class ExpiryQueue {
     this.#times.clear();
   }
 
-  /** Places the record at `index` or, as far as its ancestors expire later, further up. */
+  /** Puts the record at heap position `index`, then moves it up past all ancestors that expire later. */
   #siftUp(location: Location, timeMs: number, index: number): void {
     let hole = index;
     while (hole > 0) {
@@ -91,7 +91,7 @@ export class ExpiryQueue {
     this.#place(location, timeMs, hole);
   }
 
-  /** Places the record at `index` or, as far as its descendants expire earlier, further down. */
+  /** Puts the record at heap position `index`, then moves it down past all descendants that expire earlier. */
   #siftDown(location: Location, timeMs: number, index: number): void {
     const { length } = this.#locations;
     let hole = index;
@@ -112,13 +112,13 @@ export class ExpiryQueue {
     this.#memory.segmentOf(location).setWord(offsetOf(location), Word.queueIndex, index);
   }
 
-  /** Whether a record expires before the one at `index`. The keys are looked at only if the times are the same. */
+  /** Whether the given record sorts before the record at heap position `index`. Keys are compared only on a tie. */
   #isBefore(timeMs: number, location: Location, index: number): boolean {
     const otherMs = this.#times.at(index);
     return timeMs < otherMs || (timeMs === otherMs && this.#hasLowerKey(location, this.#locations.at(index)));
   }
 
-  /** In the order of the bytes; a key comes before those that begin with it. */
+  /** Compares keys bytewise. A key sorts before any longer key of which it is a prefix. */
   #hasLowerKey(location: Location, otherLocation: Location): boolean {
     const [segment, otherSegment] = [this.#memory.segmentOf(location), this.#memory.segmentOf(otherLocation)];
     const [at, otherAt] = [offsetOf(location), offsetOf(otherLocation)];

@@ -1,16 +1,14 @@
 /**
- * HalfSipHash-1-3 (Aumasson, Bernstein: "SipHash: a fast short-input PRF"). A
- * client chooses its keys. If the hash had no secret, it could choose thousands of
- * keys with the same hash, and each command on one of them would compare them all.
+ * The keyed hash function for item keys: HalfSipHash-1-3 (Aumasson, Bernstein: "SipHash: a fast short-input PRF"). The
+ * secret prevents hash flooding: without it, a client could choose thousands of colliding keys, and each command on one
+ * of them would compare them all.
  */
 const INITIAL_2 = 0x6c796765;
 const INITIAL_3 = 0x74656462;
 const FINAL = 0xff;
 const FINAL_ROUNDS = 3;
 
-/**
- * Two numbers of 32 bits. They decide where the record of a key is found, and nothing else: no result depends on them.
- */
+/** The hash key, as two 32-bit numbers. It affects only the layout of the hash table, never a command's result. */
 export interface HashSecret {
   readonly first: number;
   readonly second: number;
@@ -18,7 +16,7 @@ export interface HashSecret {
 
 let processSecret: HashSecret = { first: 0, second: 0 };
 
-/** Sets the secret of the stores that are made from now on. To be called when a node starts, with random numbers. */
+/** Sets the secret for all stores created from now on. A node calls this at startup with random numbers. */
 export function setHashSecret(secret: HashSecret): void {
   processSecret = secret;
 }
@@ -28,7 +26,8 @@ export function hashSecret(): HashSecret {
 }
 
 /**
- * Returns an unsigned number of 32 bits. The round stands here twice, because a function could not return four numbers.
+ * Returns an unsigned 32-bit hash. The SipHash round is inlined twice, because a helper could not return four numbers
+ * without allocating.
  */
 export function hashOf({ first, second }: HashSecret, bytes: Uint8Array, start: number, end: number): number {
   let v0 = first | 0;

@@ -1,18 +1,20 @@
 import { type Location, NO_LOCATION, offsetOf, type RecordAllocator } from './record-memory.ts';
 import { KEY_LENGTH_MASK, RECORD_HEADER_BYTES, Word } from './segment.ts';
 
+/** The hash table that maps keys to record locations. */
+
 /**
- * The tables that the keys are spread over. A table that grows moves all its entries at once. One table of three
- * million keys would stall the node for 100 ms, as long as an election timeout.
+ * The number of independent tables that the keys are spread over. Resizing rehashes a whole table at once, so a single
+ * table with millions of keys would stall the node for about an election timeout.
  */
 const SHARDS = 256;
 const SHARD_SHIFT = 24;
 const ENTRIES_INITIAL = 8;
-/** A table is between an eighth and three quarters full, unless it is as small as at the beginning. */
+/** A shard grows above the maximum load factor, and shrinks below the minimum unless it has its initial size. */
 const LOAD_FACTOR_MAX = 0.75;
 const LOAD_FACTOR_MIN = 0.125;
 
-/** Finds records by their keys: hash tables with linear probing. An entry is two words, the hash and the location. */
+/** A sharded hash table with linear probing. Each entry is two words: the key's hash and the record's location. */
 export class KeyTable {
   readonly #memory: RecordAllocator;
   #shards: readonly Shard[] = emptyShards();
@@ -21,7 +23,7 @@ export class KeyTable {
     this.#memory = memory;
   }
 
-  /** Returns the location of the record whose key is in `bytes` from `start` to `end`. */
+  /** Returns the location of the record whose key is `bytes` from `start` to `end`, or `NO_LOCATION`. */
   find(hash: number, bytes: Uint8Array, start: number, end: number): Location {
     const { entries, mask } = this.#shardOf(hash);
     for (let at = hash & mask; ; at = (at + 1) & mask) {
@@ -31,12 +33,12 @@ export class KeyTable {
     }
   }
 
-  /** Adds a record whose key has no entry. */
+  /** Adds a record. Its key must not be in the table already. */
   add(hash: number, location: Location): void {
     this.#shardOf(hash).add(hash, location);
   }
 
-  /** The record is at `to` now. */
+  /** Updates the entry of a record that has moved from `from` to `to`. */
   moved(hash: number, from: Location, to: Location): void {
     this.#shardOf(hash).replace(hash, from, to);
   }
@@ -45,12 +47,12 @@ export class KeyTable {
     this.#shardOf(hash).remove(hash, location);
   }
 
-  /** Touches only tables that have entries, because one batch may have thousands of `flush_all`. */
+  /** Skips empty shards, because a single batch may contain thousands of `flush_all` commands. */
   clear(): void {
     for (const shard of this.#shards) if (shard.count > 0) shard.clear();
   }
 
-  /** All locations, in the groups in which they are kept. A group is read when it is asked for. */
+  /** Yields all locations, one shard at a time. Each shard is read only when the iteration reaches it. */
   *locations(): IterableIterator<readonly Location[]> {
     for (const shard of this.#shards) if (shard.count > 0) yield shard.locations();
   }
@@ -65,7 +67,7 @@ export class KeyTable {
   }
 
   #shardOf(hash: number): Shard {
-    // The shift leaves a number below `SHARDS`.
+    // The shifted hash is always less than `SHARDS`.
     return this.#shards[hash >>> SHARD_SHIFT] as Shard;
   }
 }
@@ -75,14 +77,15 @@ function emptyShards(): Shard[] {
 }
 
 /**
- * What each table has at the beginning, so that a store without items needs little memory. It is full from the start.
+ * The placeholder shared by all empty shards, so that an empty store needs little memory. It is never written to,
+ * because the first `add` always resizes.
  */
 const NO_ENTRIES = new Uint32Array(2);
 
 class Shard {
   count = 0;
   entries = NO_ENTRIES;
-  /** The number of entries that there is room for, less one. It is a power of two. */
+  /** The shard's capacity minus one. The capacity is a power of two. */
   mask = 0;
 
   add(hash: number, location: Location): void {
@@ -96,7 +99,7 @@ class Shard {
     this.entries[2 * this.#slotOf(hash, from) + 1] = to;
   }
 
-  /** Moves the entries behind the gap up, as far as they may stand there, so that no search ends at the gap. */
+  /** Uses backward-shift deletion: later entries move into the gap, so that no probe sequence stops early there. */
   remove(hash: number, location: Location): void {
     const { entries, mask } = this;
     let gap = this.#slotOf(hash, location);

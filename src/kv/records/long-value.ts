@@ -1,9 +1,13 @@
-/** Memory for one long value. */
+/** Storage for values that are too large to be kept inline in a record. */
+
+/** The buffer that backs a large value. */
 interface Allocation {
   readonly bytes: Buffer;
-  /** How many snapshots, digests and replies read the value in slices. Until none does, its bytes must not change. */
+  /**
+   * The number of snapshots, digests and replies still reading the value. Its bytes must not change until this is 0.
+   */
   readers: number;
-  /** The item has got other memory for its next value. */
+  /** Whether the item has moved on to another allocation, so that only readers still refer to this one. */
   isDetached: boolean;
 }
 
@@ -12,22 +16,21 @@ function allocationOf(bytes: Buffer): Allocation {
 }
 
 /**
- * A value that is joined to gets this part of its length as free
- * memory on each side. So a join copies a few bytes on average.
+ * On append or prepend, a reallocated value gets this fraction of its length as spare capacity on each side, so that
+ * repeated appends have a low amortized cost.
  */
 const PADDING_FRACTION = 1 / 8;
-/** The memory is used again for a value that leaves at most this part of it unused. */
+/** An allocation is reused if the new value leaves at most this fraction of it unused. */
 const UNUSED_FRACTION_MAX = 0.25;
 
 /**
- * A value that is too long for a record, in memory of its own outside the heap. The same memory serves the next value
- * of the item if it fits: the first touch of new memory costs far more than copying (docs/why/speed.md, "New memory
- * costs more than a copy").
+ * A large value in its own off-heap allocation. The item's next value reuses the allocation if it fits, because the
+ * page faults of fresh memory cost far more than copying (docs/why/speed.md, "New memory costs more than a copy").
  */
 export class LargeValue {
   readonly #allocation: Allocation;
   readonly #start: number;
-  /** Valid until the next command, unless `share` or `lend` was called. */
+  /** The value's bytes. Valid until the next command, unless `share` or `pin` was called. */
   readonly bytes: Buffer;
 
   private constructor(allocation: Allocation, start: number, end: number) {
@@ -36,14 +39,14 @@ export class LargeValue {
     this.bytes = allocation.bytes.subarray(start, end);
   }
 
-  /** Makes a value of `bytes`, which must not change any more. */
+  /** Wraps `bytes` without copying. The caller must not modify them afterward. */
   static of(bytes: Buffer): LargeValue {
     return new LargeValue(allocationOf(bytes), 0, bytes.length);
   }
 
   /**
-   * Copies the bytes from `start` to `end`, if possible into the memory of the value before, or of another one.
-   * @param unused values for which `isUnused` is true; the last one may be taken out
+   * Copies `source` from `start` to `end`, reusing the allocation of `previous` or of an unused value if possible.
+   * @param unused values for which `isUnused` is true; the last one may be removed from the array
    */
   static copyOf(
     source: Buffer,
@@ -62,7 +65,7 @@ export class LargeValue {
     return new LargeValue(allocation, 0, length);
   }
 
-  /** The memory of `value`, if another of this length may be written into it. */
+  /** Returns the allocation of `value` if it has no readers and suits a value of `length` bytes, otherwise null. */
   static #reusableAllocation(length: number, value: LargeValue | null): Allocation | null {
     if (value === null) return null;
     const { bytes, readers } = value.#allocation;
@@ -70,7 +73,7 @@ export class LargeValue {
     return fits && readers === 0 ? value.#allocation : null;
   }
 
-  /** The bytes of `value` with those from `start` to `end` of `source` behind them or, if `isPrepend`, before them. */
+  /** Allocates a copy of `value` with `source` from `start` to `end` appended or, if `isPrepend`, prepended. */
   static concatenated(value: Buffer, isPrepend: boolean, source: Buffer, start: number, end: number): LargeValue {
     const length = value.length + end - start;
     const padding = Math.ceil(PADDING_FRACTION * length);
@@ -81,8 +84,8 @@ export class LargeValue {
   }
 
   /**
-   * Does the same for this value, in its free memory if there is
-   * enough. That changes no byte of a value that is shared.
+   * Appends or prepends to this value, in place if there is enough spare capacity. Existing bytes never change, so this
+   * is safe while the value has readers.
    */
   concat(isPrepend: boolean, source: Buffer, start: number, end: number): LargeValue {
     const allocation = this.#allocation;
@@ -94,13 +97,13 @@ export class LargeValue {
     return new LargeValue(allocation, from, to);
   }
 
-  /** Returns the bytes, which stay as they are from now on. */
+  /** Returns the bytes and pins them permanently, so that the allocation is never reused. */
   share(): Buffer {
     this.#allocation.readers = Number.POSITIVE_INFINITY;
     return this.bytes;
   }
 
-  /** The bytes stay as they are until `giveBack` was called as often as this. */
+  /** Prevents the bytes from being overwritten until a matching call to `unpin`. */
   pin(): void {
     this.#allocation.readers++;
   }
@@ -109,7 +112,7 @@ export class LargeValue {
     this.#allocation.readers--;
   }
 
-  /** Neither an item nor a reader has its memory. */
+  /** Whether neither an item nor a reader refers to the allocation any longer. */
   get isUnused(): boolean {
     return this.#allocation.isDetached && this.#allocation.readers === 0;
   }

@@ -1,34 +1,36 @@
-/** 64 KiB of doubles: their first touch takes 0.2 ms on a virtual machine. */
+/** A growable array of numbers that never has to copy all of its contents. */
+
+/** A page holds 64 KiB of doubles, which is small enough that allocating one causes no noticeable pause. */
 const PAGE_SHIFT = 13;
 const PAGE_LENGTH = 1 << PAGE_SHIFT;
 const PAGE_MASK = PAGE_LENGTH - 1;
-/** Most state machines of a test or a simulation never have more. */
+/** The first page starts small, because tests and simulations create many nearly empty state machines. */
 const FIRST_PAGE_LENGTH = 16;
 
 /**
- * A list of numbers outside the heap that grows by pages. An array of JavaScript is copied when it grows, which takes
- * 50 ms for two million numbers.
+ * An off-heap array of doubles that grows one page at a time. A plain JavaScript array is copied when it grows, which
+ * would stall the node once it holds millions of numbers.
  */
 export class PagedArray {
   length = 0;
   readonly #pages: Float64Array[] = [];
 
-  /** `index` must be below `length`. */
+  /** `index` must be less than `length`. */
   at(index: number): number {
     return (this.#pages[index >>> PAGE_SHIFT] as Float64Array)[index & PAGE_MASK] as number;
   }
 
-  /** Sets a number of the list, or the one behind its end. */
+  /** Overwrites the element at `index`, or appends one if `index` equals `length`. */
   set(index: number, number: number): void {
     if (index === this.length) this.#grow();
     (this.#pages[index >>> PAGE_SHIFT] as Float64Array)[index & PAGE_MASK] = number;
   }
 
-  /** Removes the last number and returns it. The list must not be empty. */
+  /** Removes and returns the last element. The array must not be empty. */
   pop(): number {
     const last = this.at(this.length - 1);
     this.length--;
-    // One empty page is kept for the next numbers.
+    // Keep one empty page, so that alternating appends and pops do not reallocate it.
     if (this.#pages.length > (this.length >>> PAGE_SHIFT) + 2) this.#pages.pop();
     return last;
   }

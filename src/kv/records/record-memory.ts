@@ -1,32 +1,32 @@
 import { DEAD, Segment, UNIT_BYTES, Word } from './segment.ts';
 
+/** Allocates item records in segments, and reclaims the space of freed records by incremental compaction. */
+
 /**
- * Where a record is: the number of its segment in the upper 16 bits, and its place there, in units, in the lower 16
- * bits. So a store may have 64 GiB of records.
+ * The 32-bit address of a record: its segment number in the upper 16 bits, and its offset in multiples of `UNIT_BYTES`
+ * in the lower 16 bits. This addresses 64 GiB of records.
  */
 export type Location = number;
 
-/** No record is there, because the first unit of a segment is not used. */
+/** The null location. It is never a valid address, because the first unit of every segment is left unused. */
 export const NO_LOCATION: Location = 0;
 
 const UNIT_SHIFT = 4;
 const SEGMENT_NUMBER_SHIFT = 16;
 const UNITS_MASK = 0xffff;
 const SEGMENT_BYTES = UNIT_BYTES * (UNITS_MASK + 1);
-/** Most state machines of a test or a simulation never have more. */
+/** The first segment is small, because tests and simulations create many nearly empty state machines. */
 const FIRST_SEGMENT_BYTES = 64 * 1024;
 
-/**
- * The records of a segment are moved once dead ones take more than this part of the memory, and more than a segment.
- */
+/** Compaction starts when dead records take up more than this fraction of the used memory, and more than a segment. */
 const DEAD_FRACTION_MAX = 0.2;
 /**
- * For each byte that was written or freed, so many bytes of records are moved. If a fifth of the memory is dead, the
- * segment with most dead records is at most four fifths alive. So moving four bytes of it frees one.
+ * The bytes of records to move for each byte written or freed. If a fifth of the memory is dead, the segment with the
+ * most dead bytes is at most four fifths live, so moving four bytes out of it reclaims at least one.
  */
 const COMPACTION_BYTES_PER_BYTE = 4;
 
-/** Records that have to be looked at: those from `at` to `end`. */
+/** A scan position in a segment. The records from `at` to `end` have not been visited yet. */
 export interface SegmentCursor {
   readonly segment: Segment;
   at: number;
@@ -34,38 +34,38 @@ export interface SegmentCursor {
 }
 
 /**
- * Gives out memory for records, from the end of the newest segment. A segment is dropped when all its records are dead.
- * If too much of the memory is dead, the live records of the segment with most dead ones have to move, a few with each
- * command, so that no command waits for many.
+ * A bump allocator for records, which appends to the newest segment. A segment is released once all its records are
+ * dead (freed). When too much memory is dead, the live records of the segment with the most dead bytes are moved out, a
+ * few per command, so that no single command is delayed for long.
  */
 export class RecordAllocator {
-  /** By number; null for a segment that was dropped. */
+  /** Indexed by segment number; null for a released segment. */
   readonly #segments: (Segment | null)[] = [];
   readonly #freeSegmentNumbers: number[] = [];
   #newest: Segment | null = null;
-  /** The bytes of all records, and of those that are alive. */
+  /** The total size of all records, dead or live, and of the live records alone. */
   #usedBytes = 0;
   #liveBytes = 0;
-  /** The segment whose records are being moved, and the next of them. */
+  /** The segment being compacted, and the offset of its next record to examine. */
   #compacting: Segment | null = null;
   #compactionOffset = 0;
-  /** So many bytes are still to be moved for what was written and freed. */
+  /** How many bytes of records compaction still has to move to keep up with writes and frees. */
   #compactionDebtBytes = 0;
 
-  /** Begins to look at all records that there are now. */
+  /** Returns one cursor per segment. Together they cover all records that exist now. */
   createCursors(): SegmentCursor[] {
     const segments = this.#segments.filter((segment) => segment !== null);
     return segments.map((segment) => ({ segment, at: segment.start, end: segment.end }));
   }
 
   segmentOf(location: Location): Segment {
-    // The caller has the location of a live record, so its segment is there.
+    // `location` refers to a live record, so its segment has not been released.
     return this.#segments[location >>> SEGMENT_NUMBER_SHIFT] as Segment;
   }
 
   /**
-   * Returns a segment that has room for `size` bytes behind its `end`.
-   * The caller writes a record there and calls `taken`.
+   * Returns a segment with at least `size` free bytes after its `end`. The caller writes a record there and then calls
+   * `commit`.
    */
   reserve(size: number): Segment {
     const newest = this.#newest;
@@ -81,7 +81,7 @@ export class RecordAllocator {
     return segment;
   }
 
-  /** A record was written behind the end of the segment that `room` returned. */
+  /** Accounts for a record that was written at the end of the segment returned by `reserve`. */
   commit(segment: Segment, size: number): void {
     segment.end += size;
     segment.liveBytes += size;
@@ -89,7 +89,7 @@ export class RecordAllocator {
     this.#liveBytes += size;
   }
 
-  /** The bytes of the record stay as they are for as long as an item or an iteration refers to the segment. */
+  /** Marks a record as dead. Its bytes stay readable while an item view or an iterator refers to the segment. */
   free(segment: Segment, at: number): void {
     const size = segment.word(at, Word.size);
     const lengths = segment.word(at, Word.lengths);
@@ -101,14 +101,14 @@ export class RecordAllocator {
   }
 
   /**
-   * Frees all records. With `keepsBytes` their bytes stay as they are. Otherwise the memory of the newest segment is
-   * used again, because thousands of commands may each clear a store of a few items.
+   * Frees all records. With `preservesBytes`, their bytes stay intact for an open snapshot. Otherwise the newest
+   * segment is reused, because a batch may clear a nearly empty store thousands of times.
    */
   clear(preservesBytes: boolean): void {
     const newest = this.#newest;
     for (const segment of this.#segments) if (segment !== null && segment !== newest) this.#drop(segment);
     if (newest !== null && preservesBytes && newest.largeValues.length > 0) {
-      // Its long values would stay in memory with it.
+      // Keeping this segment would keep its large values in memory after the snapshot is done.
       this.#drop(newest);
       this.#newest = null;
     } else if (newest !== null) {
@@ -121,7 +121,7 @@ export class RecordAllocator {
     this.#liveBytes = 0;
   }
 
-  /** Bytes were written or freed by a command: if much is dead, as many times more are to be moved. */
+  /** Reports that a command wrote or freed `bytes`. If enough memory is dead, schedules proportional compaction. */
   addCompactionDebt(bytes: number): void {
     const deadBytes = this.#usedBytes - this.#liveBytes;
     if (deadBytes > SEGMENT_BYTES && deadBytes > DEAD_FRACTION_MAX * this.#usedBytes) {
@@ -133,7 +133,7 @@ export class RecordAllocator {
     return this.#compactionDebtBytes > 0;
   }
 
-  /** Calls `move` for live records that have to move to another segment, until that is enough for now. */
+  /** Calls `move` for live records of the segment being compacted, until the compaction debt is paid. */
   compactStep(move: (segment: Segment, at: number) => void): void {
     while (this.#compactionDebtBytes > 0) {
       const segment = this.#compacting;
@@ -150,7 +150,7 @@ export class RecordAllocator {
     }
   }
 
-  /** Chooses the segment with most dead bytes. Returns false if there is none. */
+  /** Selects the segment with the most dead bytes. Returns false if there is nothing to compact. */
   #selectSegmentToCompact(): boolean {
     let mostDeadBytes = 0;
     this.#compacting = null;
@@ -178,7 +178,7 @@ export function locationOf(segment: Segment, at: number): Location {
   return ((segment.number << SEGMENT_NUMBER_SHIFT) | (at >>> UNIT_SHIFT)) >>> 0;
 }
 
-/** Returns where in its segment a record is, in bytes. */
+/** Returns a record's byte offset within its segment. */
 export function offsetOf(location: Location): number {
   return (location & UNITS_MASK) << UNIT_SHIFT;
 }

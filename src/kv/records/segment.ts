@@ -1,40 +1,40 @@
 import type { LargeValue } from './long-value.ts';
 
 /**
- * The memory of the items: records in segments of bytes. To the garbage collector a segment is one object, however many
- * items it has, and writing an item allocates nothing that has to be collected (docs/why/speed.md, "Items are records
- * in segments of memory").
+ * The memory layout of items: binary records packed into large buffers called segments. The garbage collector sees a
+ * segment as one object, no matter how many items it holds, and writing an item creates no garbage (docs/why/speed.md,
+ * "Items are records in segments of memory").
  *
  * ```
- *  records:  long-value.ts ◀─ segment.ts ◀─ record-memory.ts ◀─ key-table.ts (with key-hash.ts), expiry-queue.ts
- *                                                   ▲
- *                                     store.ts ─────┘ an item is found by its key, and by its time
+ *  large-value.ts ◀─ segment.ts ◀─ record-allocator.ts ◀─ key-table.ts (with key-hash.ts), expiry-queue.ts
+ *                                          ▲
+ *                            store.ts ─────┘ finds items by key and by expiration time
  * ```
  *
- * A record begins at a multiple of `UNIT_BYTES`, and so do its numbers
- * at a multiple of their size. In the byte order of the machine:
+ * A record starts at a multiple of `UNIT_BYTES`, so all its fields are naturally aligned. They use the machine's native
+ * byte order:
  *
  * ```
- *  0  u32 size            of the record, with the unused bytes at its end
+ *  0  u32 size            of the record, including trailing padding
  *  4  u32 hash            of the key
  *  8  u8  keyLength
  *  9  u8  tokens          STALE and WON (meta.ts)
- * 10  u16 state           DEAD, LONG
+ * 10  u16 state           DEAD, LARGE
  * 12  u32 valueLength
  * 16  u32 flags
  * 20  u32 snapshotNumber  see StoredItem
  * 24  u32 queueIndex      see ExpiryQueue
  * 28  u32 casHigh
  * 32  u32 casLow
- * 36  u32 longIndex       the place of a long value in `Segment.longValues`
+ * 36  u32 largeValueIndex the slot of a large value in `Segment.largeValues`
  * 40  f64 expiresAtMs
  * 48  f64 accessedAtSeconds
- * 56  key, value          the value only if it is not long
+ * 56  key, value          the value only if it is stored inline
  * ```
  */
 export const RECORD_HEADER_BYTES = 56;
 
-/** The places of the fields of 4 bytes, counted in words. */
+/** The offsets of a record's 4-byte fields, counted in 32-bit words. */
 export const Word = {
   size: 0,
   hash: 1,
@@ -48,32 +48,32 @@ export const Word = {
   largeValueIndex: 9,
 } as const;
 
-/** The places of the fields of 8 bytes, counted in doubles. */
+/** The offsets of a record's 8-byte fields, counted in doubles. */
 export const DoubleField = { expiresAtMs: 5, accessedAtSeconds: 6 } as const;
 
-/** In the word `lengths`: the bits of the length of the key. */
+/** Extracts the key length from the `lengths` word. */
 export const KEY_LENGTH_MASK = 0xff;
-/** In the word `lengths`: the record was freed. */
+/** A flag in the `lengths` word: the record has been freed. */
 export const DEAD = 0x1_0000;
-/** In the word `lengths`: the value is in `Segment.longValues`. */
+/** A flag in the `lengths` word: the value is not inline, but in `Segment.largeValues`. */
 export const LARGE = 0x2_0000;
 
 export const UNIT_BYTES = 16;
 
-/** The `longIndex` of a record that never had a long value. */
+/** The `largeValueIndex` of a record that has never had a large value. */
 export const NO_LARGE_VALUE = 0xffff_ffff;
 
 export class Segment {
-  /** The upper part of the locations of its records. */
+  /** The segment number, which forms the upper 16 bits of its records' locations. */
   readonly number: number;
   readonly bytes: Buffer;
   readonly words: Uint32Array;
   readonly doubles: Float64Array;
   readonly largeValues: (LargeValue | null)[] = [];
-  /** The records are from `start` to `end`. What is before `start` was there before the store was cleared. */
+  /** Records occupy `start` to `end`. Any bytes before `start` are left over from before the store was cleared. */
   start = 0;
   end = 0;
-  /** The size of the records that are not dead. */
+  /** The total size of the records that have not been freed. */
   liveBytes = 0;
 
   constructor(number: number, bytes: number) {
@@ -84,7 +84,7 @@ export class Segment {
     this.doubles = new Float64Array(memory);
   }
 
-  /** Reads a field of the record at `at`, in bytes. */
+  /** Reads a 32-bit field of the record at byte offset `at`. */
   word(at: number, field: number): number {
     return this.words[(at >>> 2) + field] ?? 0;
   }
@@ -93,14 +93,14 @@ export class Segment {
     this.words[(at >>> 2) + field] = value;
   }
 
-  /** Returns null if the value of the record at `at` is not long. */
+  /** Returns the large value of the record at `at`, or null if its value is inline. */
   largeValue(at: number): LargeValue | null {
     return this.largeValues[this.word(at, Word.largeValueIndex)] ?? null;
   }
 
   /**
-   * Sets the long value of the record at `at`; null for none. It keeps
-   * its place in `longValues`, so that many writes need only one.
+   * Sets or clears (null) the large value of the record at `at`. The record keeps its slot in `largeValues`, so that
+   * repeated writes do not grow the array.
    */
   setLargeValue(at: number, value: LargeValue | null): void {
     const index = this.word(at, Word.largeValueIndex);
@@ -108,12 +108,12 @@ export class Segment {
     else this.largeValues[index] = value;
   }
 
-  /** Frees the long value of the record at `at`, if it has one. */
+  /** Releases the large value of the record at `at`, if it has one. */
   dropLargeValue(at: number): void {
     if ((this.word(at, Word.lengths) & LARGE) !== 0) this.setLargeValue(at, null);
   }
 
-  /** Copies a record behind the end of this segment. Only its first `size` bytes: it is to be as long there. */
+  /** Copies a record to this segment's `end`, resized to `size` bytes. The caller must then advance `end`. */
   copy(from: Segment, recordAt: number, size: number): void {
     const at = this.end;
     from.bytes.copy(this.bytes, at, recordAt, recordAt + Math.min(size, from.word(recordAt, Word.size)));
@@ -123,7 +123,7 @@ export class Segment {
   }
 }
 
-/** Returns the size of a record with so many bytes behind its header. */
+/** Returns the aligned size of a record whose key and inline value take up `bytes`. */
 export function recordSize(bytes: number): number {
   return (RECORD_HEADER_BYTES + bytes + UNIT_BYTES - 1) & -UNIT_BYTES;
 }
