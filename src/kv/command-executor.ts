@@ -1,3 +1,4 @@
+import { decodeCachedResult, encodeCachedText } from './cached-results.ts';
 import { type ChangeObserver, changeOf } from './changes.ts';
 import { ClassicCommands } from './classic-commands.ts';
 import { NewValue } from './items/new-value.ts';
@@ -18,7 +19,6 @@ import {
   type ResultCode,
   type ResultDetail,
 } from './operations/operations.ts';
-import { decodeCachedResult, encodeCachedText } from './remembered-results.ts';
 import type { CachedResult } from './sessions.ts';
 import { Transactions } from './transactions.ts';
 

@@ -6,7 +6,7 @@ import { ITEM_BYTES_CEILING, STORE_OVERHEAD_BYTES, Store } from './items/store.t
 import type { MachineState } from './machine-state.ts';
 import { CLOCK_PROPOSER, COMMAND_BYTES_MAX, INCARNATIONS, KEY_BYTES_MAX, TIME_MS_MAX } from './operations/batch.ts';
 import { casOf, STALE, WON } from './operations/meta.ts';
-import { LargeValue } from './records/long-value.ts';
+import { LargeValue } from './records/large-value.ts';
 import { ClientSessions, decodeClientSessions, Sessions } from './sessions.ts';
 import {
   CHECKSUM_BYTES,

@@ -1,3 +1,4 @@
+import { encodeCachedText } from '../../src/kv/cached-results.ts';
 import { clockBatch, readBatchHeader, registrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder, CommandList } from '../../src/kv/operations/command-list.ts';
 import { META_BLOCK_BYTES, MetaBlock } from '../../src/kv/operations/meta.ts';
@@ -10,7 +11,6 @@ import {
   type ResultSink,
   type Item as StoredItem,
 } from '../../src/kv/operations/operations.ts';
-import { encodeCachedText } from '../../src/kv/remembered-results.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { commandOf } from '../support/write-command.ts';
 

@@ -4,7 +4,7 @@ import {
   offsetOf,
   type RecordAllocator,
   type SegmentCursor,
-} from '../records/record-memory.ts';
+} from '../records/record-allocator.ts';
 import { DEAD, KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, Word } from '../records/segment.ts';
 import { SORT_RECORDS_MAX, sortByKey } from './key-sort.ts';
 

@@ -1,4 +1,4 @@
-import { type Location, offsetOf, type RecordAllocator } from '../records/record-memory.ts';
+import { type Location, offsetOf, type RecordAllocator } from '../records/record-allocator.ts';
 import { KEY_LENGTH_MASK, RECORD_HEADER_BYTES, Word } from '../records/segment.ts';
 
 /** Sorts records by key without a comparison callback, by packing key bytes into doubles and sorting those natively. */

@@ -1,4 +1,4 @@
-import { LargeValue } from '../records/long-value.ts';
+import { LargeValue } from '../records/large-value.ts';
 import type { StoredItem } from './stored-item.ts';
 
 /** The value argument of a store write, which may come from a byte range, a string or an append or prepend. */

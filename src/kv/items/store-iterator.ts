@@ -1,6 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
-import type { LargeValue } from '../records/long-value.ts';
-import type { SegmentCursor } from '../records/record-memory.ts';
+import type { LargeValue } from '../records/large-value.ts';
+import type { SegmentCursor } from '../records/record-allocator.ts';
 import { DEAD, Segment, Word } from '../records/segment.ts';
 import { ItemInPlace, type StoredItem } from './stored-item.ts';
 

@@ -1,8 +1,8 @@
 import { copyBytes } from '../../base/bytes.ts';
 import { casOf } from '../operations/meta.ts';
 import type { Cas, Item } from '../operations/operations.ts';
-import type { LargeValue } from '../records/long-value.ts';
-import { type Location, locationOf } from '../records/record-memory.ts';
+import type { LargeValue } from '../records/large-value.ts';
+import { type Location, locationOf } from '../records/record-allocator.ts';
 import { DoubleField, KEY_LENGTH_MASK, LARGE, RECORD_HEADER_BYTES, type Segment, Word } from '../records/segment.ts';
 
 /** Object views of the binary item records in a segment (records/segment.ts). */

@@ -1,5 +1,5 @@
-import { PagedArray } from './paged-numbers.ts';
-import { type Location, NO_LOCATION, offsetOf, type RecordAllocator } from './record-memory.ts';
+import { PagedArray } from './paged-array.ts';
+import { type Location, NO_LOCATION, offsetOf, type RecordAllocator } from './record-allocator.ts';
 import { DoubleField, KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, Word } from './segment.ts';
 
 /** A priority queue of records, ordered by expiration time. */

@@ -1,4 +1,4 @@
-import { type Location, NO_LOCATION, offsetOf, type RecordAllocator } from './record-memory.ts';
+import { type Location, NO_LOCATION, offsetOf, type RecordAllocator } from './record-allocator.ts';
 import { KEY_LENGTH_MASK, RECORD_HEADER_BYTES, Word } from './segment.ts';
 
 /** The hash table that maps keys to record locations. */

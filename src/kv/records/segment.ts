@@ -1,4 +1,4 @@
-import type { LargeValue } from './long-value.ts';
+import type { LargeValue } from './large-value.ts';
 
 /**
  * The memory layout of items: binary records packed into large buffers called segments. The garbage collector sees a

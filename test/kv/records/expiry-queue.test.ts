@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { ExpiryQueue, UNQUEUED } from '../../../src/kv/records/expiry-queue.ts';
-import { locationOf, offsetOf, RecordAllocator } from '../../../src/kv/records/record-memory.ts';
+import { locationOf, offsetOf, RecordAllocator } from '../../../src/kv/records/record-allocator.ts';
 import { DoubleField, RECORD_HEADER_BYTES, recordSize, Word } from '../../../src/kv/records/segment.ts';
 import { sampleOf } from '../../support/sweep.ts';
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { LargeValue } from '../../../src/kv/records/long-value.ts';
-import { RecordAllocator } from '../../../src/kv/records/record-memory.ts';
+import { LargeValue } from '../../../src/kv/records/large-value.ts';
+import { RecordAllocator } from '../../../src/kv/records/record-allocator.ts';
 import { LARGE, NO_LARGE_VALUE, type Segment, Word } from '../../../src/kv/records/segment.ts';
 
 const RECORD_BYTES = 16 * 1024;

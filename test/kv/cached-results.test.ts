@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
+import { decodeCachedResult, encodeCachedText } from '../../src/kv/cached-results.ts';
 import type { Result } from '../../src/kv/operations/operations.ts';
-import { decodeCachedResult, encodeCachedText } from '../../src/kv/remembered-results.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 

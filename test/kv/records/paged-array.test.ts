@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { PagedArray } from '../../../src/kv/records/paged-numbers.ts';
+import { PagedArray } from '../../../src/kv/records/paged-array.ts';
 
 describe('a list of numbers in pages', () => {
   it('keeps each number while it grows and shrinks over several pages', () => {

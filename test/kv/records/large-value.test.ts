@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { LargeValue } from '../../../src/kv/records/long-value.ts';
+import { LargeValue } from '../../../src/kv/records/large-value.ts';
 
 const filled = (length: number, byte: string): Buffer => Buffer.alloc(length, byte);
 const replaced = (before: LargeValue, length: number): LargeValue =>
