@@ -107,7 +107,7 @@ describe('an error of the file system', () => {
       /^\/data\/meta cannot be changed: its file system is read-only$/,
     ],
     ['EMFILE', 'open', undefined, 'TOO_MANY_OPEN_FILES', /this process .*EMFILE/],
-    ['ENFILE', 'open', '/data/meta', 'TOO_MANY_OPEN_FILES', /all processes .*ENFILE/],
+    ['ENFILE', 'open', '/data/meta', 'TOO_MANY_OPEN_FILES', /system-wide .*ENFILE/],
     ['ENOSPC', 'write', undefined, 'DISK_FULL', /^the disk of \/data\/node-1 is full$/],
     ['EDQUOT', 'open', '/data/meta', 'DISK_FULL', /^\/data\/meta exceeds the disk quota/],
     [

@@ -10,9 +10,9 @@ describe('a platform', () => {
   });
 
   it('is asked for facts by /proc on Linux only', () => {
-    expect(platformOf('linux')).toMatchObject({ processesBy: 'proc', openFilesBy: 'proc' });
-    expect(platformOf('darwin')).toMatchObject({ processesBy: 'sysctl', openFilesBy: 'shell' });
-    expect(platformOf('freebsd')).toMatchObject({ processesBy: 'nothing', openFilesBy: 'shell' });
+    expect(platformOf('linux')).toMatchObject({ processesBy: 'proc', openFilesLimitSource: 'proc' });
+    expect(platformOf('darwin')).toMatchObject({ processesBy: 'sysctl', openFilesLimitSource: 'shell' });
+    expect(platformOf('freebsd')).toMatchObject({ processesBy: 'nothing', openFilesLimitSource: 'shell' });
     for (const name of ['darwin', 'freebsd'] as const) expect(platformOf(name).hasDescriptorPaths).toBe(false);
   });
 
