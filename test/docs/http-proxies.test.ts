@@ -9,8 +9,8 @@ import { type Cluster, showLogOfFailure, startCluster, until } from '../support/
 import { EventReader } from '../support/event-source.ts';
 import { ask } from '../support/http-client.ts';
 
-/** Runs the proxy configurations of docs/http.md in front of a real cluster. */
-const page = readFileSync(resolve(import.meta.dirname, '../../docs/http.md'), 'utf8');
+/** Runs the proxy configurations of docs/reference/http-api.md in front of a real cluster. */
+const page = readFileSync(resolve(import.meta.dirname, '../../docs/reference/http-api.md'), 'utf8');
 
 const NGINX_TEMP_PATHS = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
   .map((name) => `${name}_temp_path ${name};`)

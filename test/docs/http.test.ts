@@ -7,14 +7,14 @@ import { describeAll } from '../../src/http/openapi.ts';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
 
 /**
- * Plays the examples of docs/http.md to real nodes, in their order. Those of one fence are typed into one shell. What
- * follows `$ ` is a command, up to the end of its quotes; the lines below it are what must appear, and `…` is anything
- * in a line. A program must print what its remarks say.
+ * Runs the examples of docs/reference/http-api.md against real nodes, in order. Each console block runs in one shell. A
+ * command starts at `$ ` and continues until its quotes are closed; the lines below it are the expected output, in
+ * which `…` matches any text within a line. A program must print what its comments say.
  */
 const run = promisify(execFile);
 const root = resolve(import.meta.dirname, '../..');
-const text = readFileSync(join(root, 'docs/http.md'), 'utf8');
-/** `%header{…}` is newer than some curls. */
+const text = readFileSync(join(root, 'docs/reference/http-api.md'), 'utf8');
+/** `%header{…}` needs curl 7.84. */
 const hasCurl = /^curl (7\.(8[4-9]|9)|[89]|\d\d)/.test(
   spawnSync('curl', ['--version'], { encoding: 'utf8' }).stdout ?? '',
 );
@@ -22,7 +22,7 @@ if (!hasCurl) console.warn('skipped: no curl 7.84 or later on this machine');
 
 interface Step {
   readonly command: string;
-  readonly shown: string;
+  readonly expected: string;
 }
 
 function stepsIn(fence: string): Step[] {
@@ -33,7 +33,7 @@ function stepsIn(fence: string): Step[] {
       const lines = part.split('\n');
       let count = 1;
       while (lines.slice(0, count).join('\n').split("'").length % 2 === 0) count++;
-      return { command: lines.slice(0, count).join('\n'), shown: lines.slice(count).join('\n') };
+      return { command: lines.slice(0, count).join('\n'), expected: lines.slice(count).join('\n') };
     });
 }
 
@@ -58,16 +58,16 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.stop());
 
-describe('docs/http.md', () => {
-  it('has examples to play', () => expect(examples.length).toBeGreaterThan(4));
+describe('docs/reference/http-api.md', () => {
+  it('has examples', () => expect(examples.length).toBeGreaterThan(4));
 
   for (const { line, steps } of examples) {
-    it.skipIf(!hasCurl)(`tells the truth in line ${line}`, async () => {
+    it.skipIf(!hasCurl)(`has a correct example in line ${line}`, async () => {
       const script = steps.map(({ command }) => `${command}\nprintf '\\0'`).join('\n');
       const { stdout } = await run('bash', ['-c', withPorts(script)]);
       const outputs = stdout.replaceAll('\r', '').split('\0');
-      for (const [i, { command, shown }] of steps.entries()) {
-        const pattern = shown.trimEnd().split('…').map(escapeText).join('[^\\n]*');
+      for (const [i, { command, expected }] of steps.entries()) {
+        const pattern = expected.trimEnd().split('…').map(escapeText).join('[^\\n]*');
         expect(outputs[i]?.trimEnd(), command).toMatch(new RegExp(`^${pattern}$`));
       }
     });
@@ -75,14 +75,11 @@ describe('docs/http.md', () => {
 
   for (const [, kind = '', code = ''] of programs) {
     const [program = '', ...flags] = PROGRAMS[kind] ?? [];
-    it.skipIf(spawnSync(program, ['--version']).error !== undefined)(
-      `has a program in ${kind} that works`,
-      async () => {
-        const { stdout } = await run(program, [...flags, withPorts(code)]);
-        const printed = [...code.matchAll(/(?:print|log)\(.*(?:#|\/\/) (.+)$/gm)].map(([, line]) => `${line}\n`);
-        expect(stdout).toBe(printed.join(''));
-      },
-    );
+    it.skipIf(spawnSync(program, ['--version']).error !== undefined)(`has a working ${kind} example`, async () => {
+      const { stdout } = await run(program, [...flags, withPorts(code)]);
+      const printed = [...code.matchAll(/(?:print|log)\(.*(?:#|\/\/) (.+)$/gm)].map(([, line]) => `${line}\n`);
+      expect(stdout).toBe(printed.join(''));
+    });
   }
 });
 

@@ -5,12 +5,14 @@ import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster
 import type { MemcachedClient } from '../support/memcached-client.ts';
 
 /**
- * Plays the conversations of docs/protocol.md to real nodes, so that the document stays true. A fenced block that
- * begins with ```memcached is one connection: `> ` goes to the node (with \r\n, `(800 bytes)` as so many), `< ` must
- * come back, `# 2 seconds later` waits, any other `# ` is a remark. `…` stands for anything within a line, and alone
- * for any lines. What follows `memcached` names the cluster that the block is played to.
+ * Runs the examples of docs/reference/memcached-protocol.md against real nodes. Each ```memcached block is one
+ * connection, to the cluster named after `memcached`:
+ *
+ * - `> ` lines are sent, followed by \r\n. `(800 bytes)` stands for a value of that length.
+ * - `< ` lines are the expected replies. `…` matches any text within a line, or on its own, any number of lines.
+ * - `# 2 seconds later` waits. Any other `# ` line is a comment.
  */
-const FILE = resolve(import.meta.dirname, '../../docs/protocol.md');
+const FILE = resolve(import.meta.dirname, '../../docs/reference/memcached-protocol.md');
 const WAITS_MS_MAX = 6_000;
 
 interface Conversation {
@@ -26,29 +28,27 @@ const CLUSTERS: Readonly<Record<string, Readonly<Record<string, unknown>>>> = {
   'no connection left': { limits: { connectionsMax: 1 } },
   'no quorum': { requestTimeoutMs: 1_000 },
 };
-const OF_ONE_NODE = ['full store', 'no connection left'];
+const SINGLE_NODE_CLUSTERS = ['full store', 'no connection left'];
 
 const conversations = readConversations(readFileSync(FILE, 'utf8'));
 const clusters = new Map<string, Cluster>();
-/**
- * Conversations that wait, by line: each has a node of its own and begins before the others, so that they wait at once.
- */
+/** The replies of examples that wait, by line. Each has its own node and starts early, so that the waits overlap. */
 const waiting = new Map<number, Promise<string>>();
-let playing: Cluster | undefined;
-showLogOfFailure(() => playing);
+let current: Cluster | undefined;
+showLogOfFailure(() => current);
 
 beforeAll(async () => {
   const start = async ([name, settings]: [string, Readonly<Record<string, unknown>>]) => {
-    const nodes = OF_ONE_NODE.includes(name) ? 1 : 3;
+    const nodes = SINGLE_NODE_CLUSTERS.includes(name) ? 1 : 3;
     clusters.set(name, await startCluster({ settings, nodes, inProcess: true }));
   };
   const startWaiting = async ({ line, steps }: Conversation) => {
     const cluster = await startCluster({ nodes: 1, inProcess: true });
     clusters.set(`line ${line}`, cluster);
-    const heard = converse(await cluster.connect(1), steps);
-    // Its test awaits it, and fails where it has failed.
-    heard.catch(() => {});
-    waiting.set(line, heard);
+    const replies = converse(await cluster.connect(1), steps);
+    // The example's test awaits this promise and reports a rejection.
+    replies.catch(() => {});
+    waiting.set(line, replies);
   };
   const slow = conversations.filter(({ steps }) => steps.some((step) => waitMsOf(step) > 0));
   await Promise.all([...slow.map(startWaiting), ...Object.entries(CLUSTERS).map(start)]);
@@ -56,17 +56,17 @@ beforeAll(async () => {
 });
 afterAll(() => Promise.all([...clusters.values()].map((cluster) => cluster.stop())));
 
-describe('docs/protocol.md', () => {
-  it('has conversations to play', () => expect(conversations.length).toBeGreaterThan(15));
+describe('docs/reference/memcached-protocol.md', () => {
+  it('has examples', () => expect(conversations.length).toBeGreaterThan(15));
 
   for (const { line, section, cluster, steps } of conversations) {
-    it(`tells the truth in line ${line}, "${section}"`, async () => {
-      playing = clusters.get(waiting.has(line) ? `line ${line}` : cluster);
-      if (playing === undefined) throw new Error(`line ${line}: no cluster is called "${cluster}"`);
-      const [id = 0] = cluster === 'three nodes' ? await playing.followers() : playing.running();
-      const heard = waiting.get(line) ?? converse(await playing.connect(id), steps);
+    it(`has a correct example in line ${line}, "${section}"`, async () => {
+      current = clusters.get(waiting.has(line) ? `line ${line}` : cluster);
+      if (current === undefined) throw new Error(`line ${line}: no cluster is called "${cluster}"`);
+      const [id = 0] = cluster === 'three nodes' ? await current.followers() : current.running();
+      const replies = waiting.get(line) ?? converse(await current.connect(id), steps);
       const sent = steps.filter((step) => step.startsWith('> '));
-      expect(await heard, `after ${JSON.stringify(sent)}`).toMatch(
+      expect(await replies, `after ${JSON.stringify(sent)}`).toMatch(
         expectationOf(steps.filter((step) => step.startsWith('< '))),
       );
     });
@@ -102,8 +102,7 @@ function readConversations(text: string): Conversation[] {
       found.push({ section, ...open });
       open = null;
     } else if (open !== null) {
-      if (!/^[<>#] |^[<>]$/.test(line))
-        throw new Error(`line ${index + 1}: neither sent, received nor remark: ${line}`);
+      if (!/^[<>#] |^[<>]$/.test(line)) throw new Error(`line ${index + 1}: not a request, reply or comment: ${line}`);
       open.steps.push(line.length === 1 ? `${line} ` : line);
     } else if (fence !== null) {
       open = { line: index + 1, cluster: fence[1] === '' ? 'three nodes' : (fence[1] ?? ''), steps: [] };
@@ -115,8 +114,8 @@ function readConversations(text: string): Conversation[] {
 }
 
 /**
- * Sends everything, half-closes, and returns all that came back. Where the document waits, the wait begins when all
- * replies so far have come: however slow the machine is, what was asked for before has been done by then.
+ * Sends all requests, half-closes the connection, and returns all replies. A wait starts only after the replies to all
+ * earlier requests have arrived, so the result does not depend on the machine's speed.
  */
 async function converse(client: MemcachedClient, steps: readonly string[]): Promise<string> {
   const received: string[] = [];
@@ -132,13 +131,13 @@ async function converse(client: MemcachedClient, steps: readonly string[]): Prom
   return received.join('') + (await client.rest());
 }
 
-/** 0 if the step does not wait. */
+/** Returns 0 if the step is not a wait. */
 function waitMsOf(step: string): number {
   const seconds = /^# (\d+) seconds? later/.exec(step)?.[1] ?? 0;
   return Math.min(Number(seconds) * 1000, WAITS_MS_MAX);
 }
 
-/** `(800 bytes)` is short for as many. */
+/** Expands `(800 bytes)` to a value of that length. */
 function bytesOf(text: string): string {
   const count = /^\((\d+) bytes\)$/.exec(text)?.[1];
   return count === undefined ? text : 'x'.repeat(Number(count));
