@@ -69,7 +69,7 @@ export interface DiskHealth {
   /** Goes up on each tick on which the disk is backlogged although a quorum has the whole log; otherwise down. */
   readonly slowTicks: number;
   /** This process has already transferred leadership once because of its disk. */
-  readonly hasLeft: boolean;
+  readonly hasTransferred: boolean;
 }
 
 /** A write may take this many times as long as the previous one: large values take longer, and equal disks vary. */
@@ -78,14 +78,14 @@ const WRITE_SLOWDOWN_MAX = 3;
 const GRACE_TIMEOUTS = 10;
 
 /** Whether the leader should transfer leadership because of its disk. `DiskRule` explains the conditions. */
-export function shouldLeave(health: DiskHealth, electionTimeoutTicks: number): boolean {
-  const { backlog, quorumBacklog, stalledTicks, lastWriteTicks, behindTicks, isBacklogged, hasLeft } = health;
+export function shouldTransfer(health: DiskHealth, electionTimeoutTicks: number): boolean {
+  const { backlog, quorumBacklog, stalledTicks, lastWriteTicks, behindTicks, isBacklogged, hasTransferred } = health;
   if (health.isFull) return true;
   if (2 * quorumBacklog >= backlog) return false;
   if (health.slowTicks > GRACE_TIMEOUTS * electionTimeoutTicks) return true;
   const isStalled = stalledTicks > Math.max(electionTimeoutTicks, WRITE_SLOWDOWN_MAX * lastWriteTicks);
   if (behindTicks > GRACE_TIMEOUTS * electionTimeoutTicks) return isStalled || isBacklogged;
-  return isStalled && !hasLeft && 2 * behindTicks > stalledTicks + electionTimeoutTicks;
+  return isStalled && !hasTransferred && 2 * behindTicks > stalledTicks + electionTimeoutTicks;
 }
 
 /**
@@ -116,14 +116,14 @@ class DiskRule {
   /** These three are described in `DiskHealth`. */
   #lastWriteTicks = 0;
   #slowTicks = 0;
-  #hasLeft = false;
+  #hasTransferred = false;
 
   constructor(core: CoreView, transfer: Transfer) {
     this.#core = core;
     this.#transfer = transfer;
   }
 
-  /** Forgets the measurements of the previous term, but not `#hasLeft`. */
+  /** Forgets the measurements of the previous term, but not `#hasTransferred`. */
   reset(): void {
     const { log, now } = this.#core;
     this.#persistedIndex = log.persistedIndex;
@@ -143,7 +143,7 @@ class DiskRule {
     if (!blocksOthers && log.commitIndex <= log.persistedIndex) this.#caughtUpAt = now;
     const isBacklogged = 2 * log.unpersistedBytes >= options.flow.inflightBytesMax;
     this.#slowTicks = Math.max(0, this.#slowTicks + (isBacklogged && log.commitIndex === log.lastIndex ? 1 : -1));
-    if (leading.transfer !== null || successor?.hasAnsweredWithin(options.electionTimeoutTicks, now) !== true) return;
+    if (leading.transfer !== null || successor?.hasRespondedWithin(options.electionTimeoutTicks, now) !== true) return;
     const health: DiskHealth = {
       isFull: core.diskFull && !core.clusterFull && !successor.diskFull,
       backlog: log.lastIndex - log.persistedIndex,
@@ -153,14 +153,14 @@ class DiskRule {
       behindTicks: now - this.#caughtUpAt,
       isBacklogged,
       slowTicks: this.#slowTicks,
-      hasLeft: this.#hasLeft,
+      hasTransferred: this.#hasTransferred,
     };
-    if (!shouldLeave(health, options.electionTimeoutTicks)) return;
+    if (!shouldTransfer(health, options.electionTimeoutTicks)) return;
     this.#caughtUpAt = now;
     this.#slowTicks = 0;
     const reason = health.isFull ? 'fullDisk' : 'slowDisk';
     this.#transfer({ kind: 'transferLeadership', to, reason, force: blocksOthers });
-    if (reason === 'slowDisk' && leading.transfer !== null) this.#hasLeft = true;
+    if (reason === 'slowDisk' && leading.transfer !== null) this.#hasTransferred = true;
   }
 
   #trackProgress(): void {

@@ -4,20 +4,20 @@ import { type Core, isQuorum, type Leadership } from './state/core.ts';
  * Every node reports in its responses whether its disk is full. When no quorum has free space, the leader announces
  * that in its heartbeats, and every node rejects writes, which could otherwise only wait.
  */
-export function diskFullChanged(core: Core, full: boolean): void {
+export function handleDiskFull(core: Core, full: boolean): void {
   core.diskFull = full;
   if (core.leading !== null) updateClusterFull(core, core.leading);
 }
 
 /** Recomputes the flag that the leader's heartbeats carry. */
 export function updateClusterFull(core: Core, leading: Leadership): void {
-  let someAreFull = core.diskFull;
-  for (const progress of leading.progress.values()) if (progress.diskFull) someAreFull = true;
+  let isAnyFull = core.diskFull;
+  for (const progress of leading.progress.values()) if (progress.diskFull) isAnyFull = true;
   core.clusterFull =
-    someAreFull &&
+    isAnyFull &&
     !isQuorum(core, (id) => {
       if (id === core.id) return !core.diskFull;
       const progress = leading.progress.get(id);
-      return progress?.linked === true && progress.hasRights && !progress.diskFull;
+      return progress?.isConnected === true && progress.hasRights && !progress.diskFull;
     });
 }

@@ -1,7 +1,7 @@
 import { followersOf, newProgress } from './followers.ts';
 import { appendOwnEntry } from './own-log.ts';
 import { advanceCommit, broadcastAppends, broadcastHeartbeat } from './replication.ts';
-import { mayCampaign, speakerOf, withoutRights } from './rights.ts';
+import { mayCampaign, senderStatusOf, withoutRights } from './rights.ts';
 import { detailOf, NO_DIRECTORY } from './state/configuration.ts';
 import {
   becomeFollower,
@@ -53,7 +53,7 @@ export function tickElection(core: Core): void {
  * The link to the leader broke: its process has most likely died. Asks after a few ticks whether the others see the
  * same. This is only a pre-vote: nodes that still hear the leader refuse it, and nothing has changed.
  */
-export function leaderLinkLost(core: Core): void {
+export function handleLeaderDisconnect(core: Core): void {
   core.leader = NO_NODE;
   core.quickCampaignsLeft = QUICK_CAMPAIGNS_MAX;
   core.timerStartedAt = core.now;
@@ -107,7 +107,7 @@ function forgetLeader(core: Core, term: number): void {
  * The disk holds term and vote now, so the node's own vote counts. If it counted earlier: node 1 leads term 5 by its
  * own vote and node 2's, crashes, comes back without its vote, and gives it to node 3. Then node 3 leads term 5 too.
  */
-export function ownVotePersisted(core: Core): void {
+export function handleOwnVotePersisted(core: Core): void {
   if (core.role !== 'candidate' || hardStateIsPending(core)) return;
   // The requests leave only now, so the answers get their time from now on.
   core.timerStartedAt = core.now;
@@ -129,13 +129,13 @@ export function handlePreVote(core: Core, message: PreVote): void {
   const granted =
     !withoutRights(core) &&
     !hearsLeader(core) &&
-    (message.term > core.term || (message.term === core.term && mayVoteFor(core, message.from))) &&
+    (message.term > core.term || (message.term === core.term && canVoteFor(core, message.from))) &&
     core.log.isUpToDate(message.lastIndex, message.lastTerm);
   // A refusal carries this node's term, so that a candidate of an older one learns of it. Otherwise a node with a
   // longer log of an older term and one with a shorter log of a newer term refuse each other for ever (openraft 1796).
   const term = granted ? message.term : core.term;
-  send(core, { kind: 'preVoteReply', from: core.id, to: message.from, term, granted, ...speakerOf(core) });
-  if (granted && yieldsTo(core, message)) forgetLeader(core, core.term);
+  send(core, { kind: 'preVoteReply', from: core.id, to: message.from, term, granted, ...senderStatusOf(core) });
+  if (granted && shouldYieldTo(core, message)) forgetLeader(core, core.term);
 }
 
 /**
@@ -143,7 +143,7 @@ export function handlePreVote(core: Core, message: PreVote): void {
  * with the shorter log gives way, or the one with the higher id. The logs differ only in the sender's favour here,
  * because the pre-vote was granted.
  */
-function yieldsTo(core: Core, message: PreVote): boolean {
+function shouldYieldTo(core: Core, message: PreVote): boolean {
   if (core.role !== 'preCandidate') return false;
   const differs = message.lastTerm !== core.log.lastTerm || message.lastIndex !== core.log.lastIndex;
   return differs || message.from < core.id;
@@ -163,7 +163,7 @@ export function handlePreVoteReply(core: Core, message: PreVoteReply): void {
  * Stickiness (§4.2.3): whether a vote request of a higher term is ignored because this node hears a leader. Otherwise a
  * removed node that hears no heartbeats any more would depose one leader after another.
  */
-export function ignoresVote(core: Core, message: Vote): boolean {
+export function shouldIgnoreVote(core: Core, message: Vote): boolean {
   return !message.transfer && hearsLeader(core);
 }
 
@@ -183,7 +183,7 @@ export function handleVote(core: Core, message: Vote): void {
   const granted =
     !withoutRights(core) &&
     message.term === core.term &&
-    mayVoteFor(core, message.from) &&
+    canVoteFor(core, message.from) &&
     core.log.isUpToDate(message.lastIndex, message.lastTerm);
   if (granted) {
     // A node that votes waits for the outcome and asks for no votes of its own meanwhile.
@@ -192,7 +192,7 @@ export function handleVote(core: Core, message: Vote): void {
     resetElectionTimer(core);
   }
   const { id: from, term } = core;
-  sendAfterPersist(core, { kind: 'voteReply', from, to: message.from, term, granted, ...speakerOf(core) });
+  sendAfterPersist(core, { kind: 'voteReply', from, to: message.from, term, granted, ...senderStatusOf(core) });
 }
 
 /** An answer to this node's vote request. */
@@ -261,7 +261,7 @@ function hearsLeader(core: Core): boolean {
  * 1 won term 5, and reached term 5 by node 1's append, without a vote. Now node 2's request for term 5 arrives late. A
  * vote could elect no one, but it would cost a disk write and restart node 3's election timer.
  */
-function mayVoteFor(core: Core, candidate: NodeId): boolean {
+function canVoteFor(core: Core, candidate: NodeId): boolean {
   return core.vote === candidate || (core.vote === NO_NODE && core.leader === NO_NODE);
 }
 

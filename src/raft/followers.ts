@@ -9,13 +9,13 @@ import type { NodeId } from './state/types.ts';
  */
 
 /** To be called whenever the configuration in force, or the committed one, changed. */
-export function configurationsChanged(core: Core): void {
+export function syncWithConfigurations(core: Core): void {
   updateRights(core);
-  if (core.leading !== null) trackFollowers(core, core.leading);
+  if (core.leading !== null) syncProgress(core, core.leading);
 }
 
 /** Adds, updates and deletes `Progress` objects so that they match the configurations. */
-function trackFollowers(core: Core, leading: Leadership): void {
+function syncProgress(core: Core, leading: Leadership): void {
   const ids = followersOf(core);
   for (const id of leading.progress.keys()) if (!ids.has(id)) leading.progress.delete(id);
   for (const id of ids) {
@@ -52,14 +52,14 @@ export function recordReply(
   let progress = leading.progress.get(from);
   if (progress === undefined) return undefined;
   if (progress.directoryId !== reply.directoryId || progress.withoutRights !== reply.withoutRights) {
-    const { linked } = progress;
+    const { isConnected: linked } = progress;
     progress = newProgress(core, from);
-    progress.linked = linked;
+    progress.isConnected = linked;
     progress.directoryId = reply.directoryId;
     progress.withoutRights = reply.withoutRights;
     leading.progress.set(from, progress);
   }
-  progress.answeredAt = core.now;
+  progress.lastResponseAt = core.now;
   progress.diskFull = reply.diskFull;
   return progress;
 }

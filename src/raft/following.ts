@@ -1,5 +1,5 @@
 import { appendToLog, commitTo, truncateLog } from './own-log.ts';
-import { askToRecover, speakerOf } from './rights.ts';
+import { requestRecovery, senderStatusOf } from './rights.ts';
 import { becomeFollower, type Core, send, sendAfterPersist } from './state/core.ts';
 import { digestBefore, digestOf, NO_DIGEST } from './state/entry.ts';
 import {
@@ -25,7 +25,7 @@ import {
  * sender may be forged, so this node follows again in a later term, or when the link over which the difference came is
  * lost.
  */
-export function mayFollow({ difference, term }: Core): boolean {
+export function canFollow({ difference, term }: Core): boolean {
   return difference === null || difference.term !== term;
 }
 
@@ -35,7 +35,7 @@ export function followLeader(core: Core, leader: NodeId): void {
   core.timerStartedAt = core.now;
   core.quickCampaignsLeft = 0;
   core.difference = null;
-  if (speakerOf(core).withoutRights && core.now >= core.rights.askAgainAt) askToRecover(core);
+  if (senderStatusOf(core).withoutRights && core.now >= core.rights.nextRecoveryRequestAt) requestRecovery(core);
 }
 
 /**
@@ -55,11 +55,11 @@ export function handleAppend(core: Core, message: Append): void {
   if (!matches) {
     const possible = log.lastPossibleMatch(Math.min(prevIndex, log.lastIndex), prevTerm);
     const hintIndex = Math.max(possible, log.commitIndex);
-    refuseAppend(core, message.from, prevIndex, hintIndex, log.termAt(hintIndex));
+    rejectAppend(core, message.from, prevIndex, hintIndex, log.termAt(hintIndex));
     return;
   }
   for (const entry of entries) {
-    const index = differenceBefore(core, entry);
+    const index = findDivergence(core, entry);
     if (index > 0) {
       core.difference = { leader: message.from, term: core.term, index };
       core.effects.difference = core.difference;
@@ -83,13 +83,13 @@ export function handleAppend(core: Core, message: Append): void {
  * terms and indexes have been compared. Entries that have left the memory of this node are not compared. The digest of
  * the last one is known, and stands for all before it.
  */
-function differenceBefore({ log }: Core, entry: Entry): number {
+function findDivergence({ log }: Core, entry: Entry): number {
   const { index, term } = entry;
-  if (areDifferent(log.digestAt(index - 1), digestBefore(entry))) return index;
-  return log.termAt(index) === term && areDifferent(log.digestAt(index), digestOf(entry)) ? index + 1 : 0;
+  if (digestsDiffer(log.digestAt(index - 1), digestBefore(entry))) return index;
+  return log.termAt(index) === term && digestsDiffer(log.digestAt(index), digestOf(entry)) ? index + 1 : 0;
 }
 
-function areDifferent(own: number, leaders: number): boolean {
+function digestsDiffer(own: number, leaders: number): boolean {
   return own !== leaders && own !== NO_DIGEST && leaders !== NO_DIGEST;
 }
 
@@ -121,15 +121,15 @@ export function acknowledge(core: Core, leader: NodeId, index: number): void {
  * Refuses an append after `index`, with a hint how far the logs may agree. Sent to a leader of an older term too, with
  * zeros: the reply carries this node's term, which makes that leader step down.
  */
-export function refuseAppend(core: Core, leader: NodeId, index: number, hintIndex: number, hintTerm: number): void {
+export function rejectAppend(core: Core, leader: NodeId, index: number, hintIndex: number, hintTerm: number): void {
   send(core, appendReply(core, leader, { success: false, index, hintIndex, hintTerm }));
 }
 
-type Verdict = Pick<AppendReply, 'success' | 'index' | 'hintIndex' | 'hintTerm'>;
+type AppendResult = Pick<AppendReply, 'success' | 'index' | 'hintIndex' | 'hintTerm'>;
 
-function appendReply(core: Core, to: NodeId, { success, index, hintIndex, hintTerm }: Verdict): AppendReply {
+function appendReply(core: Core, to: NodeId, { success, index, hintIndex, hintTerm }: AppendResult): AppendReply {
   const { id: from, term, diskFull } = core;
-  const { directoryId, withoutRights } = speakerOf(core);
+  const { directoryId, withoutRights } = senderStatusOf(core);
   return {
     kind: 'appendReply',
     from,
@@ -157,7 +157,7 @@ export function handleCommit(core: Core, message: Commit): void {
 
 /** A sign of life, answered at once. */
 export function handleHeartbeat(core: Core, message: Heartbeat): void {
-  const { directoryId, withoutRights } = speakerOf(core);
+  const { directoryId, withoutRights } = senderStatusOf(core);
   // The commit index was capped at what the leader knows of one directory; it says nothing about another one's log.
   const isMeant = message.directoryId === directoryId && !withoutRights;
   if (isMeant) commitTo(core, Math.min(message.commitIndex, core.log.lastIndex));

@@ -90,7 +90,7 @@ export function checkCore(core: Core): void {
     check(progress.keepsLogFrom >= log.snapshotIndex, core, `keeps the log that node ${peer} needs after its snapshot`);
     if (state === 'snapshot') {
       check(nextIndex === pendingSnapshot + 1, core, `goes on with node ${peer} behind its snapshot`);
-      check(!progress.maySend, core, `sends node ${peer} nothing but its snapshot`);
+      check(!progress.canSend, core, `sends node ${peer} nothing but its snapshot`);
     }
     check(nextIndex <= log.lastIndex + 1, core, `has all that it goes on to send to node ${peer}`);
     // An answer to a round that has not begun would confirm reads that arrive later (§6.4).
@@ -134,10 +134,10 @@ function checkConfigurations(core: Core): void {
 }
 
 /** They never change, so each is looked at once. */
-const soundConfigurations = new WeakSet<Configuration>();
+const checkedConfigurations = new WeakSet<Configuration>();
 
 function checkConfiguration(core: Core, configuration: Configuration): void {
-  if (soundConfigurations.has(configuration)) return;
+  if (checkedConfigurations.has(configuration)) return;
   const { votersOutgoing, learnersNext, learners, voters, details, removed } = configuration;
   const ids = members(configuration);
   check(details.length === ids.length && details.every(({ id }) => ids.includes(id)), core, 'describes each member');
@@ -153,7 +153,7 @@ function checkConfiguration(core: Core, configuration: Configuration): void {
   );
   // Members refuse the links of a removed node. One that was added again must get in.
   check(!removed.some((id) => isMember(configuration, id)), core, 'has no member that was removed');
-  soundConfigurations.add(configuration);
+  checkedConfigurations.add(configuration);
 }
 
 /**
@@ -189,12 +189,12 @@ export function checkStep(before: CoreSummary, core: Core): void {
   }
 }
 
-function check(holds: boolean, core: Core, promise: string): void {
+function check(holds: boolean, core: Core, invariant: string): void {
   if (holds) return;
   const { log } = core;
   throw new RaftkvError(
     'INVARIANT_BROKEN',
-    `node ${core.id} broke its promise that it ${promise}: ${core.role} of term ${core.term}, log ` +
+    `node ${core.id} broke its promise that it ${invariant}: ${core.role} of term ${core.term}, log ` +
       `${log.snapshotIndex} < applied ${log.appliedIndex} ≤ committed ${log.commitIndex} ≤ last ${log.lastIndex}`,
   );
 }

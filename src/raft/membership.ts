@@ -46,7 +46,7 @@ import { startTransfer } from './transfer.ts';
  */
 
 /** For how many election timeouts a leader that is no voter any more looks for a successor before it leaves. */
-const HAND_OVER_ELECTION_TIMEOUTS = 2;
+const TRANSFER_ELECTION_TIMEOUTS = 2;
 /**
  * For how many election timeouts a voter that is removed stays a member, to answer its clients. It turns them away when
  * it learns that the joint configuration is committed. When the leader has left that, nobody tells it what became of
@@ -59,7 +59,7 @@ const FAREWELL_ELECTION_TIMEOUTS = 1;
  * caller learns that it is committed from the commit index.
  */
 export function changeMembers(core: Core, change: MemberChange): void {
-  core.effects.changeRefused = obstacle(core) ?? begin(core, change);
+  core.effects.changeRefused = obstacle(core) ?? startChange(core, change);
 }
 
 /**
@@ -103,16 +103,16 @@ function obstacle(core: Core): ChangeRefusal | null {
   return null;
 }
 
-function begin(core: Core, change: MemberChange): ChangeRefusal | null {
+function startChange(core: Core, change: MemberChange): ChangeRefusal | null {
   switch (change.op) {
     case 'add':
       return add(core, change);
     case 'remove':
       return remove(core, change.id);
     case 'promote':
-      return promoteByHand(core, change.id);
+      return promoteManually(core, change.id);
     case 'update':
-      return update(core, change.id, change.address);
+      return updateAddress(core, change.id, change.address);
   }
 }
 
@@ -130,11 +130,11 @@ function add(core: Core, change: Extract<MemberChange, { op: 'add' }>): ChangeRe
       text: `node ${id} is a ${isVoter(configuration, id) ? 'voter' : 'learner'} already`,
     };
   }
-  if (replaces !== 0 && !isMember(configuration, replaces)) return unknown(core, replaces);
+  if (replaces !== 0 && !isMember(configuration, replaces)) return unknownMember(core, replaces);
   if (members(configuration).length >= MEMBERS_MAX) {
     return { code: 'TOO_MANY_MEMBERS', text: `there are ${MEMBERS_MAX} members, which is the maximum` };
   }
-  const taken = takenBy(configuration, id, address);
+  const taken = checkAddressIsFree(configuration, id, address);
   if (taken !== null) return taken;
   const next = simple(configuration, [{ op: 'learner', id }]);
   // The node reports its directory id itself. It may be new, or a former member that has kept its data.
@@ -143,18 +143,18 @@ function add(core: Core, change: Extract<MemberChange, { op: 'add' }>): ChangeRe
 }
 
 /** An address is a detail of a member: no quorum changes, so one entry is enough. */
-function update(core: Core, id: NodeId, address: NodeAddress): ChangeRefusal | null {
+function updateAddress(core: Core, id: NodeId, address: NodeAddress): ChangeRefusal | null {
   const configuration = core.configurations.current;
   const detail = detailOf(configuration, id);
-  if (detail === undefined) return unknown(core, id);
-  const taken = takenBy(configuration, id, address);
+  if (detail === undefined) return unknownMember(core, id);
+  const taken = checkAddressIsFree(configuration, id, address);
   if (taken !== null) return taken;
   appendConfiguration(core, withDetail(configuration, { ...detail, address }));
   return null;
 }
 
 /** Two nodes cannot listen at one place: one of the two would be dialed instead of the other, and refuse the link. */
-function takenBy({ details }: Configuration, id: NodeId, address: NodeAddress): ChangeRefusal | null {
+function checkAddressIsFree({ details }: Configuration, id: NodeId, address: NodeAddress): ChangeRefusal | null {
   const ports = [address.clientPort, address.peerPort, address.adminPort];
   const host = canonicalHost(address.host);
   const other = details.find((detail) => {
@@ -169,7 +169,7 @@ function takenBy({ details }: Configuration, id: NodeId, address: NodeAddress): 
 /** A learner leaves in one step; a voter leaves by a joint configuration, in which the others must agree without it. */
 function remove(core: Core, id: NodeId): ChangeRefusal | null {
   const configuration = core.configurations.current;
-  if (!isMember(configuration, id)) return unknown(core, id);
+  if (!isMember(configuration, id)) return unknownMember(core, id);
   const steps: ConfigurationStep[] = [{ op: 'remove', id }];
   if (!isVoter(configuration, id)) {
     appendConfiguration(core, simple(configuration, steps));
@@ -182,20 +182,20 @@ function remove(core: Core, id: NodeId): ChangeRefusal | null {
 }
 
 /** For a learner that was added without `joins`. The operator is told what it lacks, rather than made to wait. */
-function promoteByHand(core: Core, id: NodeId): ChangeRefusal | null {
+function promoteManually(core: Core, id: NodeId): ChangeRefusal | null {
   const configuration = core.configurations.current;
-  if (!isMember(configuration, id)) return unknown(core, id);
+  if (!isMember(configuration, id)) return unknownMember(core, id);
   if (isVoter(configuration, id)) return { code: 'MEMBER_EXISTS', text: `node ${id} is a voter already` };
   const progress = core.leading?.progress.get(id);
   if (progress === undefined || !progress.isCaughtUp || !isDirectoryKnown(core, id)) {
-    return { code: 'NOT_CAUGHT_UP', text: `node ${id} ${whatItLacks(core, progress)}` };
+    return { code: 'NOT_CAUGHT_UP', text: `node ${id} ${describeLag(core, progress)}` };
   }
   return promote(core, id);
 }
 
 /** Says why a learner can't be promoted yet, for the operator. */
-function whatItLacks(core: Core, progress: Progress | undefined): string {
-  if (progress === undefined || !progress.linked) return 'cannot be reached';
+function describeLag(core: Core, progress: Progress | undefined): string {
+  if (progress === undefined || !progress.isConnected) return 'cannot be reached';
   if (!progress.hasRights) return 'is recovering: the configuration does not name its data directory yet';
   if (progress.state === 'snapshot') return `is fetching the snapshot up to entry ${progress.pendingSnapshot}`;
   return `holds the log up to entry ${progress.matchIndex} of ${core.log.lastIndex}, and must keep up for a moment longer`;
@@ -216,7 +216,7 @@ function isDirectoryKnown(core: Core, id: NodeId): boolean {
 function promote(core: Core, id: NodeId): ChangeRefusal | null {
   const configuration = core.configurations.current;
   const detail = detailOf(configuration, id);
-  if (detail === undefined) return unknown(core, id);
+  if (detail === undefined) return unknownMember(core, id);
   const steps: ConfigurationStep[] = [{ op: 'voter', id }];
   if (detail.replaces !== 0 && detail.replaces !== id) steps.push({ op: 'remove', id: detail.replaces });
   const next = enterJoint(configuration, steps);
@@ -248,11 +248,11 @@ function isThere(core: Core, id: NodeId): boolean {
   if (id === core.id) return true;
   const { leading } = core;
   const progress = leading?.progress.get(id);
-  if (leading === null || progress === undefined || !progress.linked || !progress.hasRights) return false;
-  return progress.hasAnsweredWithin(core.options.electionTimeoutTicks, core.now);
+  if (leading === null || progress === undefined || !progress.isConnected || !progress.hasRights) return false;
+  return progress.hasRespondedWithin(core.options.electionTimeoutTicks, core.now);
 }
 
-function unknown(core: Core, id: NodeId): ChangeRefusal {
+function unknownMember(core: Core, id: NodeId): ChangeRefusal {
   return {
     code: 'MEMBER_UNKNOWN',
     text: `node ${id} is not a member; the members are ${listOf(members(core.configurations.current))}`,
@@ -319,8 +319,9 @@ export function continueChange(core: Core, leading: Leadership): void {
   }
   if (!configuration.autoLeave) return;
   leading.jointSince ??= core.now;
-  const isOver = core.now - leading.jointSince >= patience(core, leading, hasVote) * core.options.electionTimeoutTicks;
-  if (isOver) {
+  const isWaitOver =
+    core.now - leading.jointSince >= patience(core, leading, hasVote) * core.options.electionTimeoutTicks;
+  if (isWaitOver) {
     leading.jointSince = null;
     leading.transfer = null;
     appendConfiguration(core, leaveJoint(configuration));
@@ -332,9 +333,9 @@ export function continueChange(core: Core, leading: Leadership): void {
 
 /** For how many election timeouts this leader stays in a joint configuration that is committed. */
 function patience(core: Core, leading: Leadership, hasVote: boolean): number {
-  if (!hasVote) return HAND_OVER_ELECTION_TIMEOUTS;
+  if (!hasVote) return TRANSFER_ELECTION_TIMEOUTS;
   const next = leaveJoint(core.configurations.current);
-  const isLeaving = ([id, { linked }]: [NodeId, Progress]) => linked && !isMember(next, id);
+  const isLeaving = ([id, { isConnected: linked }]: [NodeId, Progress]) => linked && !isMember(next, id);
   return [...leading.progress].some(isLeaving) ? FAREWELL_ELECTION_TIMEOUTS : 0;
 }
 

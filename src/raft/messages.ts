@@ -1,5 +1,5 @@
-import { handlePreVote, handlePreVoteReply, handleVote, handleVoteReply, ignoresVote } from './election.ts';
-import { followLeader, handleAppend, handleCommit, handleHeartbeat, mayFollow, refuseAppend } from './following.ts';
+import { handlePreVote, handlePreVoteReply, handleVote, handleVoteReply, shouldIgnoreVote } from './election.ts';
+import { canFollow, followLeader, handleAppend, handleCommit, handleHeartbeat, rejectAppend } from './following.ts';
 import { handleRecovering } from './membership.ts';
 import { confirmReads, handleReadIndex, handleReadIndexReply, releaseHeldReads } from './reads.ts';
 import { handleAppendReply, handleHeartbeatReply } from './replication.ts';
@@ -43,7 +43,7 @@ const ignore = (): void => {};
  * A leader that was partitioned in an old term, while its followers
  * reached a newer one, must learn of that (etcd 8243).
  */
-const refuseOldLeader = (core: Core, { from }: Message): void => refuseAppend(core, from, 0, 0, 0);
+const rejectStaleLeader = (core: Core, { from }: Message): void => rejectAppend(core, from, 0, 0, 0);
 
 const RULES: { readonly [K in Message['kind']]: Rule<Extract<Message, { kind: K }>> } = {
   preVote: {
@@ -64,13 +64,13 @@ const RULES: { readonly [K in Message['kind']]: Rule<Extract<Message, { kind: K 
     // The exception to the paper's rule: a node that hears a leader ignores the request,
     // and its term too (§4.2.3). Node 3 was cut off and comes back as a candidate of
     // term 9. If the others adopted term 9, they would depose a leader that works.
-    higherTerm: (core, message) => !ignoresVote(core, message) && adoptTerm(core, message),
+    higherTerm: (core, message) => !shouldIgnoreVote(core, message) && adoptTerm(core, message),
     handle: handleVote,
   },
   // Node 1 lost term 5 and campaigns in term 6. Node 2's late vote of term 5 must not count for term 6, in which node 2
   // may have voted for node 3.
   voteReply: { olderTerm: ignore, higherTerm: adoptTerm, handle: handleVoteReply },
-  append: { olderTerm: refuseOldLeader, higherTerm: followSender, handle: handleAppend, isFromLeader: true },
+  append: { olderTerm: rejectStaleLeader, higherTerm: followSender, handle: handleAppend, isFromLeader: true },
   appendReply: {
     // Node 1 led term 4; node 2 led term 5 and truncated the log of node 3; node 1 leads term 6. An acknowledgement of
     // node 3 that is left over from term 4 speaks of entries that node 3 no longer has.
@@ -82,7 +82,7 @@ const RULES: { readonly [K in Message['kind']]: Rule<Extract<Message, { kind: K 
       continueTransfer(core);
     },
   },
-  heartbeat: { olderTerm: refuseOldLeader, higherTerm: followSender, handle: handleHeartbeat, isFromLeader: true },
+  heartbeat: { olderTerm: rejectStaleLeader, higherTerm: followSender, handle: handleHeartbeat, isFromLeader: true },
   heartbeatReply: {
     olderTerm: ignore,
     higherTerm: adoptTerm,
@@ -94,14 +94,14 @@ const RULES: { readonly [K in Message['kind']]: Rule<Extract<Message, { kind: K 
   // It expects no answer. An old leader learns of its end from the answer to its next append or heartbeat.
   commit: { olderTerm: ignore, higherTerm: followSender, handle: handleCommit, isFromLeader: true },
   snapshotOffer: {
-    olderTerm: refuseOldLeader,
+    olderTerm: rejectStaleLeader,
     higherTerm: followSender,
     handle: handleSnapshotOffer,
     isFromLeader: true,
   },
   // One of an older term is late: the leader that asked has been replaced, and a campaign would depose its successor.
   timeoutNow: { olderTerm: ignore, higherTerm: adoptTerm, handle: handleTimeoutNow },
-  readIndex: { olderTerm: refuseRead, higherTerm: adoptTerm, handle: handleReadIndex },
+  readIndex: { olderTerm: rejectRead, higherTerm: adoptTerm, handle: handleReadIndex },
   readIndexReply: {
     // What the leader of that term confirmed was asked for before the term ended, so it still holds.
     olderTerm: handleReadIndexReply,
@@ -114,7 +114,7 @@ const RULES: { readonly [K in Message['kind']]: Rule<Extract<Message, { kind: K 
 /**
  * The reader is in an older term, so its request proves nothing about this one; it asks again when it has caught up.
  */
-function refuseRead(core: Core, { from: to, id }: ReadIndex): void {
+function rejectRead(core: Core, { from: to, id }: ReadIndex): void {
   send(core, { kind: 'readIndexReply', from: core.id, to, term: core.term, id, index: -1 });
 }
 
@@ -127,12 +127,12 @@ export function receive(core: Core, message: Message): void {
   const rule = RULES[message.kind] as Rule<Message>;
   if (message.term > core.term && !rule.higherTerm(core, message)) return;
   if (message.term < core.term) rule.olderTerm(core, message);
-  else if (rule.isFromLeader !== true || follows(core, message.from)) rule.handle(core, message);
+  else if (rule.isFromLeader !== true || tryFollowLeader(core, message.from)) rule.handle(core, message);
 }
 
 /** Follows the leader of this term. Returns false if this node may not. */
-function follows(core: Core, leader: number): boolean {
-  if (!mayFollow(core)) return false;
+function tryFollowLeader(core: Core, leader: number): boolean {
+  if (!canFollow(core)) return false;
   followLeader(core, leader);
   return true;
 }

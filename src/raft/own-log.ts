@@ -1,5 +1,5 @@
 import { RaftkvError } from '../base/errors.ts';
-import { configurationsChanged } from './followers.ts';
+import { syncWithConfigurations } from './followers.ts';
 import { decodeConfiguration } from './state/configuration.ts';
 import type { Core } from './state/core.ts';
 import type { CoreView } from './state/core-view.ts';
@@ -21,7 +21,7 @@ export function appendToLog(core: Core, entry: Entry, configuration: Configurati
   core.effects.append.push(entry);
   if (entry.kind !== 'configuration') return;
   core.configurations.append(entry.index, configuration ?? decodeConfiguration(entry.bytes, ENTRY_HEADER_BYTES));
-  configurationsChanged(core);
+  syncWithConfigurations(core);
 }
 
 /** The leader makes an entry of its term out of `bytes` (see `sealEntry`) and appends it. */
@@ -60,7 +60,7 @@ export function proposalRoomBytes({ log, options }: CoreView): number {
  */
 export function truncateLog(core: Core, index: number): void {
   core.log.truncateFrom(index);
-  if (core.configurations.truncate(index)) configurationsChanged(core);
+  if (core.configurations.truncate(index)) syncWithConfigurations(core);
 }
 
 /** Raises the commit index to `index`; does nothing if it is there already. */
@@ -71,7 +71,7 @@ export function commitTo(core: Core, index: number): void {
   }
   if (index <= log.commitIndex) return;
   log.commitIndex = index;
-  if (core.configurations.commit(index)) configurationsChanged(core);
+  if (core.configurations.commit(index)) syncWithConfigurations(core);
 }
 
 /** The log starts behind `index` from now on. */
@@ -96,5 +96,5 @@ export function installSnapshot(
   else commitTo(core, index);
   log.appliedIndex = index;
   core.configurations.install(index, configuration, log.lastIndex);
-  configurationsChanged(core);
+  syncWithConfigurations(core);
 }

@@ -1,5 +1,5 @@
-import { diskFullChanged, updateClusterFull } from './disk-full.ts';
-import { leaderLinkLost, ownVotePersisted, tickElection } from './election.ts';
+import { handleDiskFull, updateClusterFull } from './disk-full.ts';
+import { handleLeaderDisconnect, handleOwnVotePersisted, tickElection } from './election.ts';
 import { changeMembers, continueChange, promoteCaughtUp } from './membership.ts';
 import { receive } from './messages.ts';
 import { acceptsProposals, appendOwnEntry } from './own-log.ts';
@@ -9,12 +9,12 @@ import {
   broadcastAppends,
   broadcastHeartbeat,
   handleReadBack,
-  heldByFollowers,
+  minMatchIndex,
   recheckLaggards,
   sendAppends,
 } from './replication.ts';
-import { beginCluster, reportRecovery, setLifecycle, updateRights } from './rights.ts';
-import { compact, snapshotReceived, snapshotStalled, snapshotStored, tickCatchUps } from './snapshot.ts';
+import { bootstrapCluster, reportRecovery, setLifecycle, updateRights } from './rights.ts';
+import { compact, handleSnapshotStalled, handleSnapshotStored, snapshotReceived, tickCatchUps } from './snapshot.ts';
 import { ConfigurationTracker, type IndexedConfiguration } from './state/configuration-tracker.ts';
 import {
   becomeFollower,
@@ -121,7 +121,7 @@ export class Raft {
       emitted: hardState,
       persisted: hardState,
       round: 0,
-      rights: { lifecycle, directoryId, isSuperseded: false, askAgainAt: 0, recoveryReported: false },
+      rights: { lifecycle, directoryId, isSuperseded: false, nextRecoveryRequestAt: 0, recoveryReported: false },
       diskFull: false,
       clusterFull: false,
       difference: null,
@@ -167,7 +167,7 @@ export class Raft {
     dispatch(core, input);
     if (core.leading !== null) continueChange(core, core.leading);
     if (core.rights.lifecycle === 'recovering') reportRecovery(core);
-    if (core.configurations.current !== configurationBefore) configurationChanged(core);
+    if (core.configurations.current !== configurationBefore) handleConfigurationChange(core);
     // The hint is what was committed before this step. The hard state may reach the disk before this step's entries,
     // and before a truncation that makes room for them. A crash in between would apply entries that are being replaced.
     if (isHardStateDue(core, committedBefore)) emitHardState(core, committedBefore);
@@ -185,7 +185,7 @@ function isHardStateDue({ term, vote, emitted, effects }: Core, committed: numbe
  * Another configuration is in force. The new quorum may be smaller and may have answered already, so commitment and
  * reads are looked at now; there may be no further answer that would do it.
  */
-function configurationChanged(core: Core): void {
+function handleConfigurationChange(core: Core): void {
   core.effects.configuration = core.configurations.current;
   if (core.leading === null) return;
   advanceCommit(core);
@@ -221,19 +221,19 @@ function dispatch(core: Core, input: Exclude<Input, { kind: 'applied' }>): void 
       handleReadBack(core, input.peer, input.entries);
       return;
     case 'linkLost':
-      if (core.leading !== null) followerLost(core, core.leading, input.peer);
-      else if (core.leader === input.peer) leaderLinkLost(core);
+      if (core.leading !== null) handleFollowerDisconnect(core, core.leading, input.peer);
+      else if (core.leader === input.peer) handleLeaderDisconnect(core);
       // Another sender may come next. If the logs really differ, the first append over the new link shows it again.
       if (core.difference?.leader === input.peer) core.difference = null;
       return;
     case 'linkUp':
-      linkUp(core, input.peer);
+      handlePeerConnect(core, input.peer);
       return;
     case 'transferLeadership':
       startTransfer(core, input.to, input.reason, input.force);
       return;
     case 'snapshotStored':
-      snapshotStored(core, input.index, input.term);
+      handleSnapshotStored(core, input.index, input.term);
       return;
     case 'compact':
       compact(core, input.index);
@@ -242,19 +242,19 @@ function dispatch(core: Core, input: Exclude<Input, { kind: 'applied' }>): void 
       snapshotReceived(core, input);
       return;
     case 'snapshotStalled':
-      snapshotStalled(core, input.peer);
+      handleSnapshotStalled(core, input.peer);
       return;
     case 'changeMembers':
       changeMembers(core, input.change);
       return;
     case 'begin':
-      beginCluster(core, input.first);
+      bootstrapCluster(core, input.first);
       return;
     case 'lifecycle':
       setLifecycle(core, input.lifecycle, input.directoryId);
       return;
     case 'diskFull':
-      diskFullChanged(core, input.full);
+      handleDiskFull(core, input.full);
       return;
   }
 }
@@ -283,11 +283,11 @@ function persisted(core: Core, term: number, index: number, hardState: HardState
   const { log } = core;
   if (hardState !== null && hardState.term >= core.persisted.term) {
     core.persisted = hardState;
-    ownVotePersisted(core);
+    handleOwnVotePersisted(core);
   }
   if (index > log.persistedIndex && log.termAt(index) === term) {
     log.persistedTo(index);
-    log.heldByFollowersTo(heldByFollowers(core));
+    log.heldByFollowersTo(minMatchIndex(core));
     advanceCommit(core);
     releaseHeldReads(core);
   }
@@ -296,16 +296,16 @@ function persisted(core: Core, term: number, index: number, hardState: HardState
 /**
  * A link to a follower broke: its process has most likely ended, so it will not take over. Then writes go on at once.
  */
-function followerLost(core: Core, leading: Leadership, peer: number): void {
-  leading.progress.get(peer)?.linkLost(core.log.snapshotIndex);
+function handleFollowerDisconnect(core: Core, leading: Leadership, peer: number): void {
+  leading.progress.get(peer)?.recordDisconnect(core.log.snapshotIndex);
   if (leading.transfer?.to === peer) leading.transfer = null;
 }
 
 /** A link to a follower is up again: probe at once, instead of waiting for the next heartbeat. */
-function linkUp(core: Core, peer: number): void {
+function handlePeerConnect(core: Core, peer: number): void {
   const progress = core.leading?.progress.get(peer);
   if (progress === undefined) return;
-  progress.linkUp(core.log.snapshotIndex);
+  progress.recordConnect(core.log.snapshotIndex);
   sendAppends(core, peer, progress);
 }
 
@@ -316,7 +316,7 @@ function tickLeader(core: Core, leading: Leadership): void {
     leading.quorumCheckDueAt = now + options.electionTimeoutTicks;
     // CheckQuorum (§6.2): a leader that a quorum no longer answers steps down. Its clients then look for another
     // leader, and followers that still hear it, but cannot answer, no longer protect it from an election.
-    if (!isQuorum(core, (id) => id === core.id || hasAnswered(core, leading, id))) {
+    if (!isQuorum(core, (id) => id === core.id || isFollowerActive(core, leading, id))) {
       becomeFollower(core, core.term, NO_NODE);
       return;
     }
@@ -337,7 +337,7 @@ function tickLeader(core: Core, leading: Leadership): void {
  * Whether a follower with rights answered within an election timeout.
  * The leader may have had no reason to send it more.
  */
-function hasAnswered({ now, options }: Core, leading: Leadership, id: number): boolean {
+function isFollowerActive({ now, options }: Core, leading: Leadership, id: number): boolean {
   const progress = leading.progress.get(id);
-  return progress?.hasRights === true && progress.hasAnsweredWithin(options.electionTimeoutTicks, now);
+  return progress?.hasRights === true && progress.hasRespondedWithin(options.electionTimeoutTicks, now);
 }

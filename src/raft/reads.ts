@@ -1,7 +1,7 @@
 import { broadcastHeartbeat } from './replication.ts';
-import { speakerOf } from './rights.ts';
+import { senderStatusOf } from './rights.ts';
 import { NO_DIRECTORY } from './state/configuration.ts';
-import { answerRead, type Core, isQuorum, type Leadership, type PendingRead, send } from './state/core.ts';
+import { type Core, isQuorum, type Leadership, type PendingRead, respondToRead, send } from './state/core.ts';
 import { NO_NODE, type ReadIndex, type ReadIndexReply } from './state/types.ts';
 
 /**
@@ -26,7 +26,7 @@ export function readLocally(core: Core, id: number): void {
     return;
   }
   const { id: from, leader: to, term } = core;
-  const { directoryId, withoutRights } = speakerOf(core);
+  const { directoryId, withoutRights } = senderStatusOf(core);
   send(core, { kind: 'readIndex', from, to, term, id, directoryId, withoutRights });
 }
 
@@ -44,14 +44,14 @@ export function handleReadIndex(core: Core, message: ReadIndex): void {
  */
 function readAsLeader(core: Core, read: PendingRead): void {
   if (core.leading === null) {
-    answerRead(core, read, -1);
+    respondToRead(core, read, -1);
     return;
   }
   if (core.log.commitIndex < core.leading.readableFrom) {
     core.leading.reads.push(read);
     return;
   }
-  admit(core, core.leading, read);
+  admitRead(core, core.leading, read);
 }
 
 /** Once what reads have to see is committed, held reads go on. */
@@ -72,11 +72,11 @@ export function releaseHeldReads(core: Core): void {
 function answerOrWait(core: Core, leading: Leadership, read: PendingRead, round: number): void {
   read.index = core.log.commitIndex;
   read.round = round;
-  if (requestConfirms(core, leading, read)) answerRead(core, read, read.index);
+  if (requestConfirms(core, leading, read)) respondToRead(core, read, read.index);
   else leading.reads.push(read);
 }
 
-function admit(core: Core, leading: Leadership, read: PendingRead): void {
+function admitRead(core: Core, leading: Leadership, read: PendingRead): void {
   const newest = leading.reads.at(-1);
   // A round that is in flight began before this read arrived, so it proves nothing for it. Node 2 answers the round of
   // leader 1, then elects node 3, and node 3 acknowledges a write. A read that reaches node 1 now would be confirmed by
@@ -117,7 +117,7 @@ export function confirmReads(core: Core): void {
   while (confirmed < leading.reads.length) {
     const read = leading.reads[confirmed] as PendingRead;
     if (read.round === 0 || !roundIsConfirmed(core, leading, read)) break;
-    answerRead(core, read, read.index);
+    respondToRead(core, read, read.index);
     confirmed++;
   }
   if (confirmed === 0) return;

@@ -26,7 +26,7 @@ export function broadcastAppends(core: Core): void {
 
 /** Sends what the follower lacks, as far as its window allows; in `probe` one append, even if there is nothing new. */
 export function sendAppends(core: Core, peer: NodeId, progress: Progress): void {
-  while (progress.maySend) {
+  while (progress.canSend) {
     if (progress.state === 'replicate' && progress.nextIndex > core.log.lastIndex) return;
     if (!sendAppend(core, peer, progress)) return;
   }
@@ -58,7 +58,7 @@ function sendEntries(core: Core, to: NodeId, progress: Progress, entries: readon
   for (const entry of entries) bytes += entry.bytes.length;
   const { commitIndex } = log;
   send(core, { kind: 'append', from: core.id, to, term, prevIndex, prevTerm, commitIndex, entries });
-  progress.sent(prevIndex + entries.length, bytes);
+  progress.recordSent(prevIndex + entries.length, bytes);
 }
 
 /** Entries that had left memory were read back from disk. */
@@ -67,7 +67,7 @@ export function handleReadBack(core: Core, peer: NodeId, entries: readonly Entry
   if (progress === undefined || !progress.readingBack) return;
   progress.readingBack = false;
   const fits = entries[0]?.index === progress.nextIndex && agreesWithLog(core, entries);
-  if (fits && progress.maySend) sendEntries(core, peer, progress, entries);
+  if (fits && progress.canSend) sendEntries(core, peer, progress, entries);
   sendAppends(core, peer, progress);
 }
 
@@ -92,12 +92,12 @@ export function handleAppendReply(core: Core, message: AppendReply): void {
     // The follower has skipped the terms that its log cannot share with this one. Now this log does the same with the
     // answer, so each refusal passes over a whole term, however many entries it has (§3.5).
     const possibleMatch = log.lastPossibleMatch(message.hintIndex, message.hintTerm);
-    if (progress.refused(index, possibleMatch)) sendAppends(core, from, progress);
+    if (progress.recordRejection(index, possibleMatch)) sendAppends(core, from, progress);
     return;
   }
   const wasReplicating = progress.state === 'replicate';
-  const isNews = progress.acknowledged(index, log.snapshotIndex);
-  if (isNews) advanceCommit(core);
+  const hasAdvanced = progress.acknowledged(index, log.snapshotIndex);
+  if (hasAdvanced) advanceCommit(core);
   sendAppends(core, from, progress);
   // `advanceCommit` tells a follower nothing while it is probed. Without this, it would apply what is committed only
   // after the next append or heartbeat.
@@ -135,10 +135,11 @@ export function advanceCommit(core: Core): void {
  * Up to which entry all followers that are linked hold the log, as far
  * as a leader knows; Infinity for a node that does not lead.
  */
-export function heldByFollowers({ leading }: Core): number {
+export function minMatchIndex({ leading }: Core): number {
   let index = Number.POSITIVE_INFINITY;
   if (leading === null) return index;
-  for (const { linked, matchIndex } of leading.progress.values()) if (linked) index = Math.min(index, matchIndex);
+  for (const { isConnected: linked, matchIndex } of leading.progress.values())
+    if (linked) index = Math.min(index, matchIndex);
   return index;
 }
 
@@ -180,7 +181,7 @@ export function handleHeartbeatReply(core: Core, message: HeartbeatReply): void 
   if (progress === undefined) return;
   if (progress !== before) sendAppends(core, message.from, progress);
   progress.ackedRound = Math.max(progress.ackedRound, message.round);
-  progress.heartbeatAnswered();
+  progress.recordHeartbeatReply();
 }
 
 /**
@@ -231,9 +232,9 @@ export function mostAdvancedVoter(core: CoreView, leading: LeadershipView): Node
 }
 
 function isBetterSuccessor({ now, options }: CoreView, a: Readonly<Progress>, b: Readonly<Progress>): boolean {
-  if (a.linked !== b.linked) return a.linked;
+  if (a.isConnected !== b.isConnected) return a.isConnected;
   if (a.diskFull !== b.diskFull) return b.diskFull;
-  const answers = a.hasAnsweredWithin(options.electionTimeoutTicks, now);
-  if (answers !== b.hasAnsweredWithin(options.electionTimeoutTicks, now)) return answers;
+  const answers = a.hasRespondedWithin(options.electionTimeoutTicks, now);
+  if (answers !== b.hasRespondedWithin(options.electionTimeoutTicks, now)) return answers;
   return a.matchIndex > b.matchIndex;
 }

@@ -2,7 +2,7 @@ import { RaftkvError } from '../base/errors.ts';
 import { detailOf, isVoter, NO_DIRECTORY } from './state/configuration.ts';
 import { type Core, send } from './state/core.ts';
 import type { CoreView } from './state/core-view.ts';
-import { type Configuration, NO_NODE, type NodeId, type Speaker } from './state/types.ts';
+import { type Configuration, NO_NODE, type NodeId, type SenderStatus } from './state/types.ts';
 
 /**
  * Which data directories have rights. A disk that was wiped or damaged may have forgotten votes and acknowledgements,
@@ -38,7 +38,7 @@ export function withoutRights({ rights }: Core): boolean {
 }
 
 /** What this node says of itself in each answer that can count towards a quorum. */
-export function speakerOf(core: Core): Speaker {
+export function senderStatusOf(core: Core): SenderStatus {
   return { directoryId: core.rights.directoryId, withoutRights: withoutRights(core) };
 }
 
@@ -82,7 +82,7 @@ export function reportRecovery(core: Core): void {
  * names it. It begins as every server of a new cluster does: without a term, a
  * vote and a log. A directory that had promised anything could promise it twice.
  */
-export function beginCluster(core: Core, first: Configuration): void {
+export function bootstrapCluster(core: Core, first: Configuration): void {
   const { configurations, log, rights } = core;
   if (rights.lifecycle !== 'uninitialized' || core.term > 0 || log.lastIndex > 0)
     throw new RaftkvError('INVARIANT_BROKEN', `node ${core.id} was to begin a cluster, but is part of one`);
@@ -96,18 +96,18 @@ export function setLifecycle(core: Core, lifecycle: 'recovering' | 'normal', dir
   core.rights.lifecycle = lifecycle;
   core.rights.directoryId = directoryId;
   updateRights(core);
-  askToRecover(core);
+  requestRecovery(core);
 }
 
 /**
  * Asks the leader, if one is known, to make this directory a learner. Sent when a leader is first heard, and then once
  * in an election timeout until it has happened: the request or the change that follows may be lost.
  */
-export function askToRecover(core: Core): void {
+export function requestRecovery(core: Core): void {
   const { rights, leader } = core;
   if (rights.lifecycle === 'uninitialized' || !withoutRights(core)) return;
   if (leader === NO_NODE || leader === core.id) return;
-  rights.askAgainAt = core.now + core.options.electionTimeoutTicks;
+  rights.nextRecoveryRequestAt = core.now + core.options.electionTimeoutTicks;
   const { id: from, term } = core;
   send(core, { kind: 'recovering', from, to: leader, term, directoryId: rights.directoryId });
 }

@@ -19,7 +19,7 @@ import { type Input, NO_NODE, type NodeId, type SnapshotMark, type SnapshotOffer
 type SnapshotReceived = Extract<Input, { readonly kind: 'snapshotReceived' }>;
 
 /** A snapshot is durable in this node's directory, of its own state or of another node's. */
-export function snapshotStored(core: Core, index: number, term: number): void {
+export function handleSnapshotStored(core: Core, index: number, term: number): void {
   if (index > (core.snapshot?.index ?? 0)) core.snapshot = { index, term };
 }
 
@@ -58,7 +58,7 @@ export function handleSnapshotOffer(core: Core, message: SnapshotOffer): void {
 export function snapshotReceived(core: Core, snapshot: SnapshotReceived): void {
   const { log } = core;
   const { index, term } = snapshot;
-  snapshotStored(core, index, term);
+  handleSnapshotStored(core, index, term);
   if (index > log.commitIndex) install(core, snapshot);
   if (core.leader !== NO_NODE && core.leader !== core.id) acknowledge(core, core.leader, log.commitIndex);
 }
@@ -95,7 +95,7 @@ export function tickCatchUps(core: Core, leading: Leadership): void {
 /**
  * The follower has not asked for its snapshot for too long, or the snapshot is gone: find out where the follower is.
  */
-export function snapshotStalled(core: Core, peer: NodeId): void {
+export function handleSnapshotStalled(core: Core, peer: NodeId): void {
   const progress = core.leading?.progress.get(peer);
   if (progress?.state !== 'snapshot') return;
   progress.probeAgain(core.log.snapshotIndex);

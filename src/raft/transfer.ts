@@ -14,7 +14,7 @@ export function startTransfer(core: Core, to: NodeId, reason: TransferReason, fo
   if (leading === null || leading.transfer !== null) return;
   const target = to === NO_NODE ? mostAdvancedVoter(core, leading) : to;
   const progress = leading.progress.get(target);
-  if (progress === undefined || !progress.hasRights || !progress.linked) return;
+  if (progress === undefined || !progress.hasRights || !progress.isConnected) return;
   if (!core.configurations.current.voters.includes(target)) return;
   // A target that was named must have room on its disk, if this node has: otherwise writes would stop that can go on.
   if (to !== NO_NODE && progress.diskFull && !core.diskFull) return;

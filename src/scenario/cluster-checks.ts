@@ -39,7 +39,7 @@ export class ClusterChecks {
   /** Of the configuration entries among them. */
   private readonly configurations = new Map<string, Configuration>();
   /** What each open read must see at the least. */
-  private readonly readFloors = new Map<number, number>();
+  private readonly minReadIndexes = new Map<number, number>();
   /** A test has changed the log of a node behind its back. */
   logsMayDiffer = false;
   private readonly nodes: readonly CheckedNode[];
@@ -70,18 +70,18 @@ export class ClusterChecks {
   }
 
   /** A read was asked for: from now on it must see all that is committed. */
-  readAsked(id: number): void {
-    this.readFloors.set(id, this.committed.length);
+  recordReadRequest(id: number): void {
+    this.minReadIndexes.set(id, this.committed.length);
   }
 
   /** `message` leaves its sender, whose disk is `disk`. */
-  released(message: Message, disk: SimulatedDisk): void {
+  checkSent(message: Message, disk: SimulatedDisk): void {
     const { from, term } = message;
     // A pre-vote and its grant speak of a term that no node may have entered yet.
     const hypothetical = message.kind === 'preVote' || (message.kind === 'preVoteReply' && message.granted);
     const durableTerm = disk.hardState.term;
     check(hypothetical || durableTerm >= term, message, 'speaks of a term that its sender may forget');
-    this.checkRights(message, disk);
+    this.checkEligibility(message, disk);
     check(
       termsIn(message).every((known) => known >= 0),
       message,
@@ -95,14 +95,14 @@ export class ClusterChecks {
   }
 
   /** The state machine of `node` applies `entry`. */
-  applied(node: CheckedNode, entry: Entry): void {
-    const place = entry.index - 1;
-    if (this.committed[place] === entry.term && this.committedPayloads[place] === payloadOf(entry)) return;
+  checkApplied(node: CheckedNode, entry: Entry): void {
+    const position = entry.index - 1;
+    if (this.committed[position] === entry.term && this.committedPayloads[position] === payloadOf(entry)) return;
     fail(`node ${node.id} applies ${entry.index}@${entry.term} "${payloadOf(entry)}", committed was another`);
   }
 
   /** `snapshot` is in `node`'s directory, of its own state or received, and durable. */
-  snapshotStored(node: CheckedNode, snapshot: StoredSnapshot): void {
+  checkSnapshot(node: CheckedNode, snapshot: StoredSnapshot): void {
     const { index, term } = snapshot;
     if (this.committed[index - 1] !== term)
       fail(`node ${node.id} stores a snapshot of what is not committed: ${index}@${term}`);
@@ -120,7 +120,7 @@ export class ClusterChecks {
     return undefined;
   }
 
-  private checkRights(message: Message, disk: SimulatedDisk): void {
+  private checkEligibility(message: Message, disk: SimulatedDisk): void {
     if (disk.lifecycle === 'normal') return;
     if ('withoutRights' in message) check(message.withoutRights, message, 'speaks for a directory without rights');
     const isOfVoters = message.kind === 'vote' || message.kind === 'preVote' || message.kind === 'timeoutNow';
@@ -196,11 +196,13 @@ export class ClusterChecks {
   private checkHoldsCommitted(core: Core, from: number): void {
     const { log } = core;
     // What is behind the log's start is in a snapshot; that it is what was committed, its last entry shows.
-    for (let place = Math.max(from, log.snapshotIndex - 1); place < this.committed.length; place++) {
+    for (let position = Math.max(from, log.snapshotIndex - 1); position < this.committed.length; position++) {
       // A node may be elected late, in a term that others have left behind: it can't know what they did since.
-      if ((this.committedIn[place] ?? 0) > core.term) continue;
-      if (log.termAt(place + 1) === this.committed[place]) continue;
-      fail(`leader completeness: ${core.id} leads in term ${core.term} without ${place + 1}@${this.committed[place]}`);
+      if ((this.committedIn[position] ?? 0) > core.term) continue;
+      if (log.termAt(position + 1) === this.committed[position]) continue;
+      fail(
+        `leader completeness: ${core.id} leads in term ${core.term} without ${position + 1}@${this.committed[position]}`,
+      );
     }
   }
 
@@ -243,9 +245,9 @@ export class ClusterChecks {
   }
 
   private checkRead(node: CheckedNode, id: number, index: number): void {
-    const floor = this.readFloors.get(id) ?? 0;
-    if (index < floor)
-      fail(`stale read: node ${node.id} may serve read #${id} at ${index}; ${floor} was committed before`);
+    const minIndex = this.minReadIndexes.get(id) ?? 0;
+    if (index < minIndex)
+      fail(`stale read: node ${node.id} may serve read #${id} at ${index}; ${minIndex} was committed before`);
     if (index > this.committed.length)
       fail(`node ${node.id} may serve read #${id} at ${index}, which no node has committed`);
   }

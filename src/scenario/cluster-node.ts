@@ -27,9 +27,9 @@ export interface ClusterNode extends CheckedNode {
   saving: StoredSnapshot | null;
   transfer: Transfer | null;
   /** It is to remember that it is a member now: that is on its way to the disk, or there and the core has not heard. */
-  remembering: 'pending' | 'durable' | null;
+  recoveryWrite: 'pending' | 'durable' | null;
   /** Reads that were answered, newest last: the index, or -1 for a refusal. */
-  readonly answers: Map<number, number>;
+  readonly readResults: Map<number, number>;
 }
 
 /** A snapshot on its way to a node. */
@@ -51,8 +51,8 @@ export function makeNode(id: NodeId, initial: Configuration): ClusterNode {
     readBacks: [],
     saving: null,
     transfer: null,
-    remembering: null,
-    answers: new Map(),
+    recoveryWrite: null,
+    readResults: new Map(),
     get core() {
       return this.raft?.core ?? null;
     },
@@ -66,12 +66,12 @@ export function batchOf(payload: string): Buffer {
   return bytes;
 }
 
-const OF_LEADERS: ReadonlySet<Message['kind']> = new Set(['append', 'heartbeat', 'commit', 'snapshotOffer']);
+const LEADER_MESSAGE_KINDS: ReadonlySet<Message['kind']> = new Set(['append', 'heartbeat', 'commit', 'snapshotOffer']);
 
 /**
  * What the `PeerGuard` of a replica refuses before its core sees it: a node stays with the leader of its term that it
  * heard first. There is no second one, unless the code was changed.
  */
-export function isOfSecondLeader({ term, leader }: Core, { kind, term: itsTerm, from }: Message): boolean {
-  return OF_LEADERS.has(kind) && itsTerm === term && leader !== NO_NODE && leader !== from;
+export function isFromSecondLeader({ term, leader }: Core, { kind, term: itsTerm, from }: Message): boolean {
+  return LEADER_MESSAGE_KINDS.has(kind) && itsTerm === term && leader !== NO_NODE && leader !== from;
 }

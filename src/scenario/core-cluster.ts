@@ -15,7 +15,7 @@ import type {
   NodeId,
 } from '../raft/state/types.ts';
 import { ClusterChecks } from './cluster-checks.ts';
-import { batchOf, type ClusterNode, isOfSecondLeader, makeNode, type Transfer } from './cluster-node.ts';
+import { batchOf, type ClusterNode, isFromSecondLeader, makeNode, type Transfer } from './cluster-node.ts';
 import { describeInput, describeMessage } from './describe.ts';
 import type { SimulatedDisk, StoredSnapshot } from './simulated-disk.ts';
 
@@ -54,7 +54,7 @@ export class CoreCluster {
   /** Directions in which messages are lost, as "from->to". */
   readonly partitions = new Set<string>();
   /** Links that are down lose what is sent over them, too. */
-  lostOnLink: (from: NodeId, to: NodeId) => boolean = () => false;
+  isDisconnected: (from: NodeId, to: NodeId) => boolean = () => false;
   private readonly options: ClusterOptions;
   private lastReadId = 0;
   private lastDirectoryId = 0;
@@ -116,9 +116,9 @@ export class CoreCluster {
   }
 
   /** The disk of `id`, which does not run, gives way to one that it had before. */
-  putBack(id: NodeId, ghost: SimulatedDisk): void {
+  restoreDisk(id: NodeId, lostDisk: SimulatedDisk): void {
     const node = this.node(id);
-    node.disk.putBack(ghost);
+    node.disk.restore(lostDisk);
     this.wire = this.wire.filter(({ from, to }) => from !== id && to !== id);
     this.options.trace?.(`${id} has its old disk back, of directory ${node.disk.directoryId}`);
   }
@@ -137,7 +137,7 @@ export class CoreCluster {
     node.readBacks = [];
     node.saving = null;
     node.transfer = null;
-    node.remembering = null;
+    node.recoveryWrite = null;
     node.disk.crash(recordsKept);
     this.options.trace?.(`${id} crashes, its disk holds the log up to ${node.disk.lastIndex}`);
   }
@@ -146,14 +146,14 @@ export class CoreCluster {
     const node = this.node(id);
     if (node.raft === null) return null;
     this.options.trace?.(`${id} ${describeInput(input)}`);
-    if (input.kind === 'receive' && isOfSecondLeader(node.raft.core, input.message)) {
+    if (input.kind === 'receive' && isFromSecondLeader(node.raft.core, input.message)) {
       this.options.trace?.(`  refuses it, because node ${node.raft.core.leader} leads in term ${input.message.term}`);
       return null;
     }
-    return this.carryOut(node, node.raft, input);
+    return this.runStep(node, node.raft, input);
   }
 
-  private carryOut(node: ClusterNode, raft: Raft, input: Input): Effects | null {
+  private runStep(node: ClusterNode, raft: Raft, input: Input): Effects | null {
     const before = summarize(raft.core);
     const effects = this.verify(() => raft.step(input), `node ${node.id} ends: `);
     if (effects === undefined) {
@@ -170,13 +170,13 @@ export class CoreCluster {
     this.verify(() => this.checks.afterStep(node, raft.core, before, effects));
     if (input.kind === 'lifecycle')
       Object.assign(node.disk, { lifecycle: input.lifecycle, directoryId: input.directoryId });
-    if (effects.recovered) node.remembering = 'pending';
-    this.refuseRemoved();
+    if (effects.recovered) node.recoveryWrite = 'pending';
+    this.detectRemovedNodes();
     for (const message of node.disk.submit(effects)) this.send(node, message);
     for (const message of effects.sendNow) this.send(node, message);
     node.readBacks.push(...effects.readBacks);
-    for (const read of effects.reads) node.answers.set(read.id, read.index);
-    for (const read of effects.readsRejected) node.answers.set(read, -1);
+    for (const read of effects.reads) node.readResults.set(read.id, read.index);
+    for (const read of effects.readsRejected) node.readResults.set(read, -1);
     // A transfer that has begun goes to its end, whatever else is offered meanwhile.
     const { wantSnapshot } = effects;
     if (wantSnapshot !== null && (node.transfer?.source ?? null) === null) {
@@ -185,13 +185,13 @@ export class CoreCluster {
   }
 
   /** Returns undefined if `check` failed and the cluster is to go on. */
-  private verify<T>(check: () => T, whose = ''): T | undefined {
+  private verify<T>(check: () => T, prefix = ''): T | undefined {
     const { onViolation } = this.options;
     try {
       return check();
     } catch (error) {
       if (onViolation === undefined) throw error;
-      onViolation(`${whose}${error instanceof Error ? error.message : String(error)}`);
+      onViolation(`${prefix}${error instanceof Error ? error.message : String(error)}`);
       return undefined;
     }
   }
@@ -206,14 +206,14 @@ export class CoreCluster {
   /** Asks `id` for a read; the answer comes into the node's `answers` under the number returned. */
   read(id: NodeId): number {
     const readId = ++this.lastReadId;
-    this.checks.readAsked(readId);
+    this.checks.recordReadRequest(readId);
     this.step(id, { kind: 'read', id: readId });
     return readId;
   }
 
   /** Takes the message at `place` off the wire and hands it to its receiver. */
-  deliver(place: number): void {
-    const [message] = this.wire.splice(place, 1);
+  deliver(position: number): void {
+    const [message] = this.wire.splice(position, 1);
     if (message !== undefined) this.step(message.to, { kind: 'receive', message });
   }
 
@@ -233,7 +233,7 @@ export class CoreCluster {
     // Printed first, because the messages leave for this reason.
     this.options.trace?.(`${id} ${describeInput(input)}`);
     for (const message of write.messages) this.send(node, message);
-    if (node.raft !== null) this.carryOut(node, node.raft, input);
+    if (node.raft !== null) this.runStep(node, node.raft, input);
     return true;
   }
 
@@ -256,11 +256,11 @@ export class CoreCluster {
   }
 
   /** That `id` is a member now gets one step on: it is durable, its core hears of it. False if nothing moves. */
-  remember(id: NodeId): boolean {
+  advanceRecovery(id: NodeId): boolean {
     const node = this.node(id);
-    const { remembering, disk } = node;
+    const { recoveryWrite: remembering, disk } = node;
     if (remembering === null) return false;
-    node.remembering = remembering === 'pending' ? 'durable' : null;
+    node.recoveryWrite = remembering === 'pending' ? 'durable' : null;
     if (remembering === 'pending') disk.lifecycle = 'normal';
     else this.step(id, { kind: 'lifecycle', lifecycle: 'normal', directoryId: disk.directoryId });
     return true;
@@ -272,14 +272,14 @@ export class CoreCluster {
     const log = node.raft?.core.log;
     if (log === undefined || log.appliedIndex === log.commitIndex) return false;
     for (let index = log.appliedIndex + 1; index <= log.commitIndex; index++) {
-      this.verify(() => this.checks.applied(node, this.entryAt(node, index)));
+      this.verify(() => this.checks.checkApplied(node, this.entryAt(node, index)));
     }
     this.step(id, { kind: 'applied', index: log.commitIndex });
     return true;
   }
 
   /** A snapshot of all that `id` has applied begins to be written, unless it is no news. */
-  beginSnapshot(id: NodeId): boolean {
+  startSnapshot(id: NodeId): boolean {
     const node = this.node(id);
     const { core } = node;
     if (core === null || node.saving !== null) return false;
@@ -293,19 +293,19 @@ export class CoreCluster {
   }
 
   /** The snapshot that `id` is writing becomes durable, and its core may hear of it. */
-  finishSnapshot(id: NodeId, isTold = true): boolean {
+  finishSnapshot(id: NodeId, notifiesCore = true): boolean {
     const node = this.node(id);
     const { saving } = node;
     if (saving === null) return false;
     node.saving = null;
     this.store(node, saving);
-    if (isTold) this.step(id, { kind: 'snapshotStored', index: saving.index, term: saving.term });
+    if (notifiesCore) this.step(id, { kind: 'snapshotStored', index: saving.index, term: saving.term });
     return true;
   }
 
   /** `id` takes a snapshot and lets its log go up to `index`. */
   snapshot(id: NodeId, compactTo = 0): void {
-    this.beginSnapshot(id);
+    this.startSnapshot(id);
     this.finishSnapshot(id);
     this.compact(id, compactTo);
   }
@@ -318,11 +318,11 @@ export class CoreCluster {
   }
 
   /** The transfer to `id` goes one step on: it begins, is all here, is told. False if nothing moves. */
-  moveTransfer(id: NodeId): boolean {
+  advanceTransfer(id: NodeId): boolean {
     const node = this.node(id);
     const { transfer } = node;
     if (transfer === null || node.core === null) return false;
-    if (transfer.source === null) return this.beginTransfer(node, transfer);
+    if (transfer.source === null) return this.startTransfer(node, transfer);
     if (!transfer.stored) {
       transfer.stored = true;
       this.store(node, transfer.source);
@@ -333,7 +333,7 @@ export class CoreCluster {
     return true;
   }
 
-  private beginTransfer(node: ClusterNode, transfer: Transfer): boolean {
+  private startTransfer(node: ClusterNode, transfer: Transfer): boolean {
     const { from, index, term } = transfer;
     const sender = this.node(from);
     if (sender.core === null || this.isLost(from, node.id) || this.isLost(node.id, from)) {
@@ -353,7 +353,7 @@ export class CoreCluster {
 
   private store(node: ClusterNode, snapshot: StoredSnapshot): void {
     this.options.trace?.(`${node.id} has the snapshot of ${snapshot.index}@${snapshot.term} on disk`);
-    this.verify(() => this.checks.snapshotStored(node, snapshot));
+    this.verify(() => this.checks.checkSnapshot(node, snapshot));
     node.disk.storeSnapshot(snapshot);
   }
 
@@ -368,7 +368,7 @@ export class CoreCluster {
    * Refuses the links of removed nodes, as the transport does: a node learns of its removal when a majority of the
    * voters that it knows refuse it.
    */
-  private refuseRemoved(): void {
+  private detectRemovedNodes(): void {
     for (const node of this.nodes.values()) {
       const { id, core } = node;
       if (core === null || node.isRemoved) continue;
@@ -386,7 +386,7 @@ export class CoreCluster {
   }
 
   private send(node: ClusterNode, message: Message): void {
-    this.verify(() => this.checks.released(message, node.disk));
+    this.verify(() => this.checks.checkSent(message, node.disk));
     const { from, to } = message;
     const lost = this.isLost(from, to);
     this.options.trace?.(`  ${describeMessage(message)}${lost ? ' (lost)' : ''}`);
@@ -394,6 +394,6 @@ export class CoreCluster {
   }
 
   private isLost(from: NodeId, to: NodeId): boolean {
-    return !this.nodes.has(to) || this.partitions.has(`${from}->${to}`) || this.lostOnLink(from, to);
+    return !this.nodes.has(to) || this.partitions.has(`${from}->${to}`) || this.isDisconnected(from, to);
   }
 }

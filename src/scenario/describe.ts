@@ -18,16 +18,16 @@ function details(message: Message): string {
       return `, log ends at ${message.lastIndex}@${message.lastTerm}${message.transfer ? ', handed over' : ''}`;
     case 'preVoteReply':
     case 'voteReply':
-      return `${message.granted ? ', granted' : ', rejected'}${withoutRights(message)}`;
+      return `${message.granted ? ', granted' : ', rejected'}${describeSender(message)}`;
     case 'append':
       return `, after ${message.prevIndex}@${message.prevTerm} [${describeEntries(message.entries)}] commit ${message.commitIndex}`;
     case 'appendReply':
-      if (message.success) return `, accept ${message.index}${withoutRights(message)}`;
-      return `, reject ${message.index}, hint ${message.hintIndex}@${message.hintTerm}${withoutRights(message)}`;
+      if (message.success) return `, accept ${message.index}${describeSender(message)}`;
+      return `, reject ${message.index}, hint ${message.hintIndex}@${message.hintTerm}${describeSender(message)}`;
     case 'heartbeat':
       return `, round ${message.round} commit ${message.commitIndex}`;
     case 'heartbeatReply':
-      return `, round ${message.round}${withoutRights(message)}`;
+      return `, round ${message.round}${describeSender(message)}`;
     case 'commit':
       return `, commit ${message.commitIndex} if ${message.index}@${message.indexTerm} matches`;
     case 'timeoutNow':
@@ -35,7 +35,7 @@ function details(message: Message): string {
     case 'snapshotOffer':
       return `, of ${message.snapshotIndex}@${message.snapshotTerm}`;
     case 'readIndex':
-      return `, read #${message.id}${withoutRights(message)}`;
+      return `, read #${message.id}${describeSender(message)}`;
     case 'recovering':
       return `, directory ${message.directoryId}`;
     case 'readIndexReply':
@@ -43,7 +43,7 @@ function details(message: Message): string {
   }
 }
 
-function withoutRights(message: Extract<Message, { readonly withoutRights: boolean }>): string {
+function describeSender(message: Extract<Message, { readonly withoutRights: boolean }>): string {
   const directoryId = message.directoryId === 0 ? '' : `, directory ${message.directoryId}`;
   const diskFull = 'diskFull' in message && message.diskFull ? ', disk full' : '';
   return `${directoryId}${message.withoutRights ? ', without rights' : ''}${diskFull}`;

@@ -41,7 +41,7 @@ export class SimulatedDisk {
   lifecycle: LifecycleStatus = 'normal';
   directoryId = 0;
   /** Disks that this node had before, and lost, as they were then. What they vouched for, they had. */
-  readonly ghosts: SimulatedDisk[] = [];
+  readonly lostDisks: SimulatedDisk[] = [];
   hardState: HardState = { term: 0, vote: NO_NODE, commitIndex: 0 };
   /** The entry before the first of `entries`. */
   start: SnapshotMark = { index: 0, term: 0 };
@@ -85,23 +85,23 @@ export class SimulatedDisk {
 
   /** Everything is lost, and a new directory begins. */
   wipe(directoryId: number, lifecycle: 'uninitialized' | 'recovering'): void {
-    const ghosts = [...this.ghosts, this.copy()];
-    Object.assign(this, new SimulatedDisk(), { ghosts, directoryId, lifecycle });
+    const lostDisks = [...this.lostDisks, this.copy()];
+    Object.assign(this, new SimulatedDisk(), { lostDisks, directoryId, lifecycle });
   }
 
   private copy(): SimulatedDisk {
-    return Object.assign(new SimulatedDisk(), this, { entries: [...this.entries], ghosts: [] });
+    return Object.assign(new SimulatedDisk(), this, { entries: [...this.entries], lostDisks: [] });
   }
 
   /** One that was lost takes the place of this one, which is lost now. */
-  putBack(ghost: SimulatedDisk): void {
-    const ghosts = [...this.ghosts.filter((each) => each !== ghost), this.copy()];
-    Object.assign(this, ghost, { entries: [...ghost.entries], ghosts, pending: [], completed: [] });
+  restore(lostDisk: SimulatedDisk): void {
+    const lostDisks = [...this.lostDisks.filter((each) => each !== lostDisk), this.copy()];
+    Object.assign(this, lostDisk, { entries: [...lostDisk.entries], lostDisks, pending: [], completed: [] });
   }
 
   /** The disk that speaks for `directoryId`, with its rights: this one, or one that was lost since. */
   ofDirectory(directoryId: number): SimulatedDisk | undefined {
-    return [...this.ghosts, this].find((disk) => disk.directoryId === directoryId && disk.lifecycle === 'normal');
+    return [...this.lostDisks, this].find((disk) => disk.directoryId === directoryId && disk.lifecycle === 'normal');
   }
 
   storeSnapshot(snapshot: StoredSnapshot): void {
@@ -183,14 +183,14 @@ export class SimulatedDisk {
   }
 
   private put(write: DiskWrite, recordsMax: number): void {
-    let room = recordsMax;
-    if (write.start !== null && room-- > 0) {
+    let recordsLeft = recordsMax;
+    if (write.start !== null && recordsLeft-- > 0) {
       this.start = { index: write.start.index, term: write.start.term };
       this.entries.length = 0;
     }
-    if (write.hardState !== null && room-- > 0) this.hardState = write.hardState;
+    if (write.hardState !== null && recordsLeft-- > 0) this.hardState = write.hardState;
     for (const entry of write.entries) {
-      if (room-- <= 0) return;
+      if (recordsLeft-- <= 0) return;
       this.entries.length = entry.index - 1 - this.start.index;
       this.entries.push(entry);
     }

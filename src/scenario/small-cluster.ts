@@ -45,7 +45,7 @@ export function stabilize(
     if (rounds++ > STABILIZE_ROUNDS_MAX) throw new Error('the cluster never comes to rest');
     for (const id of cluster.nodes.keys()) {
       if (diskWorks(id) && cluster.flushDisk(id)) moved = true;
-      while (cluster.serveReadBack(id) || cluster.moveTransfer(id) || cluster.remember(id)) moved = true;
+      while (cluster.serveReadBack(id) || cluster.advanceTransfer(id) || cluster.advanceRecovery(id)) moved = true;
     }
     cluster.wire = cluster.wire.filter((message) => !isLost(message));
     if (cluster.wire.length > 0) moved = true;

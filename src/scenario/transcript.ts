@@ -12,7 +12,7 @@ import { truncatedFrom } from './truncation.ts';
 const ADDRESS = { host: 'new.example', clientPort: 1, peerPort: 2, adminPort: 3 };
 
 /** Of these commands only what changed is told, and not each message. */
-const TELLS_RESULTS = ['stabilize', 'tick', 'campaign', 'elect'];
+const SUMMARIZED_COMMANDS = ['stabilize', 'tick', 'campaign', 'elect'];
 
 /**
  * Carries out the commands of a transcript (`blocks.ts`), and tells what comes of them. Nothing happens by itself:
@@ -54,11 +54,11 @@ export class Transcript {
   cluster: CoreCluster;
   private lines: string[] = [];
   /** Whether steps are told in full, or only what came of them. */
-  private tellsAll = true;
+  private isVerbose = true;
   private copies: Message[] = [];
   readonly stalled = new Set<NodeId>();
   /** Promises that were broken already: a lasting fault would be told with each step. */
-  private readonly broken = new Set<string>();
+  private readonly reportedViolations = new Set<string>();
 
   constructor() {
     this.cluster = this.build(['1']);
@@ -68,7 +68,7 @@ export class Transcript {
   run(line: string): string[] {
     this.lines = [];
     const [command = '', ...args] = line.trim().split(/\s+/);
-    this.tellsAll = !TELLS_RESULTS.includes(command);
+    this.isVerbose = !SUMMARIZED_COMMANDS.includes(command);
     const show = this.commands[command];
     if (show === undefined) throw new Error(`there is no command ${command}`);
     show(args);
@@ -83,13 +83,13 @@ export class Transcript {
     campaign: ([id]) => this.campaign(numberOf(id)),
     elect: ([id]) => {
       this.campaign(numberOf(id));
-      this.decide();
+      this.finishElection();
     },
     tick: ([id, times]) => {
       for (const each of this.running(id)) tick(this.cluster, each, times === undefined ? 1 : numberOf(times));
     },
     propose: ([id, ...payloads]) => {
-      if (!this.cluster.propose(numberOf(id), ...payloads)) this.say('  rejects the proposal');
+      if (!this.cluster.propose(numberOf(id), ...payloads)) this.print('  rejects the proposal');
     },
     read: ([id]) => void this.cluster.read(numberOf(id)),
     transfer: ([id, to]) =>
@@ -98,16 +98,16 @@ export class Transcript {
         to: Number(to ?? NO_NODE),
         reason: 'requested',
       }),
-    deliver: (args) => this.receive(this.take(this.chosen(args))),
+    deliver: (args) => this.receive(this.removeFromWire(this.selected(args))),
     drop: (args) => {
-      const lost = this.take(this.chosen(args));
-      if (args.length === 0 && lost.length > 0) this.say('lost: all that was under way');
-      else for (const message of lost) this.say(`lost: ${describeMessage(message)}`);
+      const lost = this.removeFromWire(this.selected(args));
+      if (args.length === 0 && lost.length > 0) this.print('lost: all that was under way');
+      else for (const message of lost) this.print(`lost: ${describeMessage(message)}`);
     },
     copy: (args) => {
-      const chosen = this.chosen(args);
-      for (const message of chosen) this.say(`copied: ${describeMessage(message)}`);
-      this.copies.push(...chosen);
+      const selected = this.selected(args);
+      for (const message of selected) this.print(`copied: ${describeMessage(message)}`);
+      this.copies.push(...selected);
     },
     late: () => this.receive(this.copies.splice(0)),
     'ask-vote': ([direction = '', option = '']) => {
@@ -128,9 +128,9 @@ export class Transcript {
     disk: ([id]) => void this.cluster.flushDisk(numberOf(id)),
     stall: ([id]) => void this.stalled.add(numberOf(id)),
     unstall: ([id]) => void this.stalled.delete(numberOf(id)),
-    crash: ([id]) => this.cluster.crash(this.oneThat('runs', id)),
-    restart: ([id]) => this.cluster.start(this.oneThat('is down', id)),
-    wipe: ([id]) => this.cluster.wipe(this.oneThat('is down', id)),
+    crash: ([id]) => this.cluster.crash(this.requireNode('runs', id)),
+    restart: ([id]) => this.cluster.start(this.requireNode('is down', id)),
+    wipe: ([id]) => this.cluster.wipe(this.requireNode('is down', id)),
     add: ([leader, id, ...rest]) => {
       const replaces = optionOf(rest, 'replaces', NO_NODE);
       this.change(leader, { op: 'add', id: numberOf(id), address: ADDRESS, joins: rest.includes('joins'), replaces });
@@ -139,36 +139,36 @@ export class Transcript {
     promote: ([leader, id]) => this.change(leader, { op: 'promote', id: numberOf(id) }),
     members: () => {
       for (const { id, core } of this.cluster.nodes.values()) {
-        if (core === null) this.say(`${id} is down`);
+        if (core === null) this.print(`${id} is down`);
         else
-          this.say(
+          this.print(
             `${id} ${core.rights.lifecycle}${core.rights.isSuperseded ? ' without rights' : ''}: ${describeConfiguration(core.configurations.current)}`,
           );
       }
     },
-    'link-lost': (args) => this.noticeLink('linkLost', args),
-    'link-up': (args) => this.noticeLink('linkUp', args),
+    'link-lost': (args) => this.notifyConnection('linkLost', args),
+    'link-up': (args) => this.notifyConnection('linkUp', args),
     snapshot: ([id, upTo]) => {
       this.cluster.apply(numberOf(id));
       this.cluster.snapshot(numberOf(id), Number(upTo ?? 0));
     },
     fetch: ([id]) => {
-      if (!this.cluster.moveTransfer(numberOf(id))) this.say('nothing to fetch');
+      if (!this.cluster.advanceTransfer(numberOf(id))) this.print('nothing to fetch');
     },
     stalled: ([id, peer]) => void this.cluster.step(numberOf(id), { kind: 'snapshotStalled', peer: numberOf(peer) }),
     stabilize: () => stabilize(this.cluster, undefined, (id) => !this.stalled.has(id)),
     state: () => {
-      for (const node of this.cluster.nodes.values()) this.say(stateOf(node));
+      for (const node of this.cluster.nodes.values()) this.print(stateOf(node));
     },
     log: ([id]) => {
       const node = this.cluster.node(numberOf(id));
       const { snapshotIndex = 0, lastIndex = 0 } = node.core?.log ?? {};
       const indexes = Array.from({ length: lastIndex - snapshotIndex }, (_, i) => snapshotIndex + i + 1);
       const entries = indexes.map((index) => this.cluster.entryAt(node, index));
-      this.say(node.core === null ? stateOf(node) : describeEntries(entries) || 'no entries');
+      this.print(node.core === null ? stateOf(node) : describeEntries(entries) || 'no entries');
     },
     wire: () => {
-      for (const message of this.cluster.wire) this.say(describeMessage(message));
+      for (const message of this.cluster.wire) this.print(describeMessage(message));
     },
   };
 
@@ -179,21 +179,21 @@ export class Transcript {
     const appendBytesMax = optionOf(args, 'append-bytes', 1000);
     this.stalled.clear();
     this.copies = [];
-    this.tellsAll = false;
+    this.isVerbose = false;
     return smallCluster(configurationWith({ voters, learners }), {
       appendBytesMax,
       newcomers,
       trace: (line) => {
-        if (this.tellsAll) this.say(line);
+        if (this.isVerbose) this.print(line);
       },
-      observe: (core, before, effects) => this.tell(core, before, effects),
+      observe: (core, before, effects) => this.report(core, before, effects),
       onViolation: (violation) => {
         // The numbers behind a core's own promise are for whoever looks for a fault in the code.
         const what = violation.replace(/(broke its promise [^:]+):.*/, '$1');
         // Each node may break the same one.
-        const promise = what.replace(/: .*/, '').replaceAll(/\d+/g, '');
-        if (!this.broken.has(promise)) this.say(`!! ${what}`);
-        this.broken.add(promise);
+        const invariant = what.replace(/: .*/, '').replaceAll(/\d+/g, '');
+        if (!this.reportedViolations.has(invariant)) this.print(`!! ${what}`);
+        this.reportedViolations.add(invariant);
       },
     });
   }
@@ -202,7 +202,7 @@ export class Transcript {
     const terms = rest.filter((word) => !word.includes('=')).map(numberOf);
     const term = optionOf(rest, 'term', terms.at(-1) ?? 0);
     const { disk } = this.cluster.node(numberOf(id));
-    this.tellsAll = false;
+    this.isVerbose = false;
     this.cluster.crash(numberOf(id));
     disk.entries.length = 0;
     for (const [i, entryTerm] of terms.entries()) {
@@ -212,13 +212,13 @@ export class Transcript {
     this.cluster.start(numberOf(id));
   }
 
-  private noticeLink(kind: 'linkLost' | 'linkUp', [id, peer]: readonly string[]): void {
+  private notifyConnection(kind: 'linkLost' | 'linkUp', [id, peer]: readonly string[]): void {
     for (const each of this.running(id, numberOf(peer))) this.cluster.step(each, { kind, peer: numberOf(peer) });
   }
 
   private change(leader: string | undefined, change: MemberChange): void {
     const outcome = this.cluster.change(numberOf(leader), change);
-    if (outcome !== undefined && outcome.refusal !== null) this.say(`  refused, ${outcome.refusal}: ${outcome.text}`);
+    if (outcome !== undefined && outcome.refusal !== null) this.print(`  refused, ${outcome.refusal}: ${outcome.text}`);
   }
 
   private campaign(id: NodeId): void {
@@ -232,21 +232,21 @@ export class Transcript {
   }
 
   /** Votes arrive and disks finish; all other messages stay under way. */
-  private decide(): void {
+  private finishElection(): void {
     for (let moved = true; moved; ) {
       moved = false;
       for (const id of this.cluster.nodes.keys()) if (!this.stalled.has(id) && this.cluster.flushDisk(id)) moved = true;
-      const votes = this.take(this.cluster.wire.filter(({ kind }) => /vote/i.test(kind)));
+      const votes = this.removeFromWire(this.cluster.wire.filter(({ kind }) => /vote/i.test(kind)));
       if (votes.length > 0) moved = true;
       this.receive(votes);
     }
   }
 
   /** The node of that id, if it is so. */
-  private oneThat(is: 'runs' | 'is down', id: string | undefined): NodeId {
+  private requireNode(is: 'runs' | 'is down', id: string | undefined): NodeId {
     const node = this.cluster.node(numberOf(id));
-    const isSo = node.core === null ? 'is down' : 'runs';
-    if (isSo !== is) throw new Error(`node ${node.id} ${isSo}`);
+    const actual = node.core === null ? 'is down' : 'runs';
+    if (actual !== is) throw new Error(`node ${node.id} ${actual}`);
     return node.id;
   }
 
@@ -259,7 +259,7 @@ export class Transcript {
   }
 
   /** Takes messages off the wire. */
-  private take(messages: readonly Message[]): readonly Message[] {
+  private removeFromWire(messages: readonly Message[]): readonly Message[] {
     this.cluster.wire = this.cluster.wire.filter((message) => !messages.includes(message));
     return messages;
   }
@@ -269,12 +269,12 @@ export class Transcript {
   }
 
   /** The messages on the wire that `[FROM->TO] [KIND] [NTH]` means: one at least. */
-  private chosen(args: readonly string[]): Message[] {
+  private selected(args: readonly string[]): Message[] {
     const nth = args.find((arg) => /^\d+$/.test(arg));
     const all = this.cluster.wire.filter(matcherOf(args.filter((arg) => arg !== nth)));
-    const chosen = nth === undefined ? all : all.slice(Number(nth) - 1, Number(nth));
-    if (chosen.length === 0) throw new Error('there is no such message under way');
-    return chosen;
+    const selected = nth === undefined ? all : all.slice(Number(nth) - 1, Number(nth));
+    if (selected.length === 0) throw new Error('there is no such message under way');
+    return selected;
   }
 
   private partition(what: string): void {
@@ -291,41 +291,42 @@ export class Transcript {
   }
 
   /** What one step changed. */
-  private tell(core: Core, before: CoreSummary, effects: Effects): void {
-    const tell = (what: string) => this.say(this.tellsAll ? `  ${what}` : `${core.id} ${what}`);
+  private report(core: Core, before: CoreSummary, effects: Effects): void {
+    const report = (what: string) => this.print(this.isVerbose ? `  ${what}` : `${core.id} ${what}`);
     if (core.role !== before.role || (core.role !== 'follower' && core.term !== before.term)) {
-      tell(`is now ${core.role} of term ${core.term}`);
+      report(`is now ${core.role} of term ${core.term}`);
     }
     const { hardState, append, reads, readsRejected } = effects;
     const truncated = truncatedFrom(before, effects);
-    if (truncated !== 0) tell(`truncates its log from ${truncated} on`);
-    if (this.tellsAll && hardState !== null) {
-      tell(`writes term ${hardState.term}${hardState.vote === NO_NODE ? '' : `, vote for ${hardState.vote}`}`);
+    if (truncated !== 0) report(`truncates its log from ${truncated} on`);
+    if (this.isVerbose && hardState !== null) {
+      report(`writes term ${hardState.term}${hardState.vote === NO_NODE ? '' : `, vote for ${hardState.vote}`}`);
     }
-    if (this.tellsAll) for (const entry of append) tell(`writes ${describeEntry(entry)}`);
-    else for (const refusal of refusalsOf(effects)) tell(refusal);
+    if (this.isVerbose) for (const entry of append) report(`writes ${describeEntry(entry)}`);
+    else for (const refusal of rejectionsOf(effects)) report(refusal);
     const { wantSnapshot, install } = effects;
-    if (wantSnapshot !== null) tell(`wantSnapshot ${wantSnapshot.index}@${wantSnapshot.term}`);
+    if (wantSnapshot !== null) report(`wantSnapshot ${wantSnapshot.index}@${wantSnapshot.term}`);
     if (install !== null) {
-      tell(`installs snapshot ${install.index}@${install.term}${install.resetLog ? ', its log begins there' : ''}`);
+      report(`installs snapshot ${install.index}@${install.term}${install.resetLog ? ', its log begins there' : ''}`);
     }
     if (core.log.snapshotIndex !== before.snapshotIndex && install === null) {
-      tell(`compacts its log up to ${core.log.snapshotIndex}`);
+      report(`compacts its log up to ${core.log.snapshotIndex}`);
     }
-    if (core.log.commitIndex !== before.commitIndex) tell(`commits up to ${core.log.commitIndex}`);
-    for (const { id, index } of reads) tell(`may serve read #${id} once ${index} is applied`);
-    for (const id of readsRejected) tell(`rejects read #${id}`);
-    if (effects.configuration !== null) tell(`configuration in force: ${describeConfiguration(effects.configuration)}`);
-    if (effects.recovered) tell('recovered: the committed configuration names its directory');
+    if (core.log.commitIndex !== before.commitIndex) report(`commits up to ${core.log.commitIndex}`);
+    for (const { id, index } of reads) report(`may serve read #${id} once ${index} is applied`);
+    for (const id of readsRejected) report(`rejects read #${id}`);
+    if (effects.configuration !== null)
+      report(`configuration in force: ${describeConfiguration(effects.configuration)}`);
+    if (effects.recovered) report('recovered: the committed configuration names its directory');
   }
 
-  private say(line: string): void {
+  private print(line: string): void {
     this.lines.push(line);
   }
 }
 
 /** Otherwise an election that nobody wins would leave no trace among the results. */
-function refusalsOf({ sendNow, sendAfterPersist }: Effects): string[] {
+function rejectionsOf({ sendNow, sendAfterPersist }: Effects): string[] {
   return [...sendNow, ...sendAfterPersist].flatMap((message) =>
     'granted' in message && !message.granted
       ? [`rejects the ${message.kind.replace('Reply', '')} of ${message.to}`]
@@ -359,9 +360,9 @@ function numberOf(word: string | undefined): number {
 }
 
 /** `NAME=NUMBER` among the arguments. */
-function optionOf(args: readonly string[], name: string, otherwise: number): number {
+function optionOf(args: readonly string[], name: string, fallback: number): number {
   const option = args.find((arg) => arg.startsWith(`${name}=`));
-  return option === undefined ? otherwise : numberOf(option.slice(name.length + 1));
+  return option === undefined ? fallback : numberOf(option.slice(name.length + 1));
 }
 
 function matcherOf(args: readonly string[]): (message: Message) => boolean {

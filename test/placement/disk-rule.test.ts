@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { type DiskHealth, shouldLeave } from '../../src/placement/leader-placement.ts';
+import { type DiskHealth, shouldTransfer } from '../../src/placement/leader-placement.ts';
 import {
   coreOf,
   crash,
@@ -24,7 +24,7 @@ const stalledFor = (ticks: number, differing: Partial<DiskHealth> = {}): DiskHea
   behindTicks: ticks,
   isBacklogged: false,
   slowTicks: 0,
-  hasLeft: false,
+  hasTransferred: false,
   ...differing,
 });
 /** Entries wait for the disk, which completes one after the other. */
@@ -40,55 +40,55 @@ const healths = fc.record({
   behindTicks: fc.nat(20 * T),
   isBacklogged: fc.boolean(),
   slowTicks: fc.nat(20 * T),
-  hasLeft: fc.boolean(),
+  hasTransferred: fc.boolean(),
 });
 
 describe('a leader leaves its disk', () => {
   it('at once if that is full', () => {
-    expect(shouldLeave(stalledFor(0, { isFull: true, backlog: 0 }), T)).toBe(true);
+    expect(shouldTransfer(stalledFor(0, { isFull: true, backlog: 0 }), T)).toBe(true);
   });
 
   it('when that has been stalled for an election timeout', () => {
-    expect(shouldLeave(stalledFor(T), T)).toBe(false);
-    expect(shouldLeave(stalledFor(T + 1), T)).toBe(true);
+    expect(shouldTransfer(stalledFor(T), T)).toBe(false);
+    expect(shouldTransfer(stalledFor(T + 1), T)).toBe(true);
   });
 
   it('later if the others took long for the same entries', () => {
     const doneAfter = (othersTicks: number) => (ticks: number) =>
-      shouldLeave(stalledFor(ticks, { behindTicks: ticks - othersTicks }), T);
+      shouldTransfer(stalledFor(ticks, { behindTicks: ticks - othersTicks }), T);
     expect(doneAfter(2 * T)(5 * T)).toBe(false);
     expect(doneAfter(2 * T)(5 * T + 1)).toBe(true);
   });
 
   it('later if that took long for the last write, too', () => {
-    expect(shouldLeave(stalledFor(3 * T, { lastWriteTicks: T }), T)).toBe(false);
-    expect(shouldLeave(stalledFor(3 * T + 1, { lastWriteTicks: T }), T)).toBe(true);
+    expect(shouldTransfer(stalledFor(3 * T, { lastWriteTicks: T }), T)).toBe(false);
+    expect(shouldTransfer(stalledFor(3 * T + 1, { lastWriteTicks: T }), T)).toBe(true);
   });
 
   it('after ten election timeouts if that is slow, and as much waits for it as may', () => {
-    expect(shouldLeave(slowFor(10 * T), T)).toBe(false);
-    expect(shouldLeave(slowFor(10 * T + 1), T)).toBe(true);
-    expect(shouldLeave(slowFor(100 * T, { isBacklogged: false }), T)).toBe(false);
+    expect(shouldTransfer(slowFor(10 * T), T)).toBe(false);
+    expect(shouldTransfer(slowFor(10 * T + 1), T)).toBe(true);
+    expect(shouldTransfer(slowFor(100 * T, { isBacklogged: false }), T)).toBe(false);
   });
 
   it('when the others have been idle beside it for ten election timeouts more than not', () => {
-    expect(shouldLeave(slowFor(1, { slowTicks: 10 * T }), T)).toBe(false);
-    expect(shouldLeave(slowFor(1, { slowTicks: 10 * T + 1 }), T)).toBe(true);
+    expect(shouldTransfer(slowFor(1, { slowTicks: 10 * T }), T)).toBe(false);
+    expect(shouldTransfer(slowFor(1, { slowTicks: 10 * T + 1 }), T)).toBe(true);
   });
 
   it('after ten election timeouts if it has left it before', () => {
-    expect(shouldLeave(stalledFor(10 * T, { hasLeft: true }), T)).toBe(false);
-    expect(shouldLeave(stalledFor(10 * T + 1, { hasLeft: true }), T)).toBe(true);
+    expect(shouldTransfer(stalledFor(10 * T, { hasTransferred: true }), T)).toBe(false);
+    expect(shouldTransfer(stalledFor(10 * T + 1, { hasTransferred: true }), T)).toBe(true);
   });
 
   it('never if a quorum lacks half as much of the log, or more', () => {
     const isWorse = healths.filter(({ backlog, quorumBacklog }) => 2 * quorumBacklog >= backlog);
-    fc.assert(fc.property(isWorse, (health) => !shouldLeave(health, T)));
+    fc.assert(fc.property(isWorse, (health) => !shouldTransfer(health, T)));
   });
 
   it('never because of a moment: the others were ahead for at least half an election timeout', () => {
     const isBrief = healths.filter(({ behindTicks, slowTicks }) => 2 * behindTicks <= T && slowTicks <= 10 * T);
-    fc.assert(fc.property(isBrief, (health) => !shouldLeave(health, T)));
+    fc.assert(fc.property(isBrief, (health) => !shouldTransfer(health, T)));
   });
 });
 

@@ -49,7 +49,7 @@ function healed(): { cluster: CoreCluster; old: SimulatedDisk } {
   const { disk } = cluster.node(3);
   expect(cluster.node(1).core?.configurations.current.voters).toEqual([1, 2, 3]);
   expect(directoryIdOf(cluster, 3)).toBe(disk.directoryId);
-  const [old] = disk.ghosts;
+  const [old] = disk.lostDisks;
   if (old === undefined) throw new Error('no disk was lost');
   return { cluster, old };
 }
@@ -62,7 +62,7 @@ describe('an old disk that is put back after a newer directory has got its right
     expect(cluster.node(1).core?.log.commitIndex).toBe(cluster.node(1).core?.log.lastIndex);
     crash(cluster, 1);
     crash(cluster, 3);
-    cluster.putBack(3, old);
+    cluster.restoreDisk(3, old);
     restart(cluster, 3);
     run(cluster, [2, 3]);
     expect(cluster.leader()).toBeUndefined();
@@ -75,7 +75,7 @@ describe('an old disk that is put back after a newer directory has got its right
   it('catches up under the same leader, which forgets what it knew of the newer directory', () => {
     const { cluster, old } = healed();
     crash(cluster, 3);
-    cluster.putBack(3, old);
+    cluster.restoreDisk(3, old);
     restart(cluster, 3);
     run(cluster, [1, 2, 3]);
     expect(cluster.node(3).core?.log.lastIndex).toBe(cluster.node(1).core?.log.lastIndex);
@@ -93,7 +93,7 @@ describe('an old disk that is put back after a newer directory has got its right
     cluster.propose(2, 'newer');
     stabilize(cluster);
     cluster.crash(3);
-    cluster.putBack(3, old);
+    cluster.restoreDisk(3, old);
     cluster.partitions.clear();
     for (const peer of [1, 3]) cluster.partitions.add(`2->${peer}`).add(`${peer}->2`);
     cluster.start(3);
@@ -106,7 +106,7 @@ describe('an old disk that is put back after a newer directory has got its right
     expect(cluster.node(3).core?.leader).toBe(1);
     reads.push(cluster.read(3));
     stabilizeWithout(cluster, isLost);
-    expect(reads.map((read, i) => cluster.node(2 * i + 1).answers.get(read))).toEqual([undefined, undefined]);
+    expect(reads.map((read, i) => cluster.node(2 * i + 1).readResults.get(read))).toEqual([undefined, undefined]);
   });
 });
 
@@ -116,14 +116,14 @@ describe('a directory that a committed configuration names', () => {
     elect(cluster, 1);
     cluster.start(2);
     cluster.change(1, { op: 'add', id: 2, address: ADDRESS, joins: true, replaces: 0 });
-    cluster.remember = () => false;
+    cluster.advanceRecovery = () => false;
     restart(cluster, 2);
     run(cluster, [1, 2]);
-    expect(cluster.node(2).remembering).toBe('pending');
+    expect(cluster.node(2).recoveryWrite).toBe('pending');
     expect(cluster.node(2).core?.rights.lifecycle).toBe('recovering');
     expect(cluster.node(1).core?.configurations.current).toMatchObject({ voters: [1], learners: [2] });
     for (const id of [1, 2]) crash(cluster, id);
-    Reflect.deleteProperty(cluster, 'remember');
+    Reflect.deleteProperty(cluster, 'advanceRecovery');
     for (const id of [1, 2]) restart(cluster, id);
     run(cluster, [1, 2]);
     expect(cluster.leader()?.configurations.current).toMatchObject({ voters: [1, 2], votersOutgoing: [] });
@@ -140,7 +140,7 @@ describe('a directory that a committed configuration names', () => {
     elect(cluster, 1);
     cluster.crash(3);
     cluster.wipe(3);
-    cluster.remember = () => false;
+    cluster.advanceRecovery = () => false;
     restart(cluster, 3);
     run(cluster, [1, 2, 3]);
     expect(reports).toBe(1);

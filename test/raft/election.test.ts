@@ -33,7 +33,7 @@ describe('election', () => {
     tick(cluster, 4, ELECTION_TIMEOUT_TICKS);
     expect(cluster.node(4).core).toMatchObject({ role: 'follower', leader: 0 });
     const read = cluster.read(4);
-    expect(cluster.node(4).answers.get(read)).toBe(-1);
+    expect(cluster.node(4).readResults.get(read)).toBe(-1);
   });
 
   it('has a node that gives its vote stop asking for one', () => {

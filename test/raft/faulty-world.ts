@@ -5,7 +5,7 @@ import { configurationWith } from '../../src/scenario/configurations.ts';
 import { type ClusterOptions, CoreCluster } from '../../src/scenario/core-cluster.ts';
 import type { SimulatedDisk } from '../../src/scenario/simulated-disk.ts';
 import { Random, seededRandom } from '../support/random.ts';
-import { configurationsInForce, drawChange, mayRemove, survives } from './member-faults.ts';
+import { configurationsInForce, mayRemove, randomChange, survives } from './member-faults.ts';
 
 /**
  * A cluster to which everything happens that can: one random action at a time, each with a weight drawn from the seed.
@@ -66,13 +66,17 @@ export class FaultyWorld {
     removed: 0,
   };
   /** Reads that a leader was asked for on its own node, and has to answer unless it crashes. */
-  readonly owed: { readonly id: NodeId; readonly node: ClusterNode; readonly raft: unknown; readonly read: number }[] =
-    [];
+  readonly pendingReads: {
+    readonly id: NodeId;
+    readonly node: ClusterNode;
+    readonly raft: unknown;
+    readonly read: number;
+  }[] = [];
   private readonly trace: (line: string) => void;
   private readonly linksDown = new Set<string>();
   /** Link events that their node has not noticed yet. */
   private notices: { readonly at: NodeId; readonly peer: NodeId; readonly kind: 'linkLost' | 'linkUp' }[] = [];
-  private readonly past: Message[] = [];
+  private readonly pastMessages: Message[] = [];
   /** Links that deliver in order, as TCP does; else messages may overtake each other and come twice. */
   private readonly inOrder: boolean;
   /** Members may change, and disks be lost. */
@@ -114,11 +118,11 @@ export class FaultyWorld {
       ...(trace === undefined ? {} : { trace }),
     };
     this.cluster = new CoreCluster(options);
-    this.cluster.lostOnLink = (from, to) => this.linksDown.has(linkOf(from, to));
+    this.cluster.isDisconnected = (from, to) => this.linksDown.has(linkOf(from, to));
     this.inOrder = random.chance(0.4);
     this.duplicateChance = this.inOrder || random.chance(0.5) ? 0 : random.next() * 0.4;
     this.tickRates = new Map(this.ids.map((id) => [id, random.chance(0.7) ? 1 : 0.3 + random.next() * 2]));
-    this.actions = this.drawActions();
+    this.actions = this.generateActions();
     this.weight = this.actions.reduce((sum, [weight]) => sum + weight, 0);
   }
 
@@ -129,13 +133,13 @@ export class FaultyWorld {
       at -= weight;
       if (at >= 0) continue;
       act();
-      this.endRemoved();
+      this.stopRemoved();
       return;
     }
   }
 
   /** The process of a node that was removed ends by itself. */
-  endRemoved(): void {
+  stopRemoved(): void {
     for (const id of this.ids) {
       const { isRemoved, raft } = this.cluster.node(id);
       if (!isRemoved || raft === null) continue;
@@ -175,14 +179,14 @@ export class FaultyWorld {
     if (message === undefined || this.paused.has(message.to)) return;
     if (this.inOrder) place = cluster.wire.findIndex(({ from, to }) => from === message.from && to === message.to);
     if (random.chance(this.duplicateChance)) cluster.wire.push(message);
-    this.past.push(message);
-    if (this.past.length > PAST_MESSAGES_MAX) this.past.splice(random.below(PAST_MESSAGES_MAX), 1);
+    this.pastMessages.push(message);
+    if (this.pastMessages.length > PAST_MESSAGES_MAX) this.pastMessages.splice(random.below(PAST_MESSAGES_MAX), 1);
     cluster.deliver(place);
     if (cluster.wire.length > WIRE_MESSAGES_MAX) cluster.wire.splice(0, WIRE_MESSAGES_MAX / 2);
   }
 
   /** Who was told of its removal, and added again meanwhile, is started again by the operator. */
-  startAddedAgain(): void {
+  restartReadded(): void {
     const configuration = this.cluster.leader()?.configurations.current;
     for (const id of this.ids) {
       const { isRemoved, raft } = this.cluster.node(id);
@@ -201,7 +205,7 @@ export class FaultyWorld {
     const leader = this.someLeader();
     if (leader === undefined || this.paused.has(leader)) return;
     const { cluster, random } = this;
-    const change = drawChange(cluster, leader, random);
+    const change = randomChange(cluster, leader, random);
     if (change.op === 'remove' && !mayRemove(cluster, leader, change.id)) return;
     if (change.op === 'add' && cluster.node(change.id).raft === null) {
       if (random.chance(0.3)) this.loseDisk(change.id);
@@ -216,31 +220,31 @@ export class FaultyWorld {
     if (!survives(cluster, (other) => other !== id)) return;
     this.crash(id);
     cluster.wipe(id, random.chance(0.5) ? 'uninitialized' : 'recovering');
-    this.forgetPast(id);
+    this.dropPastMessages(id);
     this.counts.wipes++;
     if (random.chance(0.7)) this.start(id);
   }
 
   /** A disk that was lost is there again, just as it was: its volume had not been mounted. The present one is lost. */
-  private putBackDisk(id: NodeId, ghost: SimulatedDisk | undefined, starts = this.random.chance(0.8)): void {
+  private putBackDisk(id: NodeId, lostDisk: SimulatedDisk | undefined, starts = this.random.chance(0.8)): void {
     const { cluster } = this;
-    if (ghost === undefined || !survives(cluster, (other) => other !== id)) return;
+    if (lostDisk === undefined || !survives(cluster, (other) => other !== id)) return;
     this.crash(id);
-    cluster.putBack(id, ghost);
-    this.forgetPast(id);
+    cluster.restoreDisk(id, lostDisk);
+    this.dropPastMessages(id);
     this.counts.putBack++;
     if (starts) this.start(id);
   }
 
   private swapDisks(id: NodeId): void {
-    const { ghosts } = this.cluster.node(id).disk;
-    if (ghosts.length > 0) this.putBackDisk(id, this.random.pick(ghosts));
+    const { lostDisks } = this.cluster.node(id).disk;
+    if (lostDisks.length > 0) this.putBackDisk(id, this.random.pick(lostDisks));
   }
 
   /** Links carry nothing from one directory to another. */
-  private forgetPast(id: NodeId): void {
-    const kept = this.past.filter(({ from, to }) => from !== id && to !== id);
-    this.past.splice(0, this.past.length, ...kept);
+  private dropPastMessages(id: NodeId): void {
+    const kept = this.pastMessages.filter(({ from, to }) => from !== id && to !== id);
+    this.pastMessages.splice(0, this.pastMessages.length, ...kept);
   }
 
   /**
@@ -254,26 +258,26 @@ export class FaultyWorld {
     const others = voters.filter((id) => id !== leader && cluster.node(id).raft !== null && !this.paused.has(id));
     if (leader === undefined || others.length < 2 || this.paused.has(leader)) return;
     const swapped = random.pick(others);
-    const lost = cluster.node(swapped).disk.ghosts.length;
+    const lost = cluster.node(swapped).disk.lostDisks.length;
     cluster.partitions.clear();
     this.loseDisk(swapped);
-    if (cluster.node(swapped).disk.ghosts.length === lost) return;
+    if (cluster.node(swapped).disk.lostDisks.length === lost) return;
     if (cluster.node(swapped).raft === null) this.start(swapped);
     this.findCluster(swapped);
     this.runAmong(this.ids, 40);
     // The least that decides with it, and the rest, which decides with it, too.
     const helpers = others.filter((id) => id !== swapped).slice(0, Math.max(0, Math.ceil((voters.length - 3) / 2)));
     const rest = this.ids.filter((id) => id !== leader && id !== swapped && !helpers.includes(id));
-    const [old, ghost] = [[leader, ...helpers], cluster.node(swapped).disk.ghosts[lost]];
+    const [old, lostDisk] = [[leader, ...helpers], cluster.node(swapped).disk.lostDisks[lost]];
     if (random.chance(0.5)) {
       this.decideWith(swapped, old, rest);
-      this.putBackDisk(swapped, ghost, true);
+      this.putBackDisk(swapped, lostDisk, true);
       this.separate(old, [swapped, ...rest]);
       this.elect([swapped, ...rest], random.pick([swapped, ...rest]));
     } else {
       this.separate(old, [swapped, ...rest]);
       this.elect([swapped, ...rest], random.pick(rest));
-      this.putBackDisk(swapped, ghost, true);
+      this.putBackDisk(swapped, lostDisk, true);
       this.decideWith(swapped, old, rest);
     }
     this.read(swapped);
@@ -314,9 +318,9 @@ export class FaultyWorld {
       for (const id of side) {
         if (this.paused.has(id) || this.stalledDisks.has(id)) continue;
         this.serveReadBack(id);
-        this.moveTransfer(id);
+        this.advanceTransfer(id);
         this.cluster.apply(id);
-        this.cluster.remember(id);
+        this.cluster.advanceRecovery(id);
       }
     }
   }
@@ -380,57 +384,57 @@ export class FaultyWorld {
     const leads = raft.core.role === 'leader';
     const read = this.cluster.read(id);
     this.counts.reads++;
-    if (leads) this.owed.push({ id, node, raft, read });
+    if (leads) this.pendingReads.push({ id, node, raft, read });
     return read;
   }
 
-  private drawActions(): Action[] {
+  private generateActions(): Action[] {
     const { random } = this;
     const sometimes = (probability: number, weight: number) =>
       random.chance(probability) ? weight * (0.3 + random.next()) : 0;
     return [
       [50 + random.below(60), () => this.deliverOne()],
       [5 + random.below(40), () => this.tickSome()],
-      [15 + random.below(30), () => this.diskWork(this.anyone())],
+      [15 + random.below(30), () => this.diskWork(this.randomNode())],
       [3 + random.below(5), () => this.applySome()],
       [3, () => this.notice()],
       [sometimes(0.9, 6), () => this.propose()],
       [sometimes(0.8, 5), () => this.readSomewhere()],
       [sometimes(0.4, 4), () => this.drop()],
       [this.inOrder ? 0 : sometimes(0.6, 3), () => this.replay()],
-      [sometimes(0.6, 0.5), () => this.crash(this.anyone())],
+      [sometimes(0.6, 0.5), () => this.crash(this.randomNode())],
       [sometimes(0.9, 1.5), () => this.restart()],
-      [sometimes(0.5, 0.4), () => this.isolate(this.anyone(), 0.8)],
+      [sometimes(0.5, 0.4), () => this.isolate(this.randomNode(), 0.8)],
       [sometimes(0.5, 0.4), () => this.split()],
       [sometimes(0.5, 0.4), () => this.isolateLeader()],
       [sometimes(0.95, 2), () => this.heal()],
       [sometimes(0.5, 0.8), () => this.breakLink()],
-      [sometimes(0.95, 3), () => this.mendLink()],
-      [sometimes(0.4, 0.3), () => this.stalledDisks.add(this.anyone())],
-      [sometimes(0.95, 0.5), () => this.mendDisk()],
+      [sometimes(0.95, 3), () => this.repairLink()],
+      [sometimes(0.4, 0.3), () => this.stalledDisks.add(this.randomNode())],
+      [sometimes(0.95, 0.5), () => this.repairDisk()],
       [sometimes(0.5, 0.6), () => this.pause()],
       [sometimes(0.95, 0.6), () => this.resume()],
       [sometimes(0.4, 0.8), () => this.transfer()],
       [sometimes(0.3, 0.4), () => this.loseAllMessages()],
       [sometimes(0.5, 0.6), () => this.race()],
-      [sometimes(0.35, 4), () => this.reign()],
+      [sometimes(0.35, 4), () => this.electRivalLeader()],
       [this.changesMembers ? sometimes(0.8, 6) : 0, () => this.changeMembers()],
-      [this.changesMembers ? sometimes(0.6, 1) : 0, () => this.loseDisk(this.anyone())],
+      [this.changesMembers ? sometimes(0.6, 1) : 0, () => this.loseDisk(this.randomNode())],
       [this.changesMembers ? sometimes(0.5, 1) : 0, () => this.forget()],
-      [this.changesMembers ? sometimes(0.5, 1) : 0, () => this.swapDisks(this.anyone())],
+      [this.changesMembers ? sometimes(0.5, 1) : 0, () => this.swapDisks(this.randomNode())],
       [this.changesMembers ? sometimes(0.5, 4) : 0, () => this.swapBack()],
-      [this.changesMembers ? 1 : 0, () => this.findCluster(this.anyone())],
-      [2, () => this.rememberSome()],
-      [sometimes(0.2, 0.5), () => this.fillDisk(this.anyone())],
-      [sometimes(0.75, 4), () => this.snapshotWork(this.anyone())],
-      [sometimes(0.75, 4), () => this.compact(this.anyone())],
+      [this.changesMembers ? 1 : 0, () => this.findCluster(this.randomNode())],
+      [2, () => this.advanceSomeRecovery()],
+      [sometimes(0.2, 0.5), () => this.fillDisk(this.randomNode())],
+      [sometimes(0.75, 4), () => this.snapshotWork(this.randomNode())],
+      [sometimes(0.75, 4), () => this.compact(this.randomNode())],
       [sometimes(0.6, 3), () => this.overtake()],
-      [1 + random.below(20), () => this.moveTransfer(this.anyone())],
-      [sometimes(0.5, 2), () => this.loseTransfer(this.anyone())],
+      [1 + random.below(20), () => this.advanceTransfer(this.randomNode())],
+      [sometimes(0.5, 2), () => this.loseTransfer(this.randomNode())],
     ];
   }
 
-  private anyone(): NodeId {
+  private randomNode(): NodeId {
     return this.random.pick(this.ids);
   }
 
@@ -441,7 +445,7 @@ export class FaultyWorld {
   }
 
   private tickSome(): void {
-    if (this.random.chance(0.5)) this.tick(this.anyone());
+    if (this.random.chance(0.5)) this.tick(this.randomNode());
     else for (const id of this.ids) this.tick(id);
   }
 
@@ -472,12 +476,12 @@ export class FaultyWorld {
   private snapshotWork(id: NodeId): void {
     if (this.paused.has(id)) return;
     if (this.random.chance(0.5)) {
-      this.cluster.beginSnapshot(id);
+      this.cluster.startSnapshot(id);
       return;
     }
     if (this.stalledDisks.has(id)) return;
-    const isTold = this.random.chance(0.9);
-    if (this.cluster.finishSnapshot(id, isTold) && !isTold) this.crash(id);
+    const notifiesCore = this.random.chance(0.9);
+    if (this.cluster.finishSnapshot(id, notifiesCore) && !notifiesCore) this.crash(id);
   }
 
   private compact(id: NodeId): void {
@@ -489,9 +493,9 @@ export class FaultyWorld {
     if (log.snapshotIndex > before) this.counts.compactions++;
   }
 
-  moveTransfer(id: NodeId): boolean {
+  advanceTransfer(id: NodeId): boolean {
     if (this.paused.has(id) || this.stalledDisks.has(id)) return false;
-    return this.cluster.moveTransfer(id);
+    return this.cluster.advanceTransfer(id);
   }
 
   /** A leader that has more than a follower writes some, and compacts its log as far as it may. */
@@ -513,13 +517,13 @@ export class FaultyWorld {
   }
 
   private applySome(): void {
-    const id = this.anyone();
+    const id = this.randomNode();
     if (!this.paused.has(id)) this.cluster.apply(id);
   }
 
-  private rememberSome(): void {
-    const id = this.anyone();
-    if (!this.paused.has(id) && !this.stalledDisks.has(id)) this.cluster.remember(id);
+  private advanceSomeRecovery(): void {
+    const id = this.randomNode();
+    if (!this.paused.has(id) && !this.stalledDisks.has(id)) this.cluster.advanceRecovery(id);
   }
 
   private propose(): void {
@@ -530,7 +534,7 @@ export class FaultyWorld {
   }
 
   private readSomewhere(): void {
-    const id = this.random.chance(0.4) ? this.someLeader() : this.anyone();
+    const id = this.random.chance(0.4) ? this.someLeader() : this.randomNode();
     if (id !== undefined && !this.paused.has(id)) this.read(id);
   }
 
@@ -540,7 +544,7 @@ export class FaultyWorld {
   }
 
   private replay(): void {
-    if (this.past.length > 0) this.cluster.wire.push(this.random.pick(this.past));
+    if (this.pastMessages.length > 0) this.cluster.wire.push(this.random.pick(this.pastMessages));
   }
 
   private loseAllMessages(): void {
@@ -559,10 +563,10 @@ export class FaultyWorld {
    * One side of a split elects a leader while the other stands still and keeps its own; what the new leader is then
    * asked to write gets anywhere or nowhere. A few of these in a row make the paper's figure 8.
    */
-  private reign(): void {
+  private electRivalLeader(): void {
     const { cluster, random } = this;
     this.restart();
-    const candidate = this.anyone();
+    const candidate = this.randomNode();
     const side = this.ids.filter((id) => id === candidate || random.chance(0.6));
     cluster.partitions.clear();
     for (const a of side) {
@@ -590,7 +594,7 @@ export class FaultyWorld {
   }
 
   private pause(): void {
-    const id = this.random.chance(0.6) ? this.someLeader() : this.anyone();
+    const id = this.random.chance(0.6) ? this.someLeader() : this.randomNode();
     if (id !== undefined) this.paused.add(id);
   }
 
@@ -662,12 +666,12 @@ export class FaultyWorld {
   }
 
   private breakLink(): void {
-    const a = this.anyone();
-    const b = this.anyone();
+    const a = this.randomNode();
+    const b = this.randomNode();
     if (a !== b) this.linkDown(a, b);
   }
 
-  private mendLink(): void {
+  private repairLink(): void {
     if (this.linksDown.size === 0) return;
     const [a = 0, b = 0] = endsOf(this.random.pick([...this.linksDown]));
     if (this.cluster.node(a).raft !== null && this.cluster.node(b).raft !== null) this.linkUp(a, b);
@@ -690,7 +694,7 @@ export class FaultyWorld {
     if (notice !== undefined) this.cluster.step(notice.at, { kind: notice.kind, peer: notice.peer });
   }
 
-  private mendDisk(): void {
+  private repairDisk(): void {
     if (this.stalledDisks.size > 0) this.stalledDisks.delete(this.random.pick([...this.stalledDisks]));
   }
 
@@ -699,7 +703,7 @@ export class FaultyWorld {
     if (leader === undefined) return;
     this.cluster.step(leader, {
       kind: 'transferLeadership',
-      to: this.random.chance(0.5) ? 0 : this.anyone(),
+      to: this.random.chance(0.5) ? 0 : this.randomNode(),
       reason: 'requested',
     });
   }

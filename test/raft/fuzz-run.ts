@@ -2,7 +2,7 @@ import type { Core } from '../../src/raft/state/core.ts';
 import type { NodeId } from '../../src/raft/state/types.ts';
 import { describeConfiguration } from '../../src/scenario/describe.ts';
 import { ELECTION_TIMEOUT_TICKS, FaultyWorld } from './faulty-world.ts';
-import { activeOf, decide, survives, unrest } from './member-faults.ts';
+import { activeOf, decide, survives, whyUnsettled } from './member-faults.ts';
 
 /**
  * One random run of a cluster, wholly decided by its seed: first everything that can go wrong does; then the faults
@@ -47,16 +47,16 @@ export function runSeed(seed: number, trace?: (line: string) => void): FuzzRepor
   const world = new FaultyWorld(seed, trace);
   const length = 300 + world.random.below(3000);
   for (let i = 0; i < length; i++) world.act();
-  const calm = new Calm(world);
+  const calm = new HealedCluster(world);
   const recoveryTicks = calm.recover();
   calm.trial(trace ?? (() => {}));
-  calm.checkOwedReads();
+  calm.checkPendingReads();
   const terms = Math.max(...calm.alive.map((id) => world.cluster.node(id).core?.term ?? 0));
   return { ...world.counts, committed: world.cluster.checks.committed.length, terms, recoveryTicks };
 }
 
 /** The world without faults of its own. */
-class Calm {
+class HealedCluster {
   readonly alive: readonly NodeId[];
   private readonly world: FaultyWorld;
   private readonly dead: ReadonlySet<NodeId>;
@@ -81,7 +81,7 @@ class Calm {
       this.isolateFollower,
       this.isolateLeader,
       this.stallLeadersDisk,
-      this.handOver,
+      this.transferLeadership,
       this.leaveBehind,
     ];
     const trial = random.pick(trials);
@@ -91,10 +91,10 @@ class Calm {
     this.untilWritten();
   }
 
-  checkOwedReads(): void {
+  checkPendingReads(): void {
     for (let i = 0; i < ELECTION_TIMEOUT_TICKS; i++) this.tick();
-    for (const { id, node, raft, read } of this.world.owed) {
-      if (node.raft === raft && !node.answers.has(read)) throw new Error(`node ${id} never answered read ${read}`);
+    for (const { id, node, raft, read } of this.world.pendingReads) {
+      if (node.raft === raft && !node.readResults.has(read)) throw new Error(`node ${id} never answered read ${read}`);
     }
   }
 
@@ -109,7 +109,7 @@ class Calm {
     const other = from === leader.id ? to : from;
     if ((from === leader.id || to === leader.id) && !this.isQuorum((id) => id !== other && !this.dead.has(id))) return;
     cluster.partitions.add(`${from}->${to}`);
-    this.staysInOffice(leader);
+    this.checkLeaderIsStable(leader);
   }
 
   /** Nor is it disturbed by a follower that was away and comes back. */
@@ -118,9 +118,9 @@ class Calm {
     const follower = this.world.random.pick(this.alive);
     if (follower === leader.id || !this.isQuorum((id) => id !== follower && !this.dead.has(id))) return;
     this.isolate(follower);
-    this.staysInOffice(leader);
+    this.checkLeaderIsStable(leader);
     this.world.cluster.partitions.clear();
-    this.staysInOffice(leader);
+    this.checkLeaderIsStable(leader);
   }
 
   /** A leader that a quorum doesn't hear steps down, and the others find another. */
@@ -146,7 +146,7 @@ class Calm {
   }
 
   /** Leadership moves when asked, unless no node can take it; either way writes go on soon (pitfall 27). */
-  private handOver(): void {
+  private transferLeadership(): void {
     const leader = this.leader();
     this.world.cluster.step(leader.id, { kind: 'transferLeadership', to: 0, reason: 'requested' });
     const others = (id: NodeId) => id !== leader.id && !this.dead.has(id) && this.isVoter(id);
@@ -175,7 +175,7 @@ class Calm {
     for (let i = 0; i < 4; i++) writeAndCompact();
   }
 
-  private staysInOffice(leader: Core): void {
+  private checkLeaderIsStable(leader: Core): void {
     const { term } = leader;
     for (let i = 0; i < TRIAL_TICKS; i++) {
       this.tick();
@@ -225,7 +225,7 @@ class Calm {
 
   private untilStable(what: string, also: () => boolean = () => true): number {
     const asked = new Map(this.alive.map((id) => [id, [] as number[]]));
-    const isServed = (id: NodeId, read: number) => (this.world.cluster.node(id).answers.get(read) ?? -1) >= 0;
+    const isServed = (id: NodeId, read: number) => (this.world.cluster.node(id).readResults.get(read) ?? -1) >= 0;
     const active = () => activeOf(this.world.cluster, this.alive);
     const allServed = () => active().every((id) => asked.get(id)?.some((read) => isServed(id, read)));
     const readEverywhere = () => {
@@ -248,17 +248,17 @@ class Calm {
     const { world } = this;
     const { cluster, random } = world;
     for (const id of this.alive) cluster.step(id, { kind: 'tick' });
-    world.endRemoved();
-    world.startAddedAgain();
+    world.stopRemoved();
+    world.restartReadded();
     for (let turn = 0; turn < 3; turn++) {
       for (let left = cluster.wire.length; left > 0; left--) world.deliverOne();
       for (const id of this.alive) {
         const isStalled = world.stalledDisks.has(id);
         if (random.chance(0.7) && !isStalled) cluster.flushDisk(id);
         while (!isStalled && world.serveReadBack(id));
-        while (world.moveTransfer(id));
+        while (world.advanceTransfer(id));
         cluster.apply(id);
-        while (cluster.remember(id));
+        while (cluster.advanceRecovery(id));
       }
     }
   }
@@ -266,7 +266,7 @@ class Calm {
   private isStable(): boolean {
     const leader = this.world.cluster.leader();
     if (leader === undefined) return false;
-    if (unrest(this.world.cluster, (id) => this.alive.includes(id)) !== null) return false;
+    if (whyUnsettled(this.world.cluster, (id) => this.alive.includes(id)) !== null) return false;
     const { lastIndex, lastTerm } = leader.log;
     return activeOf(this.world.cluster, this.alive).every((id) => {
       const core = this.world.cluster.node(id).core;
@@ -287,7 +287,7 @@ class Calm {
         `persisted ${log.persistedIndex}, log ends at ${log.lastIndex}@${log.lastTerm}`
       );
     };
-    const what = unrest(this.world.cluster, (id) => this.alive.includes(id)) ?? 'members are in order';
+    const what = whyUnsettled(this.world.cluster, (id) => this.alive.includes(id)) ?? 'members are in order';
     return [what, ...this.world.ids.map(line)].join('\n');
   }
 }

@@ -25,7 +25,7 @@ export function configurationsInForce(cluster: CoreCluster): Configuration[] {
  */
 export function decide(cluster: CoreCluster, agrees: (id: NodeId) => boolean): boolean {
   return configurationsInForce(cluster).every((configuration) =>
-    isQuorumOf(configuration, (id) => agrees(id) && hasSay(cluster, configuration, id)),
+    isQuorumOf(configuration, (id) => agrees(id) && isEligible(cluster, configuration, id)),
   );
 }
 
@@ -43,7 +43,7 @@ export function survives(cluster: CoreCluster, agrees: (id: NodeId) => boolean):
     );
     return joining.map((id) => ({ ...configuration, voters: [...configuration.voters, id] }));
   });
-  const isThere = (configuration: Configuration, id: NodeId) => agrees(id) && hasSay(cluster, configuration, id);
+  const isThere = (configuration: Configuration, id: NodeId) => agrees(id) && isEligible(cluster, configuration, id);
   return (
     decide(cluster, agrees) &&
     toCome.every((configuration) => isQuorumOf(configuration, (id) => isThere(configuration, id)))
@@ -58,17 +58,17 @@ export function mayRemove(cluster: CoreCluster, leader: NodeId, id: NodeId): boo
   const configuration = cluster.node(leader).core?.configurations.current;
   if (configuration === undefined) return false;
   const voters = configuration.voters.filter((voter) => voter !== id);
-  return isQuorumOf({ ...configuration, voters }, (voter) => hasSay(cluster, configuration, voter));
+  return isQuorumOf({ ...configuration, voters }, (voter) => isEligible(cluster, configuration, voter));
 }
 
-function hasSay(cluster: CoreCluster, configuration: Configuration, id: NodeId): boolean {
+function isEligible(cluster: CoreCluster, configuration: Configuration, id: NodeId): boolean {
   const node = cluster.nodes.get(id);
   if (node === undefined || detailOf(configuration, id)?.directoryId !== node.disk.directoryId) return false;
   return node.core === null ? node.disk.lifecycle === 'normal' : !withoutRights(node.core);
 }
 
 /** A change that somebody might ask of `leader`, sensible or not. */
-export function drawChange(cluster: CoreCluster, leader: NodeId, random: Random): MemberChange {
+export function randomChange(cluster: CoreCluster, leader: NodeId, random: Random): MemberChange {
   const configuration = cluster.node(leader).core?.configurations.current;
   const ids = [...cluster.nodes.keys()];
   const present = configuration === undefined ? [] : members(configuration);
@@ -86,7 +86,7 @@ export function drawChange(cluster: CoreCluster, leader: NodeId, random: Random)
  * Why the members of a cluster without faults are not yet what they should be, or null: every directory that runs has
  * earned its rights, changes are finished, and learners that are to be voters are, unless that would cost the quorum.
  */
-export function unrest(cluster: CoreCluster, isAlive: (id: NodeId) => boolean): string | null {
+export function whyUnsettled(cluster: CoreCluster, isAlive: (id: NodeId) => boolean): string | null {
   const leader = cluster.leader();
   if (leader === undefined) return 'no leader';
   const configuration = leader.configurations.current;

@@ -20,17 +20,17 @@ function added(id: NodeId, joins = false, replaces = 0): MemberChange {
 }
 
 /** A heartbeat interval passes, and all that comes of it. */
-function beat(cluster: CoreCluster, id: NodeId, times = 1): void {
+function runHeartbeatInterval(cluster: CoreCluster, id: NodeId, times = 1): void {
   for (let i = 0; i < times; i++) {
     tick(cluster, id, HEARTBEAT_INTERVAL_TICKS);
     stabilize(cluster);
   }
 }
 
-function led(newcomers: readonly NodeId[] = []): CoreCluster {
+function clusterWithLeader(newcomers: readonly NodeId[] = []): CoreCluster {
   const cluster = smallCluster(votersOf(3), { newcomers });
   elect(cluster, 1);
-  beat(cluster, 1);
+  runHeartbeatInterval(cluster, 1);
   return cluster;
 }
 
@@ -43,12 +43,12 @@ describe('a change of members', () => {
     stabilize(cluster, (message) => message.kind === 'appendReply');
     expect(cluster.node(1).core?.role).toBe('leader');
     expect(cluster.change(1, added(4))?.refusal).toBe('LEADER_NOT_READY');
-    beat(cluster, 1);
+    runHeartbeatInterval(cluster, 1);
     expect(cluster.change(1, added(4))).toMatchObject({ refusal: null, text: '' });
   });
 
   it('is refused while another runs, and while leadership is handed over', () => {
-    const cluster = led();
+    const cluster = clusterWithLeader();
     cluster.change(1, added(4));
     expect(cluster.change(1, added(5))).toMatchObject({ refusal: 'CHANGE_RUNNING' });
     stabilize(cluster);
@@ -60,7 +60,7 @@ describe('a change of members', () => {
   });
 
   it('is refused if the voters that would be left have no majority that is there, or are none', () => {
-    const cluster = led();
+    const cluster = clusterWithLeader();
     cluster.crash(2);
     cluster.step(1, { kind: 'linkLost', peer: 2 });
     expect(cluster.change(1, { op: 'remove', id: 3 })).toMatchObject({
@@ -81,7 +81,7 @@ describe('a change of members', () => {
   });
 
   it('gives a member another address, with the same data directory and vote', () => {
-    const cluster = led();
+    const cluster = clusterWithLeader();
     const before = configurationOf(cluster, 1);
     expect(cluster.change(1, { op: 'update', id: 2, address: ADDRESS })?.refusal).toBeNull();
     stabilize(cluster);
@@ -97,7 +97,7 @@ describe('a change of members', () => {
   });
 
   it('gives no member a place that another one has', () => {
-    const cluster = led();
+    const cluster = clusterWithLeader();
     cluster.change(1, { op: 'update', id: 2, address: ADDRESS });
     stabilize(cluster);
     const taken = { refusal: 'ADDRESS_TAKEN', text: 'node 2 has the host new.example and one of these ports' };
@@ -112,12 +112,12 @@ describe('a change of members', () => {
   });
 
   it('promotes by hand only a learner that keeps up', () => {
-    const cluster = led([4]);
+    const cluster = clusterWithLeader([4]);
     cluster.change(1, added(4));
     stabilize(cluster);
     expect(cluster.change(1, { op: 'promote', id: 4 })?.refusal).toBe('NOT_CAUGHT_UP');
     cluster.start(4);
-    beat(cluster, 1, 5);
+    runHeartbeatInterval(cluster, 1, 5);
     expect(configurationOf(cluster, 1)?.learners).toEqual([4]);
     expect(cluster.change(1, { op: 'promote', id: 4 })?.refusal).toBeNull();
     stabilize(cluster);
@@ -125,17 +125,17 @@ describe('a change of members', () => {
   });
 
   it('leaves a removed voter an election timeout in which it hears what becomes of its writes, unless it is gone', () => {
-    const cluster = led();
+    const cluster = clusterWithLeader();
     cluster.change(1, { op: 'remove', id: 3 });
-    beat(cluster, 1, 2);
+    runHeartbeatInterval(cluster, 1, 2);
     cluster.propose(1, 'from a client of node 3');
     stabilize(cluster);
     expect(configurationOf(cluster, 1)?.votersOutgoing).toEqual([1, 2, 3]);
     expect(cluster.node(3).core?.log.commitIndex).toBe(cluster.node(1).core?.log.lastIndex);
-    beat(cluster, 1, 3);
+    runHeartbeatInterval(cluster, 1, 3);
     expect(configurationOf(cluster, 1)).toMatchObject({ voters: [1, 2], votersOutgoing: [] });
 
-    const other = led();
+    const other = clusterWithLeader();
     other.crash(3);
     other.step(1, { kind: 'linkLost', peer: 3 });
     other.change(1, { op: 'remove', id: 3 });
@@ -144,7 +144,7 @@ describe('a change of members', () => {
   });
 
   it('is finished by a later leader: the learner is promoted, the joint configuration left', () => {
-    const cluster = led([4]);
+    const cluster = clusterWithLeader([4]);
     cluster.start(4);
     cluster.change(1, added(4, true, 3));
     stabilize(cluster);
@@ -152,13 +152,13 @@ describe('a change of members', () => {
     cluster.crash(1);
     tick(cluster, 3, ELECTION_TIMEOUT_TICKS);
     elect(cluster, 2);
-    beat(cluster, 2, 9);
+    runHeartbeatInterval(cluster, 2, 9);
     expect(configurationOf(cluster, 2)).toMatchObject({ voters: [1, 2, 4], votersOutgoing: [], removed: [3] });
     expect(cluster.node(3).isRemoved).toBe(true);
   });
 
   it('is undone if the log is truncated', () => {
-    const cluster = led();
+    const cluster = clusterWithLeader();
     cluster.partitions.add('1->2').add('1->3');
     cluster.change(1, { op: 'remove', id: 3 });
     cluster.flushDisk(1);
@@ -166,7 +166,7 @@ describe('a change of members', () => {
     tick(cluster, 3, ELECTION_TIMEOUT_TICKS);
     elect(cluster, 2);
     cluster.partitions.clear();
-    beat(cluster, 2);
+    runHeartbeatInterval(cluster, 2);
     expect(configurationOf(cluster, 1)).toEqual(votersOf(3));
     const { core } = cluster.node(1);
     expect(core === null ? null : core.configurations.asOf(core.log.lastIndex)).toEqual(votersOf(3));
@@ -175,7 +175,7 @@ describe('a change of members', () => {
   it('finds a promoted learner ready to vote though it does not know of its promotion (etcd 10998)', () => {
     const cluster = smallCluster(configurationWith({ voters: [1, 2], learners: [3] }));
     elect(cluster, 1);
-    beat(cluster, 1, 3);
+    runHeartbeatInterval(cluster, 1, 3);
     cluster.partitions.add('1->3');
     cluster.change(1, { op: 'promote', id: 3 });
     stabilize(cluster);
@@ -189,17 +189,17 @@ describe('a change of members', () => {
   });
 
   it('leaves a removed node that was partitioned without a way to disturb the others (hashicorp/raft 524)', () => {
-    const cluster = led();
+    const cluster = clusterWithLeader();
     cluster.partitions.add('1->3').add('2->3').add('3->1').add('3->2');
     cluster.change(1, { op: 'remove', id: 3 });
     stabilize(cluster);
-    beat(cluster, 1, 2 * ELECTION_TIMEOUT_TICKS);
+    runHeartbeatInterval(cluster, 1, 2 * ELECTION_TIMEOUT_TICKS);
     const term = cluster.node(1).core?.term;
     cluster.partitions.clear();
     for (let i = 0; i < 5; i++) {
       tick(cluster, 3, 2 * ELECTION_TIMEOUT_TICKS);
       stabilize(cluster);
-      beat(cluster, 1);
+      runHeartbeatInterval(cluster, 1);
     }
     expect(cluster.node(1).core).toMatchObject({ role: 'leader', term });
     expect(cluster.node(1).core?.leading?.progress.has(3)).toBe(false);
@@ -208,37 +208,37 @@ describe('a change of members', () => {
 
 describe('a directory that may have forgotten something', () => {
   it('counts for nothing in the check of the quorum', () => {
-    const cluster = led();
+    const cluster = clusterWithLeader();
     cluster.crash(2);
     cluster.crash(3);
     cluster.wipe(3, 'uninitialized');
     cluster.start(3);
-    beat(cluster, 1, 3 * ELECTION_TIMEOUT_TICKS);
+    runHeartbeatInterval(cluster, 1, 3 * ELECTION_TIMEOUT_TICKS);
     expect(cluster.node(1).core?.role).not.toBe('leader');
   });
 
   it('says nothing of itself while it is uninitialized, and asks for its rights once it knows that there is a cluster', () => {
-    const cluster = led();
+    const cluster = clusterWithLeader();
     cluster.crash(3);
     cluster.wipe(3, 'uninitialized');
     cluster.start(3);
-    beat(cluster, 1, ELECTION_TIMEOUT_TICKS);
+    runHeartbeatInterval(cluster, 1, ELECTION_TIMEOUT_TICKS);
     expect(configurationOf(cluster, 1)).toEqual(votersOf(3));
     cluster.step(3, { kind: 'lifecycle', lifecycle: 'recovering', directoryId: 77 });
     stabilize(cluster);
     expect(configurationOf(cluster, 1)?.details[2]).toMatchObject({ id: 3, directoryId: 77, joins: true });
     expect(cluster.node(3).core?.rights.lifecycle).toBe('normal');
-    beat(cluster, 1, 5);
+    runHeartbeatInterval(cluster, 1, 5);
     expect(configurationOf(cluster, 3)).toMatchObject({ voters: [1, 2, 3], votersOutgoing: [] });
   });
 
   it('is not named if its vote is needed for that, though another answers in its name', () => {
     const cluster = smallCluster(votersOf(2));
     elect(cluster, 1);
-    beat(cluster, 1);
+    runHeartbeatInterval(cluster, 1);
     const term = cluster.node(1).core?.term ?? 0;
     cluster.step(1, { kind: 'receive', message: { kind: 'recovering', from: 2, to: 1, term, directoryId: 99 } });
-    beat(cluster, 1);
+    runHeartbeatInterval(cluster, 1);
     expect(configurationOf(cluster, 1)).toEqual(votersOf(2));
     cluster.propose(1, 'x');
     stabilize(cluster);
@@ -246,20 +246,20 @@ describe('a directory that may have forgotten something', () => {
   });
 
   it('becomes a voter only under its own name, also where it was removed and came back as it was', () => {
-    const cluster = led();
+    const cluster = clusterWithLeader();
     cluster.crash(3);
     cluster.wipe(3);
     cluster.start(3);
-    beat(cluster, 1, 8);
+    runHeartbeatInterval(cluster, 1, 8);
     const { directoryId } = cluster.node(3).disk;
     expect(configurationOf(cluster, 1)).toMatchObject({ voters: [1, 2, 3] });
     cluster.change(1, { op: 'remove', id: 3 });
-    beat(cluster, 1, 5);
+    runHeartbeatInterval(cluster, 1, 5);
     cluster.crash(3);
     cluster.start(3);
     cluster.change(1, added(3, true));
     for (let i = 0; i < 8; i++) {
-      beat(cluster, 1);
+      runHeartbeatInterval(cluster, 1);
       const detail = configurationOf(cluster, 1)?.details.find(({ id }) => id === 3);
       if (configurationOf(cluster, 1)?.voters.includes(3)) expect(detail?.directoryId).toBe(directoryId);
     }
@@ -281,15 +281,15 @@ describe('a directory that may have forgotten something', () => {
 
 describe('a full disk', () => {
   it('is told to the leader, and by it to all once no quorum has room', () => {
-    const cluster = led();
+    const cluster = clusterWithLeader();
     cluster.step(2, { kind: 'diskFull', full: true });
-    beat(cluster, 1, 2);
+    runHeartbeatInterval(cluster, 1, 2);
     expect(cluster.node(3).core?.clusterFull).toBe(false);
     cluster.step(3, { kind: 'diskFull', full: true });
-    beat(cluster, 1, 2);
+    runHeartbeatInterval(cluster, 1, 2);
     expect([1, 2, 3].map((id) => cluster.node(id).core?.clusterFull)).toEqual([true, true, true]);
     cluster.step(3, { kind: 'diskFull', full: false });
-    beat(cluster, 1, 2);
+    runHeartbeatInterval(cluster, 1, 2);
     expect([1, 2, 3].map((id) => cluster.node(id).core?.clusterFull)).toEqual([false, false, false]);
   });
 
@@ -297,7 +297,7 @@ describe('a full disk', () => {
     const cluster = smallCluster(votersOf(5));
     elect(cluster, 1);
     cluster.step(2, { kind: 'diskFull', full: true });
-    beat(cluster, 1);
+    runHeartbeatInterval(cluster, 1);
     cluster.step(1, { kind: 'diskFull', full: true });
     tick(cluster, 1);
     stabilize(cluster);

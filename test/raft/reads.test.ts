@@ -4,7 +4,7 @@ import { configurationWith } from '../../src/scenario/configurations.ts';
 import type { CoreCluster } from '../../src/scenario/core-cluster.ts';
 import { elect, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
 
-const answerOf = (cluster: CoreCluster, id: number, read: number) => cluster.node(id).answers.get(read);
+const resultOf = (cluster: CoreCluster, id: number, read: number) => cluster.node(id).readResults.get(read);
 const sentOf = (cluster: CoreCluster, kind: string) => cluster.wire.filter((message) => message.kind === kind).length;
 
 /** Delivers what is on the wire now, but not what comes of it. */
@@ -18,9 +18,9 @@ describe('reads', () => {
     elect(cluster, 1);
     const read = cluster.read(1);
     expect(sentOf(cluster, 'heartbeat')).toBe(2);
-    expect(answerOf(cluster, 1, read)).toBeUndefined();
+    expect(resultOf(cluster, 1, read)).toBeUndefined();
     stabilize(cluster, ({ to }: Message) => to === silent);
-    expect(answerOf(cluster, 1, read)).toBe(1);
+    expect(resultOf(cluster, 1, read)).toBe(1);
   });
 
   it('take no round at a follower of three, whose request is the second voice', () => {
@@ -30,7 +30,7 @@ describe('reads', () => {
     deliverOnce(cluster);
     expect(cluster.wire).toMatchObject([{ kind: 'readIndexReply', index: 1 }]);
     deliverOnce(cluster);
-    expect(answerOf(cluster, 2, read)).toBe(1);
+    expect(resultOf(cluster, 2, read)).toBe(1);
   });
 
   it('take a round at a follower of five, where two are no quorum', () => {
@@ -41,7 +41,7 @@ describe('reads', () => {
     expect(sentOf(cluster, 'readIndexReply')).toBe(0);
     expect(sentOf(cluster, 'heartbeat')).toBe(4);
     stabilize(cluster);
-    expect(answerOf(cluster, 2, read)).toBe(1);
+    expect(resultOf(cluster, 2, read)).toBe(1);
   });
 
   it('take a round at a follower without rights, which may have forgotten a later vote', () => {
@@ -52,7 +52,7 @@ describe('reads', () => {
     deliverOnce(cluster);
     expect(sentOf(cluster, 'readIndexReply')).toBe(0);
     stabilize(cluster);
-    expect(answerOf(cluster, 2, read)).toBe(1);
+    expect(resultOf(cluster, 2, read)).toBe(1);
   });
 
   it('of a learner need a round in a cluster of three: a learner has no vote to withhold', () => {
@@ -62,7 +62,7 @@ describe('reads', () => {
     deliverOnce(cluster);
     expect(sentOf(cluster, 'readIndexReply')).toBe(0);
     stabilize(cluster);
-    expect(answerOf(cluster, 4, read)).toBe(1);
+    expect(resultOf(cluster, 4, read)).toBe(1);
   });
 
   it('of a follower in the smaller half are not answered by a leader of five that was replaced', () => {
@@ -77,7 +77,7 @@ describe('reads', () => {
     expect(cluster.checks.committed.length).toBe(3);
     const read = cluster.read(2);
     stabilize(cluster);
-    expect(answerOf(cluster, 2, read)).toBeUndefined();
+    expect(resultOf(cluster, 2, read)).toBeUndefined();
   });
 
   it('that were held for the no-op share one round', () => {
@@ -91,7 +91,7 @@ describe('reads', () => {
     const reads = [cluster.read(1), cluster.read(1), cluster.read(1)];
     const roundBefore = cluster.leader()?.round ?? 0;
     stabilize(cluster);
-    expect(reads.map((read) => answerOf(cluster, 1, read))).toEqual([1, 1, 1]);
+    expect(reads.map((read) => resultOf(cluster, 1, read))).toEqual([1, 1, 1]);
     expect(cluster.leader()?.round).toBe(roundBefore + 1);
   });
 
@@ -104,11 +104,11 @@ describe('reads', () => {
     deliverOnce(cluster);
     cluster.deliver(0);
     cluster.deliver(0);
-    expect(answerOf(cluster, 1, first)).toBe(1);
-    expect(answerOf(cluster, 1, second)).toBeUndefined();
+    expect(resultOf(cluster, 1, first)).toBe(1);
+    expect(resultOf(cluster, 1, second)).toBeUndefined();
     expect(sentOf(cluster, 'heartbeat')).toBe(4);
     stabilize(cluster);
-    expect(answerOf(cluster, 1, second)).toBe(1);
+    expect(resultOf(cluster, 1, second)).toBe(1);
   });
 
   it('are served though the answer comes when the reader has seen a later term', () => {
@@ -128,7 +128,7 @@ describe('reads', () => {
     } as const;
     cluster.step(2, { kind: 'receive', message: heartbeat });
     deliverOnce(cluster);
-    expect(answerOf(cluster, 2, read)).toBe(1);
+    expect(resultOf(cluster, 2, read)).toBe(1);
   });
 
   it('are refused when their leader steps down, so that they can be asked for again', () => {
@@ -139,6 +139,6 @@ describe('reads', () => {
     cluster.wire = [];
     tick(cluster, 1, 25);
     expect(cluster.node(1).core?.role).not.toBe('leader');
-    expect(answerOf(cluster, 1, read)).toBe(-1);
+    expect(resultOf(cluster, 1, read)).toBe(-1);
   });
 });

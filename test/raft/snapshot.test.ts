@@ -36,10 +36,10 @@ function write(cluster: CoreCluster, count: number, leader: NodeId = 1): void {
 
 /** Messages arrive and disks finish, but transfers stand still. */
 function stabilizeWithoutTransfers(cluster: CoreCluster): void {
-  const { moveTransfer } = cluster;
-  cluster.moveTransfer = () => false;
+  const { advanceTransfer } = cluster;
+  cluster.advanceTransfer = () => false;
   stabilize(cluster);
-  cluster.moveTransfer = moveTransfer;
+  cluster.advanceTransfer = advanceTransfer;
 }
 
 function progressOf(cluster: CoreCluster, leader: NodeId, peer: NodeId) {
@@ -83,7 +83,7 @@ function followerWith(terms: readonly number[], term: number, commitIndex = 0): 
     flow: { inflightMessagesMax: 8, inflightBytesMax: 10_000 },
     random: () => 0,
   });
-  hear(raft, appendOf(commitIndex, terms[commitIndex - 1] ?? 0, [], term, commitIndex));
+  deliverMessage(raft, appendOf(commitIndex, terms[commitIndex - 1] ?? 0, [], term, commitIndex));
   return raft;
 }
 
@@ -96,7 +96,7 @@ function stepAlone(raft: Raft, input: Input): Effects {
   return effects;
 }
 
-const hear = (raft: Raft, message: Message): Effects => stepAlone(raft, { kind: 'receive', message });
+const deliverMessage = (raft: Raft, message: Message): Effects => stepAlone(raft, { kind: 'receive', message });
 
 /** A snapshot has arrived, of a cluster with the same three voters. */
 const receive = (raft: Raft, index: number, term: number): Effects =>
@@ -140,7 +140,7 @@ describe('compaction', () => {
     cluster.snapshot(1, 6);
     restart(cluster, 3);
     stabilizeWithoutTransfers(cluster);
-    expect(cluster.moveTransfer(3)).toBe(true);
+    expect(cluster.advanceTransfer(3)).toBe(true);
     for (let round = 0; round < 5; round++) {
       for (let i = 0; i < 4; i++) cluster.propose(1, 'x');
       stabilizeWithoutTransfers(cluster);
@@ -164,7 +164,7 @@ describe('compaction', () => {
     stabilizeWithoutTransfers(cluster);
     for (let i = 0; i < 4; i++) cluster.propose(1, 'x');
     stabilizeWithoutTransfers(cluster);
-    while (cluster.moveTransfer(3));
+    while (cluster.advanceTransfer(3));
     cluster.partitions.add('1->3');
     stabilize(cluster);
     expect(progressOf(cluster, 1, 3)).toMatchObject({ state: 'replicate', matchIndex: 6 });
@@ -272,7 +272,7 @@ describe('a follower that needs what is no longer in the log', () => {
   it('says so if its log has the last entry of the snapshot, and need not fetch it', () => {
     const raft = followerWith([1, 1, 1, 1, 1], 1, 1);
     const message: Message = { kind: 'snapshotOffer', from: 1, to: 3, term: 1, snapshotIndex: 3, snapshotTerm: 1 };
-    const effects = hear(raft, message);
+    const effects = deliverMessage(raft, message);
     expect(effects).toMatchObject({ wantSnapshot: null, install: null });
     expect(acknowledgements(effects)).toEqual([3]);
     expect(raft.core.log).toMatchObject({ commitIndex: 3, appliedIndex: 0, lastIndex: 5 });
@@ -292,7 +292,7 @@ describe('a follower that needs what is no longer in the log', () => {
         snapshotIndex: index,
         snapshotTerm: term,
       };
-      expect(hear(raft, message)).toMatchObject({
+      expect(deliverMessage(raft, message)).toMatchObject({
         wantSnapshot: { from: 1, index, term },
         sendAfterPersist: [],
         install: null,
@@ -304,25 +304,25 @@ describe('a follower that needs what is no longer in the log', () => {
   it('wants it only once the term that it hears of with the offer is on disk', () => {
     const raft = followerWith([1, 1], 1);
     const message: Message = { kind: 'snapshotOffer', from: 1, to: 3, term: 5, snapshotIndex: 9, snapshotTerm: 5 };
-    const { hardState, wantSnapshot } = hear(raft, message);
+    const { hardState, wantSnapshot } = deliverMessage(raft, message);
     expect(wantSnapshot).toBeNull();
-    expect(hear(raft, message).wantSnapshot).toBeNull();
+    expect(deliverMessage(raft, message).wantSnapshot).toBeNull();
     stepAlone(raft, { kind: 'persisted', term: 0, index: 0, hardState });
-    expect(hear(raft, message).wantSnapshot).toEqual({ from: 1, index: 9, term: 5 });
+    expect(deliverMessage(raft, message).wantSnapshot).toEqual({ from: 1, index: 9, term: 5 });
   });
 
   it('hears of the leader by the offer, and tells a leader of an older term of its own', () => {
     const raft = followerWith([1, 1], 2);
     for (let i = 1; i < ELECTION_TIMEOUT_TICKS; i++) stepAlone(raft, { kind: 'tick' });
     const offer = { kind: 'snapshotOffer', from: 1, to: 3, snapshotIndex: 9, snapshotTerm: 1 } as const;
-    hear(raft, { ...offer, term: 2 });
+    deliverMessage(raft, { ...offer, term: 2 });
     expect(raft.core).toMatchObject({ leader: 1, timerStartedAt: raft.core.now });
-    const effects = hear(raft, { ...offer, from: 2, term: 1 });
+    const effects = deliverMessage(raft, { ...offer, from: 2, term: 1 });
     expect(effects).toMatchObject({
       wantSnapshot: null,
       sendNow: [{ kind: 'appendReply', to: 2, term: 2, success: false }],
     });
-    hear(raft, { ...offer, from: 2, term: 3 });
+    deliverMessage(raft, { ...offer, from: 2, term: 3 });
     expect(raft.core).toMatchObject({ leader: 2, term: 3 });
   });
 
@@ -382,9 +382,9 @@ describe('a follower that needs what is no longer in the log', () => {
     cluster.snapshot(1, 6);
     restart(cluster, 3);
     stabilizeWithoutTransfers(cluster);
-    cluster.moveTransfer(3);
+    cluster.advanceTransfer(3);
     crash(cluster, 3);
-    expect(progressOf(cluster, 1, 3)).toMatchObject({ state: 'probe', pendingSnapshot: 0, maySend: false });
+    expect(progressOf(cluster, 1, 3)).toMatchObject({ state: 'probe', pendingSnapshot: 0, canSend: false });
     write(cluster, 2);
     cluster.snapshot(1, 8);
     restart(cluster, 3);
@@ -424,7 +424,7 @@ describe('a follower that needs what is no longer in the log', () => {
     cluster.snapshot(1, 6);
     restart(cluster, 3);
     stabilizeWithoutTransfers(cluster);
-    cluster.moveTransfer(3);
+    cluster.advanceTransfer(3);
     // The next leader has a newer snapshot, but its log still reaches back to where the older one ends.
     cluster.propose(1, 'x');
     stabilizeWithoutTransfers(cluster);
@@ -433,7 +433,7 @@ describe('a follower that needs what is no longer in the log', () => {
     stabilizeWithoutTransfers(cluster);
     expect(coreOf(cluster, 2).role).toBe('leader');
     expect(progressOf(cluster, 2, 3)).toMatchObject({ state: 'snapshot', pendingSnapshot: 7 });
-    while (cluster.moveTransfer(3));
+    while (cluster.advanceTransfer(3));
     expect(coreOf(cluster, 3).log).toMatchObject({ snapshotIndex: 6, commitIndex: 6 });
     stabilize(cluster);
     expect(coreOf(cluster, 3).log).toMatchObject({ snapshotIndex: 6, lastIndex: 8, commitIndex: 8 });
@@ -517,7 +517,7 @@ describe('a snapshot that was received', () => {
     const raft = followerWith([1, 1], 2, 2);
     const bytes = encodeConfiguration(configurationOf([1, 2, 3, 4, 5]), ENTRY_HEADER_BYTES);
     const entry = sealEntry(bytes, 'configuration', 1, 3);
-    hear(raft, appendOf(2, 1, [entry], 2));
+    deliverMessage(raft, appendOf(2, 1, [entry], 2));
     expect(members(raft.core.configurations.current)).toEqual([1, 2, 3, 4, 5]);
     const effects = receive(raft, 3, 2);
     expect(members(raft.core.configurations.current)).toEqual([1, 2, 3]);
@@ -528,7 +528,7 @@ describe('a snapshot that was received', () => {
     const raft = followerWith([1, 1, 1], 1, 1);
     const bytes = encodeConfiguration(configurationOf([1, 2, 3, 4, 5]), ENTRY_HEADER_BYTES);
     const entry = sealEntry(bytes, 'configuration', 1, 4);
-    hear(raft, appendOf(3, 1, [entry]));
+    deliverMessage(raft, appendOf(3, 1, [entry]));
     receive(raft, 3, 1);
     expect(members(raft.core.configurations.current)).toEqual([1, 2, 3, 4, 5]);
   });
@@ -539,14 +539,14 @@ describe('old news about a log that now begins later', () => {
   function installed(): Raft {
     const raft = followerWith([1, 1, 2, 2, 2, 2], 4, 2);
     receive(raft, 4, 3);
-    hear(raft, appendOf(4, 3, [entryOf(3, 5)], 4, 4));
+    deliverMessage(raft, appendOf(4, 3, [entryOf(3, 5)], 4, 4));
     return raft;
   }
 
   it('matches below its start without being looked at (openraft 511)', () => {
     const raft = installed();
     const old = appendOf(1, 1, [entryOf(1, 2), entryOf(2, 3)], 4, 2);
-    const effects = hear(raft, old);
+    const effects = deliverMessage(raft, old);
     expect(effects).toMatchObject({ append: [] });
     expect(acknowledgements(effects)).toEqual([4]);
     expect(raft.core.log).toMatchObject({ snapshotIndex: 4, lastIndex: 5, commitIndex: 4 });
@@ -555,14 +555,14 @@ describe('old news about a log that now begins later', () => {
   it('truncates nothing if the entries reach over its start (openraft 9540c904)', () => {
     const raft = installed();
     const old = appendOf(2, 1, [entryOf(3, 3), entryOf(3, 4)], 4, 4);
-    const effects = hear(raft, old);
+    const effects = deliverMessage(raft, old);
     expect(effects).toMatchObject({ append: [] });
     expect(raft.core.log).toMatchObject({ lastIndex: 5, commitIndex: 4 });
   });
 
   it('counts a write that was on its way when the log was dropped as nothing (ra 637)', () => {
     const raft = followerWith([1, 1], 2, 2);
-    hear(raft, appendOf(2, 1, [entryOf(1, 3), entryOf(1, 4), entryOf(1, 5)], 2));
+    deliverMessage(raft, appendOf(2, 1, [entryOf(1, 3), entryOf(1, 4), entryOf(1, 5)], 2));
     receive(raft, 4, 2);
     stepAlone(raft, { kind: 'persisted', term: 1, index: 5, hardState: null });
     expect(raft.core.log).toMatchObject({ persistedIndex: 4, lastIndex: 4 });
@@ -578,7 +578,7 @@ describe('old news about a log that now begins later', () => {
     const raft = installed();
     for (const index of [2, 3, 5, 9]) {
       const message: Message = { kind: 'commit', from: 1, to: 3, term: 4, index, indexTerm: 2, commitIndex: 9 };
-      hear(raft, message);
+      deliverMessage(raft, message);
       expect(raft.core.log.commitIndex).toBe(4);
     }
   });
@@ -606,9 +606,9 @@ describe('a restart', () => {
       cluster.snapshot(1, 6);
       restart(cluster, 3);
       stabilizeWithoutTransfers(cluster);
-      cluster.moveTransfer(3);
-      cluster.moveTransfer(3);
-      if (told) cluster.moveTransfer(3);
+      cluster.advanceTransfer(3);
+      cluster.advanceTransfer(3);
+      if (told) cluster.advanceTransfer(3);
       expect(cluster.node(3).disk).toMatchObject({ snapshot: { index: 6 }, start: { index: 0 } });
       crash(cluster, 3);
       cluster.wire = [];

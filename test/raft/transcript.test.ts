@@ -9,13 +9,13 @@ import { played } from '../../src/scenario/blocks.ts';
  *
  *   RAFT_TRANSCRIPTS=write npx vitest run test/raft/transcript.test.ts
  */
-const folder = join(import.meta.dirname, 'transcripts');
+const directory = join(import.meta.dirname, 'transcripts');
 const rewrites = process.env['RAFT_TRANSCRIPTS'] === 'write';
 
 describe('the transcript', () => {
-  for (const name of readdirSync(folder)) {
+  for (const name of readdirSync(directory)) {
     it(`${name} tells what happens`, () => {
-      const path = join(folder, name);
+      const path = join(directory, name);
       const text = readFileSync(path, 'utf8');
       const result = played(text);
       if (rewrites) writeFileSync(path, result);

@@ -17,34 +17,34 @@
  */
 export class CatchUp {
   /** The index that ends the phase: the end of the log when it began; -1 if no phase runs. */
-  #target = -1;
+  #targetIndex = -1;
   /** The tick at which the phase, or the transfer of a snapshot, began. */
-  #beganAt = 0;
+  #startedAt = 0;
   /** How many ticks the phase may last while the log is kept for it. */
   #ticksMax = 0;
   #isCaughtUp = false;
-  #keepsLog = false;
+  #retainsLog = false;
 
   get isCaughtUp(): boolean {
     return this.#isCaughtUp;
   }
 
-  get keepsLog(): boolean {
-    return this.#keepsLog;
+  get retainsLog(): boolean {
+    return this.#retainsLog;
   }
 
   /** The follower is offered a snapshot. The time that it takes to fetch it bounds the first phase after it. */
-  beginSnapshot(now: number): void {
-    this.abandon();
-    this.#beganAt = now;
-    this.#keepsLog = true;
+  startSnapshot(now: number): void {
+    this.reset();
+    this.#startedAt = now;
+    this.#retainsLog = true;
   }
 
   /** The follower cannot be measured now: its link is lost, or it is not known where its log stands. */
-  abandon(): void {
-    this.#target = -1;
+  reset(): void {
+    this.#targetIndex = -1;
     this.#isCaughtUp = false;
-    this.#keepsLog = false;
+    this.#retainsLog = false;
   }
 
   /**
@@ -53,16 +53,16 @@ export class CatchUp {
    * is better served by another snapshot.
    */
   tick(now: number, matchIndex: number, lastIndex: number, electionTimeoutTicks: number): void {
-    const lastedTicks = now - this.#beganAt;
-    if (matchIndex < this.#target) {
+    const elapsedTicks = now - this.#startedAt;
+    if (matchIndex < this.#targetIndex) {
       this.#isCaughtUp = false;
-      if (lastedTicks > this.#ticksMax) this.#keepsLog = false;
+      if (elapsedTicks > this.#ticksMax) this.#retainsLog = false;
       return;
     }
-    if (this.#target >= 0) this.#isCaughtUp = lastedTicks < electionTimeoutTicks;
-    if (this.#isCaughtUp) this.#keepsLog = false;
-    this.#ticksMax = Math.max(lastedTicks, electionTimeoutTicks);
-    this.#target = lastIndex;
-    this.#beganAt = now;
+    if (this.#targetIndex >= 0) this.#isCaughtUp = elapsedTicks < electionTimeoutTicks;
+    if (this.#isCaughtUp) this.#retainsLog = false;
+    this.#ticksMax = Math.max(elapsedTicks, electionTimeoutTicks);
+    this.#targetIndex = lastIndex;
+    this.#startedAt = now;
   }
 }

@@ -97,13 +97,13 @@ export function withDetail(configuration: Configuration, detail: MemberDetail): 
  * @throws RaftkvError MEMBER_CHANGE_REFUSED
  */
 export function simple(configuration: Configuration, steps: readonly ConfigurationStep[]): Configuration {
-  if (isJoint(configuration)) throw refused("can't apply simple config change in joint config");
+  if (isJoint(configuration)) throw changeRejected("can't apply simple config change in joint config");
   const draft = new Draft(configuration);
   draft.apply(steps);
   const before = new Set(configuration.voters);
   const added = [...draft.voters].filter((id) => !before.has(id)).length;
   const gone = configuration.voters.filter((id) => !draft.voters.has(id)).length;
-  if (added + gone > 1) throw refused('more than one voter changed without entering joint config');
+  if (added + gone > 1) throw changeRejected('more than one voter changed without entering joint config');
   return build(draft);
 }
 
@@ -114,8 +114,8 @@ export function simple(configuration: Configuration, steps: readonly Configurati
  * @throws RaftkvError MEMBER_CHANGE_REFUSED
  */
 export function enterJoint(configuration: Configuration, steps: readonly ConfigurationStep[]): Configuration {
-  if (isJoint(configuration)) throw refused('config is already joint');
-  if (configuration.voters.length === 0) throw refused("can't make a zero-voter config joint");
+  if (isJoint(configuration)) throw changeRejected('config is already joint');
+  if (configuration.voters.length === 0) throw changeRejected("can't make a zero-voter config joint");
   const draft = new Draft(configuration);
   for (const id of draft.voters) draft.outgoing.add(id);
   draft.apply(steps);
@@ -129,7 +129,7 @@ export function enterJoint(configuration: Configuration, steps: readonly Configu
  * @throws RaftkvError MEMBER_CHANGE_REFUSED
  */
 export function leaveJoint(configuration: Configuration): Configuration {
-  if (!isJoint(configuration)) throw refused("can't leave a non-joint config");
+  if (!isJoint(configuration)) throw changeRejected("can't leave a non-joint config");
   const draft = new Draft(configuration);
   for (const id of draft.learnersNext) draft.learners.add(id);
   draft.learnersNext.clear();
@@ -172,7 +172,7 @@ class Draft {
           break;
       }
     }
-    if (this.voters.size === 0) throw refused('removed all voters');
+    if (this.voters.size === 0) throw changeRejected('removed all voters');
   }
 
   #makeVoter(id: NodeId): void {
@@ -224,7 +224,7 @@ function ascending(ids: Iterable<NodeId>): NodeId[] {
   return [...ids].sort((a, b) => a - b);
 }
 
-function refused(message: string): RaftkvError {
+function changeRejected(message: string): RaftkvError {
   return new RaftkvError('MEMBER_CHANGE_REFUSED', message);
 }
 

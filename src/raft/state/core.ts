@@ -59,7 +59,7 @@ export interface Core {
    */
   round: number;
   /** Whether this node's words count, and why not (see `rights.ts`). On a first reading, take it for `normal`. */
-  readonly rights: Rights;
+  readonly rights: Eligibility;
   /** This node's disk is full. */
   diskFull: boolean;
   /** No quorum has room on its disk, as far as this leader knows, or as the last one said. */
@@ -71,7 +71,7 @@ export interface Core {
 }
 
 /** What decides whether this node's votes, acknowledgements and reads count towards a quorum. */
-interface Rights {
+interface Eligibility {
   lifecycle: LifecycleStatus;
   /** The id of this node's data directory; see `MemberDetail.directoryId`. */
   directoryId: number;
@@ -80,7 +80,7 @@ interface Rights {
    */
   isSuperseded: boolean;
   /** Do not ask the leader before this tick to make this directory a learner. */
-  askAgainAt: number;
+  nextRecoveryRequestAt: number;
   /** It was reported once that a committed configuration names this directory. */
   recoveryReported: boolean;
 }
@@ -211,16 +211,16 @@ export function becomeFollower(core: Core, term: number, leader: NodeId): void {
   core.role = 'follower';
   core.leader = leader;
   // A new leader is told at once that this node wants its rights back.
-  core.rights.askAgainAt = core.now;
+  core.rights.nextRecoveryRequestAt = core.now;
   core.leading = null;
   core.votes.clear();
   core.quickCampaignsLeft = 0;
   resetElectionTimer(core);
-  if (wasLeading !== null) for (const read of wasLeading.reads) answerRead(core, read, -1);
+  if (wasLeading !== null) for (const read of wasLeading.reads) respondToRead(core, read, -1);
 }
 
 /** Tells the reader that its read may be served once `index` is applied, or that it cannot be confirmed here (-1). */
-export function answerRead(core: Core, read: PendingRead, index: number): void {
+export function respondToRead(core: Core, read: PendingRead, index: number): void {
   if (read.from !== core.id) {
     send(core, { kind: 'readIndexReply', from: core.id, to: read.from, term: core.term, id: read.id, index });
     return;

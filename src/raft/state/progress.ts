@@ -24,11 +24,11 @@ export class Progress {
   /** In `snapshot`: the last entry of the snapshot that the follower is to fetch. Otherwise 0. */
   pendingSnapshot = 0;
   /** False from when the link to the follower is lost until it is up again. */
-  linked = true;
+  isConnected = true;
   /** The newest heartbeat round that the follower has answered. */
   ackedRound = 0;
   /** The leader's tick of the follower's last answer; -Infinity if it has not answered this leader. */
-  answeredAt = Number.NEGATIVE_INFINITY;
+  lastResponseAt = Number.NEGATIVE_INFINITY;
   /** The directory whose log this object describes: the one that answered last, or before that the configured one. */
   directoryId: number;
   /** The directory that has the follower's rights by the leader's configuration. */
@@ -57,19 +57,19 @@ export class Progress {
   }
 
   /** Whether the follower answered within the last `ticks`. */
-  hasAnsweredWithin(ticks: number, now: number): boolean {
-    return now - this.answeredAt <= ticks;
+  hasRespondedWithin(ticks: number, now: number): boolean {
+    return now - this.lastResponseAt <= ticks;
   }
 
   /** The leader must keep its log behind this entry for the follower; Infinity if it need not keep any. */
   get keepsLogFrom(): number {
     if (this.state === 'snapshot') return this.pendingSnapshot;
-    return this.#catchUp.keepsLog ? this.matchIndex : Number.POSITIVE_INFINITY;
+    return this.#catchUp.retainsLog ? this.matchIndex : Number.POSITIVE_INFINITY;
   }
 
   /** Whether a learner has caught up so well that it can be promoted (§4.2.1). */
   get isCaughtUp(): boolean {
-    return this.linked && this.hasRights && this.state === 'replicate' && this.#catchUp.isCaughtUp;
+    return this.isConnected && this.hasRights && this.state === 'replicate' && this.#catchUp.isCaughtUp;
   }
 
   /** Bytes of entries that were sent and are not known to be on the follower's disk. */
@@ -78,14 +78,14 @@ export class Progress {
   }
 
   /** Whether an append may be sent now. */
-  get maySend(): boolean {
+  get canSend(): boolean {
     if (this.readingBack) return false;
     if (this.state === 'replicate') return !this.#inflights.isFull;
     return this.state === 'probe' && !this.#probeSent;
   }
 
   /** An append with entries up to `lastIndex` was sent; with none, `lastIndex` is `nextIndex - 1`. */
-  sent(lastIndex: number, bytes: number): void {
+  recordSent(lastIndex: number, bytes: number): void {
     if (this.state === 'probe') {
       this.#probeSent = true;
       return;
@@ -101,8 +101,8 @@ export class Progress {
    */
   acknowledged(index: number, logStart: number): boolean {
     this.#inflights.freeUpTo(index);
-    const isNews = index > this.matchIndex;
-    if (isNews) this.matchIndex = index;
+    const hasAdvanced = index > this.matchIndex;
+    if (hasAdvanced) this.matchIndex = index;
     if (this.nextIndex <= index) this.nextIndex = index + 1;
     // The follower holds the snapshot, or reached the start of the log in another way: it needs no snapshot any more.
     if (this.state === 'probe' || (this.state === 'snapshot' && index >= logStart)) {
@@ -111,7 +111,7 @@ export class Progress {
       this.pendingSnapshot = 0;
       this.#probeSent = false;
     }
-    return isNews;
+    return hasAdvanced;
   }
 
   /** The follower needs what is no longer in the log: from now on it is offered the snapshot up to `index`. */
@@ -119,7 +119,7 @@ export class Progress {
     this.#probeFrom(index + 1);
     this.state = 'snapshot';
     this.pendingSnapshot = index;
-    this.#catchUp.beginSnapshot(now);
+    this.#catchUp.startSnapshot(now);
   }
 
   /**
@@ -128,25 +128,25 @@ export class Progress {
    * has acknowledged the entry since; in `probe`, if the refusal answers an earlier probe than the one under way; and
    * in `replicate`, if it is about an append that was sent before the follower was last probed, further on than now.
    */
-  refused(refusedIndex: number, possibleMatch: number): boolean {
+  recordRejection(rejectedIndex: number, possibleMatch: number): boolean {
     if (this.state === 'snapshot') return false;
-    if (refusedIndex <= this.matchIndex) return false;
-    if (this.state === 'probe' && refusedIndex !== this.nextIndex - 1) return false;
-    if (this.state === 'replicate' && refusedIndex >= this.nextIndex) return false;
-    this.#probeFrom(Math.max(this.matchIndex, Math.min(possibleMatch, refusedIndex - 1)) + 1);
+    if (rejectedIndex <= this.matchIndex) return false;
+    if (this.state === 'probe' && rejectedIndex !== this.nextIndex - 1) return false;
+    if (this.state === 'replicate' && rejectedIndex >= this.nextIndex) return false;
+    this.#probeFrom(Math.max(this.matchIndex, Math.min(possibleMatch, rejectedIndex - 1)) + 1);
     return true;
   }
 
   /** What was in flight is lost. The follower is probed again once the link is up; until then nothing is sent. */
-  linkLost(logStart: number): void {
-    this.linked = false;
+  recordDisconnect(logStart: number): void {
+    this.isConnected = false;
     this.probeAgain(logStart);
     this.#probeSent = true;
   }
 
   /** Whatever was sent before the link broke may be lost, so the follower is probed again. */
-  linkUp(logStart: number): void {
-    this.linked = true;
+  recordConnect(logStart: number): void {
+    this.isConnected = true;
     this.probeAgain(logStart);
   }
 
@@ -155,7 +155,7 @@ export class Progress {
    * begins: a follower that has acknowledged little to this leader may still hold much.
    */
   probeAgain(logStart: number): void {
-    this.#catchUp.abandon();
+    this.#catchUp.reset();
     this.#probeFrom(Math.max(this.matchIndex, logStart) + 1);
   }
 
@@ -165,12 +165,12 @@ export class Progress {
   tickCatchUp(now: number, lastIndex: number, electionTimeoutTicks: number): void {
     // The transfer of the snapshot counts as a phase of its own; the first phase of the log begins when it is over.
     if (this.state === 'snapshot') return;
-    if (this.state === 'probe' && !this.#catchUp.keepsLog) this.#catchUp.abandon();
+    if (this.state === 'probe' && !this.#catchUp.retainsLog) this.#catchUp.reset();
     else this.#catchUp.tick(now, this.matchIndex, lastIndex, electionTimeoutTicks);
   }
 
   /** A heartbeat was answered, so the link works: a probe whose answer was lost may be sent again. */
-  heartbeatAnswered(): void {
+  recordHeartbeatReply(): void {
     this.#probeSent = false;
   }
 

@@ -14,35 +14,35 @@ export class Queue<T> {
 
   push(item: T): void {
     if (this.#length === this.#ring.length) this.#grow();
-    this.#ring[this.#placeOf(this.#length++)] = item;
+    this.#ring[this.#slotOf(this.#length++)] = item;
   }
 
   /** The item at `position`, 0 for the oldest; undefined if there is none. */
   at(position: number): T | undefined {
-    return position >= 0 && position < this.#length ? this.#ring[this.#placeOf(position)] : undefined;
+    return position >= 0 && position < this.#length ? this.#ring[this.#slotOf(position)] : undefined;
   }
 
   /** Removes and returns the oldest item. */
   shift(): T | undefined {
-    const oldest = this.#takeOut(0);
-    this.#first = this.#placeOf(1);
+    const oldest = this.#removeAt(0);
+    this.#first = this.#slotOf(1);
     return oldest;
   }
 
   /** Removes and returns the newest item. */
   pop(): T | undefined {
-    return this.#takeOut(this.#length - 1);
+    return this.#removeAt(this.#length - 1);
   }
 
-  #takeOut(position: number): T | undefined {
+  #removeAt(position: number): T | undefined {
     if (this.#length === 0) return undefined;
     const item = this.at(position);
-    this.#ring[this.#placeOf(position)] = undefined;
+    this.#ring[this.#slotOf(position)] = undefined;
     this.#length--;
     return item;
   }
 
-  #placeOf(position: number): number {
+  #slotOf(position: number): number {
     return (this.#first + position) & (this.#ring.length - 1);
   }
 

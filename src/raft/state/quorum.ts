@@ -21,13 +21,13 @@ export function committedIndex(voters: readonly NodeId[], matchIndexOf: (id: Nod
   let count = 0;
   for (const id of voters) {
     const matchIndex = matchIndexOf(id);
-    let place = count++;
-    for (; place > 0; place--) {
-      const before = descending[place - 1] ?? 0;
+    let position = count++;
+    for (; position > 0; position--) {
+      const before = descending[position - 1] ?? 0;
       if (before >= matchIndex) break;
-      descending[place] = before;
+      descending[position] = before;
     }
-    descending[place] = matchIndex;
+    descending[position] = matchIndex;
   }
   return descending[majorityOf(count) - 1] ?? 0;
 }

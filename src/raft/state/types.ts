@@ -145,7 +145,7 @@ interface Envelope {
  * In every answer that can count towards a quorum: for which directory the sender speaks. The answer counts only if the
  * receiver's configuration names that directory, because a sender may not know yet that its rights went to another one.
  */
-export interface Speaker {
+export interface SenderStatus {
   readonly directoryId: number;
   /** The sender knows that it has no rights: it is uninitialized or recovering, or another directory has them. */
   readonly withoutRights: boolean;
@@ -161,7 +161,7 @@ export interface PreVote extends Envelope {
   readonly lastTerm: number;
 }
 /** The answer to a pre-vote. A quorum of grants makes the receiver campaign. */
-export interface PreVoteReply extends Envelope, Speaker {
+export interface PreVoteReply extends Envelope, SenderStatus {
   readonly kind: 'preVoteReply';
   readonly granted: boolean;
 }
@@ -177,7 +177,7 @@ export interface Vote extends Envelope {
   readonly transfer: boolean;
 }
 /** Answers a vote request, once the vote is on the sender's disk. A quorum of grants makes the receiver the leader. */
-export interface VoteReply extends Envelope, Speaker {
+export interface VoteReply extends Envelope, SenderStatus {
   readonly kind: 'voteReply';
   readonly granted: boolean;
 }
@@ -193,7 +193,7 @@ export interface Append extends Envelope {
   readonly entries: readonly Entry[];
 }
 /** The answer to an append: an acknowledgement, once the entries are on the sender's disk, or a refusal. */
-export interface AppendReply extends Envelope, Speaker {
+export interface AppendReply extends Envelope, SenderStatus {
   readonly kind: 'appendReply';
   readonly success: boolean;
   /** On success: the last index that is verified and durable on the sender. On refusal: the `prevIndex` refused. */
@@ -219,7 +219,7 @@ export interface Heartbeat extends Envelope {
   readonly clusterFull: boolean;
 }
 /** The answer to a heartbeat. Counts for CheckQuorum and for the reads of its round. */
-export interface HeartbeatReply extends Envelope, Speaker {
+export interface HeartbeatReply extends Envelope, SenderStatus {
   readonly kind: 'heartbeatReply';
   readonly round: number;
   readonly diskFull: boolean;
@@ -243,7 +243,7 @@ export interface TimeoutNow extends Envelope {
   readonly kind: 'timeoutNow';
 }
 /** From a follower whose clients read: which index must it apply before it may answer them? (§6.4, ReadIndex) */
-export interface ReadIndex extends Envelope, Speaker {
+export interface ReadIndex extends Envelope, SenderStatus {
   readonly kind: 'readIndex';
   readonly id: number;
 }

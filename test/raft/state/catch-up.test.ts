@@ -34,32 +34,32 @@ describe('how a follower catches up', () => {
 
   it('keeps the log from the offer of a snapshot until the follower has caught up', () => {
     const catchUp = new CatchUp();
-    expect(catchUp.keepsLog).toBe(false);
-    catchUp.beginSnapshot(100);
+    expect(catchUp.retainsLog).toBe(false);
+    catchUp.startSnapshot(100);
     catchUp.tick(130, 20, 50, TIMEOUT);
     catchUp.tick(160, 50, 80, TIMEOUT);
-    expect(catchUp.keepsLog).toBe(true);
+    expect(catchUp.retainsLog).toBe(true);
     catchUp.tick(165, 80, 81, TIMEOUT);
-    expect([catchUp.keepsLog, catchUp.isCaughtUp]).toEqual([false, true]);
+    expect([catchUp.retainsLog, catchUp.isCaughtUp]).toEqual([false, true]);
   });
 
   it('keeps the log no longer for a phase that lasts longer than the one before', () => {
     const catchUp = new CatchUp();
-    catchUp.beginSnapshot(100);
+    catchUp.startSnapshot(100);
     catchUp.tick(130, 20, 50, TIMEOUT);
     catchUp.tick(160, 49, 80, TIMEOUT);
-    expect(catchUp.keepsLog).toBe(true);
+    expect(catchUp.retainsLog).toBe(true);
     catchUp.tick(161, 49, 80, TIMEOUT);
-    expect(catchUp.keepsLog).toBe(false);
+    expect(catchUp.retainsLog).toBe(false);
   });
 
   it('starts again without anything known once it is abandoned', () => {
     const catchUp = new CatchUp();
-    catchUp.beginSnapshot(0);
-    catchUp.abandon();
-    expect([catchUp.keepsLog, catchUp.isCaughtUp]).toEqual([false, false]);
+    catchUp.startSnapshot(0);
+    catchUp.reset();
+    expect([catchUp.retainsLog, catchUp.isCaughtUp]).toEqual([false, false]);
     catchUp.tick(1, 5, 5, TIMEOUT);
     catchUp.tick(2, 5, 5, TIMEOUT);
-    expect([catchUp.keepsLog, catchUp.isCaughtUp]).toEqual([false, true]);
+    expect([catchUp.retainsLog, catchUp.isCaughtUp]).toEqual([false, true]);
   });
 });
