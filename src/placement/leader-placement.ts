@@ -16,11 +16,11 @@ export class LeaderPlacement {
   readonly #core: CoreView;
   readonly #disk: DiskRule;
   readonly #writes: WriteRule;
-  /** The leadership and the time that `afterStep` saw last. */
+  /** The leader state and tick that `afterStep` last saw. */
   #leading: LeadershipView | null = null;
   #now: number;
 
-  /** `transfer` must step the core with the request before it returns. */
+  /** `transfer` must pass the request to `Raft.step` synchronously. */
   constructor(core: CoreView, tickMs: number, transfer: Transfer) {
     this.#core = core;
     this.#now = core.now;
@@ -28,7 +28,7 @@ export class LeaderPlacement {
     this.#writes = new WriteRule(core, tickMs, transfer);
   }
 
-  /** The leader has received a batch of writes from `proposer`, which may be itself. */
+  /** Counts a write batch that the leader received from node `proposer`, which may be the leader itself. */
   countBatch(proposer: NodeId): void {
     this.#writes.countBatch(proposer);
   }
@@ -60,21 +60,26 @@ export interface DiskHealth {
   readonly quorumBacklog: number;
   /** How long the disk has had pending entries without completing a write. */
   readonly stalledTicks: number;
-  /** How long its last completed write took. */
+  /** How long the disk's last completed write took. */
   readonly lastWriteTicks: number;
-  /** How long the followers have been continuously ahead. */
+  /** How long the followers have been continuously ahead of the leader's disk. */
   readonly behindTicks: number;
-  /** The unsynced backlog has reached half of its limit, so the leader can leave before it must apply backpressure. */
+  /** The unsynced backlog has reached half of its limit, which leaves time to transfer before backpressure sets in. */
   readonly isBacklogged: boolean;
-  /** Goes up on each tick on which the disk is backlogged although a quorum has the whole log; otherwise down. */
+  /**
+   * Incremented on each tick when the disk is backlogged although a quorum has the whole log; otherwise decremented.
+   */
   readonly slowTicks: number;
   /** This process has already transferred leadership once because of its disk. */
   readonly hasTransferred: boolean;
 }
 
-/** A write may take this many times as long as the previous one: large values take longer, and equal disks vary. */
+/** A write counts as stalled only after this multiple of the previous write's duration, since write times vary. */
 const WRITE_SLOWDOWN_MAX = 3;
-/** How many election timeouts a disk may lag if it is merely slow, or was left before. Write bursts are shorter. */
+/**
+ * How many election timeouts a disk can lag if it is merely slow, or has already caused a transfer. Long enough to ride
+ * out write bursts.
+ */
 const GRACE_TIMEOUTS = 10;
 
 /** Whether the leader should transfer leadership because of its disk. `DiskRule` explains the conditions. */
@@ -89,18 +94,18 @@ export function shouldTransfer(health: DiskHealth, electionTimeoutTicks: number)
 }
 
 /**
- * Transfers leadership if the leader's disk is full, stalled or much slower, and a quorum of the other nodes does
- * better. That quorum commits without this disk. Without such a quorum, every write would wait for this disk whichever
- * node leads, and so would the vote that a new leader needs. The rule has three properties:
+ * Transfers leadership if the leader's disk is full, stalled or much slower than those of a quorum of other nodes,
+ * which can commit without it. Without such a quorum, writes and elections would wait for this disk whichever node
+ * leads. The rule has three properties:
  *
- * - *Leadership leaves a bad disk in bounded time.* While the disk is stalled, the followers get ahead. It has one
- *   election timeout, plus the time that they needed, to catch up; more if its previous write was slow too. If it is
- *   merely slow, its backlog grows, and it then has ten election timeouts. If it catches up between write bursts, the
- *   followers are idle for most of each burst, which `slowTicks` counts.
- * - *Leadership stays put among equal disks.* If all disks slow down together, the followers soon have the same
- *   backlog. If they had just finished all their work, each node is misled at most once: after leaving its disk, it
- *   always allows ten election timeouts. And an equal disk is not idle for half of the time that the leader's needs for
- *   the same bytes.
+ * - *Leadership moves off a bad disk in bounded time.* A stalled disk gets one election timeout to catch up, plus the
+ *   time that the followers needed, and longer if its previous write was also slow. A disk that is merely slow gets ten
+ *   election timeouts once its backlog has grown. If it catches up between write bursts, `slowTicks` still counts the
+ *   time that the followers spend idle during each burst.
+ * - *Leadership is stable among equally fast disks.* If all disks slow down together, the followers soon have the same
+ *   backlog. If they happened to have just finished their writes, each node transfers by mistake at most once, because
+ *   afterward it always waits ten election timeouts. An equally fast follower is also never idle for half of the time
+ *   that the leader needs for the same bytes.
  * - *Leadership never moves to a worse disk.* The successor has the longest log, so it has every committed entry,
  *   including those that this disk lacks. If this disk is full, the successor's has free space.
  */
@@ -183,21 +188,23 @@ function quorumAwaitsDisk({ configurations, log }: CoreView, { progress }: Leade
   });
 }
 
-/** The minimum length of a window, in which batches are counted per proposer. */
+/** The minimum length of a measurement window, during which write batches are counted per proposer. */
 const WINDOW_MS = 500;
-/** A window needs this many batches to have a winner. With fewer, one of two equal writers could win by chance. */
+/**
+ * The minimum batches for a window to have a dominant writer. With fewer, one of two equal writers could win by chance.
+ */
 const WINDOW_BATCHES_MIN = 50;
 /** The share of a window's batches that the winner must have proposed. */
 const WINNER_SHARE_MIN = 0.9;
 /** The number of consecutive windows that the same follower must win. */
 const WINS_MIN = 2;
 /**
- * A window with too few batches stays open while the leader has had uncommitted entries for this share of it. A client
- * that writes back to back through a follower reaches one half at any latency, because one of its two round trips is
- * the commit.
+ * A window with too few batches stays open as long as the leader had uncommitted entries for this share of it. A client
+ * that writes back to back through a follower reaches 0.5 at any latency, because one of its two round trips is the
+ * commit.
  */
 const BUSY_SHARE_MIN = 0.25;
-/** The pause after an attempt, successful or not. Without it, two busy clients could move leadership back and forth. */
+/** The minimum time between transfer attempts. Without it, two busy clients could move leadership back and forth. */
 const COOLDOWN_MS = 10_000;
 
 interface Window {
@@ -206,7 +213,7 @@ interface Window {
   readonly commitIndex: number;
   readonly batchesByProposer: Map<NodeId, number>;
   batches: number;
-  /** The ticks at which the leader had uncommitted entries. */
+  /** The number of ticks during which the leader had uncommitted entries. */
   busyTicks: number;
 }
 

@@ -16,32 +16,31 @@ import { jointVoteResult } from './state/quorum.ts';
 import { NO_NODE, type NodeId, type PreVote, type PreVoteReply, type Vote, type VoteReply } from './state/types.ts';
 
 /**
- * Elections: who leads (§3.4), without disturbing a leader that works (§9.6 PreVote, §4.2.3 stickiness).
+ * Leader election (§3.4), with PreVote (§9.6) and leader stickiness (§4.2.3) to avoid disrupting a healthy leader.
  *
- *   follower ─ silence ─▶ preCandidate ─ quorum would vote ─▶ candidate ─ quorum voted, own vote on disk ─▶ leader
+ *   follower ─ timeout ─▶ preCandidate ─ quorum would vote ─▶ candidate ─ quorum voted, own vote on disk ─▶ leader
  *       ▲                      │                                  │                                           │
  *       └──────────────────────┴────────── a leader, or a higher term, is seen ───────────────────────────────┘
  */
 
-/** How often a follower whose link to the leader broke may campaign quickly before it falls back to the timeout. */
-const QUICK_CAMPAIGNS_MAX = 10;
-/** The jitter before the first quick campaign: a few milliseconds keep two followers from asking at once. */
-const QUICK_JITTER_TICKS = 2;
 /**
- * Between two quick campaigns of one node: long enough for the first to be decided, drawn so that they don't collide.
+ * How many quick campaigns a follower may start after losing its leader connection, before using the normal timeout.
  */
+const QUICK_CAMPAIGNS_MAX = 10;
+/** The jitter before the first quick campaign, which keeps two followers from campaigning at the same moment. */
+const QUICK_JITTER_TICKS = 2;
+/** The delay between quick campaigns: long enough for the previous campaign to finish, plus jitter to avoid ties. */
 const QUICK_RETRY_TICKS = 4;
 const QUICK_RETRY_JITTER_TICKS = 6;
 
-/** A tick on a node that does not lead: has the leader been silent for too long? */
+/** Handles a tick on a non-leader: starts a pre-vote if the election timeout has elapsed. */
 export function tickElection(core: Core): void {
   if (core.now - core.timerStartedAt < core.electionTimeout) return;
-  // While term or vote wait for the disk no request could leave, and a
-  // new campaign would add to what the disk must write.
+  // No request can be sent until the term and vote are persisted, and a new campaign would only add disk writes.
   if (hardStateIsPending(core)) return;
   if (!mayCampaign(core)) {
-    // A learner must forget a silent leader too. Otherwise it keeps
-    // refusing pre-votes and sending reads to a dead node.
+    // A learner must forget an unresponsive leader too, or it would keep rejecting pre-votes and forwarding reads to a
+    // dead node.
     core.leader = NO_NODE;
     resetElectionTimer(core);
     return;
@@ -50,8 +49,9 @@ export function tickElection(core: Core): void {
 }
 
 /**
- * The link to the leader broke: its process has most likely died. Asks after a few ticks whether the others see the
- * same. This is only a pre-vote: nodes that still hear the leader refuse it, and nothing has changed.
+ * Fast failover: a lost connection usually means that the leader's process died, so this shortens the election timeout
+ * to a few ticks. A false alarm is harmless, because nodes that are still in contact with the leader reject the
+ * pre-vote.
  */
 export function handleLeaderDisconnect(core: Core): void {
   core.leader = NO_NODE;
@@ -61,12 +61,12 @@ export function handleLeaderDisconnect(core: Core): void {
 }
 
 /**
- * Asks whether a campaign could be won, without raising the term: a
- * node that was partitioned would depose a good leader.
+ * Asks the other voters whether this node could win an election, without incrementing the term. Otherwise a node
+ * returning from a partition would depose a healthy leader with its higher term.
  */
 function startPreVote(core: Core): void {
-  // A node that campaigns forgets the leader. Otherwise it would refuse the pre-votes of others for ever, because it
-  // believes in a leader that is dead (hashicorp/raft 605).
+  // A campaigning node must forget the leader. Otherwise it would reject other nodes' pre-votes forever on behalf of a
+  // dead leader (hashicorp/raft 605).
   forgetLeader(core, core.term);
   core.role = 'preCandidate';
   core.votes.set(core.id, core.rights.directoryId);
@@ -80,7 +80,10 @@ function startPreVote(core: Core): void {
   }
 }
 
-/** Campaigns for a new term. The requests leave, and the node's own vote counts, once term and vote are on disk. */
+/**
+ * Becomes a candidate in the next term. Vote requests are sent, and the node's own vote counts, only after the term and
+ * vote are persisted.
+ */
 export function startElection(core: Core, transfer: boolean): void {
   forgetLeader(core, core.term + 1);
   core.role = 'candidate';
@@ -92,8 +95,8 @@ export function startElection(core: Core, transfer: boolean): void {
 }
 
 /**
- * Becomes a follower of no leader in `term`: before a campaign, or when one is given up. If the leader is known to be
- * dead, the next campaign follows soon.
+ * Becomes a follower with no known leader in `term`, before starting a campaign or after abandoning one. During fast
+ * failover, also schedules the next quick campaign.
  */
 function forgetLeader(core: Core, term: number): void {
   const quickLeft = core.quickCampaignsLeft;
@@ -104,26 +107,27 @@ function forgetLeader(core: Core, term: number): void {
 }
 
 /**
- * The disk holds term and vote now, so the node's own vote counts. If it counted earlier: node 1 leads term 5 by its
- * own vote and node 2's, crashes, comes back without its vote, and gives it to node 3. Then node 3 leads term 5 too.
+ * Counts the candidate's own vote once its term and vote are persisted. Counting it earlier is unsafe: node 1 wins term
+ * 5 with its own vote and node 2's, crashes, restarts without its vote, and votes for node 3, which then also wins term
+ * 5.
  */
 export function handleOwnVotePersisted(core: Core): void {
   if (core.role !== 'candidate' || hardStateIsPending(core)) return;
-  // The requests leave only now, so the answers get their time from now on.
+  // The vote requests are only sent now, so restart the timer to give the responses a full election timeout.
   core.timerStartedAt = core.now;
   core.votes.set(core.id, core.rights.directoryId);
   countVotes(core);
 }
 
 /**
- * Would this node vote for the sender if it campaigned? `message.term` is the term that it would campaign for. That
- * term can equal this node's own: node 1 of term 4 asks for term 5, and this node reached term 5 with a candidate that
- * lost. It then says yes only if it still has its vote of term 5 to give.
+ * Tells the sender whether this node would vote for it in `message.term`. That can be this node's current term: node 1,
+ * in term 4, asks about term 5, which this node already entered for a candidate that lost. The pre-vote is then granted
+ * only if this node's vote in term 5 is still available.
  *
- * Why not while it hears a leader? Node 1 leads nodes 2 and 3, and only the link between 1
- * and 3 is cut. Node 3 hears no leader and asks node 2. If node 2 said yes, node 3 would win
- * a higher term and depose node 1, which then hears no leader, asks node 2 and deposes node
- * 3, and so on. The link of two nodes would leave the whole cluster without a lasting leader.
+ * A node with an active leader always rejects. Suppose node 1 leads nodes 2 and 3, and only the connection between 1
+ * and 3 is down. Node 3 times out and asks node 2. If node 2 agreed, node 3 would win a higher term and depose node 1,
+ * which would then time out, ask node 2 and depose node 3, and so on. One bad connection would leave the whole cluster
+ * without a stable leader.
  */
 export function handlePreVote(core: Core, message: PreVote): void {
   const granted =
@@ -131,17 +135,17 @@ export function handlePreVote(core: Core, message: PreVote): void {
     !hearsLeader(core) &&
     (message.term > core.term || (message.term === core.term && canVoteFor(core, message.from))) &&
     core.log.isUpToDate(message.lastIndex, message.lastTerm);
-  // A refusal carries this node's term, so that a candidate of an older one learns of it. Otherwise a node with a
-  // longer log of an older term and one with a shorter log of a newer term refuse each other for ever (openraft 1796).
+  // A rejection carries this node's term so that a stale candidate can catch up. Otherwise a node with a longer log but
+  // an older term, and a node with a shorter log but a newer term, would reject each other forever (openraft 1796).
   const term = granted ? message.term : core.term;
   send(core, { kind: 'preVoteReply', from: core.id, to: message.from, term, granted, ...senderStatusOf(core) });
   if (granted && shouldYieldTo(core, message)) forgetLeader(core, core.term);
 }
 
 /**
- * Two followers that lose the leader at once ask each other at once, and would split the vote if both went on. The one
- * with the shorter log gives way, or the one with the higher id. The logs differ only in the sender's favour here,
- * because the pre-vote was granted.
+ * Breaks the tie between two simultaneous pre-candidates, which would otherwise split the vote. The node with the less
+ * up-to-date log yields; with equal logs, the node with the higher id does. This node has just granted the pre-vote, so
+ * any difference between the logs favors the sender.
  */
 function shouldYieldTo(core: Core, message: PreVote): boolean {
   if (core.role !== 'preCandidate') return false;
@@ -149,7 +153,7 @@ function shouldYieldTo(core: Core, message: PreVote): boolean {
   return differs || message.from < core.id;
 }
 
-/** An answer to this node's pre-vote. Grants name the term asked for; refusals name the sender's own. */
+/** Handles a pre-vote response. A grant carries the proposed term; a rejection carries the sender's current term. */
 export function handlePreVoteReply(core: Core, message: PreVoteReply): void {
   if (core.role !== 'preCandidate') return;
   if (message.granted ? message.term !== core.term + 1 : message.term !== core.term) return;
@@ -160,24 +164,24 @@ export function handlePreVoteReply(core: Core, message: PreVoteReply): void {
 }
 
 /**
- * Stickiness (§4.2.3): whether a vote request of a higher term is ignored because this node hears a leader. Otherwise a
- * removed node that hears no heartbeats any more would depose one leader after another.
+ * Leader stickiness (§4.2.3): a node with an active leader ignores vote requests, even from a higher term. Otherwise a
+ * removed node, which no longer receives heartbeats, would depose one leader after another.
  */
 export function shouldIgnoreVote(core: Core, message: Vote): boolean {
   return !message.transfer && hearsLeader(core);
 }
 
 /**
- * RequestVote of the paper's figure 2. A learner votes too when it is asked: the candidate may know that it is a voter
- * by now, and if it refused, there could be no leader to tell it (etcd 10998). The candidate counts only its voters.
+ * The RequestVote receiver rules of Figure 2. Learners vote too: the candidate may know that the learner was promoted,
+ * and without its vote there might never be a leader to tell it so (etcd 10998). The candidate counts only the voters
+ * of its own configuration.
  *
- * A log that is not up to date gets no vote (§3.6.1). Nodes 1 and 2
- * hold the committed entry 7; the log of node 3 ends at
- * 6. If node 2 voted for node 3, a leader without entry 7 would overwrite it everywhere.
+ * The candidate's log must be up to date (§3.6.1). Suppose nodes 1 and 2 have committed entry 7, and node 3's log ends
+ * at 6. If node 2 voted for node 3, a leader without entry 7 would overwrite it everywhere.
  *
- * A grant waits for the disk. Otherwise node 2 votes for node 1 in term 5, crashes, comes back without that vote, votes
- * for node 3, and term 5 has two leaders. Refusals wait for the disk like grants. They promise nothing and need not
- * wait; but nothing is lost if a candidate hears of a refusal a little later, and one path is easier to trust than two.
+ * The vote is persisted before the response is sent. Otherwise node 2 could vote for node 1 in term 5, crash, restart
+ * without that vote, and vote for node 3, giving term 5 two leaders. Rejections need not wait for the disk, but the
+ * delay is harmless and a single code path is easier to verify.
  */
 export function handleVote(core: Core, message: Vote): void {
   const granted =
@@ -186,7 +190,7 @@ export function handleVote(core: Core, message: Vote): void {
     canVoteFor(core, message.from) &&
     core.log.isUpToDate(message.lastIndex, message.lastTerm);
   if (granted) {
-    // A node that votes waits for the outcome and asks for no votes of its own meanwhile.
+    // After granting its vote, a node abandons its own pre-vote and waits for the outcome.
     if (core.role === 'preCandidate') core.role = 'follower';
     core.vote = message.from;
     resetElectionTimer(core);
@@ -195,7 +199,7 @@ export function handleVote(core: Core, message: Vote): void {
   sendAfterPersist(core, { kind: 'voteReply', from, to: message.from, term, granted, ...senderStatusOf(core) });
 }
 
-/** An answer to this node's vote request. */
+/** Handles a RequestVote response. */
 export function handleVoteReply(core: Core, message: VoteReply): void {
   if (core.role !== 'candidate' || message.term !== core.term) return;
   recordVote(core, message);
@@ -203,14 +207,16 @@ export function handleVoteReply(core: Core, message: VoteReply): void {
 }
 
 /**
- * Answers are kept by node, so that a duplicated one does not count twice: of five voters, the vote of node 2,
- * delivered twice, and the candidate's own would already be three.
+ * Records votes by node id so that duplicate responses do not count twice. With five voters, the candidate's own vote
+ * plus node 2's vote delivered twice would otherwise look like a majority.
  */
 function recordVote(core: Core, { from, granted, withoutRights, directoryId }: PreVoteReply | VoteReply): void {
   core.votes.set(from, granted && !withoutRights ? directoryId : NO_DIRECTORY);
 }
 
-/** Won as soon as a quorum granted its vote; lost as soon as none can any more, which saves waiting for the timeout. */
+/**
+ * Becomes leader once a quorum has voted. Gives up as soon as a quorum is impossible, without waiting for the timeout.
+ */
 function countVotes(core: Core): void {
   const result = tally(core);
   if (result === 'won') becomeLeader(core);
@@ -218,8 +224,8 @@ function countVotes(core: Core): void {
 }
 
 /**
- * A quorum voted for this node. It knows that its log holds everything committed (§3.6.1), but not how far that goes,
- * until its no-op is committed.
+ * Takes over as leader after winning an election. The new leader has every committed entry (§3.6.1), but does not know
+ * the commit index until its no-op entry commits.
  */
 function becomeLeader(core: Core): void {
   const { log, now } = core;
@@ -234,11 +240,11 @@ function becomeLeader(core: Core): void {
     reads: [],
     transfer: null,
     heartbeatDueAt: now + heartbeatIntervalTicks,
-    // The followers have an election timeout to answer for the first time; only then is it checked who does.
+    // Followers get one election timeout to respond for the first time, before the first CheckQuorum period starts.
     quorumCheckDueAt: now + 2 * electionTimeoutTicks,
     jointSince: null,
   };
-  // The no-op commits what earlier terms left behind; counting replicas of old entries must not do that (§3.6.2).
+  // The no-op commits entries from earlier terms, which must not be committed by counting replicas (§3.6.2).
   appendOwnEntry(core, Buffer.alloc(ENTRY_HEADER_BYTES), 'noop');
   broadcastAppends(core);
   broadcastHeartbeat(core);
@@ -246,8 +252,8 @@ function becomeLeader(core: Core): void {
 }
 
 /**
- * This node leads, or has heard the leader within the shortest election timeout. No timer is shorter than that. So when
- * a node campaigns because the leader is dead, most of the others no longer protect the leader.
+ * Whether this node is the leader, or has heard from the leader within the minimum election timeout. No node times out
+ * sooner than that, so by the time one campaigns to replace a dead leader, most others will accept its request.
  */
 function hearsLeader(core: Core): boolean {
   if (core.leader === NO_NODE) return false;
@@ -255,17 +261,17 @@ function hearsLeader(core: Core): boolean {
 }
 
 /**
- * Whether this node has its vote of the current term to give to `candidate`.
+ * Whether this node's vote in the current term is available to `candidate`.
  *
- * Why must `leader` be unknown? If it is known, the election of this term is decided. Node 3 was partitioned while node
- * 1 won term 5, and reached term 5 by node 1's append, without a vote. Now node 2's request for term 5 arrives late. A
- * vote could elect no one, but it would cost a disk write and restart node 3's election timer.
+ * If the leader is known, this term's election is already decided. Suppose node 3 was partitioned while node 1 won term
+ * 5, and entered term 5 through node 1's append, without voting. Node 2's vote request for term 5 then arrives late.
+ * Granting it could not elect anyone, but would cost a disk write and reset node 3's election timer.
  */
 function canVoteFor(core: Core, candidate: NodeId): boolean {
   return core.vote === candidate || (core.vote === NO_NODE && core.leader === NO_NODE);
 }
 
-/** A vote counts if the configuration that is in force now names the directory that gave it. */
+/** Computes the election result. A vote counts only if it came from the data directory in the current configuration. */
 function tally({ configurations, votes }: Core): 'won' | 'lost' | 'pending' {
   const { current } = configurations;
   const counted = new Map<NodeId, boolean>();
@@ -273,7 +279,7 @@ function tally({ configurations, votes }: Core): 'won' | 'lost' | 'pending' {
   return jointVoteResult(current.voters, current.votersOutgoing, counted);
 }
 
-/** Those of both halves of a joint configuration: each half must elect this node. */
+/** The other voters, from both halves if the configuration is joint: a candidate needs a majority of each half. */
 function otherVoters(core: Core): NodeId[] {
   const { voters, votersOutgoing } = core.configurations.current;
   return [...new Set([...voters, ...votersOutgoing])].filter((id) => id !== core.id);

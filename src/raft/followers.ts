@@ -4,11 +4,11 @@ import { Progress } from './state/progress.ts';
 import type { NodeId } from './state/types.ts';
 
 /**
- * The leader's `Progress` objects: one for every other member of a configuration that can turn out to be in force. A
- * member whose removal is not committed yet keeps its object, so that it receives the entry that removes it.
+ * Maintains the leader's `Progress` objects: one for each other member of the committed configuration or any later one.
+ * A member keeps its `Progress` until its removal is committed, so that it receives the entry that removes it.
  */
 
-/** To be called whenever the configuration in force, or the committed one, changed. */
+/** Updates voting eligibility and follower tracking. Call whenever the current or committed configuration changes. */
 export function syncWithConfigurations(core: Core): void {
   updateRights(core);
   if (core.leading !== null) syncProgress(core, core.leading);
@@ -25,23 +25,24 @@ function syncProgress(core: Core, leading: Leadership): void {
   }
 }
 
-/** Whom a leader replicates to. */
+/** The ids of the nodes that the leader replicates to. */
 export function followersOf(core: Core): Set<NodeId> {
   const ids = core.configurations.possibleMembers();
   ids.delete(core.id);
   return ids;
 }
 
-/** A new leader assumes that each follower's log is as long as its own, and probes downwards from there (§3.5). */
+/** A new leader assumes that each follower's log is as long as its own, and probes backward from there (§3.5). */
 export function newProgress(core: Core, id: NodeId): Progress {
   return new Progress(core.log.lastIndex + 1, core.options.flow, configuredDirectoryOf(core, id));
 }
 
 /**
- * Records what every answer of a follower says beside its subject: that the follower lives, from which directory it
- * speaks, and whether its disk is full. Sends nothing. Returns undefined for a node that is no follower, and a new
- * `Progress` if another directory answers than before, or if the follower says for the first time that it has rights,
- * or that it has none: nothing that is known of the old log holds for the new one. The caller then probes it.
+ * Records the status that every follower response carries: liveness, directory id, eligibility and whether the disk is
+ * full. Sends nothing, and returns undefined if the sender is not a follower.
+ *
+ * If the directory id or eligibility has changed, what the leader knew about the follower's log no longer applies. A
+ * fresh `Progress` is returned in that case, and the caller must probe the follower.
  */
 export function recordReply(
   core: Core,

@@ -13,23 +13,24 @@ import {
 } from './state/types.ts';
 
 /**
- * Replication, the follower's side (§3.5): the receiver rules of the paper's AppendEntries. `messages.ts` has dealt
- * with terms before: here the message is of this node's own term, and its sender is the leader of that term.
+ * The follower's side of log replication (§3.5): the AppendEntries receiver rules. `messages.ts` has already compared
+ * terms, so every message here is from the leader of this node's current term.
  */
 
 /**
- * Whether this node may follow the leader of its term. If their logs differ, it ignores that leader, because it would
- * acknowledge entries that it does not have. One follower cannot know which of the two logs is wrong (docs/why/raft.md,
- * "A node whose log differs only stops following"). If it is the leader's, no quorum answers the leader; it steps down,
- * and the others elect one of themselves. If it is this node's, a quorum of the others goes on with the leader. The
- * sender may be forged, so this node follows again in a later term, or when the link over which the difference came is
- * lost.
+ * Whether this node can follow the leader of its term. If their logs have diverged, it ignores that leader, because it
+ * would otherwise acknowledge entries that it does not have.
+ *
+ * A single follower cannot tell which log is wrong (docs/why/raft.md, "A node whose log differs only stops following").
+ * If the leader's log is wrong, the leader loses its quorum and steps down, and the others elect a new one. If this
+ * node's log is wrong, the others continue without it. The message may have been forged, so this node resumes following
+ * in a later term, or when the connection that delivered the message closes.
  */
 export function canFollow({ difference, term }: Core): boolean {
   return difference === null || difference.term !== term;
 }
 
-/** A leader spoke: follow it, and start the election timer again. */
+/** Accepts the sender of a leader's message as the leader, and resets the election timer. */
 export function followLeader(core: Core, leader: NodeId): void {
   if (core.role !== 'follower' || core.leader !== leader) becomeFollower(core, core.term, leader);
   core.timerStartedAt = core.now;
@@ -39,14 +40,14 @@ export function followLeader(core: Core, leader: NodeId): void {
 }
 
 /**
- * Entries from the leader, or none, to find out where the logs agree.
+ * Handles AppendEntries. A message without entries only checks whether the logs match at `prevIndex`.
  *
- * Why `<` in `matches`, and not `<=`? Below the commit index no comparison is needed: the leader of this term has every
- * committed entry (leader completeness). It is not possible either, since terms below the snapshot are not known any
- * more (openraft 511). At the commit index the term is known, so it is compared.
+ * The consistency check is skipped below the commit index, because the leader has every committed entry (Leader
+ * Completeness). It would also be impossible there, since the terms of compacted entries are unknown (openraft 511).
+ * The term at the commit index itself is known and is checked, hence `<` rather than `<=`.
  *
- * Why acknowledge `max(verified, commitIndex)`? For the same reason everything committed here is in the leader's log. A
- * leader that probes at entry 10 of a follower with 50 committed entries goes on at 51, and does not send 40 again.
+ * For the same reason, the follower acknowledges at least its commit index. A leader that probes at entry 10 of a
+ * follower with 50 committed entries continues at 51 instead of resending 40 entries.
  */
 export function handleAppend(core: Core, message: Append): void {
   const { log } = core;
@@ -68,20 +69,20 @@ export function handleAppend(core: Core, message: Append): void {
     }
     acceptEntry(core, entry);
   }
-  // Commit only what this very message verified: a longer tail may be another leader's
-  // (scylla 9965). Here entry 5 is the leader's, and 6 and 7 are left over from a
-  // deposed one. An append that carries entry 5 and commitIndex 7 must not commit them.
+  // Commit only what this message verified, because later entries may be from another leader (scylla 9965). If entry 5
+  // is from this leader and 6 and 7 are left over from a deposed one, an append with entry 5 and commitIndex 7 must not
+  // commit 6 and 7.
   const verified = prevIndex + entries.length;
   commitTo(core, Math.min(message.commitIndex, verified));
   acknowledge(core, message.from, Math.max(verified, log.commitIndex));
 }
 
 /**
- * Compares the log of this node with that of the leader, from which `entry` comes: up to the entry before it, and if
- * this node has an entry of that index and term, up to there. Returns the first index before which they are known to
- * differ; 0 if there is none. There is none unless a disk was put back, memory failed, or the code is wrong, because
- * terms and indexes have been compared. Entries that have left the memory of this node are not compared. The digest of
- * the last one is known, and stands for all before it.
+ * Compares this node's log with the leader's by digest, up to the entry before `entry`, and including `entry` if this
+ * node has the same index and term. Returns the first index before which the logs are known to differ, or 0.
+ *
+ * Terms and indexes already match, so only a rolled-back disk, a memory error or a bug can cause a difference. Entries
+ * evicted from memory are not compared, except the last entry of the log, whose digest covers all earlier entries.
  */
 function findDivergence({ log }: Core, entry: Entry): number {
   const { index, term } = entry;
@@ -94,9 +95,9 @@ function digestsDiffer(own: number, leaders: number): boolean {
 }
 
 /**
- * Keeps entries that agree and truncates at the first conflict only: a late append may be shorter than the log (§3.5).
- * If an append of entries 5 to 6 cut the log after 6, it would remove 7 and 8, which this node has acknowledged by then
- * and which may be committed.
+ * Appends an entry unless the log already has it, truncating only at a conflict (§3.5). A delayed append can be shorter
+ * than the log: truncating after an append of entries 5 and 6 would remove 7 and 8, which this node has since
+ * acknowledged and which may be committed.
  */
 function acceptEntry(core: Core, entry: Entry): void {
   const { log } = core;
@@ -109,17 +110,17 @@ function acceptEntry(core: Core, entry: Entry): void {
 }
 
 /**
- * Tells the leader that this node holds its log up to `index`, once everything that was emitted so far is on disk. If
- * it did not wait: node 2 acknowledges entry 9, node 1 commits it and answers its client, and both crash. Node 2 comes
- * back without entry 9 and elects a leader together with node 3, which never had it. The client's write is lost.
+ * Acknowledges the leader's log up to `index`, after all pending writes are persisted. Acknowledging earlier loses
+ * data: node 2 acknowledges entry 9, node 1 commits it and responds to its client, and both crash. Node 2 restarts
+ * without entry 9 and elects a leader together with node 3, which never had it.
  */
 export function acknowledge(core: Core, leader: NodeId, index: number): void {
   sendAfterPersist(core, appendReply(core, leader, { success: true, index, hintIndex: 0, hintTerm: 0 }));
 }
 
 /**
- * Refuses an append after `index`, with a hint how far the logs may agree. Sent to a leader of an older term too, with
- * zeros: the reply carries this node's term, which makes that leader step down.
+ * Rejects an append whose `prevIndex` was `index`, with a hint about where the logs may match. Also sent, with zeros,
+ * to a leader from an older term: the response carries this node's term, which makes that leader step down.
  */
 export function rejectAppend(core: Core, leader: NodeId, index: number, hintIndex: number, hintTerm: number): void {
   send(core, appendReply(core, leader, { success: false, index, hintIndex, hintTerm }));
@@ -146,19 +147,19 @@ function appendReply(core: Core, to: NodeId, { success, index, hintIndex, hintTe
 }
 
 /**
- * News of commitment. If the entry at `index` is the leader's, the logs agree up to there (§3.5, log matching). If it
- * is not compared: the append that replaces a deposed leader's entry 7 is lost, the news that 7 is committed arrives,
- * and this node applies the wrong entry 7.
+ * Handles a commit notification. If this node has the leader's entry at `index`, the logs match up to there (§3.5, Log
+ * Matching). The check is essential: if the append that replaces a deposed leader's entry 7 is lost but the
+ * notification that 7 is committed arrives, this node would apply the wrong entry.
  */
 export function handleCommit(core: Core, message: Commit): void {
   if (core.log.termAt(message.index) !== message.indexTerm) return;
   commitTo(core, Math.min(message.commitIndex, message.index));
 }
 
-/** A sign of life, answered at once. */
+/** Handles a heartbeat, and responds without waiting for log writes. */
 export function handleHeartbeat(core: Core, message: Heartbeat): void {
   const { directoryId, withoutRights } = senderStatusOf(core);
-  // The commit index was capped at what the leader knows of one directory; it says nothing about another one's log.
+  // The leader capped the commit index at the match index of one data directory, so it is not valid for any other.
   const isMeant = message.directoryId === directoryId && !withoutRights;
   if (isMeant) commitTo(core, Math.min(message.commitIndex, core.log.lastIndex));
   core.clusterFull = message.clusterFull;

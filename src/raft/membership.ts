@@ -31,44 +31,45 @@ import {
 import { startTransfer } from './transfer.ts';
 
 /**
- * Changes of members (§4): how the leader brings about the next configuration.
+ * Membership changes (§4): how the leader moves the cluster from one configuration to the next.
  *
  *   add ──▶ learner ── caught up ──▶ joint: old and new voters ── committed, left automatically ──▶ voter
- *   a recovering directory ──▶ (joint, if it was a voter) ──▶ learner ── caught up ──▶ as above
- *   remove ──▶ (joint, if it was a voter; its clients leave) ──▶ committed without it; its links are refused, it ends
- *   update ──▶ the same members, one of them with another address
+ *   recovering node ──▶ (joint, if it was a voter) ──▶ learner ── caught up ──▶ as above
+ *   remove ──▶ (joint, if it was a voter; it drains its clients) ──▶ committed ──▶ connections refused, it exits
+ *   update ──▶ the same members, one with a new address
  *
- * One change at a time, and none before an entry of the leader's own term is committed. Otherwise two leaders could
- * each commit a change of the same configuration, with quorums that have no node in common.
+ * Only one change runs at a time, and none starts before the leader has committed an entry in its own term. Otherwise
+ * two leaders could each commit a change to the same configuration, using quorums that do not overlap.
  *
- * A node learns of its removal in one way only: the members refuse its links. A process that runs and one that was away
- * learn it alike, from the committed configuration of the others, and not from a log that may be incomplete.
+ * A node learns of its removal only when the members refuse its connections. This works the same for a running node and
+ * for one that was offline, and relies on the members' committed configuration rather than on the removed node's own
+ * log, which may be incomplete.
  */
 
-/** For how many election timeouts a leader that is no voter any more looks for a successor before it leaves. */
+/** How many election timeouts a leader that is being removed spends trying to transfer leadership. */
 const TRANSFER_ELECTION_TIMEOUTS = 2;
 /**
- * For how many election timeouts a voter that is removed stays a member, to answer its clients. It turns them away when
- * it learns that the joint configuration is committed. When the leader has left that, nobody tells it what became of
- * their writes.
+ * How many election timeouts a voter that is being removed remains a member, to drain its clients. Draining starts when
+ * it learns that the joint configuration is committed. Once the leader leaves that configuration, the node no longer
+ * learns the outcome of its clients' writes.
  */
 const FAREWELL_ELECTION_TIMEOUTS = 1;
 
 /**
- * An operator asks for a change. Either its entry is in the log after this step, or `changeRefused` says why not. The
- * caller learns that it is committed from the commit index.
+ * Handles an operator's membership change: either appends a configuration entry, or sets `changeRefused` to the reason
+ * for rejecting it. The caller watches the commit index to learn when the change is committed.
  */
 export function changeMembers(core: Core, change: MemberChange): void {
   core.effects.changeRefused = obstacle(core) ?? startChange(core, change);
 }
 
 /**
- * Why no change at all can begin now, or null.
+ * Returns the reason why no membership change can start now, or null if one can.
  *
- * The third check is the one that Raft's first description of single-server changes lacked. Leader 1 appends a change,
- * is cut off, and leader 2 commits another change with voters that leader 1 does not count. Back in office, leader 1
- * commits its old change with voters that leader 2 does not count. An entry of the own term that is committed rules
- * that out, because a quorum of the latest configuration has then seen this leader (copycat 23).
+ * The third check was missing from the original description of single-server changes. Leader 1 appends a change and is
+ * partitioned. Leader 2 commits a different change with voters that leader 1 does not count. Leader 1 is reelected and
+ * commits its old change with voters that leader 2 does not count. Committing an entry in the current term first
+ * prevents this, because a quorum of the latest configuration has then accepted this leader (copycat 23).
  */
 function obstacle(core: Core): ChangeRefusal | null {
   const { leading, log } = core;
@@ -77,7 +78,7 @@ function obstacle(core: Core): ChangeRefusal | null {
     const leader = core.leader === NO_NODE ? 'no leader is known' : `node ${core.leader} is`;
     return { code: 'NOT_LEADER', text: `node ${core.id} is not the leader; ${leader}` };
   }
-  // The successor would have to continue a change that it may not have in its log yet.
+  // The next leader would have to finish a change that it may not have in its log yet.
   if (leading.transfer !== null) {
     return {
       code: 'LEADER_NOT_READY',
@@ -87,17 +88,17 @@ function obstacle(core: Core): ChangeRefusal | null {
   if (log.commitIndex < leading.firstIndex) {
     return {
       code: 'LEADER_NOT_READY',
-      text: `node ${core.id} has just become leader and has committed nothing in its term yet`,
+      text: `node ${core.id} has just become leader and has not committed an entry in its term yet`,
     };
   }
   if (isJoint(configuration)) {
     const [from, to] = [configuration.votersOutgoing, configuration.voters].map(listOf);
-    return { code: 'CHANGE_RUNNING', text: `a change of the voters from ${from} to ${to} is not finished` };
+    return { code: 'CHANGE_RUNNING', text: `a change of voters from ${from} to ${to} is still in progress` };
   }
   if (!core.configurations.isCommitted) {
     return {
       code: 'CHANGE_RUNNING',
-      text: `the last change, entry ${core.configurations.newest.index}, is not committed`,
+      text: `the last change, entry ${core.configurations.newest.index}, is not committed yet`,
     };
   }
   return null;
@@ -117,9 +118,9 @@ function startChange(core: Core, change: MemberChange): ChangeRefusal | null {
 }
 
 /**
- * A new member starts as a learner, with an unknown directory (§4.2.1). If it were a voter at once, three of the then
- * four voters would have to hold each entry. With one of the old ones down, nothing could be committed until the new
- * node had copied the whole log.
+ * Adds a member as a learner whose directory id is not known yet (§4.2.1). If it became a fourth voter immediately,
+ * each entry would need three voters. With one existing voter down, nothing could commit until the new node had copied
+ * the whole log.
  */
 function add(core: Core, change: Extract<MemberChange, { op: 'add' }>): ChangeRefusal | null {
   const configuration = core.configurations.current;
@@ -132,17 +133,17 @@ function add(core: Core, change: Extract<MemberChange, { op: 'add' }>): ChangeRe
   }
   if (replaces !== 0 && !isMember(configuration, replaces)) return unknownMember(core, replaces);
   if (members(configuration).length >= MEMBERS_MAX) {
-    return { code: 'TOO_MANY_MEMBERS', text: `there are ${MEMBERS_MAX} members, which is the maximum` };
+    return { code: 'TOO_MANY_MEMBERS', text: `the cluster already has the maximum of ${MEMBERS_MAX} members` };
   }
   const taken = checkAddressIsFree(configuration, id, address);
   if (taken !== null) return taken;
   const next = simple(configuration, [{ op: 'learner', id }]);
-  // The node reports its directory id itself. It may be new, or a former member that has kept its data.
+  // The node reports its own directory id later. It may be new, or a former member that kept its data.
   appendConfiguration(core, withDetail(next, { id, address, directoryId: DIRECTORY_UNKNOWN, joins, replaces }));
   return null;
 }
 
-/** An address is a detail of a member: no quorum changes, so one entry is enough. */
+/** Changes a member's address. Quorums are unaffected, so no joint configuration is needed. */
 function updateAddress(core: Core, id: NodeId, address: NodeAddress): ChangeRefusal | null {
   const configuration = core.configurations.current;
   const detail = detailOf(configuration, id);
@@ -153,7 +154,7 @@ function updateAddress(core: Core, id: NodeId, address: NodeAddress): ChangeRefu
   return null;
 }
 
-/** Two nodes cannot listen at one place: one of the two would be dialed instead of the other, and refuse the link. */
+/** Rejects an address whose host and port another member uses: peers would reach the wrong node and be refused. */
 function checkAddressIsFree({ details }: Configuration, id: NodeId, address: NodeAddress): ChangeRefusal | null {
   const ports = [address.clientPort, address.peerPort, address.adminPort];
   const host = canonicalHost(address.host);
@@ -163,10 +164,10 @@ function checkAddressIsFree({ details }: Configuration, id: NodeId, address: Nod
     return [theirs.clientPort, theirs.peerPort, theirs.adminPort].some((port) => ports.includes(port));
   });
   if (other === undefined) return null;
-  return { code: 'ADDRESS_TAKEN', text: `node ${other.id} has the host ${address.host} and one of these ports` };
+  return { code: 'ADDRESS_TAKEN', text: `node ${other.id} already uses one of these ports on ${address.host}` };
 }
 
-/** A learner leaves in one step; a voter leaves by a joint configuration, in which the others must agree without it. */
+/** Removes a learner in one step, or a voter through a joint configuration. */
 function remove(core: Core, id: NodeId): ChangeRefusal | null {
   const configuration = core.configurations.current;
   if (!isMember(configuration, id)) return unknownMember(core, id);
@@ -181,7 +182,9 @@ function remove(core: Core, id: NodeId): ChangeRefusal | null {
   return appendUnlessQuorumIsLost(core, enterJoint(configuration, steps));
 }
 
-/** For a learner that was added without `joins`. The operator is told what it lacks, rather than made to wait. */
+/**
+ * Promotes a learner that was added without `joins`. If it has not caught up, fails with the reason instead of waiting.
+ */
 function promoteManually(core: Core, id: NodeId): ChangeRefusal | null {
   const configuration = core.configurations.current;
   if (!isMember(configuration, id)) return unknownMember(core, id);
@@ -196,22 +199,22 @@ function promoteManually(core: Core, id: NodeId): ChangeRefusal | null {
 /** Says why a learner can't be promoted yet, for the operator. */
 function describeLag(core: Core, progress: Progress | undefined): string {
   if (progress === undefined || !progress.isConnected) return 'cannot be reached';
-  if (!progress.hasRights) return 'is recovering: the configuration does not name its data directory yet';
+  if (!progress.hasRights) return 'is recovering: its data directory is not in the configuration yet';
   if (progress.state === 'snapshot') return `is fetching the snapshot up to entry ${progress.pendingSnapshot}`;
-  return `holds the log up to entry ${progress.matchIndex} of ${core.log.lastIndex}, and must keep up for a moment longer`;
+  return `has ${progress.matchIndex} of ${core.log.lastIndex} log entries, and must keep up a little longer`;
 }
 
 /**
- * A learner that was just added has not named its directory yet. As a voter without one it would have no rights, so the
- * cluster would count on a vote that it can't get.
+ * Whether the member has reported its directory id. Until it has, its votes do not count, so promoting it would enlarge
+ * the quorum without adding a usable vote.
  */
 function isDirectoryKnown(core: Core, id: NodeId): boolean {
   return detailOf(core.configurations.current, id)?.directoryId !== DIRECTORY_UNKNOWN;
 }
 
 /**
- * The learner becomes a voter, and the member that it replaces leaves in the same change. In two changes there would be
- * four voters in between. If the one to be replaced is dead, all three others would be needed for every entry.
+ * Promotes a learner to voter and, in the same change, removes the member that it replaces. Two separate changes would
+ * pass through a four-voter configuration, in which every entry needs all three others if the old member is dead.
  */
 function promote(core: Core, id: NodeId): ChangeRefusal | null {
   const configuration = core.configurations.current;
@@ -224,13 +227,12 @@ function promote(core: Core, id: NodeId): ChangeRefusal | null {
 }
 
 /**
- * Appends the configuration, unless its quorum cannot be reached now. It would be in force at once, so nothing could be
- * committed any more, not even the entry that takes it back. Of the voters 1, 2 and 3, node 3 is down: without node 2,
- * node 1 would need node 3 for every entry.
+ * Appends the configuration unless its quorum is currently unreachable. A configuration takes effect immediately, so
+ * nothing could commit afterward, not even an entry that reverts it. For example, with voters 1, 2 and 3 and node 3
+ * down, removing node 2 would make every entry depend on node 3.
  *
- * @param renamed The member that gets another directory, if one does.
- * Its old directory may still answer, because anyone who reaches this
- *   port can send the request in its name. But what it answers does not count any more.
+ * @param recoveringId The member whose directory id is changing, if any. Its old directory may still be responding,
+ *   because anyone who can reach the peer port can send the request in its name, but those responses no longer count.
  */
 function appendUnlessQuorumIsLost(core: Core, next: Configuration, renamed: NodeId = NO_NODE): ChangeRefusal | null {
   const agrees = (id: NodeId) => id !== renamed && isThere(core, id);
@@ -243,7 +245,7 @@ function appendUnlessQuorumIsLost(core: Core, next: Configuration, renamed: Node
   return null;
 }
 
-/** Whether `id` answered this leader within an election timeout, from a directory with rights. */
+/** Whether `id` is connected, eligible to vote, and has responded to this leader within an election timeout. */
 function isThere(core: Core, id: NodeId): boolean {
   if (id === core.id) return true;
   const { leading } = core;
@@ -263,18 +265,20 @@ function listOf(ids: readonly NodeId[]): string {
   return ids.length === 0 ? 'none' : ids.join(', ');
 }
 
-/** In force from this moment, here; at a follower from the moment that it appends the entry (§4.1). */
+/**
+ * Appends and replicates a configuration entry. It takes effect on each node as soon as that node appends it (§4.1).
+ */
 function appendConfiguration(core: Core, configuration: Configuration): void {
   appendOwnEntry(core, encodeConfiguration(configuration, ENTRY_HEADER_BYTES), 'configuration', configuration);
   broadcastAppends(core);
 }
 
 /**
- * A node without rights follows this leader and names its directory. The leader makes it a learner, so that it can earn
- * its vote again. It asks again until that is committed, so a request that comes at a bad moment is dropped.
+ * Handles a recovery request from an ineligible node: records its new directory id and demotes it to learner until it
+ * catches up. The node retries until the change commits, so a request that cannot be handled now is simply dropped.
  *
- * Why may it not simply go on as a voter? Nodes 1 and 3 held entry 9, so it was committed. Node 3 loses its disk and
- * votes for node 2, which never had entry 9: the two are a majority, and the entry is lost.
+ * The node cannot just remain a voter. Suppose entry 9 was committed on nodes 1 and 3. Node 3 loses its disk and votes
+ * for node 2, which never had entry 9. They form a majority, and the entry is lost.
  */
 export function handleRecovering(core: Core, { from, directoryId }: Recovering): void {
   const configuration = core.configurations.current;
@@ -290,7 +294,7 @@ export function handleRecovering(core: Core, { from, directoryId }: Recovering):
   appendUnlessQuorumIsLost(core, withDetail(next, { ...named, joins: true, replaces: 0 }), from);
 }
 
-/** With each periodic heartbeat, after `tickCatchUps`: promotes a learner that has caught up and wants to join. */
+/** Promotes a caught-up learner that was added with `joins`. Call on each periodic heartbeat, after `tickCatchUps`. */
 export function promoteCaughtUp(core: Core, leading: Leadership): void {
   const configuration = core.configurations.current;
   for (const id of configuration.learners) {
@@ -301,15 +305,14 @@ export function promoteCaughtUp(core: Core, leading: Leadership): void {
 }
 
 /**
- * What a committed change still asks of the leader. To be called after every step of a leader.
+ * Advances a membership change whose latest entry is committed. Call after every step on the leader.
  *
- * A leader that is no voter of the new half of a joint configuration hands over
- * before it leaves the joint configuration. If no node takes over in time, it
- * leaves it all the same and steps down when that is committed (§4.2.2).
+ * A leader that is not among the new voters transfers leadership before leaving the joint configuration. If no node
+ * takes over in time, it leaves the joint configuration anyway, and steps down once that is committed (§4.2.2).
  */
 export function continueChange(core: Core, leading: Leadership): void {
-  // A new leader may find the joint configuration of its predecessor in its log. It cannot tell whether that is
-  // committed before an entry of its own term is (§3.6.2), so it leaves the joint configuration only then.
+  // A new leader may inherit a joint configuration. It cannot know whether that entry is committed until an entry from
+  // its own term is (§3.6.2), so it waits until then.
   if (!core.configurations.isCommitted || core.log.commitIndex < leading.firstIndex) return;
   const configuration = core.configurations.current;
   const hasVote = configuration.voters.includes(core.id);
@@ -326,12 +329,12 @@ export function continueChange(core: Core, leading: Leadership): void {
     leading.transfer = null;
     appendConfiguration(core, leaveJoint(configuration));
   } else if (!hasVote) {
-    // If it left the joint configuration first, it would have to step down, and writes would stop for an election.
+    // Leaving the joint configuration first would force this leader to step down, pausing writes for an election.
     startTransfer(core, NO_NODE, 'removed');
   }
 }
 
-/** For how many election timeouts this leader stays in a joint configuration that is committed. */
+/** How many election timeouts the leader waits before leaving a committed joint configuration. */
 function patience(core: Core, leading: Leadership, hasVote: boolean): number {
   if (!hasVote) return TRANSFER_ELECTION_TIMEOUTS;
   const next = leaveJoint(core.configurations.current);
@@ -339,9 +342,7 @@ function patience(core: Core, leading: Leadership, hasVote: boolean): number {
   return [...leading.progress].some(isLeaving) ? FAREWELL_ELECTION_TIMEOUTS : 0;
 }
 
-/**
- * The committed configuration has this leader as a voter no more (§4.2.2): the most advanced voter campaigns at once.
- */
+/** Steps down after this leader's removal has committed (§4.2.2), and tells the most up-to-date voter to campaign. */
 function stepDown(core: Core, leading: Leadership): void {
   const to = mostAdvancedVoter(core, leading);
   if (to !== NO_NODE) {

@@ -9,29 +9,27 @@ import { type Message, NO_NODE, type ReadIndex } from './state/types.ts';
 import { continueTransfer, handleTimeoutNow } from './transfer.ts';
 
 /**
- * What a node does with each kind of message, by how the message's term compares with its own (§3.3). The paper has one
- * rule for a higher term: "convert to follower". Three kinds of message are exceptions here, and the table shows them.
+ * Message dispatch: for each kind of message, what to do if its term is lower than, higher than or equal to this node's
+ * (§3.3). In the paper, a higher term always means "convert to follower". `RULES` has three exceptions.
  */
 interface Rule<M> {
-  /** Only the leader of its term sends it. There is no other one: `PeerGuard` has seen to that. */
+  /** Only a leader sends this kind of message. `PeerGuard` has already rejected any second leader in the same term. */
   readonly isFromLeader?: true;
-  /**
-   * The message is of an older term: its sender is behind. Most are ignored; some are answered so that it catches up.
-   */
+  /** Handles a message from an older term. Most are ignored; some get a response so that the sender learns the term. */
   readonly olderTerm: (core: Core, message: M) => void;
-  /** The message is of a higher term. Returns false if it is to be ignored. */
+  /** Runs first for a message from a higher term. Returns false if the message must be ignored. */
   readonly higherTerm: (core: Core, message: M) => boolean;
-  /** The message is of this node's term, perhaps since `higherTerm` adopted it. */
+  /** Handles a message from the current term, which `higherTerm` may have just adopted. */
   readonly handle: (core: Core, message: M) => void;
 }
 
-/** A leader's message of a higher term: adopts the term and follows the sender. */
+/** Adopts a leader's higher term and follows that leader. */
 const followSender = (core: Core, { term, from }: Message): boolean => {
   becomeFollower(core, term, from);
   return true;
 };
 
-/** A higher term whose leader is not known: adopts it and follows no one yet. */
+/** Adopts a higher term whose leader is not known yet. */
 const adoptTerm = (core: Core, { term }: Message): boolean => {
   becomeFollower(core, term, NO_NODE);
   return true;
@@ -39,41 +37,37 @@ const adoptTerm = (core: Core, { term }: Message): boolean => {
 
 const ignore = (): void => {};
 
-/**
- * A leader that was partitioned in an old term, while its followers
- * reached a newer one, must learn of that (etcd 8243).
- */
+/** Tells a stale leader about the newer term that its followers entered while it was partitioned (etcd 8243). */
 const rejectStaleLeader = (core: Core, { from }: Message): void => rejectAppend(core, from, 0, 0, 0);
 
 const RULES: { readonly [K in Message['kind']]: Rule<Extract<Message, { kind: K }>> } = {
   preVote: {
     olderTerm: handlePreVote,
-    // It only asks about a term; no one is in that term yet.
+    // A pre-vote only proposes a term, so the receiver does not adopt it.
     higherTerm: () => true,
     handle: handlePreVote,
   },
   preVoteReply: {
     olderTerm: ignore,
-    // A grant names the term that was asked for. A refusal names the sender's own, which is really higher.
+    // A grant echoes the proposed term. A rejection carries the sender's current term, which must be adopted.
     higherTerm: (core, message) => message.granted || adoptTerm(core, message),
     handle: handlePreVoteReply,
   },
   vote: {
-    // Refused, with this node's term: the candidate learns that its term is over.
+    // Rejected with this node's term, so that the candidate learns it is stale.
     olderTerm: handleVote,
-    // The exception to the paper's rule: a node that hears a leader ignores the request,
-    // and its term too (§4.2.3). Node 3 was cut off and comes back as a candidate of
-    // term 9. If the others adopted term 9, they would depose a leader that works.
+    // Unlike in Figure 2, a node with an active leader ignores the request and its term (§4.2.3). If node 3 returns
+    // from a partition as a candidate in term 9, adopting that term would depose a healthy leader.
     higherTerm: (core, message) => !shouldIgnoreVote(core, message) && adoptTerm(core, message),
     handle: handleVote,
   },
-  // Node 1 lost term 5 and campaigns in term 6. Node 2's late vote of term 5 must not count for term 6, in which node 2
-  // may have voted for node 3.
+  // Suppose node 1 lost term 5 and campaigns in term 6. Node 2's delayed vote from term 5 must not count, because node
+  // 2 may have voted for node 3 in term 6.
   voteReply: { olderTerm: ignore, higherTerm: adoptTerm, handle: handleVoteReply },
   append: { olderTerm: rejectStaleLeader, higherTerm: followSender, handle: handleAppend, isFromLeader: true },
   appendReply: {
-    // Node 1 led term 4; node 2 led term 5 and truncated the log of node 3; node 1 leads term 6. An acknowledgement of
-    // node 3 that is left over from term 4 speaks of entries that node 3 no longer has.
+    // Suppose node 1 led term 4, node 2 led term 5 and truncated node 3's log, and node 1 now leads term 6. A delayed
+    // acknowledgment from term 4 refers to entries that node 3 no longer has.
     olderTerm: ignore,
     higherTerm: adoptTerm,
     handle: (core, message) => {
@@ -91,7 +85,7 @@ const RULES: { readonly [K in Message['kind']]: Rule<Extract<Message, { kind: K 
       confirmReads(core);
     },
   },
-  // It expects no answer. An old leader learns of its end from the answer to its next append or heartbeat.
+  // Commit notifications have no response. A stale leader learns the new term from its next append or heartbeat.
   commit: { olderTerm: ignore, higherTerm: followSender, handle: handleCommit, isFromLeader: true },
   snapshotOffer: {
     olderTerm: rejectStaleLeader,
@@ -99,11 +93,11 @@ const RULES: { readonly [K in Message['kind']]: Rule<Extract<Message, { kind: K 
     handle: handleSnapshotOffer,
     isFromLeader: true,
   },
-  // One of an older term is late: the leader that asked has been replaced, and a campaign would depose its successor.
+  // Ignored if from an older term: the sender has been replaced, and a campaign would depose the current leader.
   timeoutNow: { olderTerm: ignore, higherTerm: adoptTerm, handle: handleTimeoutNow },
   readIndex: { olderTerm: rejectRead, higherTerm: adoptTerm, handle: handleReadIndex },
   readIndexReply: {
-    // What the leader of that term confirmed was asked for before the term ended, so it still holds.
+    // Still valid: the read was requested, and confirmed by that term's leader, before the term ended.
     olderTerm: handleReadIndexReply,
     higherTerm: adoptTerm,
     handle: handleReadIndexReply,
@@ -111,16 +105,14 @@ const RULES: { readonly [K in Message['kind']]: Rule<Extract<Message, { kind: K 
   recovering: { olderTerm: ignore, higherTerm: adoptTerm, handle: handleRecovering },
 };
 
-/**
- * The reader is in an older term, so its request proves nothing about this one; it asks again when it has caught up.
- */
+/** Rejects a ReadIndex request from an older term, which proves nothing about this term. The sender retries. */
 function rejectRead(core: Core, { from: to, id }: ReadIndex): void {
   send(core, { kind: 'readIndexReply', from: core.id, to, term: core.term, id, index: -1 });
 }
 
 /**
- * A message arrived. Messages for another node are ignored. The core takes each message for one that another core has
- * sent: what can't be true is refused before, in one place, the replica's `PeerGuard`.
+ * Handles a message from a peer, ignoring messages addressed to other nodes. The core trusts every message; the
+ * replica's `PeerGuard` has already rejected those that no correct node could have sent.
  */
 export function receive(core: Core, message: Message): void {
   if (message.to !== core.id) return;
@@ -130,14 +122,14 @@ export function receive(core: Core, message: Message): void {
   else if (rule.isFromLeader !== true || tryFollowLeader(core, message.from)) rule.handle(core, message);
 }
 
-/** Follows the leader of this term. Returns false if this node may not. */
+/** Follows the leader of the current term. Returns false if this node's log has diverged from that leader's. */
 function tryFollowLeader(core: Core, leader: number): boolean {
   if (!canFollow(core)) return false;
   followLeader(core, leader);
   return true;
 }
 
-/** Whether only the leader of its term sends this message. */
+/** Whether this kind of message is sent only by a leader. */
 export function comesFromLeader({ kind }: Message): boolean {
   return RULES[kind].isFromLeader === true;
 }

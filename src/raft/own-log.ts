@@ -7,14 +7,13 @@ import { ENTRY_HEADER_BYTES, sealEntry } from './state/entry.ts';
 import type { Configuration, Entry, EntryKind, SnapshotMark } from './state/types.ts';
 
 /**
- * Changes of this node's own log. Every change goes through one of these functions, because the configuration in force
- * is a function of the log: an entry that changes members takes effect when it is appended, and is undone when the log
- * is truncated below it (§4.1).
+ * Operations on this node's log. All changes go through these functions to keep the current configuration in sync with
+ * the log: a configuration entry takes effect when it is appended, and is undone when it is truncated (§4.1).
  */
 
 /**
- * Appends to the log in memory and emits the entry for the disk. `configuration` is what a configuration entry holds,
- * if the caller knows it; otherwise it is decoded.
+ * Appends an entry in memory and emits it for persistence. For a configuration entry, the caller can pass the decoded
+ * `configuration` to avoid decoding it again.
  */
 export function appendToLog(core: Core, entry: Entry, configuration: Configuration | null = null): void {
   core.log.append(entry);
@@ -24,7 +23,7 @@ export function appendToLog(core: Core, entry: Entry, configuration: Configurati
   syncWithConfigurations(core);
 }
 
-/** The leader makes an entry of its term out of `bytes` (see `sealEntry`) and appends it. */
+/** Leader only: turns `bytes` into an entry of the current term (see `sealEntry`) and appends it. */
 export function appendOwnEntry(
   core: Core,
   bytes: Buffer,
@@ -37,52 +36,49 @@ export function appendOwnEntry(
 }
 
 /**
- * Only a leader accepts proposals, and not while it hands leadership over: the target must hold the whole log before it
- * may campaign, and would never do so while the log grows.
+ * Whether this node is the leader and is not transferring leadership. The transfer target must have the whole log
+ * before it campaigns, and might never catch up if the log kept growing.
  */
 export function acceptsProposals({ leading }: Pick<CoreView, 'leading'>): boolean {
   return leading !== null && leading.transfer === null;
 }
 
 /**
- * How many more bytes of proposals a leader may append now; if not above 0, they wait for its disk. The followers can
- * commit entries without the leader's disk (§10.2.1). If that is slower for long, entries that are committed, applied
- * and answered wait for it without end, and no limit on unanswered writes counts them. So as much may wait for it as
- * for the disk of a follower. The few entries that a leader makes by itself are not held back.
+ * How many more bytes of proposals the leader can append; at zero or below, proposals wait for its disk. Followers can
+ * commit entries without the leader's disk (§10.2.1), so a slow disk could build up an unbounded backlog of entries
+ * that are already applied and that no limit on pending writes covers. The backlog therefore has the same limit as the
+ * bytes in flight to a follower. The few entries that the leader creates itself are exempt.
  */
 export function proposalRoomBytes({ log, options }: CoreView): number {
   return options.flow.inflightBytesMax - log.unpersistedBytes;
 }
 
-/**
- * Removes the entry at `index` and everything behind it. The disk
- * learns of it by the entry that is appended there next.
- */
+/** Removes the entry at `index` and all later entries. The log on disk is truncated by the next append at `index`. */
 export function truncateLog(core: Core, index: number): void {
   core.log.truncateFrom(index);
   if (core.configurations.truncate(index)) syncWithConfigurations(core);
 }
 
-/** Raises the commit index to `index`; does nothing if it is there already. */
+/** Advances the commit index to `index`, unless it is already at least that high. */
 export function commitTo(core: Core, index: number): void {
   const { log } = core;
   if (index > log.lastIndex) {
-    throw new RaftkvError('INVARIANT_BROKEN', `commit at ${index} of a log that ends at ${log.lastIndex}`);
+    throw new RaftkvError('INVARIANT_BROKEN', `cannot commit entry ${index} in a log that ends at ${log.lastIndex}`);
   }
   if (index <= log.commitIndex) return;
   log.commitIndex = index;
   if (core.configurations.commit(index)) syncWithConfigurations(core);
 }
 
-/** The log starts behind `index` from now on. */
+/** Discards the entries up to and including `index`. */
 export function compactLog(core: Core, index: number): void {
   core.log.compactTo(index);
   core.configurations.compact(core.log.snapshotIndex);
 }
 
 /**
- * Puts a received snapshot in the place of the log up to it. With `resetLog` the rest of the log goes too, because it
- * disagrees with the snapshot.
+ * Replaces the log up to the snapshot's index with a received snapshot. With `resetLog`, later entries are discarded
+ * too, because the log conflicts with the snapshot.
  */
 export function installSnapshot(
   core: Core,

@@ -38,7 +38,9 @@ import {
 } from './state/types.ts';
 import { continueTransfer, startTransfer, tickTransfer } from './transfer.ts';
 
-/** A restart applies all but about so many entries without asking the others whether they are committed. */
+/**
+ * How often the commit index is persisted. After a restart, about this many entries wait for a leader to be applied.
+ */
 const COMMIT_HINT_INTERVAL_ENTRIES = 64;
 
 /** Initial state: recovered from disk, or empty. */
@@ -46,11 +48,11 @@ export interface RaftStart extends CoreOptions {
   readonly id: number;
   readonly log: RaftLog;
   /**
-   * By index, ascending, at least one. First that of the newest snapshot, under its index; without a snapshot that of a
-   * new cluster, or the empty one of a node that joins, under index 0. Then those that the log holds behind it.
+   * At least one, in ascending index order. The first is the latest snapshot's configuration; without a snapshot, it is
+   * the bootstrap configuration (empty for a joining node) at index 0. The configurations in the log follow.
    */
   readonly configurations: readonly IndexedConfiguration[];
-  /** The newest durable one. */
+  /** The latest durable snapshot, if any. */
   readonly snapshot: SnapshotMark | null;
   readonly hardState: HardState;
   readonly lifecycle: LifecycleStatus;
@@ -59,48 +61,55 @@ export interface RaftStart extends CoreOptions {
 }
 
 /**
- * The Raft algorithm, pure. This folder promises that the same start, inputs and random numbers give the same effects,
- * and that it touches no clock, timer, socket, file or other source of chance. Sections (§) are those of Ongaro's
- * dissertation, "Consensus: Bridging Theory and Practice"; docs/raft-reference.md has a table of the paper's sections.
- * Names with a number, as "(etcd 8243)", are issues of other implementations that had the bug which the code avoids. To
- * see what a guard is for, look for its line in test/sim/mutants: each deliberate fault there removes one.
+ * The Raft algorithm as a deterministic state machine: the same initial state, inputs and random numbers always produce
+ * the same effects. Nothing in this directory uses a clock, timer, socket or file.
  *
- * To learn Raft, begin with docs/raft-tour.md: it leads through this folder in another order than the list below.
+ *   tick, message, proposal, read, disk write completed ──▶ step ──▶ hard state and entries to persist,
+ *                                                                   messages to send now or after persisting,
+ *                                                                   reads that can be served
  *
- *   tick, message, proposal, read, "the disk has caught up" ──▶ step ──▶ hard state and entries for the disk,
- *                                                                       messages now, messages after the disk,
- *                                                                       reads that may be served
+ * The commit index is not an effect: the caller reads `RaftLog.commitIndex` after each step. The policy for which node
+ * should lead is in src/placement.
  *
- * Which node should lead is not decided here, but in src/placement.
+ * To learn Raft, start with docs/raft-tour.md. Section numbers (§) refer to Ongaro's dissertation, "Consensus: Bridging
+ * Theory and Practice"; docs/raft-reference.md maps them to the paper. A citation such as "(etcd 8243)" is an issue in
+ * another implementation that had the bug in question. To see why a check exists, look for it in test/sim/mutants,
+ * where each planted bug removes one.
  *
- * How far the log is committed is no effect: the caller reads `RaftLog.commitIndex` after the step.
+ * The files, each of which imports only from those above it:
  *
- * Files, each of which imports only from those above it:
- *
- *   state/types.ts            messages, inputs and effects: the paper's RPCs
- *   state/quorum.ts           what a majority decided            state/entry.ts  one log entry and its bytes
- *   state/configuration.ts    who the members are                state/configuration-tracker.ts  and since which entry
- *   state/queue.ts            first in, first out                state/log.ts  one node's log
- *   state/catch-up.ts, state/progress.ts                         what the leader knows of one follower
- *   state/core.ts             everything that one node knows: the paper's "State"
- *   state/core-view.ts        the same for those who only look at it
- *   rights.ts                 whose words count
- *   followers.ts, own-log.ts  changes of the leader's followers and of the node's own log
- *   replication.ts            the leader's side                  following.ts  the follower's side
- *   election.ts               who leads                          reads.ts      linearizable reads
- *   snapshot.ts               compaction                         transfer.ts   handing over leadership
- *   disk-full.ts              whether a quorum has free space    membership.ts changing the members
- *   messages.ts               one table: each kind of message, each relation of terms
- *   raft.ts                   one step                           invariants.ts what must always be true
+ *   state/types.ts                   messages (the paper's RPCs), inputs and effects
+ *   state/quorum.ts                  majority calculations
+ *   state/entry.ts                   log entry encoding
+ *   state/configuration.ts           cluster configurations
+ *   state/configuration-tracker.ts   the current and committed configurations
+ *   state/queue.ts, state/log.ts     the in-memory log
+ *   state/catch-up.ts                whether a follower has caught up
+ *   state/progress.ts                the leader's view of one follower
+ *   state/core.ts                    a node's state ("State" in Figure 2)
+ *   state/core-view.ts               a read-only view of that state
+ *   rights.ts                        whose votes and acknowledgments count
+ *   followers.ts                     the leader's set of followers
+ *   own-log.ts                       appending, truncating, committing and compacting
+ *   replication.ts, following.ts     log replication on the leader and on followers
+ *   election.ts                      leader election
+ *   reads.ts                         linearizable reads
+ *   snapshot.ts                      snapshots and compaction
+ *   transfer.ts                      leadership transfer
+ *   disk-full.ts                     whether a quorum has free disk space
+ *   membership.ts                    membership changes
+ *   messages.ts                      message dispatch by kind and term
+ *   raft.ts                          the step function
+ *   invariants.ts                    invariant checks
  */
 export class Raft {
-  /** For invariants, status and tests: to be read, never changed. */
+  /** The node's state, exposed for invariant checks, status reports and tests. Callers must not modify it. */
   readonly core: Core;
 
   constructor(options: RaftStart) {
     const { id, log, hardState, lifecycle, directoryId } = options;
-    // So that a node can apply what it knew to be committed before it hears a leader. The hint may be beyond the log:
-    // an entry can be committed by the others' disks before it is on this one.
+    // Restore the persisted commit index so that entries can be applied before a leader is known. It may be past the
+    // end of the log, because other nodes can commit an entry before this node persists it.
     log.commitIndex = Math.max(log.commitIndex, Math.min(hardState.commitIndex, log.lastIndex));
     this.core = {
       id,
@@ -131,7 +140,7 @@ export class Raft {
     resetElectionTimer(this.core);
   }
 
-  /** After how many ticks there is something to do, if no other input comes; at least 1. */
+  /** How many ticks can pass before the next timer is due, if no other input arrives; at least 1. */
   get idleTicks(): number {
     const { leading, leader, rights, now, timerStartedAt, electionTimeout } = this.core;
     if (leader === NO_NODE || rights.lifecycle !== 'normal') return 1;
@@ -141,24 +150,24 @@ export class Raft {
     return Math.max(1, dueAt - now);
   }
 
-  /** There are no more steps, so this node leads no more. It still knows which other node did. */
+  /** Steps down at shutdown, after the last step. If another node is the leader, `leader` keeps its id. */
   end(): void {
     const { id, term, leader } = this.core;
-    // What it would answer to readers, the caller does not carry out.
+    // Stepping down rejects pending reads; collect those effects in a new object that the caller never sees.
     this.core.effects = emptyEffects();
     becomeFollower(this.core, term, leader === id ? NO_NODE : leader);
   }
 
   /**
-   * The one way in: takes one input and returns what the caller must do before the next step. The caller may do it in
-   * any order that keeps two rules: `sendAfterPersist` waits until `hardState`, `append` and everything emitted before
-   * are on disk; and `install` comes before anything is applied.
+   * Processes one input, and returns the effects that the caller must carry out before the next step. Any order is
+   * allowed, subject to two rules: messages in `sendAfterPersist` wait until `hardState`, `append` and all earlier
+   * writes are persisted, and `install` happens before any entry is applied.
    */
   step(input: Input): Effects {
     const { core } = this;
     core.effects = emptyEffects();
     if (input.kind === 'applied') {
-      // Has no effects. A snapshot may have replaced what was being applied, so the index must not go back.
+      // A snapshot may have been installed while entries were being applied, so never move the index backward.
       core.log.appliedIndex = Math.max(core.log.appliedIndex, input.index);
       return core.effects;
     }
@@ -168,22 +177,22 @@ export class Raft {
     if (core.leading !== null) continueChange(core, core.leading);
     if (core.rights.lifecycle === 'recovering') reportRecovery(core);
     if (core.configurations.current !== configurationBefore) handleConfigurationChange(core);
-    // The hint is what was committed before this step. The hard state may reach the disk before this step's entries,
-    // and before a truncation that makes room for them. A crash in between would apply entries that are being replaced.
+    // Persist the commit index from before this step. The hard state can reach the disk before this step's entries and
+    // truncation do, and after a crash in between, a newer commit index would apply entries that were being replaced.
     if (isHardStateDue(core, committedBefore)) emitHardState(core, committedBefore);
     return core.effects;
   }
 }
 
-/** A new term or vote must be written. How far the log is committed is written now and then, beside entries. */
+/** Whether to persist the hard state: always for a new term or vote, and periodically to record the commit index. */
 function isHardStateDue({ term, vote, emitted, effects }: Core, committed: number): boolean {
   if (term !== emitted.term || vote !== emitted.vote) return true;
   return effects.append.length > 0 && committed - emitted.commitIndex >= COMMIT_HINT_INTERVAL_ENTRIES;
 }
 
 /**
- * Another configuration is in force. The new quorum may be smaller and may have answered already, so commitment and
- * reads are looked at now; there may be no further answer that would do it.
+ * Rechecks the commit index and pending reads after a configuration change. The new quorum may be smaller and already
+ * satisfied, in which case no further response would trigger the check.
  */
 function handleConfigurationChange(core: Core): void {
   core.effects.configuration = core.configurations.current;
@@ -223,7 +232,7 @@ function dispatch(core: Core, input: Exclude<Input, { kind: 'applied' }>): void 
     case 'linkLost':
       if (core.leading !== null) handleFollowerDisconnect(core, core.leading, input.peer);
       else if (core.leader === input.peer) handleLeaderDisconnect(core);
-      // Another sender may come next. If the logs really differ, the first append over the new link shows it again.
+      // The message may have been forged. If the logs really diverge, the next connection's first append will show it.
       if (core.difference?.leader === input.peer) core.difference = null;
       return;
     case 'linkUp':
@@ -260,8 +269,8 @@ function dispatch(core: Core, input: Exclude<Input, { kind: 'applied' }>): void 
 }
 
 /**
- * One entry for each batch. All of them leave in one message per follower, as far as the window allows. The followers
- * may have them on disk before this node has, and commit them without it (§10.2.1).
+ * Appends one entry per batch, and sends them in one message per follower as far as flow control allows. Followers may
+ * persist and commit the entries before the leader has persisted them (§10.2.1).
  */
 function propose(core: Core, batches: readonly Buffer[], isForReads: boolean): void {
   for (const bytes of batches) appendOwnEntry(core, bytes, 'data');
@@ -275,9 +284,9 @@ function raiseLevel(core: Core, level: number): void {
 }
 
 /**
- * The disk has caught up. A completion names the term as well as the index: the entry that was written may have been
- * truncated and replaced since, and acknowledging its index would acknowledge an entry that is not on disk (ra 637):
- * entry 7@3 is being written, a new leader replaces it by 7@4, and now the write of 7@3 completes.
+ * Handles a completed disk write. The term is checked as well as the index, because the entry may have been replaced in
+ * the meantime (ra 637): if a new leader replaces 7@3 with 7@4 while 7@3 is being written, that write's completion must
+ * not mark 7@4 as persisted.
  */
 function persisted(core: Core, term: number, index: number, hardState: HardState | null): void {
   const { log } = core;
@@ -293,15 +302,13 @@ function persisted(core: Core, term: number, index: number, hardState: HardState
   }
 }
 
-/**
- * A link to a follower broke: its process has most likely ended, so it will not take over. Then writes go on at once.
- */
+/** Handles a lost follower connection. The follower has probably died, so a leadership transfer to it is canceled. */
 function handleFollowerDisconnect(core: Core, leading: Leadership, peer: number): void {
   leading.progress.get(peer)?.recordDisconnect(core.log.snapshotIndex);
   if (leading.transfer?.to === peer) leading.transfer = null;
 }
 
-/** A link to a follower is up again: probe at once, instead of waiting for the next heartbeat. */
+/** Probes a follower as soon as it connects, instead of waiting for the next heartbeat. */
 function handlePeerConnect(core: Core, peer: number): void {
   const progress = core.leading?.progress.get(peer);
   if (progress === undefined) return;
@@ -309,20 +316,20 @@ function handlePeerConnect(core: Core, peer: number): void {
   sendAppends(core, peer, progress);
 }
 
-/** A tick on a leader: first whether it may still lead, then what is due. */
+/** Handles a tick on the leader: runs CheckQuorum, then any periodic work that is due. */
 function tickLeader(core: Core, leading: Leadership): void {
   const { now, options } = core;
   if (now >= leading.quorumCheckDueAt) {
     leading.quorumCheckDueAt = now + options.electionTimeoutTicks;
-    // CheckQuorum (§6.2): a leader that a quorum no longer answers steps down. Its clients then look for another
-    // leader, and followers that still hear it, but cannot answer, no longer protect it from an election.
+    // CheckQuorum (§6.2): a leader that gets no responses from a quorum steps down. Its clients then look for another
+    // leader, and followers that can receive from it but not respond stop blocking elections on its behalf.
     if (!isQuorum(core, (id) => id === core.id || isFollowerActive(core, leading, id))) {
       becomeFollower(core, core.term, NO_NODE);
       return;
     }
   }
   tickTransfer(core, leading);
-  // Rounds that reads begin do not put this off. However many there are, lost appends must be found.
+  // Heartbeats sent for reads do not postpone the periodic heartbeat, which also detects lost appends.
   if (now < leading.heartbeatDueAt) return;
   leading.heartbeatDueAt = now + options.heartbeatIntervalTicks;
   updateClusterFull(core, leading);
@@ -333,10 +340,7 @@ function tickLeader(core: Core, leading: Leadership): void {
   promoteCaughtUp(core, leading);
 }
 
-/**
- * Whether a follower with rights answered within an election timeout.
- * The leader may have had no reason to send it more.
- */
+/** Whether the follower is eligible to vote and has responded within an election timeout. */
 function isFollowerActive({ now, options }: Core, leading: Leadership, id: number): boolean {
   const progress = leading.progress.get(id);
   return progress?.hasRights === true && progress.hasRespondedWithin(options.electionTimeoutTicks, now);

@@ -13,8 +13,8 @@ import { NO_NODE, type ReadIndex, type ReadIndexReply } from './state/types.ts';
  */
 
 /**
- * A client of this node reads. A follower passes the question on to
- * the leader; without one, the caller asks again later.
+ * Starts a read for a local client. A follower forwards it to the leader. If no leader is known, the read is rejected
+ * and the caller retries later.
  */
 export function readLocally(core: Core, id: number): void {
   if (core.role === 'leader') {
@@ -30,7 +30,7 @@ export function readLocally(core: Core, id: number): void {
   send(core, { kind: 'readIndex', from, to, term, id, directoryId, withoutRights });
 }
 
-/** A follower of this term reads. */
+/** Handles a ReadIndex request from a follower in the current term. */
 export function handleReadIndex(core: Core, message: ReadIndex): void {
   const { id, from } = message;
   const directoryId = message.withoutRights ? NO_DIRECTORY : message.directoryId;
@@ -38,9 +38,9 @@ export function handleReadIndex(core: Core, message: ReadIndex): void {
 }
 
 /**
- * Before the no-op is committed this leader does not know everything that is (etcd 7331): an entry of an earlier term
- * that was acknowledged to a client may lie behind its commit index. So the read waits. It also waits for an entry that
- * reads must see.
+ * Starts a read on the leader, or holds it until `readableFrom` is committed. Until the no-op commits, the leader's
+ * commit index may be missing writes that an earlier leader acknowledged (etcd 7331). Entries proposed with
+ * `isForReads` hold reads in the same way.
  */
 function readAsLeader(core: Core, read: PendingRead): void {
   if (core.leading === null) {
@@ -54,13 +54,13 @@ function readAsLeader(core: Core, read: PendingRead): void {
   admitRead(core, core.leading, read);
 }
 
-/** Once what reads have to see is committed, held reads go on. */
+/** Resumes held reads once `readableFrom` is committed. */
 export function releaseHeldReads(core: Core): void {
   const { leading } = core;
   if (leading === null || core.log.commitIndex < leading.readableFrom) return;
   const held = leading.reads.findIndex(({ round }) => round === 0);
   if (held === -1) return;
-  // All of them have arrived already, so one round that begins now confirms them all.
+  // These reads have all arrived already, so a single new heartbeat round confirms them all.
   const newest = leading.reads[held - 1];
   const roundInFlight = newest !== undefined && newest.round >= core.round;
   const round = core.round + 1;
@@ -68,7 +68,9 @@ export function releaseHeldReads(core: Core): void {
   if (leading.reads.length > 0 && !roundInFlight) broadcastHeartbeat(core);
 }
 
-/** A read that may go on is answered at once, or as soon as a quorum has answered `round`. */
+/**
+ * Assigns the read index, then responds immediately if possible, or queues the read until a quorum confirms `round`.
+ */
 function answerOrWait(core: Core, leading: Leadership, read: PendingRead, round: number): void {
   read.index = core.log.commitIndex;
   read.round = round;
@@ -78,10 +80,10 @@ function answerOrWait(core: Core, leading: Leadership, read: PendingRead, round:
 
 function admitRead(core: Core, leading: Leadership, read: PendingRead): void {
   const newest = leading.reads.at(-1);
-  // A round that is in flight began before this read arrived, so it proves nothing for it. Node 2 answers the round of
-  // leader 1, then elects node 3, and node 3 acknowledges a write. A read that reaches node 1 now would be confirmed by
-  // node 2's old answer, and miss that write. The next round begins when this one has been answered, and serves all
-  // reads that gather meanwhile.
+  // A heartbeat round in flight started before this read arrived, so it cannot confirm the read. Suppose node 2
+  // responds to leader 1's round and then elects node 3, which acknowledges a write. A read that reaches node 1 now
+  // would be confirmed by node 2's old response and miss that write. The next round starts when the current one
+  // completes, and serves all reads that have arrived by then.
   const roundInFlight = newest !== undefined && newest.round >= core.round;
   answerOrWait(core, leading, read, core.round + 1);
   const isWaiting = leading.reads.at(-1) === read;
@@ -89,26 +91,24 @@ function admitRead(core: Core, leading: Leadership, read: PendingRead): void {
 }
 
 /**
- * The reader's own request is an acknowledgement. It was sent in this term after the read arrived, so at that moment
- * the reader had voted in no later term; and the leader has voted in none now. If the two of them are a quorum, no
- * later leader had been elected when the read arrived, nothing newer than this commit index had been acknowledged, and
- * no round is needed. With five voters two are no quorum, and a round is needed. A reader that may have forgotten its
- * votes proves nothing by asking.
+ * Whether the leader and the requesting follower form a quorum, so that no heartbeat round is needed. The follower sent
+ * its request in this term after the read arrived, so it had not voted in a later term by then, and the leader still
+ * has not. If the two are a quorum, no later leader existed when the read arrived, and no write past this commit index
+ * had been acknowledged. With five voters, two are not a quorum. A request from an ineligible follower proves nothing,
+ * because that follower may have forgotten its votes.
  */
 function requestConfirms(core: Core, leading: Leadership, read: PendingRead): boolean {
   const acknowledges = isAcknowledgement(leading, read);
   return isQuorum(core, (id) => id === core.id || (acknowledges && id === read.from));
 }
 
-/**
- * Whether the reader has rights by the configuration that is in force now, so that its request is an acknowledgement.
- */
+/** Whether the read request counts toward a quorum: its sender must be eligible under the current configuration. */
 function isAcknowledgement(leading: Leadership, { from, directoryId }: PendingRead): boolean {
   return directoryId !== NO_DIRECTORY && leading.progress.get(from)?.configuredDirectoryId === directoryId;
 }
 
 /**
- * A round was answered: serves the reads that a quorum has confirmed, and begins the next round if reads wait for it.
+ * Responds to the reads that a quorum has confirmed, and starts the next heartbeat round if reads are waiting for it.
  */
 export function confirmReads(core: Core): void {
   const { leading } = core;
@@ -129,7 +129,7 @@ export function confirmReads(core: Core): void {
 function roundIsConfirmed(core: Core, leading: Leadership, read: PendingRead): boolean {
   const acknowledges = isAcknowledgement(leading, read);
   return isQuorum(core, (id) => {
-    // The reader's request is its acknowledgement here too.
+    // The read request itself counts as its sender's acknowledgment.
     if (id === core.id || (acknowledges && id === read.from)) return true;
     const progress = leading.progress.get(id);
     return progress?.hasRights === true && progress.ackedRound >= read.round;
@@ -137,7 +137,7 @@ function roundIsConfirmed(core: Core, leading: Leadership, read: PendingRead): b
 }
 
 /**
- * The leader answered this node's question. Also an answer of an older term holds: it was confirmed when it was given.
+ * Handles the leader's ReadIndex response. A response from an older term is valid: it was confirmed when it was sent.
  */
 export function handleReadIndexReply(core: Core, message: ReadIndexReply): void {
   if (message.index < 0) core.effects.readsRejected.push(message.id);

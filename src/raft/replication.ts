@@ -8,23 +8,22 @@ import { jointCommittedIndex } from './state/quorum.ts';
 import { type AppendReply, type Entry, type HeartbeatReply, NO_NODE, type NodeId } from './state/types.ts';
 
 /**
- * Replication, the leader's side (§3.5): its entries to every follower, pipelined and bounded, and news of commitment.
- * The paper's AppendEntries is three messages here: `append` carries entries and is answered once they are on the
- * follower's disk; `heartbeat` shows that the leader lives and is
- * answered at once; `commit` is news that needs no answer.
+ * The leader's side of log replication (§3.5), with pipelining and flow control. The paper's AppendEntries is split
+ * into three messages: `append` carries entries and is acknowledged once they are persisted, `heartbeat` asserts
+ * leadership and is acknowledged immediately, and `commit` announces the commit index and has no response.
  *
  *   leader: append ──▶ followers: compare prev, truncate at a conflict, append ──▶ disk ──▶ reply
  *     └▶ own disk, at the same time (§10.2.1)                                               │
  *   commit ◀── a quorum holds an entry of the leader's own term (§3.6.2) ◀──────────────────┘
  */
 
-/** To be called after entries were appended: every follower gets what its window allows. */
+/** Sends new entries to every follower, as far as flow control allows. Call after appending. */
 export function broadcastAppends(core: Core): void {
   if (core.leading === null) return;
   for (const [peer, progress] of core.leading.progress) sendAppends(core, peer, progress);
 }
 
-/** Sends what the follower lacks, as far as its window allows; in `probe` one append, even if there is nothing new. */
+/** Sends a follower its missing entries, as far as flow control allows. In `probe`, sends one append, even if empty. */
 export function sendAppends(core: Core, peer: NodeId, progress: Progress): void {
   while (progress.canSend) {
     if (progress.state === 'replicate' && progress.nextIndex > core.log.lastIndex) return;
@@ -32,7 +31,7 @@ export function sendAppends(core: Core, peer: NodeId, progress: Progress): void 
   }
 }
 
-/** Returns false if nothing more can be sent now, because the entries are no longer in memory or in the log. */
+/** Sends one append. Returns false if the entries must first be read from disk, or have been compacted. */
 function sendAppend(core: Core, peer: NodeId, progress: Progress): boolean {
   const { log, options } = core;
   const { nextIndex } = progress;
@@ -49,7 +48,7 @@ function sendAppend(core: Core, peer: NodeId, progress: Progress): boolean {
   return true;
 }
 
-/** One append, which also carries the commit index: a separate `commit` is then not needed. */
+/** Sends an append message. It carries the commit index, so no separate `commit` message is needed. */
 function sendEntries(core: Core, to: NodeId, progress: Progress, entries: readonly Entry[]): void {
   const { log, term } = core;
   const prevIndex = progress.nextIndex - 1;
@@ -61,7 +60,7 @@ function sendEntries(core: Core, to: NodeId, progress: Progress, entries: readon
   progress.recordSent(prevIndex + entries.length, bytes);
 }
 
-/** Entries that had left memory were read back from disk. */
+/** Sends a follower the entries that were read from disk because they had been evicted from memory. */
 export function handleReadBack(core: Core, peer: NodeId, entries: readonly Entry[]): void {
   const progress = core.leading?.progress.get(peer);
   if (progress === undefined || !progress.readingBack) return;
@@ -72,14 +71,14 @@ export function handleReadBack(core: Core, peer: NodeId, entries: readonly Entry
 }
 
 /**
- * While the disk was being read, a new leadership may have truncated the log, and compaction may have overtaken the
- * entries: one at the log's very start has a known term, but the one before it no longer does.
+ * Whether entries read from disk can still be sent. During the read, another leader may have truncated the log, or
+ * compaction may have discarded the preceding entry's term, which the append needs as `prevTerm`.
  */
 function agreesWithLog({ log }: Core, entries: readonly Entry[]): boolean {
   return entries.every(({ index, term }) => index > log.snapshotIndex && log.termAt(index) === term);
 }
 
-/** A follower answered an append. */
+/** Handles an AppendEntries response. */
 export function handleAppendReply(core: Core, message: AppendReply): void {
   const { leading, log } = core;
   if (leading === null) return;
@@ -89,8 +88,8 @@ export function handleAppendReply(core: Core, message: AppendReply): void {
   if (progress === undefined) return;
   if (progress !== before) sendAppends(core, from, progress);
   if (!success) {
-    // The follower has skipped the terms that its log cannot share with this one. Now this log does the same with the
-    // answer, so each refusal passes over a whole term, however many entries it has (§3.5).
+    // The follower's hint skips the terms that cannot match. Doing the same on this log lets each rejection skip a
+    // whole term, however many entries it has (§3.5).
     const possibleMatch = log.lastPossibleMatch(message.hintIndex, message.hintTerm);
     if (progress.recordRejection(index, possibleMatch)) sendAppends(core, from, progress);
     return;
@@ -99,19 +98,18 @@ export function handleAppendReply(core: Core, message: AppendReply): void {
   const hasAdvanced = progress.acknowledged(index, log.snapshotIndex);
   if (hasAdvanced) advanceCommit(core);
   sendAppends(core, from, progress);
-  // `advanceCommit` tells a follower nothing while it is probed. Without this, it would apply what is committed only
-  // after the next append or heartbeat.
+  // `advanceCommit` does not notify followers in `probe`. Without this message, the follower would not apply committed
+  // entries until the next append or heartbeat.
   if (!wasReplicating) sendCommit(core, from, progress);
 }
 
 /**
- * Commits what a quorum holds, if the newest of it is of this term (§3.6.2, the paper's
- * figure 8): an entry of an earlier term that a majority holds can still be overwritten
- * by a leader that was elected without it. The leader counts itself by what is on its
- * own disk, so the followers alone may commit an entry that this disk does not hold yet.
+ * Advances the commit index to the highest entry that a quorum has persisted, if that entry is from the current term
+ * (§3.6.2, Figure 8). An entry from an earlier term can still be overwritten even when a majority has it. The leader
+ * counts only what it has persisted itself, and followers can form a quorum without it.
  *
- * A follower without rights counts for nothing. Otherwise node 3 could count twice: its old directory acknowledges
- * entry 9 to this leader, while its new directory, which lacks entry 9, votes for the next one.
+ * Ineligible followers do not count. Otherwise node 3 could count twice: its old data directory acknowledges entry 9 to
+ * this leader, while its new directory, which lacks entry 9, votes for the next leader.
  */
 export function advanceCommit(core: Core): void {
   const { leading, log, configurations } = core;
@@ -123,18 +121,15 @@ export function advanceCommit(core: Core): void {
     return progress?.hasRights === true ? progress.matchIndex : 0;
   });
   if (held <= log.commitIndex) return;
-  // The rule of figure 8 (docs/raft-tour.md, lesson 3).
+  // The Figure 8 rule (docs/raft-tour.md, lesson 3).
   if (log.termAt(held) !== core.term) return;
   commitTo(core, held);
-  // A quorum has this log, so a leader whose log differed from it was wrong.
+  // A quorum shares this log, so any divergence recorded earlier was the other leader's error.
   core.difference = null;
   for (const [peer, progress] of leading.progress) sendCommit(core, peer, progress);
 }
 
-/**
- * Up to which entry all followers that are linked hold the log, as far
- * as a leader knows; Infinity for a node that does not lead.
- */
+/** The lowest match index among connected followers; Infinity if there are none or this node is not the leader. */
 export function minMatchIndex({ leading }: Core): number {
   let index = Number.POSITIVE_INFINITY;
   if (leading === null) return index;
@@ -143,36 +138,34 @@ export function minMatchIndex({ leading }: Core): number {
   return index;
 }
 
-/** Tells a follower what is committed, unless an append that is about to leave says so. */
+/** Sends the commit index to a follower in the `replicate` state. */
 function sendCommit(core: Core, to: NodeId, progress: Progress): void {
   const { log, term } = core;
   if (progress.state !== 'replicate') return;
-  // The last entry that was sent. It may have been lost on the way, so
-  // the follower compares it before it believes the news.
+  // The last entry sent. It may have been lost, so the follower checks that it has this entry before committing.
   const index = progress.nextIndex - 1;
-  // If compaction has overtaken a slow follower, the leader knows no term at `index` that the follower could compare.
+  // If that entry has been compacted, the leader no longer knows the term that the follower would check.
   if (index < log.snapshotIndex) return;
   const indexTerm = log.termAt(index);
   send(core, { kind: 'commit', from: core.id, to, term, index, indexTerm, commitIndex: log.commitIndex });
 }
 
-/** Begins a round: a node that answers it follows this leader now. Reads and CheckQuorum rely on that. */
+/** Starts a heartbeat round. Responses prove that this node is still the leader, for reads and for CheckQuorum. */
 export function broadcastHeartbeat(core: Core): void {
   const { leading, log, term, id: from, clusterFull } = core;
   if (leading === null) return;
   const round = ++core.round;
   for (const [to, { hasRights, matchIndex, directoryId }] of leading.progress) {
-    // `matchIndex` may describe another directory than the one that reads this. Without rights a follower learns of
-    // commitment from appends alone, which compare the logs.
-    // Why not simply the commit index? Node 3 still has entry 7@2 of a deposed leader,
-    // while 7@3 is committed. A heartbeat that says "7 is committed" would make it
-    // apply the wrong entry. `matchIndex` is as far as the logs are known to agree.
+    // Cap the commit index at `matchIndex`, up to which the logs are known to match. If node 3 still has 7@2 from a
+    // deposed leader while 7@3 is committed, a commit index of 7 would make it apply the wrong entry. For an ineligible
+    // follower, `matchIndex` may describe a different data directory, so it learns the commit index only from appends,
+    // which check the log.
     const commitIndex = hasRights ? Math.min(matchIndex, log.commitIndex) : 0;
     send(core, { kind: 'heartbeat', from, to, term, commitIndex, directoryId, round, clusterFull });
   }
 }
 
-/** A follower answered a heartbeat. */
+/** Handles a heartbeat response. */
 export function handleHeartbeatReply(core: Core, message: HeartbeatReply): void {
   const { leading } = core;
   if (leading === null) return;
@@ -185,12 +178,12 @@ export function handleHeartbeatReply(core: Core, message: HeartbeatReply): void 
 }
 
 /**
- * Finds appends, and answers to them, that were lost without the link breaking: with each periodic heartbeat a follower
- * that is behind is shown where the leader believes it to be, and refuses if it is not there.
+ * Recovers from appends or responses that were lost while the connection stayed up. On each periodic heartbeat, a
+ * lagging follower is sent an append at its `nextIndex`, which it rejects if it is missing earlier entries.
  */
 export function recheckLaggards(core: Core, leading: Leadership): void {
   for (const [peer, progress] of leading.progress) {
-    // A follower without rights learns of commitment from appends alone (see `broadcastHeartbeat`).
+    // An ineligible follower learns the commit index only from appends (see `broadcastHeartbeat`).
     if (progress.readingBack || (progress.matchIndex === core.log.lastIndex && progress.hasRights)) continue;
     const needsSnapshot = progress.state === 'snapshot' || progress.nextIndex <= core.log.snapshotIndex;
     if (needsSnapshot) offerSnapshot(core, peer, progress);
@@ -200,8 +193,8 @@ export function recheckLaggards(core: Core, leading: Leadership): void {
 }
 
 /**
- * Offers the follower the snapshot that it was offered before, or else the newest. Repeated with every periodic
- * heartbeat: a lost offer or a broken transfer must not leave the follower alone (dgraph 2707).
+ * Offers the follower its pending snapshot, or the latest snapshot if it has none. Repeated on every periodic
+ * heartbeat, so that a lost offer or failed transfer does not leave the follower stuck (dgraph 2707).
  */
 function offerSnapshot(core: Core, to: NodeId, progress: Progress): void {
   if (progress.state !== 'snapshot') {
@@ -219,9 +212,7 @@ function offerSnapshot(core: Core, to: NodeId, progress: Progress): void {
   send(core, { kind: 'snapshotOffer', from: core.id, to, term: core.term, snapshotIndex, snapshotTerm });
 }
 
-/**
- * The voter to hand leadership to: one that can be reached, if possible, and holds most of the log; NO_NODE if none.
- */
+/** The best target for a leadership transfer: preferably a reachable voter, with the longest log; NO_NODE if none. */
 export function mostAdvancedVoter(core: CoreView, leading: LeadershipView): NodeId {
   let best: [NodeId, Readonly<Progress>] | undefined;
   for (const [id, progress] of leading.progress) {

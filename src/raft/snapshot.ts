@@ -6,28 +6,28 @@ import { becomeFollower, type Core, emitHardState, hardStateIsPending, type Lead
 import { type Input, NO_NODE, type NodeId, type SnapshotMark, type SnapshotOffer } from './state/types.ts';
 
 /**
- * Snapshots (§5): the log is compacted behind them, and a follower that needs what is gone gets one instead. The core
- * only keeps track of them; its caller writes, transfers and installs the state itself.
+ * Snapshots and log compaction (§5). A follower that needs compacted entries gets a snapshot instead. The core only
+ * tracks snapshots; the caller writes, transfers and installs them.
  *
- *   own state: "stored up to S" ──▶ "compact to I" ──▶ the log begins after min(I, S, applied, on disk, transfers)
+ *   local: "stored up to S" ──▶ "compact to I" ──▶ the log starts after min(I, S, applied, persisted, transfers)
  *
- *   leader ── offers S, again and again ──▶ follower ─ wantSnapshot ─▶ fetched, durable ─ snapshotReceived ─▶ log and
+ *   leader ── offers S, repeatedly ───────▶ follower ─ wantSnapshot ─▶ fetched, durable ─ snapshotReceived ─▶ log and
  *     ▲                                                                                                     state at S
  *     └────────────────────────────────────── acknowledges S ◀──────────────────────────────────────────────────┘
  */
 
 type SnapshotReceived = Extract<Input, { readonly kind: 'snapshotReceived' }>;
 
-/** A snapshot is durable in this node's directory, of its own state or of another node's. */
+/** Records that a snapshot, taken locally or received from a peer, is now durable. */
 export function handleSnapshotStored(core: Core, index: number, term: number): void {
   if (index > (core.snapshot?.index ?? 0)) core.snapshot = { index, term };
 }
 
 /**
- * Compacts the log up to `index`, or as far as is safe: not beyond the newest snapshot, and not beyond what a follower
- * needs that fetches one or has just had one. Otherwise that follower would have to begin again with a newer snapshot,
- * for as long as there are writes (consul 9609). Nor beyond what is applied and on disk: a restart builds the state
- * from the newest snapshot and the log behind it, so between the two nothing may be missing.
+ * Compacts the log up to `index`, or as far as is safe. It keeps entries that are not yet in a snapshot, applied and
+ * persisted, because a restart needs a snapshot and a log with no gap between them. It also keeps the entries that a
+ * follower needs after fetching a snapshot. Otherwise, under continuous writes, that follower would need one snapshot
+ * after another (consul 9609).
  */
 export function compact(core: Core, index: number): void {
   const { log } = core;
@@ -36,25 +36,25 @@ export function compact(core: Core, index: number): void {
   compactLog(core, end);
 }
 
-/**
- * The leader says that it no longer has in its log what this node lacks. It may be wrong: an acknowledgement was lost.
- */
+/** Handles a snapshot offer. This node may not need the snapshot after all, if the leader missed an acknowledgment. */
 export function handleSnapshotOffer(core: Core, message: SnapshotOffer): void {
   const { log } = core;
   const { from, snapshotIndex, snapshotTerm } = message;
-  // The leader's snapshot is committed. If this log has its last entry, it has all of it (§3.5, log matching).
+  // Snapshots are committed. A log that has the snapshot's last entry has all earlier ones too (§3.5, Log Matching).
   if (snapshotIndex > log.commitIndex && log.termAt(snapshotIndex) === snapshotTerm) commitTo(core, snapshotIndex);
   if (snapshotIndex <= log.commitIndex) {
     acknowledge(core, from, log.commitIndex);
     return;
   }
-  // A snapshot can be of this very term, and it is not written in line with the term, so the term must be on disk
-  // first. The offer will be repeated.
+  // The snapshot may be from the current term and is written separately from the hard state, so the term must be
+  // persisted first. The leader will repeat the offer.
   if (hardStateIsPending(core)) return;
   core.effects.wantSnapshot = { from, index: snapshotIndex, term: snapshotTerm };
 }
 
-/** The snapshot that was wanted is durable here: it replaces the log, or the part of it that agrees. */
+/**
+ * Installs and acknowledges a fetched snapshot once it is durable. It replaces the whole log, or the matching prefix.
+ */
 export function snapshotReceived(core: Core, snapshot: SnapshotReceived): void {
   const { log } = core;
   const { index, term } = snapshot;
@@ -69,11 +69,13 @@ function install(core: Core, snapshot: SnapshotReceived): void {
   if (resetLog) prepareForReset(core, snapshot);
   installSnapshot(core, snapshot, configuration, logDigest, resetLog);
   core.effects.install = { index, term, resetLog };
-  // The log file begins again, first with this.
+  // The log on disk is reset, so the hard state must be written again as its first record.
   if (resetLog) emitHardState(core, index);
 }
 
-/** Entries behind one that disagrees with a committed one were never committed, so the log may be dropped. */
+/**
+ * Steps down before the log is discarded. Discarding is safe: entries after a conflict with a snapshot are uncommitted.
+ */
 function prepareForReset(core: Core, { index, term }: SnapshotMark): void {
   if (core.leading !== null) {
     throw new RaftkvError(
@@ -81,20 +83,18 @@ function prepareForReset(core: Core, { index, term }: SnapshotMark): void {
       `node ${core.id} is leader but lacks the committed entry ${index}@${term}`,
     );
   }
-  // Nodes that voted for this one did so because of the log that it had. It must not win with another one.
+  // Votes for this node were based on its old log, so it must not use them to win with a different one.
   if (core.role !== 'follower') becomeFollower(core, core.term, NO_NODE);
 }
 
-/** With each periodic heartbeat: which followers keep up (§4.2.1), and which are too slow for the log to be kept. */
+/** Updates each follower's catch-up tracking (§4.2.1). Call on each periodic heartbeat. */
 export function tickCatchUps(core: Core, leading: Leadership): void {
   for (const progress of leading.progress.values()) {
     progress.tickCatchUp(core.now, core.log.lastIndex, core.options.electionTimeoutTicks);
   }
 }
 
-/**
- * The follower has not asked for its snapshot for too long, or the snapshot is gone: find out where the follower is.
- */
+/** Goes back to probing a follower whose snapshot transfer has stalled, or whose snapshot no longer exists. */
 export function handleSnapshotStalled(core: Core, peer: NodeId): void {
   const progress = core.leading?.progress.get(peer);
   if (progress?.state !== 'snapshot') return;

@@ -5,9 +5,9 @@ import { type Core, type Leadership, send } from './state/core.ts';
 import { NO_NODE, type NodeId, type TimeoutNow, type TransferReason } from './state/types.ts';
 
 /**
- * Leadership transfer (§3.10): the leader stops accepting writes, brings one follower up to date and tells it to
- * campaign immediately. A deadline reopens writes whatever happens to the target. `TransferRequest` has the
- * meaning of the arguments.
+ * Leadership transfer (§3.10): the leader stops accepting writes, brings one follower up to date, and tells it to
+ * campaign immediately. Writes resume after a deadline, whatever happens to the target. See `TransferRequest` for the
+ * arguments.
  */
 export function startTransfer(core: Core, to: NodeId, reason: TransferReason, force = false): void {
   const { leading } = core;
@@ -16,7 +16,7 @@ export function startTransfer(core: Core, to: NodeId, reason: TransferReason, fo
   const progress = leading.progress.get(target);
   if (progress === undefined || !progress.hasRights || !progress.isConnected) return;
   if (!core.configurations.current.voters.includes(target)) return;
-  // A target that was named must have room on its disk, if this node has: otherwise writes would stop that can go on.
+  // Do not move leadership to a requested target with a full disk while this node can still accept writes.
   if (to !== NO_NODE && progress.diskFull && !core.diskFull) return;
   leading.transfer = { to: target, force, deadline: core.now + core.options.electionTimeoutTicks };
   core.effects.transferStarted = { to: target, reason };
@@ -25,9 +25,8 @@ export function startTransfer(core: Core, to: NodeId, reason: TransferReason, fo
 }
 
 /**
- * Tells the target to campaign once it holds the whole log, or all that it can get of it. With less it could lose,
- * because other followers hold more and refuse it their votes, and a term without a leader would stop the writes. It
- * does no harm to repeat the message.
+ * Sends TimeoutNow once the target has the whole log, or immediately for a forced transfer. A target with a shorter log
+ * could lose the election, and writes would stall until another leader is elected. Repeating the message is harmless.
  */
 export function continueTransfer(core: Core): void {
   const transfer = core.leading?.transfer;
@@ -38,14 +37,14 @@ export function continueTransfer(core: Core): void {
   send(core, { kind: 'timeoutNow', from: core.id, to: transfer.to, term: core.term });
 }
 
-/**
- * Gives a transfer up that takes too long. Otherwise one lost message would stop writes for ever (hashicorp/raft 696).
- */
+/** Aborts a transfer at its deadline. Otherwise one lost message would block writes forever (hashicorp/raft 696). */
 export function tickTransfer(core: Core, leading: Leadership): void {
   if (leading.transfer !== null && core.now >= leading.transfer.deadline) leading.transfer = null;
 }
 
-/** The leader asks this node to campaign at once, without a pre-vote: the others still hear that leader. */
+/**
+ * Campaigns immediately at the leader's request. Skips the pre-vote, which nodes with an active leader would reject.
+ */
 export function handleTimeoutNow(core: Core, message: TimeoutNow): void {
   if (core.role !== 'follower' || core.leader !== message.from || !mayCampaign(core)) return;
   startElection(core, true);

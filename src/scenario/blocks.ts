@@ -1,11 +1,11 @@
 import { Transcript } from './transcript.ts';
 
 /**
- * A transcript is text in blocks with an empty line between them: a comment, commands, `----`, and what came of them. A
- * block without commands only says something. A reader who covers what is below `----` can predict it.
+ * Parses and replays transcripts. A transcript consists of blocks separated by blank lines. A block has a comment,
+ * commands, a `----` line and the commands' output, or else just a comment.
  */
 export interface Block {
-  /** What stands before the commands, or all of a block without any: one paragraph, without `#`. */
+  /** The block's comment, joined into one paragraph without the `#` markers. */
   readonly comment: string;
   readonly commands: readonly string[];
 }
@@ -19,7 +19,7 @@ export function blocksOf(text: string): Block[] {
   }));
 }
 
-/** The same text with what really comes of the commands in place of what was expected. */
+/** Runs a transcript's commands, and returns its text with the expected output replaced by the actual output. */
 export function played(text: string): string {
   const transcript = new Transcript();
   const blocks = headsOf(text).map((head) => {
@@ -31,7 +31,7 @@ export function played(text: string): string {
   return `${blocks.join('\n\n')}\n`;
 }
 
-/** The blocks without what came of them. */
+/** Splits a transcript into blocks, and returns the lines of each block before its `----` separator. */
 function headsOf(text: string): string[][] {
   return text
     .trimEnd()

@@ -6,7 +6,7 @@ import type { Configuration, Effects, Entry, Message, NodeId } from '../raft/sta
 import { describeMessage, payloadOf } from './describe.ts';
 import type { SimulatedDisk, StoredSnapshot } from './simulated-disk.ts';
 
-/** What the checks look at: every node of the cluster, running (`core`) or not. */
+/** A node as the checks see it. `core` is null while the node is down. */
 export interface CheckedNode {
   readonly id: NodeId;
   readonly core: Core | null;
@@ -14,33 +14,33 @@ export interface CheckedNode {
 }
 
 /**
- * What must be true of a cluster (the paper's figure 3), watched from outside and all-knowing:
+ * Checks cluster-wide safety properties (Figure 3 and more), with access to every node's memory and disk:
  *
- * - election safety: one leader a term, one vote a node and term;
- * - log matching: the same index and term mean the same entry after the same log;
- * - leader completeness: a leader holds everything that was committed in an earlier term;
- * - state-machine safety: the entry at an index is committed once and for ever, and lay on the disks of a quorum then;
- * - linearizable reads: a read sees everything that was committed anywhere when it was asked for;
- * - promises of durability: what a message vouches for is on its sender's disk when it leaves;
- * - rights: no node votes, acknowledges or vouches for a read with a directory that may have forgotten something, and
- *   leaders are elected by a quorum of the configuration that they have, of the directories that it names;
- * - snapshots: they stand for what is committed, and nothing goes from a disk that no snapshot stands for.
+ * - Election Safety: one leader per term, and one vote per node and term.
+ * - Log Matching: entries with the same index and term are identical, and so are the logs before them.
+ * - Leader Completeness: a leader has every entry that was committed in an earlier term.
+ * - State Machine Safety: a committed entry never changes, and was on a quorum's disks when it was committed.
+ * - Linearizable reads: a read sees everything that was committed on any node before it was requested.
+ * - Durability: the votes and entries that a message acknowledges are on the sender's disk when it is sent.
+ * - Eligibility: a directory that may have lost data never votes, acknowledges entries or confirms reads, and a leader
+ *   is elected by a quorum of the directories listed in its configuration.
+ * - Snapshots: they contain only committed entries, and only entries covered by a snapshot are compacted.
  */
 export class ClusterChecks {
-  /** Committed on at least one node: `committed[i]` is the term of the entry at index i + 1. */
+  /** The terms of the entries committed on any node: `committed[i]` is the term of the entry at index i + 1. */
   readonly committed: number[] = [];
-  /** Payloads as first committed, in the same places. */
+  /** The payload of each committed entry, indexed like `committed`. */
   readonly committedPayloads: string[] = [];
-  /** The term of the leader that first committed each of them. */
+  /** The term in which each entry was first committed, indexed like `committed`. */
   private readonly committedIn: number[] = [];
   private readonly leaders = new Map<number, NodeId>();
   private readonly votes = new Map<string, NodeId>();
   private readonly entries = new Map<string, { readonly prevTerm: number; readonly payload: string }>();
-  /** Of the configuration entries among them. */
+  /** The decoded configuration entries, keyed by "index@term". */
   private readonly configurations = new Map<string, Configuration>();
-  /** What each open read must see at the least. */
+  /** By read id, the highest index committed when the read was requested, which the read must observe. */
   private readonly minReadIndexes = new Map<number, number>();
-  /** A test has changed the log of a node behind its back. */
+  /** Set by tests that tamper with a node's log, so that a reported divergence is not a failure. */
   logsMayDiffer = false;
   private readonly nodes: readonly CheckedNode[];
 
@@ -61,57 +61,59 @@ export class ClusterChecks {
     if (effects.recovered) this.checkRecovered(node, core);
     this.checkMatching(node, core, effects.append);
     if (effects.difference !== null && !this.logsMayDiffer)
-      fail(`node ${node.id} finds its log different from that of node ${effects.difference.leader}`);
+      fail(`node ${node.id} reports that its log diverges from that of node ${effects.difference.leader}`);
     if (core.role === 'leader') this.checkLeader(core, before.role !== 'leader' || before.term !== core.term);
-    // A step may leave a joint configuration, and either side of that may have decided.
+    // If the step left a joint configuration, the commit may have been decided under either configuration.
     const inForce = [before.configuration, core.configurations.current];
     if (core.log.commitIndex > before.commitIndex) this.checkCommitted(node, core, before.commitIndex, inForce);
     for (const { id, index } of effects.reads) this.checkRead(node, id, index);
   }
 
-  /** A read was asked for: from now on it must see all that is committed. */
+  /** Records a read request, which must observe everything committed so far. */
   recordReadRequest(id: number): void {
     this.minReadIndexes.set(id, this.committed.length);
   }
 
-  /** `message` leaves its sender, whose disk is `disk`. */
+  /** Checks an outgoing message against the durable state on its sender's `disk`. */
   checkSent(message: Message, disk: SimulatedDisk): void {
     const { from, term } = message;
-    // A pre-vote and its grant speak of a term that no node may have entered yet.
+    // Pre-vote requests and grants carry a proposed term, which no node needs to have persisted.
     const hypothetical = message.kind === 'preVote' || (message.kind === 'preVoteReply' && message.granted);
     const durableTerm = disk.hardState.term;
-    check(hypothetical || durableTerm >= term, message, 'speaks of a term that its sender may forget');
+    check(hypothetical || durableTerm >= term, message, 'carries a term that is not persisted');
     this.checkEligibility(message, disk);
     check(
       termsIn(message).every((known) => known >= 0),
       message,
-      'speaks of a place that is not in the log',
+      'refers to an entry that is not in the log',
     );
     if (message.kind === 'vote') this.checkVote(message, from, from, disk);
     if (message.kind === 'voteReply' && message.granted) this.checkVote(message, from, message.to, disk);
     if (message.kind === 'appendReply' && message.success && durableTerm === term) {
-      check(disk.lastIndex >= message.index, message, 'acknowledges what its sender may lose');
+      check(disk.lastIndex >= message.index, message, 'acknowledges entries that are not persisted');
     }
   }
 
-  /** The state machine of `node` applies `entry`. */
+  /** Checks that the entry applied by `node` is the one committed at that index. */
   checkApplied(node: CheckedNode, entry: Entry): void {
     const position = entry.index - 1;
     if (this.committed[position] === entry.term && this.committedPayloads[position] === payloadOf(entry)) return;
-    fail(`node ${node.id} applies ${entry.index}@${entry.term} "${payloadOf(entry)}", committed was another`);
+    fail(
+      `node ${node.id} applies ${entry.index}@${entry.term} "${payloadOf(entry)}", but a different entry was committed`,
+    );
   }
 
-  /** `snapshot` is in `node`'s directory, of its own state or received, and durable. */
+  /** Checks a snapshot that `node` has stored against the committed log. */
   checkSnapshot(node: CheckedNode, snapshot: StoredSnapshot): void {
     const { index, term } = snapshot;
     if (this.committed[index - 1] !== term)
-      fail(`node ${node.id} stores a snapshot of what is not committed: ${index}@${term}`);
+      fail(`node ${node.id} stores a snapshot of an uncommitted entry: ${index}@${term}`);
     const expected = this.configurationAsOf(index);
     if (expected === undefined || contentOf(snapshot.configuration) === contentOf(expected)) return;
-    fail(`node ${node.id} stores a snapshot of ${index}@${term} with a configuration of another time`);
+    fail(`node ${node.id} stores a snapshot of ${index}@${term} with the wrong configuration`);
   }
 
-  /** What the newest configuration entry up to `index` says; undefined if there is none, and all began otherwise. */
+  /** The latest committed configuration entry at or before `index`; undefined if there is none. */
   private configurationAsOf(index: number): Configuration | undefined {
     for (let at = index; at > 0; at--) {
       const configuration = this.configurations.get(`${at}@${this.committed[at - 1]}`);
@@ -122,18 +124,18 @@ export class ClusterChecks {
 
   private checkEligibility(message: Message, disk: SimulatedDisk): void {
     if (disk.lifecycle === 'normal') return;
-    if ('withoutRights' in message) check(message.withoutRights, message, 'speaks for a directory without rights');
+    if ('withoutRights' in message) check(message.withoutRights, message, 'hides that its sender is ineligible');
     const isOfVoters = message.kind === 'vote' || message.kind === 'preVote' || message.kind === 'timeoutNow';
-    check(!isOfVoters && !('granted' in message && message.granted), message, 'has a directory without rights vote');
+    check(!isOfVoters && !('granted' in message && message.granted), message, 'is from an ineligible directory');
   }
 
   private checkVote(message: Message, voter: NodeId, candidate: NodeId, disk: SimulatedDisk): void {
     const key = `${voter}.${disk.directoryId}:${message.term}`;
     const earlier = this.votes.get(key) ?? candidate;
-    check(earlier === candidate, message, `is node ${voter}'s second vote in its term, the first was for ${earlier}`);
+    check(earlier === candidate, message, `is node ${voter}'s second vote in its term; the first was for ${earlier}`);
     this.votes.set(key, candidate);
     const { term, vote } = disk.hardState;
-    check(term > message.term || vote === candidate, message, 'tells of a vote that its sender may forget');
+    check(term > message.term || vote === candidate, message, 'carries a vote that is not persisted');
   }
 
   private checkRecovered(node: CheckedNode, core: Core): void {
@@ -141,18 +143,17 @@ export class ClusterChecks {
     const isNamed =
       named !== undefined && detailOf(named.configuration, node.id)?.directoryId === node.disk.directoryId;
     if (isNamed && node.disk.holds(named.index, core.log.termAt(named.index))) return;
-    fail(`node ${node.id} takes itself for a member, which no configuration that is committed and on its disk says`);
+    fail(`node ${node.id} reports recovery before a committed, persisted configuration lists it`);
   }
 
   private checkHardState(node: CheckedNode, core: Core, before: CoreSummary, effects: Effects): void {
     const { hardState, install } = effects;
     if (hardState === null) return;
     if (hardState.term !== core.term || hardState.vote !== core.vote)
-      fail(`node ${node.id} writes another's hard state`);
-    // It reaches the disk before the entries of this step do, and before what they replace is truncated. If the log is
-    // reset, that comes first.
+      fail(`node ${node.id} writes a hard state that differs from its own`);
+    // The hard state is persisted before this step's truncation and entries, but after a log reset.
     if (hardState.commitIndex <= (install?.resetLog === true ? install.index : before.commitIndex)) return;
-    fail(`node ${node.id} writes that ${hardState.commitIndex} is committed before it has written what that is`);
+    fail(`node ${node.id} persists commit index ${hardState.commitIndex} before the entries it covers`);
   }
 
   private checkMatching(node: CheckedNode, core: Core, entries: readonly Entry[]): void {
@@ -182,12 +183,12 @@ export class ClusterChecks {
     this.checkHoldsCommitted(core, 0);
   }
 
-  /** Whether directories that had a say voted for this leader, in each half of the configuration that it has. */
+  /** Checks that a quorum of eligible directories voted for this leader, in both halves of a joint configuration. */
   private checkElected({ configurations, id: leader, term, rights }: Core): void {
     const configuration = configurations.current;
     const hasVoted = (id: NodeId) =>
       this.votes.get(`${id}.${detailOf(configuration, id)?.directoryId}:${term}`) === leader;
-    // A candidate that votes alone sends nothing.
+    // A sole voter sends no vote requests, so its own vote was never recorded.
     const votesAlone = (id: NodeId) => id === leader && detailOf(configuration, id)?.directoryId === rights.directoryId;
     if (isQuorumOf(configuration, (id) => votesAlone(id) || hasVoted(id))) return;
     fail(`node ${leader} leads in term ${term} without the votes of a quorum`);
@@ -195,9 +196,9 @@ export class ClusterChecks {
 
   private checkHoldsCommitted(core: Core, from: number): void {
     const { log } = core;
-    // What is behind the log's start is in a snapshot; that it is what was committed, its last entry shows.
+    // Compacted entries are covered by a snapshot, so it is enough to check the snapshot's last entry.
     for (let position = Math.max(from, log.snapshotIndex - 1); position < this.committed.length; position++) {
-      // A node may be elected late, in a term that others have left behind: it can't know what they did since.
+      // A node can win a delayed election for an old term, and need not have entries committed in later terms.
       if ((this.committedIn[position] ?? 0) > core.term) continue;
       if (log.termAt(position + 1) === this.committed[position]) continue;
       fail(
@@ -219,7 +220,7 @@ export class ClusterChecks {
         this.committedIn.push(core.term);
         this.committedPayloads.push(this.entries.get(`${index}@${term}`)?.payload ?? '');
       } else if (known !== term) {
-        fail(`state-machine safety: node ${node.id} commits ${index}@${term}, committed was ${index}@${known}`);
+        fail(`state-machine safety: node ${node.id} commits ${index}@${term}, but ${index}@${known} was committed`);
       }
     }
     if (this.committed.length === knownBefore) return;
@@ -233,7 +234,7 @@ export class ClusterChecks {
   private checkOnDisks(node: CheckedNode, core: Core, inForce: readonly Configuration[]): void {
     const index = core.log.commitIndex;
     const term = core.log.termAt(index);
-    // A directory that was lost after it had acknowledged the entry counts; one that took its place does not.
+    // A directory that acknowledged the entry counts even if it was lost later; its replacement does not.
     const holds = (configuration: Configuration, id: NodeId) => {
       const directoryId = detailOf(configuration, id)?.directoryId;
       const disk = this.nodes.find((each) => each.id === id)?.disk;
@@ -253,9 +254,7 @@ export class ClusterChecks {
   }
 }
 
-/**
- * The terms of the entries that a message says something about; -1 is what a log gives for one that it does not have.
- */
+/** The entry terms that a message carries. A term of -1 means that the sender looked up an entry it does not have. */
 function termsIn(message: Message): number[] {
   switch (message.kind) {
     case 'append':
@@ -271,7 +270,7 @@ function termsIn(message: Message): number[] {
   }
 }
 
-/** The same text for the same data, in whatever order the fields were set. */
+/** Serializes a configuration with sorted keys, so that equal configurations produce equal strings. */
 function contentOf(configuration: Configuration): string {
   return JSON.stringify(configuration, (_, value: unknown) =>
     typeof value === 'object' && value !== null && !Array.isArray(value)

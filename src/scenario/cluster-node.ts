@@ -13,30 +13,30 @@ import {
 import type { CheckedNode } from './cluster-checks.ts';
 import { SimulatedDisk, type StoredSnapshot } from './simulated-disk.ts';
 
-/** One node of a `CoreCluster`: its core while it runs, its disk, and what is under way between the two. */
+/** One node of a `CoreCluster`: its Raft core (while running), its simulated disk, and its pending I/O. */
 export interface ClusterNode extends CheckedNode {
   raft: Raft | null;
-  /** Watches `raft`, as on a real node. */
+  /** The leader placement policy that observes `raft`, as on a real node. */
   placement: LeaderPlacement | null;
-  /** What it takes the cluster for while its log and snapshots say nothing. */
+  /** The configuration to use if neither the log nor a snapshot has one. */
   initial: Configuration;
-  /** It was told that it is no member any more. */
+  /** Whether the node has learned that it was removed from the cluster. */
   isRemoved: boolean;
   readBacks: ReadBack[];
-  /** A snapshot of its own state, which is not durable yet. */
+  /** The local snapshot being written, if any. */
   saving: StoredSnapshot | null;
   transfer: Transfer | null;
-  /** It is to remember that it is a member now: that is on its way to the disk, or there and the core has not heard. */
+  /** Progress of persisting the `normal` status after recovery; 'durable' means the core has not been notified yet. */
   recoveryWrite: 'pending' | 'durable' | null;
-  /** Reads that were answered, newest last: the index, or -1 for a refusal. */
+  /** Completed reads by id: the read index, or -1 if the read was rejected. */
   readonly readResults: Map<number, number>;
 }
 
-/** A snapshot on its way to a node. */
+/** A snapshot transfer to a node. */
 export interface Transfer extends WantSnapshot {
-  /** What is fetched, once the sender has begun to give it. */
+  /** The snapshot being fetched; null until the sender starts serving it. */
   source: StoredSnapshot | null;
-  /** All of it is here and durable, but the core has not heard of it. */
+  /** Whether the snapshot is durable on the receiver, whose core has not been notified yet. */
   stored: boolean;
 }
 
@@ -59,7 +59,7 @@ export function makeNode(id: NodeId, initial: Configuration): ClusterNode {
   };
 }
 
-/** A payload as a proposer hands it over: with room for the header. */
+/** Builds a proposal buffer from a text payload, leaving space for the entry header. */
 export function batchOf(payload: string): Buffer {
   const bytes = Buffer.alloc(ENTRY_HEADER_BYTES + payload.length);
   bytes.write(payload, ENTRY_HEADER_BYTES, 'latin1');
@@ -69,8 +69,8 @@ export function batchOf(payload: string): Buffer {
 const LEADER_MESSAGE_KINDS: ReadonlySet<Message['kind']> = new Set(['append', 'heartbeat', 'commit', 'snapshotOffer']);
 
 /**
- * What the `PeerGuard` of a replica refuses before its core sees it: a node stays with the leader of its term that it
- * heard first. There is no second one, unless the code was changed.
+ * Whether a message is from a second leader in the receiver's term, which a real replica's `PeerGuard` would reject.
+ * This can only happen if the Raft code has been modified, as in the lessons.
  */
 export function isFromSecondLeader({ term, leader }: Core, { kind, term: itsTerm, from }: Message): boolean {
   return LEADER_MESSAGE_KINDS.has(kind) && itsTerm === term && leader !== NO_NODE && leader !== from;

@@ -1,7 +1,7 @@
 import { members } from '../raft/state/configuration.ts';
 import type { Configuration, MemberDetail, NodeId } from '../raft/state/types.ts';
 
-/** Configurations as tests want them, whole: any shape, first directories, addresses unknown. */
+/** Builds a configuration of any shape for tests. By default, members have directory id 0 and no address. */
 export function configurationWith(parts: Partial<Configuration>): Configuration {
   const configuration: Configuration = {
     clusterId: '',

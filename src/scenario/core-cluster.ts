@@ -20,40 +20,40 @@ import { describeInput, describeMessage } from './describe.ts';
 import type { SimulatedDisk, StoredSnapshot } from './simulated-disk.ts';
 
 /**
- * A cluster of pure cores, moved by hand: nothing happens unless it is called for, and after every step everything is
- * checked. What is under way lies open: messages in `wire`, writes in each node's `disk`, reads from disk in
- * `readBacks`, snapshots being written in `saving` and being fetched in `transfer`.
+ * An in-memory cluster of Raft cores that the caller drives one step at a time, with safety checks after every step.
+ * All pending work is exposed: messages in `wire`, and on each node, writes in `disk`, disk reads in `readBacks`, a
+ * snapshot being written in `saving`, and one being fetched in `transfer`.
  *
  *   step(node, input) ─▶ Raft.step ─▶ checks ─▶ disk.pending, wire, readBacks, reads
  */
 export interface ClusterOptions extends Omit<CoreOptions, 'random'> {
   readonly configuration: Configuration;
-  /** Nodes that are no members yet. They don't run until they are started. */
+  /** Nodes that are not members yet. They stay down until explicitly started. */
   readonly newcomers?: readonly NodeId[];
   readonly cacheBytesMax: number;
   readonly randomOf: (id: NodeId) => () => number;
-  /** Gets every input and every message sent, as text. */
+  /** Receives a line of text for every input and every message sent. */
   readonly trace?: (line: string) => void;
-  /** Sees every step once its effects are known, before anything comes of them. */
+  /** Called after each step, before its effects are carried out. */
   readonly observe?: (core: Core, before: CoreSummary, effects: Effects) => void;
   /**
-   * Gets what a check or a core has found wrong. Then the cluster goes on, so that one sees what comes of it; a core
-   * that fails ends, as its process would. Without this, the error is thrown.
+   * Receives invariant violations, which are thrown if this is not set. The cluster keeps running so that the
+   * consequences can be seen, but a node whose core throws crashes, as its process would.
    */
   readonly onViolation?: (what: string) => void;
 }
 
-/** The nominal length of a tick. Only leader placement needs one, for its windows. */
+/** The nominal duration of a tick. Only leader placement needs it, to time its measurement windows. */
 export const TICK_MS = 10;
 
 export class CoreCluster {
   readonly nodes: ReadonlyMap<NodeId, ClusterNode>;
   readonly checks: ClusterChecks;
-  /** Messages under way, oldest first. */
+  /** Messages in flight, oldest first. */
   wire: Message[] = [];
-  /** Directions in which messages are lost, as "from->to". */
+  /** The directions in which messages are dropped, as "from->to". */
   readonly partitions = new Set<string>();
-  /** Links that are down lose what is sent over them, too. */
+  /** Whether the connection between two nodes is down, which also drops messages. */
   isDisconnected: (from: NodeId, to: NodeId) => boolean = () => false;
   private readonly options: ClusterOptions;
   private lastReadId = 0;
@@ -78,7 +78,7 @@ export class CoreCluster {
     return node;
   }
 
-  /** The node that leads in the newest term, if one does. */
+  /** The leader with the highest term, if there is one. */
   leader(): Core | undefined {
     const leaders = [...this.nodes.values()].flatMap(({ core }) => (core?.role === 'leader' ? [core] : []));
     return leaders.sort((a, b) => b.term - a.term)[0];
@@ -106,30 +106,30 @@ export class CoreCluster {
     this.verify(() => this.checks.afterStart(node, core));
   }
 
-  /** The disk of `id`, which does not run, is lost; it starts again with an empty one. */
+  /** Replaces the disk of a stopped node with an empty one. */
   wipe(id: NodeId, lifecycle: 'uninitialized' | 'recovering' = 'recovering'): void {
     const node = this.node(id);
     node.disk.wipe(++this.lastDirectoryId, lifecycle);
-    // Links carry nothing from one incarnation of a node to another.
+    // Real connections never deliver messages across incarnations of a node.
     this.wire = this.wire.filter(({ from, to }) => from !== id && to !== id);
-    this.options.trace?.(`${id} has lost its disk and begins directory ${this.lastDirectoryId}, ${lifecycle}`);
+    this.options.trace?.(`${id} loses its disk and creates directory ${this.lastDirectoryId}, ${lifecycle}`);
   }
 
-  /** The disk of `id`, which does not run, gives way to one that it had before. */
+  /** Replaces the disk of a stopped node with one that it lost earlier. */
   restoreDisk(id: NodeId, lostDisk: SimulatedDisk): void {
     const node = this.node(id);
     node.disk.restore(lostDisk);
     this.wire = this.wire.filter(({ from, to }) => from !== id && to !== id);
-    this.options.trace?.(`${id} has its old disk back, of directory ${node.disk.directoryId}`);
+    this.options.trace?.(`${id} gets its old disk back, with directory ${node.disk.directoryId}`);
   }
 
-  /** Asks `id` for a change of members. Returns why it has refused, if it has; undefined if the node is down. */
+  /** Requests a membership change on node `id`. Returns the rejection, if any, or undefined if the node is down. */
   change(id: NodeId, change: MemberChange): { refusal: MemberRefusal | null; text: string } | undefined {
     const refused = this.step(id, { kind: 'changeMembers', change })?.changeRefused;
     return refused === undefined ? undefined : { refusal: refused?.code ?? null, text: refused?.text ?? '' };
   }
 
-  /** Ends the node's process; see `SimulatedDisk.crash` for `recordsKept`. What it had sent is still under way. */
+  /** Crashes a node; see `SimulatedDisk.crash` for `recordsKept`. Messages that it has already sent stay in flight. */
   crash(id: NodeId, recordsKept = 0): void {
     const node = this.node(id);
     node.raft = null;
@@ -139,7 +139,7 @@ export class CoreCluster {
     node.transfer = null;
     node.recoveryWrite = null;
     node.disk.crash(recordsKept);
-    this.options.trace?.(`${id} crashes, its disk holds the log up to ${node.disk.lastIndex}`);
+    this.options.trace?.(`${id} crashes with its log persisted up to ${node.disk.lastIndex}`);
   }
 
   step(id: NodeId, input: Input): Effects | null {
@@ -155,7 +155,7 @@ export class CoreCluster {
 
   private runStep(node: ClusterNode, raft: Raft, input: Input): Effects | null {
     const before = summarize(raft.core);
-    const effects = this.verify(() => raft.step(input), `node ${node.id} ends: `);
+    const effects = this.verify(() => raft.step(input), `node ${node.id} exits: `);
     if (effects === undefined) {
       this.crash(node.id);
       return null;
@@ -177,14 +177,14 @@ export class CoreCluster {
     node.readBacks.push(...effects.readBacks);
     for (const read of effects.reads) node.readResults.set(read.id, read.index);
     for (const read of effects.readsRejected) node.readResults.set(read, -1);
-    // A transfer that has begun goes to its end, whatever else is offered meanwhile.
+    // A transfer that has started runs to completion, even if another snapshot is offered.
     const { wantSnapshot } = effects;
     if (wantSnapshot !== null && (node.transfer?.source ?? null) === null) {
       node.transfer = { ...wantSnapshot, source: null, stored: false };
     }
   }
 
-  /** Returns undefined if `check` failed and the cluster is to go on. */
+  /** Runs `check`. If it throws and `onViolation` is set, reports the error and returns undefined. */
   private verify<T>(check: () => T, prefix = ''): T | undefined {
     const { onViolation } = this.options;
     try {
@@ -203,7 +203,7 @@ export class CoreCluster {
     return accepts;
   }
 
-  /** Asks `id` for a read; the answer comes into the node's `answers` under the number returned. */
+  /** Starts a read on node `id`. Returns the read's id, under which the result appears in the node's `readResults`. */
   read(id: NodeId): number {
     const readId = ++this.lastReadId;
     this.checks.recordReadRequest(readId);
@@ -211,18 +211,18 @@ export class CoreCluster {
     return readId;
   }
 
-  /** Takes the message at `place` off the wire and hands it to its receiver. */
+  /** Removes the message at `position` from the wire and delivers it. */
   deliver(position: number): void {
     const [message] = this.wire.splice(position, 1);
     if (message !== undefined) this.step(message.to, { kind: 'receive', message });
   }
 
-  /** The oldest write of `id` becomes durable. */
+  /** Makes the node's oldest pending write durable. Returns false if there is none. */
   persist(id: NodeId): boolean {
     return this.node(id).disk.persistNext();
   }
 
-  /** The core of `id` hears of its oldest durable write, and what waited for it goes out. */
+  /** Notifies the node's core of its oldest durable write, and sends the messages that were waiting for it. */
   complete(id: NodeId): boolean {
     const node = this.node(id);
     const write = node.disk.completed.shift();
@@ -230,21 +230,23 @@ export class CoreCluster {
     const last = write.entries.at(-1);
     const { hardState } = write;
     const input: Input = { kind: 'persisted', term: last?.term ?? 0, index: last?.index ?? 0, hardState };
-    // Printed first, because the messages leave for this reason.
+    // Traced first, because the completion is what causes the messages to be sent.
     this.options.trace?.(`${id} ${describeInput(input)}`);
     for (const message of write.messages) this.send(node, message);
     if (node.raft !== null) this.runStep(node, node.raft, input);
     return true;
   }
 
-  /** All of the node's writes become durable, and those that come of it. True if there were any. */
+  /**
+   * Persists and completes all of the node's writes, including any that they trigger. Returns whether there were any.
+   */
   flushDisk(id: NodeId): boolean {
     let moved = false;
     while (this.persist(id) || this.complete(id)) moved = true;
     return moved;
   }
 
-  /** The oldest read from the disk of `id` is done. */
+  /** Completes the node's oldest pending disk read. */
   serveReadBack(id: NodeId): boolean {
     const node = this.node(id);
     const readBack = node.readBacks.shift();
@@ -255,7 +257,9 @@ export class CoreCluster {
     return true;
   }
 
-  /** That `id` is a member now gets one step on: it is durable, its core hears of it. False if nothing moves. */
+  /**
+   * Advances a recovered node by one step: persists its `normal` status, or notifies its core. False if neither is due.
+   */
   advanceRecovery(id: NodeId): boolean {
     const node = this.node(id);
     const { recoveryWrite: remembering, disk } = node;
@@ -266,7 +270,7 @@ export class CoreCluster {
     return true;
   }
 
-  /** The state machine of `id` applies all that is committed. */
+  /** Applies all committed entries on the node. */
   apply(id: NodeId): boolean {
     const node = this.node(id);
     const log = node.raft?.core.log;
@@ -278,7 +282,7 @@ export class CoreCluster {
     return true;
   }
 
-  /** A snapshot of all that `id` has applied begins to be written, unless it is no news. */
+  /** Starts a snapshot at the node's applied index, unless one is in progress or already covers that index. */
   startSnapshot(id: NodeId): boolean {
     const node = this.node(id);
     const { core } = node;
@@ -288,11 +292,11 @@ export class CoreCluster {
     const { log, configurations } = core;
     const logDigest = log.digestAt(index);
     node.saving = { index, term: log.termAt(index), configuration: configurations.asOf(index), logDigest };
-    this.options.trace?.(`${id} begins a snapshot of ${index}@${node.saving.term}`);
+    this.options.trace?.(`${id} starts a snapshot of ${index}@${node.saving.term}`);
     return true;
   }
 
-  /** The snapshot that `id` is writing becomes durable, and its core may hear of it. */
+  /** Makes the node's in-progress snapshot durable, and optionally notifies its core. */
   finishSnapshot(id: NodeId, notifiesCore = true): boolean {
     const node = this.node(id);
     const { saving } = node;
@@ -303,21 +307,23 @@ export class CoreCluster {
     return true;
   }
 
-  /** `id` takes a snapshot and lets its log go up to `index`. */
+  /** Takes a snapshot on the node, and compacts its log up to `compactTo`. */
   snapshot(id: NodeId, compactTo = 0): void {
     this.startSnapshot(id);
     this.finishSnapshot(id);
     this.compact(id, compactTo);
   }
 
-  /** `id` compacts its log up to `index`, as far as it may; what the core no longer has, the disk need not keep. */
+  /** Compacts the node's log up to `index`, as far as its core allows, both in memory and on disk. */
   compact(id: NodeId, index: number): void {
     const node = this.node(id);
     this.step(id, { kind: 'compact', index });
     node.disk.compact(node.core?.log.snapshotIndex ?? 0);
   }
 
-  /** The transfer to `id` goes one step on: it begins, is all here, is told. False if nothing moves. */
+  /**
+   * Advances a snapshot transfer to the node by one step: start, store, or notify the core. False if nothing happened.
+   */
   advanceTransfer(id: NodeId): boolean {
     const node = this.node(id);
     const { transfer } = node;
@@ -357,7 +363,7 @@ export class CoreCluster {
     node.disk.storeSnapshot(snapshot);
   }
 
-  /** The entry at `index` as the node itself would find it: in memory, or else on its disk. */
+  /** Reads the node's entry at `index` from memory, or else from its disk. */
   entryAt(node: ClusterNode, index: number): Entry {
     const entry = node.core?.log.cached(index) ?? node.disk.entryAt(index);
     if (entry === undefined) throw new Error(`node ${node.id} has lost entry ${index}`);
@@ -365,8 +371,8 @@ export class CoreCluster {
   }
 
   /**
-   * Refuses the links of removed nodes, as the transport does: a node learns of its removal when a majority of the
-   * voters that it knows refuse it.
+   * Simulates the transport refusing connections from removed nodes. A node learns of its removal when a majority of
+   * the other voters in its configuration refuse it.
    */
   private detectRemovedNodes(): void {
     for (const node of this.nodes.values()) {

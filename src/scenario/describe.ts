@@ -2,9 +2,7 @@ import { DIRECTORY_UNKNOWN, decodeConfiguration, isJoint } from '../raft/state/c
 import { ENTRY_HEADER_BYTES, levelIn } from '../raft/state/entry.ts';
 import type { Configuration, Entry, Input, MemberChange, Message } from '../raft/state/types.ts';
 
-/**
- * Messages, entries and inputs as short text, for transcripts and traces. `5@2` is the entry at index 5, of term 2.
- */
+/** Formats messages, entries and inputs for transcripts and traces. `5@2` means the entry at index 5, from term 2. */
 export function describeMessage(message: Message): string {
   const { from, to, kind, term } = message;
   return `${from}->${to} ${kind} term ${term}${details(message)}`;
@@ -15,7 +13,7 @@ function details(message: Message): string {
     case 'preVote':
       return `, log ends at ${message.lastIndex}@${message.lastTerm}`;
     case 'vote':
-      return `, log ends at ${message.lastIndex}@${message.lastTerm}${message.transfer ? ', handed over' : ''}`;
+      return `, log ends at ${message.lastIndex}@${message.lastTerm}${message.transfer ? ', leadership transfer' : ''}`;
     case 'preVoteReply':
     case 'voteReply':
       return `${message.granted ? ', granted' : ', rejected'}${describeSender(message)}`;
@@ -46,15 +44,15 @@ function details(message: Message): string {
 function describeSender(message: Extract<Message, { readonly withoutRights: boolean }>): string {
   const directoryId = message.directoryId === 0 ? '' : `, directory ${message.directoryId}`;
   const diskFull = 'diskFull' in message && message.diskFull ? ', disk full' : '';
-  return `${directoryId}${message.withoutRights ? ', without rights' : ''}${diskFull}`;
+  return `${directoryId}${message.withoutRights ? ', ineligible' : ''}${diskFull}`;
 }
 
-/** `1 2 3`; `2 3 and 1 2 3` while both decide; then what else there is. */
+/** Formats a configuration: `voters 1 2 3`, or `voters 2 3 and 1 2 3` if joint, then any learners and directory ids. */
 export function describeConfiguration(configuration: Configuration): string {
   const { voters, votersOutgoing, learners, learnersNext, details } = configuration;
   const parts = [`voters ${voters.join(' ')}${isJoint(configuration) ? ` and ${votersOutgoing.join(' ')}` : ''}`];
   if (learners.length > 0) parts.push(`learners ${learners.join(' ')}`);
-  if (learnersNext.length > 0) parts.push(`to be learners ${learnersNext.join(' ')}`);
+  if (learnersNext.length > 0) parts.push(`future learners ${learnersNext.join(' ')}`);
   for (const { id, directoryId } of details)
     if (directoryId !== 0 && directoryId !== DIRECTORY_UNKNOWN) parts.push(`${id} is directory ${directoryId}`);
   return parts.join(', ');
@@ -68,7 +66,7 @@ export function describeEntries(entries: readonly Entry[]): string {
   return entries.map(describeEntry).join(', ');
 }
 
-/** The payload of an entry of the tests, which is text; the kind where there is none. */
+/** A data entry's payload, which is text in scenarios, or a description of any other kind of entry. */
 export function payloadOf(entry: Entry): string {
   switch (entry.kind) {
     case 'data':
@@ -91,7 +89,7 @@ export function describeInput(input: Input): string {
     case 'raiseLevel':
       return `raiseLevel to ${input.level}`;
     case 'read':
-      return `asks for read #${input.id}`;
+      return `starts read #${input.id}`;
     case 'persisted':
       return `persisted ${persistedText(input)}`;
     case 'applied':
@@ -103,7 +101,7 @@ export function describeInput(input: Input): string {
     case 'linkUp':
       return `linkUp ${input.peer}`;
     case 'transferLeadership':
-      return `transferLeadership to ${input.to === 0 ? 'the most advanced voter' : input.to}`;
+      return `transferLeadership to ${input.to === 0 ? 'the most up-to-date voter' : input.to}`;
     case 'snapshotStored':
       return `snapshotStored ${input.index}@${input.term}`;
     case 'compact':
@@ -115,11 +113,11 @@ export function describeInput(input: Input): string {
     case 'changeMembers':
       return `changeMembers: ${describeChange(input.change)}`;
     case 'begin':
-      return `begin with voters ${input.first.voters.join(' ')}`;
+      return `bootstrap with voters ${input.first.voters.join(' ')}`;
     case 'lifecycle':
       return `lifecycle ${input.lifecycle}${input.directoryId === 0 ? '' : `, directory ${input.directoryId}`}`;
     case 'diskFull':
-      return input.full ? 'diskFull' : 'diskFull no more';
+      return input.full ? 'diskFull' : 'diskFull cleared';
     case 'tick':
       return 'tick';
   }

@@ -13,46 +13,46 @@ import {
   type SnapshotMark,
 } from '../raft/state/types.ts';
 
-/** A snapshot file. What it stands for says all that can be asked of it here. */
+/** A simulated snapshot file, which has metadata but no application state. */
 export interface StoredSnapshot extends SnapshotMark {
   readonly configuration: Configuration;
   readonly logDigest: number;
 }
 
-/** What one step of a core asked of its disk, and the messages that must wait for it. */
+/** The disk write emitted by one step, and the messages that must wait for it. */
 export interface DiskWrite {
-  /** The log was reset to this. */
+  /** The position to which this write resets the log, if it does. */
   readonly start: SnapshotMark | null;
   readonly hardState: HardState | null;
-  /** The first of them truncates the log if it is at or below its end. */
+  /** The entries to append. If the log already has the first entry's index, it is truncated there. */
   readonly entries: readonly Entry[];
   readonly messages: Message[];
 }
 
 /**
- * One node's disk as the core must expect it to be: writes become durable in order, at any later time, and the core
- * hears of it later still. A crash loses what is not durable; of the write it interrupts, any part of the records from
- * the first on may have arrived. Snapshots lie beside the log, and are durable at once when they are stored.
+ * A disk with only the guarantees that the core can rely on. Writes become durable in order after an arbitrary delay,
+ * and the core is notified later still. A crash loses pending writes, except for any prefix of the interrupted write's
+ * records. Snapshots are stored separately from the log, and are durable immediately.
  *
- *   submit ─▶ pending ─ becomes durable ─▶ completed ─ the core is told, the messages go ─▶
+ *   submit ─▶ pending ─ becomes durable ─▶ completed ─ the core is notified, the messages are sent ─▶
  */
 export class SimulatedDisk {
-  /** What the metadata beside the log remembers. */
+  /** The lifecycle status and directory id, which a real node keeps in its metadata file. */
   lifecycle: LifecycleStatus = 'normal';
   directoryId = 0;
-  /** Disks that this node had before, and lost, as they were then. What they vouched for, they had. */
+  /** The node's previous disks, as they were when lost. The checks use them to verify old acknowledgments. */
   readonly lostDisks: SimulatedDisk[] = [];
   hardState: HardState = { term: 0, vote: NO_NODE, commitIndex: 0 };
-  /** The entry before the first of `entries`. */
+  /** The index and term of the entry that precedes `entries`. */
   start: SnapshotMark = { index: 0, term: 0 };
   /** Durable entries; the first has index `start.index + 1`. */
   readonly entries: Entry[] = [];
-  /** The newest; older ones are gone. */
+  /** The latest snapshot; older ones are deleted. */
   snapshot: StoredSnapshot | null = null;
   pending: DiskWrite[] = [];
   completed: DiskWrite[] = [];
 
-  /** Takes a step's writes. Returns the messages that need not wait for anything. */
+  /** Queues a step's writes. Returns the `sendAfterPersist` messages if there is no write for them to wait for. */
   submit(effects: Effects): readonly Message[] {
     const { hardState, append, sendAfterPersist, install } = effects;
     const start = install?.resetLog === true ? install : null;
@@ -66,7 +66,7 @@ export class SimulatedDisk {
     return [];
   }
 
-  /** The oldest write reaches the disk. */
+  /** Makes the oldest pending write durable. Returns false if there is none. */
   persistNext(): boolean {
     const write = this.pending.shift();
     if (write === undefined) return false;
@@ -75,7 +75,7 @@ export class SimulatedDisk {
     return true;
   }
 
-  /** Loses everything but what is durable, and `recordsKept` records of the write that was on its way. */
+  /** Discards all pending writes, except for the first `recordsKept` records of the oldest one. */
   crash(recordsKept: number): void {
     const interrupted = this.pending[0];
     if (interrupted !== undefined) this.put(interrupted, recordsKept);
@@ -83,7 +83,7 @@ export class SimulatedDisk {
     this.completed = [];
   }
 
-  /** Everything is lost, and a new directory begins. */
+  /** Replaces this disk's contents with a new, empty data directory. */
   wipe(directoryId: number, lifecycle: 'uninitialized' | 'recovering'): void {
     const lostDisks = [...this.lostDisks, this.copy()];
     Object.assign(this, new SimulatedDisk(), { lostDisks, directoryId, lifecycle });
@@ -93,13 +93,13 @@ export class SimulatedDisk {
     return Object.assign(new SimulatedDisk(), this, { entries: [...this.entries], lostDisks: [] });
   }
 
-  /** One that was lost takes the place of this one, which is lost now. */
+  /** Swaps this disk's contents with those of a previously lost disk. */
   restore(lostDisk: SimulatedDisk): void {
     const lostDisks = [...this.lostDisks.filter((each) => each !== lostDisk), this.copy()];
     Object.assign(this, lostDisk, { entries: [...lostDisk.entries], lostDisks, pending: [], completed: [] });
   }
 
-  /** The disk that speaks for `directoryId`, with its rights: this one, or one that was lost since. */
+  /** The current or lost disk that has this directory id and `normal` status. */
   ofDirectory(directoryId: number): SimulatedDisk | undefined {
     return [...this.lostDisks, this].find((disk) => disk.directoryId === directoryId && disk.lifecycle === 'normal');
   }
@@ -108,21 +108,21 @@ export class SimulatedDisk {
     if (snapshot.index > (this.snapshot?.index ?? 0)) this.snapshot = snapshot;
   }
 
-  /** Frees the room of the entries up to `index`, which a snapshot stands for. */
+  /** Deletes the entries up to `index`, which a snapshot must cover. */
   compact(index: number): void {
     if (index <= this.start.index) return;
-    // A log that is about to be reset frees all its room by itself.
+    // A pending log reset will delete these entries anyway.
     if (this.pending.some(({ start }) => start !== null)) return;
-    if (index > (this.snapshot?.index ?? 0)) throw new Error(`no snapshot stands for entry ${index}, but it is to go`);
+    if (index > (this.snapshot?.index ?? 0)) throw new Error(`cannot compact to ${index}: no snapshot covers it`);
     const start = { index, term: this.termAt(index) };
-    if (start.term < 0) throw new Error(`entry ${index} is to be the last to go, but is not on the disk`);
+    if (start.term < 0) throw new Error(`cannot compact to ${index}: the entry is not on disk`);
     this.entries.splice(0, index - this.start.index);
     this.start = start;
   }
 
   /**
-   * The log that a restart recovers. Where it does not hold the entry that the newest snapshot ends with, the crash
-   * came between storing a snapshot that was received and beginning the log behind it, so it begins there now.
+   * Recovers the log after a restart. If the log lacks the latest snapshot's last entry, the node crashed between
+   * storing a received snapshot and resetting the log, so the reset is finished here.
    */
   recover(cacheBytesMax: number): RaftLog {
     const { snapshot } = this;
@@ -139,7 +139,9 @@ export class SimulatedDisk {
     return log;
   }
 
-  /** Those in the log, after the one that it begins with; `first` is that of a new cluster. */
+  /**
+   * The snapshot's configuration, or `first` if there is no snapshot, followed by the later configurations in the log.
+   */
   configurations(first: Configuration): IndexedConfiguration[] {
     const { snapshot } = this;
     const base = snapshot === null ? { index: 0, configuration: first } : snapshot;
@@ -150,7 +152,7 @@ export class SimulatedDisk {
     return [{ index: base.index, configuration: base.configuration }, ...later];
   }
 
-  /** The last entry that the log, or else the snapshot, holds. */
+  /** The highest index in the log or the snapshot. */
   get lastIndex(): number {
     return Math.max(this.start.index + this.entries.length, this.snapshot?.index ?? 0);
   }
@@ -163,12 +165,14 @@ export class SimulatedDisk {
     return index === this.start.index ? this.start.term : (this.entryAt(index)?.term ?? -1);
   }
 
-  /** Whether the committed entry at `index`, of `term`, is in the log or in the snapshot. */
+  /** Whether the log or the snapshot contains the committed entry with this index and term. */
   holds(index: number, term: number): boolean {
     return this.termAt(index) === term || index <= (this.snapshot?.index ?? 0);
   }
 
-  /** Entries from `fromIndex` on: at least one, then as many as fit, as a log file gives them. */
+  /**
+   * Reads entries from `fromIndex` to `toIndex`, up to `bytesMax` in total but at least one, like the real log file.
+   */
   read(fromIndex: number, toIndex: number, bytesMax: number): Entry[] {
     const entries: Entry[] = [];
     let bytes = 0;

@@ -2,14 +2,11 @@ import type { Configuration, Message, NodeId } from '../raft/state/types.ts';
 import { configurationWith } from './configurations.ts';
 import { type ClusterOptions, CoreCluster } from './core-cluster.ts';
 
-/** A cluster for scenarios told by hand: short timeouts, no chance, and helpers that move it along. */
+/** A deterministic cluster with short timeouts for scripted scenarios, and helpers to drive it. */
 export const ELECTION_TIMEOUT_TICKS = 10;
 export const HEARTBEAT_INTERVAL_TICKS = 3;
 
-/**
- * Without ticks nothing repeats itself: far fewer rounds than this are
- * enough, unless two cores answer each other for ever.
- */
+/** Without ticks nothing is retried, so `stabilize` only reaches this limit if two nodes exchange messages forever. */
 const STABILIZE_ROUNDS_MAX = 1000;
 
 export function votersOf(count: number): Configuration {
@@ -33,7 +30,7 @@ export function tick(cluster: CoreCluster, id: NodeId, times = 1): void {
   for (let i = 0; i < times; i++) cluster.step(id, { kind: 'tick' });
 }
 
-/** Disks finish, where they do, and messages arrive, in order, until nothing is under way any more. */
+/** Completes disk writes (where `diskWorks`) and delivers messages in order, until nothing is pending. */
 export function stabilize(
   cluster: CoreCluster,
   isLost: (message: Message) => boolean = () => false,
@@ -42,7 +39,7 @@ export function stabilize(
   let rounds = 0;
   for (let moved = true; moved; ) {
     moved = false;
-    if (rounds++ > STABILIZE_ROUNDS_MAX) throw new Error('the cluster never comes to rest');
+    if (rounds++ > STABILIZE_ROUNDS_MAX) throw new Error('the cluster does not stabilize');
     for (const id of cluster.nodes.keys()) {
       if (diskWorks(id) && cluster.flushDisk(id)) moved = true;
       while (cluster.serveReadBack(id) || cluster.advanceTransfer(id) || cluster.advanceRecovery(id)) moved = true;

@@ -11,60 +11,60 @@ import { truncatedFrom } from './truncation.ts';
 
 const ADDRESS = { host: 'new.example', clientPort: 1, peerPort: 2, adminPort: 3 };
 
-/** Of these commands only what changed is told, and not each message. */
+/** Commands that print only state changes, rather than every message. */
 const SUMMARIZED_COMMANDS = ['stabilize', 'tick', 'campaign', 'elect'];
 
 /**
- * Carries out the commands of a transcript (`blocks.ts`), and tells what comes of them. Nothing happens by itself:
- * messages lie on the wire until delivered, writes on their way to the disk.
+ * Runs the commands of a transcript (see `blocks.ts`) and returns their output. Nothing happens automatically: messages
+ * stay in flight until delivered, and writes stay pending until persisted.
  *
- *   cluster N [learner=N] [newcomer=N]       N voters, everything empty
- *             [append-bytes=N]               the size of an append: with 1, each carries one entry
- *   start N terms 1 1 2 [term=T]             the node starts with a log of entries of these terms
- *   campaign N                               the node loses patience
- *   elect N                                  the same, and then votes and disks go on until the election is decided
- *   tick N TIMES                             `*` for every node that runs
- *   propose N TEXT                           the leader is asked to write
- *   read N          transfer N [TO]          asked for a read; asked to hand over
- *   deliver [FROM->TO] [KIND] [NTH]          what is on the wire now arrives, not what comes of it; `*` for any node
- *   drop [FROM->TO] [KIND] [NTH]             what is on the wire is lost
- *   copy [FROM->TO] [KIND] [NTH]             a copy of what is on the wire stays behind, until `late` delivers it
- *   late                                     (with NTH, only one message is meant: 1 is the oldest of those)
- *   ask-vote FROM->TO term=T                 a request for a vote in term T arrives, from any sender
- *   partition A B | C D   partition A->B     from now on messages are lost between the sides, or in one direction
- *   heal                                     all partitions end
- *   persist N     complete N      disk N     writes become durable; the core hears of it; both
- *   stall N       unstall N                  the disk hangs, also in `stabilize`
- *   crash N       restart N                  what is not durable is lost; also starts a newcomer
- *   wipe N                                   the disk of a node that is down is lost, and a new directory begins
- *   add N NEW [joins] [replaces=N]           the leader N is asked to change the members
- *   remove N OLD    promote N ID             the same
- *   members                                  what each node takes the members to be, and its own lifecycle status
- *   link-lost N PEER    link-up N PEER       the node notices it; `*` for every other node
- *   snapshot N [UP-TO]                       the node takes a snapshot, and compacts its log up to an index
- *   fetch N                                  the snapshot that the node wants goes on: it begins, is here, is told
- *   stalled N PEER                           the node hears nothing of the snapshot that the peer should fetch
- *   stabilize                                all arrives and is written until all is quiet; tells results only
- *   state         log N           wire       shows the nodes; one node's log; what is under way
+ *   cluster N [learner=N] [newcomer=N]       create N voters with empty logs
+ *             [append-bytes=N]               limit the size of appends; with 1, each carries one entry
+ *   start N terms 1 1 2 [term=T]             start a node with a log whose entries have these terms
+ *   campaign N                               expire the node's election timer
+ *   elect N                                  campaign, then deliver votes and finish writes until the election ends
+ *   tick N TIMES                             advance the node's clock; `*` for all running nodes
+ *   propose N TEXT                           propose a write
+ *   read N          transfer N [TO]          start a read; transfer leadership
+ *   deliver [FROM->TO] [KIND] [NTH]          deliver in-flight messages, but not their responses; `*` for any node
+ *   drop [FROM->TO] [KIND] [NTH]             drop in-flight messages
+ *   copy [FROM->TO] [KIND] [NTH]             save duplicates of in-flight messages (NTH selects one; 1 is the oldest)
+ *   late                                     deliver the saved duplicates
+ *   ask-vote FROM->TO term=T                 inject a vote request for term T
+ *   partition A B | C D   partition A->B     drop all future messages between two groups, or in one direction
+ *   heal                                     remove all partitions
+ *   persist N     complete N      disk N     make writes durable; notify the core; both
+ *   stall N       unstall N                  stall the node's disk, even during `stabilize`; resume it
+ *   crash N       restart N                  crash, losing pending writes; restart a node or start a newcomer
+ *   wipe N                                   replace a stopped node's disk with an empty one
+ *   add N NEW [joins] [replaces=N]           ask leader N to add a member
+ *   remove N OLD    promote N ID             ask leader N to remove a member; to promote a learner
+ *   members                                  print each node's lifecycle status and configuration
+ *   link-lost N PEER    link-up N PEER       report a lost or new connection to the node; `*` for all other nodes
+ *   snapshot N [UP-TO]                       take a snapshot, and compact the log up to an index
+ *   fetch N                                  advance the node's snapshot transfer: start, store, then install
+ *   stalled N PEER                           report that the snapshot transfer to PEER has stalled
+ *   stabilize                                run until nothing is pending, printing only state changes
+ *   state         log N           wire       print all nodes; one node's log; the messages in flight
  *
- * A line that begins with `!!` says which promise of Raft is broken. None is, unless the code was changed.
+ * An output line that starts with `!!` reports a violated Raft invariant, which only happens if the code is modified.
  */
 export class Transcript {
-  /** To be looked at; only commands change it. */
+  /** The simulated cluster, exposed for display. Only commands should modify it. */
   cluster: CoreCluster;
   private lines: string[] = [];
-  /** Whether steps are told in full, or only what came of them. */
+  /** Whether the current command prints every input and message, or only state changes. */
   private isVerbose = true;
   private copies: Message[] = [];
   readonly stalled = new Set<NodeId>();
-  /** Promises that were broken already: a lasting fault would be told with each step. */
+  /** Violations already printed, so that a persistent one is not repeated on every step. */
   private readonly reportedViolations = new Set<string>();
 
   constructor() {
     this.cluster = this.build(['1']);
   }
 
-  /** Carries out one command and gives what is to be shown of it. */
+  /** Runs one command and returns its output lines. */
   run(line: string): string[] {
     this.lines = [];
     const [command = '', ...args] = line.trim().split(/\s+/);
@@ -101,7 +101,7 @@ export class Transcript {
     deliver: (args) => this.receive(this.removeFromWire(this.selected(args))),
     drop: (args) => {
       const lost = this.removeFromWire(this.selected(args));
-      if (args.length === 0 && lost.length > 0) this.print('lost: all that was under way');
+      if (args.length === 0 && lost.length > 0) this.print('lost: all messages in flight');
       else for (const message of lost) this.print(`lost: ${describeMessage(message)}`);
     },
     copy: (args) => {
@@ -142,7 +142,7 @@ export class Transcript {
         if (core === null) this.print(`${id} is down`);
         else
           this.print(
-            `${id} ${core.rights.lifecycle}${core.rights.isSuperseded ? ' without rights' : ''}: ${describeConfiguration(core.configurations.current)}`,
+            `${id} ${core.rights.lifecycle}${core.rights.isSuperseded ? ' but superseded' : ''}: ${describeConfiguration(core.configurations.current)}`,
           );
       }
     },
@@ -188,9 +188,9 @@ export class Transcript {
       },
       observe: (core, before, effects) => this.report(core, before, effects),
       onViolation: (violation) => {
-        // The numbers behind a core's own promise are for whoever looks for a fault in the code.
-        const what = violation.replace(/(broke its promise [^:]+):.*/, '$1');
-        // Each node may break the same one.
+        // Omit the state dump in a core's invariant error, which is only useful for debugging.
+        const what = violation.replace(/(violated the invariant [^:]+):.*/, '$1');
+        // Ignore node ids when deduplicating, because several nodes can violate the same invariant.
         const invariant = what.replace(/: .*/, '').replaceAll(/\d+/g, '');
         if (!this.reportedViolations.has(invariant)) this.print(`!! ${what}`);
         this.reportedViolations.add(invariant);
@@ -218,7 +218,8 @@ export class Transcript {
 
   private change(leader: string | undefined, change: MemberChange): void {
     const outcome = this.cluster.change(numberOf(leader), change);
-    if (outcome !== undefined && outcome.refusal !== null) this.print(`  refused, ${outcome.refusal}: ${outcome.text}`);
+    if (outcome !== undefined && outcome.refusal !== null)
+      this.print(`  rejected, ${outcome.refusal}: ${outcome.text}`);
   }
 
   private campaign(id: NodeId): void {
@@ -231,7 +232,7 @@ export class Transcript {
     throw new Error(`node ${id} did not campaign`);
   }
 
-  /** Votes arrive and disks finish; all other messages stay under way. */
+  /** Delivers vote messages and completes disk writes until none are left. Other messages stay in flight. */
   private finishElection(): void {
     for (let moved = true; moved; ) {
       moved = false;
@@ -242,7 +243,7 @@ export class Transcript {
     }
   }
 
-  /** The node of that id, if it is so. */
+  /** Parses a node id, and throws unless that node is in the expected state. */
   private requireNode(is: 'runs' | 'is down', id: string | undefined): NodeId {
     const node = this.cluster.node(numberOf(id));
     const actual = node.core === null ? 'is down' : 'runs';
@@ -250,7 +251,7 @@ export class Transcript {
     return node.id;
   }
 
-  /** The node of that id; all that run, but for `peer`, if it is `*`. */
+  /** Parses a node id, or expands `*` to all running nodes except `peer`. */
   private running(id: string | undefined, peer = NO_NODE): NodeId[] {
     if (id !== '*') return [numberOf(id)];
     return [...this.cluster.nodes.values()].flatMap((node) =>
@@ -258,7 +259,7 @@ export class Transcript {
     );
   }
 
-  /** Takes messages off the wire. */
+  /** Removes the messages from the wire and returns them. */
   private removeFromWire(messages: readonly Message[]): readonly Message[] {
     this.cluster.wire = this.cluster.wire.filter((message) => !messages.includes(message));
     return messages;
@@ -268,7 +269,7 @@ export class Transcript {
     for (const message of messages) this.cluster.step(message.to, { kind: 'receive', message });
   }
 
-  /** The messages on the wire that `[FROM->TO] [KIND] [NTH]` means: one at least. */
+  /** The in-flight messages that match `[FROM->TO] [KIND] [NTH]`. Throws if there are none. */
   private selected(args: readonly string[]): Message[] {
     const nth = args.find((arg) => /^\d+$/.test(arg));
     const all = this.cluster.wire.filter(matcherOf(args.filter((arg) => arg !== nth)));
@@ -290,7 +291,7 @@ export class Transcript {
     }
   }
 
-  /** What one step changed. */
+  /** Prints the state changes made by one step. */
   private report(core: Core, before: CoreSummary, effects: Effects): void {
     const report = (what: string) => this.print(this.isVerbose ? `  ${what}` : `${core.id} ${what}`);
     if (core.role !== before.role || (core.role !== 'follower' && core.term !== before.term)) {
@@ -298,7 +299,7 @@ export class Transcript {
     }
     const { hardState, append, reads, readsRejected } = effects;
     const truncated = truncatedFrom(before, effects);
-    if (truncated !== 0) report(`truncates its log from ${truncated} on`);
+    if (truncated !== 0) report(`truncates its log at ${truncated}`);
     if (this.isVerbose && hardState !== null) {
       report(`writes term ${hardState.term}${hardState.vote === NO_NODE ? '' : `, vote for ${hardState.vote}`}`);
     }
@@ -307,7 +308,7 @@ export class Transcript {
     const { wantSnapshot, install } = effects;
     if (wantSnapshot !== null) report(`wantSnapshot ${wantSnapshot.index}@${wantSnapshot.term}`);
     if (install !== null) {
-      report(`installs snapshot ${install.index}@${install.term}${install.resetLog ? ', its log begins there' : ''}`);
+      report(`installs snapshot ${install.index}@${install.term}${install.resetLog ? ' and resets its log' : ''}`);
     }
     if (core.log.snapshotIndex !== before.snapshotIndex && install === null) {
       report(`compacts its log up to ${core.log.snapshotIndex}`);
@@ -316,8 +317,8 @@ export class Transcript {
     for (const { id, index } of reads) report(`may serve read #${id} once ${index} is applied`);
     for (const id of readsRejected) report(`rejects read #${id}`);
     if (effects.configuration !== null)
-      report(`configuration in force: ${describeConfiguration(effects.configuration)}`);
-    if (effects.recovered) report('recovered: the committed configuration names its directory');
+      report(`current configuration: ${describeConfiguration(effects.configuration)}`);
+    if (effects.recovered) report('recovered: the committed configuration lists its directory');
   }
 
   private print(line: string): void {
@@ -325,7 +326,7 @@ export class Transcript {
   }
 }
 
-/** Otherwise an election that nobody wins would leave no trace among the results. */
+/** Describes a step's vote rejections, so that a failed election is visible in summarized output. */
 function rejectionsOf({ sendNow, sendAfterPersist }: Effects): string[] {
   return [...sendNow, ...sendAfterPersist].flatMap((message) =>
     'granted' in message && !message.granted
@@ -334,7 +335,7 @@ function rejectionsOf({ sendNow, sendAfterPersist }: Effects): string[] {
   );
 }
 
-/** A node as the command `state` shows it. */
+/** Formats a node for the `state` command. */
 export function stateOf({ id, core }: ClusterNode): string {
   if (core === null) return `${id} is down`;
   const { log } = core;
@@ -349,7 +350,7 @@ export function stateOf({ id, core }: ClusterNode): string {
   );
 }
 
-/** A reader may type anything. More nodes or ticks than this would keep the browser busy for minutes. */
+/** Limits numbers in user-typed commands. More nodes or ticks than this would freeze the browser for minutes. */
 const NUMBER_MAX = 1000;
 
 function numberOf(word: string | undefined): number {
@@ -359,7 +360,7 @@ function numberOf(word: string | undefined): number {
   throw new Error(`${word} is no number from 1 to ${NUMBER_MAX}`);
 }
 
-/** `NAME=NUMBER` among the arguments. */
+/** The value of a `NAME=NUMBER` argument, or `fallback` if there is none. */
 function optionOf(args: readonly string[], name: string, fallback: number): number {
   const option = args.find((arg) => arg.startsWith(`${name}=`));
   return option === undefined ? fallback : numberOf(option.slice(name.length + 1));

@@ -5,12 +5,12 @@ import { coreOf, elect, smallCluster, stabilize, tick, votersOf } from '../raft/
 const IDS = [1, 2, 3];
 const ENTRY = 'x'.repeat(300);
 
-/** How many ticks the disk of a node takes for a write. */
+/** Returns how many ticks a write takes on a node's disk. */
 type TicksOf = (id: NodeId) => number;
 
 /**
- * Three nodes whose leader, node 1, is given all the writes that may wait for its disk. A disk makes one write at a
- * time, of all that waited when it began.
+ * A three-node cluster whose leader, node 1, is kept at its disk backlog limit. Each disk performs one write at a time,
+ * covering all entries that were pending when the write started.
  */
 export class BusyDisks {
   readonly #cluster = smallCluster(votersOf(3), {
@@ -21,8 +21,8 @@ export class BusyDisks {
   readonly #ticksFirst: boolean;
 
   /**
-   * @param firstEntries begin a write of their own, so that one write waits while another is made
-   * @param ticksFirst a tick comes between the end of a write and the entries for which that makes room
+   * @param firstEntries entries that start a separate write, so that later entries queue behind it
+   * @param ticksFirst whether a tick occurs between finishing a write and refilling the backlog
    */
   constructor({ firstEntries = 0, ticksFirst = false } = {}) {
     this.#ticksFirst = ticksFirst;
@@ -30,7 +30,9 @@ export class BusyDisks {
     for (let i = 0; i < firstEntries; i++) this.#cluster.propose(1, ENTRY);
   }
 
-  /** Lets so many ticks pass at most. Gives after how many node 1 began to hand over; Infinity if it did not. */
+  /**
+   * Runs for up to `ticks`. Returns the ticks until node 1 started a leadership transfer, or Infinity if it did not.
+   */
   write(ticks: number, ticksOf: TicksOf): number {
     for (let passed = 1; passed <= ticks; passed++) {
       this.#beginWrites(ticksOf);

@@ -14,7 +14,7 @@ import {
 import { BusyDisks } from './busy-disks.ts';
 
 const T = ELECTION_TIMEOUT_TICKS;
-/** The disk has been stalled since it was given an entry, which the others had at once. */
+/** A disk that has stalled on an entry that the followers persisted immediately. */
 const stalledFor = (ticks: number, differing: Partial<DiskHealth> = {}): DiskHealth => ({
   isFull: false,
   backlog: 1,
@@ -27,7 +27,7 @@ const stalledFor = (ticks: number, differing: Partial<DiskHealth> = {}): DiskHea
   hasTransferred: false,
   ...differing,
 });
-/** Entries wait for the disk, which completes one after the other. */
+/** A disk that has a backlog but keeps completing writes. */
 const slowFor = (ticks: number, differing: Partial<DiskHealth> = {}): DiskHealth =>
   stalledFor(ticks, { backlog: 20, quorumBacklog: 2, stalledTicks: 1, isBacklogged: true, ...differing });
 
@@ -43,59 +43,59 @@ const healths = fc.record({
   hasTransferred: fc.boolean(),
 });
 
-describe('a leader leaves its disk', () => {
-  it('at once if that is full', () => {
+describe('a leader transfers leadership', () => {
+  it('immediately if its disk is full', () => {
     expect(shouldTransfer(stalledFor(0, { isFull: true, backlog: 0 }), T)).toBe(true);
   });
 
-  it('when that has been stalled for an election timeout', () => {
+  it('when its disk has stalled for an election timeout', () => {
     expect(shouldTransfer(stalledFor(T), T)).toBe(false);
     expect(shouldTransfer(stalledFor(T + 1), T)).toBe(true);
   });
 
-  it('later if the others took long for the same entries', () => {
+  it('later if the followers were also slow to write the same entries', () => {
     const doneAfter = (othersTicks: number) => (ticks: number) =>
       shouldTransfer(stalledFor(ticks, { behindTicks: ticks - othersTicks }), T);
     expect(doneAfter(2 * T)(5 * T)).toBe(false);
     expect(doneAfter(2 * T)(5 * T + 1)).toBe(true);
   });
 
-  it('later if that took long for the last write, too', () => {
+  it('later if its previous write was also slow', () => {
     expect(shouldTransfer(stalledFor(3 * T, { lastWriteTicks: T }), T)).toBe(false);
     expect(shouldTransfer(stalledFor(3 * T + 1, { lastWriteTicks: T }), T)).toBe(true);
   });
 
-  it('after ten election timeouts if that is slow, and as much waits for it as may', () => {
+  it('after ten election timeouts if its disk is slow and backlogged', () => {
     expect(shouldTransfer(slowFor(10 * T), T)).toBe(false);
     expect(shouldTransfer(slowFor(10 * T + 1), T)).toBe(true);
     expect(shouldTransfer(slowFor(100 * T, { isBacklogged: false }), T)).toBe(false);
   });
 
-  it('when the others have been idle beside it for ten election timeouts more than not', () => {
+  it('when the followers have accumulated ten election timeouts of net idle time', () => {
     expect(shouldTransfer(slowFor(1, { slowTicks: 10 * T }), T)).toBe(false);
     expect(shouldTransfer(slowFor(1, { slowTicks: 10 * T + 1 }), T)).toBe(true);
   });
 
-  it('after ten election timeouts if it has left it before', () => {
+  it('only after ten election timeouts if its disk has caused a transfer before', () => {
     expect(shouldTransfer(stalledFor(10 * T, { hasTransferred: true }), T)).toBe(false);
     expect(shouldTransfer(stalledFor(10 * T + 1, { hasTransferred: true }), T)).toBe(true);
   });
 
-  it('never if a quorum lacks half as much of the log, or more', () => {
+  it('never if the backlog of a quorum is at least half as large as its own', () => {
     const isWorse = healths.filter(({ backlog, quorumBacklog }) => 2 * quorumBacklog >= backlog);
     fc.assert(fc.property(isWorse, (health) => !shouldTransfer(health, T)));
   });
 
-  it('never because of a moment: the others were ahead for at least half an election timeout', () => {
+  it('never unless the followers were ahead for more than half an election timeout', () => {
     const isBrief = healths.filter(({ behindTicks, slowTicks }) => 2 * behindTicks <= T && slowTicks <= 10 * T);
     fc.assert(fc.property(isBrief, (health) => !shouldTransfer(health, T)));
   });
 });
 
-it('a leader whose disk hangs leaves it, too, if a follower that is needed lacks what only that disk could read back', () => {
+it('a leader with a stalled disk transfers leadership if the quorum needs entries from that disk', () => {
   const cluster = smallCluster(votersOf(3));
   elect(cluster, 1);
-  // It is sent nothing until the disk has answered.
+  // Node 3 is sent nothing until the disk read completes.
   Object.assign(cluster.node(1).core?.leading?.progress.get(3) ?? {}, { readingBack: true });
   cluster.propose(1, 'x');
   for (let i = 0; i < 5 * T && cluster.leader()?.id === 1; i++) {
@@ -106,30 +106,30 @@ it('a leader whose disk hangs leaves it, too, if a follower that is needed lacks
   expect(cluster.leader()?.id).toBe(2);
 });
 
-describe('a leader whose disk holds back writes', () => {
+describe('a leader whose disk causes backpressure', () => {
   it.each([
     ['between two bursts', false],
     ['and a tick comes before the next burst', true],
-  ])('leaves it though it catches up %s', (_, ticksFirst) => {
+  ])('transfers leadership even though the disk catches up %s', (_, ticksFirst) => {
     const disks = new BusyDisks({ ticksFirst });
     const timeouts = disks.write(100 * T, (id) => (id === 1 ? 8 : 1)) / T;
     expect(timeouts).toBeGreaterThan(10);
     expect(timeouts).toBeLessThan(20);
   });
 
-  it('leaves it no later for having kept up for long before', () => {
+  it('transfers just as soon after a long period of keeping up', () => {
     const disks = new BusyDisks();
     expect(disks.write(50 * T, () => 4)).toBe(Infinity);
     expect(disks.write(20 * T, (id) => (id === 1 ? 8 : 1))).toBeLessThan(Infinity);
   });
 
-  it('leaves it only if the others need less than half of its time for a burst', () => {
+  it('transfers only if the followers write a burst in less than half the time', () => {
     const withLeaderTaking = (ticks: number) => new BusyDisks().write(100 * T, (id) => (id === 1 ? ticks : 4));
     expect(withLeaderTaking(8)).toBe(Infinity);
     expect(withLeaderTaking(10)).toBeLessThan(Infinity);
   });
 
-  it('tries again after ten election timeouts if the successor did not take over', () => {
+  it('retries after ten election timeouts if the successor did not take over', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     cluster.propose(1, 'x'.repeat(coreOf(cluster, 1).options.flow.inflightBytesMax));
@@ -147,7 +147,7 @@ describe('a leader whose disk holds back writes', () => {
     expect(transfers.size).toBe(3);
   });
 
-  it('stays if it is slow only now and then', () => {
+  it('keeps leadership if the disk is only occasionally slow', () => {
     const disks = new BusyDisks();
     for (let i = 0; i < 5; i++) {
       expect(disks.write(8 * T, (id) => (id === 1 ? 8 : 1))).toBe(Infinity);
@@ -155,7 +155,7 @@ describe('a leader whose disk holds back writes', () => {
     }
   });
 
-  it('stays among equal disks though the others have most entries of each burst sooner', () => {
+  it('keeps leadership among equal disks, even if the followers finish most of each burst sooner', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     for (let burst = 0; burst < 30; burst++) {
@@ -172,15 +172,18 @@ describe('a leader whose disk holds back writes', () => {
     }
   });
 
-  it.each([3, 5, 7])('stays among equal disks though its own is %d of 8 ticks later with each write', (lateTicks) => {
-    const disks = new BusyDisks({ firstEntries: 5 });
-    expect(disks.write(1, (id) => (id === 1 ? 8 + lateTicks : 8))).toBe(Infinity);
-    expect(disks.write(100 * T, () => 8)).toBe(Infinity);
-  });
+  it.each([3, 5, 7])(
+    'keeps leadership among equal disks, even if each of its writes finishes %d of 8 ticks later',
+    (lateTicks) => {
+      const disks = new BusyDisks({ firstEntries: 5 });
+      expect(disks.write(1, (id) => (id === 1 ? 8 + lateTicks : 8))).toBe(Infinity);
+      expect(disks.write(100 * T, () => 8)).toBe(Infinity);
+    },
+  );
 });
 
-describe('leadership stays', () => {
-  it('where no other node could be elected without the vote of the leader, whose disk hangs', () => {
+describe('leadership does not move', () => {
+  it('if an election would need the vote of the leader, whose disk has stalled', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     crash(cluster, 3);
@@ -192,7 +195,7 @@ describe('leadership stays', () => {
     }
   });
 
-  it('on a full disk while no quorum has room: an election would wait for a full disk, and reads with it', () => {
+  it('off a full disk while no quorum has free space, because the election would block reads', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     const pass = (ticks: number, writes: (id: number) => boolean) => {
@@ -211,7 +214,7 @@ describe('leadership stays', () => {
     expect([2, 3]).toContain(cluster.leader()?.id);
   });
 
-  it('on a slow disk for which little waits', () => {
+  it('off a slow disk with a small backlog', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     for (let i = 0; i < 30 * T; i++) {
@@ -225,7 +228,7 @@ describe('leadership stays', () => {
     }
   });
 
-  it('if all disks hang, though those of the others have written more', () => {
+  it('if all disks stall, even though the followers have written more', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     cluster.propose(1, 'x');

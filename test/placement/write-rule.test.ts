@@ -6,7 +6,7 @@ import { coreOf, elect, smallCluster, stabilize, tick, votersOf } from '../raft/
 
 describe('leadership follows the writes on a fast network', () => {
   let cluster: CoreCluster;
-  /** Watches node 1, which leads. Its requests are recorded instead of carried out. */
+  /** Observes the leader, node 1. Its transfer requests are recorded instead of carried out. */
   let placement: LeaderPlacement;
   let successor: NodeId;
   let diskWorks: (id: NodeId) => boolean;
@@ -106,7 +106,7 @@ describe('leadership follows the writes on a fast network', () => {
 /** A client with one write in flight at a time. */
 interface Writer {
   readonly node: NodeId;
-  /** The pause after its nth write. */
+  /** The pause after the client's nth write. */
   readonly pauseMs?: (n: number) => number;
 }
 
@@ -118,7 +118,7 @@ class SlowNetwork {
   readonly roundTrips: number[] = [];
   readonly #cluster: CoreCluster;
   readonly #oneWayMs: number;
-  /** What is scheduled, by time. */
+  /** Scheduled events, by time in milliseconds. */
   readonly #events = new Map<number, (() => void)[]>();
   #nowMs = 0;
 

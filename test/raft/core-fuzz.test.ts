@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { fuzzCores } from './core-fuzz.ts';
 import { runSeed } from './fuzz-run.ts';
 
-/** By hand: `RAFT_FUZZ_SEED=123 npx vitest run test/raft/core-fuzz.test.ts` prints the whole trace of one seed. */
+/** To print the full trace of one seed: `RAFT_FUZZ_SEED=123 npx vitest run test/raft/core-fuzz.test.ts`. */
 const oneSeed = process.env['RAFT_FUZZ_SEED'];
 
 if (oneSeed === undefined) {
@@ -10,7 +10,7 @@ if (oneSeed === undefined) {
   fuzzCores(1, 50);
 
   describe('a seed', () => {
-    it('gives the same run again', () => {
+    it('reproduces the same run', () => {
       const runs = [1, 2].map(() => {
         const trace: string[] = [];
         runSeed(1, (line) => trace.push(line));
@@ -21,7 +21,7 @@ if (oneSeed === undefined) {
     });
   });
 } else {
-  it(`keeps its promises, seed ${oneSeed}`, () => {
+  it(`holds all invariants, seed ${oneSeed}`, () => {
     const { committed } = runSeed(Number(oneSeed), (line) => process.stdout.write(`${line}\n`));
     expect(committed).toBeGreaterThan(0);
   });

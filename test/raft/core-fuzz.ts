@@ -3,13 +3,13 @@ import { type FuzzReport, runSeed } from './fuzz-run.ts';
 
 const SEEDS_PER_TEST = 100;
 
-/** Random runs of a cluster of cores; see fuzz-run.ts. Each must have elected leaders and committed entries. */
+/** Defines tests for a range of fuzz seeds (see fuzz-run.ts). Each run must elect a leader and commit entries. */
 export function fuzzCores(from: number, seeds: number): void {
-  describe('a cluster of cores to which everything happens', () => {
+  describe('a cluster of cores under random faults', () => {
     const totals = new Map<string, number>();
     for (let first = from; first < from + seeds; first += SEEDS_PER_TEST) {
       const count = Math.min(SEEDS_PER_TEST, from + seeds - first);
-      it(`keeps its promises and serves again afterwards, seeds ${first} to ${first + count - 1}`, () => {
+      it(`holds all invariants and recovers, seeds ${first} to ${first + count - 1}`, () => {
         for (let seed = first; seed < first + count; seed++) {
           for (const [what, times] of Object.entries(expectRun(seed)))
             totals.set(what, (totals.get(what) ?? 0) + times);
@@ -17,7 +17,7 @@ export function fuzzCores(from: number, seeds: number): void {
       });
     }
 
-    it('meets every kind of event in some run', () => {
+    it('exercises every kind of event in at least one run', () => {
       expect(totals.size).toBeGreaterThan(10);
       expect([...totals].filter(([, times]) => times === 0)).toEqual([]);
     });

@@ -22,7 +22,7 @@ function run(cluster: CoreCluster, ids: readonly NodeId[], ticks = 6 * ELECTION_
   }
 }
 
-/** What is lost is so also where it answers what has just arrived. */
+/** Like `stabilize`, but also drops matching responses to messages that were just delivered. */
 function stabilizeWithout(cluster: CoreCluster, isLost: (message: Message) => boolean): void {
   for (let moved = true; moved; ) {
     moved = [...cluster.nodes.keys()].some((id) => cluster.flushDisk(id));
@@ -36,7 +36,7 @@ function stabilizeWithout(cluster: CoreCluster, isLost: (message: Message) => bo
 const directoryIdOf = (cluster: CoreCluster, id: NodeId) =>
   cluster.node(1).core?.configurations.current.details.find((detail) => detail.id === id)?.directoryId;
 
-/** Three voters, of which the third has earned its vote with a new disk. Gives the old one, too, as it was last. */
+/** Three voters, of which node 3 has recovered with a new disk. Also returns its old disk. */
 function healed(): { cluster: CoreCluster; old: SimulatedDisk } {
   const cluster = smallCluster(votersOf(3));
   elect(cluster, 1);
@@ -54,8 +54,8 @@ function healed(): { cluster: CoreCluster; old: SimulatedDisk } {
   return { cluster, old };
 }
 
-describe('an old disk that is put back after a newer directory has got its rights', () => {
-  it('elects no node that lacks what the newer directory helped to commit', () => {
+describe('an old disk that is restored after a newer directory has superseded it', () => {
+  it('does not help elect a node that lacks entries the newer directory helped commit', () => {
     const { cluster, old } = healed();
     cluster.propose(1, 'second');
     stabilize(cluster, ({ from, to }) => from === 2 || to === 2);
@@ -72,7 +72,7 @@ describe('an old disk that is put back after a newer directory has got its right
     expect(directoryIdOf(cluster, 3)).toBe(0);
   });
 
-  it('catches up under the same leader, which forgets what it knew of the newer directory', () => {
+  it('catches up under the same leader, which discards its progress for the newer directory', () => {
     const { cluster, old } = healed();
     crash(cluster, 3);
     cluster.restoreDisk(3, old);
@@ -83,7 +83,7 @@ describe('an old disk that is put back after a newer directory has got its right
     expect(cluster.node(1).core?.configurations.current.voters).toEqual([1, 2, 3]);
   });
 
-  it('confirms no read for a leader that was replaced with the help of the newer directory', () => {
+  it('does not confirm reads for a leader that the newer directory helped replace', () => {
     const { cluster, old } = healed();
     for (const peer of [2, 3]) cluster.partitions.add(`1->${peer}`).add(`${peer}->1`);
     tick(cluster, 3, ELECTION_TIMEOUT_TICKS);
@@ -97,10 +97,10 @@ describe('an old disk that is put back after a newer directory has got its right
     cluster.partitions.clear();
     for (const peer of [1, 3]) cluster.partitions.add(`2->${peer}`).add(`${peer}->2`);
     cluster.start(3);
-    // The log, which would tell the old directory of the newer one, comes late.
+    // Hold back the entries that would tell the old directory that it was superseded.
     const isLost = ({ kind }: Message) => kind === 'append';
     const reads = [cluster.read(1)];
-    // Node 2 may be the one that is asked, and it is silent. Then node 3 is asked, too.
+    // Node 2 does not respond, so let the leader reach node 3.
     tick(cluster, 1, 2);
     stabilizeWithout(cluster, isLost);
     expect(cluster.node(3).core?.leader).toBe(1);
@@ -110,8 +110,8 @@ describe('an old disk that is put back after a newer directory has got its right
   });
 });
 
-describe('a directory that a committed configuration names', () => {
-  it('counts only from when it remembers that, so that a crash leaves no cluster without a leader', () => {
+describe('a directory listed in a committed configuration', () => {
+  it('counts only after persisting its status, so that a crash cannot leave the cluster leaderless', () => {
     const cluster = smallCluster(votersOf(1), { newcomers: [2] });
     elect(cluster, 1);
     cluster.start(2);
@@ -130,7 +130,7 @@ describe('a directory that a committed configuration names', () => {
     expect(cluster.node(2).disk.lifecycle).toBe('normal');
   });
 
-  it('says so once in an incarnation, and not when entries were applied, whose effects are not looked at', () => {
+  it('reports recovery once per incarnation, and never from an applied input, whose effects are ignored', () => {
     let reports = 0;
     const cluster = smallCluster(votersOf(3), {
       observe: (_core, _before, { recovered }) => {
@@ -145,7 +145,7 @@ describe('a directory that a committed configuration names', () => {
     run(cluster, [1, 2, 3]);
     expect(reports).toBe(1);
     const { raft } = cluster.node(3);
-    if (raft === null) throw new Error('node 3 does not run');
+    if (raft === null) throw new Error('node 3 is down');
     raft.core.rights.recoveryReported = false;
     expect(raft.step({ kind: 'applied', index: raft.core.log.commitIndex }).recovered).toBe(false);
     expect(raft.step({ kind: 'tick' }).recovered).toBe(true);

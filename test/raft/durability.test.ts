@@ -6,7 +6,7 @@ import { batchOf } from '../../src/scenario/cluster-node.ts';
 import { SimulatedDisk } from '../../src/scenario/simulated-disk.ts';
 import { votersOf } from '../../src/scenario/small-cluster.ts';
 
-/** Node 3 of three, by itself, with a disk. */
+/** Starts node 3 of a three-node cluster on `disk`, without any peers. */
 function startOn(disk: SimulatedDisk): Raft {
   return new Raft({
     id: 3,
@@ -36,7 +36,7 @@ function append(from: number, term: number, entries: readonly Entry[], commitInd
 const entriesOf = (term: number, ...payloads: readonly string[]) =>
   payloads.map((payload, i) => sealEntry(batchOf(payload), 'data', term, i + 1));
 
-/** Writes everything, and tells the core. */
+/** Persists all pending writes and notifies the core. */
 function persistAll(raft: Raft, disk: SimulatedDisk): void {
   while (disk.persistNext());
   for (const { entries, hardState } of disk.completed.splice(0)) {
@@ -45,8 +45,8 @@ function persistAll(raft: Raft, disk: SimulatedDisk): void {
   }
 }
 
-describe('what a crash leaves', () => {
-  it('is never a conflicting entry taken for committed, if only the hard state of a write arrived', () => {
+describe('after a crash, a node', () => {
+  it('does not treat a conflicting entry as committed if only the hard state was persisted', () => {
     const disk = new SimulatedDisk();
     const raft = startOn(disk);
     receive(raft, disk, append(1, 1, entriesOf(1, 'old', 'old'), 0));
@@ -59,7 +59,7 @@ describe('what a crash leaves', () => {
     expect(startOn(disk).core.log.commitIndex).toBe(0);
   });
 
-  it('tells a restart what was committed before the write', () => {
+  it('restores the commit index from before the last write', () => {
     const disk = new SimulatedDisk();
     const raft = startOn(disk);
     receive(raft, disk, append(1, 1, entriesOf(1, 'a', 'b'), 1));
@@ -80,7 +80,7 @@ describe('what a crash leaves', () => {
 });
 
 describe('a restart', () => {
-  it('takes no more for committed than its log holds, whatever its hard state says', () => {
+  it('caps the persisted commit index at the end of the log', () => {
     const disk = new SimulatedDisk();
     disk.entries.push(...entriesOf(1, 'a', 'b'));
     disk.hardState = { term: 1, vote: 1, commitIndex: 5 };
@@ -88,8 +88,8 @@ describe('a restart', () => {
   });
 });
 
-describe('completions from the disk', () => {
-  it('do not count for entries that have been replaced since (ra 637)', () => {
+describe('disk write completions', () => {
+  it('do not count for entries that have since been replaced (ra 637)', () => {
     const disk = new SimulatedDisk();
     const raft = startOn(disk);
     receive(raft, disk, append(1, 1, entriesOf(1, 'a', 'b', 'c'), 0));
@@ -101,7 +101,7 @@ describe('completions from the disk', () => {
     expect(raft.core.log.persistedIndex).toBe(3);
   });
 
-  it('never take progress back, in whatever order they come (openraft 1960)', () => {
+  it('never move the persisted state backward when reordered (openraft 1960)', () => {
     const disk = new SimulatedDisk();
     const raft = startOn(disk);
     receive(raft, disk, append(1, 1, entriesOf(1, 'a', 'b', 'c'), 0));
@@ -118,7 +118,7 @@ describe('completions from the disk', () => {
     raft.step({ kind: 'persisted', term: 1, index: 3, hardState: { term: 2, vote: 0, commitIndex: 0 } });
     raft.step({ kind: 'persisted', term: 1, index: 1, hardState: { term: 1, vote: 0, commitIndex: 0 } });
     expect(raft.core.log.persistedIndex).toBe(3);
-    // A hard state thought to be pending would make every answer wait for the disk.
+    // If the hard state were still considered pending, every response would wait for the disk.
     const heartbeat: Message = {
       kind: 'heartbeat',
       from: 2,
@@ -132,7 +132,7 @@ describe('completions from the disk', () => {
     expect(raft.step({ kind: 'receive', message: heartbeat }).sendNow).toHaveLength(1);
   });
 
-  it('let acknowledgements go, and nothing does before', () => {
+  it('must precede acknowledgments', () => {
     const disk = new SimulatedDisk();
     const raft = startOn(disk);
     const sent = receive(raft, disk, append(1, 1, entriesOf(1, 'a'), 0));
@@ -143,7 +143,7 @@ describe('completions from the disk', () => {
     expect(disk.pending[0]?.messages).toHaveLength(2);
   });
 
-  it('tells a restart every 64 entries how far the log is committed, also if the term stays', () => {
+  it('record the commit index every 64 entries, even within one term', () => {
     const raft = startOn(new SimulatedDisk());
     const hints: number[] = [];
     entriesOf(1, ...Array(140).fill('a')).forEach((entry, i) => {

@@ -3,7 +3,7 @@ import { configurationWith } from '../../src/scenario/configurations.ts';
 import { ELECTION_TIMEOUT_TICKS, elect, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
 
 describe('election', () => {
-  it('ends also if the disk is slower than the time-out', () => {
+  it('completes even if disk writes take longer than the election timeout', () => {
     const cluster = smallCluster(votersOf(1));
     for (let i = 0; i < 5; i++) {
       tick(cluster, 1, 3 * ELECTION_TIMEOUT_TICKS);
@@ -14,7 +14,7 @@ describe('election', () => {
     expect(cluster.node(1).core?.term).toBe(1);
   });
 
-  it('gives voters the whole time-out, counted from when their vote could be asked for', () => {
+  it('gives voters a full timeout, starting when the vote requests are sent', () => {
     const cluster = smallCluster(votersOf(3));
     tick(cluster, 1, ELECTION_TIMEOUT_TICKS);
     while (cluster.wire.length > 0) cluster.deliver(0);
@@ -26,7 +26,7 @@ describe('election', () => {
     expect(cluster.node(1).core).toMatchObject({ role: 'leader', term: 1 });
   });
 
-  it('has a learner forget a leader that is silent, so that it neither vouches for it nor asks it for reads', () => {
+  it('makes a learner forget an unresponsive leader, so that it stops forwarding reads to it', () => {
     const cluster = smallCluster(configurationWith({ voters: [1, 2, 3], learners: [4] }));
     elect(cluster, 1);
     expect(cluster.node(4).core?.leader).toBe(1);
@@ -36,12 +36,12 @@ describe('election', () => {
     expect(cluster.node(4).readResults.get(read)).toBe(-1);
   });
 
-  it('has a node that gives its vote stop asking for one', () => {
+  it('makes a pre-candidate abandon its campaign when it grants a vote', () => {
     const cluster = smallCluster(votersOf(3));
     tick(cluster, 1, ELECTION_TIMEOUT_TICKS);
     cluster.partitions.add('2->1').add('3->1');
     while (cluster.wire.length > 0) cluster.deliver(0);
-    // Node 2 knows term 1 but has not voted in it, and asks for votes itself when node 1's request comes.
+    // Node 2 is in term 1 but has not voted, and is a pre-candidate when node 1's vote request arrives.
     const vote = { kind: 'vote', from: 1, to: 2, term: 1, lastIndex: 0, lastTerm: 0, transfer: false } as const;
     const refusal = {
       kind: 'preVoteReply',

@@ -6,10 +6,10 @@ import { loadPlayer, type Player, transcriptText } from '../page/lesson/player.t
 import { root } from '../sim/mutants/patched.ts';
 
 /**
- * The lessons and the reference of Raft name lines to delete, and say what becomes different in a transcript:
+ * The Raft lessons and reference describe experiments: delete a line of source, and see how a transcript changes. This
+ * test runs them. Each has this form, followed by the line and a diff of the affected commands' output:
  *
- *   Delete this line of `FILE: FUNCTION`, and play `TRANSCRIPT` again:     the line     then, as a diff, commands with
- *                                                                                       lines that are new or gone
+ *   Delete this line of `FILE: FUNCTION`, and play `TRANSCRIPT` again:
  */
 const EXPERIMENT =
   /Delete this line of `(?<file>[\w/-]+\.ts): (?<within>\w+)`, and play `(?<transcript>[\w-]+)\.txt` again:\n+```ts\n(?<line>.+)\n```\n+(?:<details>\n<summary>What changes<\/summary>\n+)?```diff\n(?<diff>[\s\S]+?)\n```/g;
@@ -21,7 +21,7 @@ const experiments = [...text.matchAll(EXPERIMENT)].map(({ groups = {} }) => {
   return { file, within, transcript, line, diff };
 });
 
-/** The commands and what came of each. */
+/** Plays a transcript, and returns each command with its output. */
 function stepsOf(player: Player, transcript: string, without = 0): { command: string; lines: string[] }[] {
   const commands = blocksOf(transcriptText(transcript)).flatMap((block) => block.commands);
   return player.play(commands, without).steps.map(({ command, lines }) => {
@@ -29,7 +29,7 @@ function stepsOf(player: Player, transcript: string, without = 0): { command: st
   });
 }
 
-describe('the experiments of the tour', () => {
+describe('the experiments in the Raft docs', () => {
   let whole: Player;
   beforeAll(async () => {
     whole = await loadPlayer();
@@ -41,26 +41,29 @@ describe('the experiments of the tour', () => {
     expect(experiments.slice(0, ofLessons.length)).toMatchObject(ofLessons);
   });
 
-  it.each(experiments)('change $transcript as it says, without "$line"', async ({ transcript, diff, ...deletion }) => {
-    const before = stepsOf(whole, transcript);
-    const after = stepsOf(await loadPlayer(deletion), transcript);
-    const lesson = whole.lessons.findIndex(({ delete: { within, line } }) => {
-      return within === deletion.within && line === deletion.line;
-    });
-    // The page does not delete the line, but skips it.
-    if (lesson >= 0) expect(stepsOf(whole, transcript, lesson + 1)).toEqual(after);
-    let at = -1;
-    for (const line of diff.split('\n')) {
-      const [sign, rest] = [line.slice(0, 1), line.slice(1)];
-      const [told, other] = sign === '+' ? [after, before] : [before, after];
-      const isHere = (i: number) => told[i]?.lines.includes(rest) && !other[i]?.lines.includes(rest);
-      // A command stands for the next one that is so called and shows the lines below it.
-      if (sign === ' ') at = before.findIndex(({ command }, i) => i > at && command === rest);
-      const { command: name } = before[at] ?? { command: '' };
-      while (sign !== ' ' && at >= 0 && !isHere(at)) {
-        at = before.findIndex(({ command }, i) => i > at && command === name);
+  it.each(experiments)(
+    'change $transcript as documented when "$line" is deleted',
+    async ({ transcript, diff, ...deletion }) => {
+      const before = stepsOf(whole, transcript);
+      const after = stepsOf(await loadPlayer(deletion), transcript);
+      const lesson = whole.lessons.findIndex(({ delete: { within, line } }) => {
+        return within === deletion.within && line === deletion.line;
+      });
+      // The lesson page skips the line instead of deleting it, which must have the same effect.
+      if (lesson >= 0) expect(stepsOf(whole, transcript, lesson + 1)).toEqual(after);
+      let at = -1;
+      for (const line of diff.split('\n')) {
+        const [sign, rest] = [line.slice(0, 1), line.slice(1)];
+        const [told, other] = sign === '+' ? [after, before] : [before, after];
+        const isHere = (i: number) => told[i]?.lines.includes(rest) && !other[i]?.lines.includes(rest);
+        // A command in the diff matches its next occurrence that has the output lines shown below it.
+        if (sign === ' ') at = before.findIndex(({ command }, i) => i > at && command === rest);
+        const { command: name } = before[at] ?? { command: '' };
+        while (sign !== ' ' && at >= 0 && !isHere(at)) {
+          at = before.findIndex(({ command }, i) => i > at && command === name);
+        }
+        expect(at, line).toBeGreaterThanOrEqual(0);
       }
-      expect(at, line).toBeGreaterThanOrEqual(0);
-    }
-  });
+    },
+  );
 });

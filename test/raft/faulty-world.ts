@@ -8,17 +8,16 @@ import { Random, seededRandom } from '../support/random.ts';
 import { configurationsInForce, mayRemove, randomChange, survives } from './member-faults.ts';
 
 /**
- * A cluster to which everything happens that can: one random action at a time, each with a weight drawn from the seed.
- * Some never happen in a given run, so that others may go far.
+ * A cluster under random fault injection. It performs one random action at a time, with weights derived from the seed.
+ * Some actions are disabled in each run, so that others can reach deeper states.
  *
- *   wire      lost, repeated, overtaken, replayed long after; partitioned by direction, by node, in halves
- *   links     break (what is on them is lost) and come back, which each end notices in its own time
- *   processes crash at any point, restart, stand still while their messages pile up
- *   disks     finish late or not at all; a crash tears the write that is on its way
- *   members   come, go and change places; disks are lost, new directories begin, and old ones come back, at once or
- *             after the cluster has gone on without them; disks are full for a while
- *   snapshots are taken, and the log compacted, at any moment; transfers are lost, or overtaken, at any moment, and
- *             crashes come between what is durable and what the core has heard of
+ *   messages     dropped, duplicated, reordered or replayed much later; partitioned by direction, by node or in halves
+ *   connections  break, losing their messages, and reconnect; each end notices at a different time
+ *   processes    crash at any point, restart, or pause while their messages queue up
+ *   disks        complete writes late or never, or fill up for a while; a crash tears the write in progress
+ *   members      are added, removed and replaced; disks are wiped, and old disks come back sooner or later
+ *   snapshots    are taken, and logs compacted, at any time; transfers fail or are overtaken by compaction; a crash
+ *                can come between a durable write and its completion
  */
 export const ELECTION_TIMEOUT_TICKS = 10;
 
@@ -34,11 +33,11 @@ const CONFIGURATIONS: readonly Configuration[] = [
   configurationWith({ voters: [1, 2, 3], votersOutgoing: [3, 4, 5], learners: [6], autoLeave: true }),
 ];
 
-/** Nodes that may become members, beside those that a run begins with. */
+/** The maximum number of nodes that can join, in addition to the initial members. */
 const NEWCOMERS_MAX = 3;
-/** What lies on the wire beyond this is lost, as links do when their buffers are full. */
+/** Messages in flight beyond this limit are dropped, as on a connection with a full buffer. */
 const WIRE_MESSAGES_MAX = 300;
-/** Delivered messages that may come again long after. */
+/** How many delivered messages are kept for replaying later. */
 const PAST_MESSAGES_MAX = 100;
 
 type Action = readonly [weight: number, act: () => void];
@@ -49,7 +48,7 @@ export class FaultyWorld {
   readonly configuration: Configuration;
   readonly ids: readonly NodeId[];
   readonly stalledDisks = new Set<NodeId>();
-  /** Standing still, as after SIGSTOP: no ticks, and messages wait. */
+  /** Nodes paused as if by SIGSTOP: they get no ticks, and their messages wait. */
   readonly paused = new Set<NodeId>();
   readonly counts = {
     steps: 0,
@@ -65,7 +64,7 @@ export class FaultyWorld {
     recovered: 0,
     removed: 0,
   };
-  /** Reads that a leader was asked for on its own node, and has to answer unless it crashes. */
+  /** Reads started locally on a leader, which must complete unless that node crashes. */
   readonly pendingReads: {
     readonly id: NodeId;
     readonly node: ClusterNode;
@@ -74,12 +73,12 @@ export class FaultyWorld {
   }[] = [];
   private readonly trace: (line: string) => void;
   private readonly linksDown = new Set<string>();
-  /** Link events that their node has not noticed yet. */
+  /** Connection events that have not been delivered to their node yet. */
   private notices: { readonly at: NodeId; readonly peer: NodeId; readonly kind: 'linkLost' | 'linkUp' }[] = [];
   private readonly pastMessages: Message[] = [];
-  /** Links that deliver in order, as TCP does; else messages may overtake each other and come twice. */
+  /** Whether messages are delivered in order, as over TCP, rather than reordered and duplicated. */
   private readonly inOrder: boolean;
-  /** Members may change, and disks be lost. */
+  /** Whether this run includes membership changes and lost disks. */
   private readonly changesMembers: boolean;
   private readonly duplicateChance: number;
   private readonly tickRates: ReadonlyMap<NodeId, number>;
@@ -138,7 +137,7 @@ export class FaultyWorld {
     }
   }
 
-  /** The process of a node that was removed ends by itself. */
+  /** Stops the nodes that have learned of their removal, as a real process would exit. */
   stopRemoved(): void {
     for (const id of this.ids) {
       const { isRemoved, raft } = this.cluster.node(id);
@@ -148,7 +147,7 @@ export class FaultyWorld {
     }
   }
 
-  /** Ends all faults, but for the nodes that stay down for ever. */
+  /** Clears all faults, except that the nodes in `staysDown` remain down. */
   endFaults(staysDown: ReadonlySet<NodeId>): void {
     this.trace('--- the faults end');
     this.cluster.partitions.clear();
@@ -185,7 +184,7 @@ export class FaultyWorld {
     if (cluster.wire.length > WIRE_MESSAGES_MAX) cluster.wire.splice(0, WIRE_MESSAGES_MAX / 2);
   }
 
-  /** Who was told of its removal, and added again meanwhile, is started again by the operator. */
+  /** Restarts nodes that exited after their removal and have since been added back, as an operator would. */
   restartReadded(): void {
     const configuration = this.cluster.leader()?.configurations.current;
     for (const id of this.ids) {
@@ -194,7 +193,7 @@ export class FaultyWorld {
     }
   }
 
-  /** An uninitialized node learns that there is a cluster. */
+  /** Lets an uninitialized node discover that the cluster exists. */
   private findCluster(id: NodeId): void {
     const { core, disk } = this.cluster.node(id);
     if (core?.rights.lifecycle !== 'uninitialized') return;
@@ -214,7 +213,7 @@ export class FaultyWorld {
     if (cluster.change(leader, change)?.refusal === null) this.counts.changes++;
   }
 
-  /** Never of so many that no majority of intact directories is left. */
+  /** Wipes a node's disk, unless that would leave no quorum of intact directories. */
   private loseDisk(id: NodeId): void {
     const { cluster, random } = this;
     if (!survives(cluster, (other) => other !== id)) return;
@@ -225,7 +224,7 @@ export class FaultyWorld {
     if (random.chance(0.7)) this.start(id);
   }
 
-  /** A disk that was lost is there again, just as it was: its volume had not been mounted. The present one is lost. */
+  /** Replaces a node's disk with one that it lost earlier, as if a missing volume had been mounted again. */
   private putBackDisk(id: NodeId, lostDisk: SimulatedDisk | undefined, starts = this.random.chance(0.8)): void {
     const { cluster } = this;
     if (lostDisk === undefined || !survives(cluster, (other) => other !== id)) return;
@@ -241,15 +240,15 @@ export class FaultyWorld {
     if (lostDisks.length > 0) this.putBackDisk(id, this.random.pick(lostDisks));
   }
 
-  /** Links carry nothing from one directory to another. */
+  /** Drops a node's replayable messages, because real messages never carry over to a different directory. */
   private dropPastMessages(id: NodeId): void {
     const kept = this.pastMessages.filter(({ from, to }) => from !== id && to !== id);
     this.pastMessages.splice(0, this.pastMessages.length, ...kept);
   }
 
   /**
-   * A voter loses its disk and earns its vote with another, which helps to commit what most do not have; then it comes
-   * back with the old one. Whether the leader stays or goes, the others must not count it.
+   * A voter loses its disk, recovers with a new one, and helps commit entries that most nodes lack. Then its old disk
+   * comes back. Whether or not the leader changes, the old disk must not count toward a quorum.
    */
   private swapBack(): void {
     const { cluster, random } = this;
@@ -265,7 +264,7 @@ export class FaultyWorld {
     if (cluster.node(swapped).raft === null) this.start(swapped);
     this.findCluster(swapped);
     this.runAmong(this.ids, 40);
-    // The least that decides with it, and the rest, which decides with it, too.
+    // Split the other nodes into two groups that each form a quorum only together with the swapped node.
     const helpers = others.filter((id) => id !== swapped).slice(0, Math.max(0, Math.ceil((voters.length - 3) / 2)));
     const rest = this.ids.filter((id) => id !== leader && id !== swapped && !helpers.includes(id));
     const [old, lostDisk] = [[leader, ...helpers], cluster.node(swapped).disk.lostDisks[lost]];
@@ -285,7 +284,7 @@ export class FaultyWorld {
     this.moveAmong([swapped, ...old], 20);
   }
 
-  /** The leader goes on with `id` and its old followers, out of reach of the rest. */
+  /** Lets the leader, the first of `old`, continue with `id` and its old followers, partitioned from the rest. */
   private decideWith(id: NodeId, old: readonly NodeId[], rest: readonly NodeId[]): void {
     const { cluster } = this;
     const [leader = 0] = old;
@@ -298,7 +297,7 @@ export class FaultyWorld {
     }
   }
 
-  /** `side` loses patience, `candidate` first, and is asked to write something. */
+  /** Expires the election timers on `side` so that `candidate` campaigns, and proposes a write if it wins. */
   private elect(side: readonly NodeId[], candidate: NodeId): void {
     const { cluster } = this;
     for (const id of side) {
@@ -310,7 +309,7 @@ export class FaultyWorld {
     this.moveAmong(side, 40);
   }
 
-  /** Time passes for `side`, and what lies on its wires and disks moves. */
+  /** Runs the nodes of `side` for some ticks, delivering their messages and completing their disk work. */
   private runAmong(side: readonly NodeId[], ticks: number): void {
     for (let i = 0; i < ticks; i++) {
       for (const id of side) this.tick(id);
@@ -326,8 +325,8 @@ export class FaultyWorld {
   }
 
   /**
-   * A voter helps to elect a new leader and to commit under it, then loses its disk, and wakes among those who still
-   * follow the old one: whatever it says now must not count.
+   * A voter helps elect a new leader and commit an entry, loses its disk, and restarts on the old leader's side of a
+   * partition. Its responses must not count toward the old leader's quorum.
    */
   private forget(): void {
     const { cluster, random } = this;
@@ -359,7 +358,7 @@ export class FaultyWorld {
     this.moveAmong([leader, forgetful], 20);
   }
 
-  /** From now on nothing gets from one side to the other; everything else does. */
+  /** Replaces all partitions with one between the two groups. */
   private separate(some: readonly NodeId[], others: readonly NodeId[]): void {
     const { partitions } = this.cluster;
     partitions.clear();
@@ -438,7 +437,7 @@ export class FaultyWorld {
     return this.random.pick(this.ids);
   }
 
-  /** A node that believes it leads, be it right or not. */
+  /** A random node that believes it is the leader, even if it has been deposed. */
   private someLeader(): NodeId | undefined {
     const leaders = this.ids.filter((id) => this.cluster.node(id).core?.role === 'leader');
     return leaders.length === 0 ? undefined : this.random.pick(leaders);
@@ -488,7 +487,7 @@ export class FaultyWorld {
     const log = this.cluster.node(id).core?.log;
     if (log === undefined || this.paused.has(id)) return;
     const before = log.snapshotIndex;
-    // Any index will do: what may not go yet must stay.
+    // Any index is valid: the core must keep the entries that are still needed.
     this.cluster.compact(id, this.random.below(log.lastIndex + 5));
     if (log.snapshotIndex > before) this.counts.compactions++;
   }
@@ -498,7 +497,7 @@ export class FaultyWorld {
     return this.cluster.advanceTransfer(id);
   }
 
-  /** A leader that has more than a follower writes some, and compacts its log as far as it may. */
+  /** Makes a leader write, take a snapshot and compact its log, possibly past a lagging follower. */
   private overtake(): void {
     const leader = this.someLeader();
     if (leader === undefined || this.paused.has(leader)) return;
@@ -508,7 +507,7 @@ export class FaultyWorld {
     this.compact(leader);
   }
 
-  /** What was fetched is lost with it; or the sender gives up on a follower that has not asked for long. */
+  /** Aborts a snapshot transfer on the receiver, reports it as stalled on the leader, or both. */
   private loseTransfer(id: NodeId): void {
     const { cluster, random } = this;
     if (random.chance(0.7)) cluster.node(id).transfer = null;
@@ -551,7 +550,7 @@ export class FaultyWorld {
     this.cluster.wire = [];
   }
 
-  /** Several nodes lose patience at the same time. */
+  /** Expires the election timers of several nodes at once. */
   private race(): void {
     const racers = this.ids.filter((id) => this.random.chance(0.5) && !this.paused.has(id));
     for (let i = 0; i < 2 * ELECTION_TIMEOUT_TICKS; i++) {
@@ -560,8 +559,8 @@ export class FaultyWorld {
   }
 
   /**
-   * One side of a split elects a leader while the other stands still and keeps its own; what the new leader is then
-   * asked to write gets anywhere or nowhere. A few of these in a row make the paper's figure 8.
+   * One side of a partition elects a new leader while the other keeps its old one. The new leader's write may or may
+   * not be replicated. A few of these in a row produce the paper's Figure 8.
    */
   private electRivalLeader(): void {
     const { cluster, random } = this;
@@ -572,7 +571,7 @@ export class FaultyWorld {
     for (const a of side) {
       for (const b of this.ids) if (!side.includes(b)) cluster.partitions.add(`${a}->${b}`).add(`${b}->${a}`);
     }
-    // Long enough for all of the side to give up their leader, and for the candidate to campaign.
+    // Long enough for the whole side to time out on its leader, and for the candidate to campaign.
     for (const id of side) {
       const patience = id === candidate ? 2 * ELECTION_TIMEOUT_TICKS : ELECTION_TIMEOUT_TICKS;
       for (let i = 0; i < patience; i++) cluster.step(id, { kind: 'tick' });
@@ -598,7 +597,7 @@ export class FaultyWorld {
     if (id !== undefined) this.paused.add(id);
   }
 
-  /** A node wakes, and may be asked for a read before it sees what has piled up. */
+  /** Resumes a paused node, and may start a read on it before it processes its queued messages. */
   private resume(): void {
     if (this.paused.size === 0) return;
     const id = this.random.pick([...this.paused]);
@@ -610,7 +609,7 @@ export class FaultyWorld {
     if (this.cluster.node(id).raft === null) return;
     this.cluster.crash(id, this.random.below(4));
     for (const { transfer } of this.cluster.nodes.values()) {
-      // What is not here in full by now never will be.
+      // Incomplete transfers from the crashed node cannot finish.
       if (transfer?.from === id && !transfer.stored) transfer.source = null;
     }
     this.paused.delete(id);
@@ -631,7 +630,7 @@ export class FaultyWorld {
     }
   }
 
-  /** Isolates one node, wholly or from some, in one direction or both. */
+  /** Partitions one node from all or some of the others, in one or both directions. */
   private isolate(isolated: NodeId, eachWay: number): void {
     const { partitions } = this.cluster;
     const towards = this.random.chance(eachWay);
@@ -644,7 +643,7 @@ export class FaultyWorld {
     }
   }
 
-  /** Isolates a leader just after it appended what no other node will hold. */
+  /** Isolates a leader, and has it append entries that the other nodes may never receive. */
   private isolateLeader(): void {
     const leader = this.someLeader();
     if (leader === undefined) return;

@@ -5,44 +5,41 @@ import { ELECTION_TIMEOUT_TICKS, FaultyWorld } from './faulty-world.ts';
 import { activeOf, decide, survives, whyUnsettled } from './member-faults.ts';
 
 /**
- * One random run of a cluster, wholly decided by its seed: first everything that can go wrong does; then the faults
- * end, but for a minority that may stay dead. Within a bounded time there must be one leader whom all follow, logs must
- * be the same, writes must be applied and reads be served everywhere. Last comes one trial: a single fault, and what
- * the cluster owes its users under it.
+ * One fuzz run, fully determined by its seed. Random faults are injected and then cleared, except that a minority of
+ * nodes may stay down. Within a bounded time, all nodes must follow one leader, have identical logs, apply writes and
+ * serve reads. A final trial injects a single fault and checks the cluster's liveness under it.
  */
 export interface FuzzReport {
   readonly steps: number;
   readonly committed: number;
   readonly terms: number;
-  /** Ticks from the end of the faults until all was well. */
+  /** Ticks from clearing the faults until the cluster recovered. */
   readonly recoveryTicks: number;
   readonly reads: number;
   readonly readBacks: number;
   readonly compactions: number;
   readonly installs: number;
-  /** Of the installs, those that dropped the log. */
+  /** Snapshot installs that reset the log. */
   readonly resets: number;
-  /**
-   * Changes of members that were taken, disks that were lost, directories that earned their rights, nodes that left.
-   */
+  /** Accepted membership changes. */
   readonly changes: number;
   readonly wipes: number;
-  /** Of the lost disks, those that came back. */
+  /** Lost disks that were restored. */
   readonly putBack: number;
   readonly recovered: number;
   readonly removed: number;
 }
 
 /**
- * Generous: campaigns may fail, members may have to change one after the
- * other, and a long log may have to be sent one small append at a time.
+ * Generous, because elections can fail, membership changes run one at a time, and a long log may have to be replicated
+ * in small appends.
  */
 const RECOVERY_TICKS_MAX = 120 * ELECTION_TIMEOUT_TICKS;
-/** The quorum check runs once in an election timeout, and counts what was still on the wire for a while. */
+/** CheckQuorum runs once per election timeout, and still counts responses that were already in flight. */
 const STEP_DOWN_TICKS_MAX = 3 * ELECTION_TIMEOUT_TICKS;
 const TRIAL_TICKS = 5 * ELECTION_TIMEOUT_TICKS;
 
-/** @throws Error with what was broken; the run can be repeated with the same seed. */
+/** @throws Error describing the violation; the same seed reproduces it. */
 export function runSeed(seed: number, trace?: (line: string) => void): FuzzReport {
   const world = new FaultyWorld(seed, trace);
   const length = 300 + world.random.below(3000);
@@ -55,7 +52,7 @@ export function runSeed(seed: number, trace?: (line: string) => void): FuzzRepor
   return { ...world.counts, committed: world.cluster.checks.committed.length, terms, recoveryTicks };
 }
 
-/** The world without faults of its own. */
+/** Drives the cluster after random fault injection has stopped. */
 class HealedCluster {
   readonly alive: readonly NodeId[];
   private readonly world: FaultyWorld;
@@ -69,7 +66,7 @@ class HealedCluster {
 
   recover(): number {
     this.world.endFaults(this.dead);
-    // Without writes first: what reads or heartbeats alone must bring about is not to be had by the way.
+    // Start without writes, which could mask a failure to converge through heartbeats and reads alone.
     const ticks = this.untilStable('all logs are the same, with reads but without writes');
     return ticks + this.untilWritten();
   }
@@ -94,13 +91,11 @@ class HealedCluster {
   checkPendingReads(): void {
     for (let i = 0; i < ELECTION_TIMEOUT_TICKS; i++) this.tick();
     for (const { id, node, raft, read } of this.world.pendingReads) {
-      if (node.raft === raft && !node.readResults.has(read)) throw new Error(`node ${id} never answered read ${read}`);
+      if (node.raft === raft && !node.readResults.has(read)) throw new Error(`node ${id} never completed read ${read}`);
     }
   }
 
-  /**
-   * A leader with a quorum keeps its office, whichever single direction of whichever pair is partitioned (pitfall 7).
-   */
+  /** A leader with a quorum survives a one-way partition between any two nodes. */
   private partitionOneWay(): void {
     const { random, ids, cluster } = this.world;
     const from = random.pick(ids);
@@ -112,7 +107,7 @@ class HealedCluster {
     this.checkLeaderIsStable(leader);
   }
 
-  /** Nor is it disturbed by a follower that was away and comes back. */
+  /** A leader is not disrupted by a follower that is partitioned and then returns. */
   private isolateFollower(): void {
     const leader = this.leader();
     const follower = this.world.random.pick(this.alive);
@@ -123,40 +118,39 @@ class HealedCluster {
     this.checkLeaderIsStable(leader);
   }
 
-  /** A leader that a quorum doesn't hear steps down, and the others find another. */
+  /** An isolated leader steps down, and the others elect a new one. */
   private isolateLeader(): void {
     const leader = this.leader();
     this.isolate(leader.id);
     const mayLeadAlone = this.isQuorum((id) => id === leader.id);
     for (let i = 0; i < STEP_DOWN_TICKS_MAX; i++) this.tick();
-    if (!mayLeadAlone && leader.role === 'leader') throw new Error(`node ${leader.id} leads though no node answers it`);
+    if (!mayLeadAlone && leader.role === 'leader')
+      throw new Error(`node ${leader.id} is still the leader although it is isolated`);
     if (!this.isQuorum((id) => id !== leader.id && !this.dead.has(id))) return;
     const isReplaced = () =>
       this.alive.some((id) => this.world.cluster.node(id).core?.role === 'leader' && id !== leader.id);
     this.until('a partitioned leader is replaced', isReplaced);
   }
 
-  /** A leader whose disk hangs hands over to one whose disk does not (pitfall 28). */
+  /** A leader with a stalled disk transfers leadership to a node with a healthy disk. */
   private stallLeadersDisk(): void {
     const leader = this.leader();
     if (!this.isQuorum((id) => id !== leader.id && !this.dead.has(id))) return;
     this.world.stalledDisks.add(leader.id);
     this.world.cluster.propose(leader.id, 'stalled');
-    this.until('a leader with a stalled disk steps aside', () => leader.role !== 'leader');
+    this.until('a leader with a stalled disk steps down', () => leader.role !== 'leader');
   }
 
-  /** Leadership moves when asked, unless no node can take it; either way writes go on soon (pitfall 27). */
+  /** A requested transfer succeeds if any node can take over, and writes resume either way. */
   private transferLeadership(): void {
     const leader = this.leader();
     this.world.cluster.step(leader.id, { kind: 'transferLeadership', to: 0, reason: 'requested' });
     const others = (id: NodeId) => id !== leader.id && !this.dead.has(id) && this.isVoter(id);
     if (!this.alive.some(others)) return;
-    this.until('leadership is handed over', () => leader.role !== 'leader');
+    this.until('leadership is transferred', () => leader.role !== 'leader');
   }
 
-  /**
-   * A follower comes back after the others have compacted all that it lacks, while writes and newer snapshots go on.
-   */
+  /** A follower returns after the others have compacted the entries it lacks, while writes and snapshots continue. */
   private leaveBehind(): void {
     const { world } = this;
     const { cluster, random } = world;
@@ -180,7 +174,7 @@ class HealedCluster {
     for (let i = 0; i < TRIAL_TICKS; i++) {
       this.tick();
       if (leader.role === 'leader' && leader.term === term) continue;
-      throw new Error(`node ${leader.id} leads a quorum and was deposed\n${this.describe()}`);
+      throw new Error(`node ${leader.id} was deposed although it had a quorum\n${this.describe()}`);
     }
   }
 
@@ -217,7 +211,7 @@ class HealedCluster {
     let isAccepted = false;
     return this.untilStable('a write is applied everywhere', () => {
       const leader = cluster.leader();
-      // Refused at first where leadership is just being handed over.
+      // The proposal is rejected while a leadership transfer is in progress.
       if (!isAccepted && leader !== undefined) isAccepted = cluster.propose(leader.id, `w${++counts.proposals}`);
       return isAccepted && cluster.checks.committed.length > before;
     });
@@ -243,7 +237,7 @@ class HealedCluster {
     throw new Error(`liveness: not within ${RECOVERY_TICKS_MAX} ticks: ${what}\n${this.describe()}`);
   }
 
-  /** One tick of a cluster in which nothing goes wrong by chance, though little is in step. */
+  /** Runs one tick without random faults, though messages and disk writes still complete in random order. */
   private tick(): void {
     const { world } = this;
     const { cluster, random } = world;
@@ -287,7 +281,7 @@ class HealedCluster {
         `persisted ${log.persistedIndex}, log ends at ${log.lastIndex}@${log.lastTerm}`
       );
     };
-    const what = whyUnsettled(this.world.cluster, (id) => this.alive.includes(id)) ?? 'members are in order';
+    const what = whyUnsettled(this.world.cluster, (id) => this.alive.includes(id)) ?? 'membership has settled';
     return [what, ...this.world.ids.map(line)].join('\n');
   }
 }

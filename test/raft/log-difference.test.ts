@@ -5,7 +5,7 @@ import { batchOf } from '../../src/scenario/cluster-node.ts';
 import type { CoreCluster } from '../../src/scenario/core-cluster.ts';
 import { crash, elect, restart, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
 
-/** A cluster in which all have the same entries, but the last entry of `odd` stands behind others than theirs. */
+/** A cluster whose logs are identical, except that the last entry on node `odd` has a different previous digest. */
 function withAnotherLog(voters: number, odd: NodeId): CoreCluster {
   const cluster = smallCluster(votersOf(voters));
   elect(cluster, 1);
@@ -31,7 +31,7 @@ function pass(cluster: CoreCluster, ticks: number): void {
 
 const differenceOf = (cluster: CoreCluster, id: NodeId) => cluster.node(id).core?.difference ?? null;
 
-/** Node 3 gets an append that says that its log differs. */
+/** Sends node 3 a forged append whose digest does not match its log. */
 function forgeDifference(cluster: CoreCluster, from: NodeId, term: number): void {
   const envelope = { from, to: 3, term };
   const append = { kind: 'append', ...envelope, prevIndex: 2, prevTerm: 1, commitIndex: 2 } as const;
@@ -39,11 +39,11 @@ function forgeDifference(cluster: CoreCluster, from: NodeId, term: number): void
   cluster.step(3, { kind: 'receive', message: { ...append, entries } });
 }
 
-describe('a difference that a forged leader claims', () => {
+describe('a log divergence claimed by a forged message', () => {
   it.each([
     ['the leader', 1, 1],
     ['a leader of a later term', 2, 2],
-  ] as const)('ends when the sender that passes for %s is gone', (_, from, term) => {
+  ] as const)('is cleared when the sender impersonating %s disconnects', (_, from, term) => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     cluster.propose(1, 'x');
@@ -60,8 +60,8 @@ describe('a difference that a forged leader claims', () => {
   });
 });
 
-describe('a log that differs from the others', () => {
-  it('is found at the next entry, and its node acknowledges nothing', () => {
+describe('a diverged log', () => {
+  it('is detected at the next entry, and its node stops acknowledging', () => {
     const cluster = withAnotherLog(3, 3);
     cluster.propose(1, 'y');
     stabilize(cluster);
@@ -72,7 +72,7 @@ describe('a log that differs from the others', () => {
     expect(cluster.node(2).core?.log.commitIndex).toBe(3);
   });
 
-  it('makes a leader lose its followers, who elect one of themselves; in the end only the old leader differs', () => {
+  it('on the leader makes the followers elect a new leader, leaving only the old one diverged', () => {
     const cluster = withAnotherLog(3, 1);
     elect(cluster, 1);
     expect(cluster.node(1).core?.role).toBe('leader');
@@ -87,14 +87,14 @@ describe('a log that differs from the others', () => {
     for (const id of [2, 3]) expect(cluster.node(id).core?.log.commitIndex).toBe(cluster.leader()?.log.lastIndex);
   });
 
-  it('stops a cluster of two, in which no majority can say who is wrong', () => {
+  it('halts a two-node cluster, which has no majority to decide which log is correct', () => {
     const cluster = withAnotherLog(2, 2);
     cluster.propose(1, 'y');
     pass(cluster, 100);
     for (const id of [1, 2]) expect(cluster.node(id).core?.log.commitIndex).toBe(2);
   });
 
-  it('is found when an entry comes again that the node has, but with other content', () => {
+  it('is detected when an existing entry is received again with different content', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     cluster.propose(1, 'x');

@@ -5,11 +5,11 @@ import type { Configuration, MemberChange, NodeId } from '../../src/raft/state/t
 import type { CoreCluster } from '../../src/scenario/core-cluster.ts';
 import type { Random } from '../support/random.ts';
 
-/** What an operator and a bad day do to who is a member: changes asked for at any moment, disks lost. */
+/** Helpers for fuzzing membership: random changes, and checks that a fault leaves the cluster with a quorum. */
 
 const NO_ADDRESS = { host: 'nowhere', clientPort: 1, peerPort: 2, adminPort: 3 };
 
-/** The configurations that may decide something yet: the newest that is known to be committed, and all later ones. */
+/** The configurations that can still decide a quorum: the latest known to be committed, and all later ones. */
 export function configurationsInForce(cluster: CoreCluster): Configuration[] {
   const nodes = [...cluster.nodes.values()];
   const newest = Math.max(0, ...nodes.map(({ core }) => core?.configurations.committed.index ?? 0));
@@ -20,9 +20,7 @@ export function configurationsInForce(cluster: CoreCluster): Configuration[] {
   );
 }
 
-/**
- * Whether the nodes that `agrees` names, as far as their directories have a say, decide in all that may be in force.
- */
+/** Whether the eligible nodes that satisfy `agrees` form a quorum in every configuration that can be in effect. */
 export function decide(cluster: CoreCluster, agrees: (id: NodeId) => boolean): boolean {
   return configurationsInForce(cluster).every((configuration) =>
     isQuorumOf(configuration, (id) => agrees(id) && isEligible(cluster, configuration, id)),
@@ -30,8 +28,8 @@ export function decide(cluster: CoreCluster, agrees: (id: NodeId) => boolean): b
 }
 
 /**
- * Whether the cluster can do without all but those that `agrees` names: also where a leader that has not noticed yet
- * what is lost is about to make a learner a voter.
+ * Whether the nodes that satisfy `agrees` can keep the cluster available on their own, even if a leader that has not
+ * noticed the failures is about to promote a learner.
  */
 export function survives(cluster: CoreCluster, agrees: (id: NodeId) => boolean): boolean {
   const toCome = [...cluster.nodes.values()].flatMap(({ core }) => {
@@ -51,8 +49,8 @@ export function survives(cluster: CoreCluster, agrees: (id: NodeId) => boolean):
 }
 
 /**
- * Whether the leader may remove `id`: what a voter has just lost its leader can't know yet, and an operator who removes
- * one intact directory while another is being lost has no quorum left.
+ * Whether removing `id` leaves a quorum of eligible voters. The leader cannot know about a disk that was just lost, so
+ * removing an intact voter at that moment could destroy the quorum.
  */
 export function mayRemove(cluster: CoreCluster, leader: NodeId, id: NodeId): boolean {
   const configuration = cluster.node(leader).core?.configurations.current;
@@ -67,7 +65,7 @@ function isEligible(cluster: CoreCluster, configuration: Configuration, id: Node
   return node.core === null ? node.disk.lifecycle === 'normal' : !withoutRights(node.core);
 }
 
-/** A change that somebody might ask of `leader`, sensible or not. */
+/** Generates a random membership change to send to `leader`, which may be invalid. */
 export function randomChange(cluster: CoreCluster, leader: NodeId, random: Random): MemberChange {
   const configuration = cluster.node(leader).core?.configurations.current;
   const ids = [...cluster.nodes.keys()];
@@ -83,23 +81,22 @@ export function randomChange(cluster: CoreCluster, leader: NodeId, random: Rando
 }
 
 /**
- * Why the members of a cluster without faults are not yet what they should be, or null: every directory that runs has
- * earned its rights, changes are finished, and learners that are to be voters are, unless that would cost the quorum.
+ * Returns why membership has not settled yet, or null if it has: every running member is eligible, no change is in
+ * progress, and every joining learner is promoted unless that would lose the quorum.
  */
 export function whyUnsettled(cluster: CoreCluster, isAlive: (id: NodeId) => boolean): string | null {
   const leader = cluster.leader();
   if (leader === undefined) return 'no leader';
   const configuration = leader.configurations.current;
   if (!leader.configurations.isCommitted) return 'a change is not committed';
-  if (!isVoter(configuration, leader.id)) return `node ${leader.id} leads and is no voter`;
+  if (!isVoter(configuration, leader.id)) return `node ${leader.id} is the leader but not a voter`;
   if (configuration.autoLeave) return 'a joint configuration is not left';
   for (const id of members(configuration)) {
     const { core } = cluster.node(id);
     if (!isAlive(id) || core === null) continue;
     if (withoutRights(core)) return `node ${id} is ${core.rights.lifecycle} and has no vote`;
     const detail = detailOf(configuration, id);
-    if (detail?.directoryId !== core.rights.directoryId)
-      return `the directory of node ${id} is not the one that has its rights`;
+    if (detail?.directoryId !== core.rights.directoryId) return `the directory of node ${id} is not the configured one`;
     if (detail?.joins !== true || isVoter(configuration, id)) continue;
     const voters = [...configuration.voters, id].filter((voter) => voter !== detail.replaces);
     const next = { ...configuration, voters, votersOutgoing: configuration.voters };
@@ -108,7 +105,7 @@ export function whyUnsettled(cluster: CoreCluster, isAlive: (id: NodeId) => bool
   return null;
 }
 
-/** The alive nodes that the newest leader counts among the members. */
+/** The live nodes that are members in the latest leader's configuration. */
 export function activeOf(cluster: CoreCluster, alive: readonly NodeId[]): NodeId[] {
   const configuration = cluster.leader()?.configurations.current;
   return alive.filter((id) => configuration === undefined || isMember(configuration, id));

@@ -19,7 +19,7 @@ function added(id: NodeId, joins = false, replaces = 0): MemberChange {
   return { op: 'add', id, address: ADDRESS, joins, replaces };
 }
 
-/** A heartbeat interval passes, and all that comes of it. */
+/** Advances node `id` by one heartbeat interval and stabilizes the cluster, `times` times. */
 function runHeartbeatInterval(cluster: CoreCluster, id: NodeId, times = 1): void {
   for (let i = 0; i < times; i++) {
     tick(cluster, id, HEARTBEAT_INTERVAL_TICKS);
@@ -36,8 +36,8 @@ function clusterWithLeader(newcomers: readonly NodeId[] = []): CoreCluster {
 
 const configurationOf = (cluster: CoreCluster, id: NodeId) => cluster.node(id).core?.configurations.current;
 
-describe('a change of members', () => {
-  it('is refused by a leader that has committed nothing of its term yet (copycat 23)', () => {
+describe('a membership change', () => {
+  it('is rejected until the leader has committed an entry in its term (copycat 23)', () => {
     const cluster = smallCluster(votersOf(3));
     tick(cluster, 1, ELECTION_TIMEOUT_TICKS);
     stabilize(cluster, (message) => message.kind === 'appendReply');
@@ -47,19 +47,19 @@ describe('a change of members', () => {
     expect(cluster.change(1, added(4))).toMatchObject({ refusal: null, text: '' });
   });
 
-  it('is refused while another runs, and while leadership is handed over', () => {
+  it('is rejected during another change or a leadership transfer', () => {
     const cluster = clusterWithLeader();
     cluster.change(1, added(4));
     expect(cluster.change(1, added(5))).toMatchObject({ refusal: 'CHANGE_RUNNING' });
     stabilize(cluster);
     cluster.change(1, { op: 'remove', id: 3 });
-    expect(cluster.change(1, added(5))?.text).toBe('a change of the voters from 1, 2, 3 to 1, 2 is not finished');
+    expect(cluster.change(1, added(5))?.text).toBe('a change of voters from 1, 2, 3 to 1, 2 is still in progress');
     stabilize(cluster);
     cluster.step(1, { kind: 'transferLeadership', to: 2, reason: 'requested' });
     expect(cluster.change(1, added(5))?.refusal).toBe('LEADER_NOT_READY');
   });
 
-  it('is refused if the voters that would be left have no majority that is there, or are none', () => {
+  it('is rejected if it would leave no voters, or no reachable majority', () => {
     const cluster = clusterWithLeader();
     cluster.crash(2);
     cluster.step(1, { kind: 'linkLost', peer: 2 });
@@ -73,14 +73,14 @@ describe('a change of members', () => {
     expect(alone.change(1, { op: 'remove', id: 1 })?.refusal).toBe('WOULD_LOSE_QUORUM');
   });
 
-  it('is refused if there would be more members than fit', () => {
+  it('is rejected if it would exceed the member limit', () => {
     const learners = Array.from({ length: MEMBERS_MAX - 1 }, (_, i) => i + 2);
     const cluster = smallCluster(configurationWith({ voters: [1], learners }));
     elect(cluster, 1);
     expect(cluster.change(1, added(1000))?.refusal).toBe('TOO_MANY_MEMBERS');
   });
 
-  it('gives a member another address, with the same data directory and vote', () => {
+  it('updates the address of a member, keeping its directory id and role', () => {
     const cluster = clusterWithLeader();
     const before = configurationOf(cluster, 1);
     expect(cluster.change(1, { op: 'update', id: 2, address: ADDRESS })?.refusal).toBeNull();
@@ -96,11 +96,11 @@ describe('a change of members', () => {
     expect(cluster.change(1, { op: 'update', id: 9, address: ADDRESS })?.refusal).toBe('MEMBER_UNKNOWN');
   });
 
-  it('gives no member a place that another one has', () => {
+  it('rejects an address that another member uses', () => {
     const cluster = clusterWithLeader();
     cluster.change(1, { op: 'update', id: 2, address: ADDRESS });
     stabilize(cluster);
-    const taken = { refusal: 'ADDRESS_TAKEN', text: 'node 2 has the host new.example and one of these ports' };
+    const taken = { refusal: 'ADDRESS_TAKEN', text: 'node 2 already uses one of these ports on new.example' };
     const near = { ...ADDRESS, clientPort: 11, peerPort: 12 };
     expect(cluster.change(1, { op: 'update', id: 3, address: near })).toMatchObject(taken);
     const capitals = { ...near, host: 'New.Example' };
@@ -111,7 +111,7 @@ describe('a change of members', () => {
     expect(cluster.change(1, { op: 'update', id: 3, address: { ...near, host: 'other' } })?.refusal).toBeNull();
   });
 
-  it('promotes by hand only a learner that keeps up', () => {
+  it('allows manual promotion only for a learner that has caught up', () => {
     const cluster = clusterWithLeader([4]);
     cluster.change(1, added(4));
     stabilize(cluster);
@@ -124,7 +124,7 @@ describe('a change of members', () => {
     expect(configurationOf(cluster, 4)).toMatchObject({ voters: [1, 2, 3, 4], votersOutgoing: [], learners: [] });
   });
 
-  it('leaves a removed voter an election timeout in which it hears what becomes of its writes, unless it is gone', () => {
+  it('gives a removed voter an election timeout to drain its writes, unless it is disconnected', () => {
     const cluster = clusterWithLeader();
     cluster.change(1, { op: 'remove', id: 3 });
     runHeartbeatInterval(cluster, 1, 2);
@@ -143,7 +143,7 @@ describe('a change of members', () => {
     expect(configurationOf(other, 1)).toMatchObject({ voters: [1, 2], votersOutgoing: [] });
   });
 
-  it('is finished by a later leader: the learner is promoted, the joint configuration left', () => {
+  it('is completed by the next leader, which promotes the learner and leaves the joint configuration', () => {
     const cluster = clusterWithLeader([4]);
     cluster.start(4);
     cluster.change(1, added(4, true, 3));
@@ -172,7 +172,7 @@ describe('a change of members', () => {
     expect(core === null ? null : core.configurations.asOf(core.log.lastIndex)).toEqual(votersOf(3));
   });
 
-  it('finds a promoted learner ready to vote though it does not know of its promotion (etcd 10998)', () => {
+  it('lets a promoted learner vote before it knows of its promotion (etcd 10998)', () => {
     const cluster = smallCluster(configurationWith({ voters: [1, 2], learners: [3] }));
     elect(cluster, 1);
     runHeartbeatInterval(cluster, 1, 3);
@@ -188,7 +188,7 @@ describe('a change of members', () => {
     expect(configurationOf(cluster, 3)?.voters).toEqual([1, 2, 3]);
   });
 
-  it('leaves a removed node that was partitioned without a way to disturb the others (hashicorp/raft 524)', () => {
+  it('keeps a node that was removed while partitioned from disrupting the cluster (hashicorp/raft 524)', () => {
     const cluster = clusterWithLeader();
     cluster.partitions.add('1->3').add('2->3').add('3->1').add('3->2');
     cluster.change(1, { op: 'remove', id: 3 });
@@ -206,8 +206,8 @@ describe('a change of members', () => {
   });
 });
 
-describe('a directory that may have forgotten something', () => {
-  it('counts for nothing in the check of the quorum', () => {
+describe('a directory that may have lost data', () => {
+  it('does not count toward CheckQuorum', () => {
     const cluster = clusterWithLeader();
     cluster.crash(2);
     cluster.crash(3);
@@ -217,7 +217,7 @@ describe('a directory that may have forgotten something', () => {
     expect(cluster.node(1).core?.role).not.toBe('leader');
   });
 
-  it('says nothing of itself while it is uninitialized, and asks for its rights once it knows that there is a cluster', () => {
+  it('sends no recovery request while uninitialized, and sends one after discovering the cluster', () => {
     const cluster = clusterWithLeader();
     cluster.crash(3);
     cluster.wipe(3, 'uninitialized');
@@ -232,7 +232,7 @@ describe('a directory that may have forgotten something', () => {
     expect(configurationOf(cluster, 3)).toMatchObject({ voters: [1, 2, 3], votersOutgoing: [] });
   });
 
-  it('is not named if its vote is needed for that, though another answers in its name', () => {
+  it('is not registered if the change needs its own vote, even while the old directory responds', () => {
     const cluster = smallCluster(votersOf(2));
     elect(cluster, 1);
     runHeartbeatInterval(cluster, 1);
@@ -245,7 +245,7 @@ describe('a directory that may have forgotten something', () => {
     expect(cluster.node(2).core?.log.commitIndex).toBe(cluster.node(1).core?.log.lastIndex);
   });
 
-  it('becomes a voter only under its own name, also where it was removed and came back as it was', () => {
+  it('is promoted only under its own directory id, even after being removed and added back', () => {
     const cluster = clusterWithLeader();
     cluster.crash(3);
     cluster.wipe(3);
@@ -267,7 +267,7 @@ describe('a directory that may have forgotten something', () => {
     expect(cluster.node(3).core).toMatchObject({ rights: { lifecycle: 'normal', isSuperseded: false } });
   });
 
-  it('has no vote if the cluster has given its rights to another, until it has earned them again', () => {
+  it('does not campaign while it is superseded by another directory', () => {
     const named = configurationWith({
       voters: [1, 2, 3],
       details: [1, 2, 3].map((id) => detailWith({ id, directoryId: id === 3 ? 9 : 0 })),
@@ -280,7 +280,7 @@ describe('a directory that may have forgotten something', () => {
 });
 
 describe('a full disk', () => {
-  it('is told to the leader, and by it to all once no quorum has room', () => {
+  it('is reported to the leader, which notifies all nodes once no quorum has free space', () => {
     const cluster = clusterWithLeader();
     cluster.step(2, { kind: 'diskFull', full: true });
     runHeartbeatInterval(cluster, 1, 2);
@@ -293,7 +293,7 @@ describe('a full disk', () => {
     expect([1, 2, 3].map((id) => cluster.node(id).core?.clusterFull)).toEqual([false, false, false]);
   });
 
-  it('makes a leader hand over to a voter that has room', () => {
+  it('makes the leader transfer leadership to a voter with free space', () => {
     const cluster = smallCluster(votersOf(5));
     elect(cluster, 1);
     cluster.step(2, { kind: 'diskFull', full: true });

@@ -7,13 +7,13 @@ import { elect, smallCluster, stabilize, tick, votersOf } from './small-cluster.
 const resultOf = (cluster: CoreCluster, id: number, read: number) => cluster.node(id).readResults.get(read);
 const sentOf = (cluster: CoreCluster, kind: string) => cluster.wire.filter((message) => message.kind === kind).length;
 
-/** Delivers what is on the wire now, but not what comes of it. */
+/** Delivers the messages currently in flight, but not the responses to them. */
 function deliverOnce(cluster: CoreCluster): void {
   for (let left = cluster.wire.length; left > 0; left--) cluster.deliver(0);
 }
 
 describe('reads', () => {
-  it.each([2, 3])('are confirmed by one follower of three while node %i is silent', (silent) => {
+  it.each([2, 3])('are confirmed by one of two followers while node %i is unreachable', (silent) => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     const read = cluster.read(1);
@@ -23,7 +23,7 @@ describe('reads', () => {
     expect(resultOf(cluster, 1, read)).toBe(1);
   });
 
-  it('take no round at a follower of three, whose request is the second voice', () => {
+  it('need no heartbeat round at a follower with three voters, because the request completes the quorum', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     const read = cluster.read(2);
@@ -33,7 +33,7 @@ describe('reads', () => {
     expect(resultOf(cluster, 2, read)).toBe(1);
   });
 
-  it('take a round at a follower of five, where two are no quorum', () => {
+  it('need a heartbeat round at a follower with five voters', () => {
     const cluster = smallCluster(votersOf(5));
     elect(cluster, 1);
     const read = cluster.read(2);
@@ -44,7 +44,7 @@ describe('reads', () => {
     expect(resultOf(cluster, 2, read)).toBe(1);
   });
 
-  it('take a round at a follower without rights, which may have forgotten a later vote', () => {
+  it('need a heartbeat round at an ineligible follower, which may have forgotten a vote', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     const read = cluster.read(2);
@@ -55,7 +55,7 @@ describe('reads', () => {
     expect(resultOf(cluster, 2, read)).toBe(1);
   });
 
-  it('of a learner need a round in a cluster of three: a learner has no vote to withhold', () => {
+  it('need a heartbeat round at a learner, which does not count toward a quorum', () => {
     const cluster = smallCluster(configurationWith({ voters: [1, 2, 3], learners: [4] }));
     elect(cluster, 1);
     const read = cluster.read(4);
@@ -65,7 +65,7 @@ describe('reads', () => {
     expect(resultOf(cluster, 4, read)).toBe(1);
   });
 
-  it('of a follower in the smaller half are not answered by a leader of five that was replaced', () => {
+  it('are not served by a deposed leader in the minority of five nodes', () => {
     const cluster = smallCluster(votersOf(5));
     elect(cluster, 1);
     for (const near of [1, 2])
@@ -80,7 +80,7 @@ describe('reads', () => {
     expect(resultOf(cluster, 2, read)).toBeUndefined();
   });
 
-  it('that were held for the no-op share one round', () => {
+  it('that were held for the no-op share one heartbeat round', () => {
     const cluster = smallCluster(votersOf(5));
     tick(cluster, 1, 10);
     while (cluster.leader() === undefined) {
@@ -95,7 +95,7 @@ describe('reads', () => {
     expect(cluster.leader()?.round).toBe(roundBefore + 1);
   });
 
-  it('that come while a round is under way wait for the next, which begins when that is answered', () => {
+  it('that arrive during a heartbeat round wait for the next round', () => {
     const cluster = smallCluster(votersOf(5));
     elect(cluster, 1);
     const first = cluster.read(1);
@@ -111,7 +111,7 @@ describe('reads', () => {
     expect(resultOf(cluster, 1, second)).toBe(1);
   });
 
-  it('are served though the answer comes when the reader has seen a later term', () => {
+  it('are served even if the response arrives after the reader has entered a later term', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     const read = cluster.read(2);
@@ -131,7 +131,7 @@ describe('reads', () => {
     expect(resultOf(cluster, 2, read)).toBe(1);
   });
 
-  it('are refused when their leader steps down, so that they can be asked for again', () => {
+  it('are rejected when the leader steps down, so that they can be retried', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     cluster.wire = [];

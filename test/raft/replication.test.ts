@@ -4,7 +4,7 @@ import { batchOf } from '../../src/scenario/cluster-node.ts';
 import { elect, HEARTBEAT_INTERVAL_TICKS, smallCluster, stabilize, tick, votersOf } from './small-cluster.ts';
 
 describe('replication', () => {
-  it('finds a lost append however many reads begin rounds of their own', () => {
+  it('recovers from a lost append even while reads keep starting heartbeat rounds', () => {
     const cluster = smallCluster(votersOf(5));
     elect(cluster, 1);
     cluster.propose(1, 'x');
@@ -17,7 +17,7 @@ describe('replication', () => {
     expect(cluster.node(5).core?.log.commitIndex).toBe(2);
   });
 
-  it('reads back from the disk what has left memory, a window at a time', () => {
+  it('reads evicted entries from disk, one append at a time', () => {
     const cluster = smallCluster(votersOf(3), { cacheBytesMax: 0, appendBytesMax: 60 });
     elect(cluster, 1);
     cluster.crash(3);
@@ -33,7 +33,7 @@ describe('replication', () => {
     expect(cluster.node(3).core?.log).toMatchObject({ lastIndex: 7, persistedIndex: 7, commitIndex: 7 });
   });
 
-  it('sends from memory what a linked follower lacks, and keeps little of what all linked followers have', () => {
+  it('caches entries that a connected follower lacks, and evicts most of those that all connected followers have', () => {
     const limits = { cacheBytesMax: 100_000_000, flow: { inflightMessagesMax: 8, inflightBytesMax: 100_000_000 } };
     const cluster = smallCluster(votersOf(3), limits);
     elect(cluster, 1);
@@ -49,7 +49,7 @@ describe('replication', () => {
     expect(firstCachedAfterWrites()).toBeGreaterThan(7);
   });
 
-  it('sends nothing that was read back before the log was truncated: it may be another leader’s', () => {
+  it('discards entries read from disk before a truncation, which may be from another leader', () => {
     const cluster = smallCluster(votersOf(3), { cacheBytesMax: 0 });
     elect(cluster, 1);
     cluster.crash(3);
@@ -66,7 +66,7 @@ describe('replication', () => {
     expect(cluster.node(3).core?.log.commitIndex).toBe(2);
   });
 
-  it('goes no further with a follower than the limits of what may be in flight', () => {
+  it('respects the limit on in-flight appends', () => {
     const cluster = smallCluster(votersOf(3), { flow: { inflightMessagesMax: 2, inflightBytesMax: 10_000 } });
     elect(cluster, 1);
     for (const payload of ['a', 'b', 'c', 'd']) cluster.propose(1, payload);
@@ -76,7 +76,7 @@ describe('replication', () => {
     expect(cluster.node(2).core?.log.commitIndex).toBe(5);
   });
 
-  it('lets no more wait for the disk of a follower than may be in flight, also if its link breaks again and again', () => {
+  it('limits the disk backlog of a follower to the in-flight limit, even across repeated reconnects', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     for (let i = 0; i < 200; i++) {
@@ -89,7 +89,7 @@ describe('replication', () => {
     }
     const { log } = cluster.node(3).core ?? {};
     expect(cluster.node(1).core?.log.commitIndex).toBe(201);
-    // 10,000 bytes, one append more, and what entries cost beside their bytes.
+    // The limit of 10,000 bytes, plus one append and the per-entry overhead.
     expect(log?.unpersistedBytes).toBeLessThan(15_000);
     stabilize(cluster);
     expect(log).toMatchObject({ persistedIndex: 201, unpersistedBytes: 0 });

@@ -20,7 +20,7 @@ import {
   votersOf,
 } from './small-cluster.ts';
 
-/** Node 1 leads; its log and that of node 2 end at `lastIndex`, node 3 is down and has nothing but the first entry. */
+/** A cluster led by node 1, in which nodes 1 and 2 have `lastIndex` entries, and node 3 is down with only the first. */
 function withOneBehind(lastIndex: number): CoreCluster {
   const cluster = smallCluster(votersOf(3));
   elect(cluster, 1);
@@ -34,7 +34,7 @@ function write(cluster: CoreCluster, count: number, leader: NodeId = 1): void {
   stabilize(cluster);
 }
 
-/** Messages arrive and disks finish, but transfers stand still. */
+/** Delivers messages and completes disk writes, but does not advance snapshot transfers. */
 function stabilizeWithoutTransfers(cluster: CoreCluster): void {
   const { advanceTransfer } = cluster;
   cluster.advanceTransfer = () => false;
@@ -44,7 +44,7 @@ function stabilizeWithoutTransfers(cluster: CoreCluster): void {
 
 function progressOf(cluster: CoreCluster, leader: NodeId, peer: NodeId) {
   const progress = coreOf(cluster, leader).leading?.progress.get(peer);
-  if (progress === undefined) throw new Error(`node ${leader} knows nothing of node ${peer}`);
+  if (progress === undefined) throw new Error(`node ${leader} has no progress for node ${peer}`);
   return progress;
 }
 
@@ -61,8 +61,8 @@ function appendOf(prevIndex: number, prevTerm: number, entries: readonly Entry[]
 }
 
 /**
- * A follower by itself, node 3 of 3, whose log has entries of these terms, all durable. It follows node 1 in `term`,
- * which has told it that the first `commitIndex` are committed.
+ * A standalone node 3 of 3, with persisted entries of the given terms. It follows node 1 in `term`, and has committed
+ * up to `commitIndex`.
  */
 function followerWith(terms: readonly number[], term: number, commitIndex = 0): Raft {
   const log = new RaftLog({ snapshotIndex: 0, snapshotTerm: 0, cacheBytesMax: 1_000_000 });
@@ -87,7 +87,7 @@ function followerWith(terms: readonly number[], term: number, commitIndex = 0): 
   return raft;
 }
 
-/** One step, after which all that must be true of a core is. */
+/** Steps a standalone core and checks its invariants. */
 function stepAlone(raft: Raft, input: Input): Effects {
   const before = summarize(raft.core);
   const effects = raft.step(input);
@@ -98,7 +98,7 @@ function stepAlone(raft: Raft, input: Input): Effects {
 
 const deliverMessage = (raft: Raft, message: Message): Effects => stepAlone(raft, { kind: 'receive', message });
 
-/** A snapshot has arrived, of a cluster with the same three voters. */
+/** Reports a received snapshot whose configuration has the same three voters. */
 const receive = (raft: Raft, index: number, term: number): Effects =>
   stepAlone(raft, { kind: 'snapshotReceived', index, term, configuration: votersOf(3), logDigest: NO_DIGEST });
 
@@ -106,7 +106,7 @@ const acknowledgements = ({ sendAfterPersist }: Effects) =>
   sendAfterPersist.flatMap((message) => (message.kind === 'appendReply' && message.success ? [message.index] : []));
 
 describe('compaction', () => {
-  it('goes no further than the newest snapshot', () => {
+  it('stops at the latest snapshot', () => {
     const cluster = withOneBehind(6);
     cluster.compact(1, 6);
     expect(coreOf(cluster, 1).log.snapshotIndex).toBe(0);
@@ -119,7 +119,7 @@ describe('compaction', () => {
     });
   });
 
-  it('goes no further than what is on disk, and on as soon as it is', () => {
+  it('stops at the persisted index, and continues once more is persisted', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     cluster.propose(1, 'x');
@@ -135,7 +135,7 @@ describe('compaction', () => {
     expect(coreOf(cluster, 1).log.snapshotIndex).toBe(2);
   });
 
-  it('lets one transfer be enough under endless writes, since the log it needs afterwards is kept (consul 9609)', () => {
+  it('retains the entries after a snapshot in transfer, so one transfer suffices under constant writes (consul 9609)', () => {
     const cluster = withOneBehind(6);
     cluster.snapshot(1, 6);
     restart(cluster, 3);
@@ -157,7 +157,7 @@ describe('compaction', () => {
     expect(coreOf(cluster, 1).log.snapshotIndex).toBe(26);
   });
 
-  it('keeps the log for a follower with a new snapshot until it has caught up, so that it needs no other', () => {
+  it('retains the log for a follower that installed a snapshot until it has caught up', () => {
     const cluster = withOneBehind(6);
     cluster.snapshot(1, 6);
     restart(cluster, 3);
@@ -177,7 +177,7 @@ describe('compaction', () => {
     tick(cluster, 1, HEARTBEAT_INTERVAL_TICKS);
     cluster.compact(1, 10);
     expect(coreOf(cluster, 1).log.snapshotIndex).toBe(10);
-    // From then on it is waited for as little as any other.
+    // From now on, the follower no longer holds back compaction.
     tick(cluster, 1, HEARTBEAT_INTERVAL_TICKS);
     stabilize(cluster);
     cluster.partitions.add('1->3');
@@ -187,7 +187,7 @@ describe('compaction', () => {
     expect(coreOf(cluster, 1).log.snapshotIndex).toBe(12);
   });
 
-  it('waits for no follower that is gone, or whose transfer has stalled', () => {
+  it('does not wait for a follower that is disconnected or whose transfer has stalled', () => {
     for (const end of ['linkLost', 'snapshotStalled'] as const) {
       const cluster = withOneBehind(6);
       cluster.snapshot(1, 6);
@@ -202,7 +202,7 @@ describe('compaction', () => {
     }
   });
 
-  it('overtakes entries that are being read back for a follower: they are not sent', () => {
+  it('cancels sending entries that were being read from disk for a follower', () => {
     for (const beyond of [0, 1]) {
       const cluster = smallCluster(votersOf(3), { cacheBytesMax: 0, appendBytesMax: 30 });
       elect(cluster, 1);
@@ -218,14 +218,14 @@ describe('compaction', () => {
     }
   });
 
-  it('says nothing of places that are gone to a follower that it has overtaken', () => {
+  it('does not make the leader refer to compacted entries in messages to a lagging follower', () => {
     const cluster = smallCluster(votersOf(3), { flow: { inflightMessagesMax: 1, inflightBytesMax: 10_000 } });
     elect(cluster, 1);
     cluster.partitions.add('1->3');
     for (let i = 0; i < 3; i++) write(cluster, 1);
     expect(progressOf(cluster, 1, 3)).toMatchObject({ state: 'replicate', nextIndex: 3 });
     cluster.snapshot(1, 4);
-    // News of commitment, whose place would be the one before the next entry; the checks look at all that is sent.
+    // This write would trigger a commit message about a compacted entry. The cluster checks inspect every message.
     write(cluster, 1);
     expect(progressOf(cluster, 1, 3)).toMatchObject({ state: 'replicate', nextIndex: 3 });
     tick(cluster, 1, HEARTBEAT_INTERVAL_TICKS);
@@ -237,8 +237,8 @@ describe('compaction', () => {
   });
 });
 
-describe('a follower that needs what is no longer in the log', () => {
-  it('is found out by a probe where the log begins, fetches the snapshot and goes on behind it', () => {
+describe('a follower that needs compacted entries', () => {
+  it('is detected by a probe at the start of the log, fetches the snapshot, and resumes after it', () => {
     const cluster = withOneBehind(6);
     cluster.snapshot(1, 4);
     restart(cluster, 3);
@@ -252,7 +252,7 @@ describe('a follower that needs what is no longer in the log', () => {
     expect(coreOf(cluster, 3).log).toMatchObject({ snapshotIndex: 6, lastIndex: 7, persistedIndex: 7, commitIndex: 7 });
   });
 
-  it('is sent no snapshot if it holds the log up to its start, whatever this leader knows of it', () => {
+  it('gets no snapshot if its log reaches the start of the leader’s log, even if the leader does not know that yet', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     write(cluster, 3);
@@ -269,7 +269,7 @@ describe('a follower that needs what is no longer in the log', () => {
     expect(coreOf(cluster, 3).log).toMatchObject({ snapshotIndex: 0, lastIndex: 8, commitIndex: 8 });
   });
 
-  it('says so if its log has the last entry of the snapshot, and need not fetch it', () => {
+  it('acknowledges without fetching if it already has the last entry of the snapshot', () => {
     const raft = followerWith([1, 1, 1, 1, 1], 1, 1);
     const message: Message = { kind: 'snapshotOffer', from: 1, to: 3, term: 1, snapshotIndex: 3, snapshotTerm: 1 };
     const effects = deliverMessage(raft, message);
@@ -278,7 +278,7 @@ describe('a follower that needs what is no longer in the log', () => {
     expect(raft.core.log).toMatchObject({ commitIndex: 3, appliedIndex: 0, lastIndex: 5 });
   });
 
-  it('wants the snapshot if its log has another entry there, or none', () => {
+  it('requests the snapshot if its entry at that index conflicts or is missing', () => {
     for (const [index, term] of [
       [3, 2],
       [6, 1],
@@ -301,7 +301,7 @@ describe('a follower that needs what is no longer in the log', () => {
     }
   });
 
-  it('wants it only once the term that it hears of with the offer is on disk', () => {
+  it('requests the snapshot only after persisting the term of the offer', () => {
     const raft = followerWith([1, 1], 1);
     const message: Message = { kind: 'snapshotOffer', from: 1, to: 3, term: 5, snapshotIndex: 9, snapshotTerm: 5 };
     const { hardState, wantSnapshot } = deliverMessage(raft, message);
@@ -311,7 +311,7 @@ describe('a follower that needs what is no longer in the log', () => {
     expect(deliverMessage(raft, message).wantSnapshot).toEqual({ from: 1, index: 9, term: 5 });
   });
 
-  it('hears of the leader by the offer, and tells a leader of an older term of its own', () => {
+  it('treats the offer as contact with the leader, and rejects an offer from an older term', () => {
     const raft = followerWith([1, 1], 2);
     for (let i = 1; i < ELECTION_TIMEOUT_TICKS; i++) stepAlone(raft, { kind: 'tick' });
     const offer = { kind: 'snapshotOffer', from: 1, to: 3, snapshotIndex: 9, snapshotTerm: 1 } as const;
@@ -326,7 +326,7 @@ describe('a follower that needs what is no longer in the log', () => {
     expect(raft.core).toMatchObject({ leader: 2, term: 3 });
   });
 
-  it('is sent nothing but heartbeats and the offer meanwhile, with every periodic heartbeat', () => {
+  it('is sent only a heartbeat and the offer in each heartbeat interval', () => {
     const cluster = withOneBehind(6);
     cluster.snapshot(1, 6);
     restart(cluster, 3);
@@ -340,7 +340,7 @@ describe('a follower that needs what is no longer in the log', () => {
     }
   });
 
-  it('is offered the same again while a newer one is there, so that what it has fetched of it is of use', () => {
+  it('is offered the same snapshot even after a newer one exists, so that a partial transfer stays useful', () => {
     const cluster = withOneBehind(6);
     cluster.snapshot(1, 6);
     restart(cluster, 3);
@@ -365,7 +365,7 @@ describe('a follower that needs what is no longer in the log', () => {
     expect(coreOf(cluster, 3).log.commitIndex).toBe(6);
   });
 
-  it('is offered it again if its acknowledgement was lost, and acknowledges again', () => {
+  it('is offered the snapshot again if its acknowledgment was lost, and acknowledges again', () => {
     const cluster = withOneBehind(6);
     cluster.snapshot(1, 6);
     restart(cluster, 3);
@@ -377,7 +377,7 @@ describe('a follower that needs what is no longer in the log', () => {
     expect(progressOf(cluster, 1, 3)).toMatchObject({ state: 'replicate', matchIndex: 6 });
   });
 
-  it('may die while it fetches: it is looked for again when it is back (dgraph 2707)', () => {
+  it('is probed again after crashing during the transfer (dgraph 2707)', () => {
     const cluster = withOneBehind(6);
     cluster.snapshot(1, 6);
     restart(cluster, 3);
@@ -392,7 +392,7 @@ describe('a follower that needs what is no longer in the log', () => {
     expect(coreOf(cluster, 3).log).toMatchObject({ snapshotIndex: 8, commitIndex: 8 });
   });
 
-  it('is looked for again if it fetches nothing for too long, and offered the newest', () => {
+  it('is probed again and offered the latest snapshot if its transfer stalls', () => {
     const cluster = withOneBehind(6);
     cluster.snapshot(1, 6);
     restart(cluster, 3);
@@ -407,7 +407,7 @@ describe('a follower that needs what is no longer in the log', () => {
     expect(coreOf(cluster, 3).log).toMatchObject({ snapshotIndex: 7, commitIndex: 7 });
   });
 
-  it('is left alone by news of a transfer if none runs', () => {
+  it('is unaffected by a stall report when no transfer is in progress', () => {
     const cluster = withOneBehind(3);
     for (const [id, peer] of [
       [1, 2],
@@ -419,13 +419,13 @@ describe('a follower that needs what is no longer in the log', () => {
     expect(progressOf(cluster, 1, 2).state).toBe('replicate');
   });
 
-  it('may get it from a leader that leads no more, and goes on from there with the new one', () => {
+  it('can finish fetching from a former leader, and continue with the new leader', () => {
     const cluster = withOneBehind(6);
     cluster.snapshot(1, 6);
     restart(cluster, 3);
     stabilizeWithoutTransfers(cluster);
     cluster.advanceTransfer(3);
-    // The next leader has a newer snapshot, but its log still reaches back to where the older one ends.
+    // The next leader has a newer snapshot, but still has the entries after the older one.
     cluster.propose(1, 'x');
     stabilizeWithoutTransfers(cluster);
     cluster.snapshot(2, 6);
@@ -440,7 +440,7 @@ describe('a follower that needs what is no longer in the log', () => {
     expect(cluster.node(3).transfer).toBeNull();
   });
 
-  it('can’t be helped by a leader without a snapshot, which must not happen', () => {
+  it('triggers an invariant error if the leader has no snapshot', () => {
     const cluster = withOneBehind(6);
     cluster.snapshot(1, 6);
     coreOf(cluster, 1).snapshot = null;
@@ -452,8 +452,8 @@ describe('a follower that needs what is no longer in the log', () => {
   });
 });
 
-describe('a snapshot that was received', () => {
-  it('takes the place of a log that has another entry there, with all that follows it', () => {
+describe('a received snapshot', () => {
+  it('replaces a conflicting log entirely', () => {
     const raft = followerWith([1, 1, 2, 2, 2, 2], 4, 2);
     const effects = receive(raft, 4, 3);
     expect(effects).toMatchObject({ install: { index: 4, term: 3, resetLog: true }, append: [] });
@@ -464,13 +464,13 @@ describe('a snapshot that was received', () => {
     expect(core).toMatchObject({ log: { commitIndex: 4, appliedIndex: 4 }, snapshot: { index: 4, term: 3 } });
   });
 
-  it('takes the place of a log that ends before it', () => {
+  it('replaces a shorter log', () => {
     const raft = followerWith([1, 1], 1, 2);
     expect(receive(raft, 9, 1)).toMatchObject({ install: { index: 9, term: 1, resetLog: true } });
     expect(raft.core.log).toMatchObject({ snapshotIndex: 9, lastIndex: 9 });
   });
 
-  it('leaves a log alone that agrees with it, and what follows it there is no more committed than before', () => {
+  it('keeps a matching log, without committing the entries after the snapshot', () => {
     const raft = followerWith([1, 1, 1, 1, 1], 2, 1);
     const effects = receive(raft, 3, 1);
     expect(effects).toMatchObject({ install: { index: 3, term: 1, resetLog: false }, hardState: null });
@@ -479,7 +479,7 @@ describe('a snapshot that was received', () => {
     expect(raft.core.snapshot).toEqual({ index: 3, term: 1 });
   });
 
-  it('changes nothing if all of it is committed here already, but is acknowledged, and is the newest there is', () => {
+  it('is recorded and acknowledged, but not installed, if its entries are already committed', () => {
     const raft = followerWith([1, 1, 1, 1, 1], 2, 4);
     const effects = receive(raft, 3, 1);
     expect(effects.install).toBeNull();
@@ -489,14 +489,14 @@ describe('a snapshot that was received', () => {
     expect(raft.core.snapshot).toEqual({ index: 3, term: 1 });
   });
 
-  it('is not acknowledged while no leader', () => {
+  it('is not acknowledged while no leader is known', () => {
     const raft = followerWith([1, 1], 1, 1);
     stepAlone(raft, { kind: 'linkLost', peer: 1 });
     const effects = receive(raft, 9, 1);
     expect(effects).toMatchObject({ install: { index: 9 }, sendNow: [], sendAfterPersist: [] });
   });
 
-  it('ends a campaign, since its votes were given to the log that is gone', () => {
+  it('ends a campaign, because the votes were based on the discarded log', () => {
     const raft = followerWith([1, 1, 1], 1, 1);
     for (let i = 0; i < 2 * ELECTION_TIMEOUT_TICKS; i++) stepAlone(raft, { kind: 'tick' });
     expect(raft.core.role).toBe('preCandidate');
@@ -504,7 +504,7 @@ describe('a snapshot that was received', () => {
     expect(raft.core).toMatchObject({ role: 'follower', leader: 0 });
   });
 
-  it('is never put in place of a leader’s log', () => {
+  it('never replaces a leader’s log', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     const raft = cluster.node(1).raft;
@@ -513,7 +513,7 @@ describe('a snapshot that was received', () => {
     expect(() => raft?.step(input)).toThrow(/is leader but lacks the committed entry 9@1/);
   });
 
-  it('brings its configuration with it, and undoes what the log that is gone had changed (openraft 1808)', () => {
+  it('brings its own configuration, and undoes changes from the discarded log (openraft 1808)', () => {
     const raft = followerWith([1, 1], 2, 2);
     const bytes = encodeConfiguration(configurationOf([1, 2, 3, 4, 5]), ENTRY_HEADER_BYTES);
     const entry = sealEntry(bytes, 'configuration', 1, 3);
@@ -524,7 +524,7 @@ describe('a snapshot that was received', () => {
     expect(effects.configuration).toEqual(configurationOf([1, 2, 3]));
   });
 
-  it('keeps a change of members that follows it in a log that agrees with it', () => {
+  it('keeps a later membership change if the log matches', () => {
     const raft = followerWith([1, 1, 1], 1, 1);
     const bytes = encodeConfiguration(configurationOf([1, 2, 3, 4, 5]), ENTRY_HEADER_BYTES);
     const entry = sealEntry(bytes, 'configuration', 1, 4);
@@ -534,8 +534,8 @@ describe('a snapshot that was received', () => {
   });
 });
 
-describe('old news about a log that now begins later', () => {
-  /** A follower whose log begins at 4@3 and holds 5@3. */
+describe('after a snapshot is installed, a stale input', () => {
+  /** A follower that has installed a snapshot at 4@3, and also has entry 5@3. */
   function installed(): Raft {
     const raft = followerWith([1, 1, 2, 2, 2, 2], 4, 2);
     receive(raft, 4, 3);
@@ -543,7 +543,7 @@ describe('old news about a log that now begins later', () => {
     return raft;
   }
 
-  it('matches below its start without being looked at (openraft 511)', () => {
+  it('matches before the start of the log without a term check (openraft 511)', () => {
     const raft = installed();
     const old = appendOf(1, 1, [entryOf(1, 2), entryOf(2, 3)], 4, 2);
     const effects = deliverMessage(raft, old);
@@ -552,7 +552,7 @@ describe('old news about a log that now begins later', () => {
     expect(raft.core.log).toMatchObject({ snapshotIndex: 4, lastIndex: 5, commitIndex: 4 });
   });
 
-  it('truncates nothing if the entries reach over its start (openraft 9540c904)', () => {
+  it('does not truncate the log if its entries overlap the snapshot (openraft 9540c904)', () => {
     const raft = installed();
     const old = appendOf(2, 1, [entryOf(3, 3), entryOf(3, 4)], 4, 4);
     const effects = deliverMessage(raft, old);
@@ -560,7 +560,7 @@ describe('old news about a log that now begins later', () => {
     expect(raft.core.log).toMatchObject({ lastIndex: 5, commitIndex: 4 });
   });
 
-  it('counts a write that was on its way when the log was dropped as nothing (ra 637)', () => {
+  it('is ignored if it completes a write from before the log was reset (ra 637)', () => {
     const raft = followerWith([1, 1], 2, 2);
     deliverMessage(raft, appendOf(2, 1, [entryOf(1, 3), entryOf(1, 4), entryOf(1, 5)], 2));
     receive(raft, 4, 2);
@@ -568,13 +568,13 @@ describe('old news about a log that now begins later', () => {
     expect(raft.core.log).toMatchObject({ persistedIndex: 4, lastIndex: 4 });
   });
 
-  it('takes back nothing that is applied, if the state machine was slower than the snapshot', () => {
+  it('does not move the applied index backward', () => {
     const raft = installed();
     stepAlone(raft, { kind: 'applied', index: 2 });
     expect(raft.core.log.appliedIndex).toBe(4);
   });
 
-  it('commits nothing by an entry that the log does not have, or has of another term (§3.5)', () => {
+  it('commits nothing if it refers to a missing entry or one with a different term (§3.5)', () => {
     const raft = installed();
     for (const index of [2, 3, 5, 9]) {
       const message: Message = { kind: 'commit', from: 1, to: 3, term: 4, index, indexTerm: 2, commitIndex: 9 };
@@ -585,7 +585,7 @@ describe('old news about a log that now begins later', () => {
 });
 
 describe('a restart', () => {
-  it('begins with the snapshot and the tail of the log before and behind it', () => {
+  it('recovers the snapshot and the log entries before and after it', () => {
     const cluster = withOneBehind(6);
     cluster.snapshot(1, 4);
     write(cluster, 2);
@@ -600,7 +600,7 @@ describe('a restart', () => {
     expect(coreOf(cluster, 1).log).toMatchObject({ snapshotIndex: 4, lastIndex: 10, commitIndex: 10 });
   });
 
-  it('begins with a snapshot that was received, if the log had no time to follow (RedisRaft 43)', () => {
+  it('recovers from a received snapshot even if the log was not reset yet (RedisRaft 43)', () => {
     for (const told of [false, true]) {
       const cluster = withOneBehind(6);
       cluster.snapshot(1, 6);
@@ -620,7 +620,7 @@ describe('a restart', () => {
     }
   });
 
-  it('of all nodes, with nothing but snapshots left, still has all that was committed', () => {
+  it('of all nodes with fully compacted logs loses no committed entries', () => {
     const cluster = withOneBehind(6);
     restart(cluster, 3);
     stabilize(cluster);

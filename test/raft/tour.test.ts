@@ -5,8 +5,8 @@ import lessons from '../../src/page/lesson/lessons.json' with { type: 'json' };
 import { allMutants } from '../sim/mutants/all-mutants.ts';
 
 /**
- * The lessons and the reference of Raft name files, functions in files, transcripts and deliberate faults. All of them
- * must exist. What they name by a path from the root of the repository is checked by test/documents.test.ts.
+ * Checks that the files, functions, transcripts and planted bugs mentioned in the Raft lessons and reference exist.
+ * test/documents.test.ts checks paths that start at the repository root.
  */
 const root = resolve(import.meta.dirname, '../..');
 const TRANSCRIPTS = 'test/raft/transcripts';
@@ -20,12 +20,12 @@ const matching = (pattern: RegExp): string[] => codes.filter((code) => pattern.t
 const transcripts = matching(/^[\w-]+\.txt$/);
 const faults = matching(/^[a-z]+(-[a-z]+)+$/);
 const files = matching(/^[\w-]+(\/[\w-]+)*\.ts$/).filter((code) => !/^(src|test)\//.test(code));
-/** `election.ts: handleVote, tally` and `state/core.ts: Core.term`: pairs of a file and one name in it. */
+/** [file, name] pairs from mentions such as `election.ts: startElection, countVotes` and `state/core.ts: Core.term`. */
 const inFiles = matching(/^[\w/-]+\.ts: \w/).flatMap((code) => {
   const [file = '', names = ''] = code.split(': ');
   return names.split(', ').map((name) => [file, name] as const);
 });
-/** Names without a file: `mayVoteFor`, `Core.vote`. */
+/** Names mentioned without a file, such as `canVoteFor` and `Core.vote`. */
 const alone = matching(/^([A-Z]\w*\.)?[a-z]+[A-Z]\w*$|^[A-Z]\w*\.\w+$/);
 
 const read = (path: string): string => readFileSync(join(root, path), 'utf8');
@@ -34,11 +34,11 @@ const everything = readdirSync(join(root, RAFT), { recursive: true, encoding: 'u
   .map((name) => read(join(RAFT, name)))
   .join('\n');
 
-/** Whether the source declares the name: as a function, type or constant, or as a member of a class or interface. */
+/** Whether the source declares the name, as a function, type or constant, or as a member of a class or interface. */
 function declares(source: string, name: string): boolean {
   const [first = '', member] = name.split('.');
   const declared = (word: string) => new RegExp(`^(export )?(function|const|class|interface|type) ${word}\\b`, 'm');
-  // A field with its type or value, or a method: a call of the same name ends with a semicolon.
+  // Matches a field or a method declaration. A call does not match, because it ends with a semicolon.
   const hasMember = (word: string) => new RegExp(`^ {2}(readonly |get )*${word}(\\??: | = |\\(([^;]* {)?$)`, 'm');
   if (member === undefined) return declared(first).test(source) || hasMember(first).test(source);
   const start = source.search(declared(first));
@@ -47,51 +47,51 @@ function declares(source: string, name: string): boolean {
   return hasMember(member).test(body.slice(0, body.search(/^}/m)));
 }
 
-describe('the tour', () => {
-  it('names enough to be checked', () => {
+describe('the Raft lessons and reference', () => {
+  it('mention enough names for these checks to be meaningful', () => {
     const allFiles = [...new Set([...files, ...inFiles.map(([file]) => file)])];
     for (const list of [transcripts, faults, allFiles, alone]) expect(list.length).toBeGreaterThan(9);
     expect(files.length).toBeGreaterThan(0);
     expect(inFiles.length).toBeGreaterThan(40);
   });
 
-  it.each(transcripts)('plays a transcript that exists: %s', (name) => {
+  it.each(transcripts)('mention a transcript that exists: %s', (name) => {
     expect(existsSync(join(root, TRANSCRIPTS, name))).toBe(true);
   });
 
-  it.each(faults)('names a deliberate fault that exists: %s', (name) => {
+  it.each(faults)('mention a planted bug that exists: %s', (name) => {
     expect(allMutants.map((mutant) => mutant.name)).toContain(name);
   });
 
-  it.each(files)('leads to a file of src/raft that exists: %s', (path) => {
+  it.each(files)('mention a file that exists in src/raft: %s', (path) => {
     expect(existsSync(join(root, RAFT, path))).toBe(true);
   });
 
-  it.each(inFiles)('finds in %s: %s', (file, name) => {
+  it.each(inFiles)('mention a name that %s declares: %s', (file, name) => {
     expect(declares(read(join(RAFT, file)), name)).toBe(true);
   });
 
-  it.each(alone)('names what src/raft declares: %s', (name) => {
+  it.each(alone)('mention a name that src/raft declares: %s', (name) => {
     expect(declares(everything, name)).toBe(true);
   });
 
-  it('breaks no line within backticks, where a name would not be found', () => {
+  it('have no line breaks inside backticks, which would hide names from these checks', () => {
     expect(text.split('\n').filter((line) => line.split('`').length % 2 === 0)).toEqual([]);
   });
 
-  it('says of each fault how many seeds found it', () => {
+  it('give a seed count for each planted bug', () => {
     const without = faults.filter((name) => !new RegExp(`\`${name}\`(,\\s+|\\s+\\()\\d+`).test(text));
     expect(without).toEqual([]);
   });
 
-  it('has the ten transcripts in order', () => {
+  it('mention all ten numbered transcripts', () => {
     const numbered = readdirSync(join(root, TRANSCRIPTS)).filter((name) => /^\d\d-/.test(name));
     expect(numbered.map((name) => Number(name.slice(0, 2)))).toEqual([1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
     for (const name of numbered) expect(transcripts).toContain(name);
   });
 
   it.each(lessons)(
-    'says the same as the player: $question',
+    'match the interactive lesson: $question',
     ({ question, answer, then, read: functions, delete: { within } }) => {
       const page = read('docs/raft-tour.md');
       const start = page.indexOf(`. ${question}\n`);
@@ -99,13 +99,13 @@ describe('the tour', () => {
       const words = section.replaceAll('`', '').replaceAll(/\s+/g, ' ');
       for (const text of [answer, then]) expect(words).toContain(text);
       for (const names of functions.split('; ')) expect(section).toContain(`\`${names}\``);
-      // Who is to delete a line has been shown its function.
+      // The lesson must introduce a function before asking the reader to delete one of its lines.
       const [reading = ''] = section.split('Delete this line');
       expect(reading).toMatch(new RegExp(`\\.ts: [^\`]*\\b${within}\\b`));
     },
   );
 
-  it('knows a declaration from a mention', () => {
+  it('are checked against declarations, not calls', () => {
     const source = 'class A {\n  readonly b = 0;\n  c(): void {\n    d();\n  }\n}\nfunction e(): void {\n  f();\n}\n';
     expect(['A', 'A.b', 'A.c', 'e'].filter((name) => declares(source, name))).toEqual(['A', 'A.b', 'A.c', 'e']);
     expect(['d', 'f', 'A.e', 'B.b'].filter((name) => declares(source, name))).toEqual([]);

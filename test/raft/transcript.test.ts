@@ -4,8 +4,8 @@ import { describe, expect, it } from 'vitest';
 import { played } from '../../src/scenario/blocks.ts';
 
 /**
- * Plays the scenarios of transcripts/ and compares what comes of them with what is written there. The language is
- * described in src/scenario/transcript.ts. After a change that is meant, write them again and read the difference:
+ * Replays the scenarios in transcripts/ and compares the output with the recorded output. src/scenario/transcript.ts
+ * documents the commands. After an intentional change, regenerate the transcripts and review the diff:
  *
  *   RAFT_TRANSCRIPTS=write npx vitest run test/raft/transcript.test.ts
  */
@@ -14,7 +14,7 @@ const rewrites = process.env['RAFT_TRANSCRIPTS'] === 'write';
 
 describe('the transcript', () => {
   for (const name of readdirSync(directory)) {
-    it(`${name} tells what happens`, () => {
+    it(`${name} matches its recorded output`, () => {
       const path = join(directory, name);
       const text = readFileSync(path, 'utf8');
       const result = played(text);

@@ -14,18 +14,18 @@ import {
   votersOf,
 } from './small-cluster.ts';
 
-/** Until a leader has noticed that its disk hangs: the first tick sees what was written before. */
+/** How long a leader takes to detect that its disk has stalled. The first tick still sees the previous write. */
 const STALL_TICKS = ELECTION_TIMEOUT_TICKS + 2;
-/** For so long a follower's disk must have been faster than the leader's. */
+/** How long the followers' disks must be faster than the leader's before it transfers leadership. */
 const SLOW_DISK_TICKS = 10 * ELECTION_TIMEOUT_TICKS;
 
 describe('leadership transfer', () => {
-  it('finds a successor at any time, also just after a check of the quorum', () => {
+  it('finds a target at any time, including right after CheckQuorum', () => {
     for (let ticks = 0; ticks < 2 * ELECTION_TIMEOUT_TICKS; ticks++) {
       const cluster = smallCluster(votersOf(3));
       elect(cluster, 1);
       for (let i = 0; i < ticks; i++) {
-        // What the last tick sent is still under way when the handing over is asked for.
+        // The last tick's messages are still in flight when the transfer is requested.
         stabilize(cluster);
         tick(cluster, 1);
       }
@@ -35,7 +35,7 @@ describe('leadership transfer', () => {
     }
   });
 
-  it('goes to a node whose link stands, though one whose link was lost holds as much', () => {
+  it('prefers a connected node to a disconnected one with the same log', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     cluster.crash(2);
@@ -45,7 +45,7 @@ describe('leadership transfer', () => {
     expect(cluster.leader()?.id).toBe(3);
   });
 
-  it('is refused at once, so that writes go on, if the node that is named cannot take over', () => {
+  it('is rejected immediately, without blocking writes, if the requested target cannot take over', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     const isTried = (to: number) => {
@@ -69,7 +69,7 @@ describe('leadership transfer', () => {
     expect(isTried(2)).toBe(true);
   });
 
-  it('is not completed to a node that turns out not to count', () => {
+  it('does not complete if the target turns out to be ineligible', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     cluster.crash(2);
@@ -90,7 +90,7 @@ describe('leadership transfer', () => {
     expect([...sent]).not.toContain('timeoutNow');
   });
 
-  it('goes to a node that lacks what only the hanging disk of this one could read back', () => {
+  it('is forced if the target needs entries that only the leader’s stalled disk has', () => {
     const cluster = smallCluster(votersOf(3), { cacheBytesMax: 0 });
     elect(cluster, 1);
     for (const id of [2, 3]) crash(cluster, id);
@@ -119,7 +119,7 @@ describe('leadership transfer', () => {
     expect(cluster.node(3).core?.log).toMatchObject({ lastIndex: 3, lastTerm: 2, commitIndex: 3 });
   });
 
-  it('goes to no node that has waited for less than an election timeout for what is read back', () => {
+  it('is not forced before the disk has stalled for an election timeout', () => {
     const cluster = smallCluster(votersOf(3), { cacheBytesMax: 0 });
     elect(cluster, 1);
     for (const id of [2, 3]) crash(cluster, id);
@@ -134,7 +134,7 @@ describe('leadership transfer', () => {
     expect(cluster.node(1).core?.leading?.transfer).toBeNull();
   });
 
-  it('goes to a follower whose disk has long been faster, though that of the leader never stood still', () => {
+  it('moves to a follower whose disk is consistently faster, even if the leader’s disk never stalls', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     const ticks = writeWithSlowDisks(cluster, [1]);
@@ -142,14 +142,14 @@ describe('leadership transfer', () => {
     expect(ticks).toBeGreaterThan(SLOW_DISK_TICKS);
   });
 
-  it('goes to no follower whose disk is as slow as that of the leader', () => {
+  it('does not move to a follower with an equally slow disk', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     writeWithSlowDisks(cluster, [1, 2, 3]);
     expect(cluster.leader()).toMatchObject({ id: 1, term: 1 });
   });
 
-  it('is over, and writes are taken again, after an election timeout at the most', () => {
+  it('is aborted after one election timeout, and writes resume', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     cluster.step(1, { kind: 'transferLeadership', to: 2, reason: 'requested' });
@@ -162,7 +162,7 @@ describe('leadership transfer', () => {
     expect(cluster.propose(1, 'x')).toBe(true);
   });
 
-  it('is over, and writes are taken again, at once if the target ends', () => {
+  it('is aborted immediately if the target crashes, and writes resume', () => {
     const cluster = smallCluster(votersOf(3));
     elect(cluster, 1);
     cluster.step(1, { kind: 'transferLeadership', to: 2, reason: 'requested' });
@@ -173,7 +173,7 @@ describe('leadership transfer', () => {
     expect(cluster.propose(1, 'x')).toBe(true);
   });
 
-  it('leaves a leader that takes writes, whichever one of its messages is lost', () => {
+  it('ends with a leader that accepts writes, whichever single message is lost', () => {
     const messages = transferWithout(-1);
     expect(messages).toBeGreaterThan(5);
     for (let lost = 0; lost < messages; lost++) transferWithout(lost);
@@ -181,8 +181,8 @@ describe('leadership transfer', () => {
 });
 
 /**
- * Writes 300 bytes at each tick, as far as the disk of the leader has room. A slow disk completes one write at every
- * second tick. Gives how many ticks passed until leadership changed, or those after which it never will.
+ * Writes 300 bytes per tick, subject to the leader's backpressure. Each `slow` disk completes one write every two
+ * ticks. Returns the ticks until leadership changed, or the time limit if it never did.
  */
 function writeWithSlowDisks(cluster: CoreCluster, slow: readonly NodeId[]): number {
   const leader = cluster.leader();
@@ -201,7 +201,7 @@ function writeWithSlowDisks(cluster: CoreCluster, slow: readonly NodeId[]): numb
   return ticks;
 }
 
-/** Hands over to a follower that lags, losing the message that is sent as number `lost`. Gives how many were sent. */
+/** Transfers leadership to a lagging follower, dropping message number `lost`. Returns how many messages were sent. */
 function transferWithout(lost: number): number {
   const cluster = smallCluster(votersOf(3));
   elect(cluster, 1);

@@ -1,26 +1,25 @@
 /**
- * How well one follower keeps up with the log, measured in phases (§4.2.1). A phase lasts until the follower holds
- * everything that the log held when the phase began; the next phase begins at once.
+ * Measures whether a follower keeps up with the log, in phases (the "rounds" of §4.2.1). A phase ends when the follower
+ * has every entry that existed at the start of the phase, and the next phase starts immediately.
  *
  *   snapshot offer ── fetched ─▶ phase ── reached its target ─▶ phase … ── within an election timeout ─▶ caught up
  *
- * A learner that never catches up stays one until an operator removes it. §4.2.1 would have the leader give the change
- * up after some time; here it holds up nothing, because the next change can begin at once.
+ * A learner that never catches up stays a learner until an operator removes it. §4.2.1 aborts the change after a while,
+ * but that is unnecessary here because a lagging learner does not block other changes.
  *
- * Two readers:
+ * `isCaughtUp` says whether the leader can promote a learner. Its last phase must have been shorter than an election
+ * timeout, or writes could wait longer for the new voter than they would for an election.
  *
- *   isCaughtUp   may the leader promote this learner? Only if its last phase was shorter than an election timeout:
- *                otherwise writes could wait longer for the new voter than clients wait for an election.
- *   keepsLog     must the leader keep the log that this follower still needs? Only after a snapshot, until the follower
- *                has caught up. Without it the log could be compacted past the follower at the moment that it holds the
- *                snapshot, and it would need the next one, and so on for as long as there are writes.
+ * `retainsLog` says whether the leader must keep the entries that this follower needs, which it does from a snapshot
+ * offer until the follower has caught up. Otherwise, under continuous writes, the log could be compacted past each
+ * snapshot before the follower has fetched it.
  */
 export class CatchUp {
-  /** The index that ends the phase: the end of the log when it began; -1 if no phase runs. */
+  /** The index that the follower must reach to finish the current phase; -1 if there is no phase. */
   #targetIndex = -1;
-  /** The tick at which the phase, or the transfer of a snapshot, began. */
+  /** The tick at which the current phase or snapshot transfer started. */
   #startedAt = 0;
-  /** How many ticks the phase may last while the log is kept for it. */
+  /** How many ticks the current phase can last before the leader stops retaining the log for this follower. */
   #ticksMax = 0;
   #isCaughtUp = false;
   #retainsLog = false;
@@ -33,14 +32,14 @@ export class CatchUp {
     return this.#retainsLog;
   }
 
-  /** The follower is offered a snapshot. The time that it takes to fetch it bounds the first phase after it. */
+  /** Starts timing a snapshot transfer. Its duration becomes the time limit of the first phase after it. */
   startSnapshot(now: number): void {
     this.reset();
     this.#startedAt = now;
     this.#retainsLog = true;
   }
 
-  /** The follower cannot be measured now: its link is lost, or it is not known where its log stands. */
+  /** Discards the measurement, because the follower is disconnected or its log position is unknown. */
   reset(): void {
     this.#targetIndex = -1;
     this.#isCaughtUp = false;
@@ -48,9 +47,9 @@ export class CatchUp {
   }
 
   /**
-   * To be called with each periodic heartbeat. While the log is kept, each phase may last as long as the one before,
-   * but at least an election timeout. A follower that does not gain on the writes would have the log kept for ever; it
-   * is better served by another snapshot.
+   * Call on each periodic heartbeat. While the log is retained, each phase can last as long as the previous one, and at
+   * least an election timeout. A follower that is not gaining on the leader would block compaction forever, so it gets
+   * another snapshot instead.
    */
   tick(now: number, matchIndex: number, lastIndex: number, electionTimeoutTicks: number): void {
     const elapsedTicks = now - this.#startedAt;

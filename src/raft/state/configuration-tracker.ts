@@ -2,41 +2,41 @@ import { RaftkvError } from '../../base/errors.ts';
 import { members } from './configuration.ts';
 import type { Configuration, NodeId } from './types.ts';
 
-/** A configuration and the index of its log entry; 0 for the one that a node starts with. */
+/** A configuration and the index of its log entry; the index is 0 for a node's initial configuration. */
 export interface IndexedConfiguration {
   readonly index: number;
   readonly configuration: Configuration;
 }
 
 /**
- * Which configuration is in force, as a function of the log (§4.1): the newest in the log, committed or not. LogCabin
- * has the same object under the name ConfigurationManager.
+ * Tracks the configurations in the log. The current one is the newest, committed or not (§4.1). LogCabin calls this
+ * object ConfigurationManager.
  *
  *     base ──── committed ──── newest
- *      │            │             └ in force; removed again if the log is truncated below it
+ *      │            │             └ the current configuration; dropped if its entry is truncated
  *      │            └ the newest at or below the commit index
- *      └ the newest at or below the start of the log: a snapshot's, or the one that the node started with
+ *      └ the newest at or below the start of the log: from a snapshot, or the initial configuration
  *
- * The tracker is told of each change of the log that can move one of the three. It never looks at the log itself, so
- * that it can be tested alone.
+ * The caller reports every log change that can affect these three. The tracker never reads the log, so it can be tested
+ * in isolation.
  */
 export class ConfigurationTracker {
-  /** By index, ascending, never empty. All of them are at or below the last index of the log. */
+  /** The known configurations in ascending index order; never empty, and never past the end of the log. */
   #entries: readonly IndexedConfiguration[];
   #newest: IndexedConfiguration;
   #committed: IndexedConfiguration;
 
-  /** `entries`: by index, ascending, at least one; `snapshotIndex` is where the log starts. */
+  /** `entries` must be nonempty and in ascending index order. The log starts after `snapshotIndex`. */
   constructor(entries: readonly IndexedConfiguration[], commitIndex: number, snapshotIndex: number) {
     this.#entries = [...entries];
     this.#newest = this.#last();
     this.#committed = this.#newest;
     this.commit(commitIndex);
-    // A snapshot is newer than everything that the log holds before it.
+    // The snapshot supersedes any earlier configurations that are still in the log.
     this.compact(snapshotIndex);
   }
 
-  /** The configuration in force. */
+  /** The configuration in effect: the newest in the log, committed or not. */
   get current(): Configuration {
     return this.#newest.configuration;
   }
@@ -50,19 +50,19 @@ export class ConfigurationTracker {
     return this.#committed;
   }
 
-  /** Whether the configuration in force is committed, that is, no change of members is under way in the log. */
+  /** Whether the current configuration is committed. */
   get isCommitted(): boolean {
     return this.#committed === this.#newest;
   }
 
-  /** All configurations that are known, by index, ascending. */
+  /** All known configurations, in ascending index order. */
   get entries(): readonly IndexedConfiguration[] {
     return this.#entries;
   }
 
   /**
-   * The members of every configuration that can turn out to be in force: the committed one and those behind it. A
-   * member whose removal is not committed yet is among them, so that it receives the entry that removes it.
+   * The members of the committed configuration and all later ones. This includes a member whose removal is not yet
+   * committed, so that it receives the entry that removes it.
    */
   possibleMembers(): Set<NodeId> {
     const ids = new Set<NodeId>();
@@ -74,8 +74,8 @@ export class ConfigurationTracker {
   }
 
   /**
-   * The configuration that was in force when the log ended at `index`.
-   * @throws RaftkvError INVARIANT_BROKEN if `index` lies before everything that is known.
+   * The configuration that was in effect at log index `index`.
+   * @throws RaftkvError INVARIANT_BROKEN if `index` precedes all known configurations.
    */
   asOf(index: number): Configuration {
     const entry = this.#entries.findLast((each) => each.index <= index);
@@ -84,16 +84,13 @@ export class ConfigurationTracker {
     return entry.configuration;
   }
 
-  /** A configuration entry was appended to the log: it is in force from now on. */
+  /** Records an appended configuration entry, which takes effect immediately. */
   append(index: number, configuration: Configuration): void {
     this.#entries = [...this.#entries, { index, configuration }];
     this.#newest = this.#last();
   }
 
-  /**
-   * The log lost the entry at `index` and everything behind it.
-   * Returns whether that changed the configuration in force.
-   */
+  /** Drops the configurations at or after `index`. Returns whether the current configuration changed. */
   truncate(index: number): boolean {
     if (this.#newest.index < index) return false;
     this.#entries = this.#entries.filter((entry) => entry.index < index);
@@ -101,7 +98,7 @@ export class ConfigurationTracker {
     return true;
   }
 
-  /** The commit index rose. Returns whether that committed a configuration. */
+  /** Records a new commit index. Returns whether the committed configuration changed. */
   commit(commitIndex: number): boolean {
     if (this.#committed === this.#newest && this.#newest.index <= commitIndex) return false;
     const before = this.#committed;
@@ -110,8 +107,8 @@ export class ConfigurationTracker {
   }
 
   /**
-   * A snapshot replaced everything up to `index`; `lastIndex` is where the log ends now. The snapshot's configuration
-   * replaces all older ones, including uncommitted ones that a reset log took with it (openraft 1808).
+   * Records a snapshot installed at `index`, after which the log ends at `lastIndex`. The snapshot's configuration
+   * replaces all older ones, and any uncommitted ones that were discarded with the log (openraft 1808).
    */
   install(index: number, configuration: Configuration, lastIndex: number): void {
     const later = this.#entries.filter((entry) => entry.index > index && entry.index <= lastIndex);
@@ -120,7 +117,7 @@ export class ConfigurationTracker {
     this.#committed = this.#first();
   }
 
-  /** The log starts behind `snapshotIndex` now: of the configurations up to there only the newest is still needed. */
+  /** Records a compaction: of the configurations up to `snapshotIndex`, keeps only the newest. */
   compact(snapshotIndex: number): void {
     const base = this.#entries.findLastIndex(({ index }) => index <= snapshotIndex);
     if (base > 0) this.#entries = this.#entries.slice(base);

@@ -10,36 +10,38 @@ import {
 } from './types.ts';
 
 /**
- * Configurations as plain values: how one becomes the next (joint consensus, §4.3), and their bytes in the log.
+ * Cluster configurations as immutable values: transitions between them (joint consensus, §4.3), and their encoding.
  *
- *   simple: at most one voter changes ──────────────────────────▶ the next configuration
+ *   simpleChange: at most one voter changes ────────────────────▶ the next configuration
  *   enterJoint: any change ──▶ old and new together ── leaveJoint ──▶ the next configuration
  */
 
-/** More members than anybody runs, few enough that a configuration stays small and every leader can serve them. */
+/** Well above any practical cluster size, but small enough to bound a configuration's size and a leader's fan-out. */
 export const MEMBERS_MAX = 64;
-/** How many removed members are remembered, so that they can be told when they come back; the oldest go first. */
+/** How many removed node ids are remembered, to notify those nodes if they reconnect. The oldest are dropped first. */
 const REMOVED_MAX = 64;
-/** Bounds what is parsed: many times what `MEMBERS_MAX` members with long host names take. */
+/** The largest configuration that is parsed: many times the size of `MEMBERS_MAX` members with long host names. */
 const CONFIGURATION_BYTES_MAX = 256 * 1024;
 const HOST_LENGTH_MAX = 255;
-/** Empty in the histories that only tests and other systems' test cases have. */
+/** A cluster id is 32 hex digits. It is empty only in tests, including test cases imported from other projects. */
 const CLUSTER_ID = /^([0-9a-f]{32})?$/;
-/** A directory id is a random number of 48 bits. */
+/** A directory id is a random 48-bit number. */
 const DIRECTORY_ID_MAX = 2 ** 48 - 1;
-/** Of a member that was just added: it has not told its directory id yet. */
+/** The placeholder directory id of a new member that has not reported its own yet. */
 export const DIRECTORY_UNKNOWN = DIRECTORY_ID_MAX;
-/** Differs from every directory id: no directory. */
+/** A sentinel that matches no directory id. */
 export const NO_DIRECTORY = -1;
 const PORT_MAX = 65_535;
 
-/** What one step of a change does with one member. Steps take effect in order. */
+/** One operation of a membership change, on one member. Steps are applied in order. */
 export interface ConfigurationStep {
   readonly op: 'voter' | 'learner' | 'remove';
   readonly id: NodeId;
 }
 
-/** Voters alone, as a cluster begins. Details that are not given are those of directory id 0 at an unknown address. */
+/**
+ * Builds a configuration of voters only, as at bootstrap. Members without details get directory id 0 and no address.
+ */
 export function configurationOf(
   voters: readonly NodeId[],
   details: readonly MemberDetail[] = [],
@@ -48,7 +50,7 @@ export function configurationOf(
   return build(new Draft({ ...EMPTY_CONFIGURATION, clusterId, details, voters }));
 }
 
-/** No members: the initial configuration of a newcomer, which learns the members from the leader. */
+/** The initial configuration of a joining node, which learns the members from the leader. */
 export const EMPTY_CONFIGURATION: Configuration = {
   clusterId: NO_CLUSTER,
   voters: [],
@@ -60,40 +62,39 @@ export const EMPTY_CONFIGURATION: Configuration = {
   removed: [],
 };
 
-/** Whether a change of the voters is on its way: both groups of voters must agree until it is complete. */
+/** Whether this is a joint configuration, in which decisions need a majority of both the old and the new voters. */
 export function isJoint(configuration: Configuration): boolean {
   return configuration.votersOutgoing.length > 0;
 }
 
-/** Every member: voters of both configurations, then learners. */
+/** The ids of all members: incoming voters, outgoing voters, then learners. */
 export function members(configuration: Configuration): NodeId[] {
   return [...new Set([...configuration.voters, ...configuration.votersOutgoing, ...configuration.learners])];
 }
 
-/** Whether `id` gets the log, with or without a vote. */
+/** Whether `id` is a voter or a learner. */
 export function isMember(configuration: Configuration, id: NodeId): boolean {
   return isVoter(configuration, id) || configuration.learners.includes(id);
 }
 
-/** Whether `id` is a voter now: of the configuration, or of either half of a joint one. */
+/** Whether `id` is a voter, in either half if the configuration is joint. */
 export function isVoter(configuration: Configuration, id: NodeId): boolean {
   return configuration.voters.includes(id) || configuration.votersOutgoing.includes(id);
 }
 
-/** What the configuration says of one member besides its vote; undefined if it is none. */
+/** A member's address, directory id and promotion settings; undefined if `id` is not a member. */
 export function detailOf(configuration: Configuration, id: NodeId): MemberDetail | undefined {
   return configuration.details.find((detail) => detail.id === id);
 }
 
-/** The same configuration with another detail for a member that it has. */
+/** Returns a copy of the configuration with one existing member's details replaced. */
 export function withDetail(configuration: Configuration, detail: MemberDetail): Configuration {
   return { ...configuration, details: configuration.details.map((each) => (each.id === detail.id ? detail : each)) };
 }
 
 /**
- * A change of at most one voter, in one step: any majority of the old voters and any of the new ones have a member in
- * common (§4.1). This code only adds and removes learners with it;
- * voters change by `enterJoint`, which allows any change.
+ * Changes at most one voter without joint consensus, which is safe because any old and new majorities overlap (§4.1).
+ * raftkv uses this only to add and remove learners; voter changes use `enterJoint`.
  * @throws RaftkvError MEMBER_CHANGE_REFUSED
  */
 export function simple(configuration: Configuration, steps: readonly ConfigurationStep[]): Configuration {
@@ -108,9 +109,9 @@ export function simple(configuration: Configuration, steps: readonly Configurati
 }
 
 /**
- * Begins any change: until it is left, a majority of the new voters and one of the old ones must agree (§4.3). If the
- * voters 1, 2, 3 became 3, 4, 5 in one step, nodes 1 and 2, which have
- * not heard of it, could elect one leader, and nodes 4 and 5 another.
+ * Returns the joint configuration for an arbitrary change, in which decisions need a majority of both the old and the
+ * new voters (§4.3). If voters 1, 2, 3 became 3, 4, 5 in one step, nodes 1 and 2, unaware of the change, could elect
+ * one leader while nodes 4 and 5 elect another.
  * @throws RaftkvError MEMBER_CHANGE_REFUSED
  */
 export function enterJoint(configuration: Configuration, steps: readonly ConfigurationStep[]): Configuration {
@@ -123,9 +124,8 @@ export function enterJoint(configuration: Configuration, steps: readonly Configu
 }
 
 /**
- * The new half of a joint configuration alone. Only for a joint configuration that
- * is committed: until then some old voters may not know of the change. They could
- * elect a leader by the old rules while the new voters commit entries without them.
+ * Returns the new half of a joint configuration. Call only after the joint configuration is committed. Before that, old
+ * voters unaware of the change could elect a leader while the new voters commit entries without them.
  * @throws RaftkvError MEMBER_CHANGE_REFUSED
  */
 export function leaveJoint(configuration: Configuration): Configuration {
@@ -137,9 +137,7 @@ export function leaveJoint(configuration: Configuration): Configuration {
   return build(draft);
 }
 
-/**
- * A configuration while it is changed: sets, so that each step is one operation. `build` turns it into a value again.
- */
+/** A mutable working copy of a configuration. `build` turns it back into an immutable value. */
 class Draft {
   readonly before: Configuration;
   /** The voters after the change. */
@@ -181,8 +179,8 @@ class Draft {
   }
 
   /**
-   * An outgoing voter stays one until the joint configuration is left, and is a learner only then. Nodes that have not
-   * heard of the change count it as a voter still, and the old half must contain every majority that they may find.
+   * An outgoing voter becomes a learner only when the joint configuration ends. Nodes unaware of the change still count
+   * it as a voter, so the old half must stay exactly as they know it.
    */
   #makeLearner(id: NodeId): void {
     this.#remove(id);
@@ -198,8 +196,8 @@ class Draft {
 }
 
 /**
- * Lists are in ascending order, so that equal configurations have equal bytes. Who was a member and is none any more is
- * remembered as removed: members refuse its links with that reason, and it ends.
+ * Builds a configuration from a draft. Lists are sorted so that equal configurations have equal encodings. Former
+ * members are recorded in `removed`, so that peers can refuse their connections with that reason and they exit.
  */
 function build(draft: Draft): Configuration {
   const { before } = draft;
@@ -228,7 +226,7 @@ function changeRejected(message: string): RaftkvError {
   return new RaftkvError('MEMBER_CHANGE_REFUSED', message);
 }
 
-/** As JSON, after `headroomBytes` that are left free for the caller's header. */
+/** Encodes a configuration as JSON, leaving `headroomBytes` free at the start for the caller's header. */
 export function encodeConfiguration(configuration: Configuration, headroomBytes: number): Buffer {
   const text = JSON.stringify(configuration);
   const bytes = Buffer.alloc(headroomBytes + Buffer.byteLength(text));
@@ -237,8 +235,8 @@ export function encodeConfiguration(configuration: Configuration, headroomBytes:
 }
 
 /**
- * Reads what `encodeConfiguration` wrote, from `offset` to the end.
- * @throws RaftkvError MESSAGE_INVALID if it is no configuration that this program would write.
+ * Decodes the output of `encodeConfiguration`, from `offset` to the end of the buffer.
+ * @throws RaftkvError MESSAGE_INVALID if the bytes are not a valid configuration.
  */
 export function decodeConfiguration(bytes: Buffer, offset: number): Configuration {
   if (bytes.length - offset > CONFIGURATION_BYTES_MAX) throw invalid('is too long');
@@ -246,7 +244,7 @@ export function decodeConfiguration(bytes: Buffer, offset: number): Configuratio
   try {
     raw = JSON.parse(bytes.toString('utf8', offset));
   } catch {
-    throw invalid('is no JSON');
+    throw invalid('is not valid JSON');
   }
   const object = objectOf(raw);
   const configuration: Configuration = {
@@ -264,31 +262,30 @@ export function decodeConfiguration(bytes: Buffer, offset: number): Configuratio
 }
 
 /**
- * Checks what the numbers mean together. A configuration decides who may commit, so one that a forged or broken message
- * brings must not get into the log: each restart would read it again.
+ * Checks that a configuration's fields are consistent with each other. A configuration determines who can commit and is
+ * reloaded on every restart, so a forged or corrupt one must never enter the log.
  */
 function checkShape(configuration: Configuration): void {
   const { voters, votersOutgoing, learners, learnersNext, autoLeave, details, removed } = configuration;
   const all = ascending(members(configuration));
-  // An empty group agrees with everything (`quorum.ts`): without
-  // voters every node could elect itself, and commit alone.
+  // An empty voter set satisfies any quorum (`quorum.ts`), so every node could elect itself and commit alone.
   if (voters.length === 0) throw invalid('has no voters');
-  // It would be counted among those who agree, and also be expected to catch up first.
+  // Such a member would count toward the quorum while also waiting to be promoted.
   if (learners.some((id) => isVoter(configuration, id))) throw invalid('has a voter that is a learner');
   if (learnersNext.some((id) => voters.includes(id) || !votersOutgoing.includes(id))) {
-    throw invalid('has a learner to be that is no outgoing voter');
+    throw invalid('has a future learner that is not an outgoing voter');
   }
-  // The leader would try to leave what it is not in, at each step.
-  if (autoLeave && !isJoint(configuration)) throw invalid('is to be left but is not joint');
+  // The leader would try to leave a nonexistent joint configuration on every step.
+  if (autoLeave && !isJoint(configuration)) throw invalid('has autoLeave set but is not joint');
   if (details.length !== all.length || details.some(({ id }, i) => id !== all[i])) {
-    throw invalid('does not describe each of its members once');
+    throw invalid('does not have exactly one detail record per member');
   }
   if (removed.some((id) => all.includes(id))) throw invalid('has a member that was removed');
 }
 
 function detailFrom(raw: unknown): MemberDetail {
   const { id, address, directoryId, joins, replaces } = objectOf(raw);
-  if (typeof joins !== 'boolean') throw invalid('has a member that neither joins nor does not');
+  if (typeof joins !== 'boolean') throw invalid('has a member whose joins field is not a boolean');
   return {
     id: integerOf(id, 1, NODE_ID_MAX),
     address: address === null ? null : addressFrom(address),
@@ -305,7 +302,8 @@ function clusterIdFrom(raw: unknown): ClusterId {
 
 function addressFrom(raw: unknown): NodeAddress {
   const { host, clientPort, peerPort, adminPort } = objectOf(raw);
-  if (typeof host !== 'string' || host.length === 0 || host.length > HOST_LENGTH_MAX) throw invalid('has no good host');
+  if (typeof host !== 'string' || host.length === 0 || host.length > HOST_LENGTH_MAX)
+    throw invalid('has an invalid host');
   return {
     host,
     clientPort: integerOf(clientPort, 0, PORT_MAX),
@@ -315,19 +313,20 @@ function addressFrom(raw: unknown): NodeAddress {
 }
 
 function objectOf(raw: unknown): Record<string, unknown> {
-  if (typeof raw !== 'object' || raw === null || Array.isArray(raw)) throw invalid('is not made of objects');
+  if (typeof raw !== 'object' || raw === null || Array.isArray(raw))
+    throw invalid('has a value that should be an object');
   return raw as Record<string, unknown>;
 }
 
 function arrayOf(raw: unknown): readonly unknown[] {
-  if (!Array.isArray(raw) || raw.length > 2 * MEMBERS_MAX) throw invalid('has no good list');
+  if (!Array.isArray(raw) || raw.length > 2 * MEMBERS_MAX) throw invalid('has a missing or oversized list');
   return raw;
 }
 
-/** @param sorted whether the list must be ascending, as `build` makes it */
+/** @param sorted whether the ids must be in ascending order, as `build` produces them */
 function idsOf(raw: unknown, sorted: boolean): NodeId[] {
   const ids = arrayOf(raw).map((id) => integerOf(id, 1, NODE_ID_MAX));
-  if (new Set(ids).size !== ids.length) throw invalid('names a member twice');
+  if (new Set(ids).size !== ids.length) throw invalid('lists a member twice');
   if (sorted && ids.some((id, i) => i > 0 && id < (ids[i - 1] ?? 0))) throw invalid('has ids out of order');
   return ids;
 }

@@ -4,10 +4,7 @@ import type { RaftLog } from './log.ts';
 import type { Progress } from './progress.ts';
 import type { NodeId } from './types.ts';
 
-/**
- * A core to look at. It changes by inputs alone (`Raft.step`), so the code around it gets nothing that could change it
- * in another way: no field to set, and no method that does more than answer.
- */
+/** A read-only view of `Core` for code outside this module, which must change the state only through `Raft.step`. */
 export interface CoreView
   extends Readonly<Omit<Core, 'log' | 'configurations' | 'leading' | 'rights' | 'votes' | 'effects'>> {
   readonly log: LogView;

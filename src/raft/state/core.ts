@@ -16,92 +16,87 @@ import {
 } from './types.ts';
 
 /**
- * Everything that one Raft node knows: the box "State" of the paper's figure 2.
- * Only the functions of this folder change it. `commitIndex` and `lastApplied` of
- * the figure are in `log`, `nextIndex` and `matchIndex` in `leading.progress`.
+ * The complete state of one Raft node ("State" in Figure 2). Only functions in src/raft modify it. The figure's
+ * `commitIndex` and `lastApplied` are in `log`; `nextIndex` and `matchIndex` are in `leading.progress`.
  */
 export interface Core {
   readonly id: NodeId;
   readonly options: CoreOptions;
   role: Role;
-  /** The paper's currentTerm. Never goes back (§3.3). */
+  /** The paper's currentTerm. Never decreases (§3.3). */
   term: number;
-  /**
-   * The paper's votedFor: for whom this node voted in `term`. Changes only from NO_NODE to a node, or with the term.
-   */
+  /** The paper's votedFor. Within a term, it can only change from NO_NODE to a node id. */
   vote: NodeId;
   /** The leader of `term`, if known. */
   leader: NodeId;
   readonly log: RaftLog;
-  /** Which configuration is in force, and which is committed (§4.1). */
+  /** The current and committed cluster configurations (§4.1). */
   readonly configurations: ConfigurationTracker;
-  /** What only a leader has; null otherwise. */
+  /** Leader-only state; null in any other role. */
   leading: Leadership | null;
-  /** The newest durable snapshot of this node. The log reaches back to it at least. */
+  /** This node's latest durable snapshot. The log contains every entry after it. */
   snapshot: SnapshotMark | null;
-  /** Time: the number of ticks that have passed. All deadlines below are values of it. */
+  /** The logical clock: ticks since startup. All deadlines in the core use this clock. */
   now: number;
-  /** The tick at which the leader was last heard, a vote was given or a campaign began. */
+  /** The tick at which the election timer was last reset: by a leader's message, a granted vote or a new campaign. */
   timerStartedAt: number;
-  /** A follower campaigns when so many ticks have passed since then. Drawn again for each wait (§3.4). */
+  /** Ticks after `timerStartedAt` at which this node campaigns. Randomized for each wait (§3.4). */
   electionTimeout: number;
-  /** Quick pre-votes that are still allowed after the link to the leader broke. */
+  /** How many more pre-votes can use the shortened timeout after the connection to the leader was lost. */
   quickCampaignsLeft: number;
-  /** Who has answered this campaign: the directory id that granted its vote, or `NO_DIRECTORY` for a refusal. */
+  /** Responses to this campaign, by node: the directory id that granted the vote, or `NO_DIRECTORY` for a rejection. */
   votes: Map<NodeId, number>;
-  /** The hard state as last emitted. If `term` or `vote` differ, the next effects must carry them. */
+  /** The hard state last emitted for persistence. If `term` or `vote` differs from it, a new one must be emitted. */
   emitted: HardState;
-  /** Term and vote that the disk is known to hold. */
+  /** The latest hard state that is known to be on disk. */
   persisted: HardState;
   /**
-   * The newest heartbeat round begun. Rises during an incarnation,
-   * over all terms, so that an old answer never confirms a new read.
+   * The number of the latest heartbeat round. It keeps increasing across terms until the process restarts, so that an
+   * old response never confirms a new read.
    */
   round: number;
-  /** Whether this node's words count, and why not (see `rights.ts`). On a first reading, take it for `normal`. */
+  /** This node's voting eligibility (see `eligibility.ts`). On a first reading, assume that the node is eligible. */
   readonly rights: Eligibility;
-  /** This node's disk is full. */
+  /** Whether this node's disk is full. */
   diskFull: boolean;
-  /** No quorum has room on its disk, as far as this leader knows, or as the last one said. */
+  /** Whether no quorum has free disk space, as computed by this leader or announced by the most recent one. */
   clusterFull: boolean;
-  /** With which leader's log this node's differs; null since this node has followed a leader, or committed as one. */
+  /** A detected divergence from a leader's log. Cleared when this node follows a leader again, or commits as leader. */
   difference: LogDifference | null;
-  /** The effects of the step that runs. */
+  /** The effects collected during the current step. */
   effects: Effects;
 }
 
-/** What decides whether this node's votes, acknowledgements and reads count towards a quorum. */
+/** The state that determines whether this node's votes, acknowledgments and read requests count toward a quorum. */
 interface Eligibility {
   lifecycle: LifecycleStatus;
   /** The id of this node's data directory; see `MemberDetail.directoryId`. */
   directoryId: number;
-  /**
-   * The newest committed configuration gives this node's rights to another directory, and no later one gives them back.
-   */
+  /** Whether the committed configuration lists a different directory for this node, and no later one lists this one. */
   isSuperseded: boolean;
-  /** Do not ask the leader before this tick to make this directory a learner. */
+  /** The earliest tick at which to send the leader another recovery request. */
   nextRecoveryRequestAt: number;
-  /** It was reported once that a committed configuration names this directory. */
+  /** Whether the `recovered` effect has already been emitted. */
   recoveryReported: boolean;
 }
 
-/** What only a leader has. All of it is lost with the leadership. */
+/** Volatile leader state, discarded when the leader steps down. */
 export interface Leadership {
-  /** By follower: the members of every configuration that can turn out to be in force. */
+  /** Replication progress by follower id, for the members of the committed configuration and all later ones. */
   readonly progress: Map<NodeId, Progress>;
-  /** Index of the no-op that opened the term. */
+  /** The index of the no-op entry that started this term. */
   readonly firstIndex: number;
-  /** Nothing is read before this entry is committed: the no-op (§6.4), or a later one that reads must see. */
+  /** Reads are held until this index is committed: the no-op (§6.4), or a later entry that reads must observe. */
   readableFrom: number;
   /**
-   * Reads that wait for their heartbeat round to be answered by a quorum, and then those that wait for `readableFrom`.
+   * Pending reads: first those waiting for a quorum to confirm a heartbeat round, then those held for `readableFrom`.
    */
   readonly reads: PendingRead[];
-  /** Leadership is being handed over; no proposals are taken meanwhile. */
+  /** The leadership transfer in progress, if any. Proposals are rejected during a transfer. */
   transfer: Transfer | null;
   heartbeatDueAt: number;
   quorumCheckDueAt: number;
-  /** The tick since when this leader could leave the joint configuration in force; null if it can't. */
+  /** The tick at which this leader first saw the current joint configuration committed; otherwise null. */
   jointSince: number | null;
 }
 
@@ -115,21 +110,21 @@ interface Transfer {
 export interface PendingRead {
   readonly id: number;
   readonly from: NodeId;
-  /** The directory whose acknowledgement the request is; `NO_DIRECTORY` if it is none. */
+  /** The requester's directory id, or `NO_DIRECTORY` if the request must not count toward a quorum. */
   readonly directoryId: number;
-  /** The round that confirms the read, one that began after it arrived; 0 while the read waits for `readableFrom`. */
+  /** The heartbeat round that confirms this read, started after it arrived; 0 while held for `readableFrom`. */
   round: number;
   index: number;
 }
 
 export interface CoreOptions {
-  /** Followers campaign after at least this many ticks of silence, and after less than twice as many. */
+  /** The minimum election timeout. The randomized timeout is at least this long, and less than twice as long. */
   readonly electionTimeoutTicks: number;
   readonly heartbeatIntervalTicks: number;
-  /** Bytes of entries in one append: large enough to use the link well, small enough not to delay a heartbeat. */
+  /** The maximum entry bytes per append: large enough for good throughput, small enough not to delay heartbeats. */
   readonly appendBytesMax: number;
   readonly flow: FlowLimits;
-  /** Uniform in [0, 1). */
+  /** Returns a uniformly distributed random number in [0, 1). */
   readonly random: () => number;
 }
 
@@ -153,7 +148,7 @@ export function emptyEffects(): Effects {
   };
 }
 
-/** Whether the nodes that `agrees` names form a quorum of the configuration in force, of both halves if it is joint. */
+/** Whether the nodes that satisfy `agrees` form a quorum of the current configuration (of both halves, if joint). */
 export function isQuorum(core: Core, agrees: (id: NodeId) => boolean): boolean {
   return isQuorumOf(core.configurations.current, agrees);
 }
@@ -165,32 +160,32 @@ export function isQuorumOf({ voters, votersOutgoing }: Configuration, agrees: (i
   return jointVoteResult(voters, votersOutgoing, votes) === 'won';
 }
 
-/** Has term and vote written, with the hint that the next start may apply the log up to `commitIndex`. */
+/** Emits the term and vote for persistence, with the `commitIndex` up to which a restart can safely apply the log. */
 export function emitHardState(core: Core, commitIndex: number): void {
   core.emitted = { term: core.term, vote: core.vote, commitIndex };
   core.effects.hardState = core.emitted;
 }
 
-/** Term or vote changed in memory but are not on disk yet: messages that speak for them must wait. */
+/** Whether the term or vote has changed in memory but is not yet persisted. Outgoing messages wait until it is. */
 export function hardStateIsPending({ persisted, term, vote }: Pick<Core, 'persisted' | 'term' | 'vote'>): boolean {
   return persisted.term !== term || persisted.vote !== vote;
 }
 
 /**
- * For messages that promise nothing about this node's log. They wait only for the term and vote that they speak for: a
- * node that answers in term 5, crashes and comes back in term 4 could vote in term 5 again.
+ * Sends a message that makes no claim about this node's log, so it waits only for the term and vote to be persisted. A
+ * node that responded in term 5, crashed and restarted in term 4 could otherwise vote in term 5 again.
  */
 export function send(core: Core, message: Message): void {
   if (hardStateIsPending(core)) core.effects.sendAfterPersist.push(message);
   else core.effects.sendNow.push(message);
 }
 
-/** For votes and acknowledgements, which must survive a crash: they wait for everything that was emitted so far. */
+/** Sends a vote or acknowledgment after all pending writes are persisted, because it must still hold after a crash. */
 export function sendAfterPersist(core: Core, message: Message): void {
   core.effects.sendAfterPersist.push(message);
 }
 
-/** Restarts the election timer with a timeout drawn at random, so that split votes are rare (§3.4). */
+/** Restarts the election timer with a randomized timeout, which makes split votes rare (§3.4). */
 export function resetElectionTimer(core: Core): void {
   const { electionTimeoutTicks, random } = core.options;
   core.timerStartedAt = core.now;
@@ -198,9 +193,9 @@ export function resetElectionTimer(core: Core): void {
 }
 
 /**
- * Follows `leader` (NO_NODE if it is not known yet) in `term`. The vote is kept within a term and forgotten with it. If
- * it were cleared on every step-down, a node could vote twice in one term and elect two leaders (CCF 5891): node 3
- * votes for node 1 in term 5, loses its link to node 1, gives its own campaign up, and votes for node 2 in term 5.
+ * Becomes a follower of `leader` (NO_NODE if unknown) in `term`. The vote is cleared only when the term changes.
+ * Clearing it on every step-down would allow two leaders (CCF 5891): node 3 votes for node 1 in term 5, loses its
+ * connection to node 1, abandons its own pre-vote, and votes for node 2 in term 5.
  */
 export function becomeFollower(core: Core, term: number, leader: NodeId): void {
   const wasLeading = core.leading;
@@ -210,7 +205,7 @@ export function becomeFollower(core: Core, term: number, leader: NodeId): void {
   }
   core.role = 'follower';
   core.leader = leader;
-  // A new leader is told at once that this node wants its rights back.
+  // If this node is ineligible, it sends the next leader a recovery request immediately.
   core.rights.nextRecoveryRequestAt = core.now;
   core.leading = null;
   core.votes.clear();
@@ -219,7 +214,7 @@ export function becomeFollower(core: Core, term: number, leader: NodeId): void {
   if (wasLeading !== null) for (const read of wasLeading.reads) respondToRead(core, read, -1);
 }
 
-/** Tells the reader that its read may be served once `index` is applied, or that it cannot be confirmed here (-1). */
+/** Tells the requester that its read can be served once `index` is applied, or, with -1, that the read is rejected. */
 export function respondToRead(core: Core, read: PendingRead, index: number): void {
   if (read.from !== core.id) {
     send(core, { kind: 'readIndexReply', from: core.id, to: read.from, term: core.term, id: read.id, index });

@@ -5,7 +5,7 @@ import { checkLevel, NEWER } from '../../base/versions.ts';
 import type { Entry, EntryKind } from './types.ts';
 
 /**
- * The one encoding of a log entry, on disk and on the wire (little-endian):
+ * The encoding of a log entry, identical on disk and on the wire (little-endian):
  *
  * ```
  *  0  u64 term
@@ -13,26 +13,23 @@ import type { Entry, EntryKind } from './types.ts';
  * 16  u8  kind      1 noop, 2 data, 3 configuration, 4 level
  * 17  u8  × 3       zero
  * 20  u32 length    of the payload
- * 24  u32 digest    of the entry before, see `digestOf`; 0 if it is not known
- * 28  payload       of a level entry: u64 level
+ * 24  u32 digest    of the previous entry (see `digestOf`); 0 if unknown
+ * 28  payload       for a level entry: u64 cluster level
  * ```
  *
- * The digest chains the entries (docs/why/raft.md, "Each entry names the digest of the one before"): if two logs hold
- * the same entry, they hold the same entries before it.
+ * The digests form a hash chain (docs/why/raft.md, "Each entry names the digest of the one before"): two logs that
+ * contain the same entry also contain the same earlier entries.
  *
- * A proposer leaves the first `ENTRY_HEADER_BYTES` of its buffer free; the leader fills them in place.
+ * A proposer leaves the first `ENTRY_HEADER_BYTES` of its buffer free, and the leader fills in the header in place.
  */
 export const ENTRY_HEADER_BYTES = 28;
-/** The digest of an entry that is not known. Equals no other digest, so it is never compared. */
+/** Marks an unknown digest. Comparisons that involve it are skipped. */
 export const NO_DIGEST = 0;
 
 const KIND_CODES: Record<EntryKind, number> = { noop: 1, data: 2, configuration: 3, level: 4 };
 const KINDS: readonly (EntryKind | undefined)[] = [undefined, 'noop', 'data', 'configuration', 'level'];
 
-/**
- * Turns a proposer's buffer into an entry by filling in the header
- * that it left free. `digestBefore` is that of the entry before.
- */
+/** Turns a proposer's buffer into an entry by filling in its header. `digestBefore` is the previous entry's digest. */
 export function sealEntry(
   bytes: Buffer,
   kind: EntryKind,
@@ -49,36 +46,34 @@ export function sealEntry(
 }
 
 /**
- * The digest of the log up to this entry: the CRC-32 of the entry, which contains the digest of the entry before. It
- * finds accidents; it is no protection against an attacker. One digest in 2^32 is `NO_DIGEST` and so is not compared.
+ * The digest of the log through this entry: the CRC-32 of the entry, which includes the previous digest. It detects
+ * accidental corruption, not tampering. One digest in 2^32 happens to equal `NO_DIGEST` and is not compared.
  */
 export function digestOf({ bytes }: Entry): number {
   return checksumOfFinal(bytes);
 }
 
-/** The digest that the entry before this one has in the log of the leader that made this one. */
+/** The previous entry's digest, as recorded by the leader that created this entry. */
 export function digestBefore({ bytes }: Entry): number {
   return bytes.readUInt32LE(24);
 }
 
-/** The bytes of a level entry, with room for its header. */
+/** Builds the buffer for an entry that raises the cluster level (feature version), leaving space for the header. */
 export function levelPayload(level: number): Buffer {
   const bytes = Buffer.alloc(ENTRY_HEADER_BYTES + 8);
   writeUint64(bytes, level, ENTRY_HEADER_BYTES);
   return bytes;
 }
 
-/** What a level entry says. */
+/** The cluster level (feature version) stored in a level entry. */
 export function levelIn({ bytes }: Entry): number {
   return readUint64(bytes, ENTRY_HEADER_BYTES);
 }
 
 /**
- * Reads the entry that starts at `offset`, from a peer or from the disk. The entry keeps a view of `buffer`, not a
- * copy.
- * @throws RaftkvError MESSAGE_INVALID if the bytes are no entry;
- * FORMAT_UNSUPPORTED if only a newer program can apply it, or what is
- *   behind it
+ * Decodes the entry at `offset`, received from a peer or read from disk. The entry is a view of `buffer`, not a copy.
+ * @throws RaftkvError MESSAGE_INVALID if the bytes are not a valid entry, or FORMAT_UNSUPPORTED if this entry or later
+ *   ones require a newer version of raftkv.
  */
 export function readEntry(buffer: Buffer, offset: number): Entry {
   if (offset + ENTRY_HEADER_BYTES > buffer.length) throw invalid('is truncated', offset);
@@ -92,7 +87,7 @@ export function readEntry(buffer: Buffer, offset: number): Entry {
   }
   const entry = { term, index, kind, bytes: buffer.subarray(offset, end) };
   if (kind === 'level') {
-    if (entry.bytes.length !== ENTRY_HEADER_BYTES + 8) throw invalid('has no level', offset);
+    if (entry.bytes.length !== ENTRY_HEADER_BYTES + 8) throw invalid('is a level entry of the wrong length', offset);
     checkLevel(levelIn(entry), 'the log');
   }
   return entry;
@@ -103,7 +98,7 @@ function kindOf(code: number): EntryKind {
   if (kind !== undefined) return kind;
   throw new RaftkvError(
     'FORMAT_UNSUPPORTED',
-    `the log has an entry of kind ${code}, which this program does not know`,
+    `the log has an entry of kind ${code}, which this version of raftkv does not support`,
     NEWER,
   );
 }

@@ -3,29 +3,29 @@ import { digestBefore, digestOf, NO_DIGEST } from './entry.ts';
 import { Queue } from './queue.ts';
 import type { Entry } from './types.ts';
 
-/** A run of neighbouring entries of one term, from `fromIndex` to where the next run begins. */
+/** Consecutive entries with the same term, from `fromIndex` to the start of the next run. */
 interface TermRun {
   readonly fromIndex: number;
   readonly term: number;
 }
 
 export interface LogStart {
-  /** Where the log begins: the last entry that a snapshot replaced, or 0 and 0. */
+  /** The index and term of the last compacted entry, after which the log starts; both 0 if nothing is compacted. */
   readonly snapshotIndex: number;
   readonly snapshotTerm: number;
-  /** Its digest, if it is known. */
+  /** The digest of the last compacted entry, if known. */
   readonly snapshotDigest?: number;
-  /** Beyond this, the oldest entries leave memory once they are on disk, from where they can be read back. */
+  /** The cache size above which the oldest persisted entries are evicted from memory. */
   readonly cacheBytesMax: number;
 }
 
-/** What one cached entry costs beyond its bytes: the objects that hold it. */
+/** The memory overhead of the objects that hold one cached entry. */
 const ENTRY_OVERHEAD_BYTES = 160;
 
 /**
- * Entries that are not known to be needed stay in memory up to this size. After a change of leader, a follower may lack
- * what was written in the last few ms; this is more than 50 ms of full load. If more stays, it outlives the young
- * generation of V8's heap, and with 32 MiB there were twice as many full garbage collections.
+ * How much the cache keeps of entries that no follower currently needs. After a leader change, a follower may lack the
+ * last few milliseconds of writes, which this covers even at full load. Keeping more would let entries outlive V8's
+ * young generation and cause more full garbage collections.
  */
 const UNNEEDED_BYTES_MAX = 1024 * 1024;
 
@@ -35,38 +35,38 @@ export function entryCost(bytes: Buffer): number {
 }
 
 /**
- * The log as one node holds it: the term of every entry, and the newest entries themselves.
+ * One node's in-memory view of the log: the term of every entry, and a cache of the most recent entries.
  *
  *     snapshotIndex ≤ appliedIndex ≤ commitIndex ≤ lastIndex
  *     snapshotIndex ≤ persistedIndex ≤ lastIndex
- *     snapshotIndex < cacheFrom ≤ persistedIndex + 1      what has left memory is on disk
+ *     snapshotIndex < cacheFrom ≤ persistedIndex + 1      evicted entries are on disk
  *
- * `commitIndex` may exceed `persistedIndex`: the followers can commit an entry that this node's slower disk does not
- * hold yet (§10.2.1). It is applied from memory then, which is why entries leave memory only once they are on disk.
+ * `commitIndex` can exceed `persistedIndex`, because followers can commit an entry before this node has persisted it
+ * (§10.2.1). The entry is then applied from memory, so entries are evicted only after they are persisted.
  *
- * Terms are kept as runs: a log of millions of entries has a handful, so they never leave memory.
+ * Terms are run-length encoded. Even millions of entries need only a few runs, so terms are never evicted.
  */
 export class RaftLog {
-  /** Where the log begins: the last entry that is no longer in it, compacted away or replaced by a snapshot. */
+  /** The index of the last entry that was compacted or replaced by a snapshot. The log starts after it. */
   snapshotIndex: number;
-  /** Its term, still known, so that what follows it can be matched. */
+  /** The term of the entry at `snapshotIndex`, kept for the AppendEntries consistency check. */
   snapshotTerm: number;
   readonly cacheBytesMax: number;
   lastIndex: number;
-  /** The paper's commitIndex: known to be committed. Never goes back (§3.6.2); may be above `persistedIndex`. */
+  /** The paper's commitIndex. Never decreases (§3.6.2), and can exceed `persistedIndex`. */
   commitIndex: number;
-  /** The paper's lastApplied. The caller applies entries, and reports how far with the input `applied`. */
+  /** The paper's lastApplied. The caller applies entries and reports its progress with the `applied` input. */
   appliedIndex: number;
-  /** On this node's own disk. Raised by `persistedTo`; goes back only with a truncation. */
+  /** The last index that is durable on this node. Advanced by `persistedTo`; decreases only on truncation. */
   persistedIndex: number;
-  /** The memory of all entries behind `persistedIndex`, in bytes. They can't leave memory yet. */
+  /** The memory used by entries after `persistedIndex`, which cannot be evicted yet. */
   unpersistedBytes = 0;
 
   readonly #runs: TermRun[] = [];
   #cache = new Queue<Entry>();
   #cacheFrom: number;
   #cacheBytes = 0;
-  /** The digest of the last entry, if that is not in memory. */
+  /** The last entry's digest, used when that entry is not in the cache. */
   #lastDigest: number;
 
   constructor(start: LogStart) {
@@ -90,7 +90,7 @@ export class RaftLog {
     return this.#cacheFrom;
   }
 
-  /** The term of the entry at `index`; -1 if this log has none, or no longer knows it. */
+  /** The term of the entry at `index`; -1 if the index is past the end of the log or before `snapshotIndex`. */
   termAt(index: number): number {
     if (index > this.lastIndex || index < this.snapshotIndex) return -1;
     if (index === this.snapshotIndex) return this.snapshotTerm;
@@ -102,8 +102,8 @@ export class RaftLog {
   }
 
   /**
-   * The digest of the entry at `index` (see `digestOf`); `NO_DIGEST` if it has left memory with the entry behind it.
-   * That of the last entry is computed; the others stand in the entries behind them.
+   * The digest of the entry at `index` (see `digestOf`), read from the next entry's header or, for the last entry,
+   * computed. Returns `NO_DIGEST` if both the entry and its successor have been evicted.
    */
   digestAt(index: number): number {
     const next = this.cached(index + 1);
@@ -128,13 +128,16 @@ export class RaftLog {
   }
 
   /**
-   * Removes the entry at `index` and all behind it: a follower does that when it meets a conflict with its leader.
-   * Entries of a deposed leader that no majority held disappear this way.
-   * @throws RaftkvError INVARIANT_BROKEN for a committed entry.
+   * Removes the entry at `index` and all later entries. A follower does this when they conflict with the leader's log,
+   * which is how a deposed leader's uncommitted entries disappear.
+   * @throws RaftkvError INVARIANT_BROKEN if the entry is committed.
    */
   truncateFrom(index: number): void {
     if (index <= this.commitIndex) {
-      throw new RaftkvError('INVARIANT_BROKEN', `truncation at ${index} of a log committed up to ${this.commitIndex}`);
+      throw new RaftkvError(
+        'INVARIANT_BROKEN',
+        `cannot truncate at ${index}: the log is committed up to ${this.commitIndex}`,
+      );
     }
     this.#lastDigest = this.digestAt(index - 1);
     while ((this.#runs.at(-1)?.fromIndex ?? 0) >= index) this.#runs.pop();
@@ -150,15 +153,15 @@ export class RaftLog {
   }
 
   /**
-   * Lets the log begin after `index`: what is at or below it is in a snapshot. Does nothing if it begins there or later
-   * already; never beyond what is applied and on disk.
+   * Discards the entries up to `index`, which a snapshot covers. They must be applied and persisted. Does nothing if
+   * they are already compacted.
    */
   compactTo(index: number): void {
     if (index <= this.snapshotIndex) return;
     if (index > this.appliedIndex || index > this.persistedIndex) {
       throw new RaftkvError(
         'INVARIANT_BROKEN',
-        `compaction to ${index} of a log applied up to ${this.appliedIndex} and on disk up to ${this.persistedIndex}`,
+        `cannot compact to ${index}: the log is applied up to ${this.appliedIndex} and on disk up to ${this.persistedIndex}`,
       );
     }
     const term = this.termAt(index);
@@ -170,10 +173,13 @@ export class RaftLog {
     while (this.#cacheFrom <= index) this.#evictOldest();
   }
 
-  /** Drops everything: the log is empty and begins after the entry that a snapshot stands for. */
+  /** Discards the whole log, and restarts it after the last entry of a snapshot. */
   restore(index: number, term: number, digest: number): void {
     if (index <= this.commitIndex) {
-      throw new RaftkvError('INVARIANT_BROKEN', `restore to ${index} of a log committed up to ${this.commitIndex}`);
+      throw new RaftkvError(
+        'INVARIANT_BROKEN',
+        `cannot restore to ${index}: the log is committed up to ${this.commitIndex}`,
+      );
     }
     this.#runs.length = 0;
     this.#cache = new Queue();
@@ -194,7 +200,7 @@ export class RaftLog {
     return this.#cache.at(index - this.#cacheFrom);
   }
 
-  /** Cached entries from `from` on: at least one if there is any, then as many as fit into `bytesMax`. */
+  /** Returns cached entries starting at index `from`, up to `bytesMax` in total, but at least one if any is cached. */
   slice(from: number, bytesMax: number): Entry[] {
     const entries: Entry[] = [];
     let bytes = 0;
@@ -209,7 +215,8 @@ export class RaftLog {
   }
 
   /**
-   * The disk holds the log up to `index`. The oldest entries that it holds leave memory while that is over its limit.
+   * Marks the log as persisted up to `index`, and evicts the oldest persisted entries while the cache is over its
+   * limit.
    */
   persistedTo(index: number): void {
     while (this.persistedIndex < index) {
@@ -219,10 +226,7 @@ export class RaftLog {
     while (this.#cacheBytes > this.cacheBytesMax && this.#cacheFrom <= this.persistedIndex) this.#evictOldest();
   }
 
-  /**
-   * All followers that can be reached hold the log up to `index`. What
-   * is also on this disk and applied is not needed in memory.
-   */
+  /** Shrinks the cache by evicting persisted and applied entries up to `index`, which all connected followers have. */
   heldByFollowersTo(index: number): void {
     const unneeded = Math.min(index, this.persistedIndex, this.appliedIndex);
     while (this.#cacheBytes > UNNEEDED_BYTES_MAX && this.#cacheFrom <= unneeded) this.#evictOldest();
@@ -236,20 +240,21 @@ export class RaftLog {
   }
 
   /**
-   * Whether a log that ends with these is at least as complete as this one (§3.6.1). The later term wins, however short
-   * the log: 5@3 beats 9@2, since the leader of term 3 had everything that was committed before, and overwrote 6 to 9.
+   * Whether a log with the given last index and term is at least as up to date as this one (§3.6.1). The later term
+   * wins regardless of length: 5@3 beats 9@2, because the leader of term 3 had every committed entry and did not keep 6
+   * to 9.
    */
   isUpToDate(lastIndex: number, lastTerm: number): boolean {
     return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.lastIndex);
   }
 
   /**
-   * The largest index not above `index` whose term is not above `term`: where this log and one that has `term` at
-   * `index` may still agree. The paper decrements nextIndex by one; this skips a whole term at a time (§3.5). May be
-   * below `snapshotIndex`, where terms are no longer known: then this log cannot tell where they agree.
+   * The highest index at or below `index` whose term is at most `term`: the last position at which this log can match a
+   * log that has `term` at `index`. The paper decrements nextIndex by one; this skips a whole term at a time (§3.5). A
+   * result below `snapshotIndex` means that any match is in the compacted part of the log.
    *
-   * A log of terms 1 1 1 4 4 and one that has term 3 at index 5 can't
-   * agree at 5 or 4, where this one has term 4. They may agree at 3.
+   * For example, if this log has terms 1 1 1 4 4 and the other has term 3 at index 5, they cannot match at 5 or 4, but
+   * may match at 3.
    */
   lastPossibleMatch(index: number, term: number): number {
     let candidate = Math.min(index, this.lastIndex);
@@ -259,7 +264,7 @@ export class RaftLog {
       if (run.term <= term) return candidate;
       candidate = run.fromIndex - 1;
     }
-    // Only the entry at which the log begins is left. If its term is too high, the logs can agree below it at best.
+    // Only the last compacted entry is left. If its term is too high, any match must be before it.
     const isTooHigh = candidate === this.snapshotIndex && candidate > 0 && this.snapshotTerm > term;
     return isTooHigh ? candidate - 1 : candidate;
   }

@@ -1,47 +1,46 @@
 import { CatchUp } from './catch-up.ts';
 
 /**
- * What the leader knows of one follower's log, and how much it may send to it: the paper's nextIndex and matchIndex
- * with three states around them.
+ * The leader's view of one follower: the paper's nextIndex and matchIndex, plus flow control. It has three states:
  *
- *   probe     ── an append was acknowledged ──────────────────▶ replicate
- *   probe     ── it needs what is no longer in the log ───────▶ snapshot
- *   replicate ── an append was refused, or the link was lost ─▶ probe
- *   replicate ── it needs what is no longer in the log ───────▶ snapshot
- *   snapshot  ── it acknowledges as far as the log begins ────▶ replicate
- *   snapshot  ── the link was lost, or the transfer stalled ──▶ probe
+ *   probe     ── an append is acknowledged ───────────────────────▶ replicate
+ *   probe     ── the follower needs compacted entries ────────────▶ snapshot
+ *   replicate ── an append is rejected, or the connection is lost ▶ probe
+ *   replicate ── the follower needs compacted entries ────────────▶ snapshot
+ *   snapshot  ── the follower reaches the start of the log ───────▶ replicate
+ *   snapshot  ── the connection is lost, or the transfer stalls ──▶ probe
  *
- * In `probe` one append at a time looks for the place where the logs agree. In `replicate` appends are sent ahead of
- * their acknowledgements (§10.2.2), bounded in number and bytes. In `snapshot` (§5) nothing is sent but heartbeats and
- * the offer of that snapshot. Only the methods of this class change the state.
+ * In `probe`, the leader sends one append at a time to find where the logs match. In `replicate`, it pipelines appends
+ * (§10.2.2), up to a limit on messages and bytes. In `snapshot` (§5), it sends only heartbeats and snapshot offers.
+ * Only the methods of this class change the state.
  */
 export class Progress {
-  /** Known to be durable on the follower. Never goes back while the leader leads. */
+  /** The highest index known to be persisted on the follower. Never decreases during a leader's term. */
   matchIndex = 0;
-  /** The next entry to send. Invariant: `matchIndex < nextIndex`. */
+  /** The index of the next entry to send. Invariant: `matchIndex < nextIndex`. */
   nextIndex: number;
   state: 'probe' | 'replicate' | 'snapshot' = 'probe';
-  /** In `snapshot`: the last entry of the snapshot that the follower is to fetch. Otherwise 0. */
+  /** In the `snapshot` state, the last index of the offered snapshot; otherwise 0. */
   pendingSnapshot = 0;
-  /** False from when the link to the follower is lost until it is up again. */
+  /** False while the connection to the follower is down. */
   isConnected = true;
-  /** The newest heartbeat round that the follower has answered. */
+  /** The latest heartbeat round that the follower has acknowledged. */
   ackedRound = 0;
-  /** The leader's tick of the follower's last answer; -Infinity if it has not answered this leader. */
+  /** The tick of the follower's last response; -Infinity if it has never responded to this leader. */
   lastResponseAt = Number.NEGATIVE_INFINITY;
-  /** The directory whose log this object describes: the one that answered last, or before that the configured one. */
+  /** The id of the data directory that this object tracks: the last one to respond, or initially the configured one. */
   directoryId: number;
-  /** The directory that has the follower's rights by the leader's configuration. */
+  /** The follower's directory id according to the leader's configuration. */
   configuredDirectoryId: number;
-  /** The follower says that it has no rights. */
+  /** Whether the follower reports that it is ineligible to vote. */
   withoutRights = false;
-  /** The follower says that its disk is full. */
+  /** Whether the follower reports that its disk is full. */
   diskFull = false;
   readonly #catchUp = new CatchUp();
   readonly #inflights: Inflights;
-  /** Entries for this follower are being read back from disk; nothing is sent until they arrive. */
+  /** Whether entries for this follower are being read from disk. No appends are sent until the read completes. */
   readingBack = false;
-  /** In `probe`: an append is on its way. The next one waits for its answer, or for the answer to a heartbeat. */
+  /** In `probe`: whether an append is in flight. The next one waits for its response or a heartbeat response. */
   #probeSent = false;
 
   constructor(nextIndex: number, limits: FlowLimits, configuredDirectoryId: number) {
@@ -51,40 +50,42 @@ export class Progress {
     this.configuredDirectoryId = configuredDirectoryId;
   }
 
-  /** Whether the follower's answers count towards a quorum if it is a voter (see `rights.ts`). */
+  /**
+   * Whether the follower is eligible, so that its responses count toward a quorum if it is a voter (`eligibility.ts`).
+   */
   get hasRights(): boolean {
     return !this.withoutRights && this.directoryId === this.configuredDirectoryId;
   }
 
-  /** Whether the follower answered within the last `ticks`. */
+  /** Whether the follower has responded within the last `ticks` ticks. */
   hasRespondedWithin(ticks: number, now: number): boolean {
     return now - this.lastResponseAt <= ticks;
   }
 
-  /** The leader must keep its log behind this entry for the follower; Infinity if it need not keep any. */
+  /** The index after which the leader must not compact the log, for this follower's sake; Infinity if unrestricted. */
   get keepsLogFrom(): number {
     if (this.state === 'snapshot') return this.pendingSnapshot;
     return this.#catchUp.retainsLog ? this.matchIndex : Number.POSITIVE_INFINITY;
   }
 
-  /** Whether a learner has caught up so well that it can be promoted (§4.2.1). */
+  /** Whether the follower has caught up enough to be promoted from learner to voter (§4.2.1). */
   get isCaughtUp(): boolean {
     return this.isConnected && this.hasRights && this.state === 'replicate' && this.#catchUp.isCaughtUp;
   }
 
-  /** Bytes of entries that were sent and are not known to be on the follower's disk. */
+  /** The bytes of entries that were sent but not yet acknowledged. */
   get inflightBytes(): number {
     return this.#inflights.bytes;
   }
 
-  /** Whether an append may be sent now. */
+  /** Whether flow control allows sending another append. */
   get canSend(): boolean {
     if (this.readingBack) return false;
     if (this.state === 'replicate') return !this.#inflights.isFull;
     return this.state === 'probe' && !this.#probeSent;
   }
 
-  /** An append with entries up to `lastIndex` was sent; with none, `lastIndex` is `nextIndex - 1`. */
+  /** Records a sent append whose entries end at `lastIndex`. For an empty append, `lastIndex` is `nextIndex - 1`. */
   recordSent(lastIndex: number, bytes: number): void {
     if (this.state === 'probe') {
       this.#probeSent = true;
@@ -96,15 +97,16 @@ export class Progress {
   }
 
   /**
-   * The follower holds everything up to `index`; the log begins after `logStart`. Returns whether that is news. An
-   * acknowledgement may be late, and is none then: `matchIndex` never goes back, because entries were committed by it.
+   * Records that the follower has all entries up to `index`, and returns whether `matchIndex` advanced. A delayed
+   * acknowledgment never lowers `matchIndex`, because commits were based on it. The leader's log starts after
+   * `logStart`.
    */
   acknowledged(index: number, logStart: number): boolean {
     this.#inflights.freeUpTo(index);
     const hasAdvanced = index > this.matchIndex;
     if (hasAdvanced) this.matchIndex = index;
     if (this.nextIndex <= index) this.nextIndex = index + 1;
-    // The follower holds the snapshot, or reached the start of the log in another way: it needs no snapshot any more.
+    // The probe succeeded, or the follower has reached the start of the log and no longer needs a snapshot.
     if (this.state === 'probe' || (this.state === 'snapshot' && index >= logStart)) {
       this.state = 'replicate';
       this.nextIndex = this.matchIndex + 1;
@@ -114,7 +116,7 @@ export class Progress {
     return hasAdvanced;
   }
 
-  /** The follower needs what is no longer in the log: from now on it is offered the snapshot up to `index`. */
+  /** Switches to the `snapshot` state, in which the follower is offered the snapshot that ends at `index`. */
   needsSnapshot(index: number, now: number): void {
     this.#probeFrom(index + 1);
     this.state = 'snapshot';
@@ -123,10 +125,10 @@ export class Progress {
   }
 
   /**
-   * The follower refused an append after `refusedIndex` and may agree up to `possibleMatch`. Returns false if the
-   * refusal is an old one that no longer says anything: it must not move `nextIndex` back. That is so if the follower
-   * has acknowledged the entry since; in `probe`, if the refusal answers an earlier probe than the one under way; and
-   * in `replicate`, if it is about an append that was sent before the follower was last probed, further on than now.
+   * Records that the follower rejected an append with `prevIndex` equal to `rejectedIndex`, and may match up to
+   * `possibleMatch`. Returns false, leaving `nextIndex` unchanged, if the rejection is stale: the follower has since
+   * acknowledged that entry, or the rejection is for an earlier probe, or (in `replicate`) it is for an append that was
+   * sent before `nextIndex` was last moved back.
    */
   recordRejection(rejectedIndex: number, possibleMatch: number): boolean {
     if (this.state === 'snapshot') return false;
@@ -137,39 +139,37 @@ export class Progress {
     return true;
   }
 
-  /** What was in flight is lost. The follower is probed again once the link is up; until then nothing is sent. */
+  /** Records a lost connection. In-flight appends are forgotten, and no more are sent until the follower reconnects. */
   recordDisconnect(logStart: number): void {
     this.isConnected = false;
     this.probeAgain(logStart);
     this.#probeSent = true;
   }
 
-  /** Whatever was sent before the link broke may be lost, so the follower is probed again. */
+  /** Records a new connection. Earlier messages may have been lost, so the follower is probed again. */
   recordConnect(logStart: number): void {
     this.isConnected = true;
     this.probeAgain(logStart);
   }
 
   /**
-   * Probes from what is certain, `matchIndex`. If the log no longer reaches back so far, it probes from where the log
-   * begins: a follower that has acknowledged little to this leader may still hold much.
+   * Restarts probing from `matchIndex`, or from the start of the log if that is later. A follower that has acknowledged
+   * little to this leader may still have most of the log, so it is probed before being offered a snapshot.
    */
   probeAgain(logStart: number): void {
     this.#catchUp.reset();
     this.#probeFrom(Math.max(this.matchIndex, logStart) + 1);
   }
 
-  /**
-   * To be called with each periodic heartbeat: measures how the follower keeps up with a log that ends at `lastIndex`.
-   */
+  /** Measures whether the follower keeps up with a log that ends at `lastIndex`. Call on each periodic heartbeat. */
   tickCatchUp(now: number, lastIndex: number, electionTimeoutTicks: number): void {
-    // The transfer of the snapshot counts as a phase of its own; the first phase of the log begins when it is over.
+    // The snapshot transfer is timed as a separate phase; the first log phase starts when it finishes.
     if (this.state === 'snapshot') return;
     if (this.state === 'probe' && !this.#catchUp.retainsLog) this.#catchUp.reset();
     else this.#catchUp.tick(now, this.matchIndex, lastIndex, electionTimeoutTicks);
   }
 
-  /** A heartbeat was answered, so the link works: a probe whose answer was lost may be sent again. */
+  /** A heartbeat response shows that the connection works, so allow another probe in case the last one was lost. */
   recordHeartbeatReply(): void {
     this.#probeSent = false;
   }
@@ -185,22 +185,21 @@ export class Progress {
 }
 
 export interface FlowLimits {
-  /** Appends in flight to one follower. Bounds what has to be sent again after a lost link. */
+  /** The maximum number of unacknowledged appends per follower. Bounds what must be resent after a lost connection. */
   readonly inflightMessagesMax: number;
   /**
-   * Bytes of entries in flight to one follower. Bounds what the link must buffer, and what waits for the follower's
-   * disk. The leader lets as much wait for its own disk (see `proposalRoomBytes`).
+   * The maximum unacknowledged entry bytes per follower. Bounds connection buffers and the follower's disk backlog. The
+   * leader's own disk backlog has the same limit (see `proposalCapacityBytes`).
    */
   readonly inflightBytesMax: number;
 }
 
 /**
- * Flow control: the appends that were sent to one follower and are not acknowledged yet (§10.2.2, pipelining). Etcd's
- * raft has the same object under the same name.
+ * The window of unacknowledged appends to one follower, for flow control (§10.2.2). Named after etcd/raft's equivalent.
  */
 export class Inflights {
   readonly #limits: FlowLimits;
-  /** The last index of each append, and the bytes of its entries; oldest first. */
+  /** The last index and the size in bytes of each in-flight append, oldest first. */
   readonly #indexes: number[] = [];
   readonly #sizes: number[] = [];
   #bytes = 0;
@@ -214,7 +213,7 @@ export class Inflights {
     return this.#bytes;
   }
 
-  /** Whether no further append may be sent before one is acknowledged. */
+  /** Whether the window is full, so that the next append must wait for an acknowledgment. */
   get isFull(): boolean {
     return this.#indexes.length >= this.#limits.inflightMessagesMax || this.#bytes >= this.#limits.inflightBytesMax;
   }
@@ -226,8 +225,7 @@ export class Inflights {
   }
 
   /**
-   * The follower acknowledged everything up to `index`. That settles all earlier appends too, even if their own answers
-   * were lost: a log has no gaps.
+   * Frees all appends up to `index`. Acknowledgments are cumulative, so this covers appends whose responses were lost.
    */
   freeUpTo(index: number): void {
     let freed = 0;
@@ -240,7 +238,7 @@ export class Inflights {
     this.#sizes.splice(0, freed);
   }
 
-  /** What was in flight is lost, or no longer matters. */
+  /** Forgets all in-flight appends. */
   clear(): void {
     this.#indexes.length = 0;
     this.#sizes.length = 0;

@@ -1,9 +1,9 @@
 /**
- * First in, first out, with a look at each item. It is a ring, which grows but never shrinks. In an array, `shift`
- * would move all items, and those that pass through would stay in memory (docs/why/speed.md, "Entries die young").
+ * A FIFO queue with random access, backed by a ring buffer that grows but never shrinks. With a plain array, `shift`
+ * would move every item, and removed items would stay in memory longer (docs/why/speed.md, "Entries die young").
  */
 export class Queue<T> {
-  /** Its length is a power of two. */
+  /** The ring buffer, whose length is always a power of two. */
   #ring: (T | undefined)[] = [undefined];
   #first = 0;
   #length = 0;

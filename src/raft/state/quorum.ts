@@ -1,20 +1,20 @@
 import type { NodeId } from './types.ts';
 
 /**
- * What a majority has decided: how far the log is committed, and how an election stands. The joint forms ask for a
- * majority of each of two groups of voters (joint consensus, §4.3). No id may stand twice in one group.
+ * Majority calculations for the commit index and for elections. The joint variants require a majority of each of two
+ * voter sets (joint consensus, §4.3). Ids within a set must be unique.
  *
- * An empty group agrees with everything, so that a joint quorum with an empty half is the other half alone.
+ * An empty set agrees with everything, so a joint quorum with one empty half behaves like the other half alone.
  */
 
 export type VoteResult = 'won' | 'lost' | 'pending';
 
-/** Reused by every call: the scan runs for each acknowledgement. Holds match indexes, largest first. */
+/** A scratch array of match indexes in descending order, reused to avoid allocating on every acknowledgment. */
 const descending: number[] = [];
 
 /**
- * The largest index that a majority of `voters` holds; `Infinity` for no voters. `matchIndexOf` gives 0 for a voter
- * of which nothing is known. Of five voters that hold 9, 7, 7, 4 and 0, three hold 7 or more: 7 is the answer.
+ * The highest index that a majority of `voters` has; `Infinity` if there are no voters. `matchIndexOf` returns 0 for a
+ * voter whose log is unknown. For match indexes 9, 7, 7, 4 and 0, the result is 7.
  */
 export function committedIndex(voters: readonly NodeId[], matchIndexOf: (id: NodeId) => number): number {
   if (voters.length === 0) return Number.POSITIVE_INFINITY;
@@ -33,8 +33,8 @@ export function committedIndex(voters: readonly NodeId[], matchIndexOf: (id: Nod
 }
 
 /**
- * The largest index that is committed by both groups. If most of the new voters hold entry 9 but most of the old ones
- * end at 5, only 5 is committed: a leader that the old voters elect may lack 6 to 9.
+ * The highest index that a majority of both voter sets has. If most new voters have entry 9 but most old voters stop at
+ * 5, only 5 is committed, because a leader elected by the old voters may lack 6 to 9.
  */
 export function jointCommittedIndex(
   voters: readonly NodeId[],
@@ -44,10 +44,7 @@ export function jointCommittedIndex(
   return Math.min(committedIndex(voters, matchIndexOf), committedIndex(votersOutgoing, matchIndexOf));
 }
 
-/**
- * How an election stands: `votes` holds the replies so far, true for a
- * vote granted; ids that are no voters do not count.
- */
+/** The state of an election, given the responses so far (true means granted). Responses from non-voters are ignored. */
 export function voteResult(voters: readonly NodeId[], votes: ReadonlyMap<NodeId, boolean>): VoteResult {
   if (voters.length === 0) return 'won';
   let granted = 0;
@@ -63,8 +60,8 @@ export function voteResult(voters: readonly NodeId[], votes: ReadonlyMap<NodeId,
 }
 
 /**
- * Won once both groups are won; lost as soon as one is. Otherwise two leaders could be elected in one term, one by the
- * old voters and one by the new.
+ * A joint election is won when both voter sets are won, and lost when either is lost. Otherwise the old and the new
+ * voters could each elect a leader in the same term.
  */
 export function jointVoteResult(
   voters: readonly NodeId[],
@@ -77,7 +74,7 @@ export function jointVoteResult(
   return result === 'won' && outgoing === 'won' ? 'won' : 'pending';
 }
 
-/** More than half: two majorities of one group always share a member, which is what all of Raft's safety rests on. */
+/** More than half. Any two majorities of the same set overlap, which is the basis of Raft's safety. */
 function majorityOf(count: number): number {
   return Math.floor(count / 2) + 1;
 }

@@ -1,22 +1,22 @@
 /**
- * The language of the Raft core: what goes in, what comes out, and what travels between cores. All of it is plain
- * data in closed unions, so that a run can be recorded, replayed and compared.
+ * The Raft core's inputs, effects and messages. All are plain data in closed unions, so that a run can be recorded,
+ * replayed and compared.
  */
 
-/** A node's number in the cluster; positive. */
+/** A node's id within the cluster: a positive integer. */
 export type NodeId = number;
-/** No node: no vote given, no leader known. */
+/** The id that means no vote was cast, or no leader is known. */
 export const NO_NODE: NodeId = 0;
 
-/** What must be on disk before anything that depends on it is said (dissertation §3.8). */
+/** The state that must be persisted before sending any message that depends on it (dissertation §3.8). */
 export interface HardState {
   readonly term: number;
   readonly vote: NodeId;
-  /** A hint: entries up to here were committed when this was written. Lets a restart apply them without waiting. */
+  /** A lower bound on the commit index, which lets a restarted node apply entries without waiting for a leader. */
   readonly commitIndex: number;
 }
 
-/** Where a node listens. The core only carries it: configurations travel through the log, addresses with them. */
+/** A node's host and ports. The core does not use them; it only replicates them as part of the configuration. */
 export interface NodeAddress {
   readonly host: string;
   readonly clientPort: number;
@@ -25,55 +25,55 @@ export interface NodeAddress {
 }
 
 /**
- * Which history this is: 128 random bits, drawn when a cluster is bootstrapped, restored or recovered by force, as 32
- * hexadecimal digits. Empty if none is known yet. Nodes with different cluster ids exchange no messages.
+ * Identifies a cluster: 128 random bits as 32 hex digits, generated on bootstrap, restore or forced recovery. Empty if
+ * not known yet. Nodes with different cluster ids do not exchange messages.
  */
 export type ClusterId = string;
 
 export const NO_CLUSTER: ClusterId = '';
 
-/** What a configuration says of one member besides its role. */
+/** The information that a configuration stores about a member, other than its role. */
 export interface MemberDetail {
   readonly id: NodeId;
-  /** Null if only `cluster.json` knows it. */
+  /** The member's address; null if it is only in `cluster.json`. */
   readonly address: NodeAddress | null;
   /**
-   * The data directory that has this member's rights, as in Kafka's KRaft: a random number that the directory drew when
-   * it was made or damaged. Rights belong to a directory, not to a node id: a directory that may have forgotten votes
-   * or acknowledgements has another id, and starts as a learner.
+   * The id of the data directory that is eligible to vote for this member, as in Kafka's KRaft. A directory generates a
+   * random id when it is created or found corrupt. A directory that may have lost votes or acknowledged entries
+   * therefore has a different id, and starts as a learner.
    */
   readonly directoryId: number;
-  /** A learner that the leader promotes by itself once it has caught up. */
+  /** Whether the leader automatically promotes this learner once it has caught up. */
   readonly joins: boolean;
-  /** The voter that leaves when this one is promoted; 0 for none. */
+  /** The voter to remove when this learner is promoted; 0 for none. */
   readonly replaces: NodeId;
 }
 
 /**
- * Who decides. A majority of `voters`, and while a change of members runs also one of `votersOutgoing`
- * (joint consensus, §4.3). Learners replicate but neither vote nor count. A configuration is in force from the moment
- * that its entry is in the log, committed or not (§4.1).
+ * The cluster's membership. Decisions need a majority of `voters` and, during a change, also of `votersOutgoing` (joint
+ * consensus, §4.3). Learners receive the log but do not count toward quorums. A configuration takes effect as soon as
+ * its entry is in the log, committed or not (§4.1).
  */
 export interface Configuration {
-  /** The same in all configurations of one history. */
+  /** The cluster's id, which membership changes never alter. */
   readonly clusterId: ClusterId;
   readonly voters: readonly NodeId[];
-  /** Empty exactly while no change of voters runs. */
+  /** In a joint configuration, the voters before the change; otherwise empty. */
   readonly votersOutgoing: readonly NodeId[];
   readonly learners: readonly NodeId[];
-  /** Outgoing voters that are learners once the joint configuration is left. */
+  /** Outgoing voters that become learners when the joint configuration ends. */
   readonly learnersNext: readonly NodeId[];
-  /** The leader leaves the joint configuration by itself once it is committed. */
+  /** Whether the leader automatically leaves this joint configuration once it is committed. */
   readonly autoLeave: boolean;
-  /** By id, ascending; every member has one. */
+  /** One record per member, sorted by id. */
   readonly details: readonly MemberDetail[];
-  /** Ids that were removed and not added again, newest last; so that they can be told. */
+  /** The ids of removed members, oldest first, kept so that those nodes can be notified if they reconnect. */
   readonly removed: readonly NodeId[];
 }
 
-/** One change of members, as an operator asks for it. */
+/** A membership change requested by an operator. */
 export type MemberChange =
-  /** As a learner; with `joins` it is promoted once it has caught up, and takes the place of `replaces` (0: none). */
+  /** Adds a learner. With `joins`, it is promoted once caught up, and replaces the voter `replaces` (0 for none). */
   | {
       readonly op: 'add';
       readonly id: NodeId;
@@ -82,45 +82,49 @@ export type MemberChange =
       readonly replaces: NodeId;
     }
   | { readonly op: 'remove'; readonly id: NodeId }
-  /** A learner that was added without `joins`. */
+  /** Promotes a learner that was added without `joins`. */
   | { readonly op: 'promote'; readonly id: NodeId }
-  /** The member is, or will be, reached at another address. Its data directory and its vote stay as they are. */
+  /** Changes a member's address, keeping its directory id and role. */
   | { readonly op: 'update'; readonly id: NodeId; readonly address: NodeAddress };
 
 export type MemberRefusal =
   | 'NOT_LEADER'
-  /** Nothing of this leader's term is committed yet (copycat 23); ask again in a moment. */
+  /**
+   * The leader has not committed an entry in its term yet (copycat 23), or is transferring leadership. Retry shortly.
+   */
   | 'LEADER_NOT_READY'
   | 'CHANGE_RUNNING'
   | 'MEMBER_UNKNOWN'
   | 'MEMBER_EXISTS'
   /** Another member has this host and one of these ports. */
   | 'ADDRESS_TAKEN'
-  /** What would be left has no quorum that is there. */
+  /** A quorum of the resulting configuration would not be reachable. */
   | 'WOULD_LOSE_QUORUM'
   /** The learner has not caught up. */
   | 'NOT_CAUGHT_UP'
   | 'TOO_MANY_MEMBERS';
 
-/** Why a `changeMembers` input has appended nothing. */
+/** The reason a `changeMembers` input was rejected. */
 export interface ChangeRefusal {
   readonly code: MemberRefusal;
-  /** For people. */
+  /** A human-readable explanation. */
   readonly text: string;
 }
 
 /**
- * The lifecycle status of a node's data directory. `uninitialized`: its data directory is empty, and it does not know
- * yet whether there is a cluster. `recovering`: it may have lost what it had promised, or is new; it neither votes nor
- * has rights until a committed configuration names its directory. `normal`: it has kept all it promised.
+ * The status of a node's data directory.
+ *
+ * - `uninitialized`: it is empty, and the node does not know yet whether a cluster exists.
+ * - `recovering`: it is new or may have lost data, and cannot vote until a committed configuration lists it.
+ * - `normal`: it has every vote and entry that the node has acknowledged.
  */
 export type LifecycleStatus = 'uninitialized' | 'recovering' | 'normal';
 
 export type EntryKind = 'noop' | 'data' | 'configuration' | 'level';
 
 /**
- * One log entry. `bytes` is its one encoding (see `entry.ts`), made once by the leader: the same bytes go to every
- * disk and over every link.
+ * A log entry. `bytes` is its encoding (see `entry.ts`), created once by the leader and then written to every disk and
+ * sent to every peer unchanged.
  */
 export interface Entry {
   readonly term: number;
@@ -130,60 +134,62 @@ export interface Entry {
 }
 
 /**
- * The messages between cores. To add one: its interface and place in `Message` here, its row in `messages.ts` (what an
- * older, a higher and the present term do), its handler, its bytes in the replica's `wire.ts`, and its text in
- * src/scenario/describe.ts. The compiler names each missing place but the decoder, which the test of `wire.ts` finds.
+ * The fields common to all Raft messages. A new message needs an interface and a member of `Message` here, a rule in
+ * `messages.ts`, a handler, an encoding in the replica's `wire.ts`, and a description in src/scenario/describe.ts. The
+ * compiler reports every omission except the decoder, which the test of `wire.ts` catches.
  */
 interface Envelope {
   readonly from: NodeId;
   readonly to: NodeId;
-  /** The sender's term; in a pre-vote and its grant, the term that would be campaigned for (§9.6). */
+  /** The sender's term. In a pre-vote request or grant, the proposed term instead (§9.6). */
   readonly term: number;
 }
 
 /**
- * In every answer that can count towards a quorum: for which directory the sender speaks. The answer counts only if the
- * receiver's configuration names that directory, because a sender may not know yet that its rights went to another one.
+ * Identifies the sender's data directory in every message that can count toward a quorum. The message counts only if
+ * the receiver's configuration lists that directory, because the sender may not know yet that it has been superseded.
  */
 export interface SenderStatus {
   readonly directoryId: number;
-  /** The sender knows that it has no rights: it is uninitialized or recovering, or another directory has them. */
+  /** Whether the sender knows that it is ineligible to vote: it is uninitialized, recovering or superseded. */
   readonly withoutRights: boolean;
 }
 
 /**
- * From a follower whose election timer ran out, to the other voters: would they vote for it in `term`? Receivers say so
- * and change nothing. Keeps a partitioned node from raising the term of a cluster that works (§9.6).
+ * Sent when a follower's election timer expires, to ask whether the other voters would vote for it in `term`. Receivers
+ * do not change their term or vote. This keeps a partitioned node from disrupting a healthy cluster (§9.6).
  */
 export interface PreVote extends Envelope {
   readonly kind: 'preVote';
   readonly lastIndex: number;
   readonly lastTerm: number;
 }
-/** The answer to a pre-vote. A quorum of grants makes the receiver campaign. */
+/** The response to a pre-vote. With grants from a quorum, the receiver starts a real election. */
 export interface PreVoteReply extends Envelope, SenderStatus {
   readonly kind: 'preVoteReply';
   readonly granted: boolean;
 }
 /**
- * The paper's RequestVote: from a candidate to the other voters, once its own term and vote are on its disk. A receiver
- * that hears a leader ignores it, unless that leader asked for the election.
+ * The paper's RequestVote, sent once the candidate has persisted its term and vote. A node with an active leader
+ * ignores it, except during a leadership transfer.
  */
 export interface Vote extends Envelope {
   readonly kind: 'vote';
   readonly lastIndex: number;
   readonly lastTerm: number;
-  /** The old leader asked for this election, so a voter does not protect it (§4.2.3). */
+  /** Whether this election is a leadership transfer, which overrides leader stickiness (§4.2.3). */
   readonly transfer: boolean;
 }
-/** Answers a vote request, once the vote is on the sender's disk. A quorum of grants makes the receiver the leader. */
+/**
+ * The RequestVote response, sent once the vote is persisted. With grants from a quorum, the receiver becomes leader.
+ */
 export interface VoteReply extends Envelope, SenderStatus {
   readonly kind: 'voteReply';
   readonly granted: boolean;
 }
 /**
- * The part of the paper's AppendEntries that carries entries; without entries it only asks whether the logs agree at
- * `prevIndex`. From the leader whenever it has entries for a follower. The receiver compares, writes, and answers.
+ * The part of the paper's AppendEntries that replicates entries. Without entries, it only checks whether the logs match
+ * at `prevIndex`.
  */
 export interface Append extends Envelope {
   readonly kind: 'append';
@@ -192,42 +198,42 @@ export interface Append extends Envelope {
   readonly commitIndex: number;
   readonly entries: readonly Entry[];
 }
-/** The answer to an append: an acknowledgement, once the entries are on the sender's disk, or a refusal. */
+/** The response to an append: a rejection, or an acknowledgment sent once the entries are persisted. */
 export interface AppendReply extends Envelope, SenderStatus {
   readonly kind: 'appendReply';
   readonly success: boolean;
-  /** On success: the last index that is verified and durable on the sender. On refusal: the `prevIndex` refused. */
+  /** On success, the last index that the sender has verified and persisted. On rejection, the rejected `prevIndex`. */
   readonly index: number;
-  /** On refusal: the last index at which the logs may agree, and the sender's term there (§3.5, conflict by term). */
+  /** On rejection, the last index at which the logs may match, and the sender's term at that index (§3.5). */
   readonly hintIndex: number;
   readonly hintTerm: number;
-  /** The sender's disk is full. */
+  /** Whether the sender's disk is full. */
   readonly diskFull: boolean;
 }
 /**
- * The part of the paper's AppendEntries that shows that the leader lives: from the leader to every follower, at each
- * interval and when reads need proof that it still leads. Answered at once, without the disk.
+ * The part of the paper's AppendEntries that asserts leadership. Sent to every follower periodically, and whenever
+ * reads need confirmation. The response does not wait for log writes.
  */
 export interface Heartbeat extends Envelope {
   readonly kind: 'heartbeat';
-  /** Never above what the receiver's directory `directoryId` is known to hold, so a stale tail is never committed. */
+  /** Capped at the match index of the receiver's directory `directoryId`, so that stale entries are never committed. */
   readonly commitIndex: number;
   readonly directoryId: number;
-  /** The round of this message. The answer proves that the receiver followed the leader after it began (§6.4). */
+  /** The heartbeat round. A response proves that the receiver still followed this leader after it started (§6.4). */
   readonly round: number;
-  /** No quorum of members has room on its disk: no node should accept writes from its clients. */
+  /** Whether no quorum has free disk space, in which case every node should reject writes. */
   readonly clusterFull: boolean;
 }
-/** The answer to a heartbeat. Counts for CheckQuorum and for the reads of its round. */
+/** The response to a heartbeat. It counts toward CheckQuorum and confirms the reads waiting for its round. */
 export interface HeartbeatReply extends Envelope, SenderStatus {
   readonly kind: 'heartbeatReply';
   readonly round: number;
   readonly diskFull: boolean;
 }
 /**
- * The part of the paper's AppendEntries that carries leaderCommit: from the leader as soon as more is committed,
- * without an answer. If the receiver's entry at `index` has `indexTerm`, its log matches the leader's up to there
- * (§3.5) and everything up to `min(index, commitIndex)` is committed.
+ * The part of the paper's AppendEntries that carries leaderCommit. Sent as soon as the commit index advances; has no
+ * response. If the receiver's entry at `index` has `indexTerm`, the logs match up to there (§3.5), and it can commit up
+ * to `min(index, commitIndex)`.
  */
 export interface Commit extends Envelope {
   readonly kind: 'commit';
@@ -236,34 +242,34 @@ export interface Commit extends Envelope {
   readonly commitIndex: number;
 }
 /**
- * From a leader that hands over, to a voter that holds its whole log: campaign at once, without a pre-vote (§3.10). A
- * leader whose disk hangs, or that has left the configuration, sends it to the most advanced voter.
+ * Tells the target of a leadership transfer to campaign immediately, without a pre-vote (§3.10). Normally the target
+ * has the whole log. A leader whose disk has stalled, or that was removed, sends it to the most up-to-date voter.
  */
 export interface TimeoutNow extends Envelope {
   readonly kind: 'timeoutNow';
 }
-/** From a follower whose clients read: which index must it apply before it may answer them? (§6.4, ReadIndex) */
+/** A follower's request for the index that it must apply before serving a read (ReadIndex, §6.4). */
 export interface ReadIndex extends Envelope, SenderStatus {
   readonly kind: 'readIndex';
   readonly id: number;
 }
-/** The leader's answer, once it is sure that it leads. */
+/** The response to a ReadIndex request, sent once the leader has confirmed its leadership. */
 export interface ReadIndexReply extends Envelope {
   readonly kind: 'readIndexReply';
   readonly id: number;
-  /** Read once this is applied; -1 if the receiver of the question does not lead, and the reader must ask again. */
+  /** The index to apply before serving the read; -1 if the request was rejected and must be retried. */
   readonly index: number;
 }
 /**
- * The leader offers a snapshot because its log no longer holds what the receiver needs (§5). The receiver fetches it
- * from the leader unless its log already reaches as far. The paper's InstallSnapshot, without the data.
+ * The paper's InstallSnapshot without the data, sent when the receiver needs compacted entries (§5). The receiver
+ * fetches the snapshot from the leader unless its log already covers it.
  */
 export interface SnapshotOffer extends Envelope {
   readonly kind: 'snapshotOffer';
   readonly snapshotIndex: number;
   readonly snapshotTerm: number;
 }
-/** From a node without rights to the leader: make this directory a learner, so that it can earn its vote again. */
+/** An ineligible node's request that the leader register its data directory as a learner, so that it can vote again. */
 export interface Recovering extends Envelope {
   readonly kind: 'recovering';
   readonly directoryId: number;
@@ -286,33 +292,33 @@ export type Message =
   | Recovering;
 
 export type Input =
-  /** Some time has passed: always the same, and short beside an election timeout. */
+  /** Advances the logical clock by one tick, a fixed interval much shorter than the election timeout. */
   | { readonly kind: 'tick' }
   | { readonly kind: 'receive'; readonly message: Message }
-  /** Append these encoded entries (see `entry.ts`), or refuse all. `isForReads`: later reads wait for them. */
+  /** Appends all of these batches (see `entry.ts`), or none. With `isForReads`, later reads wait for them to commit. */
   | { readonly kind: 'propose'; readonly batches: readonly Buffer[]; readonly isForReads?: boolean }
-  /** Append a level entry, or refuse it. */
+  /** Proposes an entry that raises the cluster level (feature version). */
   | { readonly kind: 'raiseLevel'; readonly level: number }
-  /** A linearizable read; `id` must never be used twice by this node in this incarnation. */
+  /** Starts a linearizable read. `id` must be unique within this incarnation of the node. */
   | { readonly kind: 'read'; readonly id: number }
-  /** The disk holds the log up to `index`, whose entry then had `term`; and every hard state emitted before it. */
+  /** The log is persisted up to the entry with this `index` and `term`, along with every earlier hard state. */
   | { readonly kind: 'persisted'; readonly term: number; readonly index: number; readonly hardState: HardState | null }
   /** The state machine has applied up to `index`. */
   | { readonly kind: 'applied'; readonly index: number }
-  /** Entries that `readBacks` asked for. Empty if they are no longer in the log. */
+  /** The entries read from disk for a `readBacks` effect; empty if they are no longer in the log. */
   | { readonly kind: 'readBack'; readonly peer: NodeId; readonly entries: readonly Entry[] }
-  /** The link to a peer broke: its process has most likely died. */
+  /** The connection to a peer was lost, most likely because its process died. */
   | { readonly kind: 'linkLost'; readonly peer: NodeId }
-  /** A link to a peer is up: whatever was in flight to it is lost, so probe at once. */
+  /** A connection to a peer was established. Messages sent earlier may have been lost. */
   | { readonly kind: 'linkUp'; readonly peer: NodeId }
   | TransferRequest
-  /** Leader only; see `changeRefused`. */
+  /** Starts a membership change on the leader. A rejection is reported in `changeRefused`. */
   | { readonly kind: 'changeMembers'; readonly change: MemberChange }
   /** A snapshot of this node's own state up to `index` is durable. */
   | { readonly kind: 'snapshotStored'; readonly index: number; readonly term: number }
-  /** The log up to `index` may be compacted: at most up to the newest snapshot, and less while a follower needs it. */
+  /** Compacts the log up to `index`, but not past the latest snapshot or entries that a follower needs. */
   | { readonly kind: 'compact'; readonly index: number }
-  /** A snapshot that `wantSnapshot` asked for is durable and verified, and ready to replace the state. */
+  /** The snapshot requested by `wantSnapshot` is durable, verified and ready to install. */
   | {
       readonly kind: 'snapshotReceived';
       readonly index: number;
@@ -321,25 +327,25 @@ export type Input =
       /** The digest of the entry at `index` (see `entry.ts`). */
       readonly logDigest: number;
     }
-  /** A follower has not asked for a piece of its snapshot for too long: probe for where it is. */
+  /** A follower has stopped requesting chunks of its snapshot, so the leader should probe it again. */
   | { readonly kind: 'snapshotStalled'; readonly peer: NodeId }
-  /** It is durable that this directory is a member by the first configuration of its cluster. Its log is empty. */
+  /** Bootstraps a new cluster with the configuration `first`, which is already persisted. The log must be empty. */
   | { readonly kind: 'begin'; readonly first: Configuration }
-  /** It is durable that an uninitialized directory belongs to a cluster, or that a recovering one is normal. */
+  /** A lifecycle change was persisted: an uninitialized directory joined a cluster, or a recovering one is normal. */
   | { readonly kind: 'lifecycle'; readonly lifecycle: 'recovering' | 'normal'; readonly directoryId: number }
   | { readonly kind: 'diskFull'; readonly full: boolean };
 
-/** Leader only. Ignored during another transfer, or if the target cannot take over. */
+/** Asks the leader to transfer leadership. Ignored during another transfer, or if the target cannot take over. */
 export interface TransferRequest {
   readonly kind: 'transferLeadership';
-  /** NO_NODE for the most advanced voter. */
+  /** The target node, or NO_NODE for the most up-to-date voter. */
   readonly to: NodeId;
   readonly reason: TransferReason;
-  /** The target campaigns with the log that it has, because the leader's disk cannot supply the missing entries. */
+  /** Does not wait for the target to catch up, because the leader's disk cannot supply the missing entries. */
   readonly force?: boolean;
 }
 
-/** A label for the node's log. The core only passes it on, in `transferStarted`. */
+/** Why leadership is being transferred, for logging. The core only passes it through to `transferStarted`. */
 export type TransferReason = 'slowDisk' | 'fullDisk' | 'writes' | 'shutdown' | 'removed' | 'requested';
 
 export interface StartedTransfer {
@@ -357,49 +363,52 @@ export interface ReadBack {
   readonly bytesMax: number;
 }
 
-/** What one step asks of its caller. `Raft.step` says in which order. */
+/** The work that the caller must do after a step. See `Raft.step` for the ordering rules. */
 export interface Effects {
-  /** To be written with, or before, `append`; but after a reset of the log. */
+  /** The hard state to persist: before or together with `append`, but after any log reset. */
   hardState: HardState | null;
-  /** To be written. If the first of them is not behind the end of the log file, the file is truncated there first. */
+  /** Entries to persist. If the log on disk already has the first entry's index, it is truncated there first. */
   append: Entry[];
-  /** Messages that depend on nothing that is not on disk yet. */
+  /** Messages that can be sent immediately. */
   sendNow: Message[];
-  /** Promises of durability: to be sent once everything that was emitted up to this step is on disk. */
+  /** Messages to send only after all writes from this step and earlier steps are persisted. */
   sendAfterPersist: Message[];
-  /** Entries to be read back from disk for a slow follower. */
+  /** Requests to read evicted entries from disk for a lagging follower. */
   readBacks: ReadBack[];
-  /** `propose` or `raiseLevel` has appended nothing: see `acceptsProposals`. */
+  /** Whether a `propose` or `raiseLevel` input was rejected (see `acceptsProposals`). */
   proposalRefused: boolean;
   /** Reads that may be served once their index is applied. */
   reads: ReadState[];
-  /** Reads that could not be confirmed; ask again under a new id. */
+  /** The ids of reads that could not be confirmed. The caller retries them with new ids. */
   readsRejected: number[];
-  /** The configuration in force, if this step changed it. */
+  /** The current configuration, if this step changed it. */
   configuration: Configuration | null;
   changeRefused: ChangeRefusal | null;
-  /** To be fetched from the leader, unless that is under way; answer with `snapshotReceived`. */
+  /** A snapshot to fetch from the leader, unless already in progress. Report completion with `snapshotReceived`. */
   wantSnapshot: WantSnapshot | null;
-  /** The state is to be replaced by the snapshot received. With `resetLog`, the log now begins behind it. */
+  /** A received snapshot to install in the state machine. With `resetLog`, the log restarts after it. */
   install: Install | null;
-  /** The log of this node differs from that of a leader. */
+  /** Set if this step found that the local log has diverged from the leader's. */
   difference: LogDifference | null;
   /** The leadership transfer that this step has started. */
   transferStarted: StartedTransfer | null;
-  /** Once in an incarnation: a committed configuration names this directory. Answer with `lifecycle` when durable. */
+  /**
+   * Set once per incarnation, when a committed configuration lists this directory. The caller persists the `normal`
+   * status and reports it with the `lifecycle` input.
+   */
   recovered: boolean;
 }
 
-/** Two logs hold different entries where terms and indexes are the same, which Raft excludes (§3.5). */
+/** A Log Matching violation (§3.5): two logs have different entries with the same index and term. */
 export interface LogDifference {
-  /** The leader of `term`, whose log is compared with this node's. */
+  /** The leader of `term`, whose log differs from this node's. */
   readonly leader: NodeId;
   readonly term: number;
-  /** The logs differ before the entry at this index: at the entry before it, or earlier. */
+  /** The logs differ somewhere before this index. */
   readonly index: number;
 }
 
-/** What a durable snapshot stands for: everything up to the entry at `index`, which has `term`. */
+/** The index and term of the last entry that a snapshot covers. */
 export interface SnapshotMark {
   readonly index: number;
   readonly term: number;

@@ -3,8 +3,8 @@ import { CatchUp } from '../../../src/raft/state/catch-up.ts';
 
 const TIMEOUT = 10;
 
-describe('how a follower catches up', () => {
-  it('has caught up when it reaches, in less than an election timeout, where the log ended when the phase began', () => {
+describe('catch-up tracking', () => {
+  it('reports caught up when a phase finishes in less than an election timeout', () => {
     const catchUp = new CatchUp();
     catchUp.tick(0, 3, 50, TIMEOUT);
     expect(catchUp.isCaughtUp).toBe(false);
@@ -14,7 +14,7 @@ describe('how a follower catches up', () => {
     expect(catchUp.isCaughtUp).toBe(true);
   });
 
-  it('has not caught up after a phase as long as an election timeout; the next phase decides again', () => {
+  it('reports not caught up after a phase that takes an election timeout, until a faster phase', () => {
     const catchUp = new CatchUp();
     catchUp.tick(0, 3, 50, TIMEOUT);
     catchUp.tick(10, 50, 60, TIMEOUT);
@@ -23,7 +23,7 @@ describe('how a follower catches up', () => {
     expect(catchUp.isCaughtUp).toBe(true);
   });
 
-  it('falls behind again while a later phase is not finished', () => {
+  it('reports not caught up while a later phase is unfinished', () => {
     const catchUp = new CatchUp();
     catchUp.tick(0, 50, 50, TIMEOUT);
     catchUp.tick(1, 50, 90, TIMEOUT);
@@ -32,7 +32,7 @@ describe('how a follower catches up', () => {
     expect(catchUp.isCaughtUp).toBe(false);
   });
 
-  it('keeps the log from the offer of a snapshot until the follower has caught up', () => {
+  it('retains the log from the snapshot offer until the follower has caught up', () => {
     const catchUp = new CatchUp();
     expect(catchUp.retainsLog).toBe(false);
     catchUp.startSnapshot(100);
@@ -43,7 +43,7 @@ describe('how a follower catches up', () => {
     expect([catchUp.retainsLog, catchUp.isCaughtUp]).toEqual([false, true]);
   });
 
-  it('keeps the log no longer for a phase that lasts longer than the one before', () => {
+  it('stops retaining the log when a phase takes longer than the previous one', () => {
     const catchUp = new CatchUp();
     catchUp.startSnapshot(100);
     catchUp.tick(130, 20, 50, TIMEOUT);
@@ -53,7 +53,7 @@ describe('how a follower catches up', () => {
     expect(catchUp.retainsLog).toBe(false);
   });
 
-  it('starts again without anything known once it is abandoned', () => {
+  it('starts from scratch after a reset', () => {
     const catchUp = new CatchUp();
     catchUp.startSnapshot(0);
     catchUp.reset();

@@ -14,14 +14,14 @@ function trackerOf(...indexes: number[]): ConfigurationTracker {
 }
 
 describe('the configuration tracker', () => {
-  it('has the newest configuration in force as soon as it is appended, committed or not', () => {
+  it('makes a configuration current as soon as it is appended, committed or not', () => {
     const tracker = trackerOf(0);
     tracker.append(5, B);
     expect([tracker.current, tracker.newest.index, tracker.committed.index]).toEqual([B, 5, 0]);
     expect(tracker.isCommitted).toBe(false);
   });
 
-  it('says when the commit index reaches a configuration, and only then', () => {
+  it('reports exactly when the commit index reaches a configuration', () => {
     const tracker = trackerOf(0, 5);
     expect(tracker.commit(4)).toBe(false);
     expect(tracker.commit(5)).toBe(true);
@@ -29,7 +29,7 @@ describe('the configuration tracker', () => {
     expect([tracker.committed.index, tracker.isCommitted]).toEqual([5, true]);
   });
 
-  it('goes back to the one before when its entry is truncated', () => {
+  it('reverts to the previous configuration on truncation', () => {
     const tracker = trackerOf(0, 5);
     expect(tracker.truncate(6)).toBe(false);
     expect(tracker.current).toBe(B);
@@ -37,7 +37,7 @@ describe('the configuration tracker', () => {
     expect([tracker.current, tracker.isCommitted]).toEqual([A, true]);
   });
 
-  it('replaces everything up to a snapshot, and all behind it that the log lost', () => {
+  it('drops configurations that a snapshot covers or that a log reset discarded', () => {
     const tracker = trackerOf(0, 5, 9);
     tracker.install(7, A, 20);
     expect(tracker.entries.map(({ index }) => index)).toEqual([7, 9]);
@@ -46,7 +46,7 @@ describe('the configuration tracker', () => {
     expect([tracker.current, tracker.isCommitted, tracker.entries.length]).toEqual([B, true, 1]);
   });
 
-  it('keeps of those before the start of the log only the newest', () => {
+  it('keeps only the newest of the compacted configurations', () => {
     const tracker = trackerOf(0, 5, 9);
     tracker.commit(20);
     tracker.compact(8);
@@ -62,7 +62,7 @@ describe('the configuration tracker', () => {
     expect([...tracker.possibleMembers()].sort()).toEqual([1, 2, 4]);
   });
 
-  it('starts with a snapshot and what the log holds behind it, as far as the commit index reaches', () => {
+  it('initializes from a snapshot, the later log entries and the commit index', () => {
     const entries = [A, B, C].map((configuration, i) => ({ index: [4, 6, 8][i] ?? 0, configuration }));
     const tracker = new ConfigurationTracker(entries, 7, 4);
     expect([tracker.committed.index, tracker.newest.index]).toEqual([6, 8]);

@@ -20,7 +20,7 @@ const ADDRESS = { host: 'a.example', clientPort: 1, peerPort: 2, adminPort: 65_5
 const idArbitrary = fc.integer({ min: 1, max: 9 });
 const stepArbitrary = fc.record({ op: fc.constantFrom('voter', 'learner', 'remove'), id: idArbitrary });
 
-/** Whatever may come of changes that are not refused. */
+/** Configurations reachable through valid changes. */
 const configurationArbitrary = fc
   .tuple(fc.uniqueArray(idArbitrary, { minLength: 1 }), fc.array(fc.array(stepArbitrary)), fc.boolean())
   .map(([voters, changes, endsJoint]) => {
@@ -45,7 +45,7 @@ function attempt(change: () => Configuration, otherwise: Configuration): Configu
 const textOf = (what: unknown) => Buffer.from(JSON.stringify(what));
 
 describe('a configuration', () => {
-  it('is the same after it was written and read', () => {
+  it('round-trips through encoding and decoding', () => {
     fc.assert(
       fc.property(configurationArbitrary, fc.nat({ max: 30 }), (configuration, headroom) => {
         expect(decodeConfiguration(encodeConfiguration(configuration, headroom), headroom)).toEqual(configuration);
@@ -53,7 +53,7 @@ describe('a configuration', () => {
     );
   });
 
-  it('describes each member once, and remembers who left until they come back', () => {
+  it('has one detail record per member, and lists no member as removed', () => {
     fc.assert(
       fc.property(configurationArbitrary, (configuration) => {
         const ids = members(configuration).sort((a, b) => a - b);
@@ -63,14 +63,14 @@ describe('a configuration', () => {
     );
   });
 
-  it('keeps a voter that becomes a learner as a voter of the old half', () => {
+  it('keeps a demoted voter in the outgoing half while joint', () => {
     const joint = enterJoint(configurationOf([1, 2, 3]), [{ op: 'learner', id: 3 }]);
     expect(joint).toMatchObject({ voters: [1, 2], votersOutgoing: [1, 2, 3], learners: [], learnersNext: [3] });
     expect(isVoter(joint, 3)).toBe(true);
     expect(leaveJoint(joint)).toMatchObject({ voters: [1, 2], votersOutgoing: [], learners: [3], learnersNext: [] });
   });
 
-  it('tells who was removed, newest last, and no more than it can hold', () => {
+  it('lists a bounded number of removed members, newest last', () => {
     let configuration = configurationOf([1]);
     for (let id = 2; id < 100; id++) {
       configuration = simple(simple(configuration, [{ op: 'learner', id }]), [{ op: 'remove', id }]);
@@ -80,7 +80,7 @@ describe('a configuration', () => {
     expect(simple(configuration, [{ op: 'learner', id: 99 }]).removed).not.toContain(99);
   });
 
-  it('refuses to be read from anything else', () => {
+  it('fails to decode from invalid input', () => {
     const good = configurationOf([1, 2, 3]);
     const detail = detailWith({ id: 1 });
     const bad: unknown[] = [
@@ -111,11 +111,11 @@ describe('a configuration', () => {
     for (const what of bad) {
       expect(() => decodeConfiguration(textOf(what), 0), JSON.stringify(what)).toThrow(/^a configuration /);
     }
-    expect(() => decodeConfiguration(Buffer.from('{"voters"'), 0)).toThrow('is no JSON');
+    expect(() => decodeConfiguration(Buffer.from('{"voters"'), 0)).toThrow('is not valid JSON');
     expect(() => decodeConfiguration(Buffer.alloc(300_000, ' '), 0)).toThrow('is too long');
   });
 
-  it('throws nothing but its own error, whatever the bytes', () => {
+  it('throws only MESSAGE_INVALID when decoding arbitrary input', () => {
     fc.assert(
       fc.property(fc.oneof(fc.json(), fc.string()), (text) => {
         try {

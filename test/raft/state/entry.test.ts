@@ -11,8 +11,8 @@ function sealed(kind: EntryKind, term: number, index: number, payload: Uint8Arra
   return sealEntry(Buffer.concat([Buffer.alloc(ENTRY_HEADER_BYTES), payload]), kind, term, index);
 }
 
-describe('the encoding of a log entry', () => {
-  it('returns what was put in, wherever it stands', () => {
+describe('log entry encoding', () => {
+  it('round-trips at any offset', () => {
     fc.assert(
       fc.property(
         kindArbitrary,
@@ -30,7 +30,7 @@ describe('the encoding of a log entry', () => {
     );
   });
 
-  it('fills in the header and leaves the payload where the proposer put it', () => {
+  it('fills in the header in place, without moving the payload', () => {
     const bytes = Buffer.concat([Buffer.alloc(ENTRY_HEADER_BYTES), Buffer.from('payload')]);
     const entry = sealEntry(bytes, 'data', 3, 9, 0xfedcba98);
     expect(entry.bytes).toBe(bytes);
@@ -40,7 +40,7 @@ describe('the encoding of a log entry', () => {
     expect(bytes.toString('hex', 0, ENTRY_HEADER_BYTES)).toBe(header);
   });
 
-  it('gives two logs with one different entry different digests from there on', () => {
+  it('gives two logs different digests from their first differing entry onward', () => {
     const digestsOf = (payloads: readonly string[]) => {
       const digests: number[] = [];
       for (const [i, payload] of payloads.entries()) {
@@ -53,19 +53,19 @@ describe('the encoding of a log entry', () => {
     expect(one.map((digest, i) => digest === other[i])).toEqual([true, false, false, false, false]);
   });
 
-  it('reads a view, not a copy: an entry costs no second buffer', () => {
+  it('decodes to a view of the buffer rather than a copy', () => {
     const { bytes } = sealed('data', 1, 1, Buffer.from('x'));
     expect(readEntry(bytes, 0).bytes.buffer).toBe(bytes.buffer);
   });
 
-  it('refuses an entry that is truncated at any byte', () => {
+  it('rejects an entry truncated at any byte', () => {
     const { bytes } = sealed('data', 1, 1, Buffer.from('payload'));
     for (let length = 0; length < bytes.length; length++) {
       expect(() => readEntry(bytes.subarray(0, length), 0), `${length} bytes`).toThrow(/the log entry at byte 0 is/);
     }
   });
 
-  it('refuses kinds that it does not know and bytes that must be zero', () => {
+  it('rejects unknown kinds and nonzero reserved bytes', () => {
     for (const [at, value] of [
       [16, 0],
       [16, 5],
@@ -78,7 +78,7 @@ describe('the encoding of a log entry', () => {
     }
   });
 
-  it('refuses terms and indexes that a number cannot hold, and the index 0', () => {
+  it('rejects index 0, and terms or indexes that are not safe integers', () => {
     for (const [at, hex] of [
       [0, 'ffffffffffffffff'],
       [8, '0000000000002000'],
@@ -90,7 +90,7 @@ describe('the encoding of a log entry', () => {
     }
   });
 
-  it('reads any bytes as an entry of just that place, or refuses them with a code', () => {
+  it('decodes arbitrary bytes to an entry at that offset, or throws MESSAGE_INVALID', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 80 }), fc.nat({ max: 90 }), (bytes, offset) => {
         const buffer = Buffer.from(bytes);

@@ -15,7 +15,7 @@ function logOf(terms: readonly number[], cacheBytesMax = 1_000_000, snapshotInde
   return log;
 }
 
-/** Terms as a log has them: never falling. */
+/** Nondecreasing sequences of terms, as in a real log. */
 const termsArbitrary = fc.array(fc.nat({ max: 2 }), { maxLength: 20 }).map((steps) =>
   steps.map(
     (
@@ -25,8 +25,8 @@ const termsArbitrary = fc.array(fc.nat({ max: 2 }), { maxLength: 20 }).map((step
   ),
 );
 
-describe('the log of one node', () => {
-  it('knows the term of every entry, and -1 for those it does not have', () => {
+describe('RaftLog', () => {
+  it('returns the term of every entry, and -1 for missing entries', () => {
     fc.assert(
       fc.property(termsArbitrary, fc.nat({ max: 5 }), (terms, snapshotIndex) => {
         const log = logOf(terms, 0, snapshotIndex, snapshotIndex === 0 ? 0 : 1);
@@ -39,7 +39,7 @@ describe('the log of one node', () => {
     );
   });
 
-  it('is the same as a plain list, whatever is appended, truncated, written, evicted, compacted or replaced', () => {
+  it('matches a simple model under random appends, truncations, writes, evictions, compactions and restores', () => {
     const operation = fc.oneof(
       fc.record({ kind: fc.constant('append' as const), count: fc.integer({ min: 1, max: 4 }), newTerm: fc.boolean() }),
       fc.record({ kind: fc.constant('truncate' as const), back: fc.nat({ max: 6 }) }),
@@ -56,7 +56,7 @@ describe('the log of one node', () => {
     fc.assert(
       fc.property(fc.array(operation, { maxLength: 40 }), fc.nat({ max: 2000 }), (operations, cacheBytesMax) => {
         const log = new RaftLog({ snapshotIndex: 0, snapshotTerm: 0, cacheBytesMax });
-        /** The term at every index that is known, as a list with nothing clever about it; the base's among them. */
+        /** The model: the term at every known index, including the last compacted one. */
         let plain = new Map([[0, 0]]);
         let [term, last, base, commit, applied, persisted] = [1, 0, 0, 0, 0, 0];
         for (const step of operations) {
@@ -126,7 +126,7 @@ describe('the log of one node', () => {
     );
   });
 
-  it('is compacted no further than what is applied and on disk', () => {
+  it('does not compact entries that are not yet applied and persisted', () => {
     const log = logOf([1, 1, 1]);
     log.commitIndex = 3;
     log.appliedIndex = 3;
@@ -139,7 +139,7 @@ describe('the log of one node', () => {
     expect(log.snapshotIndex).toBe(1);
   });
 
-  it('is never replaced by a snapshot that holds less than what is committed', () => {
+  it('does not restore from a snapshot at or below the commit index', () => {
     const log = logOf([1, 1, 1]);
     log.commitIndex = 3;
     expect(() => log.restore(3, 1, NO_DIGEST)).toThrow(/committed up to 3/);
@@ -147,7 +147,7 @@ describe('the log of one node', () => {
     expect(log).toMatchObject({ lastIndex: 4, lastTerm: 1, appliedIndex: 4 });
   });
 
-  it('counts as free memory what was compacted or replaced', () => {
+  it('releases cache space on compaction and restore', () => {
     const size = entryOf(1, 10).bytes.length + 160;
     const log = logOf([1, 1, 1, 1], 3 * size);
     log.commitIndex = log.appliedIndex = 4;
@@ -162,7 +162,7 @@ describe('the log of one node', () => {
     expect(log.firstCachedIndex).toBe(10);
   });
 
-  it('knows the digest of its last entry, also if that has left memory or the log begins behind it', () => {
+  it('keeps the digest of its last entry after that entry is evicted or compacted', () => {
     const log = new RaftLog({ snapshotIndex: 3, snapshotTerm: 1, snapshotDigest: 33, cacheBytesMax: 0 });
     expect(log.digestAt(3)).toBe(33);
     const entries = [4, 5, 6].map((index) => {
@@ -182,7 +182,7 @@ describe('the log of one node', () => {
     expect(log.digestAt(9)).toBe(99);
   });
 
-  it('knows the digest of its last entry after a truncation, unless that had left memory', () => {
+  it('keeps the digest of its last entry after a truncation, unless the entry was evicted', () => {
     const chained = () => {
       const log = logOf([], 0);
       for (const index of [1, 2, 3]) log.append(sealEntry(batchOf('x'), 'data', 1, index, log.digestAt(index - 1)));
@@ -198,12 +198,12 @@ describe('the log of one node', () => {
     expect(evicted.digestAt(2)).toBe(NO_DIGEST);
   });
 
-  it('takes no entry that does not follow its last', () => {
+  it('rejects an entry with a nonconsecutive index', () => {
     expect(() => logOf([1, 1]).append(entryOf(1, 4))).toThrow(/appended after entry 2/);
     expect(() => logOf([1, 1]).append(entryOf(1, 2))).toThrow(/appended after entry 2/);
   });
 
-  it('never forgets what is committed', () => {
+  it('never truncates committed entries', () => {
     const log = logOf([1, 1, 1]);
     log.commitIndex = 2;
     expect(() => log.truncateFrom(2)).toThrow(/committed up to 2/);
@@ -211,7 +211,7 @@ describe('the log of one node', () => {
     expect(log.lastIndex).toBe(2);
   });
 
-  it('keeps in memory what is not on disk yet, however much it is', () => {
+  it('keeps unpersisted entries in memory, even above the cache limit', () => {
     const log = logOf([1, 1, 1, 1], 0);
     log.persistedTo(log.persistedIndex);
     expect(log.firstCachedIndex).toBe(1);
@@ -220,7 +220,7 @@ describe('the log of one node', () => {
     expect(log.cached(4)?.index).toBe(4);
   });
 
-  it('keeps in memory what a follower, the disk or the state machine still needs, and little else', () => {
+  it('caches entries that a follower, the disk or the state machine still needs, and few others', () => {
     const log = new RaftLog({ snapshotIndex: 0, snapshotTerm: 0, cacheBytesMax: 100_000_000 });
     for (let index = 1; index <= 9; index++) log.append(entryOf(1, index, 'x'.repeat(400_000)));
     const firstWith = (heldByFollowers: number, persisted: number, applied: number) => {
@@ -235,7 +235,7 @@ describe('the log of one node', () => {
     expect(firstWith(Number.POSITIVE_INFINITY, 9, 9)).toBe(8);
   });
 
-  it('frees the memory of what it evicts at once', () => {
+  it('makes evicted entries collectable immediately', () => {
     const log = logOf([], 0);
     const appendWatched = () => {
       const entry = entryOf(1, 1);
@@ -252,24 +252,24 @@ describe('the log of one node', () => {
     });
   });
 
-  it('lets entries die young, so that no full garbage collection is needed for their memory', async () => {
+  it('lets minor garbage collections free evicted entries', async () => {
     const MIB = 1024 * 1024;
     const log = logOf([], MIB / 2);
     const bytesBefore = await bufferBytesBefore();
     let mostBytes = 0;
     for (let index = 1; index <= 12_000; index++) {
-      // Not by `sealEntry`: once other tests have kept its objects for long, V8 makes them old from the start.
+      // Avoids `sealEntry`: after other tests retain its objects, V8 allocates them directly in the old generation.
       log.append({ term: 1, index, kind: 'data', bytes: Buffer.allocUnsafeSlow(16 * 1024) });
       log.persistedTo(index);
       if (index % 64 > 0) continue;
       collectGarbage({ type: 'minor' });
       mostBytes = Math.max(mostBytes, process.memoryUsage().arrayBuffers - bytesBefore);
     }
-    // The entries in memory, and those that the last collections have not freed yet: 2.5 MiB.
+    // The cached entries, plus those that recent collections have not freed yet, total about 2.5 MiB.
     expect(mostBytes).toBeLessThan(6 * MIB);
   });
 
-  it('keeps its place through thousands of evictions', () => {
+  it('indexes the cache correctly after thousands of evictions', () => {
     const log = logOf([], 1000);
     for (let index = 1; index <= 5000; index++) {
       log.append(entryOf(1, index));
@@ -283,7 +283,7 @@ describe('the log of one node', () => {
     );
   });
 
-  it('slices by bytes, but always gives one entry if it has one', () => {
+  it('limits slices by bytes, but returns at least one entry if available', () => {
     const log = logOf([1, 1, 1]);
     const size = entryOf(1, 1).bytes.length;
     const indexes = (from: number, bytesMax: number) => log.slice(from, bytesMax).map(({ index }) => index);
@@ -294,7 +294,7 @@ describe('the log of one node', () => {
     expect(indexes(4, 100)).toEqual([]);
   });
 
-  it('compares ends of logs by term first, then by length (§3.6.1)', () => {
+  it('compares logs by last term first, then by length (§3.6.1)', () => {
     const log = logOf([1, 2, 2]);
     expect(log.isUpToDate(1, 3)).toBe(true);
     expect(log.isUpToDate(3, 2)).toBe(true);
@@ -303,7 +303,7 @@ describe('the log of one node', () => {
     expect(log.isUpToDate(99, 1)).toBe(false);
   });
 
-  it('finds the last place where two logs may agree, and skips a whole term at a time (§3.5)', () => {
+  it('finds the last index at which two logs may match, skipping a term at a time (§3.5)', () => {
     fc.assert(
       fc.property(
         termsArbitrary,
@@ -318,7 +318,7 @@ describe('the log of one node', () => {
           log.compactTo(base);
           let naive = Math.min(index, terms.length);
           while (naive >= Math.max(base, 1) && (terms[naive - 1] as number) > term) naive--;
-          // Where terms are no longer known, any answer is right that is below the log and not above what was asked.
+          // In the compacted range, any result is valid that is before the log and not above the requested index.
           const found = log.lastPossibleMatch(index, term);
           if (naive >= base) expect(found).toBe(naive);
           else expect(found).toBeLessThanOrEqual(Math.min(index, base - 1));
@@ -329,10 +329,10 @@ describe('the log of one node', () => {
     );
   });
 
-  it('lets a leader find where a follower agrees within one question per term, never skipping the place', () => {
+  it('lets a leader find the match point with at most one probe per term, without overshooting', () => {
     fc.assert(
       fc.property(termsArbitrary, termsArbitrary, fc.nat({ max: 10 }), (mine, theirs, common) => {
-        // Two logs that agree up to a place and differ in the term of every entry after it, as log matching has it.
+        // Two logs with a common prefix and different terms at every later index, consistent with Log Matching.
         const shared = mine.slice(0, common);
         const base = shared.at(-1) ?? 1;
         const leader = logOf([...shared, ...mine.slice(common).map((term) => base + 2 * term)]);

@@ -10,8 +10,8 @@ function replicating(matchIndex: number): Progress {
   return progress;
 }
 
-describe('what a leader knows of a follower', () => {
-  it('begins by probing: one append, and then no other until it is answered', () => {
+describe('follower progress', () => {
+  it('starts in probe, with one append in flight at a time', () => {
     const progress = new Progress(5, LIMITS, 0);
     expect(progress.canSend).toBe(true);
     progress.recordSent(6, 10);
@@ -19,14 +19,14 @@ describe('what a leader knows of a follower', () => {
     expect(progress.nextIndex).toBe(5);
   });
 
-  it('sends a probe again once a heartbeat was answered, since the probe or its answer was lost', () => {
+  it('allows another probe after a heartbeat response, in case the first was lost', () => {
     const progress = new Progress(5, LIMITS, 0);
     progress.recordSent(4, 0);
     progress.recordHeartbeatReply();
     expect(progress.canSend).toBe(true);
   });
 
-  it('sends ahead once an append was acknowledged', () => {
+  it('pipelines appends after the first acknowledgment', () => {
     const progress = new Progress(5, LIMITS, 0);
     progress.recordSent(6, 10);
     expect(progress.acknowledged(6, 0)).toBe(true);
@@ -35,7 +35,7 @@ describe('what a leader knows of a follower', () => {
     expect(progress).toMatchObject({ matchIndex: 6, nextIndex: 10, canSend: true });
   });
 
-  it('stops at the limit of messages in flight, and goes on when one is acknowledged', () => {
+  it('pauses at the in-flight message limit, and resumes on an acknowledgment', () => {
     const progress = replicating(0);
     for (const last of [1, 2, 3]) progress.recordSent(last, 1);
     expect(progress.canSend).toBe(false);
@@ -43,7 +43,7 @@ describe('what a leader knows of a follower', () => {
     expect(progress.canSend).toBe(true);
   });
 
-  it('stops at the limit of bytes in flight, and goes on when some are acknowledged', () => {
+  it('pauses at the in-flight byte limit, and resumes on an acknowledgment', () => {
     const progress = replicating(0);
     progress.recordSent(1, 60);
     progress.recordSent(2, 60);
@@ -52,7 +52,7 @@ describe('what a leader knows of a follower', () => {
     expect(progress.canSend).toBe(true);
   });
 
-  it('frees all that an acknowledgement covers, also if earlier ones were lost', () => {
+  it('treats acknowledgments as cumulative', () => {
     const progress = replicating(0);
     for (const last of [1, 2, 3]) progress.recordSent(last, 40);
     progress.acknowledged(3, 0);
@@ -63,27 +63,27 @@ describe('what a leader knows of a follower', () => {
     expect(progress.canSend).toBe(false);
   });
 
-  it('counts no append without entries as in flight', () => {
+  it('does not count empty appends as in flight', () => {
     const progress = replicating(4);
     for (let i = 0; i < 10; i++) progress.recordSent(4, 0);
     expect(progress).toMatchObject({ canSend: true, nextIndex: 5 });
   });
 
-  it('never takes back what was acknowledged, whatever old answers come', () => {
+  it('never lowers matchIndex on a stale response', () => {
     const progress = replicating(7);
     expect(progress.acknowledged(3, 0)).toBe(false);
     expect(progress.recordRejection(5, 2)).toBe(false);
     expect(progress).toMatchObject({ matchIndex: 7, nextIndex: 8, state: 'replicate' });
   });
 
-  it('probes from where the follower may agree when an append is refused', () => {
+  it('probes from the hinted index after a rejection', () => {
     const progress = new Progress(11, LIMITS, 0);
     progress.recordSent(10, 0);
     expect(progress.recordRejection(10, 6)).toBe(true);
     expect(progress).toMatchObject({ state: 'probe', nextIndex: 7, canSend: true });
   });
 
-  it('goes back by one at the least with every refusal, so that the search ends', () => {
+  it('moves back at least one entry per rejection, so that probing terminates', () => {
     const progress = new Progress(4, LIMITS, 0);
     for (let prevIndex = 3; prevIndex > 0; prevIndex--) {
       progress.recordSent(prevIndex, 0);
@@ -92,7 +92,7 @@ describe('what a leader knows of a follower', () => {
     }
   });
 
-  it('heeds a refusal of its newest question only', () => {
+  it('ignores rejections of earlier probes', () => {
     const progress = new Progress(11, LIMITS, 0);
     progress.recordSent(10, 0);
     expect(progress.recordRejection(10, 6)).toBe(true);
@@ -101,7 +101,7 @@ describe('what a leader knows of a follower', () => {
     expect(progress).toMatchObject({ nextIndex: 7, canSend: false });
   });
 
-  it('probes again, from what is certain, when what was sent ahead is refused', () => {
+  it('probes from matchIndex when a pipelined append is rejected', () => {
     const progress = replicating(4);
     progress.recordSent(8, 50);
     progress.recordSent(9, 50);
@@ -110,7 +110,7 @@ describe('what a leader knows of a follower', () => {
     expect(progress).toMatchObject({ state: 'probe', nextIndex: 5, canSend: true });
   });
 
-  it('sends nothing over a lost link, and probes at once when it stands again', () => {
+  it('sends nothing while disconnected, and probes immediately on reconnect', () => {
     const progress = replicating(4);
     progress.recordSent(9, 50);
     progress.recordDisconnect(0);
@@ -119,7 +119,7 @@ describe('what a leader knows of a follower', () => {
     expect(progress).toMatchObject({ state: 'probe', nextIndex: 5, canSend: true, isConnected: true });
   });
 
-  it('waits for entries that are being read back, and forgets about them when it has to begin again', () => {
+  it('pauses during a disk read, and abandons the read when probing restarts', () => {
     const progress = replicating(4);
     progress.readingBack = true;
     expect(progress.canSend).toBe(false);
@@ -127,7 +127,7 @@ describe('what a leader knows of a follower', () => {
     expect(progress).toMatchObject({ readingBack: false, canSend: true });
   });
 
-  it('sends nothing to a follower that needs a snapshot, whatever it answers to heartbeats', () => {
+  it('sends no appends in the snapshot state, regardless of responses', () => {
     const progress = replicating(4);
     progress.recordSent(9, 50);
     progress.needsSnapshot(20, 0);
@@ -139,7 +139,7 @@ describe('what a leader knows of a follower', () => {
     expect(progress).toMatchObject({ state: 'snapshot', canSend: false });
   });
 
-  it('goes on behind the snapshot once it is acknowledged, with nothing in flight', () => {
+  it('resumes after an acknowledged snapshot, with nothing in flight', () => {
     const progress = replicating(4);
     for (const last of [5, 6, 7]) progress.recordSent(last, 40);
     progress.needsSnapshot(20, 0);
@@ -148,7 +148,7 @@ describe('what a leader knows of a follower', () => {
     expect(progress.canSend).toBe(true);
   });
 
-  it('goes on without the snapshot if the follower came by another way to what the log still has', () => {
+  it('skips the snapshot if the follower reaches the start of the log some other way', () => {
     const progress = new Progress(5, LIMITS, 0);
     progress.needsSnapshot(20, 0);
     expect(progress.acknowledged(14, 15)).toBe(true);
@@ -157,14 +157,14 @@ describe('what a leader knows of a follower', () => {
     expect(progress).toMatchObject({ state: 'replicate', matchIndex: 15, nextIndex: 16 });
   });
 
-  it('goes on with more than the snapshot if the follower has more', () => {
+  it('resumes past the snapshot if the follower has more entries', () => {
     const progress = new Progress(5, LIMITS, 0);
     progress.needsSnapshot(20, 0);
     expect(progress.acknowledged(30, 15)).toBe(true);
     expect(progress).toMatchObject({ state: 'replicate', matchIndex: 30, nextIndex: 31 });
   });
 
-  it('probes again for a follower whose link was lost while it fetched a snapshot, from where the log begins', () => {
+  it('probes from the start of the log after a disconnect during a snapshot transfer', () => {
     const progress = replicating(4);
     progress.needsSnapshot(20, 0);
     progress.recordDisconnect(15);
@@ -173,14 +173,14 @@ describe('what a leader knows of a follower', () => {
     expect(progress).toMatchObject({ state: 'probe', nextIndex: 16, canSend: true });
   });
 
-  it('probes again for a follower whose transfer has stalled, never below what it has acknowledged', () => {
+  it('probes again after a stalled transfer, but never below matchIndex', () => {
     const progress = replicating(17);
     progress.needsSnapshot(20, 0);
     progress.probeAgain(15);
     expect(progress).toMatchObject({ state: 'probe', pendingSnapshot: 0, nextIndex: 18, canSend: true });
   });
 
-  it('keeps the log behind a snapshot until a round behind it was shorter than an election timeout', () => {
+  it('retains the log after a snapshot until a catch-up phase takes less than an election timeout', () => {
     const progress = replicating(4);
     expect(progress.keepsLogFrom).toBe(Infinity);
     progress.needsSnapshot(20, 100);
@@ -188,7 +188,7 @@ describe('what a leader knows of a follower', () => {
     expect(progress.keepsLogFrom).toBe(20);
     progress.acknowledged(20, 15);
     expect(progress.keepsLogFrom).toBe(20);
-    // The snapshot took 60 ticks, so the log behind it may take as many.
+    // The snapshot took 60 ticks, so the first catch-up phase can take as long.
     progress.tickCatchUp(160, 70, 10);
     progress.acknowledged(69, 20);
     progress.tickCatchUp(220, 110, 10);
@@ -203,7 +203,7 @@ describe('what a leader knows of a follower', () => {
     expect(progress.keepsLogFrom).toBe(Infinity);
   });
 
-  it('keeps no log for a follower that takes longer for a catch-up phase than for the one before', () => {
+  it('stops retaining the log when a catch-up phase takes longer than the previous one', () => {
     const progress = replicating(4);
     progress.needsSnapshot(20, 100);
     progress.acknowledged(20, 15);
@@ -217,7 +217,7 @@ describe('what a leader knows of a follower', () => {
     expect(progress.keepsLogFrom).toBe(Infinity);
   });
 
-  it('gives each round an election timeout at least, however quick the snapshot was', () => {
+  it('allows each phase at least an election timeout, however fast the snapshot was', () => {
     const progress = replicating(4);
     progress.needsSnapshot(20, 100);
     progress.acknowledged(20, 15);
@@ -228,7 +228,7 @@ describe('what a leader knows of a follower', () => {
     expect(progress.keepsLogFrom).toBe(Infinity);
   });
 
-  it('keeps no log for a follower whose link is lost, or that is probed again, while it catches up', () => {
+  it('stops retaining the log if the follower disconnects or is probed again while catching up', () => {
     for (const lose of [(lost: Progress) => lost.recordDisconnect(15), (lost: Progress) => lost.probeAgain(15)]) {
       const progress = replicating(4);
       progress.needsSnapshot(20, 100);
@@ -239,7 +239,7 @@ describe('what a leader knows of a follower', () => {
     }
   });
 
-  it('forgets about entries that are being read back when the follower needs a snapshot instead', () => {
+  it('abandons a disk read when the follower needs a snapshot instead', () => {
     const progress = replicating(4);
     progress.readingBack = true;
     progress.needsSnapshot(20, 0);

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { Queue } from '../../../src/raft/state/queue.ts';
 
-it('a queue gives items back in the order in which they came, and shows each that waits', () => {
+it('a queue returns items in FIFO order and supports random access', () => {
   const queue = new Queue<number>();
   let next = 0;
   let oldest = 0;
@@ -21,7 +21,7 @@ it('a queue gives items back in the order in which they came, and shows each tha
   expect([queue.shift(), queue.length]).toEqual([undefined, 0]);
 });
 
-it('a queue has what an array would have, whatever is added and removed at its ends', () => {
+it('a queue behaves like an array under random push, shift and pop calls', () => {
   fc.assert(
     fc.property(fc.array(fc.constantFrom('push', 'push', 'push', 'shift', 'pop'), { size: 'medium' }), (calls) => {
       const queue = new Queue<number>();

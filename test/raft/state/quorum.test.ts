@@ -8,7 +8,7 @@ const votesArbitrary = fc
   .array(fc.tuple(fc.integer({ min: 1, max: 12 }), fc.boolean()))
   .map((pairs) => new Map<number, boolean>(pairs));
 
-/** Tries every index instead of sorting: how many voters hold it? */
+/** A reference implementation that counts the voters at every index instead of sorting. */
 function committedNaively(voters: readonly number[], indexOf: (id: number) => number): number {
   if (voters.length === 0) return Number.POSITIVE_INFINITY;
   let index = 0;
@@ -16,7 +16,7 @@ function committedNaively(voters: readonly number[], indexOf: (id: number) => nu
   return index;
 }
 
-/** Lets the missing voters all say yes, then all say no. */
+/** A reference implementation that tries both outcomes for the missing votes. */
 function voteNaively(voters: readonly number[], votes: ReadonlyMap<number, boolean>) {
   const wins = (missing: boolean) =>
     voters.length === 0 || voters.filter((id) => votes.get(id) ?? missing).length * 2 > voters.length;
@@ -25,7 +25,7 @@ function voteNaively(voters: readonly number[], votes: ReadonlyMap<number, boole
 }
 
 describe('quorum', () => {
-  it('commits what a majority holds, in whatever order the voters stand (openraft 1802)', () => {
+  it('commits the index that a majority has, in any voter order (openraft 1802)', () => {
     fc.assert(
       fc.property(idsArbitrary, indexesArbitrary, (voters, indexes) => {
         const indexOf = (id: number) => indexes[String(id)] ?? 0;
@@ -35,7 +35,7 @@ describe('quorum', () => {
     );
   });
 
-  it('commits jointly what both majorities hold', () => {
+  it('commits the index that both majorities have when joint', () => {
     fc.assert(
       fc.property(idsArbitrary, idsArbitrary, indexesArbitrary, (voters, outgoing, indexes) => {
         const indexOf = (id: number) => indexes[String(id)] ?? 0;
@@ -54,7 +54,7 @@ describe('quorum', () => {
     );
   });
 
-  it('needs both halves to win jointly, and loses with either', () => {
+  it('needs both halves to win a joint election, and loses if either loses', () => {
     fc.assert(
       fc.property(idsArbitrary, idsArbitrary, votesArbitrary, (voters, outgoing, votes) => {
         const halves = [voteNaively(voters, votes), voteNaively(outgoing, votes)];
@@ -64,13 +64,13 @@ describe('quorum', () => {
     );
   });
 
-  it('keeps nothing of an earlier, larger group', () => {
+  it('is unaffected by an earlier call with more voters', () => {
     expect(committedIndex([1, 2, 3, 4, 5, 6, 7], () => 90)).toBe(90);
     expect(committedIndex([1, 2, 3], (id) => id)).toBe(2);
     expect(committedIndex([1], () => 0)).toBe(0);
   });
 
-  it('lets an empty group agree with everything', () => {
+  it('treats an empty voter set as agreeing with everything', () => {
     expect(committedIndex([], () => 5)).toBe(Number.POSITIVE_INFINITY);
     expect(voteResult([], new Map())).toBe('won');
     expect(jointCommittedIndex([1, 2, 3], [], (id) => id)).toBe(2);
