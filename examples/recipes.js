@@ -1,4 +1,4 @@
-// The functions of docs/recipes.md. `store` is what `connect` returns.
+// The functions shown in the guides under docs/guides. `store` is the client that `connect` returns.
 import { randomUUID } from 'node:crypto';
 import { hold, lead, lock } from 'raftkv';
 
@@ -88,20 +88,20 @@ export async function followConfig(store, key, onChange, signal) {
 }
 
 export async function openNearCache(store, prefix) {
-  const copy = await store.follow(prefix);
-  const get = (key) => copy.items.get(key)?.value.toString() ?? null;
-  return { get, getNewest: async (key) => copy.current().then(() => get(key)) };
+  const mirror = await store.follow(prefix);
+  const get = (key) => mirror.items.get(key)?.value.toString() ?? null;
+  return { get, getNewest: async (key) => mirror.current().then(() => get(key)) };
 }
 
 export async function readCached(store, key, load) {
   const item = await store.getItem(key);
   if (item !== null && item.value.length > 0) return JSON.parse(item.value.toString());
-  // An empty item says that the value is being loaded. If the value
-  // changes meanwhile, the item is deleted, and `cas` stores nothing.
+  // Add an empty placeholder. If the row changes during the load,
+  // the placeholder is deleted, and `cas` does not store the stale value.
   if (item === null) await store.add(key, '', { ttlSeconds: 60 });
-  const mark = await store.getItem(key);
+  const placeholder = await store.getItem(key);
   const value = await load();
-  if (mark !== null) await store.cas(key, JSON.stringify(value), mark.unique, { ttlSeconds: 3600 });
+  if (placeholder !== null) await store.cas(key, JSON.stringify(value), placeholder.unique, { ttlSeconds: 3600 });
   return value;
 }
 

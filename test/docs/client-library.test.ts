@@ -1,10 +1,13 @@
 import { execFile } from 'node:child_process';
-import { resolve } from 'node:path';
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { reservePorts } from '../../src/library/ports.ts';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
 
-/** The built client library, in its example, which imports the package by its name, and in `raftkv cli`. */
+/** Tests the built library through examples that import the package by name, and through `raftkv cli`. */
 
 const run = promisify(execFile);
 const root = resolve(import.meta.dirname, '../..');
@@ -17,7 +20,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.stop());
 
-it('examples/client.js prints what it says, and ends', async () => {
+it('examples/client.js prints the expected output and exits', async () => {
   const { host, clientPort } = cluster.node(1);
   const { stdout } = await run(process.execPath, [EXAMPLE, `${host}:${clientPort}`], { cwd: root });
   expect(stdout.split('\n')).toEqual([
@@ -28,6 +31,23 @@ it('examples/client.js prints what it says, and ends', async () => {
     'REQUEST_REFUSED',
     '',
   ]);
+});
+
+it('the example of an embedded node starts it, closes it and exits', async () => {
+  const page = readFileSync(join(root, 'docs/guides/testing-and-embedding.md'), 'utf8');
+  const [, example = ''] = /^```js embedded\n([\s\S]*?)^```$/m.exec(page) ?? [];
+  const dataDir = mkdtempSync(join(tmpdir(), 'raftkv-embedded-'));
+  const block = await reservePorts(3);
+  onTestFinished(() => {
+    block.release();
+    rmSync(dataDir, { recursive: true, force: true });
+  });
+  const program = example
+    .replace(/\b1([123])211\b/g, (_, kind: string) => `${block.ports[Number(kind) - 1]}`)
+    .replace("'./data'", JSON.stringify(dataDir));
+  const { stderr } = await run(process.execPath, ['--input-type=module', '--eval', program], { cwd: root });
+  expect(stderr).toBe('');
+  expect(readdirSync(dataDir)).toEqual(['node-1']);
 });
 
 it('a process exits after close, although it holds, leads, waits, follows and watches', async () => {
@@ -49,7 +69,7 @@ it('a process exits after close, although it holds, leads, waits, follows and wa
   expect(stdout).toBe('NOT_DONE undefined\n');
 });
 
-it('raftkv cli runs the lines of its input, and goes on after a mistake', async () => {
+it('raftkv cli runs the lines of its input, and continues after an error', async () => {
   const shell = run(process.execPath, ['bin/raftkv.js', 'cli', '--config', cluster.file], { cwd: root });
   shell.child.stdin?.end('set line "first one"\nget line\nbogus\n\nincr lines 5\n');
   const result = await shell.catch((error) => error);

@@ -1,10 +1,10 @@
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Client, connect, counter, type Lock } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 
-/** Each recipe of docs/recipes.md, played against one real cluster. */
+/** Runs the functions of examples/recipes.js, which the guides show, against one real cluster. */
 
 const root = resolve(import.meta.dirname, '../..');
 const EXAMPLE = join(root, 'examples/recipes.js');
@@ -29,7 +29,7 @@ function newClient(): Client {
   return client;
 }
 
-/** Kills the node that leads, and starts it again, while `work` runs. */
+/** Kills and restarts the leader while `work` runs. */
 async function withoutLeader<T>(work: Promise<T>): Promise<T> {
   const leader = await cluster.leader();
   await cluster.kill(leader);
@@ -38,10 +38,13 @@ async function withoutLeader<T>(work: Promise<T>): Promise<T> {
   return work;
 }
 
-describe('docs/recipes.md', () => {
-  it('shows the functions of examples/recipes.js as they are', () => {
+describe('the guides', () => {
+  it('show every function of examples/recipes.js, unchanged', () => {
     const example = readFileSync(EXAMPLE, 'utf8');
-    const document = readFileSync(join(root, 'docs/recipes.md'), 'utf8');
+    const guides = join(root, 'docs/guides');
+    const document = readdirSync(guides)
+      .map((name) => readFileSync(join(guides, name), 'utf8'))
+      .join('\n');
     const shown = [...document.matchAll(/```js\n(export [\s\S]*?)```/g)].flatMap(([, code = '']) => code.split('\n\n'));
     const functions = [...example.matchAll(/^export async function (\w+)/gm)].map(([, name]) => name);
     expect(shown.filter((code) => !example.includes(code.trim()))).toEqual([]);
