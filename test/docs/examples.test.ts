@@ -9,7 +9,7 @@ import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster
 
 /**
  * Runs the examples in README.md and docs/ whose fence is marked ```console played or ```js played. Each page gets a
- * cluster and a working directory of its own, and its examples run in order. To run one page, pass `-t docs/PAGE.md`.
+ * cluster and a working directory of its own, and its examples run in order. To run one page, pass its name to `-t`.
  *
  * - A line that starts with `$ ` runs in a terminal. The lines below it are the expected output, ignoring numbers,
  *   digests and node roles. A command without expected output only has to succeed.
