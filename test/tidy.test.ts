@@ -3,11 +3,11 @@ import { dirname, join, relative, resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
 
 /**
- * The architecture, enforced: which room stands on which floor, and what floor 0 may not touch. A file imports from
- * its own folder and from lower floors only (docs/architecture.md). Files do not import each other in a circle, and
- * neither do the rooms of one folder, so that both can be read from the bottom up.
+ * Enforces the architecture (docs/architecture.md). Each top-level directory of `src` is a module in a layer, and a
+ * file imports only from its own module and from lower layers. There are no import cycles between files, or between
+ * the subdirectories of a module, so the code can be read from the bottom up.
  */
-const FLOORS: Record<string, number> = {
+const LAYERS: Record<string, number> = {
   base: -1,
   raft: 0,
   kv: 0,
@@ -26,37 +26,34 @@ const FLOORS: Record<string, number> = {
   offline: 5,
   node: 6,
   page: 6,
-  cli: 7,
-  library: 7,
+  replay: 6,
+  archive: 7,
+  undo: 7,
+  cli: 8,
+  library: 8,
 };
 
-/** Above floor 0, but as pure. */
-const PURE_ROOMS = ['requests', 'memcached', 'placement', 'scenario', 'http'];
-/** Pure rooms may import nothing of Node's but these, which neither do I/O nor read a clock. */
+/** Modules above layer 0 that, like it, do no I/O and read no clock. */
+const PURE_MODULES = ['requests', 'memcached', 'placement', 'scenario', 'http'];
+/** The only built-in modules that pure code may import. */
 const PURE_NODE_MODULES = ['node:buffer', 'node:zlib'];
 const IMPURE = /\b(Date\.|new Date|performance\.|setTimeout|setInterval|setImmediate|Math\.random|process\.|console\.)/;
-/**
- * Above floor 0 time comes from `Clock`, so that the simulator can own
- * it. The real clock and the entry points are exempt.
- */
+/** Simulated modules must get time from `Clock`, so that the simulator controls it. */
 const HIDDEN_TIME = /\b(Date\.now|performance\.now|setTimeout|setInterval|setImmediate|Math\.random)\b/;
-const SIMULATED_ROOMS = ['storage', 'transport', 'replica', 'server', 'offline'];
-/** What only commands run, on the files of a stopped node. */
+const SIMULATED_MODULES = ['storage', 'transport', 'replica', 'server', 'offline'];
+/** Runs only in CLI commands, on the files of a stopped node. */
 const NOT_SIMULATED = ['offline/directory.ts'];
-/** The disk itself, and the lock, which is about processes and so is not part of the simulator. */
+/** The real disk, and the directory lock, which concerns processes and is not simulated. */
 const MAY_USE_FILES = ['storage/disk/disk.ts', 'storage/lock/system.ts'];
 
-/** What the process of a node loads. */
+/** The entry points of a node process. */
 const NODE_ENTRIES = ['cli/node-program.ts'];
-/**
- * Each further one would delay every start of a node. Import it where
- * it is needed, or say here why a node always needs it: commander reads the options of every command.
- */
+/** Every package listed here slows down a node's startup. Import others lazily, where they are needed. */
 const NODE_PACKAGES = ['commander', 'pino', 'zod/mini'];
 /** `import` of these takes much longer than `process.getBuiltinModule`, see server/admin/admin-port.ts. */
 const SLOW_IMPORTS = ['node:http'];
 
-/** As the formatter keeps for code. It leaves comments alone. */
+/** The formatter's line width, which it does not apply to comments. */
 const COMMENT_COLUMNS_MAX = 120;
 
 const root = resolve(import.meta.dirname, '..');
@@ -67,7 +64,7 @@ interface SourceFile {
   readonly name: string;
   readonly text: string;
   readonly code: string;
-  /** As they stand in the file. */
+  /** The import specifiers, as written. */
   readonly imports: readonly string[];
   /** The files of `src` among the imports. */
   readonly uses: readonly string[];
@@ -85,7 +82,7 @@ function importsOf(text: string): string[] {
   return [...text.matchAll(statements)].map((match) => match[1] ?? match[2] ?? '');
 }
 
-/** What is loaded together with a file: neither types nor what the file imports only when it needs it. */
+/** Returns a file's static imports, excluding type-only ones. */
 function loadedWith({ name, code }: SourceFile): string[] {
   const statements = /(?:^|\n)(?:import|export)\s(?!type\s)(?:[^;'"]*?\sfrom\s)?\s*'([^']+)'/g;
   const loaded = [...code.matchAll(statements)].map((match) => match[1] ?? '');
@@ -106,14 +103,14 @@ const files = filesUnder(src)
   .filter((path) => path.endsWith('.ts'))
   .map(readSource);
 
-/** The top folder of a file, which has a floor. */
-const topOf = (name: string) => name.split('/')[0] ?? '';
+/** Returns the module, or top-level directory, of a file. */
+const moduleOf = (name: string) => name.split('/')[0] ?? '';
 
-/** Who reaches whom and is reached by them, over any number of steps: sets of at least two. */
-function circlesOf(uses: ReadonlyMap<string, Iterable<string>>): string[][] {
+/** Returns the strongly connected components that have at least two members. */
+function findCycles(uses: ReadonlyMap<string, Iterable<string>>): string[][] {
   const reach = new Map([...uses.keys()].map((from) => [from, reachedFrom(from, uses)]));
-  const circles = [...reach].map(([from, reached]) => [...reached].filter((to) => reach.get(to)?.has(from)).sort());
-  const distinct = new Map(circles.filter((circle) => circle.length > 1).map((circle) => [circle.join(), circle]));
+  const cycles = [...reach].map(([from, reached]) => [...reached].filter((to) => reach.get(to)?.has(from)).sort());
+  const distinct = new Map(cycles.filter((cycle) => cycle.length > 1).map((cycle) => [cycle.join(), cycle]));
   return [...distinct.values()];
 }
 
@@ -130,38 +127,38 @@ function reachedFrom(from: string, uses: ReadonlyMap<string, Iterable<string>>):
   return reached;
 }
 
-/** Which rooms of a top folder use which; the files beside the rooms count as one. */
-function roomsOf(top: string): Map<string, Set<string>> {
-  const rooms = new Map<string, Set<string>>();
-  for (const { name, uses } of files.filter((file) => topOf(file.name) === top)) {
-    const used = rooms.get(dirname(name)) ?? new Set();
-    rooms.set(dirname(name), used);
+/** Returns the import graph of a module's subdirectories. Its top-level files count as one more. */
+function subdirectoryGraph(top: string): Map<string, Set<string>> {
+  const graph = new Map<string, Set<string>>();
+  for (const { name, uses } of files.filter((file) => moduleOf(file.name) === top)) {
+    const used = graph.get(dirname(name)) ?? new Set();
+    graph.set(dirname(name), used);
     for (const target of uses)
-      if (topOf(target) === top && dirname(target) !== dirname(name)) used.add(dirname(target));
+      if (moduleOf(target) === top && dirname(target) !== dirname(name)) used.add(dirname(target));
   }
-  return rooms;
+  return graph;
 }
 
 describe('tidy', () => {
   for (const { name, code, imports, uses } of files) {
-    const room = topOf(name);
-    const floor = FLOORS[room];
+    const module = moduleOf(name);
+    const layer = LAYERS[module];
 
-    it(`${name} stands on a known floor and imports only from its own folder and lower floors`, () => {
-      expect(floor, `src/${room} is on no floor`).toBeDefined();
+    it(`${name} is in a known layer and imports only from its own module and lower layers`, () => {
+      expect(layer, `src/${module} is in no layer`).toBeDefined();
       for (const target of uses) {
-        if (topOf(target) === room) continue;
-        expect(FLOORS[topOf(target)], `${name} imports ${target}`).toBeLessThan(floor ?? Number.NEGATIVE_INFINITY);
+        if (moduleOf(target) === module) continue;
+        expect(LAYERS[moduleOf(target)], `${name} imports ${target}`).toBeLessThan(layer ?? Number.NEGATIVE_INFINITY);
       }
     });
 
-    it(`${name} touches nothing that its floor forbids`, () => {
-      if (floor === 0 || PURE_ROOMS.includes(room)) {
+    it(`${name} uses only the APIs that its layer allows`, () => {
+      if (layer === 0 || PURE_MODULES.includes(module)) {
         expect(code).not.toMatch(IMPURE);
         const foreign = imports.filter((s) => !s.startsWith('.') && !PURE_NODE_MODULES.includes(s));
         expect(foreign).toEqual([]);
       }
-      const simulated = SIMULATED_ROOMS.includes(room) && !NOT_SIMULATED.includes(name);
+      const simulated = SIMULATED_MODULES.includes(module) && !NOT_SIMULATED.includes(name);
       if (simulated) expect(code).not.toMatch(HIDDEN_TIME);
       if (simulated && !MAY_USE_FILES.includes(name)) {
         expect(imports.filter((s) => s.startsWith('node:fs'))).toEqual([]);
@@ -174,9 +171,9 @@ describe('tidy', () => {
     expect(files.filter(({ text }) => text.split('\n').some(isWide)).map(({ name }) => name)).toEqual([]);
   });
 
-  it('has no file that is used by a file that it uses', () => {
+  it('has no import cycle between files', () => {
     expect(
-      circlesOf(
+      findCycles(
         new Map([
           ['a', ['b']],
           ['b', ['c']],
@@ -184,8 +181,8 @@ describe('tidy', () => {
         ]),
       ),
     ).toEqual([['b', 'c']]);
-    const circles = circlesOf(new Map(files.map(({ name, uses }) => [name, uses])));
-    expect(circles.flat().sort()).toEqual([]);
+    const cycles = findCycles(new Map(files.map(({ name, uses }) => [name, uses])));
+    expect(cycles.flat().sort()).toEqual([]);
   });
 
   it('loads only these packages when a node starts', () => {
@@ -206,13 +203,13 @@ describe('tidy', () => {
     for (const listed of [...NOT_SIMULATED, ...MAY_USE_FILES]) expect(names).toContain(listed);
   });
 
-  it('has no room that is used by a room of the same folder that it uses', () => {
-    for (const top of Object.keys(FLOORS)) expect(circlesOf(roomsOf(top)), top).toEqual([]);
+  it('has no import cycle between the subdirectories of a module', () => {
+    for (const top of Object.keys(LAYERS)) expect(findCycles(subdirectoryGraph(top)), top).toEqual([]);
   });
 
   it('keeps the client protocols behind server/protocols/protocols.ts', () => {
     const isProtocolCode = (name: string) => /^(memcached|http|server\/protocols)\//.test(name);
-    const neutral = files.filter(({ name }) => topOf(name) === 'server' && !isProtocolCode(name));
+    const neutral = files.filter(({ name }) => moduleOf(name) === 'server' && !isProtocolCode(name));
     const imports = neutral.flatMap(({ name, uses }) => uses.filter(isProtocolCode).map((used) => `${name} → ${used}`));
     expect(imports).toEqual(['server/clients/connection-host.ts → server/protocols/protocols.ts']);
     const readers = neutral.filter(({ code }) => /\.protocolData\b/.test(code)).map(({ name }) => name);
@@ -220,33 +217,33 @@ describe('tidy', () => {
   });
 
   it('has a Raft core that imports in the order that its main file states', () => {
-    const core = files.filter(({ name }) => topOf(name) === 'raft');
+    const core = files.filter(({ name }) => moduleOf(name) === 'raft');
     const main = core.find(({ name }) => name === 'raft/raft.ts');
     const [, list = ''] = /each of which imports only from those above it([\s\S]*?)\*\//.exec(main?.text ?? '') ?? [];
     const order = [...list.matchAll(/[\w/-]+\.ts/g)].map(([name]) => `raft/${name}`);
     expect(order.toSorted()).toEqual(core.map(({ name }) => name).sort());
     for (const { name, uses } of core) {
       const earlier = order.slice(0, order.indexOf(name));
-      const later = uses.filter((used) => topOf(used) === 'raft' && !earlier.includes(used));
+      const later = uses.filter((used) => moduleOf(used) === 'raft' && !earlier.includes(used));
       expect(later, `${name} imports files that come after it`).toEqual([]);
     }
   });
 
-  it('has no folder that docs/architecture.md leaves out', () => {
+  it('has no directory that docs/architecture.md leaves out', () => {
     const lines = readFileSync(join(root, 'docs/architecture.md'), 'utf8').split('\n');
     const isDescribed = (folder: string) => {
-      const [top = '', room] = folder.split('/');
-      // The main file of the core describes its only room.
-      if (room === undefined || top === 'raft') return lines.some((line) => line.includes(` ${top}/ `));
-      return lines.some((line) => line.startsWith(`| \`${top}/\` |`) && line.includes(`\`${room}\``));
+      const [top = '', subdirectory] = folder.split('/');
+      // The main file of the core describes its only subdirectory.
+      if (subdirectory === undefined || top === 'raft') return lines.some((line) => line.includes(` ${top}/ `));
+      return lines.some((line) => line.startsWith(`| \`${top}/\` |`) && line.includes(`\`${subdirectory}\``));
     };
     const folders = new Set(files.map(({ name }) => dirname(name)));
     expect([...folders].filter((folder) => !isDescribed(folder))).toEqual([]);
   });
 
-  // Test files share their workers, which load a module once: such a hook
-  // would run for the first file only. The setup file is run for each.
-  it('has no module for tests that registers hooks when it is loaded', () => {
+  // Test files share workers, which load each module once, so such a hook would run only for the first file. The setup
+  // file is the exception: it runs for every test file.
+  it('has no test helper that registers hooks when it is loaded', () => {
     const modules = filesUnder(join(root, 'test')).filter((path) => path.endsWith('.ts') && !path.endsWith('.test.ts'));
     const texts = modules.map((path) => [relative(root, path), readFileSync(path, 'utf8')] as const);
     expect(texts.filter(([, text]) => /^(before|after)(Each|All)\(/m.test(text)).map(([path]) => path)).toEqual([

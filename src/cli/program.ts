@@ -9,6 +9,11 @@ import {
   withMemberOptions,
 } from './command-groups.ts';
 import type { InitOptions } from './commands/init.ts';
+import { addArchiveCommands } from './definitions/archive.ts';
+import { addExportCommands } from './definitions/export.ts';
+import { addSlowlogCommands } from './definitions/slowlog.ts';
+import { addUndoCommands } from './definitions/undo.ts';
+import { addUsageCommands } from './definitions/usage.ts';
 import { completionScript, SHELLS, type Shell } from './help/completion.ts';
 import { withNodeCommand } from './node-usage.ts';
 import { lazyAction, newProgram } from './run.ts';
@@ -49,6 +54,11 @@ Exit codes: 0 success, 1 failure, 2 usage error`);
     await nodeCommand(options, (await import('../node/run-node.ts')).runNode);
   });
   addClusterCommands(program);
+  addUsageCommands(program);
+  addSlowlogCommands(program);
+  addExportCommands(program);
+  addArchiveCommands(program);
+  addUndoCommands(program);
   addSetupCommands(program);
   addMemberCommands(program);
   addUpgradeCommands(program);
