@@ -1,23 +1,23 @@
-import { textOf } from './lesson/command-text.ts';
+import { buildBoardState } from './lesson/board-state.ts';
+import { describeCommand } from './lesson/command-text.ts';
 import { lessons } from './lesson/lessons.ts';
-import { pictureOf } from './lesson/picture.ts';
+import { buildNarration } from './lesson/narration.ts';
 import {
-  addressOf,
-  afterNextScene,
-  back,
+  enterFreePlay,
+  fromUrlHash,
   lessonOf,
-  next,
   nextScene,
-  type Place,
-  placeAt,
-  runOf,
-  takeOver,
-  withoutLine,
-} from './lesson/place.ts';
-import { wordsOf } from './lesson/words.ts';
+  nextSceneEndIndex,
+  type Position,
+  replay,
+  stepBack,
+  stepForward,
+  toUrlHash,
+  withLineDeleted,
+} from './lesson/position.ts';
 import { createBoard } from './player/board.ts';
-import { commandList, listOf, stepsOf } from './player/steps.ts';
-import { create, elementOf, isCalm, setText } from './view/elements.ts';
+import { renderCommandList, renderStepList, renderSteps } from './player/steps.ts';
+import { createElement, prefersReducedMotion, requireElement, setText } from './view/elements.ts';
 
 /**
  * Ten lessons about Raft, played on the core that nodes run. The page needs no server and no network.
@@ -34,155 +34,171 @@ const STEP_MS = 700;
 const SCENE_MS_MAX = 4_000;
 const LETTERS = 'abcdefghijklmnopqrstuvwxyz';
 
-const board = createBoard(elementOf('board'));
-const answer = elementOf('answer');
-const choice = elementOf('choice') as HTMLSelectElement;
-const command = elementOf('command') as HTMLInputElement;
-const commands = elementOf('commands') as HTMLDetailsElement;
-let place = placeAt(location.hash);
+const renderBoard = createBoard(requireElement('board'));
+const answer = requireElement('answer');
+const deletionSelect = requireElement('choice') as HTMLSelectElement;
+const command = requireElement('command') as HTMLInputElement;
+const commands = requireElement('commands') as HTMLDetailsElement;
+let position = fromUrlHash(location.hash);
 let timer = 0;
 /** A scene has begun and goes on by itself. */
 let isPlaying = false;
 
-function go(to: Place, goesOn = false): void {
+function navigateTo(to: Position, keepPlaying = false): void {
   clearTimeout(timer);
-  isPlaying = goesOn;
-  const isNew = to.lesson !== place.lesson;
-  place = to;
-  if (location.hash !== addressOf(place)) history.replaceState(null, '', addressOf(place));
-  show();
+  isPlaying = keepPlaying;
+  const isNewLesson = to.lesson !== position.lesson;
+  position = to;
+  if (location.hash !== toUrlHash(position)) history.replaceState(null, '', toUrlHash(position));
+  render();
   // What is read first may have been left above. Who plays freely goes on where the last button was.
-  if (isNew) scrollTo(0, 0);
-  else if (place.own === null && elementOf('question').getBoundingClientRect().top < 0)
-    elementOf('question').scrollIntoView();
+  if (isNewLesson) scrollTo(0, 0);
+  else if (position.userCommands === null && requireElement('question').getBoundingClientRect().top < 0)
+    requireElement('question').scrollIntoView();
 }
 
-function show(): void {
-  const run = runOf(place);
-  const lesson = lessonOf(place);
-  const isFree = place.own !== null;
-  document.body.dataset['mode'] = isFree ? 'free' : 'lesson';
+function render(): void {
+  const run = replay(position);
+  const lesson = lessonOf(position);
+  const isFreePlay = position.userCommands !== null;
+  document.body.dataset['mode'] = isFreePlay ? 'free' : 'lesson';
   document.title = lesson === undefined ? 'Learn Raft' : `${lesson.title} – Learn Raft`;
   setText(
-    elementOf('place'),
-    lesson === undefined ? 'Without a lesson' : `Lesson ${place.lesson}: ${lesson.title} (keys → and ←)`,
+    requireElement('place'),
+    lesson === undefined ? 'Without a lesson' : `Lesson ${position.lesson}: ${lesson.title} (keys → and ←)`,
   );
-  setText(elementOf('title'), lesson?.question ?? 'Can you break it?');
-  for (const link of elementOf('lessons').children) {
-    if (link.getAttribute('href') === `#${place.lesson}`) link.setAttribute('aria-current', 'page');
+  setText(requireElement('title'), lesson?.question ?? 'Can you break it?');
+  for (const link of requireElement('lessons').children) {
+    if (link.getAttribute('href') === `#${position.lesson}`) link.setAttribute('aria-current', 'page');
     else link.removeAttribute('aria-current');
   }
-  const words = wordsOf(place);
-  setText(elementOf('question'), words.question);
-  setText(answer, words.answer);
-  answer.classList.toggle('covered', words.isCovered);
-  answer.ariaHidden = String(words.isCovered);
-  setText(elementOf('read'), isEnd() && place.without === 0 ? `To read in src/raft: ${lesson?.read}` : '');
-  board(pictureOf(run.transcript), isFree ? act : null);
-  elementOf('steps').replaceChildren(...stepsOf(place, run));
-  elementOf('transcript').replaceChildren(listOf(run.steps));
+  const narration = buildNarration(position);
+  setText(requireElement('question'), narration.question);
+  setText(answer, narration.answer);
+  answer.classList.toggle('covered', narration.isAnswerHidden);
+  answer.ariaHidden = String(narration.isAnswerHidden);
+  setText(
+    requireElement('read'),
+    isLessonEnd() && position.deletedLesson === 0 ? `To read in src/raft: ${lesson?.read}` : '',
+  );
+  renderBoard(buildBoardState(run.transcript), isFreePlay ? runUserCommand : null);
+  requireElement('steps').replaceChildren(...renderSteps(position, run));
+  requireElement('transcript').replaceChildren(renderStepList(run.steps));
   showButtons();
   showDeletion();
 }
 
-const isEnd = (): boolean => place.own === null && !place.isAsked && nextScene(place) === undefined;
+const isLessonEnd = (): boolean =>
+  position.userCommands === null && !position.isAtQuestion && nextScene(position) === undefined;
 
-function mainText(): string {
-  if (place.own !== null) return 'Let everything happen';
+function mainButtonLabel(): string {
+  if (position.userCommands !== null) return 'Let everything happen';
   if (isPlaying) return 'Skip to the end';
-  if (place.isAsked)
-    return nextScene(place) === lessonOf(place)?.scenes.at(-1) ? 'Show the answer' : 'What happens next?';
-  if (!isEnd()) return 'Go on';
-  if (place.without === 0) return 'Delete a line';
-  return place.lesson < lessons.length ? 'Next lesson' : 'Break it yourself';
+  if (position.isAtQuestion)
+    return nextScene(position) === lessonOf(position)?.scenes.at(-1) ? 'Show the answer' : 'What happens next?';
+  if (!isLessonEnd()) return 'Go on';
+  if (position.deletedLesson === 0) return 'Delete a line';
+  return position.lesson < lessons.length ? 'Next lesson' : 'Break it yourself';
 }
 
 function showButtons(): void {
-  setText(elementOf('next'), mainText());
-  setText(elementOf('back'), place.own === null ? 'Back' : 'Undo');
-  elementOf('back').ariaDisabled = String(back(place) === place);
-  elementOf('free').hidden = place.lesson === 0;
-  setText(elementOf('free'), place.own === null ? 'Take over' : 'Lesson');
+  setText(requireElement('next'), mainButtonLabel());
+  setText(requireElement('back'), position.userCommands === null ? 'Back' : 'Undo');
+  requireElement('back').ariaDisabled = String(stepBack(position) === position);
+  requireElement('free').hidden = position.lesson === 0;
+  setText(requireElement('free'), position.userCommands === null ? 'Take over' : 'Lesson');
 }
 
 /** At the end of a lesson its line is shown; in between only one that is gone. */
 function showDeletion(): void {
-  const isGone = place.without > 0;
-  const lesson = lessons[(place.without || place.lesson) - 1];
-  const toggle = elementOf('toggle');
-  elementOf('deletion').hidden = !isGone && !isEnd() && place.own === null;
-  elementOf('deletion').classList.toggle('is-gone', isGone);
-  setText(elementOf('missing'), isGone ? 'Without this line' : 'One line to delete');
-  choice.hidden = place.lesson > 0;
-  choice.value = String(place.without);
-  setText(elementOf('line'), place.lesson === 0 ? '' : (lesson?.delete.line ?? ''));
+  const isDeleted = position.deletedLesson > 0;
+  const lesson = lessons[(position.deletedLesson || position.lesson) - 1];
+  const toggle = requireElement('toggle');
+  requireElement('deletion').hidden = !isDeleted && !isLessonEnd() && position.userCommands === null;
+  requireElement('deletion').classList.toggle('is-gone', isDeleted);
+  setText(requireElement('missing'), isDeleted ? 'Without this line' : 'One line to delete');
+  deletionSelect.hidden = position.lesson > 0;
+  deletionSelect.value = String(position.deletedLesson);
+  setText(requireElement('line'), position.lesson === 0 ? '' : (lesson?.delete.line ?? ''));
   const where = `${lesson?.delete.within} in src/raft/${lesson?.delete.file}`;
-  setText(elementOf('does'), lesson === undefined ? '' : `${lesson.does} (${where})`);
-  toggle.hidden = place.lesson === 0 || (isEnd() && !isGone);
-  setText(toggle, isGone ? 'Put it back' : 'Delete it');
+  setText(requireElement('does'), lesson === undefined ? '' : `${lesson.does} (${where})`);
+  toggle.hidden = position.lesson === 0 || (isLessonEnd() && !isDeleted);
+  setText(toggle, isDeleted ? 'Put it back' : 'Delete it');
 }
 
-function act(line: string): void {
-  const written = runOf(place).steps.flatMap(({ command }) => /^propose \S+ (.*)/.exec(command)?.[1]?.split(' ') ?? []);
+function runUserCommand(line: string): void {
+  const written = replay(position).steps.flatMap(
+    ({ command }) => /^propose \S+ (.*)/.exec(command)?.[1]?.split(' ') ?? [],
+  );
   // Two writes should not look alike.
   const letter = [...LETTERS].find((each) => !written.includes(each)) ?? 'x';
   const text = /^propose \d+$/.test(line) ? `${line} ${letter}` : line;
-  go({ ...place, own: [...(place.own ?? []), text] });
+  navigateTo({ ...position, userCommands: [...(position.userCommands ?? []), text] });
 }
 
 /** Plays the next scene, one command after the other; pressed meanwhile, all that is left of it. */
-function goOn(): void {
-  if (place.own !== null) return;
-  if (isEnd() && place.without === 0) {
-    go(withoutLine(place));
+function advance(): void {
+  if (position.userCommands !== null) return;
+  if (isLessonEnd() && position.deletedLesson === 0) {
+    navigateTo(withLineDeleted(position));
     return;
   }
-  const end = afterNextScene(place);
-  if (!place.isAsked || isCalm() || isPlaying) {
-    go(next(place));
+  const end = nextSceneEndIndex(position);
+  if (!position.isAtQuestion || prefersReducedMotion() || isPlaying) {
+    navigateTo(stepForward(position));
     return;
   }
-  const pace = Math.min(STEP_MS, SCENE_MS_MAX / (end - place.done));
+  const stepDelayMs = Math.min(STEP_MS, SCENE_MS_MAX / (end - position.commandsPlayed));
   const step = () => {
-    const done = place.done + 1;
-    go({ ...place, done, isAsked: done < end }, done < end);
-    if (isPlaying) timer = window.setTimeout(step, pace);
+    const done = position.commandsPlayed + 1;
+    navigateTo({ ...position, commandsPlayed: done, isAtQuestion: done < end }, done < end);
+    if (isPlaying) timer = window.setTimeout(step, stepDelayMs);
   };
   step();
 }
 
-elementOf('lessons').append(
-  ...lessons.map(({ title }, i) => create('a', { href: `#${i + 1}`, title }, String(i + 1))),
-  create('a', { href: '#0' }, 'Free'),
+requireElement('lessons').append(
+  ...lessons.map(({ title }, i) => createElement('a', { href: `#${i + 1}`, title }, String(i + 1))),
+  createElement('a', { href: '#0' }, 'Free'),
 );
-choice.append(
-  ...['None', ...lessons.map((lesson) => lesson.delete.line)].map((text, value) => create('option', { value }, text)),
+deletionSelect.append(
+  ...['None', ...lessons.map((lesson) => lesson.delete.line)].map((text, value) =>
+    createElement('option', { value }, text),
+  ),
 );
-commands.append(commandList());
-elementOf('next').addEventListener('click', () => (place.own === null ? goOn() : act('stabilize')));
-elementOf('back').addEventListener('click', () => go(back(place)));
-elementOf('free').addEventListener('click', () => go(place.own === null ? takeOver(place) : { ...place, own: null }));
-elementOf('toggle').addEventListener('click', () => go({ ...place, without: place.without > 0 ? 0 : place.lesson }));
-choice.addEventListener('change', () => go({ ...place, without: Number(choice.value) }));
-elementOf('form').addEventListener('submit', (event) => {
+commands.append(renderCommandList());
+requireElement('next').addEventListener('click', () =>
+  position.userCommands === null ? advance() : runUserCommand('stabilize'),
+);
+requireElement('back').addEventListener('click', () => navigateTo(stepBack(position)));
+requireElement('free').addEventListener('click', () =>
+  navigateTo(position.userCommands === null ? enterFreePlay(position) : { ...position, userCommands: null }),
+);
+requireElement('toggle').addEventListener('click', () =>
+  navigateTo({ ...position, deletedLesson: position.deletedLesson > 0 ? 0 : position.lesson }),
+);
+deletionSelect.addEventListener('change', () =>
+  navigateTo({ ...position, deletedLesson: Number(deletionSelect.value) }),
+);
+requireElement('form').addEventListener('submit', (event) => {
   event.preventDefault();
   const line = command.value.trim();
-  if (textOf(line) !== '') {
-    act(line);
+  if (describeCommand(line) !== '') {
+    runUserCommand(line);
     command.value = '';
     return;
   }
   // Who asks for help, or guesses, is shown what there is, below what was typed.
   commands.open = true;
-  elementOf('form').scrollIntoView();
+  requireElement('form').scrollIntoView();
 });
 // The link that skips to the question leads to no other place.
-addEventListener('hashchange', () => go(/^#\d/.test(location.hash) ? placeAt(location.hash) : place));
+addEventListener('hashchange', () => navigateTo(/^#\d/.test(location.hash) ? fromUrlHash(location.hash) : position));
 addEventListener('keydown', ({ key, target, altKey, ctrlKey, metaKey }) => {
   // There the keys have a meaning already.
   if (target instanceof Element && target.matches('input, select')) return;
   if (altKey || ctrlKey || metaKey) return;
-  if (key === 'ArrowRight') goOn();
-  if (key === 'ArrowLeft') go(back(place));
+  if (key === 'ArrowRight') advance();
+  if (key === 'ArrowLeft') navigateTo(stepBack(position));
 });
-show();
+render();

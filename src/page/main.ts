@@ -1,12 +1,12 @@
 import type { ClusterView } from '../server/feed/types.ts';
-import { connect } from './view/connection.ts';
+import { connectToFeed } from './view/connection.ts';
 import { createElectionDiagram } from './view/election-diagram.ts';
-import { elementOf } from './view/elements.ts';
-import { showFigures } from './view/figures.ts';
-import { createJourneyDiagram } from './view/journey-diagram.ts';
+import { requireElement } from './view/elements.ts';
+import { showKeyMetrics } from './view/key-metrics.ts';
 import { createNodeTable } from './view/node-table.ts';
-import { showBeat, showLost, showSummary } from './view/summary.ts';
-import { createTimes } from './view/times.ts';
+import { pulseIndicator, showDisconnected, showSummary } from './view/summary.ts';
+import { createTimeline } from './view/timeline.ts';
+import { createTraceDiagram } from './view/trace-diagram.ts';
 
 /**
  * The live page of a node: the cluster as a whole, as the feed of the node tells it.
@@ -20,41 +20,41 @@ import { createTimes } from './view/times.ts';
  * `model/` turns views into text and numbers and knows no document; `view/` puts them on the page.
  */
 
-const times = createTimes();
-const parts = [
+const timeline = createTimeline();
+const renderers = [
   showSummary,
-  showFigures,
-  createJourneyDiagram(),
+  showKeyMetrics,
+  createTraceDiagram(),
   createElectionDiagram(),
-  times.show,
-  createNodeTable(elementOf('table')),
+  timeline.show,
+  createNodeTable(requireElement('table')),
 ];
-let last: ClusterView | null = null;
-let isLost = false;
-let isDue = false;
+let lastView: ClusterView | null = null;
+let isDisconnected = false;
+let isFramePending = false;
 
 /** A hidden page gets no frame, so it draws nothing until it is visible again. */
-function showSoon(): void {
-  if (!isDue) requestAnimationFrame(show);
-  isDue = true;
+function scheduleRender(): void {
+  if (!isFramePending) requestAnimationFrame(show);
+  isFramePending = true;
 }
 
 function show(): void {
-  isDue = false;
-  if (isLost) showLost(last);
-  else if (last !== null) for (const part of parts) part(last);
+  isFramePending = false;
+  if (isDisconnected) showDisconnected(lastView);
+  else if (lastView !== null) for (const renderSection of renderers) renderSection(lastView);
 }
 
-connect(
+connectToFeed(
   (view) => {
-    isLost = false;
-    last = view;
-    times.record(view);
-    showBeat();
-    showSoon();
+    isDisconnected = false;
+    lastView = view;
+    timeline.record(view);
+    pulseIndicator();
+    scheduleRender();
   },
   () => {
-    isLost = true;
-    showSoon();
+    isDisconnected = true;
+    scheduleRender();
   },
 );

@@ -7,7 +7,7 @@ import { CHROMIUM, hasBrowser, openTab, type Tab } from '../support/browser.ts';
 
 /** All lessons in a real browser, as their readers see them. */
 
-const TELEPHONE = { width: 375, height: 667 };
+const PHONE = { width: 375, height: 667 };
 const SCHEMES = ['light', 'dark'] as const;
 
 /** Plays a lesson to its end. For each answer: where the question begins, what changed ends, and the buttons are. */
@@ -28,7 +28,7 @@ const PLAY_AND_MEASURE = `(() => {
   return seen;
 })()`;
 
-interface Seen {
+interface Measurement {
   readonly at: string;
   readonly top: number;
   readonly bottom: number;
@@ -36,7 +36,7 @@ interface Seen {
 }
 
 /** Texts with a contrast of less than 4.5:1 to what is behind them (WCAG 2.2, 1.4.3). */
-const WEAK_TEXTS = `(() => {
+const LOW_CONTRAST_TEXTS = `(() => {
   const numbers = (colour) => colour.match(/[\\d.]+/g).map(Number);
   const light = (colour) => {
     const [r, g, b] = numbers(colour).map((part) => {
@@ -73,17 +73,17 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     tab.open(`${pathToFileURL(packageFile('dist/learn.html'))}${address}`, viewport);
 
   /** Goes to another place of the open document, as a link does. */
-  const follow = (address: string) =>
+  const navigate = (address: string) =>
     page.evaluate(`new Promise((resolve) => {
       addEventListener('hashchange', resolve, { once: true });
       location.hash = '${address}';
     })`);
 
   it('show question, answer and what changed together on a telephone', async () => {
-    await open('#0', TELEPHONE);
+    await open('#0', PHONE);
     for (const [i, { title }] of list.entries()) {
-      await follow(`#${i + 1}`);
-      const seen = await page.evaluate<Seen[]>(PLAY_AND_MEASURE);
+      await navigate(`#${i + 1}`);
+      const seen = await page.evaluate<Measurement[]>(PLAY_AND_MEASURE);
       expect(seen.length, title).toBeGreaterThan(3);
       expect(
         seen.filter(({ top, bottom, edge }) => top < 0 || bottom > edge),
@@ -95,13 +95,13 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   it('can be read by weak eyes, light and dark', async () => {
     await open('#1');
     for (const address of ['#1.9', '#3.5.3', '#8.2', '#10.1', '#0.0.2;campaign%201;stabilize;crash%202;stall%201']) {
-      await follow(address);
+      await navigate(address);
       await page.locator('#lessons [aria-current]').hover();
       if (!address.startsWith('#0')) await page.locator('#next').press('Enter');
       await page.evaluate('for (const part of document.querySelectorAll("details")) part.open = true');
       for (const colorScheme of SCHEMES) {
         await page.emulateMedia({ colorScheme });
-        expect(await page.evaluate(WEAK_TEXTS), `${address}, ${colorScheme}`).toEqual([]);
+        expect(await page.evaluate(LOW_CONTRAST_TEXTS), `${address}, ${colorScheme}`).toEqual([]);
       }
     }
   });

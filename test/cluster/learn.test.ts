@@ -10,12 +10,12 @@ import { CHROMIUM, hasBrowser, openTab, type Tab } from '../support/browser.ts';
  */
 
 const WIDTHS = [360, 1280, 2560];
-const TELEPHONE = { width: 375, height: 667 };
+const PHONE = { width: 375, height: 667 };
 const SCHEMES = ['light', 'dark'] as const;
 /** `RAFTKV_SCREENSHOTS=1` draws the images of the documents again, and others to look at. */
 const wantsScreenshots = process.env['RAFTKV_SCREENSHOTS'] === '1';
 /** The place, and how often to go on from there. */
-const PICTURES = {
+const SCREENSHOTS = {
   election: { address: '#1.6', steps: 1 },
   'figure-8': { address: '#3.5', steps: 1 },
   'wiped-disk': { address: '#10.1', steps: 1 },
@@ -99,7 +99,7 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   });
 
   it('show on a telephone what a button did, without moving the board', async () => {
-    await open('#0', TELEPHONE);
+    await open('#0', PHONE);
     const read = page.getByRole('button', { name: 'Read' }).last();
     await read.scrollIntoViewIfNeeded();
     const before = await read.boundingBox();
@@ -129,7 +129,7 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   });
 
   describe.runIf(wantsScreenshots)('are drawn', () => {
-    const pictures = Object.entries(PICTURES).flatMap(([name, picture]) =>
+    const pictures = Object.entries(SCREENSHOTS).flatMap(([name, picture]) =>
       [1280, 375].flatMap((width) => SCHEMES.map((colorScheme) => ({ name, width, colorScheme, ...picture }))),
     );
     it.each(pictures)('$name, $width, $colorScheme', async ({ name, width, colorScheme, address, steps }) => {

@@ -17,18 +17,18 @@ import { type Cluster, showLogOfFailure, startCluster, untilAllVote } from '../s
 const HOST = '127.0.0.1';
 /** `RAFTKV_SCREENSHOTS=1` draws the images of the documents again, and others to look at. */
 const wantsScreenshots = process.env['RAFTKV_SCREENSHOTS'] === '1';
-const TO_LOOK_AT = { folder: 'build/pictures', widths: [1280, 360], minutes: 10, height: 1800 };
-const PICTURES = {
+const FOR_REVIEW = { folder: 'build/pictures', widths: [1280, 360], minutes: 10, height: 1800 };
+const SCREENSHOTS = {
   'live-page': { folder: 'docs/images', widths: [1280], minutes: 10, height: 1920 },
-  election: TO_LOOK_AT,
-  'split-vote': { ...TO_LOOK_AT, isSplit: true },
-  healing: { ...TO_LOOK_AT, isWiped: true },
-  'opened-later': { ...TO_LOOK_AT, minutes: 0 },
+  election: FOR_REVIEW,
+  'split-vote': { ...FOR_REVIEW, isSplit: true },
+  healing: { ...FOR_REVIEW, isWiped: true },
+  'opened-later': { ...FOR_REVIEW, minutes: 0 },
 };
 const MINUTE_MS = 60_000;
 const WIDTHS = [360, 400, 1280, 3840];
 /** Words of the diagrams that are not whole within them. */
-const CUT_WORDS = `[...document.querySelectorAll('.diagram svg')].flatMap((svg) => {
+const CLIPPED_LABELS = `[...document.querySelectorAll('.diagram svg')].flatMap((svg) => {
   const whole = svg.getBoundingClientRect();
   return [...svg.querySelectorAll('text')]
     .filter((text) => text.getBoundingClientRect().left < whole.left - 1 || text.getBoundingClientRect().right > whole.right + 1)
@@ -58,7 +58,7 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     const failureMs = nowMs - 4.2 * MINUTE_MS;
     const times = { startMs: nowMs - 121 * MINUTE_MS, failureMs, returnMs: failureMs + 40_000 };
     const cluster = createFakeCluster({ ...times, ...options });
-    const tell = async (watcher: Watcher, signal: AbortSignal) => {
+    const publishViews = async (watcher: Watcher, signal: AbortSignal) => {
       let atMs = nowMs - minutes * MINUTE_MS;
       let isFirst = true;
       for (; atMs <= nowMs; atMs += 2_000) {
@@ -78,9 +78,9 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
       page: (name) => readFile(packageFile(`dist/${name}.html`)),
       feed: {
         watch(watcher) {
-          const ending = new AbortController();
-          tell(watcher, ending.signal).catch(() => {});
-          return () => ending.abort();
+          const controller = new AbortController();
+          publishViews(watcher, controller.signal).catch(() => {});
+          return () => controller.abort();
         },
       },
     });
@@ -130,7 +130,7 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
         await page.setViewportSize({ width, height: 800 });
         // The plots follow the width a moment later.
         await expect.poll(() => page.evaluate('document.documentElement.scrollWidth')).toBe(width);
-        await expect.poll(() => page.evaluate(CUT_WORDS)).toEqual([]);
+        await expect.poll(() => page.evaluate(CLIPPED_LABELS)).toEqual([]);
       }
     });
   });
@@ -180,7 +180,7 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
   });
 
   describe.runIf(wantsScreenshots)('is drawn', () => {
-    const pictures = Object.entries(PICTURES).flatMap(([name, picture]) =>
+    const pictures = Object.entries(SCREENSHOTS).flatMap(([name, picture]) =>
       (['light', 'dark'] as const).map((colorScheme) => ({ ...picture, name, colorScheme })),
     );
     it.each(pictures)(

@@ -54,7 +54,7 @@ export function failover(atMs: number): ReadonlyMap<number, Traced> {
 }
 
 /** Nodes 2 and 3 both stand for term 15, and node 3 wins term 16. */
-export function collision(atMs: number): ReadonlyMap<number, Traced> {
+export function splitVote(atMs: number): ReadonlyMap<number, Traced> {
   const winner = tracedElection(
     atMs,
     16,

@@ -1,6 +1,6 @@
 import type { ClusterView, NodeSample, NodeView } from '../../src/server/feed/types.ts';
 import { sampleWith } from '../server/feed/samples.ts';
-import { collision, failover } from './elections.ts';
+import { failover, splitVote } from './elections.ts';
 
 /**
  * Views of a cluster that does not exist, for any moment: three nodes with a load that rises and falls. Node 1 leads
@@ -69,7 +69,8 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
         reads: READS.map((share, i) => Math.floor((share * (reads + unevenness(seconds, i))) / 3)),
         writes: WRITES.map((share, i) =>
           Math.floor(
-            (share * (writes + unevenness(seconds, i)) + (i === HELD_BUCKET ? heldUntil(atMs - failureMs) : 0)) / 3,
+            (share * (writes + unevenness(seconds, i)) + (i === DELAYED_BUCKET ? delayedWrites(atMs - failureMs) : 0)) /
+              3,
           ),
         ),
       },
@@ -78,16 +79,16 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
       electionSteps:
         atMs < failureMs + FAILOVER_MS
           ? []
-          : [(isSplit ? collision : failover)(failureMs).get(id)].filter((one) => one !== undefined),
+          : [(isSplit ? splitVote : failover)(failureMs).get(id)].filter((one) => one !== undefined),
       lastWrite: id === leader && !options.isIdle ? writeOf(leader, index, atMs) : null,
-      ...(isHealing(id, atMs) ? EMPTY : {}),
+      ...(isHealing(id, atMs) ? WIPED_NODE : {}),
     };
   };
 
   /** In steps of ten seconds, as nodes remember it. */
   const pastAt = (id: number, atMs: number): NodeSample['past'] => {
-    const bornMs = id === 1 && atMs >= returnMs ? returnMs : startMs;
-    const steps = Math.min(60, Math.floor((atMs - bornMs) / 10_000));
+    const startedMs = id === 1 && atMs >= returnMs ? returnMs : startMs;
+    const steps = Math.min(60, Math.floor((atMs - startedMs) / 10_000));
     const points = Array.from({ length: steps }, (_, i) => {
       const endMs = atMs - (steps - 1 - i) * 10_000;
       const [first, last] = [endMs - 10_000, endMs].map((ms) => countsUntil(Math.floor((ms - startMs) / 1000)));
@@ -131,7 +132,7 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
 }
 
 /** What a node says that has lost its data. */
-const EMPTY: Partial<NodeSample> = {
+const WIPED_NODE: Partial<NodeSample> = {
   ...{ role: 'learner', ready: false, firstLogIndex: 1, lastLogIndex: 0, commitIndex: 0, appliedIndex: 0 },
   ...{ snapshotIndex: 0, snapshotBytes: 0, items: 0, storeBytes: 0, connections: 0, pendingReads: 0, pendingWrites: 0 },
   ...{ logBytes: 33_554_432, electionSteps: [], elections: [] },
@@ -154,8 +155,8 @@ function unevenness(seconds: number, bucket: number): number {
 }
 
 /** Writes that had to wait for the election, in the bucket up to 100 ms. */
-const HELD_BUCKET = 9;
-const heldUntil = (sinceFailureMs: number): number => Math.min(200, Math.max(0, sinceFailureMs / 10));
+const DELAYED_BUCKET = 9;
+const delayedWrites = (sinceFailureMs: number): number => Math.min(200, Math.max(0, sinceFailureMs / 10));
 
 function followersOf(leader: number, seconds: number, isUp: (id: number) => boolean): NodeSample['followers'] {
   return IDS.filter((id) => id !== leader).map((id) => ({

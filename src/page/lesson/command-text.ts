@@ -1,9 +1,9 @@
 /** Commands of transcripts in whole sentences, for a reader who does not know them yet. */
 
-type Sentence = (first: string, second: string, args: readonly string[]) => string;
+type CommandDescriber = (first: string, second: string, args: readonly string[]) => string;
 
 /** An example of each command, and what it says. */
-const COMMANDS: readonly (readonly [example: string, sentence: Sentence])[] = [
+const COMMANDS: readonly (readonly [example: string, sentence: CommandDescriber])[] = [
   ['cluster 3 newcomer=4', (count) => `A new cluster of ${count} nodes begins.`],
   [
     'start 2 terms 1 1 2',
@@ -20,10 +20,10 @@ const COMMANDS: readonly (readonly [example: string, sentence: Sentence])[] = [
   ['propose 1 x', (node, _, [, ...texts]) => `Node ${node} is asked to write ${texts.join(', ')}.`],
   ['read 2', (node) => `A client reads at node ${node}.`],
   ['transfer 1 2', (node, to) => `Node ${node} is asked to hand over${to === '' ? '' : ` to node ${to}`}.`],
-  ['deliver 1->2 append', (_, __, args) => `${messagesText(args)} arrives.`],
-  ['deliver 1->2 append 2', (_, __, args) => `${messagesText(args)} arrives.`],
-  ['drop 2->1', (_, __, args) => `${messagesText(args)} is lost.`],
-  ['copy 1->3', (_, __, args) => `${messagesText(args)} is copied on the way.`],
+  ['deliver 1->2 append', (_, __, args) => `${describeMessages(args)} arrives.`],
+  ['deliver 1->2 append 2', (_, __, args) => `${describeMessages(args)} arrives.`],
+  ['drop 2->1', (_, __, args) => `${describeMessages(args)} is lost.`],
+  ['copy 1->3', (_, __, args) => `${describeMessages(args)} is copied on the way.`],
   ['late', () => 'The copies arrive.'],
   [
     'ask-vote 2->3 term=5',
@@ -44,8 +44,8 @@ const COMMANDS: readonly (readonly [example: string, sentence: Sentence])[] = [
   ['remove 1 3', (node, other) => `Node ${node} is asked to remove node ${other}.`],
   ['promote 1 4', (node, other) => `Node ${node} is asked to make node ${other} a voter.`],
   ['members', () => 'Look at who the members are.'],
-  ['link-lost * 1', (node, other) => `${senderText(node)} notices that its link to node ${other} broke.`],
-  ['link-up 2 1', (node, other) => `${senderText(node)} has a link to node ${other} again.`],
+  ['link-lost * 1', (node, other) => `${describeSubject(node)} notices that its link to node ${other} broke.`],
+  ['link-up 2 1', (node, other) => `${describeSubject(node)} has a link to node ${other} again.`],
   ['snapshot 1 3', (node, to) => `Node ${node} takes a snapshot${to === '' ? '' : `, and drops its log up to ${to}`}.`],
   ['fetch 3', (node) => `Node ${node} goes on fetching its snapshot.`],
   ['stabilize', () => 'All messages arrive and all disks finish, until it is quiet.'],
@@ -54,18 +54,18 @@ const COMMANDS: readonly (readonly [example: string, sentence: Sentence])[] = [
   ['log 1', (node) => `Look at the log of node ${node}.`],
 ];
 
-export const examples: readonly string[] = COMMANDS.map(([example]) => example);
+export const commandExamples: readonly string[] = COMMANDS.map(([example]) => example);
 
 /** Empty if there is no such command. */
-export function textOf(command: string): string {
+export function describeCommand(command: string): string {
   const [name = '', ...args] = command.split(/\s+/);
   const [, sentence] = COMMANDS.find(([example]) => example.split(' ')[0] === name) ?? [];
   return sentence?.(args[0] ?? '', args[1] ?? '', args) ?? '';
 }
 
-const senderText = (node: string) => (node === '*' ? 'Every other node' : `Node ${node}`);
+const describeSubject = (node: string) => (node === '*' ? 'Every other node' : `Node ${node}`);
 
-function messagesText(args: readonly string[]): string {
+function describeMessages(args: readonly string[]): string {
   const direction = args.find((arg) => arg.includes('->'));
   const kind = args.find((arg) => /^[a-z]/i.test(arg)) ?? 'all';
   const nth = args.find((arg) => /^\d+$/.test(arg));

@@ -26,7 +26,7 @@ export interface Lesson {
   /** Functions of `src/raft`, by file. */
   readonly read: string;
   /** The first block of the transcript, played before the first question. */
-  readonly setting: readonly string[];
+  readonly setup: readonly string[];
   /** The last one asks for the answer to the lesson's question. */
   readonly scenes: readonly Scene[];
   readonly delete: Deletion;
@@ -39,12 +39,12 @@ export interface Lesson {
 const LAST_QUESTION = 'You have seen it all. What is your answer to the question above?';
 
 export const lessons: readonly Lesson[] = list.map((lesson, i) => {
-  const [setting, ...blocks] = blocksOf(TRANSCRIPTS[i] ?? '');
-  const [first, ...scenes] = scenesOf(blocks);
-  const opening = `${setting?.comment} ${first?.before}`;
+  const [setup, ...blocks] = blocksOf(TRANSCRIPTS[i] ?? '');
+  const [first, ...scenes] = groupIntoScenes(blocks);
+  const opening = `${setup?.comment} ${first?.before}`;
   return {
     ...lesson,
-    setting: setting?.commands ?? [],
+    setup: setup?.commands ?? [],
     scenes: [
       ...(first === undefined ? [] : [{ ...first, before: opening }]),
       ...scenes,
@@ -54,7 +54,7 @@ export const lessons: readonly Lesson[] = list.map((lesson, i) => {
 });
 
 /** A block without commands ends the scene before it. */
-function scenesOf(blocks: readonly Block[]): Scene[] {
+function groupIntoScenes(blocks: readonly Block[]): Scene[] {
   const scenes: Scene[] = [];
   for (const { comment, commands } of blocks) {
     const last = scenes.at(-1);
@@ -65,6 +65,6 @@ function scenesOf(blocks: readonly Block[]): Scene[] {
 }
 
 /** How many commands come before the scene at `index`. */
-export function beginOf({ setting, scenes }: Lesson, index: number): number {
-  return scenes.slice(0, index).reduce((sum, { commands }) => sum + commands.length, setting.length);
+export function sceneStartIndex({ setup, scenes }: Lesson, index: number): number {
+  return scenes.slice(0, index).reduce((sum, { commands }) => sum + commands.length, setup.length);
 }

@@ -5,18 +5,18 @@ import { deletedLine } from './deleted-line.ts';
 export interface Step {
   readonly command: string;
   /** It was not carried out; the line says why. */
-  readonly isRefused: boolean;
-  readonly lines: readonly Line[];
+  readonly isRejected: boolean;
+  readonly lines: readonly OutputLine[];
 }
 
-export interface Line {
+export interface OutputLine {
   readonly text: string;
   /** Compared with the same commands on the whole code: only here, only there, or in both. */
   readonly is: 'new' | 'gone' | 'same';
 }
 
 /** Whether something else came of it than on the whole code. */
-export const differs = ({ lines }: Step): boolean => lines.some(({ is }) => is !== 'same');
+export const hasDiff = ({ lines }: Step): boolean => lines.some(({ is }) => is !== 'same');
 
 export interface Run {
   readonly steps: readonly Step[];
@@ -27,38 +27,38 @@ export interface Run {
 /**
  * Plays commands from the beginning. Nothing in a cluster is left to chance, so to go back is to play fewer of them.
  *
- * @param without the lesson whose line is deleted; 0 for none
+ * @param deletedLesson the lesson whose line is deleted; 0 for none
  */
-export function play(commands: readonly string[], without: number): Run {
-  const { transcript, told, refused } = playOnce(commands, without);
-  const expected = without === 0 ? told : playOnce(commands, 0).told;
+export function play(commands: readonly string[], deletedLesson: number): Run {
+  const { transcript, output, rejected } = playOnce(commands, deletedLesson);
+  const expected = deletedLesson === 0 ? output : playOnce(commands, 0).output;
   const steps = commands.map((command, i) => {
-    return { command, isRefused: refused.has(i), lines: compare(told[i] ?? [], expected[i] ?? []) };
+    return { command, isRejected: rejected.has(i), lines: diffLines(output[i] ?? [], expected[i] ?? []) };
   });
   return { steps, transcript };
 }
 
-function playOnce(commands: readonly string[], without: number) {
-  deletedLine.lesson = without;
+function playOnce(commands: readonly string[], deletedLesson: number) {
+  deletedLine.lesson = deletedLesson;
   const transcript = new Transcript();
-  const refused = new Set<number>();
-  const told = commands.map((command, i) => {
+  const rejected = new Set<number>();
+  const output = commands.map((command, i) => {
     try {
       return transcript.run(command);
     } catch (error) {
       // A node that was to campaign may have ended, because a line is gone.
-      refused.add(i);
+      rejected.add(i);
       return [error instanceof Error ? error.message : String(error)];
     }
   });
-  return { transcript, told, refused };
+  return { transcript, output, rejected };
 }
 
 /** The lines of a step in order, with those that are missing where they would be. */
-function compare(told: readonly string[], expected: readonly string[]): Line[] {
-  const lines: Line[] = [];
+function diffLines(output: readonly string[], expected: readonly string[]): OutputLine[] {
+  const lines: OutputLine[] = [];
   let at = 0;
-  for (const text of told) {
+  for (const text of output) {
     const found = expected.indexOf(text, at);
     if (found < 0) {
       lines.push({ text, is: 'new' });

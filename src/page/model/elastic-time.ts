@@ -4,23 +4,23 @@
  */
 
 /** Times below this differ little in room. */
-const SMALL_MS = 0.2;
+const RESOLUTION_MS = 0.2;
 
 /** Returns where a time is, from 0 for the first of `moments` to 1 for the last. */
 export function elasticScale(moments: readonly number[]): (ms: number) => number {
   const sorted = [...new Set(moments)].sort((a, b) => a - b);
-  const places = [0];
+  const offsets = [0];
   for (const [i, ms] of sorted.entries()) {
     const before = sorted[i - 1];
-    if (before !== undefined) places.push((places[i - 1] ?? 0) + Math.log2(1 + (ms - before) / SMALL_MS));
+    if (before !== undefined) offsets.push((offsets[i - 1] ?? 0) + Math.log2(1 + (ms - before) / RESOLUTION_MS));
   }
-  const all = places.at(-1) || 1;
+  const totalWidth = offsets.at(-1) || 1;
   return (ms) => {
     const i = sorted.findIndex((moment) => moment >= ms);
     if (i === 0) return 0;
     if (i < 0) return 1;
     const [from = 0, to = 0] = [sorted[i - 1], sorted[i]];
-    const [start = 0, end = 0] = [places[i - 1], places[i]];
-    return (start + ((end - start) * (ms - from)) / (to - from)) / all;
+    const [start = 0, end = 0] = [offsets[i - 1], offsets[i]];
+    return (start + ((end - start) * (ms - from)) / (to - from)) / totalWidth;
   };
 }

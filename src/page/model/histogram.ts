@@ -3,7 +3,7 @@
  * The last count has no bound.
  */
 
-export function sumOf(histograms: readonly (readonly number[])[]): number[] {
+export function sumHistograms(histograms: readonly (readonly number[])[]): number[] {
   const sums: number[] = [];
   for (const counts of histograms) {
     counts.forEach((count, i) => {

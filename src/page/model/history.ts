@@ -1,6 +1,6 @@
-import { increase, increases } from '../../server/feed/counts.ts';
+import { counterDeltas, increase } from '../../server/feed/counts.ts';
 import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.ts';
-import { quantileMs, sumOf } from './histogram.ts';
+import { quantileMs, sumHistograms } from './histogram.ts';
 
 /**
  * The last ten minutes: one point for each second since the page was opened, and what the nodes remember of the time
@@ -15,7 +15,7 @@ const GAP_MS = 3_500;
 /** Quantiles are of the requests of so many points, because a second of few requests says little. */
 const QUANTILE_POINTS = 5;
 
-export interface Point {
+export interface HistoryPoint {
   /** By the clock of the node that answers. */
   readonly atMs: number;
   /** Of all nodes together, in keys a second. Null where nothing is known: at the start and in a gap. */
@@ -29,7 +29,7 @@ export interface Point {
   /** Nodes that were out of reach at some time since the point before. */
   readonly away: readonly number[];
   /** By the nodes: the page itself has not seen this time. */
-  readonly isRemembered: boolean;
+  readonly isBackfilled: boolean;
   readonly durations: Durations;
 }
 
@@ -55,7 +55,7 @@ export interface Baseline {
 
 export interface History {
   /** Oldest first. */
-  readonly points: readonly Point[];
+  readonly points: readonly HistoryPoint[];
   readonly baselines: ReadonlyMap<number, Baseline>;
 }
 
@@ -65,31 +65,33 @@ export function recordView(history: History, view: ClusterView): History {
   const last = history.points.at(-1);
   // The clock of the node was set back. A correction of some milliseconds only delays the next point.
   if (last !== undefined && last.atMs - view.atMs > GAP_MS) return recordView(EMPTY_HISTORY, view);
-  if (last !== undefined && view.atMs - last.atMs < POINT_INTERVAL_MS) return withAway(history, last, awayIn(view));
-  const current = baselinesOf(view, history.baselines);
-  const gap = last !== undefined && view.atMs - last.atMs > GAP_MS ? [gapAt(last.atMs + 1)] : [];
+  if (last !== undefined && view.atMs - last.atMs < POINT_INTERVAL_MS)
+    return withUnreachable(history, last, unreachableIds(view));
+  const current = updateBaselines(view, history.baselines);
+  const gap = last !== undefined && view.atMs - last.atMs > GAP_MS ? [gapPoint(last.atMs + 1)] : [];
   const known = history.points.filter(({ atMs }) => atMs >= view.atMs - HISTORY_MS);
   const earlier = [...known, ...gap];
-  return { points: [...earlier, pointOf(view, current, history.baselines, earlier)], baselines: current };
+  return { points: [...earlier, buildPoint(view, current, history.baselines, earlier)], baselines: current };
 }
 
-const awayIn = ({ nodes }: ClusterView): number[] => nodes.filter(({ reachable }) => !reachable).map(({ id }) => id);
+const unreachableIds = ({ nodes }: ClusterView): number[] =>
+  nodes.filter(({ reachable }) => !reachable).map(({ id }) => id);
 
 /** A node may be away for less than a second. */
-function withAway(history: History, last: Point, away: readonly number[]): History {
+function withUnreachable(history: History, last: HistoryPoint, away: readonly number[]): History {
   const all = [...new Set([...last.away, ...away])];
   if (all.length === last.away.length) return history;
   return { ...history, points: [...history.points.slice(0, -1), { ...last, away: all }] };
 }
 
-export function gapAt(atMs: number): Point {
+export function gapPoint(atMs: number): HistoryPoint {
   return {
-    ...{ atMs, readsPerSecond: null, writesPerSecond: null, lagEntries: null, away: [], isRemembered: false },
+    ...{ atMs, readsPerSecond: null, writesPerSecond: null, lagEntries: null, away: [], isBackfilled: false },
     ...{ readMs: NO_QUANTILES, writeMs: NO_QUANTILES, durations: { boundsMs: [], reads: [], writes: [] } },
   };
 }
 
-function baselinesOf(view: ClusterView, earlier: ReadonlyMap<number, Baseline>): Map<number, Baseline> {
+function updateBaselines(view: ClusterView, earlier: ReadonlyMap<number, Baseline>): Map<number, Baseline> {
   const baselines = new Map(earlier);
   for (const { id, sample, silentMs } of view.nodes) {
     if (sample !== null) baselines.set(id, { sample, atMs: view.atMs - silentMs });
@@ -97,12 +99,12 @@ function baselinesOf(view: ClusterView, earlier: ReadonlyMap<number, Baseline>):
   return baselines;
 }
 
-function pointOf(
+function buildPoint(
   view: ClusterView,
   current: ReadonlyMap<number, Baseline>,
   before: ReadonlyMap<number, Baseline>,
-  points: readonly Point[],
-): Point {
+  points: readonly HistoryPoint[],
+): HistoryPoint {
   const pairs = [...current].flatMap(([id, now]) => {
     const then = before.get(id);
     return then !== undefined && now.atMs > then.atMs ? [{ now, then }] : [];
@@ -116,26 +118,26 @@ function pointOf(
         }, 0);
   const durations: Durations = {
     boundsMs: pairs[0]?.now.sample.requestDurations.boundsMs ?? [],
-    reads: sumOf(pairs.map(({ now, then }) => increasesOf('reads', now, then))),
-    writes: sumOf(pairs.map(({ now, then }) => increasesOf('writes', now, then))),
+    reads: sumHistograms(pairs.map(({ now, then }) => increasesOf('reads', now, then))),
+    writes: sumHistograms(pairs.map(({ now, then }) => increasesOf('writes', now, then))),
   };
   const recent = [...points.slice(1 - QUANTILE_POINTS).map((point) => point.durations), durations];
   return {
     atMs: view.atMs,
     readsPerSecond: rate(({ operations }) => operations.get),
     writesPerSecond: rate(writesOf),
-    readMs: quantilesOf(durations.boundsMs, sumOf(recent.map(({ reads }) => reads))),
-    writeMs: quantilesOf(durations.boundsMs, sumOf(recent.map(({ writes }) => writes))),
-    lagEntries: lagOf(view),
-    away: awayIn(view),
-    isRemembered: false,
+    readMs: quantilesOf(durations.boundsMs, sumHistograms(recent.map(({ reads }) => reads))),
+    writeMs: quantilesOf(durations.boundsMs, sumHistograms(recent.map(({ writes }) => writes))),
+    lagEntries: maxFollowerLag(view),
+    away: unreachableIds(view),
+    isBackfilled: false,
     durations,
   };
 }
 
 /** Of the requests between two samples of a node, by how long they took. */
 export function increasesOf(kind: 'reads' | 'writes', now: Baseline, then: Baseline): number[] {
-  return increases(now.sample.requestDurations[kind], then.sample.requestDurations[kind]);
+  return counterDeltas(now.sample.requestDurations[kind], then.sample.requestDurations[kind]);
 }
 
 export function writesOf({ operations }: Pick<NodeSample, 'operations'>): number {
@@ -151,7 +153,7 @@ export function leaderOf({ nodes, leader }: ClusterView): NodeView | null {
   return nodes.find(({ id, reachable, sample }) => id === leader && reachable && sample?.role === 'leader') ?? null;
 }
 
-function lagOf(view: ClusterView): number | null {
+function maxFollowerLag(view: ClusterView): number | null {
   const followers = leaderOf(view)?.sample?.followers;
   if (followers === undefined) return null;
   const reachable = new Set(view.nodes.filter((node) => node.reachable).map(({ id }) => id));

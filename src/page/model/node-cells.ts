@@ -9,7 +9,7 @@ export interface Cell {
   /** What stands below it, smaller. */
   readonly detail: string;
   /** How full it is, from 0 to 1; null for what has no limit. */
-  readonly share: number | null;
+  readonly fillRatio: number | null;
 }
 
 interface Column {
@@ -17,7 +17,7 @@ interface Column {
   readonly cell: (sample: NodeSample, node: NodeView, view: ClusterView) => Cell;
 }
 
-const cell = (text: string, detail = '', share: number | null = null): Cell => ({ text, detail, share });
+const cell = (text: string, detail = '', fillRatio: number | null = null): Cell => ({ text, detail, fillRatio });
 const EMPTY = cell(UNKNOWN);
 
 export const COLUMNS: readonly Column[] = [
@@ -52,20 +52,23 @@ export const COLUMNS: readonly Column[] = [
   {
     name: 'Store',
     cell: ({ items, storeBytes, storeBytesMax }) =>
-      cell(bytesText(storeBytes), `${countText(items)} items`, shareOf(storeBytes, storeBytesMax)),
+      cell(bytesText(storeBytes), `${countText(items)} items`, ratioOf(storeBytes, storeBytesMax)),
   },
   {
     name: 'Disk',
     cell: ({ diskFreeBytes, diskSizeBytes }) => {
       if (diskFreeBytes === null || diskSizeBytes === null) return EMPTY;
-      const share = shareOf(diskSizeBytes - diskFreeBytes, diskSizeBytes);
-      return cell(`${bytesText(diskFreeBytes)} free`, `of ${bytesText(diskSizeBytes)}`, share);
+      const fillRatio = ratioOf(diskSizeBytes - diskFreeBytes, diskSizeBytes);
+      return cell(`${bytesText(diskFreeBytes)} free`, `of ${bytesText(diskSizeBytes)}`, fillRatio);
     },
   },
   {
     name: 'Clients',
     cell: ({ connections, pendingReads, pendingWrites, following }) =>
-      cell(countText(connections), `${countText(pendingReads + pendingWrites)} pending${followingText(following)}`),
+      cell(
+        countText(connections),
+        `${countText(pendingReads + pendingWrites)} pending${describeSubscribers(following)}`,
+      ),
   },
   {
     name: 'Up',
@@ -81,7 +84,7 @@ export const COLUMNS: readonly Column[] = [
 ];
 
 /** Nothing if nobody follows items: only then is it worth a word what the node remembers for followers and listings. */
-function followingText(following: NodeSample['following']): string {
+function describeSubscribers(following: NodeSample['following']): string {
   if (following === undefined || following.clients === 0) return '';
   const { clients, lagBytes, changesBytes, orderBytes } = following;
   const lag = lagBytes === 0 ? '' : `, ${bytesText(lagBytes)} behind`;
@@ -89,7 +92,7 @@ function followingText(following: NodeSample['following']): string {
 }
 
 /** As far as any node that answers knows, so that the table never shows more. */
-export function committedIn({ nodes }: ClusterView): number {
+export function highestCommitIndex({ nodes }: ClusterView): number {
   return Math.max(0, ...nodes.map(({ reachable, sample }) => (reachable ? (sample?.commitIndex ?? 0) : 0)));
 }
 
@@ -98,7 +101,7 @@ export function cellsOf(node: NodeView, view: ClusterView): readonly Cell[] {
   return COLUMNS.map((column) => (sample === null ? EMPTY : column.cell(sample, node, view)));
 }
 
-const ROLES: Record<NodeSample['role'], string> = {
+const ROLE_LABELS: Record<NodeSample['role'], string> = {
   leader: 'leads',
   follower: 'follows',
   preCandidate: 'asks whether to stand',
@@ -110,9 +113,9 @@ const ROLES: Record<NodeSample['role'], string> = {
 
 export function roleText({ reachable, silentMs, sample }: NodeView): string {
   if (!reachable) return `silent for ${durationText(silentMs / 1000)}`;
-  return sample === null ? 'starting' : ROLES[sample.role];
+  return sample === null ? 'starting' : ROLE_LABELS[sample.role];
 }
 
-function shareOf(part: number, whole: number): number | null {
+function ratioOf(part: number, whole: number): number | null {
   return whole > 0 ? Math.min(1, Math.max(0, part / whole)) : null;
 }

@@ -37,14 +37,14 @@ const DAY_SECONDS = 24 * HOUR_SECONDS;
 export function durationText(seconds: number): string {
   const whole = Math.max(0, Math.floor(seconds));
   if (whole < MINUTE_SECONDS) return `${whole} s`;
-  if (whole < HOUR_SECONDS) return joined(whole, MINUTE_SECONDS, 'min', 1, 's');
-  if (whole < 2 * DAY_SECONDS) return joined(whole, HOUR_SECONDS, 'h', MINUTE_SECONDS, 'min');
+  if (whole < HOUR_SECONDS) return formatTwoUnits(whole, MINUTE_SECONDS, 'min', 1, 's');
+  if (whole < 2 * DAY_SECONDS) return formatTwoUnits(whole, HOUR_SECONDS, 'h', MINUTE_SECONDS, 'min');
   return `${Math.floor(whole / DAY_SECONDS)} days`;
 }
 
-function joined(seconds: number, large: number, largeUnit: string, small: number, smallUnit: string): string {
-  const rest = Math.floor((seconds % large) / small);
-  return `${Math.floor(seconds / large)} ${largeUnit}${rest === 0 ? '' : ` ${rest} ${smallUnit}`}`;
+function formatTwoUnits(seconds: number, large: number, largeUnit: string, small: number, smallUnit: string): string {
+  const remainder = Math.floor((seconds % large) / small);
+  return `${Math.floor(seconds / large)} ${largeUnit}${remainder === 0 ? '' : ` ${remainder} ${smallUnit}`}`;
 }
 
 export const timeText = (atMs: number): string => new Date(atMs).toLocaleTimeString();
@@ -63,6 +63,6 @@ export function nodesText(ids: readonly number[]): string {
 export const capitalized = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
 
 /** A sentence of what the server says in half a sentence. */
-export function sentenceOf(text: string): string {
+export function toSentence(text: string): string {
   return /[.!?]$/.test(text) ? capitalized(text) : `${capitalized(text)}.`;
 }

@@ -12,7 +12,7 @@ class Bytes extends Uint8Array {
   }
 
   write(text: string, offset = 0, encoding: 'utf8' | 'latin1' = 'utf8'): void {
-    this.set(encoding === 'utf8' ? new TextEncoder().encode(text) : Uint8Array.from(text, codeOf), offset);
+    this.set(encoding === 'utf8' ? new TextEncoder().encode(text) : Uint8Array.from(text, charCode), offset);
   }
 
   override toString(encoding: 'utf8' | 'latin1' = 'utf8', from = 0): string {
@@ -33,6 +33,6 @@ class Bytes extends Uint8Array {
   }
 }
 
-const codeOf = (letter: string): number => letter.charCodeAt(0);
+const charCode = (letter: string): number => letter.charCodeAt(0);
 
 export { Bytes as Buffer };

@@ -9,16 +9,16 @@ import type { ClusterView } from '../../server/feed/types.ts';
 const SILENT_MS_MAX = 3_500;
 const RETRY_MS = 1_000;
 
-/** @param onLost the node has not answered, or answers no more. Called once until the next view */
-export function connect(onView: (view: ClusterView) => void, onLost: () => void): void {
-  let isLost = false;
+/** @param onDisconnected the node has not answered, or answers no more. Called once until the next view */
+export function connectToFeed(onView: (view: ClusterView) => void, onDisconnected: () => void): void {
+  let isDisconnected = false;
   const open = () => {
     const source = new EventSource('events');
     const fail = () => {
       source.close();
       clearTimeout(watchdog);
-      if (!isLost) onLost();
-      isLost = true;
+      if (!isDisconnected) onDisconnected();
+      isDisconnected = true;
       setTimeout(open, RETRY_MS);
     };
     let watchdog = setTimeout(fail, SILENT_MS_MAX);
@@ -26,7 +26,7 @@ export function connect(onView: (view: ClusterView) => void, onLost: () => void)
     source.addEventListener('cluster', ({ data }) => {
       clearTimeout(watchdog);
       watchdog = setTimeout(fail, SILENT_MS_MAX);
-      isLost = false;
+      isDisconnected = false;
       onView(JSON.parse(data));
     });
   };

@@ -4,28 +4,32 @@
 
 type Attributes = Readonly<Record<string, string | number>>;
 
-const SVG = 'http://www.w3.org/2000/svg';
+const SVG_NAMESPACE = 'http://www.w3.org/2000/svg';
 
 /** @throws Error if the HTML of the page has no such element */
-export function elementOf(id: string): HTMLElement {
+export function requireElement(id: string): HTMLElement {
   const found = document.getElementById(id);
   if (found === null) throw new Error(`the page has no element #${id}`);
   return found;
 }
 
-export function create<K extends keyof HTMLElementTagNameMap>(
+export function createElement<K extends keyof HTMLElementTagNameMap>(
   tag: K,
   attributes: Attributes = {},
   ...children: readonly (Node | string)[]
 ): HTMLElementTagNameMap[K] {
-  return filled(document.createElement(tag), attributes, children);
+  return populate(document.createElement(tag), attributes, children);
 }
 
-export function draw(tag: string, attributes: Attributes = {}, ...children: readonly (Node | string)[]): SVGElement {
-  return filled(document.createElementNS(SVG, tag), attributes, children);
+export function createSvg(
+  tag: string,
+  attributes: Attributes = {},
+  ...children: readonly (Node | string)[]
+): SVGElement {
+  return populate(document.createElementNS(SVG_NAMESPACE, tag), attributes, children);
 }
 
-function filled<E extends Element>(element: E, attributes: Attributes, children: readonly (Node | string)[]): E {
+function populate<E extends Element>(element: E, attributes: Attributes, children: readonly (Node | string)[]): E {
   for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, String(value));
   element.append(...children);
   return element;
@@ -40,8 +44,8 @@ export function setText(element: Element, text: string): void {
 export const remPixels = (): number => Number.parseFloat(getComputedStyle(document.documentElement).fontSize);
 
 /** Whether the reader has asked for a page on which nothing moves. */
-export const isCalm = (): boolean => matchMedia('(prefers-reduced-motion: reduce)').matches;
+export const prefersReducedMotion = (): boolean => matchMedia('(prefers-reduced-motion: reduce)').matches;
 
 /** A colour of base.css by its name, for what is drawn on a canvas. */
-export const colour = (name: string): string =>
+export const themeColor = (name: string): string =>
   getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();

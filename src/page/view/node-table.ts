@@ -1,18 +1,18 @@
 import type { ClusterView, NodeView } from '../../server/feed/types.ts';
 import { type Cell, COLUMNS, cellsOf, roleText } from '../model/node-cells.ts';
-import { create, setText } from './elements.ts';
+import { createElement, setText } from './elements.ts';
 
 /**
  * The table of the nodes. On a narrow screen its rows become blocks (page.css). The roles are written out because an
  * element that is no table for the layout would otherwise be none for a screen reader.
  */
-export function createNodeTable(place: HTMLElement): (view: ClusterView) => void {
-  const body = create('tbody', { role: 'rowgroup' });
-  const heads = ['Node', ...COLUMNS.map(({ name }) => name)].map((name) =>
-    create('th', { role: 'columnheader', scope: 'col' }, name),
+export function createNodeTable(container: HTMLElement): (view: ClusterView) => void {
+  const body = createElement('tbody', { role: 'rowgroup' });
+  const headers = ['Node', ...COLUMNS.map(({ name }) => name)].map((name) =>
+    createElement('th', { role: 'columnheader', scope: 'col' }, name),
   );
-  const head = create('thead', { role: 'rowgroup' }, create('tr', { role: 'row' }, ...heads));
-  place.append(create('table', { role: 'table', 'aria-labelledby': 'nodes-title' }, head, body));
+  const head = createElement('thead', { role: 'rowgroup' }, createElement('tr', { role: 'row' }, ...headers));
+  container.append(createElement('table', { role: 'table', 'aria-labelledby': 'nodes-title' }, head, body));
   const rows = new Map<number, Row>();
   return (view) => {
     const ids = view.nodes.map(({ id }) => id);
@@ -31,11 +31,11 @@ interface Row {
 }
 
 function createRow(): Row {
-  const name = create('strong');
-  const role = create('small');
-  const head = create('th', { role: 'rowheader', scope: 'row' }, name, role);
+  const name = createElement('strong');
+  const role = createElement('small');
+  const head = createElement('th', { role: 'rowheader', scope: 'row' }, name, role);
   const cells = COLUMNS.map((column) => createCell(column.name));
-  const element = create('tr', { role: 'row' }, head, ...cells.map((cell) => cell.element));
+  const element = createElement('tr', { role: 'row' }, head, ...cells.map((cell) => cell.element));
   return {
     element,
     show(node, view) {
@@ -51,17 +51,17 @@ function createRow(): Row {
 }
 
 function createCell(label: string): { readonly element: HTMLTableCellElement; show(cell: Cell): void } {
-  const text = create('span', { class: 'value' });
-  const meter = create('span', { class: 'meter', 'aria-hidden': 'true' }, create('span'));
-  const detail = create('small');
-  const element = create('td', { role: 'cell', 'data-label': label }, text, meter, detail);
+  const text = createElement('span', { class: 'value' });
+  const meter = createElement('span', { class: 'meter', 'aria-hidden': 'true' }, createElement('span'));
+  const detail = createElement('small');
+  const element = createElement('td', { role: 'cell', 'data-label': label }, text, meter, detail);
   return {
     element,
     show(cell) {
       setText(text, cell.text);
       setText(detail, cell.detail);
-      meter.hidden = cell.share === null;
-      meter.style.setProperty('--share', String(cell.share ?? 0));
+      meter.hidden = cell.fillRatio === null;
+      meter.style.setProperty('--share', String(cell.fillRatio ?? 0));
     },
   };
 }

@@ -3,7 +3,7 @@
 /**
  * What was counted between two samples. A count that fell was set to 0 in between, by a restart or by `stats reset`.
  */
-export function increases(counts: readonly number[], earlier: readonly number[]): number[] {
+export function counterDeltas(counts: readonly number[], earlier: readonly number[]): number[] {
   return counts.map((count, i) => increase(count, earlier[i] ?? 0));
 }
 

@@ -74,10 +74,17 @@ export const ELECTIONS_TRACED_MAX = 5;
  */
 export const ELECTION_STEPS_MAX = 48;
 /** Without these, a node only learned who leads. */
-const PARTS: readonly ElectionEvent[] = ['asked', 'wouldVote', 'wouldNotVote', 'stood', 'chosen', 'rejected'];
+const PARTICIPATION_EVENTS: readonly ElectionEvent[] = [
+  'asked',
+  'wouldVote',
+  'wouldNotVote',
+  'stood',
+  'chosen',
+  'rejected',
+];
 
 interface Trace {
-  readonly beganMs: number;
+  readonly startMs: number;
   readonly atMs: number;
   readonly termBefore: number;
   readonly steps: ElectionStep[];
@@ -95,11 +102,11 @@ export class ElectionTracer {
   readonly #core: CoreView;
   readonly #tickMs: number;
   #current: Trace | null = null;
-  readonly #ended: TracedElection[] = [];
+  readonly #completed: TracedElection[] = [];
   /** As they were before the step. */
-  #leader = NO_NODE;
-  #term = 0;
-  #heardAt = 0;
+  #leaderBefore = NO_NODE;
+  #termBefore = 0;
+  #timerStartedAtBefore = 0;
 
   constructor(clock: Pick<Clock, 'monotonicMs' | 'wallMs'>, core: CoreView, tickMs: number) {
     this.#clock = clock;
@@ -110,53 +117,54 @@ export class ElectionTracer {
   /** Oldest first. The last one may be under way. */
   get elections(): TracedElection[] {
     const current = this.#current;
-    if (current === null || !hasPart(current)) return [...this.#ended];
-    return [...this.#ended, { ...this.#described(current), leader: null, steps: [...current.steps] }];
+    if (current === null || !hasParticipated(current)) return [...this.#completed];
+    return [...this.#completed, { ...this.#toTracedElection(current), leader: null, steps: [...current.steps] }];
   }
 
-  #described({ atMs, steps }: Trace): TracedElection {
+  #toTracedElection({ atMs, steps }: Trace): TracedElection {
     const { term, leader, configurations } = this.#core;
     return { atMs, term, leader, voters: configurations.current.voters.length, steps };
   }
 
   stepping(): void {
-    this.#leader = this.#core.leader;
-    this.#term = this.#core.term;
-    this.#heardAt = this.#core.timerStartedAt;
+    this.#leaderBefore = this.#core.leader;
+    this.#termBefore = this.#core.term;
+    this.#timerStartedAtBefore = this.#core.timerStartedAt;
   }
 
   stepped(input: Input, effects: Effects): void {
     if (this.#core.leader !== NO_NODE && this.#current === null) return;
-    this.#follow(this.#current ?? this.#begin(input), input, effects);
+    this.#recordStep(this.#current ?? this.#startTrace(input), input, effects);
   }
 
-  #begin(input: Input): Trace {
-    const cause = this.#leader === NO_NODE ? null : this.#causeOf(input);
-    const silentMs = cause === 'lastHeard' ? (this.#core.now - this.#heardAt) * this.#tickMs : 0;
-    const beganMs = this.#clock.monotonicMs() - silentMs;
+  #startTrace(input: Input): Trace {
+    const cause = this.#leaderBefore === NO_NODE ? null : this.#leaderLossCause(input);
+    const silentMs = cause === 'lastHeard' ? (this.#core.now - this.#timerStartedAtBefore) * this.#tickMs : 0;
+    const startMs = this.#clock.monotonicMs() - silentMs;
     const atMs = this.#clock.wallMs() - silentMs;
-    this.#current = { beganMs, atMs, termBefore: this.#term, steps: [], firstIndex: 0 };
-    if (cause !== null) this.#current.steps.push({ what: cause, node: this.#leader, term: this.#term, afterMs: 0 });
+    this.#current = { startMs, atMs, termBefore: this.#termBefore, steps: [], firstIndex: 0 };
+    if (cause !== null)
+      this.#current.steps.push({ what: cause, node: this.#leaderBefore, term: this.#termBefore, afterMs: 0 });
     return this.#current;
   }
 
   /** How this node lost its leader. */
-  #causeOf(input: Input): ElectionEvent | null {
+  #leaderLossCause(input: Input): ElectionEvent | null {
     // In another term, a successor has taken over, perhaps by invitation.
-    if (this.#leader === this.#core.id) return this.#core.term === this.#term ? 'resigned' : null;
+    if (this.#leaderBefore === this.#core.id) return this.#core.term === this.#termBefore ? 'resigned' : null;
     if (input.kind === 'linkLost') return 'linkLost';
     if (input.kind === 'tick') return 'lastHeard';
     return input.kind === 'receive' && input.message.kind === 'timeoutNow' ? 'invited' : null;
   }
 
-  #follow(trace: Trace, input: Input, effects: Effects): void {
+  #recordStep(trace: Trace, input: Input, effects: Effects): void {
     const { id, role, term, leader, leading, log } = this.#core;
     if (input.kind === 'receive') this.#addReceived(trace, input.message);
-    const question = effects.sendNow.find(({ kind }) => kind === 'preVote');
-    if (question !== undefined) this.#add(trace, 'asked', id, question.term);
+    const preVote = effects.sendNow.find(({ kind }) => kind === 'preVote');
+    if (preVote !== undefined) this.#add(trace, 'asked', id, preVote.term);
     for (const message of effects.sendNow) this.#addSent(trace, message, input);
     for (const message of effects.sendAfterPersist) this.#addSent(trace, message, input);
-    if (role === 'candidate' && !has(trace, 'stood', term)) this.#add(trace, 'stood', id);
+    if (role === 'candidate' && !hasStep(trace, 'stood', term)) this.#add(trace, 'stood', id);
     if (input.kind === 'persisted' && !hardStateIsPending(this.#core)) this.#addVotePersisted(trace);
     if (leading !== null && trace.firstIndex !== leading.firstIndex) {
       trace.firstIndex = leading.firstIndex;
@@ -164,17 +172,18 @@ export class ElectionTracer {
     }
     if (leading !== null && log.persistedIndex >= trace.firstIndex) this.#addOnce(trace, 'persisted', id);
     if (leading !== null && log.commitIndex >= trace.firstIndex) this.#addOnce(trace, 'committed', id);
-    const isOver = leader === id ? has(trace, 'committed', term) && has(trace, 'persisted', term) : leader !== NO_NODE;
-    if (isOver) this.#end(trace);
+    const isComplete =
+      leader === id ? hasStep(trace, 'committed', term) && hasStep(trace, 'persisted', term) : leader !== NO_NODE;
+    if (isComplete) this.#finishTrace(trace);
   }
 
   #addReceived(trace: Trace, message: Message): void {
     const { kind, from } = message;
     // An answer may have changed the term of this node, and a refusal names another one.
     if (kind === 'preVoteReply')
-      this.#add(trace, isYes(message) ? 'agreed' : 'declined', from, lastTerm(trace, 'asked'));
+      this.#add(trace, isGranted(message) ? 'agreed' : 'declined', from, termOfLastStep(trace, 'asked'));
     else if (kind === 'voteReply')
-      this.#add(trace, isYes(message) ? 'granted' : 'refused', from, lastTerm(trace, 'stood'));
+      this.#add(trace, isGranted(message) ? 'granted' : 'refused', from, termOfLastStep(trace, 'stood'));
     else if (kind === 'appendReply' && message.success && trace.firstIndex > 0 && message.index >= trace.firstIndex)
       this.#addOnce(trace, 'acknowledged', from);
   }
@@ -182,45 +191,50 @@ export class ElectionTracer {
   #addSent(trace: Trace, message: Message, input: Input): void {
     const { kind, to, term } = message;
     // A refusal names the term of this node, and not the one that was asked for.
-    const asked = input.kind === 'receive' ? input.message.term : term;
-    if (kind === 'preVoteReply') this.#add(trace, isYes(message) ? 'wouldVote' : 'wouldNotVote', to, asked);
-    else if (kind === 'voteReply') this.#add(trace, isYes(message) ? 'chosen' : 'rejected', to, asked);
+    const requestedTerm = input.kind === 'receive' ? input.message.term : term;
+    if (kind === 'preVoteReply') this.#add(trace, isGranted(message) ? 'wouldVote' : 'wouldNotVote', to, requestedTerm);
+    else if (kind === 'voteReply') this.#add(trace, isGranted(message) ? 'chosen' : 'rejected', to, requestedTerm);
   }
 
   /** The requests or the answer that waited for the disk leave now. */
   #addVotePersisted(trace: Trace): void {
     const { id, vote, term } = this.#core;
-    if (vote === id && has(trace, 'stood', term)) this.#addOnce(trace, 'requested', id);
-    else if (vote !== NO_NODE && has(trace, 'chosen', term)) this.#addOnce(trace, 'voted', vote);
+    if (vote === id && hasStep(trace, 'stood', term)) this.#addOnce(trace, 'requested', id);
+    else if (vote !== NO_NODE && hasStep(trace, 'chosen', term)) this.#addOnce(trace, 'voted', vote);
   }
 
   #addOnce(trace: Trace, what: ElectionEvent, node: NodeId): void {
-    if (!has(trace, what, this.#core.term, node)) this.#add(trace, what, node);
+    if (!hasStep(trace, what, this.#core.term, node)) this.#add(trace, what, node);
   }
 
-  #add({ steps, beganMs }: Trace, what: ElectionEvent, node: NodeId, term = this.#core.term): void {
+  #add({ steps, startMs }: Trace, what: ElectionEvent, node: NodeId, term = this.#core.term): void {
     // The first says how it began.
     if (steps.length >= ELECTION_STEPS_MAX) steps.splice(1, 1);
-    const afterMs = Math.round((this.#clock.monotonicMs() - beganMs) * 1000) / 1000;
+    const afterMs = Math.round((this.#clock.monotonicMs() - startMs) * 1000) / 1000;
     steps.push({ what, node, term, afterMs });
   }
 
   /** If the same leader goes on, there was no election. */
-  #end(trace: Trace): void {
+  #finishTrace(trace: Trace): void {
     this.#current = null;
-    if (this.#core.term === trace.termBefore || !hasPart(trace)) return;
-    this.#ended.push(this.#described(trace));
-    if (this.#ended.length > ELECTIONS_TRACED_MAX - 1) this.#ended.shift();
+    if (this.#core.term === trace.termBefore || !hasParticipated(trace)) return;
+    this.#completed.push(this.#toTracedElection(trace));
+    if (this.#completed.length > ELECTIONS_TRACED_MAX - 1) this.#completed.shift();
   }
 }
 
-const isYes = ({ granted, withoutRights }: { readonly granted: boolean; readonly withoutRights: boolean }): boolean =>
-  granted && !withoutRights;
+const isGranted = ({
+  granted,
+  withoutRights,
+}: {
+  readonly granted: boolean;
+  readonly withoutRights: boolean;
+}): boolean => granted && !withoutRights;
 
-const lastTerm = ({ steps }: Trace, what: ElectionEvent): number | undefined =>
+const termOfLastStep = ({ steps }: Trace, what: ElectionEvent): number | undefined =>
   steps.findLast((step) => step.what === what)?.term;
 
-const has = ({ steps }: Trace, what: ElectionEvent, term: number, node?: NodeId): boolean =>
+const hasStep = ({ steps }: Trace, what: ElectionEvent, term: number, node?: NodeId): boolean =>
   steps.some((step) => step.what === what && step.term === term && (node === undefined || step.node === node));
 
-const hasPart = ({ steps }: Trace): boolean => steps.some(({ what }) => PARTS.includes(what));
+const hasParticipated = ({ steps }: Trace): boolean => steps.some(({ what }) => PARTICIPATION_EVENTS.includes(what));

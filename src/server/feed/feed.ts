@@ -2,19 +2,19 @@ import type { Clock } from '../../base/clock.ts';
 import { members } from '../../raft/state/configuration.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import type { PeerMonitor, SampleHandler } from '../../replica/peers/peer-monitor.ts';
-import { Past } from './past.ts';
+import { PastRecorder } from './past.ts';
 import type { Reading } from './reading.ts';
-import { sampleOf } from './sample.ts';
+import { buildSample } from './sample.ts';
 import type { Tracers } from './tracers.ts';
 import {
   type ClusterView,
-  ELECTIONS_TOLD_MAX,
+  ELECTIONS_REPORTED_MAX,
   type NodeSample,
   type NodeView,
   nodeSampleSchema,
   PAST_STEP_MS,
 } from './types.ts';
-import { type ListedNode, nodesOf, type PeerKnowledge, viewOf } from './view.ts';
+import { type ListedNode, listNodeIds, type PeerState, viewOf } from './view.ts';
 
 /**
  * The cluster as a whole, told by any node to those who watch it. A node that is not watched asks nothing and sends
@@ -29,7 +29,7 @@ const VIEW_INTERVAL_MS = 1000;
 /** Elections may change the leader many times in a moment. */
 const VIEW_INTERVAL_MS_MIN = 100;
 /** A peer that works answers within a few milliseconds. The answer of a slower one is in the next view. */
-const ANSWER_MS_MAX = 100;
+const SAMPLE_WAIT_MS_MAX = 100;
 /**
  * People and dashboards. Each costs one write a second, and one of the requests that the admin port answers at a time.
  */
@@ -45,7 +45,7 @@ export interface FeedOptions {
 
 export type Watcher = (view: ClusterView) => void;
 
-interface Answer {
+interface ReceivedSample {
   readonly sample: NodeSample;
   readonly atMs: number;
 }
@@ -57,20 +57,20 @@ export class ClusterFeed implements SampleHandler {
   readonly #watchers = new Set<Watcher>();
   #watchedSinceMs = 0;
   /** The newest of each peer since the first of the present watchers came. */
-  readonly #answers = new Map<NodeId, Answer>();
+  readonly #peerSamples = new Map<NodeId, ReceivedSample>();
   /** Peers that have not answered yet; null if none was asked since the last view. */
-  #awaited: Set<NodeId> | null = null;
-  #askedAtMs = Number.NEGATIVE_INFINITY;
+  #pendingPeers: Set<NodeId> | null = null;
+  #requestedAtMs = Number.NEGATIVE_INFINITY;
   /** Something has changed since the peers were asked. */
-  #hasNews = false;
+  #hasChanged = false;
   #cancelTimer: () => void = () => {};
   #elections: NodeSample['elections'] = [];
   /** Nodes that have had a vote since this one started. */
-  readonly #voters = new Set<NodeId>();
-  readonly #past = new Past();
-  #cancelStep: () => void = () => {};
+  readonly #knownVoters = new Set<NodeId>();
+  readonly #past = new PastRecorder();
+  #cancelPastTimer: () => void = () => {};
   /** Nodes whose past was told since the newest watcher came. Once is enough: watchers see the rest happen. */
-  readonly #toldPasts = new Set<NodeId>();
+  readonly #nodesWithPastSent = new Set<NodeId>();
 
   constructor(options: FeedOptions) {
     this.#options = options;
@@ -82,22 +82,22 @@ export class ClusterFeed implements SampleHandler {
     this.#tracers = tracers;
     monitor.handler = this;
     monitor.leaderChanged();
-    this.#remember();
+    this.#recordPastStep();
   }
 
   /** Ends what goes on without a watcher. */
   stop(): void {
-    this.#cancelStep();
+    this.#cancelPastTimer();
   }
 
-  readonly #remember = (): void => {
+  readonly #recordPastStep = (): void => {
     const { clock, read } = this.#options;
-    this.#past.step(sampleOf(read(), { elections: [], lastWrite: null }), clock.monotonicMs());
-    this.#cancelStep = clock.after(PAST_STEP_MS, this.#remember);
+    this.#past.step(buildSample(read(), { elections: [], lastWrite: null }), clock.monotonicMs());
+    this.#cancelPastTimer = clock.after(PAST_STEP_MS, this.#recordPastStep);
   };
 
   /** To which other members there is a link. */
-  #links(): Map<NodeId, boolean> {
+  #peerConnectivity(): Map<NodeId, boolean> {
     const monitor = this.#monitor;
     if (monitor === null) return new Map();
     const others = members(monitor.configuration).filter((id) => id !== this.#options.nodeId);
@@ -109,51 +109,51 @@ export class ClusterFeed implements SampleHandler {
     if (this.#watchers.size >= WATCHERS_MAX) return null;
     if (this.#watchers.size === 0) {
       this.#watchedSinceMs = this.#options.clock.monotonicMs();
-      this.#answers.clear();
+      this.#peerSamples.clear();
     }
     this.#watchers.add(watcher);
-    this.#toldPasts.clear();
-    this.#viewSoon();
+    this.#nodesWithPastSent.clear();
+    this.#scheduleEarlyView();
     return () => {
       this.#watchers.delete(watcher);
       if (this.#watchers.size > 0) return;
       this.#cancelTimer();
-      this.#awaited = null;
+      this.#pendingPeers = null;
     };
   }
 
   describe(): Buffer {
-    return Buffer.from(JSON.stringify(this.#sample(this.#options.read())));
+    return Buffer.from(JSON.stringify(this.#buildOwnSample(this.#options.read())));
   }
 
   receive(peer: NodeId, bytes: Buffer): void {
     const sample = parseSample(bytes);
-    if (sample !== null) this.#answers.set(peer, { sample, atMs: this.#options.clock.monotonicMs() });
-    if (this.#awaited?.delete(peer) && this.#awaited.size === 0) this.#schedule(0, this.#tell);
+    if (sample !== null) this.#peerSamples.set(peer, { sample, atMs: this.#options.clock.monotonicMs() });
+    if (this.#pendingPeers?.delete(peer) && this.#pendingPeers.size === 0) this.#schedule(0, this.#publishView);
   }
 
   changed(leader: NodeId, term: number): void {
     // A node that loses its data loses its link first, and its vote a moment later.
-    for (const id of this.#monitor?.configuration.voters ?? []) this.#voters.add(id);
+    for (const id of this.#monitor?.configuration.voters ?? []) this.#knownVoters.add(id);
     const last = this.#elections.at(-1);
-    const known = leader === 0 ? null : leader;
-    if (known !== (last?.leader ?? null) || (known !== null && term !== last?.term)) {
-      const election = { atMs: this.#options.clock.wallMs(), term, leader: known };
-      this.#elections = [...this.#elections, election].slice(-ELECTIONS_TOLD_MAX);
+    const knownLeader = leader === 0 ? null : leader;
+    if (knownLeader !== (last?.leader ?? null) || (knownLeader !== null && term !== last?.term)) {
+      const election = { atMs: this.#options.clock.wallMs(), term, leader: knownLeader };
+      this.#elections = [...this.#elections, election].slice(-ELECTIONS_REPORTED_MAX);
     }
     // Before there is a first leader, links are made, and made again.
-    if (this.#elections.length > 0) this.#past.linksChanged(this.#links());
-    if (this.#watchers.size > 0) this.#viewSoon();
+    if (this.#elections.length > 0) this.#past.connectivityChanged(this.#peerConnectivity());
+    if (this.#watchers.size > 0) this.#scheduleEarlyView();
   }
 
-  #viewSoon(): void {
-    this.#hasNews = true;
-    if (this.#awaited === null) this.#scheduleNext();
+  #scheduleEarlyView(): void {
+    this.#hasChanged = true;
+    if (this.#pendingPeers === null) this.#scheduleNext();
   }
 
   #scheduleNext(): void {
-    const intervalMs = this.#hasNews ? VIEW_INTERVAL_MS_MIN : VIEW_INTERVAL_MS;
-    this.#schedule(this.#askedAtMs + intervalMs - this.#options.clock.monotonicMs(), this.#ask);
+    const intervalMs = this.#hasChanged ? VIEW_INTERVAL_MS_MIN : VIEW_INTERVAL_MS;
+    this.#schedule(this.#requestedAtMs + intervalMs - this.#options.clock.monotonicMs(), this.#requestSamples);
   }
 
   /** There is one timer, for whatever comes next. */
@@ -162,57 +162,57 @@ export class ClusterFeed implements SampleHandler {
     this.#cancelTimer = this.#options.clock.after(Math.max(0, delayMs), step);
   }
 
-  readonly #ask = (): void => {
-    this.#askedAtMs = this.#options.clock.monotonicMs();
-    this.#hasNews = false;
+  readonly #requestSamples = (): void => {
+    this.#requestedAtMs = this.#options.clock.monotonicMs();
+    this.#hasChanged = false;
     const { nodeId, listedNodes } = this.#options;
-    const nodes = nodesOf({ nodeId, listedNodes, configuration: this.#monitor?.configuration ?? null });
-    this.#awaited = new Set(this.#monitor?.ask(nodes.filter((id) => id !== nodeId)));
-    this.#schedule(this.#awaited.size === 0 ? 0 : ANSWER_MS_MAX, this.#tell);
+    const nodes = listNodeIds({ nodeId, listedNodes, configuration: this.#monitor?.configuration ?? null });
+    this.#pendingPeers = new Set(this.#monitor?.ask(nodes.filter((id) => id !== nodeId)));
+    this.#schedule(this.#pendingPeers.size === 0 ? 0 : SAMPLE_WAIT_MS_MAX, this.#publishView);
   };
 
-  readonly #tell = (): void => {
-    this.#awaited = null;
+  readonly #publishView = (): void => {
+    this.#pendingPeers = null;
     this.#scheduleNext();
-    const view = this.#view();
+    const view = this.#buildView();
     for (const watcher of this.#watchers) watcher(view);
   };
 
-  #sample(reading: Reading): NodeSample | null {
-    const lastWrite = this.#tracers?.writes.ask() ?? null;
+  #buildOwnSample(reading: Reading): NodeSample | null {
+    const lastWrite = this.#tracers?.writes.poll() ?? null;
     const electionSteps = this.#tracers?.elections.elections ?? [];
-    const sample = sampleOf(reading, { elections: this.#elections, electionSteps, lastWrite });
-    return sample && { ...sample, past: this.#past.tell(sample, this.#options.clock.monotonicMs()) };
+    const sample = buildSample(reading, { elections: this.#elections, electionSteps, lastWrite });
+    return sample && { ...sample, past: this.#past.report(sample, this.#options.clock.monotonicMs()) };
   }
 
-  #view(): ClusterView {
+  #buildView(): ClusterView {
     const { cluster, nodeId, clock, listedNodes, read } = this.#options;
     const reading = read();
     const view = viewOf({
       ...{ cluster, nodeId, listedNodes },
       atMs: clock.wallMs(),
-      own: this.#sample(reading),
+      own: this.#buildOwnSample(reading),
       ownReason: reading.reason,
       configuration: this.#monitor?.configuration ?? null,
-      hadVote: (id) => this.#voters.has(id),
-      peerOf: (id) => this.#peer(id),
+      hadVote: (id) => this.#knownVoters.has(id),
+      peerOf: (id) => this.#peerState(id),
     });
     return { ...view, nodes: view.nodes.map((node) => this.#withPastOnce(node)) };
   }
 
   #withPastOnce(node: NodeView): NodeView {
     if (node.sample === null) return node;
-    if (this.#toldPasts.has(node.id)) return { ...node, sample: { ...node.sample, past: undefined } };
-    this.#toldPasts.add(node.id);
+    if (this.#nodesWithPastSent.has(node.id)) return { ...node, sample: { ...node.sample, past: undefined } };
+    this.#nodesWithPastSent.add(node.id);
     return node;
   }
 
-  #peer(id: NodeId): PeerKnowledge {
-    const answer = this.#answers.get(id);
+  #peerState(id: NodeId): PeerState {
+    const received = this.#peerSamples.get(id);
     return {
       isLinked: this.#monitor?.isLinked(id) ?? false,
-      silentMs: Math.round(this.#options.clock.monotonicMs() - (answer?.atMs ?? this.#watchedSinceMs)),
-      sample: answer?.sample ?? null,
+      silentMs: Math.round(this.#options.clock.monotonicMs() - (received?.atMs ?? this.#watchedSinceMs)),
+      sample: received?.sample ?? null,
       problem: this.#monitor?.problemOf(id) ?? '',
     };
   }

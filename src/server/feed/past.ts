@@ -1,5 +1,5 @@
 import type { NodeId } from '../../raft/state/types.ts';
-import { increase, increases } from './counts.ts';
+import { counterDeltas, increase } from './counts.ts';
 import { type NodeSample, PAST_POINTS_MAX, PAST_STEP_MS } from './types.ts';
 
 /**
@@ -7,26 +7,26 @@ import { type NodeSample, PAST_POINTS_MAX, PAST_STEP_MS } from './types.ts';
  * point each ten seconds, in memory: a node that restarts begins anew, and the others know when it was away.
  */
 
-type Told = NonNullable<NodeSample['past']>;
-type Point = NonNullable<Told['points'][number]>;
+type PastReport = NonNullable<NodeSample['past']>;
+type Point = NonNullable<PastReport['points'][number]>;
 
 /** What a sample has of it. */
-type Counted = Pick<NodeSample, 'operations' | 'requestDurations' | 'followers' | 'role' | 'peersMissing'>;
+type SampleCounters = Pick<NodeSample, 'operations' | 'requestDurations' | 'followers' | 'role' | 'peersMissing'>;
 
-export class Past {
-  readonly #points: Told['points'] = [];
+export class PastRecorder {
+  readonly #points: PastReport['points'] = [];
   /** With which the running step began, and when. */
-  #first: Counted | null = null;
-  #beganMs = 0;
-  readonly #linked = new Set<NodeId>();
-  readonly #away = new Set<NodeId>();
+  #stepStartSample: SampleCounters | null = null;
+  #stepStartMs = 0;
+  readonly #connectedPeers = new Set<NodeId>();
+  readonly #disconnectedInStep = new Set<NodeId>();
 
   /** To be called when a link may have changed. `isLinked` tells of each other member. */
-  linksChanged(isLinked: ReadonlyMap<NodeId, boolean>): void {
-    for (const [id, isUp] of isLinked) {
-      if (isUp) this.#linked.add(id);
+  connectivityChanged(connectivity: ReadonlyMap<NodeId, boolean>): void {
+    for (const [id, isUp] of connectivity) {
+      if (isUp) this.#connectedPeers.add(id);
       // One that has never been up is only late.
-      else if (this.#linked.delete(id)) this.#away.add(id);
+      else if (this.#connectedPeers.delete(id)) this.#disconnectedInStep.add(id);
     }
   }
 
@@ -34,48 +34,51 @@ export class Past {
    * Ends a step, and begins the next one. To be called after `PAST_STEP_MS`; if it is later, the process did not run
    * meanwhile.
    */
-  step(sample: Counted | null, nowMs: number): void {
-    if (this.#first !== null) {
-      const missed = Math.round((nowMs - this.#beganMs) / PAST_STEP_MS) - 1;
+  step(sample: SampleCounters | null, nowMs: number): void {
+    if (this.#stepStartSample !== null) {
+      const missed = Math.round((nowMs - this.#stepStartMs) / PAST_STEP_MS) - 1;
       for (let i = 0; i < Math.min(missed, PAST_POINTS_MAX); i++) this.#points.push(null);
-      this.#points.push(sample && this.#pointOf(this.#first, sample));
+      this.#points.push(sample && this.#pointOf(this.#stepStartSample, sample));
       this.#points.splice(0, this.#points.length - PAST_POINTS_MAX);
     }
-    this.#away.clear();
+    this.#disconnectedInStep.clear();
     // A node that has just started has no links yet.
-    if (this.#first !== null) for (const { id } of sample?.peersMissing ?? []) this.#away.add(id);
-    this.#first = sample;
-    this.#beganMs = nowMs;
+    if (this.#stepStartSample !== null)
+      for (const { id } of sample?.peersMissing ?? []) this.#disconnectedInStep.add(id);
+    this.#stepStartSample = sample;
+    this.#stepStartMs = nowMs;
   }
 
   /** Up to `sample`, which is of now. */
-  tell(sample: Counted, nowMs: number): Told {
-    if (this.#first === null) return { stepMs: PAST_STEP_MS, newestMs: 0, points: [] };
-    const newestMs = Math.min(PAST_STEP_MS, Math.round(nowMs - this.#beganMs));
-    return { stepMs: PAST_STEP_MS, newestMs, points: [...this.#points, this.#pointOf(this.#first, sample)] };
+  report(sample: SampleCounters, nowMs: number): PastReport {
+    if (this.#stepStartSample === null) return { stepMs: PAST_STEP_MS, newestMs: 0, points: [] };
+    const newestMs = Math.min(PAST_STEP_MS, Math.round(nowMs - this.#stepStartMs));
+    return { stepMs: PAST_STEP_MS, newestMs, points: [...this.#points, this.#pointOf(this.#stepStartSample, sample)] };
   }
 
-  #pointOf(first: Counted, last: Counted): Point {
+  #pointOf(first: SampleCounters, last: SampleCounters): Point {
     const { get: reads, ...writes } = last.operations;
     const { get: readsBefore, ...writesBefore } = first.operations;
     const sum = (counts: Readonly<Record<string, number>>) =>
       Object.values(counts).reduce((all, count) => all + count, 0);
     const durations = (kind: 'reads' | 'writes') =>
-      withoutLastZeros(increases(last.requestDurations[kind], first.requestDurations[kind]));
+      trimTrailingZeros(counterDeltas(last.requestDurations[kind], first.requestDurations[kind]));
     return {
       reads: increase(reads, readsBefore),
       writes: increase(sum(writes), sum(writesBefore)),
       readDurations: durations('reads'),
       writeDurations: durations('writes'),
-      lagEntries: last.role === 'leader' ? Math.max(0, ...last.followers.map(lagOf)) : null,
-      away: [...new Set([...this.#away, ...(last.peersMissing ?? []).map(({ id }) => id)])].sort((a, b) => a - b),
+      lagEntries: last.role === 'leader' ? Math.max(0, ...last.followers.map(reachableLag)) : null,
+      away: [...new Set([...this.#disconnectedInStep, ...(last.peersMissing ?? []).map(({ id }) => id)])].sort(
+        (a, b) => a - b,
+      ),
     };
   }
 }
 
 /** One that is out of reach is away, and not slow. */
-const lagOf = ({ lagEntries, roundTripMs }: NodeSample['followers'][number]): number =>
+const reachableLag = ({ lagEntries, roundTripMs }: NodeSample['followers'][number]): number =>
   roundTripMs === null ? 0 : lagEntries;
 
-const withoutLastZeros = (counts: readonly number[]): number[] =>
+const trimTrailingZeros = (counts: readonly number[]): number[] =>
   counts.slice(0, counts.findLastIndex((count) => count > 0) + 1);

@@ -8,7 +8,7 @@ import { type MissingPeer, reasonOf } from '../../transport/link-problems.ts';
 /** Alerts have the same limits: deploy/prometheus/raftkv.rules.yml. */
 const LAG_ENTRIES_MAX = 10_000;
 const CERTIFICATE_DAYS_MIN = 14;
-const STORE_SHARE_MAX = 0.9;
+const STORE_USAGE_RATIO_MAX = 0.9;
 const DAY_MS = 24 * 3600 * 1000;
 
 interface NodeReport {
@@ -46,11 +46,13 @@ export function problemsOfNode(
 }
 
 export function problemsOfStore(storeBytes: number, storeBytesMax: number): string[] {
-  const share = storeBytes / storeBytesMax;
-  return share > STORE_SHARE_MAX ? [`the store is ${Math.floor(share * 100)} % full; a full store refuses writes`] : [];
+  const usageRatio = storeBytes / storeBytesMax;
+  return usageRatio > STORE_USAGE_RATIO_MAX
+    ? [`the store is ${Math.floor(usageRatio * 100)} % full; a full store refuses writes`]
+    : [];
 }
 
-interface Linked {
+interface NodeConnectivity {
   readonly id: number;
   readonly peersConnected: readonly number[];
   /** Nodes of 0.1.0 do not report this. */
@@ -58,16 +60,17 @@ interface Linked {
 }
 
 /** Between nodes that both answer; one that does not is named already. */
-export function missingLinks(nodes: readonly Linked[]): string[] {
+export function missingLinks(nodes: readonly NodeConnectivity[]): string[] {
   return nodes.flatMap((node) =>
     nodes
       .filter(({ id }) => id > node.id)
       .filter((other) => !(node.peersConnected.includes(other.id) && other.peersConnected.includes(node.id)))
       .map((other) => {
-        const reasons = [...problemsWith(other.id, node), ...problemsWith(node.id, other)];
+        const reasons = [...connectionProblems(other.id, node), ...connectionProblems(node.id, other)];
         return `nodes ${node.id} and ${other.id} are not connected with each other${reasonOf(reasons)}`;
       }),
   );
 }
 
-const problemsWith = (id: number, { peersMissing = [] }: Linked) => peersMissing.filter((peer) => peer.id === id);
+const connectionProblems = (id: number, { peersMissing = [] }: NodeConnectivity) =>
+  peersMissing.filter((peer) => peer.id === id);

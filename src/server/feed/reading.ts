@@ -57,17 +57,17 @@ export function createReader(parts: Readonly<MeasuredParts>, sources: ReadingSou
   const { clock, readiness, diskSpace, ...constants } = sources;
   const startedAtMs = clock.monotonicMs();
   let disk: DiskSpace | null = null;
-  let isAsked = false;
+  let isQueryPending = false;
   /** A reading waits for no disk: it tells what was asked for before. A disk that hangs is asked only once. */
-  const askDisk = async () => {
-    if (isAsked) return;
-    isAsked = true;
+  const refreshDiskSpace = async () => {
+    if (isQueryPending) return;
+    isQueryPending = true;
     disk = await diskSpace().catch(() => null);
-    isAsked = false;
+    isQueryPending = false;
   };
-  void askDisk();
+  void refreshDiskSpace();
   return () => {
-    void askDisk();
+    void refreshDiskSpace();
     const { transport, clients, identity } = parts;
     const status = parts.replica?.replica.status() ?? null;
     return {

@@ -5,12 +5,12 @@ import type { Reading } from './reading.ts';
 import type { NodeSample } from './types.ts';
 
 /** What the feed itself sees. */
-type Observed = Pick<NodeSample, 'elections' | 'electionSteps' | 'lastWrite'>;
+type TracedFields = Pick<NodeSample, 'elections' | 'electionSteps' | 'lastWrite'>;
 
 /** Describes a node; null while it recovers its log. */
-export function sampleOf(reading: Reading, observed: Observed): NodeSample | null {
-  const { version, build, uptimeSeconds, ready, reason, storeBytesMax, certificateExpiryMs, ...rest } = reading;
-  const { status, replica: metrics, members, clients, disk } = rest;
+export function buildSample(reading: Reading, observed: TracedFields): NodeSample | null {
+  const { version, build, uptimeSeconds, ready, reason, storeBytesMax, certificateExpiryMs, ...components } = reading;
+  const { status, replica: metrics, members, clients, disk } = components;
   if (status === null || metrics === null) return null;
   return {
     ...{ version, build, uptimeSeconds, ready, reason, storeBytesMax, certificateExpiryMs },
@@ -71,11 +71,11 @@ function describeFollowers(
     .map(({ id, matchIndex, state }) => ({
       id,
       lagEntries: Math.max(0, lastIndex - matchIndex),
-      roundTripMs: state === 'unreachable' ? null : roundedMs(lastRoundTripMs.get(id)),
+      roundTripMs: state === 'unreachable' ? null : roundToMicroseconds(lastRoundTripMs.get(id)),
     }));
 }
 
 /** Shorter as text, and still finer than what a link is measured by. */
-function roundedMs(durationMs: number | undefined): number | null {
+function roundToMicroseconds(durationMs: number | undefined): number | null {
   return durationMs === undefined ? null : Math.round(durationMs * 1000) / 1000;
 }

@@ -11,7 +11,7 @@ import { ELECTION_EVENTS, ELECTION_STEPS_MAX, ELECTIONS_TRACED_MAX } from './ele
  */
 
 /** Changes of the leader that a sample tells. */
-export const ELECTIONS_TOLD_MAX = 20;
+export const ELECTIONS_REPORTED_MAX = 20;
 /** What a node remembers of its past: ten minutes, coarse enough to cost nothing. */
 export const PAST_STEP_MS = 10_000;
 export const PAST_POINTS_MAX = 60;
@@ -22,7 +22,7 @@ const TEXT_LENGTH_MAX = 4096;
 /** More than a node has ever to say. */
 const WARNINGS_MAX = 128;
 /** A leader tells how far a write has come once for itself and once for each follower, and four more steps. */
-const STEPS_MAX = MEMBERS_MAX + 4;
+const WRITE_STEPS_MAX = MEMBERS_MAX + 4;
 
 const number = z.number().check(z.minimum(0));
 const node = z.int().check(z.minimum(1));
@@ -30,11 +30,11 @@ const text = z.string().check(z.maxLength(TEXT_LENGTH_MAX));
 const counts = z.array(number).check(z.maxLength(BUCKETS_MAX));
 const nodes = z.array(node).check(z.maxLength(2 * MEMBERS_MAX));
 /** At most so many objects of this form. */
-const objects = <Shape extends z.core.$ZodShape>(lengthMax: number, shape: Shape) =>
+const boundedObjectArray = <Shape extends z.core.$ZodShape>(lengthMax: number, shape: Shape) =>
   z.array(z.object(shape)).check(z.maxLength(lengthMax));
 
 /** What a node remembers of one step of its past. */
-const point = z.object({
+const pastPoint = z.object({
   /** Keys that clients of this node have read, and writes. */
   reads: number,
   writes: number,
@@ -93,7 +93,7 @@ export const nodeSampleSchema = z.object({
   /** Members to which it has a link. */
   peersConnected: nodes,
   /** Members to which it has none, and why. */
-  peersMissing: z.optional(objects(2 * MEMBERS_MAX, { id: node, refused: z.boolean(), problem: text })),
+  peersMissing: z.optional(boundedObjectArray(2 * MEMBERS_MAX, { id: node, refused: z.boolean(), problem: text })),
   /** When its certificate expires; null without TLS. */
   certificateExpiryMs: z.nullable(number),
   /** The file system of the data directory; null if it has not answered yet. */
@@ -134,7 +134,7 @@ export const nodeSampleSchema = z.object({
    */
   requestDurations: z.object({ boundsMs: counts, reads: counts, writes: counts }),
   /** The other members, as the leader sees them; empty if this node does not lead. */
-  followers: objects(2 * MEMBERS_MAX, {
+  followers: boundedObjectArray(2 * MEMBERS_MAX, {
     id: node,
     /** Entries of the leader that are not known to be on the follower's disk. */
     lagEntries: number,
@@ -144,7 +144,7 @@ export const nodeSampleSchema = z.object({
   /**
    * The newest changes of the leader that this node saw, oldest first. A null `leader` means that it lost its leader.
    */
-  elections: objects(ELECTIONS_TOLD_MAX, { atMs: number, term: number, leader: z.nullable(node) }),
+  elections: boundedObjectArray(ELECTIONS_REPORTED_MAX, { atMs: number, term: number, leader: z.nullable(node) }),
   /**
    * The last ten minutes of this node, oldest first: one point for each `stepMs`, and a newest one that is `newestMs`
    * long. A point is null if the process stood still. A watcher gets this once of each node.
@@ -153,7 +153,7 @@ export const nodeSampleSchema = z.object({
     z.object({
       stepMs: z.number().check(z.minimum(1)),
       newestMs: number,
-      points: z.array(z.nullable(point)).check(z.maxLength(PAST_POINTS_MAX + 1)),
+      points: z.array(z.nullable(pastPoint)).check(z.maxLength(PAST_POINTS_MAX + 1)),
     }),
   ),
   /**
@@ -161,12 +161,17 @@ export const nodeSampleSchema = z.object({
    * are those of `src/server/feed/election-tracer.ts`.
    */
   electionSteps: z.optional(
-    objects(ELECTIONS_TRACED_MAX, {
+    boundedObjectArray(ELECTIONS_TRACED_MAX, {
       atMs: number,
       term: number,
       leader: z.nullable(node),
       voters: number,
-      steps: objects(ELECTION_STEPS_MAX, { what: z.enum(ELECTION_EVENTS), node, term: number, afterMs: number }),
+      steps: boundedObjectArray(ELECTION_STEPS_MAX, {
+        what: z.enum(ELECTION_EVENTS),
+        node,
+        term: number,
+        afterMs: number,
+      }),
     }),
   ),
   /**
@@ -185,7 +190,7 @@ export const nodeSampleSchema = z.object({
       /** To whom the leader sent it at once. The others were out of reach, or had too much under way. */
       sentTo: z.optional(nodes),
       /** In the order in which they happened. `afterMs` counts from `atMs`. */
-      steps: objects(STEPS_MAX, {
+      steps: boundedObjectArray(WRITE_STEPS_MAX, {
         /**
          * `persisted`: on the leader's disk. `acknowledged`: on the disk of follower `node`. Otherwise `node` is the
          * leader.

@@ -12,7 +12,7 @@ import { upgradeOf } from './upgrade.ts';
 const SILENT_MS_MAX = 2500;
 
 /** A node that joins a cluster makes its links again. It is not away while it does. */
-const LINKS_MADE_MS_MAX = 1000;
+const RECONNECT_GRACE_MS = 1000;
 
 /** All that the watched node knows. */
 export interface Knowledge {
@@ -29,12 +29,12 @@ export interface Knowledge {
   readonly listedNodes: readonly ListedNode[];
   /** Whether the node has had a vote since this one started. */
   readonly hadVote: (id: NodeId) => boolean;
-  readonly peerOf: (id: NodeId) => PeerKnowledge;
+  readonly peerOf: (id: NodeId) => PeerState;
 }
 
 export type ListedNode = NodeAddress & { readonly id: NodeId };
 
-export interface PeerKnowledge {
+export interface PeerState {
   readonly isLinked: boolean;
   readonly silentMs: number;
   readonly sample: NodeSample | null;
@@ -43,23 +43,23 @@ export interface PeerKnowledge {
 }
 
 /** All members and the nodes of the configuration file, ascending. */
-export function nodesOf({ nodeId, configuration, listedNodes }: Pick<Knowledge, Nodes>): NodeId[] {
+export function listNodeIds({ nodeId, configuration, listedNodes }: Pick<Knowledge, NodeListFields>): NodeId[] {
   const memberIds = configuration === null ? [] : members(configuration);
   const ids = new Set([nodeId, ...memberIds, ...listedNodes.map(({ id }) => id)]);
   return [...ids].sort((a, b) => a - b);
 }
 
-type Nodes = 'nodeId' | 'configuration' | 'listedNodes';
+type NodeListFields = 'nodeId' | 'configuration' | 'listedNodes';
 
-export function viewOf(knowledge: Knowledge): ClusterView {
-  const { cluster, nodeId, atMs, own, configuration } = knowledge;
+export function viewOf(inputs: Knowledge): ClusterView {
+  const { cluster, nodeId, atMs, own, configuration } = inputs;
   const memberIds = configuration === null ? [] : members(configuration);
-  const nodes = nodesOf(knowledge).map((id) => describeNode(id, knowledge));
-  const healing = healingOf(nodes, knowledge);
+  const nodes = listNodeIds(inputs).map((id) => describeNode(id, inputs));
+  const healing = findHealingNodes(nodes, inputs);
   // Before it has read its log, this node has no links, so it knows nothing of the others.
-  const isJudged = ({ id }: NodeView) => (own === null ? id === nodeId : !healing.includes(id));
+  const isHealthChecked = ({ id }: NodeView) => (own === null ? id === nodeId : !healing.includes(id));
   const isMember = ({ id }: NodeView) => memberIds.length === 0 || memberIds.includes(id);
-  const judged = nodes.filter((node) => isMember(node) && isJudged(node));
+  const healthChecked = nodes.filter((node) => isMember(node) && isHealthChecked(node));
   return {
     cluster,
     clusterId: configuration?.clusterId ?? '',
@@ -67,19 +67,19 @@ export function viewOf(knowledge: Knowledge): ClusterView {
     seenBy: nodeId,
     voters: configuration?.voters ?? [],
     learners: configuration?.learners ?? [],
-    joining: joiningOf(configuration),
+    joining: joiningNodeIds(configuration),
     leader: own?.leader ?? null,
     term: own?.term ?? 0,
-    memberChange: configuration === null ? '' : changeOf(configuration, healing),
+    memberChange: configuration === null ? '' : describeMemberChange(configuration, healing),
     upgrade: upgradeOf(nodes.flatMap(({ id, reachable, sample }) => (reachable && sample ? [{ id, ...sample }] : []))),
-    healthProblems: distinct(healthProblemsOf(judged, knowledge)),
+    healthProblems: distinct(collectHealthProblems(healthChecked, inputs)),
     warnings: distinct(nodes.flatMap(({ sample }) => sample?.warnings ?? [])),
     nodes,
   };
 }
 
 /** A node that takes the place of another is no further one. */
-function joiningOf(configuration: Configuration | null): NodeId[] {
+function joiningNodeIds(configuration: Configuration | null): NodeId[] {
   const { voters = [], details = [] } = configuration ?? {};
   return details
     .filter(({ id, joins, replaces }) => joins && replaces === 0 && !voters.includes(id))
@@ -90,16 +90,16 @@ function joiningOf(configuration: Configuration | null): NodeId[] {
  * Nodes that have lost their data and get it back, with their vote, from the others. None of what they say of
  * themselves meanwhile asks for anything. Without a majority that has its data, nobody can give it to them.
  */
-function healingOf(nodes: readonly NodeView[], { own, configuration, hadVote }: Knowledge): NodeId[] {
+function findHealingNodes(nodes: readonly NodeView[], { own, configuration, hadVote }: Knowledge): NodeId[] {
   if (configuration === null || !own?.leader) return [];
-  const isEmpty = ({ sample }: NodeView) => sample?.role === 'uninitialized' || sample?.role === 'recovering';
+  const hasNoData = ({ sample }: NodeView) => sample?.role === 'uninitialized' || sample?.role === 'recovering';
   const { voters } = configuration;
-  const whole = nodes.filter((node) => voters.includes(node.id) && node.reachable && !isEmpty(node));
-  if (whole.length * 2 <= voters.length) return [];
-  const onTheWay = [...joiningOf(configuration), ...changingVoters(configuration)];
+  const intactVoters = nodes.filter((node) => voters.includes(node.id) && node.reachable && !hasNoData(node));
+  if (intactVoters.length * 2 <= voters.length) return [];
+  const inTransition = [...joiningNodeIds(configuration), ...changingVoters(configuration)];
   return nodes
-    .filter((node) => node.reachable || node.silentMs < LINKS_MADE_MS_MAX)
-    .filter((node) => hadVote(node.id) && (isEmpty(node) || onTheWay.includes(node.id)))
+    .filter((node) => node.reachable || node.silentMs < RECONNECT_GRACE_MS)
+    .filter((node) => hadVote(node.id) && (hasNoData(node) || inTransition.includes(node.id)))
     .map(({ id }) => id);
 }
 
@@ -109,11 +109,11 @@ function changingVoters({ voters, votersOutgoing }: Configuration): NodeId[] {
   return [...voters, ...votersOutgoing].filter((id) => !voters.includes(id) || !votersOutgoing.includes(id));
 }
 
-function changeOf(configuration: Configuration, healing: readonly NodeId[]): string {
+function describeMemberChange(configuration: Configuration, healing: readonly NodeId[]): string {
   const joining = configuration.details.filter(({ joins }) => joins).map(({ id }) => id);
-  const isHealingAlone = [...joining, ...changingVoters(configuration)].every((id) => healing.includes(id));
+  const isOnlyHealing = [...joining, ...changingVoters(configuration)].every((id) => healing.includes(id));
   const texts = healing.map((id) => `node ${id} has lost its data and receives it again; no action is needed`);
-  return [...texts, ...(isHealingAlone ? [] : [memberChangeOf(configuration)])].join('; ');
+  return [...texts, ...(isOnlyHealing ? [] : [memberChangeOf(configuration)])].join('; ');
 }
 
 function describeNode(id: NodeId, { nodeId, own, configuration, listedNodes, peerOf }: Knowledge): NodeView {
@@ -135,24 +135,24 @@ function addressesOf(address: NodeAddress | null): NodeView['addresses'] {
 }
 
 /** `nodes` are the members, or all nodes if the members are not known. */
-function healthProblemsOf(nodes: readonly NodeView[], knowledge: Knowledge): string[] {
-  const answering = nodes.flatMap(({ id, reachable, sample }) =>
+function collectHealthProblems(nodes: readonly NodeView[], inputs: Knowledge): string[] {
+  const responding = nodes.flatMap(({ id, reachable, sample }) =>
     reachable && sample !== null ? [{ id, ...sample }] : [],
   );
-  const commitIndex = Math.max(0, ...answering.map((sample) => sample.commitIndex));
+  const commitIndex = Math.max(0, ...responding.map((sample) => sample.commitIndex));
   // The others do not know the members yet, so they do not say to which they have links.
-  const settled = answering.filter(({ role }) => role !== 'uninitialized' && role !== 'recovering');
-  const { own } = knowledge;
+  const settled = responding.filter(({ role }) => role !== 'uninitialized' && role !== 'recovering');
+  const { own } = inputs;
   return [
-    ...answering.map(({ healthProblem }) => healthProblem),
-    ...nodes.flatMap((node) => problemsOf(node, commitIndex, knowledge)),
+    ...responding.map(({ healthProblem }) => healthProblem),
+    ...nodes.flatMap((node) => collectNodeProblems(node, commitIndex, inputs)),
     ...(own === null ? [] : problemsOfStore(own.storeBytes, own.storeBytesMax)),
     ...missingLinks(settled),
   ];
 }
 
-function problemsOf({ id, reachable, sample }: NodeView, commitIndex: number, knowledge: Knowledge): string[] {
-  const { nodeId, atMs, ownReason, peerOf } = knowledge;
+function collectNodeProblems({ id, reachable, sample }: NodeView, commitIndex: number, inputs: Knowledge): string[] {
+  const { nodeId, atMs, ownReason, peerOf } = inputs;
   if (!reachable) {
     const { problem } = peerOf(id);
     return [`node ${id} is unreachable${problem === '' ? '' : `: ${problem}`}`];

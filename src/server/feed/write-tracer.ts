@@ -34,7 +34,7 @@ interface WriteStep {
 
 interface Trace extends TracedWrite {
   readonly term: number;
-  readonly beganMs: number;
+  readonly startMs: number;
 }
 
 /** Without a question for so long, tracing ends. */
@@ -50,7 +50,7 @@ export class WriteTracer {
   #current: Trace | null = null;
   /** The one before it. */
   #previous: Trace | null = null;
-  #askedAtMs = 0;
+  #polledAtMs = 0;
 
   constructor(clock: Pick<Clock, 'monotonicMs' | 'wallMs'>, core: CoreView) {
     this.#clock = clock;
@@ -61,9 +61,9 @@ export class WriteTracer {
    * Returns the newest write that was followed until it was applied;
    * null if this node does not lead. Has the next one followed.
    */
-  ask(): TracedWrite | null {
+  poll(): TracedWrite | null {
     if (this.#core.leading === null) return null;
-    this.#askedAtMs = this.#clock.monotonicMs();
+    this.#polledAtMs = this.#clock.monotonicMs();
     this.#isWatched = true;
     const trace = isApplied(this.#current) ? this.#current : this.#previous;
     if (trace === null || trace.term !== this.#core.term) return null;
@@ -74,8 +74,8 @@ export class WriteTracer {
   stepped(input: Input, effects: Effects): void {
     if (!this.#isWatched) return;
     const { id, term, log } = this.#core;
-    if (input.kind === 'tick') this.#endIfUnwatched();
-    if (input.kind === 'propose') this.#begin(effects);
+    if (input.kind === 'tick') this.#stopIfUnwatched();
+    if (input.kind === 'propose') this.#startTrace(effects);
     const trace = this.#current;
     if (trace === null || trace.term !== term) return;
     if (input.kind === 'persisted' && input.index >= trace.index) this.#add(trace, 'persisted', id);
@@ -87,19 +87,19 @@ export class WriteTracer {
     if (input.kind === 'applied' && input.index >= trace.index) this.#add(trace, 'applied', id);
   }
 
-  #endIfUnwatched(): void {
-    if (this.#clock.monotonicMs() - this.#askedAtMs < WATCHED_MS_MAX) return;
+  #stopIfUnwatched(): void {
+    if (this.#clock.monotonicMs() - this.#polledAtMs < WATCHED_MS_MAX) return;
     this.#isWatched = false;
     this.#current = null;
     this.#previous = null;
   }
 
-  #begin({ append, sendNow }: Effects): void {
-    const beganMs = this.#clock.monotonicMs();
+  #startTrace({ append, sendNow }: Effects): void {
+    const startMs = this.#clock.monotonicMs();
     const { id, term } = this.#core;
     const current = this.#current;
     const isWaiting = current?.term === term && !isApplied(current);
-    if (isWaiting || (current !== null && beganMs - current.beganMs < TRACE_INTERVAL_MS_MIN)) return;
+    if (isWaiting || (current !== null && startMs - current.startMs < TRACE_INTERVAL_MS_MIN)) return;
     for (const { kind, index, bytes } of append) {
       if (kind !== 'data') continue;
       const { proposer, count } = readBatchHeader(bytes, ENTRY_HEADER_BYTES);
@@ -109,15 +109,15 @@ export class WriteTracer {
       const sentTo = sendNow.flatMap((message) =>
         message.kind === 'append' && message.entries.some((entry) => entry.index === index) ? [message.to] : [],
       );
-      this.#current = { index, term, beganMs, atMs: this.#clock.wallMs(), proposer, writes: count, sentTo, steps: [] };
+      this.#current = { index, term, startMs, atMs: this.#clock.wallMs(), proposer, writes: count, sentTo, steps: [] };
       this.#add(this.#current, 'appended', id);
       return;
     }
   }
 
-  #add({ steps, beganMs }: Trace, what: WriteStep['what'], node: NodeId): void {
+  #add({ steps, startMs }: Trace, what: WriteStep['what'], node: NodeId): void {
     if (steps.some((step) => step.what === what && step.node === node)) return;
-    const afterMs = this.#clock.monotonicMs() - beganMs;
+    const afterMs = this.#clock.monotonicMs() - startMs;
     steps.push({ what, node, afterMs: Math.round(afterMs * 1000) / 1000 });
   }
 }

@@ -5,19 +5,19 @@ import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { buildLessons } from '../../../scripts/page.js';
 import list from '../../../src/page/lesson/lessons.json' with { type: 'json' };
-import type { Place } from '../../../src/page/lesson/place.ts';
+import type { Position } from '../../../src/page/lesson/position.ts';
 import { root } from '../../sim/mutants/patched.ts';
 import { loadPlayer, type Player, transcriptText } from './player.ts';
 
 const PAGE_BYTES_MAX = 155_000;
 const lessons = list.map((lesson, i) => ({ ...lesson, number: i + 1 }));
 
-async function inFolder(use: (folder: string) => Promise<void> | void): Promise<void> {
-  const folder = mkdtempSync(join(tmpdir(), 'raftkv-lessons-'));
+async function withTempDirectory(use: (directory: string) => Promise<void> | void): Promise<void> {
+  const directory = mkdtempSync(join(tmpdir(), 'raftkv-lessons-'));
   try {
-    await use(folder);
+    await use(directory);
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 }
 
@@ -34,46 +34,56 @@ describe('the lessons', () => {
 
   it('say each command in words', () => {
     const commands = player.lessons.flatMap(({ scenes }) => scenes.flatMap((scene) => scene.commands));
-    expect(commands.filter((command) => player.textOf(command) === '')).toEqual([]);
+    expect(commands.filter((command) => player.describeCommand(command) === '')).toEqual([]);
   });
 
   it.each(lessons)('lead through number $number and back again', ({ number }) => {
-    const trail: Place[] = [];
-    for (let place = player.placeAt(`#${number}`); place.lesson === number; place = player.next(place)) {
-      trail.push(place);
-      if (place.isAsked) expect(player.placeAt(player.addressOf(place))).toEqual(place);
+    const trail: Position[] = [];
+    for (
+      let position = player.fromUrlHash(`#${number}`);
+      position.lesson === number;
+      position = player.stepForward(position)
+    ) {
+      trail.push(position);
+      if (position.isAtQuestion) expect(player.fromUrlHash(player.toUrlHash(position))).toEqual(position);
     }
     expect(trail.length).toBeGreaterThan(4);
-    const last = trail.at(-1) ?? player.placeAt('#0');
+    const last = trail.at(-1) ?? player.fromUrlHash('#0');
     const [first] = trail;
-    const back = trail.slice(1).reduce<Place[]>((places) => [player.back(places[0] ?? last), ...places], [last]);
+    const back = trail
+      .slice(1)
+      .reduce<Position[]>((positions) => [player.stepBack(positions[0] ?? last), ...positions], [last]);
     expect(back).toEqual(trail);
-    expect(player.back(player.placeAt(`#${number}`))).toEqual(first);
+    expect(player.stepBack(player.fromUrlHash(`#${number}`))).toEqual(first);
   });
 
   it.each(['', '#', '#x', '#11'])('begin with the first one at the address "%s"', (address) => {
-    expect(player.placeAt(address)).toEqual(player.placeAt('#1'));
+    expect(player.fromUrlHash(address)).toEqual(player.fromUrlHash('#1'));
   });
 
   it.each(lessons)('show number $number without its line where it begins to differ', ({ number }) => {
-    const place = player.withoutLine(player.placeAt(`#${number}`));
-    const { steps } = player.runOf(place);
+    const position = player.withLineDeleted(player.fromUrlHash(`#${number}`));
+    const { steps } = player.replay(position);
     const differs = steps.map(({ lines }) => lines.some(({ is }) => is !== 'same'));
-    expect([place.without, place.isAsked, differs.includes(true)]).toEqual([number, false, true]);
-    expect(player.runOf(player.back(place)).steps.every(({ lines }) => lines.every(({ is }) => is === 'same'))).toBe(
-      true,
-    );
+    expect([position.deletedLesson, position.isAtQuestion, differs.includes(true)]).toEqual([number, false, true]);
+    expect(
+      player.replay(player.stepBack(position)).steps.every(({ lines }) => lines.every(({ is }) => is === 'same')),
+    ).toBe(true);
   });
 
   it.each(lessons)(
     'explain the missing line of number $number once, and keep the other answers',
     ({ number, then }) => {
       const answers = new Map<string, string>();
-      for (let place = player.placeAt(`#${number}.0.${number}`); place.lesson === number; place = player.next(place)) {
-        const { question, answer, isCovered } = player.wordsOf(place);
-        expect(isCovered).toBe(place.isAsked);
+      for (
+        let position = player.fromUrlHash(`#${number}.0.${number}`);
+        position.lesson === number;
+        position = player.stepForward(position)
+      ) {
+        const { question, answer, isAnswerHidden } = player.buildNarration(position);
+        expect(isAnswerHidden).toBe(position.isAtQuestion);
         // It has the same place on the page before it is uncovered.
-        if (isCovered) answers.set(question, answer);
+        if (isAnswerHidden) answers.set(question, answer);
         else expect(answers.get(question)).toBe(answer);
       }
       const lesson = player.lessons[number - 1];
@@ -86,20 +96,22 @@ describe('the lessons', () => {
   );
 
   it('keep what the reader does in the address', () => {
-    const own = ['propose 1 x;y', 'partition 1 | 2 3', 'deliver 1->2 100%'];
+    const userCommands = ['propose 1 x;y', 'partition 1 | 2 3', 'deliver 1->2 100%'];
     for (const lesson of ['#0', '#3.5']) {
-      const place = { ...player.placeAt(lesson), own, without: 2 };
-      expect(player.placeAt(player.addressOf(place))).toEqual(place);
+      const position = { ...player.fromUrlHash(lesson), userCommands, deletedLesson: 2 };
+      expect(player.fromUrlHash(player.toUrlHash(position))).toEqual(position);
     }
-    expect(player.placeAt('#1;%').own).toEqual(['%']);
+    expect(player.fromUrlHash('#1;%').userCommands).toEqual(['%']);
   });
 
   it('let the reader take over in the middle of a scene, and undo it command by command', () => {
-    const asked = player.placeAt('#3.5');
-    const taken = player.takeOver({ ...asked, done: asked.done + 2 });
-    expect(taken.own).toEqual(player.lessons[2]?.scenes[5]?.commands.slice(0, 2));
-    expect(player.runOf(taken).steps).toEqual(player.runOf({ ...asked, done: asked.done + 2 }).steps);
-    expect(player.back(player.back(player.back(taken)))).toEqual(asked);
+    const atQuestion = player.fromUrlHash('#3.5');
+    const freePlay = player.enterFreePlay({ ...atQuestion, commandsPlayed: atQuestion.commandsPlayed + 2 });
+    expect(freePlay.userCommands).toEqual(player.lessons[2]?.scenes[5]?.commands.slice(0, 2));
+    expect(player.replay(freePlay).steps).toEqual(
+      player.replay({ ...atQuestion, commandsPlayed: atQuestion.commandsPlayed + 2 }).steps,
+    );
+    expect(player.stepBack(player.stepBack(player.stepBack(freePlay)))).toEqual(atQuestion);
   });
 
   it.each([
@@ -119,7 +131,7 @@ describe('the lessons', () => {
     ['wipe 1', 'node 1 runs'],
   ])('answer the command "%s" with what is wrong', (command, answer) => {
     const { steps } = player.play(['cluster 3', command, 'state'], 0);
-    expect(steps.map(({ isRefused }) => isRefused)).toEqual([false, true, false]);
+    expect(steps.map(({ isRejected }) => isRejected)).toEqual([false, true, false]);
     expect(steps[1]?.lines.map(({ text }) => text)).toEqual([answer]);
     expect(steps[2]?.lines).toHaveLength(3);
   });
@@ -143,10 +155,10 @@ describe('the lessons', () => {
     });
     const both = ['campaign 1', 'campaign 3', 'deliver *->2 preVote', 'deliver 2->* preVoteReply', 'disk 1', 'disk 3'];
     const { steps } = player.play(['cluster 3', ...both, ...votes, 'deliver *->2 heartbeat', 'stabilize', 'state'], 1);
-    const told = steps.flatMap(({ lines }) => lines.flatMap(({ text, is }) => (is === 'gone' ? [] : [text])));
-    expect(told).toContain('!! election safety: 1 and 3 lead in term 1');
-    expect(told).toContain('  refuses it, because node 1 leads in term 1');
-    expect(told.slice(-3).map((text) => text.replace(/, terms.*/, ''))).toEqual([
+    const output = steps.flatMap(({ lines }) => lines.flatMap(({ text, is }) => (is === 'gone' ? [] : [text])));
+    expect(output).toContain('!! election safety: 1 and 3 lead in term 1');
+    expect(output).toContain('  refuses it, because node 1 leads in term 1');
+    expect(output.slice(-3).map((text) => text.replace(/, terms.*/, ''))).toEqual([
       '1 leader of term 1, leader 1',
       '2 follower of term 1, leader 1',
       '3 leader of term 1, leader 3',
@@ -154,18 +166,18 @@ describe('the lessons', () => {
   });
 
   it('fit into one small file', async () => {
-    await inFolder(async (folder) => {
-      await buildLessons(join(folder, 'learn.html'));
-      expect(readFileSync(join(folder, 'learn.html')).length).toBeLessThanOrEqual(PAGE_BYTES_MAX);
+    await withTempDirectory(async (directory) => {
+      await buildLessons(join(directory, 'learn.html'));
+      expect(readFileSync(join(directory, 'learn.html')).length).toBeLessThanOrEqual(PAGE_BYTES_MAX);
     });
   });
 
   it('say what to do in a clone without packages', async () => {
-    await inFolder((folder) => {
+    await withTempDirectory((directory) => {
       for (const file of ['package.json', 'scripts/learn.js', 'scripts/page.js']) {
-        cpSync(join(root, file), join(folder, file));
+        cpSync(join(root, file), join(directory, file));
       }
-      const { status, stderr } = spawnSync('node', ['scripts/learn.js'], { cwd: folder, encoding: 'utf8' });
+      const { status, stderr } = spawnSync('node', ['scripts/learn.js'], { cwd: directory, encoding: 'utf8' });
       expect([status, stderr]).toEqual([1, expect.stringMatching(/^The packages .* Run "npm ci" first.*\n$/)]);
     });
   });

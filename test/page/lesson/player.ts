@@ -4,30 +4,30 @@ import { createContext, runInContext } from 'node:vm';
 import { build, type Plugin } from 'esbuild';
 import { playerOptions } from '../../../scripts/page.js';
 import type { Lesson } from '../../../src/page/lesson/lessons.ts';
-import type { Place } from '../../../src/page/lesson/place.ts';
+import type { Narration } from '../../../src/page/lesson/narration.ts';
 import type { Run } from '../../../src/page/lesson/play.ts';
-import type { Words } from '../../../src/page/lesson/words.ts';
+import type { Position } from '../../../src/page/lesson/position.ts';
 import { changed, root } from '../../sim/mutants/patched.ts';
 
 /** What the page of the lessons runs, but for what draws it. */
 export interface Player {
   readonly lessons: readonly Lesson[];
   played(text: string): string;
-  play(commands: readonly string[], without: number): Run;
-  textOf(command: string): string;
-  placeAt(address: string): Place;
-  addressOf(place: Place): string;
-  next(place: Place): Place;
-  back(place: Place): Place;
-  takeOver(place: Place): Place;
-  withoutLine(place: Place): Place;
-  runOf(place: Place): Run;
-  wordsOf(place: Place): Words;
+  play(commands: readonly string[], deletedLesson: number): Run;
+  describeCommand(command: string): string;
+  fromUrlHash(hash: string): Position;
+  toUrlHash(position: Position): string;
+  stepForward(position: Position): Position;
+  stepBack(position: Position): Position;
+  enterFreePlay(position: Position): Position;
+  withLineDeleted(position: Position): Position;
+  replay(position: Position): Run;
+  buildNarration(position: Position): Narration;
 }
 
 const MODULES = [
   'scenario/blocks',
-  ...['lessons', 'play', 'place', 'words', 'command-text'].map((name) => `page/lesson/${name}`),
+  ...['lessons', 'play', 'position', 'narration', 'command-text'].map((name) => `page/lesson/${name}`),
 ];
 
 /**

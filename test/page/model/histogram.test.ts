@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { quantileMs, sumOf } from '../../../src/page/model/histogram.ts';
-import { increases } from '../../../src/server/feed/counts.ts';
+import { quantileMs, sumHistograms } from '../../../src/page/model/histogram.ts';
+import { counterDeltas } from '../../../src/server/feed/counts.ts';
 
 const BOUNDS_MS = [1, 10, 100];
 
@@ -33,10 +33,10 @@ describe('a quantile', () => {
 });
 
 it('a counter that fell has begun again at 0', () => {
-  expect(increases([5, 3], [2, 9])).toEqual([3, 3]);
-  expect(increases([5, 3], [])).toEqual([5, 3]);
+  expect(counterDeltas([5, 3], [2, 9])).toEqual([3, 3]);
+  expect(counterDeltas([5, 3], [])).toEqual([5, 3]);
 });
 
 it('histograms add up by bucket', () => {
-  expect(sumOf([[1, 2], [10, 20, 30], []])).toEqual([11, 22, 30]);
+  expect(sumHistograms([[1, 2], [10, 20, 30], []])).toEqual([11, 22, 30]);
 });

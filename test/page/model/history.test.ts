@@ -11,7 +11,7 @@ function viewAt(atMs: number, nodes: readonly TestNode[]): ClusterView {
   return viewWith({ atMs }, nodes);
 }
 
-const having = (get: number, set = 0, changes: Partial<NodeSample> = {}) =>
+const sampleWithCounts = (get: number, set = 0, changes: Partial<NodeSample> = {}) =>
   sampleWith({ operations: { ...NO_OPERATIONS, get, set }, ...changes });
 
 const historyOf = (...views: readonly ClusterView[]): History => views.reduce(recordView, EMPTY_HISTORY);
@@ -19,8 +19,8 @@ const historyOf = (...views: readonly ClusterView[]): History => views.reduce(re
 describe('the history', () => {
   it('has the requests of all nodes per second', () => {
     const { points } = historyOf(
-      viewAt(1_000, [{ sample: having(100, 10) }, { sample: having(500) }]),
-      viewAt(3_000, [{ sample: having(140, 30) }, { sample: having(600) }]),
+      viewAt(1_000, [{ sample: sampleWithCounts(100, 10) }, { sample: sampleWithCounts(500) }]),
+      viewAt(3_000, [{ sample: sampleWithCounts(140, 30) }, { sample: sampleWithCounts(600) }]),
     );
     expect(points.map(({ readsPerSecond, writesPerSecond }) => [readsPerSecond, writesPerSecond])).toEqual([
       [null, null],
@@ -30,23 +30,26 @@ describe('the history', () => {
 
   it('counts what a node that did not answer has done meanwhile over that whole time', () => {
     const { points } = historyOf(
-      viewAt(1_000, [{ sample: having(100) }]),
-      viewAt(2_000, [{ sample: having(100), silentMs: 1_000 }]),
-      viewAt(3_000, [{ sample: having(300) }]),
+      viewAt(1_000, [{ sample: sampleWithCounts(100) }]),
+      viewAt(2_000, [{ sample: sampleWithCounts(100), silentMs: 1_000 }]),
+      viewAt(3_000, [{ sample: sampleWithCounts(300) }]),
     );
     expect(points.map(({ readsPerSecond }) => readsPerSecond)).toEqual([null, null, 100]);
   });
 
   it('begins again with a node that was restarted', () => {
-    const { points } = historyOf(viewAt(1_000, [{ sample: having(9_000) }]), viewAt(2_000, [{ sample: having(7) }]));
+    const { points } = historyOf(
+      viewAt(1_000, [{ sample: sampleWithCounts(9_000) }]),
+      viewAt(2_000, [{ sample: sampleWithCounts(7) }]),
+    );
     expect(points.at(-1)?.readsPerSecond).toBe(7);
   });
 
   it('skips views that come early because a leader has changed, and loses none of their requests', () => {
     const { points } = historyOf(
-      viewAt(1_000, [{ sample: having(0) }]),
-      viewAt(1_100, [{ sample: having(80) }]),
-      viewAt(2_000, [{ sample: having(100) }]),
+      viewAt(1_000, [{ sample: sampleWithCounts(0) }]),
+      viewAt(1_100, [{ sample: sampleWithCounts(80) }]),
+      viewAt(2_000, [{ sample: sampleWithCounts(100) }]),
     );
     expect(points.map(({ atMs, readsPerSecond }) => [atMs, readsPerSecond])).toEqual([
       [1_000, null],
@@ -56,15 +59,15 @@ describe('the history', () => {
 
   it('has a gap where no view came', () => {
     const { points } = historyOf(
-      viewAt(1_000, [{ sample: having(0) }]),
-      viewAt(2_000, [{ sample: having(10) }]),
-      viewAt(12_000, [{ sample: having(110) }]),
+      viewAt(1_000, [{ sample: sampleWithCounts(0) }]),
+      viewAt(2_000, [{ sample: sampleWithCounts(10) }]),
+      viewAt(12_000, [{ sample: sampleWithCounts(110) }]),
     );
     expect(points.map(({ readsPerSecond }) => readsPerSecond)).toEqual([null, 10, null, 10]);
   });
 
   it('forgets what is older than ten minutes, and all if the clock was set back', () => {
-    const nodes = [{ sample: having(0) }];
+    const nodes = [{ sample: sampleWithCounts(0) }];
     const times = (history: History) => history.points.map(({ atMs }) => atMs);
     const long = historyOf(viewAt(0, nodes), viewAt(3_000, nodes), viewAt(HISTORY_MS + 1_000, nodes));
     expect(times(long)).toEqual([3_000, 3_001, HISTORY_MS + 1_000]);

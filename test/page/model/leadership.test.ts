@@ -1,11 +1,12 @@
 import { expect, it } from 'vitest';
 import { EMPTY_HISTORY, recordView } from '../../../src/page/model/history.ts';
-import { absencesIn, leadershipsBetween, recordElections } from '../../../src/page/model/leadership.ts';
+import { findOutages, leadershipsBetween, recordElections } from '../../../src/page/model/leadership.ts';
 import { sampleWith } from '../../server/feed/samples.ts';
 import { viewWith } from '../views.ts';
 
 const election = (atMs: number, term: number, leader: number | null) => ({ atMs, term, leader });
-const told = (...elections: ReturnType<typeof election>[]) => viewWith({}, [{ sample: sampleWith({ elections }) }]);
+const viewReporting = (...elections: ReturnType<typeof election>[]) =>
+  viewWith({}, [{ sample: sampleWith({ elections }) }]);
 
 it('elections become stretches of time, cut at both ends of the plot', () => {
   const elections = [election(10, 1, 1), election(50, 1, null), election(60, 2, 3)];
@@ -18,11 +19,11 @@ it('elections become stretches of time, cut at both ends of the plot', () => {
 });
 
 it('elections that a restarted node tells no more are kept, and those before the shown time forgotten', () => {
-  const before = recordElections([], told(election(10, 1, 1), election(20, 2, 2), election(30, 3, 1)), 25);
+  const before = recordElections([], viewReporting(election(10, 1, 1), election(20, 2, 2), election(30, 3, 1)), 25);
   expect(before.map(({ term }) => term)).toEqual([2, 3]);
-  const after = recordElections(before, told(election(40, 4, 2)), 25);
+  const after = recordElections(before, viewReporting(election(40, 4, 2)), 25);
   expect(after.map(({ term }) => term)).toEqual([2, 3, 4]);
-  expect(recordElections(after, told(election(40, 4, 2)), 25)).toEqual(after);
+  expect(recordElections(after, viewReporting(election(40, 4, 2)), 25)).toEqual(after);
 });
 
 it('a page that has just been opened asks the node that runs longest, because one that was restarted knows no elections', () => {
@@ -44,7 +45,7 @@ it('nodes that were out of reach become stretches of time, however short', () =>
     viewWith({ atMs: 4_100 }, [up, up, down]),
     viewWith({ atMs: 5_000 }, [up, up, up]),
   ];
-  expect(absencesIn(views.reduce(recordView, EMPTY_HISTORY).points)).toEqual([
+  expect(findOutages(views.reduce(recordView, EMPTY_HISTORY).points)).toEqual([
     { fromMs: 1_000, toMs: 3_000, nodes: [2] },
     { fromMs: 3_000, toMs: 4_000, nodes: [3] },
   ]);

@@ -38,8 +38,8 @@ it('a node has its numbers in words, with the lag that its leader knows', () => 
 
 it('a full disk has a full meter, and what has no limit has none', () => {
   const [node] = view.nodes;
-  const shares = node === undefined ? [] : cellsOf(node, view).map(({ share }) => share);
-  expect(shares.filter((share) => share !== null)).toEqual([expect.closeTo(1e-6, 5), 0.5]);
+  const shares = node === undefined ? [] : cellsOf(node, view).map(({ fillRatio }) => fillRatio);
+  expect(shares.filter((fillRatio) => fillRatio !== null)).toEqual([expect.closeTo(1e-6, 5), 0.5]);
 });
 
 it('a node that is silent says so, whatever it was', () => {

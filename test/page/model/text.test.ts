@@ -6,7 +6,7 @@ import {
   millisecondsText,
   nodesText,
   rateText,
-  sentenceOf,
+  toSentence,
 } from '../../../src/page/model/text.ts';
 
 describe('the page writes', () => {
@@ -50,6 +50,6 @@ describe('the page writes', () => {
   });
 
   it('what the server says in half a sentence as a whole one', () => {
-    expect([sentenceOf('no quorum'), sentenceOf('Start it.')]).toEqual(['No quorum.', 'Start it.']);
+    expect([toSentence('no quorum'), toSentence('Start it.')]).toEqual(['No quorum.', 'Start it.']);
   });
 });

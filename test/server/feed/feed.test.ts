@@ -105,7 +105,7 @@ describe('the feed of the cluster', () => {
     expect(views.length).toBeGreaterThan(before);
     expect(reachableIn(views.at(-1))).toEqual([false, true, true]);
     expect(views.at(-1)?.healthProblems).toContain('node 1 is unreachable');
-    const begunMs = all.cluster.clock.nowMs;
+    const startMs = all.cluster.clock.nowMs;
     await all.cluster.run(ELECTION_MS);
     const leader = all.cluster.leader();
     const first = views.find((view) => view.leader === leader);
@@ -113,7 +113,7 @@ describe('the feed of the cluster', () => {
     expect(elected?.leader).toBe(leader);
     expect((first?.atMs ?? 0) - (elected?.atMs ?? 0)).toBeLessThanOrEqual(200);
     // At most ten a second, whatever happens.
-    expect(views.length - before).toBeLessThanOrEqual((all.cluster.clock.nowMs - begunMs + 120) / 100);
+    expect(views.length - before).toBeLessThanOrEqual((all.cluster.clock.nowMs - startMs + 120) / 100);
   });
 
   it('waits for no node that does not answer, and calls it unreachable after a while', async () => {

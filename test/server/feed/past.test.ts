@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { Past } from '../../../src/server/feed/past.ts';
+import { PastRecorder } from '../../../src/server/feed/past.ts';
 import { type NodeSample, nodeSampleSchema, PAST_POINTS_MAX, PAST_STEP_MS } from '../../../src/server/feed/types.ts';
 import { sampleWith } from './samples.ts';
 
-const links = (...up: number[]) => new Map([2, 3].map((id) => [id, up.includes(id)]));
+const connectivity = (...up: number[]) => new Map([2, 3].map((id) => [id, up.includes(id)]));
 
-const having = (get: number, set: number, changes: Partial<NodeSample> = {}) => {
+const sampleWithCounts = (get: number, set: number, changes: Partial<NodeSample> = {}) => {
   const operations = { ...sampleWith().operations, get, set };
   return sampleWith({
     operations,
@@ -16,10 +16,10 @@ const having = (get: number, set: number, changes: Partial<NodeSample> = {}) => 
 
 describe('what a node remembers of itself', () => {
   it('is what it did in each step, and since the last one', () => {
-    const past = new Past();
-    past.step(having(100, 10), 0);
-    past.step(having(150, 10), PAST_STEP_MS);
-    const { newestMs, points } = past.tell(having(155, 13), PAST_STEP_MS + 2_000);
+    const past = new PastRecorder();
+    past.step(sampleWithCounts(100, 10), 0);
+    past.step(sampleWithCounts(150, 10), PAST_STEP_MS);
+    const { newestMs, points } = past.report(sampleWithCounts(155, 13), PAST_STEP_MS + 2_000);
     expect(newestMs).toBe(2_000);
     expect(points).toEqual([
       { reads: 50, writes: 0, readDurations: [50], writeDurations: [], lagEntries: null, away: [] },
@@ -28,48 +28,48 @@ describe('what a node remembers of itself', () => {
   });
 
   it('names members that were away, also for a moment, but not while this node makes its first links', () => {
-    const past = new Past();
+    const past = new PastRecorder();
     const missing = (...ids: number[]) =>
-      having(0, 0, { peersMissing: ids.map((id) => ({ id, refused: false, problem: '' })) });
+      sampleWithCounts(0, 0, { peersMissing: ids.map((id) => ({ id, refused: false, problem: '' })) });
     const step = (i: number, ...ids: number[]) => past.step(missing(...ids), i * PAST_STEP_MS);
-    past.linksChanged(links());
+    past.connectivityChanged(connectivity());
     step(0, 2, 3);
-    past.linksChanged(links(2, 3));
+    past.connectivityChanged(connectivity(2, 3));
     step(1);
-    past.linksChanged(links(3));
-    past.linksChanged(links(2, 3));
+    past.connectivityChanged(connectivity(3));
+    past.connectivityChanged(connectivity(2, 3));
     step(2);
-    past.linksChanged(links(2));
+    past.connectivityChanged(connectivity(2));
     step(3, 3);
-    past.linksChanged(links(2, 3));
+    past.connectivityChanged(connectivity(2, 3));
     step(4);
-    const { points } = past.tell(missing(2), 4 * PAST_STEP_MS + 1);
+    const { points } = past.report(missing(2), 4 * PAST_STEP_MS + 1);
     expect(points.map((point) => point?.away)).toEqual([[], [2], [3], [3], [2]]);
   });
 
   it('has the lag of followers in reach while this node leads', () => {
-    const past = new Past();
+    const past = new PastRecorder();
     const followers = [
       { id: 2, lagEntries: 7, roundTripMs: 1 },
       { id: 3, lagEntries: 900, roundTripMs: null },
     ];
-    past.step(having(0, 0), 0);
-    expect(past.tell(having(0, 0, { role: 'leader', followers }), 1).points.at(-1)?.lagEntries).toBe(7);
+    past.step(sampleWithCounts(0, 0), 0);
+    expect(past.report(sampleWithCounts(0, 0, { role: 'leader', followers }), 1).points.at(-1)?.lagEntries).toBe(7);
   });
 
   it('says when the process stood still, and has at most ten minutes', () => {
-    const past = new Past();
-    past.step(having(0, 0), 0);
-    past.step(having(0, 0), PAST_STEP_MS);
-    past.step(having(0, 0), 4 * PAST_STEP_MS);
-    const isKnown = () => past.tell(having(0, 0), 0).points.map((point) => point !== null);
+    const past = new PastRecorder();
+    past.step(sampleWithCounts(0, 0), 0);
+    past.step(sampleWithCounts(0, 0), PAST_STEP_MS);
+    past.step(sampleWithCounts(0, 0), 4 * PAST_STEP_MS);
+    const isKnown = () => past.report(sampleWithCounts(0, 0), 0).points.map((point) => point !== null);
     expect(isKnown()).toEqual([true, false, false, true, true]);
-    past.step(having(0, 0), 1_000 * PAST_STEP_MS);
+    past.step(sampleWithCounts(0, 0), 1_000 * PAST_STEP_MS);
     expect(isKnown()).toHaveLength(PAST_POINTS_MAX + 1);
   });
 
   it('fits into a sample when it is largest', () => {
-    const past = new Past();
+    const past = new PastRecorder();
     const counts = (count: number) => Array.from({ length: 17 }, () => count);
     const busy = (count: number) =>
       sampleWith({
@@ -77,8 +77,8 @@ describe('what a node remembers of itself', () => {
         requestDurations: { boundsMs: counts(1), reads: counts(count), writes: counts(count) },
       });
     for (let i = 0; i <= PAST_POINTS_MAX; i++) past.step(busy(i * 1_000_000), i * PAST_STEP_MS);
-    const told = past.tell(busy(PAST_POINTS_MAX * 1_000_000), PAST_POINTS_MAX * PAST_STEP_MS);
-    expect(nodeSampleSchema.safeParse({ ...sampleWith(), past: told }).success).toBe(true);
-    expect(JSON.stringify(told).length).toBeLessThan(32 * 1024);
+    const report = past.report(busy(PAST_POINTS_MAX * 1_000_000), PAST_POINTS_MAX * PAST_STEP_MS);
+    expect(nodeSampleSchema.safeParse({ ...sampleWith(), past: report }).success).toBe(true);
+    expect(JSON.stringify(report).length).toBeLessThan(32 * 1024);
   });
 });

@@ -8,7 +8,7 @@ import { sampleWith } from './samples.ts';
 
 const detail = (id: number) => ({ id, address: addressOf(id), directoryId: 0, joins: false, replaces: 0 });
 
-function see(changes: Partial<Knowledge> = {}) {
+function buildView(changes: Partial<Knowledge> = {}) {
   return viewOf({
     ...{ cluster: 'test', nodeId: 1, atMs: 0, own: sampleWith(), ownReason: '' },
     configuration: configurationOf([1, 2], [1, 2].map(detail)),
@@ -19,11 +19,11 @@ function see(changes: Partial<Knowledge> = {}) {
   });
 }
 
-const changeOf = (configuration: Configuration) => see({ configuration }).memberChange;
+const changeOf = (configuration: Configuration) => buildView({ configuration }).memberChange;
 
 describe('a view of the cluster', () => {
   it('has all members and all nodes of the configuration file, with the addresses that are known', () => {
-    const { nodes } = see({ listedNodes: [{ id: 5, ...addressOf(5) }] });
+    const { nodes } = buildView({ listedNodes: [{ id: 5, ...addressOf(5) }] });
     expect(nodes.map(({ id, addresses }) => [id, addresses.admin])).toEqual([
       [1, '127.0.0.1:13001'],
       [2, '127.0.0.1:13002'],
@@ -33,20 +33,24 @@ describe('a view of the cluster', () => {
 
   it('names each health problem and each warning once, even if several nodes report it', () => {
     const sample = sampleWith({ healthProblem: 'no disk', warnings: ['a clock is wrong'] });
-    const view = see({ own: sample, peerOf: () => ({ isLinked: true, silentMs: 0, sample, problem: '' }) });
+    const view = buildView({ own: sample, peerOf: () => ({ isLinked: true, silentMs: 0, sample, problem: '' }) });
     expect([view.healthProblems, view.warnings]).toEqual([['no disk'], ['a clock is wrong']]);
   });
 
   it('says why a node is not ready or unreachable, but not of one that is no member', () => {
     const unreachable = { isLinked: false, silentMs: 10, sample: null, problem: 'refused' };
-    const view = see({ ownReason: 'stopping', peerOf: () => unreachable, listedNodes: [{ id: 5, ...addressOf(5) }] });
+    const view = buildView({
+      ownReason: 'stopping',
+      peerOf: () => unreachable,
+      listedNodes: [{ id: 5, ...addressOf(5) }],
+    });
     expect(view.healthProblems).toEqual(['node 1 is not ready: stopping', 'node 2 is unreachable: refused']);
   });
 
   it('names what `raftkv status` names', () => {
     const own = sampleWith({ commitIndex: 20_000, appliedIndex: 20_000, storeBytes: 95, storeBytesMax: 100 });
     const sample = sampleWith({ appliedIndex: 5, certificateExpiryMs: 24 * 3600 * 1000, peersConnected: [3] });
-    const view = see({ own, peerOf: () => ({ isLinked: true, silentMs: 0, sample, problem: '' }) });
+    const view = buildView({ own, peerOf: () => ({ isLinked: true, silentMs: 0, sample, problem: '' }) });
     expect(view.healthProblems).toEqual([
       'node 2 is 19995 log entries behind',
       'the certificate of node 2 expires in 1.0 days',
@@ -59,7 +63,7 @@ describe('a view of the cluster', () => {
     const missing = (id: number, refused: boolean, problem: string) => ({ peersMissing: [{ id, refused, problem }] });
     const own = sampleWith({ peersConnected: [], ...missing(2, false, 'no answer') });
     const sample = sampleWith({ peersConnected: [], ...missing(1, true, 'refused by a peer (version)') });
-    const view = see({ own, peerOf: () => ({ isLinked: true, silentMs: 0, sample, problem: '' }) });
+    const view = buildView({ own, peerOf: () => ({ isLinked: true, silentMs: 0, sample, problem: '' }) });
     expect(view.healthProblems).toEqual([
       'nodes 1 and 2 are not connected with each other: refused by a peer (version)',
     ]);
@@ -68,14 +72,14 @@ describe('a view of the cluster', () => {
   it('says what is to become of an upgrade, by what the nodes say that answer', () => {
     const own = sampleWith({ version: '0.2.0', build: '0.2.0 (b)' });
     const peer = { isLinked: true, silentMs: 0, sample: sampleWith(), problem: '' };
-    expect(see({ own, peerOf: () => peer }).upgrade).toMatch(/0\.2\.0 \(b\) on node 1, 0\.1\.0 on node 2$/);
-    expect(see({ own, peerOf: () => ({ ...peer, isLinked: false }) }).upgrade).toBe('');
+    expect(buildView({ own, peerOf: () => peer }).upgrade).toMatch(/0\.2\.0 \(b\) on node 1, 0\.1\.0 on node 2$/);
+    expect(buildView({ own, peerOf: () => ({ ...peer, isLinked: false }) }).upgrade).toBe('');
   });
 
   it('shows the nodes of the file while this one recovers its log', () => {
     const listedNodes = [1, 2].map((id) => ({ id, ...addressOf(id) }));
     const peerOf = () => ({ isLinked: false, silentMs: 0, sample: null, problem: '' });
-    const view = see({ own: null, ownReason: 'recovering the log', configuration: null, listedNodes, peerOf });
+    const view = buildView({ own: null, ownReason: 'recovering the log', configuration: null, listedNodes, peerOf });
     expect(view).toMatchObject({ leader: null, term: 0, clusterId: '', voters: [] });
     expect(view.nodes).toMatchObject([{ id: 1, reachable: true, sample: null }, { id: 2 }]);
     expect(view.healthProblems).toEqual(['node 1 is not ready: recovering the log']);
@@ -96,13 +100,13 @@ describe('a view of the cluster', () => {
       const hasAll = { isLinked: true, silentMs: 0, sample: sampleWith(), problem: '' };
       const peerOf = (id: number) => (id === 2 ? { ...hasAll, sample: empty } : hasAll);
       const known = { configuration, peerOf, hadVote: () => true };
-      const view = see(known);
+      const view = buildView(known);
       expect(view.memberChange).toBe('node 2 has lost its data and receives it again; no action is needed');
       expect(view.healthProblems).toEqual([]);
       expect([...new Set([...view.voters, ...(view.joining ?? [])])].sort()).toEqual([1, 2, 3]);
       // Nobody can give it the data.
-      const withoutLeader = see({ ...known, own: sampleWith({ leader: null }) });
-      const withoutMajority = see({ ...known, peerOf: (id) => ({ ...peerOf(id), isLinked: id === 2 }) });
+      const withoutLeader = buildView({ ...known, own: sampleWith({ leader: null }) });
+      const withoutMajority = buildView({ ...known, peerOf: (id) => ({ ...peerOf(id), isLinked: id === 2 }) });
       for (const { healthProblems } of [withoutLeader, ...(role === 'uninitialized' ? [withoutMajority] : [])])
         expect(healthProblems.join()).toContain('to add it: raftkv member add 2');
     },

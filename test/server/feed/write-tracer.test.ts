@@ -7,11 +7,11 @@ describe('the trace of a write', () => {
   it('tells each step that the leader sees, in its order', async () => {
     const cluster = await Cluster.start();
     const tracer = tracerOf(cluster, 1);
-    expect(tracer.ask()).toBeNull();
+    expect(tracer.poll()).toBeNull();
     cluster.set(2, 'a', '1');
     cluster.set(2, 'b', '2');
     await cluster.run(100);
-    const trace = tracer.ask();
+    const trace = tracer.poll();
     expect(trace).toMatchObject({ index: cluster.replica(1).status().appliedIndex, proposer: 2, writes: 2 });
     const steps = trace?.steps.map(({ what, node }) => `${what} ${node}`) ?? [];
     expect([...steps].sort()).toEqual([
@@ -30,17 +30,17 @@ describe('the trace of a write', () => {
   it('shows the last complete write while the next one waits for a quorum', async () => {
     const cluster = await Cluster.start();
     const tracer = tracerOf(cluster, 1);
-    tracer.ask();
+    tracer.poll();
     cluster.set(1, 'a', '1');
     await cluster.run(600);
-    const first = tracer.ask();
+    const first = tracer.poll();
     for (const from of [2, 3]) cluster.network.held.add(`${from}>1`);
     cluster.set(1, 'b', '2');
     await cluster.run(50);
-    expect(tracer.ask()).toEqual(first);
+    expect(tracer.poll()).toEqual(first);
     cluster.network.held.clear();
     await cluster.run(50);
-    expect(tracer.ask()?.index).toBe((first?.index ?? 0) + 1);
+    expect(tracer.poll()?.index).toBe((first?.index ?? 0) + 1);
   });
 
   it('follows at most two writes a second', async () => {
@@ -48,10 +48,10 @@ describe('the trace of a write', () => {
     const tracer = tracerOf(cluster, 1);
     const indexes = new Set<number | undefined>();
     for (let i = 0; i < 20; i++) {
-      tracer.ask();
+      tracer.poll();
       cluster.set(1, 'a', `${i}`);
       await cluster.run(50);
-      indexes.add(tracer.ask()?.index);
+      indexes.add(tracer.poll()?.index);
     }
     expect(indexes.size).toBe(2);
   });
@@ -62,7 +62,7 @@ describe('the trace of a write', () => {
     await cluster.run(100);
     const { appliedIndex } = cluster.replica(1).status();
     for (let i = 0; i < 3; i++) {
-      expect(tracerOf(cluster, 1).ask()).toBeNull();
+      expect(tracerOf(cluster, 1).poll()).toBeNull();
       await cluster.run(1000);
     }
     expect(cluster.replica(1).status().appliedIndex).toBeGreaterThan(appliedIndex);
@@ -71,17 +71,17 @@ describe('the trace of a write', () => {
   it('is made only by the leader, and ends when no one asks for it', async () => {
     const cluster = await Cluster.start();
     const tracer = tracerOf(cluster, 1);
-    tracer.ask();
+    tracer.poll();
     cluster.set(1, 'a', '1');
     await cluster.run(1500);
-    expect(tracer.ask()).not.toBeNull();
+    expect(tracer.poll()).not.toBeNull();
     await cluster.run(2500);
     cluster.set(1, 'b', '2');
     await cluster.run(100);
-    expect(tracer.ask()).toBeNull();
+    expect(tracer.poll()).toBeNull();
     cluster.isolate(1);
     cluster.set(1, 'c', '3');
     await cluster.run(ELECTION_MS);
-    expect([tracer.ask(), tracerOf(cluster, 2).ask()]).toEqual([null, null]);
+    expect([tracer.poll(), tracerOf(cluster, 2).poll()]).toEqual([null, null]);
   });
 });

@@ -1,6 +1,6 @@
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
-import { sumOf } from './histogram.ts';
-import { gapAt, HISTORY_MS, type History, type Point, quantilesOf } from './history.ts';
+import { sumHistograms } from './histogram.ts';
+import { gapPoint, HISTORY_MS, type History, type HistoryPoint, quantilesOf } from './history.ts';
 
 /**
  * What the nodes remember of the time before the page was opened, or while it had no
@@ -15,55 +15,55 @@ type NodePoint = NonNullable<Past['points'][number]>;
 /** A step of a node, by the clock of the one that answers. */
 interface Step {
   readonly point: NodePoint | null;
-  readonly beginMs: number;
+  readonly startMs: number;
   readonly endMs: number;
 }
 
-interface Remembered {
+interface NodePast {
   readonly stepMs: number;
   /** Oldest first. */
   readonly steps: readonly Step[];
   readonly boundsMs: readonly number[];
 }
 
-export type Pasts = ReadonlyMap<number, Remembered>;
+export type Pasts = ReadonlyMap<number, NodePast>;
 
 /** Nodes tell their past once to each page. Returns `known` itself if none is told. */
 export function recordPasts(known: Pasts, { nodes, atMs }: ClusterView): Pasts {
-  const told = nodes.flatMap(({ id, sample, silentMs }): [number, Remembered][] => {
+  const reported = nodes.flatMap(({ id, sample, silentMs }): [number, NodePast][] => {
     const past = sample?.past;
     if (!past || past.points.length === 0) return [];
     const { boundsMs } = sample.requestDurations;
     return [[id, { stepMs: past.stepMs, steps: stepsOf(past, atMs - silentMs), boundsMs }]];
   });
-  return told.length === 0 ? known : new Map([...known, ...told]);
+  return reported.length === 0 ? known : new Map([...known, ...reported]);
 }
 
-function stepsOf({ stepMs, newestMs, points }: Past, toldAtMs: number): Step[] {
+function stepsOf({ stepMs, newestMs, points }: Past, reportedAtMs: number): Step[] {
   return points.map((point, i) => {
     const later = points.length - 1 - i;
-    const beginMs = toldAtMs - newestMs - later * stepMs;
-    return { point, beginMs, endMs: later === 0 ? toldAtMs : beginMs + stepMs };
+    const startMs = reportedAtMs - newestMs - later * stepMs;
+    return { point, startMs, endMs: later === 0 ? reportedAtMs : startMs + stepMs };
   });
 }
 
 /** Adds points for the times of which the page has seen nothing itself. */
-export function withPasts(history: History, pasts: Pasts): History {
-  const seen = history.points.filter((point) => !point.isRemembered && point.readsPerSecond !== null);
+export function backfillHistory(history: History, pasts: Pasts): History {
+  const observed = history.points.filter((point) => !point.isBackfilled && point.readsPerSecond !== null);
   const nowMs = history.points.at(-1)?.atMs ?? 0;
-  const stepMs = Math.max(...[...pasts.values()].map((remembered) => remembered.stepMs));
-  const remembered: Point[] = [];
+  const stepMs = Math.max(...[...pasts.values()].map((backfilled) => backfilled.stepMs));
+  const backfilled: HistoryPoint[] = [];
   for (let atMs = nowMs - HISTORY_MS + stepMs; atMs <= nowMs; atMs += stepMs) {
-    if (seen.some((point) => point.atMs > atMs - stepMs && point.atMs <= atMs)) continue;
+    if (observed.some((point) => point.atMs > atMs - stepMs && point.atMs <= atMs)) continue;
     const point = pointAt(atMs, stepMs, pasts);
-    if (point !== null) remembered.push(point);
-    else if (remembered.length > 0) remembered.push({ ...gapAt(atMs), isRemembered: true });
+    if (point !== null) backfilled.push(point);
+    else if (backfilled.length > 0) backfilled.push({ ...gapPoint(atMs), isBackfilled: true });
   }
-  if (remembered.length === 0) return history;
-  return { ...history, points: [...seen, ...remembered].sort((a, b) => a.atMs - b.atMs) };
+  if (backfilled.length === 0) return history;
+  return { ...history, points: [...observed, ...backfilled].sort((a, b) => a.atMs - b.atMs) };
 }
 
-interface Found {
+interface MatchedPoint {
   readonly id: number;
   readonly point: NodePoint;
   readonly seconds: number;
@@ -71,7 +71,7 @@ interface Found {
 }
 
 /** Of the step that ends then; null if no node remembers it. */
-function pointAt(atMs: number, stepMs: number, pasts: Pasts): Point | null {
+function pointAt(atMs: number, stepMs: number, pasts: Pasts): HistoryPoint | null {
   const foundAt = (momentMs: number) => [...pasts].flatMap(([id, remembered]) => findAt(id, remembered, momentMs));
   const atMiddle = foundAt(atMs - stepMs / 2);
   // All nodes may have started since.
@@ -80,29 +80,31 @@ function pointAt(atMs: number, stepMs: number, pasts: Pasts): Point | null {
   if (boundsMs === undefined) return null;
   const rate = (count: (point: NodePoint) => number) =>
     found.reduce((sum, { point, seconds }) => sum + count(point) / seconds, 0);
-  const reads = sumOf(found.map(({ point }) => point.readDurations));
-  const writes = sumOf(found.map(({ point }) => point.writeDurations));
+  const reads = sumHistograms(found.map(({ point }) => point.readDurations));
+  const writes = sumHistograms(found.map(({ point }) => point.writeDurations));
   const lags = found.flatMap(({ point }) => (point.lagEntries === null ? [] : [point.lagEntries]));
   return {
-    ...{ atMs, isRemembered: true, durations: { boundsMs, reads, writes } },
+    ...{ atMs, isBackfilled: true, durations: { boundsMs, reads, writes } },
     readsPerSecond: rate((point) => point.reads),
     writesPerSecond: rate((point) => point.writes),
     ...{ readMs: quantilesOf(boundsMs, reads), writeMs: quantilesOf(boundsMs, writes) },
     lagEntries: lags.length === 0 ? null : Math.max(...lags),
-    away: awayIn(pasts, atMs - stepMs, atMs),
+    away: unreachableBetween(pasts, atMs - stepMs, atMs),
   };
 }
 
-function findAt(id: number, { steps, boundsMs }: Remembered, atMs: number): Found[] {
-  const step = steps.find(({ beginMs, endMs }) => beginMs < atMs && atMs <= endMs);
-  return step?.point ? [{ id, point: step.point, boundsMs, seconds: (step.endMs - step.beginMs) / 1000 }] : [];
+function findAt(id: number, { steps, boundsMs }: NodePast, momentMs: number): MatchedPoint[] {
+  const step = steps.find(({ startMs, endMs }) => startMs < momentMs && momentMs <= endMs);
+  return step?.point ? [{ id, point: step.point, boundsMs, seconds: (step.endMs - step.startMs) / 1000 }] : [];
 }
 
 /** Those to which no other node had a link all the time. A node that misses all others is away itself. */
-function awayIn(pasts: Pasts, fromMs: number, toMs: number): number[] {
+function unreachableBetween(pasts: Pasts, fromMs: number, toMs: number): number[] {
   const missed = [...pasts].flatMap(([id, { steps }]) => {
-    const underWay = steps.filter(({ point, beginMs, endMs }) => point !== null && beginMs < toMs && endMs > fromMs);
-    return underWay.length === 0 ? [] : [{ id, ids: new Set(underWay.flatMap(({ point }) => point?.away ?? [])) }];
+    const overlapping = steps.filter(({ point, startMs, endMs }) => point !== null && startMs < toMs && endMs > fromMs);
+    return overlapping.length === 0
+      ? []
+      : [{ id, ids: new Set(overlapping.flatMap(({ point }) => point?.away ?? [])) }];
   });
   return [...new Set(missed.flatMap(({ ids }) => [...ids]))].filter((id) => {
     const others = missed.filter((other) => other.id !== id);

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { journeyOf, roundedUp } from '../../../src/page/model/journey.ts';
+import { buildMessageTrace, roundUpAxisEnd } from '../../../src/page/model/message-trace.ts';
 import type { NodeSample } from '../../../src/server/feed/types.ts';
 import { sampleWith } from '../../server/feed/samples.ts';
 import { viewWith } from '../views.ts';
@@ -22,48 +22,50 @@ const lastWrite: NonNullable<NodeSample['lastWrite']> = {
     { what: 'acknowledged', node: 3, afterMs: 40 },
   ],
 };
-const journeyWith = (changes: Partial<NodeSample>) => {
+const traceWith = (changes: Partial<NodeSample>) => {
   const other = { sample: sampleWith() };
-  return journeyOf(viewWith({}, [{ sample: sampleWith({ role: 'leader', followers, ...changes }) }, other, other]));
+  return buildMessageTrace(
+    viewWith({}, [{ sample: sampleWith({ role: 'leader', followers, ...changes }) }, other, other]),
+  );
 };
 
 describe('the way of a write', () => {
   it('to a follower and back takes a heartbeat, and the rest of the time its disk', () => {
-    const [near, unknown] = journeyWith({ lastWrite })?.trips ?? [];
-    expect(near).toMatchObject({ node: 2, arrivedMs: 0.2, backMs: 1.1 });
-    expect(near?.leftMs).toBeCloseTo(0.9);
-    expect(unknown).toMatchObject({ node: 3, arrivedMs: 12, leftMs: 28 });
+    const [near, unknown] = traceWith({ lastWrite })?.trips ?? [];
+    expect(near).toMatchObject({ node: 2, arrivedMs: 0.2, responseMs: 1.1 });
+    expect(near?.respondedMs).toBeCloseTo(0.9);
+    expect(unknown).toMatchObject({ node: 3, arrivedMs: 12, respondedMs: 28 });
   });
 
   it('is shown up to a little after the commit, however slow the last follower is', () => {
-    expect(journeyWith({ lastWrite })?.endMs).toBe(4);
+    expect(traceWith({ lastWrite })?.endMs).toBe(4);
   });
 
   it('is told with the node that received it and the disks that committed it', () => {
-    expect(journeyWith({ lastWrite })?.story).toMatch(
+    expect(traceWith({ lastWrite })?.description).toMatch(
       /^Node 2 received a write\. The leader, node 1, appended it to its log as entry 1,234 and sent it to nodes 2 and 3\. After 1\.1 ms it was on the disks of nodes 1 and 2, a majority/,
     );
   });
 
   it('names as receivers only those to which it was sent, and those that answered later', () => {
     const steps = lastWrite.steps.filter(({ node }) => node !== 3);
-    expect(journeyWith({ lastWrite: { ...lastWrite, steps } })?.story).toContain('sent it to node 2.');
-    expect(journeyWith({ lastWrite: { ...lastWrite, steps, sentTo: [3] } })?.story).toContain(
+    expect(traceWith({ lastWrite: { ...lastWrite, steps } })?.description).toContain('sent it to node 2.');
+    expect(traceWith({ lastWrite: { ...lastWrite, steps, sentTo: [3] } })?.description).toContain(
       'sent it to nodes 2 and 3.',
     );
-    expect(journeyWith({ lastWrite: { ...lastWrite, steps: steps.slice(0, 2), sentTo: [] } })?.story).toMatch(
+    expect(traceWith({ lastWrite: { ...lastWrite, steps: steps.slice(0, 2), sentTo: [] } })?.description).toMatch(
       /as entry 1,234\. It is not committed yet\.$/,
     );
   });
 
   it('is shorter if the leader received it, maybe with others', () => {
-    const story = journeyWith({ lastWrite: { ...lastWrite, proposer: 1, writes: 12 } })?.story;
+    const story = traceWith({ lastWrite: { ...lastWrite, proposer: 1, writes: 12 } })?.description;
     expect(story).toMatch(/^Node 1 received 12 writes at once, appended them to its log/);
   });
 
   it('is told without an end while it is not committed', () => {
     const steps = lastWrite.steps.slice(0, 2);
-    expect(journeyWith({ lastWrite: { ...lastWrite, steps } })?.story).toMatch(/not committed yet\.$/);
+    expect(traceWith({ lastWrite: { ...lastWrite, steps } })?.description).toMatch(/not committed yet\.$/);
   });
 });
 
@@ -71,16 +73,16 @@ it.each([
   ['without a write', {}],
   ['after a minute without a write', { lastWrite: { ...lastWrite, atMs: -60_000 } }],
 ])('%s, a heartbeat is shown to those that answer', (_when, changes) => {
-  const journey = journeyWith(changes);
-  expect(journey).toMatchObject({ kind: 'heartbeat', committedMs: null, endMs: 0.4 });
-  expect(journey?.trips).toEqual([{ node: 2, arrivedMs: 0.2, leftMs: 0.2, backMs: 0.4 }]);
+  const trace = traceWith(changes);
+  expect(trace).toMatchObject({ kind: 'heartbeat', committedMs: null, endMs: 0.4 });
+  expect(trace?.trips).toEqual([{ node: 2, arrivedMs: 0.2, respondedMs: 0.2, responseMs: 0.4 }]);
 });
 
 it('there is no way to show without a leader, or in a cluster of one node that is not written to', () => {
-  expect(journeyOf(viewWith({ leader: null }, [{ sample: sampleWith() }]))).toBeNull();
-  expect(journeyOf(viewWith({}, [{ sample: sampleWith({ role: 'leader' }) }]))).toBeNull();
+  expect(buildMessageTrace(viewWith({ leader: null }, [{ sample: sampleWith() }]))).toBeNull();
+  expect(buildMessageTrace(viewWith({}, [{ sample: sampleWith({ role: 'leader' }) }]))).toBeNull();
 });
 
 it('the scale ends at a round number that is not smaller', () => {
-  expect([0.07, 0.41, 1, 1.01, 13, 990].map(roundedUp)).toEqual([0.08, 0.6, 1, 1.2, 16, 1000]);
+  expect([0.07, 0.41, 1, 1.01, 13, 990].map(roundUpAxisEnd)).toEqual([0.08, 0.6, 1, 1.2, 16, 1000]);
 });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
+import { backfillHistory, recordPasts } from '../../../src/page/model/backfill.ts';
 import { EMPTY_HISTORY, recordView } from '../../../src/page/model/history.ts';
-import { recordPasts, withPasts } from '../../../src/page/model/remembered.ts';
 import type { ClusterView, NodeSample } from '../../../src/server/feed/types.ts';
 import { sampleWith } from '../../server/feed/samples.ts';
 import { type TestNode, viewWith } from '../views.ts';
@@ -13,7 +13,7 @@ const pointWith = (changes: Partial<PastPoint>): PastPoint => ({
   ...{ reads: 0, writes: 0, readDurations: [], writeDurations: [], lagEntries: null, away: [] },
   ...changes,
 });
-const remembering = (newestMs: number, ...points: Past['points']): TestNode => ({
+const nodeWithPast = (newestMs: number, ...points: Past['points']): TestNode => ({
   sample: sampleWith({ past: { stepMs: 10_000, newestMs, points } }),
 });
 
@@ -23,9 +23,9 @@ function pointsOf(...views: readonly ClusterView[]) {
   let pasts: ReturnType<typeof recordPasts> = new Map();
   for (const view of views) {
     history = recordView(history, view);
-    const told = recordPasts(pasts, view);
-    if (told !== pasts) history = withPasts(history, told);
-    pasts = told;
+    const updatedPasts = recordPasts(pasts, view);
+    if (updatedPasts !== pasts) history = backfillHistory(history, updatedPasts);
+    pasts = updatedPasts;
   }
   return history.points;
 }
@@ -34,13 +34,13 @@ const viewAt = (atMs: number, ...nodes: readonly TestNode[]) => viewWith({ atMs 
 
 describe('a page that has just been opened', () => {
   it('shows what the nodes remember, all together', () => {
-    const one = remembering(
+    const one = nodeWithPast(
       6_000,
       pointWith({ reads: 100, lagEntries: 3 }),
       pointWith({ reads: 400 }),
       pointWith({ reads: 60 }),
     );
-    const other = remembering(10_000, pointWith({ reads: 100, readDurations: [0, 100] }), pointWith({ reads: 200 }));
+    const other = nodeWithPast(10_000, pointWith({ reads: 100, readDurations: [0, 100] }), pointWith({ reads: 200 }));
     const points = pointsOf(viewAt(NOW_MS, one, other));
     expect(points.map(({ atMs, readsPerSecond, lagEntries }) => [atMs - NOW_MS, readsPerSecond, lagEntries])).toEqual([
       [-20_000, 10, 3],
@@ -51,7 +51,7 @@ describe('a page that has just been opened', () => {
   });
 
   it('goes on with what it sees itself', () => {
-    const past = remembering(10_000, pointWith({ reads: 100 }), pointWith({ reads: 200 }));
+    const past = nodeWithPast(10_000, pointWith({ reads: 100 }), pointWith({ reads: 200 }));
     const nodes = [{ sample: sampleWith() }];
     const points = pointsOf(viewAt(NOW_MS, past), viewAt(NOW_MS + 1_000, ...nodes), viewAt(NOW_MS + 2_000, ...nodes));
     expect(points.map(({ atMs, readsPerSecond }) => [atMs - NOW_MS, readsPerSecond])).toEqual([
@@ -64,8 +64,8 @@ describe('a page that has just been opened', () => {
 
   it('waits for no node: what another one tells later is added', () => {
     const [one, other] = [
-      remembering(10_000, pointWith({ reads: 100 })),
-      remembering(10_000, pointWith({ reads: 100 })),
+      nodeWithPast(10_000, pointWith({ reads: 100 })),
+      nodeWithPast(10_000, pointWith({ reads: 100 })),
     ];
     const points = pointsOf(
       viewAt(NOW_MS, one, { sample: null }),
@@ -78,28 +78,28 @@ describe('a page that has just been opened', () => {
     const lost = (...away: number[]) => pointWith({ away });
     // Node 3 was restarted, and remembers only what came after. Then the link between nodes 1 and 2 broke.
     const nodes = [
-      remembering(10_000, lost(3), lost(2), lost()),
-      remembering(10_000, lost(3), lost(1), lost()),
-      remembering(10_000, lost(), lost()),
+      nodeWithPast(10_000, lost(3), lost(2), lost()),
+      nodeWithPast(10_000, lost(3), lost(1), lost()),
+      nodeWithPast(10_000, lost(), lost()),
     ];
     expect(pointsOf(viewAt(NOW_MS, ...nodes)).map(({ away }) => away)).toEqual([[3], [], []]);
   });
 
   it('marks it also if it was away for a moment, and each node counts that to another part of the step', () => {
-    const [lost, well] = [pointWith({ away: [3] }), pointWith({})];
+    const [lost, healthy] = [pointWith({ away: [3] }), pointWith({})];
     // Three seconds ago: a step of node 1 had just begun, and one of node 2 was about to end.
-    const nodes = [remembering(4_000, well, well, lost), remembering(2_000, well, lost, well)];
+    const nodes = [nodeWithPast(4_000, healthy, healthy, lost), nodeWithPast(2_000, healthy, lost, healthy)];
     expect(pointsOf(viewAt(NOW_MS, ...nodes)).at(-1)?.away).toEqual([3]);
   });
 
   it('shows the first seconds of a cluster', () => {
-    const points = pointsOf(viewAt(NOW_MS, remembering(2_000, pointWith({ reads: 10 }))));
+    const points = pointsOf(viewAt(NOW_MS, nodeWithPast(2_000, pointWith({ reads: 10 }))));
     expect(points.map(({ readsPerSecond }) => readsPerSecond)).toEqual([5]);
   });
 
   it('has a gap where nobody remembers anything', () => {
     const points = pointsOf(
-      viewAt(NOW_MS, remembering(10_000, pointWith({ reads: 10 }), null, pointWith({ reads: 20 }))),
+      viewAt(NOW_MS, nodeWithPast(10_000, pointWith({ reads: 10 }), null, pointWith({ reads: 20 }))),
     );
     expect(points.map(({ readsPerSecond }) => readsPerSecond)).toEqual([1, null, 2]);
   });

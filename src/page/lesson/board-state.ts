@@ -8,41 +8,41 @@ import type { DiskWrite } from '../../scenario/simulated-disk.ts';
 import { stateOf, type Transcript } from '../../scenario/transcript.ts';
 
 /** A cluster as it is to be drawn: a row for each node, a column for each index. */
-export interface Picture {
+export interface BoardState {
   /** The first and the last index that have a column. */
   readonly from: number;
   readonly to: number;
-  readonly committed: readonly Committed[];
-  readonly nodes: readonly NodePicture[];
+  readonly committed: readonly CommittedEntry[];
+  readonly nodes: readonly NodeRow[];
 }
 
 /** The entry that was committed first at an index, on whatever node. */
-interface Committed {
+interface CommittedEntry {
   /** -1 if there is none. */
   readonly term: number;
   /** Another one is committed there now. That needs a change of the code. */
   readonly isLost: boolean;
 }
 
-export interface NodePicture {
+export interface NodeRow {
   readonly id: number;
   readonly role: 'down' | 'follower' | 'preCandidate' | 'candidate' | 'leader';
   /** Role or leader; term and vote; and what sets the node apart from a voter that is linked. */
   readonly details: readonly string[];
   /** All of it as a transcript says it. */
   readonly state: string;
-  readonly boxes: readonly Box[];
+  readonly boxes: readonly EntryBox[];
   readonly isStalled: boolean;
   /** Messages to and from all other nodes are lost. */
   readonly isCutOff: boolean;
   readonly others: readonly number[];
   /** What its disk has not finished; null if there is nothing. */
-  readonly writing: string | null;
+  readonly pendingWrites: string | null;
   /** On the way to this node, oldest first. */
-  readonly inbox: readonly Letter[];
+  readonly inbox: readonly InFlightMessage[];
 }
 
-export interface Box {
+export interface EntryBox {
   /** -1: a snapshot stands for this entry. */
   readonly term: number;
   readonly payload: string;
@@ -50,9 +50,9 @@ export interface Box {
   readonly isCommitted: boolean;
 }
 
-export interface Letter {
+export interface InFlightMessage {
   readonly from: number;
-  readonly brief: string;
+  readonly label: string;
   readonly term: number;
   readonly text: string;
   /** What `deliver` and `drop` call it. */
@@ -62,16 +62,16 @@ export interface Letter {
 const COLUMNS_MIN = 5;
 const COLUMNS_MAX = 12;
 
-export function pictureOf({ cluster, stalled }: Transcript): Picture {
+export function buildBoardState({ cluster, stalled }: Transcript): BoardState {
   const nodes = [...cluster.nodes.values()];
   const to = Math.max(COLUMNS_MIN, ...nodes.map(({ core, disk }) => core?.log.lastIndex ?? disk.lastIndex));
   const from = Math.max(1, to - COLUMNS_MAX + 1);
-  const letters = lettersOf(cluster.wire);
+  const messages = inFlightMessages(cluster.wire);
   const othersOf = (id: number) => nodes.flatMap((other) => (other.id === id ? [] : [other.id]));
-  const isCut = (one: number, other: number) =>
+  const isPartitioned = (one: number, other: number) =>
     cluster.partitions.has(`${one}->${other}`) && cluster.partitions.has(`${other}->${one}`);
-  const pictures = nodes.map((node): NodePicture => {
-    const isCutOff = othersOf(node.id).every((other) => isCut(node.id, other));
+  const rows = nodes.map((node): NodeRow => {
+    const isCutOff = othersOf(node.id).every((other) => isPartitioned(node.id, other));
     return {
       id: node.id,
       others: othersOf(node.id),
@@ -81,16 +81,16 @@ export function pictureOf({ cluster, stalled }: Transcript): Picture {
       state: stateOf(node),
       boxes: boxesOf(node, from),
       isStalled: stalled.has(node.id),
-      writing: writingOf([...node.disk.completed, ...node.disk.pending]),
-      inbox: letters.filter(({ to }) => to === node.id),
+      pendingWrites: describePendingWrites([...node.disk.completed, ...node.disk.pending]),
+      inbox: messages.filter(({ to }) => to === node.id),
     };
   });
   const committed = Array.from({ length: to - from + 1 }, (_, i) => {
     const term = cluster.checks.committed[from + i - 1] ?? -1;
-    const isOther = (box?: Box) => box?.isCommitted === true && box.term >= 0 && box.term !== term;
-    return { term, isLost: pictures.some(({ boxes }) => isOther(boxes[i])) };
+    const conflicts = (box?: EntryBox) => box?.isCommitted === true && box.term >= 0 && box.term !== term;
+    return { term, isLost: rows.some(({ boxes }) => conflicts(boxes[i])) };
   });
-  return { from, to, committed, nodes: pictures };
+  return { from, to, committed, nodes: rows };
 }
 
 function detailsOf({ id, core, disk }: ClusterNode): string[] {
@@ -99,20 +99,20 @@ function detailsOf({ id, core, disk }: ClusterNode): string[] {
   return [
     follows ? `follows node ${core.leader}` : (core?.role ?? 'down'),
     `term ${term}${vote === NO_NODE ? '' : `, vote ${vote}`}`,
-    [disk.lifecycle === 'normal' ? '' : disk.lifecycle, core === null ? '' : standingOf(core, id)]
+    [disk.lifecycle === 'normal' ? '' : disk.lifecycle, core === null ? '' : describeMembership(core, id)]
       .filter((text) => text !== '')
       .join(', '),
   ];
 }
 
-function standingOf(core: Core, id: number): string {
+function describeMembership(core: Core, id: number): string {
   const { current } = core.configurations;
   if (withoutRights(core)) return 'without rights';
   if (isVoter(current, id)) return '';
   return isMember(current, id) ? 'learner' : 'no member';
 }
 
-function boxesOf({ core, disk }: ClusterNode, from: number): Box[] {
+function boxesOf({ core, disk }: ClusterNode, from: number): EntryBox[] {
   const start = core?.log.snapshotIndex ?? disk.start.index;
   const end = core?.log.lastIndex ?? disk.start.index + disk.entries.length;
   const committed = core?.log.commitIndex ?? disk.hardState.commitIndex;
@@ -132,34 +132,34 @@ function payloadText(entry: Entry): string {
   return entry.kind === 'configuration' ? 'config' : payloadOf(entry);
 }
 
-function writingOf(writes: readonly DiskWrite[]): string | null {
+function describePendingWrites(writes: readonly DiskWrite[]): string | null {
   const states = writes.flatMap(({ hardState }) => (hardState === null ? [] : [`term ${hardState.term}`]));
   const entries = writes.flatMap((write) => write.entries);
   if (writes.length === 0) return null;
-  return [...new Set(states), ...(entries.length === 0 ? [] : [rangeOf(entries)])].join(', ') || 'snapshot';
+  return [...new Set(states), ...(entries.length === 0 ? [] : [formatEntryRange(entries)])].join(', ') || 'snapshot';
 }
 
-function rangeOf(entries: readonly Entry[]): string {
+function formatEntryRange(entries: readonly Entry[]): string {
   const [first, last] = [entries[0], entries.at(-1)];
   if (first === undefined || last === undefined) return '';
   return first === last ? `${first.index}@${first.term}` : `${first.index} to ${last.index}@${last.term}`;
 }
 
-function lettersOf(wire: readonly Message[]): (Letter & { readonly to: number })[] {
+function inFlightMessages(wire: readonly Message[]): (InFlightMessage & { readonly to: number })[] {
   const kindOf = ({ from, to, kind }: Message) => `${from}->${to} ${kind}`;
   return wire.map((message) => {
     const { from, to, term } = message;
     const same = wire.filter((other) => kindOf(other) === kindOf(message));
     const name = `${kindOf(message)}${same.length > 1 ? ` ${same.indexOf(message) + 1}` : ''}`;
-    return { from, to, term, brief: briefOf(message), text: describeMessage(message), name };
+    return { from, to, term, label: shortLabel(message), text: describeMessage(message), name };
   });
 }
 
 /** What there is room for. */
-function briefOf(message: Message): string {
+function shortLabel(message: Message): string {
   switch (message.kind) {
     case 'append':
-      return `append ${rangeOf(message.entries)}`.trim();
+      return `append ${formatEntryRange(message.entries)}`.trim();
     case 'appendReply':
       return `${message.success ? 'accept' : 'reject'} ${message.index}`;
     case 'preVoteReply':

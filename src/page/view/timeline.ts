@@ -1,0 +1,126 @@
+import type uPlot from 'uplot';
+import type { ClusterView } from '../../server/feed/types.ts';
+import { backfillHistory, type Pasts, recordPasts } from '../model/backfill.ts';
+import { EMPTY_HISTORY, HISTORY_MS, type History, type HistoryPoint, recordView } from '../model/history.ts';
+import { findOutages, leadershipsBetween, recordElections } from '../model/leadership.ts';
+import { timeText } from '../model/text.ts';
+import { createBand, leaderSegment, outageSegment } from './bands.ts';
+import { CHARTS, type Chart } from './charts.ts';
+import { createElement, requireElement, setText } from './elements.ts';
+import { createPlot } from './plot.ts';
+
+/** The last ten minutes: who led, who was away, and the plots below each other with one axis of time. */
+
+/** The page begins with a shorter time, so that the first points are not lost at the edge. */
+const SHOWN_MS_MIN = 60_000;
+const NOTE = 'The requests of all nodes. Point at a moment to read its values.';
+
+export function createTimeline() {
+  const container = requireElement('strips');
+  let history: History = EMPTY_HISTORY;
+  let elections: ReturnType<typeof recordElections> = [];
+  let nowMs = 0;
+  let pasts: Pasts = new Map();
+  let hovered: number | null = null;
+
+  const fromMs = () => Math.max(nowMs - HISTORY_MS, Math.min(history.points[0]?.atMs ?? nowMs, nowMs - SHOWN_MS_MIN));
+  const secondsAgo = (atMs: number) => (atMs - nowMs) / 1000;
+  const showLeaders = createBand(container, 'Leader');
+  const showOutages = createBand(container, 'Out of reach', true);
+  const charts = CHARTS.map((chart, i) => {
+    const { element, plotContainer, show } = createChartRow(chart);
+    container.append(element);
+    const plot = createPlot(plotContainer, {
+      chart,
+      hasTimeLabels: i === CHARTS.length - 1,
+      leaderChanges: () => elections.map(({ atMs }) => secondsAgo(atMs)),
+      fromSeconds: () => secondsAgo(fromMs()),
+      onHover(index) {
+        hovered = index;
+        showValues();
+      },
+    });
+    return { chart, plot, show };
+  });
+  const showValues = () => {
+    const point = history.points[hovered ?? history.points.length - 1];
+    for (const { show } of charts) show(point);
+    const isPast = point !== undefined && hovered !== null;
+    setText(requireElement('moment'), isPast ? `At ${timeText(point.atMs)}.` : NOTE);
+  };
+  const show = () => {
+    const xs = history.points.map(({ atMs }) => secondsAgo(atMs));
+    for (const { chart, plot } of charts) {
+      plot.setData([xs, ...chart.series.map(({ value }) => history.points.map(value))]);
+    }
+    const [from, to] = [fromMs(), nowMs];
+    showLeaders(leadershipsBetween(elections, from, to).map(leaderSegment), from, to);
+    showOutages(findOutages(history.points).map(outageSegment), from, to);
+    showValues();
+  };
+  connectSlider(charts[0]?.plot, () => history.points[hovered ?? history.points.length - 1]);
+  matchMedia('(prefers-color-scheme: dark)').addEventListener('change', show);
+  // What is drawn before the font is ready has another one.
+  void document.fonts.ready.then(show);
+
+  return {
+    show,
+    /** To be called with each view, also while the page is hidden. */
+    record(view: ClusterView) {
+      nowMs = view.atMs;
+      history = recordView(history, view);
+      const updatedPasts = recordPasts(pasts, view);
+      if (updatedPasts !== pasts) history = backfillHistory(history, updatedPasts);
+      pasts = updatedPasts;
+      elections = recordElections(elections, view, nowMs - HISTORY_MS);
+    },
+  };
+}
+
+function createChartRow({ title, series, format }: Chart) {
+  const values = series.map(() => createElement('dd'));
+  const names = series.map(({ name, color, isThin }) =>
+    createElement('dt', { 'data-colour': color, class: isThin ? 'thin' : '' }, name),
+  );
+  const list = createElement('dl', {}, ...names.flatMap((name, i) => [name, values[i] ?? '']));
+  const plotContainer = createElement('div', { class: 'plot', 'aria-hidden': 'true' });
+  return {
+    element: createElement(
+      'div',
+      { class: 'strip' },
+      createElement('div', {}, createElement('h3', {}, title), list),
+      plotContainer,
+    ),
+    plotContainer,
+    show(point: HistoryPoint | undefined) {
+      series.forEach(({ value }, i) => {
+        const element = values[i];
+        if (element) setText(element, format(point === undefined ? null : value(point)));
+      });
+    },
+  };
+}
+
+/** For those who use the keyboard or a screen reader, a slider moves the pointer of the plots and says their values. */
+function connectSlider(plot: uPlot | undefined, hovered: () => HistoryPoint | undefined): void {
+  const slider = requireElement('slider');
+  if (plot === undefined || !(slider instanceof HTMLInputElement)) return;
+  const move = (seconds: number) => {
+    const left = seconds === 0 ? -1 : plot.valToPos(seconds, 'x');
+    plot.setCursor({ left, top: left < 0 ? -1 : 0 });
+    const point = hovered();
+    if (point !== undefined) slider.setAttribute('aria-valuetext', screenReaderText(point));
+  };
+  slider.addEventListener('input', () => move(slider.valueAsNumber));
+  slider.addEventListener('blur', () => {
+    slider.value = '0';
+    move(0);
+  });
+}
+
+function screenReaderText(point: HistoryPoint): string {
+  const values = CHARTS.flatMap(({ series, format }) =>
+    series.map(({ name, value }) => `${name} ${format(value(point))}`),
+  );
+  return `${timeText(point.atMs)}: ${values.join(', ')}`;
+}

@@ -1,0 +1,126 @@
+import type { ClusterView } from '../../server/feed/types.ts';
+import { buildMessageTrace, type FollowerTrip, type MessageTrace } from '../model/message-trace.ts';
+import { millisecondsText, timeText } from '../model/text.ts';
+import { createSvg, requireElement, setText } from './elements.ts';
+import {
+  createDiagramHost,
+  drawAxis,
+  drawDiskWrite,
+  drawLabel,
+  drawLanes,
+  drawMessage,
+  estimateTextWidth,
+  type LaneLabel,
+  type Lanes,
+  layoutLanes,
+  showLaneLabels,
+} from './lanes.ts';
+
+/** Draws a `Journey`. A new one is shown every few seconds, so that there is time to read it, and longer on request. */
+
+const SHOWN_MS = 5_000;
+const TICKS = 4;
+
+export function createTraceDiagram(): (view: ClusterView) => void {
+  const showDiagram = createDiagramHost(requireElement('diagram'));
+  const pauseButton = requireElement('hold');
+  let shown: MessageTrace | null = null;
+  let shownAtMs = 0;
+  let isPaused = false;
+  pauseButton.addEventListener('click', () => {
+    isPaused = !isPaused;
+    pauseButton.setAttribute('aria-pressed', String(isPaused));
+    setText(pauseButton, isPaused ? 'Go on' : 'Hold');
+  });
+
+  return (view) => {
+    const trace = buildMessageTrace(view);
+    if (isPaused || trace === null || trace.key === shown?.key) return;
+    const isSameKind = trace.kind === shown?.kind && trace.leader === shown.leader;
+    if (isSameKind && performance.now() - shownAtMs < SHOWN_MS) return;
+    shown = trace;
+    shownAtMs = performance.now();
+    setText(
+      requireElement('journey-title'),
+      trace.kind === 'write' ? 'The way of one write' : 'The way of a heartbeat',
+    );
+    setText(requireElement('journey-time'), `At ${timeText(trace.atMs)}.`);
+    setText(requireElement('story'), trace.description);
+    showLaneLabels(requireElement('lanes'), laneNames(trace, view));
+    const nodes = view.nodes.map(({ id }) => id);
+    showDiagram((width) => drawTrace(trace, nodes, width));
+  };
+}
+
+/** As the nodes were at that moment: the picture stays while a leader is missing. */
+function laneNames({ leader, trips }: MessageTrace, { nodes }: ClusterView): LaneLabel[] {
+  return nodes.map(({ id, reachable }) => {
+    if (id === leader) return { id, state: 'leader', text: 'leader' };
+    const isUnreachable = !reachable && !trips.some(({ node }) => node === id);
+    return { id, state: isUnreachable ? 'silent' : '', text: isUnreachable ? 'silent' : '' };
+  });
+}
+
+function drawTrace(trace: MessageTrace, nodes: readonly number[], width: number): SVGElement[] {
+  const { endMs, kind } = trace;
+  const lanes = layoutLanes(nodes, width, (ms) => ms / endMs);
+  const times = Array.from({ length: TICKS + 1 }, (_, i) => {
+    const ms = (endMs * i) / TICKS;
+    return { x: lanes.x(ms), text: i === 0 ? '0' : millisecondsText(ms) };
+  });
+  return drawLanes(lanes, nodes, drawAxis(times, lanes), [
+    createSvg('g', { class: kind }, ...drawEvents(trace, lanes)),
+  ]);
+}
+
+function drawEvents(trace: MessageTrace, lanes: Lanes): SVGElement[] {
+  const { committedMs, leader, leaderDiskMs, appliedMs, trips } = trace;
+  return [
+    ...(committedMs === null ? [] : [drawCommitted(committedMs, lanes)]),
+    ...trips.flatMap((trip) => drawTrip(trip, leader, lanes)),
+    ...(leaderDiskMs === null ? [] : [drawDiskWrite(leader, 0, leaderDiskMs, lanes)]),
+    ...drawDiskLabel(trace, lanes),
+    createSvg('circle', { class: 'start', cx: lanes.x(0), cy: lanes.y(leader), r: 0.35 * lanes.rem }),
+    ...(appliedMs === null ? [] : [drawApplied(leader, appliedMs, lanes)]),
+  ];
+}
+
+function drawCommitted(committedMs: number, lanes: Lanes): SVGElement {
+  const { width, top, height, rem } = lanes;
+  const at = lanes.x(committedMs);
+  return createSvg(
+    'g',
+    { class: 'committed' },
+    createSvg('rect', { x: at, y: top, width: Math.max(0, width - at), height: height - top }),
+    createSvg('line', { x1: at, x2: at, y1: top, y2: height }),
+    drawLabel(`committed after ${millisecondsText(committedMs)}`, at, rem, lanes),
+  );
+}
+
+function drawTrip(
+  { node, arrivedMs, respondedMs, responseMs }: FollowerTrip,
+  leader: number,
+  lanes: Lanes,
+): SVGElement[] {
+  return [
+    drawMessage('there', { node: leader, ms: 0 }, { node, ms: arrivedMs }, lanes),
+    drawDiskWrite(node, arrivedMs, respondedMs, lanes),
+    drawMessage('back', { node, ms: respondedMs }, { node: leader, ms: responseMs }, lanes),
+  ];
+}
+
+/** Says what a thick line is. Once is enough, if there is room for it before the commit. */
+function drawDiskLabel({ leader, leaderDiskMs, committedMs }: MessageTrace, lanes: Lanes): SVGElement[] {
+  const text = 'on disk';
+  const end = lanes.x(leaderDiskMs ?? 0);
+  const fits = end > 2 * estimateTextWidth(text, lanes) && end < lanes.x(committedMs ?? Number.POSITIVE_INFINITY);
+  const y = lanes.y(leader) + 1.25 * lanes.rem;
+  return fits ? [createSvg('text', { x: end, y, 'text-anchor': 'end' }, text)] : [];
+}
+
+/** The word stands above the lane: the disk of the leader may still write at this moment. */
+function drawApplied(node: number, ms: number, lanes: Lanes): SVGElement {
+  const { x, y, rem } = lanes;
+  const circle = createSvg('circle', { cx: x(ms), cy: y(node), r: 0.3 * rem });
+  return createSvg('g', { class: 'applied' }, circle, drawLabel('applied', x(ms), y(node) - 0.6 * rem, lanes));
+}
