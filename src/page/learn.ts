@@ -20,16 +20,17 @@ import { renderCommandList, renderStepList, renderSteps } from './player/steps.t
 import { createElement, prefersReducedMotion, requireElement, setText } from './view/elements.ts';
 
 /**
- * Ten lessons about Raft, played on the core that nodes run. The page needs no server and no network.
+ * Entry point of the lessons page: ten interactive Raft lessons that run the real Raft core in the browser, with no
+ * server or network. The page is rendered entirely from the reader's `Position`:
  *
- *   place ─▶ commands ─▶ the cluster of src/scenario, from the beginning ─┬─▶ words   a question, and its answer
- *                                                                        ├─▶ board   nodes, logs, messages
- *                                                                        └─▶ steps   what happened, as a transcript
+ *   position ─▶ commands ─▶ replay on a simulated cluster ─┬─▶ narration   a question and its answer
+ *                           (src/scenario)                 ├─▶ board       nodes, logs and messages
+ *                                                          └─▶ steps       a transcript of what happened
  *
- * `lesson/` knows no document; `player/` puts on the page what it says.
+ * `lesson/` holds the logic and does not touch the DOM; `player/` renders it.
  */
 
-/** Between two commands of a scene, in milliseconds; a long scene takes no longer than `SCENE_MS_MAX`. */
+/** Delay between the commands of a scene. Shortened for long scenes, so that none takes longer than `SCENE_MS_MAX`. */
 const STEP_MS = 700;
 const SCENE_MS_MAX = 4_000;
 const LETTERS = 'abcdefghijklmnopqrstuvwxyz';
@@ -41,7 +42,7 @@ const command = requireElement('command') as HTMLInputElement;
 const commands = requireElement('commands') as HTMLDetailsElement;
 let position = fromUrlHash(location.hash);
 let timer = 0;
-/** A scene has begun and goes on by itself. */
+/** Whether a scene is currently auto-playing. */
 let isPlaying = false;
 
 function navigateTo(to: Position, keepPlaying = false): void {
@@ -51,7 +52,8 @@ function navigateTo(to: Position, keepPlaying = false): void {
   position = to;
   if (location.hash !== toUrlHash(position)) history.replaceState(null, '', toUrlHash(position));
   render();
-  // What is read first may have been left above. Who plays freely goes on where the last button was.
+  // Scroll back to the question if it is above the viewport. In free play, keep the scroll position so that buttons
+  // stay put.
   if (isNewLesson) scrollTo(0, 0);
   else if (position.userCommands === null && requireElement('question').getBoundingClientRect().top < 0)
     requireElement('question').scrollIntoView();
@@ -65,7 +67,7 @@ function render(): void {
   document.title = lesson === undefined ? 'Learn Raft' : `${lesson.title} – Learn Raft`;
   setText(
     requireElement('place'),
-    lesson === undefined ? 'Without a lesson' : `Lesson ${position.lesson}: ${lesson.title} (keys → and ←)`,
+    lesson === undefined ? 'Free play' : `Lesson ${position.lesson}: ${lesson.title} (use the → and ← keys)`,
   );
   setText(requireElement('title'), lesson?.question ?? 'Can you break it?');
   for (const link of requireElement('lessons').children) {
@@ -79,7 +81,7 @@ function render(): void {
   answer.ariaHidden = String(narration.isAnswerHidden);
   setText(
     requireElement('read'),
-    isLessonEnd() && position.deletedLesson === 0 ? `To read in src/raft: ${lesson?.read}` : '',
+    isLessonEnd() && position.deletedLesson === 0 ? `Related code in src/raft: ${lesson?.read}` : '',
   );
   renderBoard(buildBoardState(run.transcript), isFreePlay ? runUserCommand : null);
   requireElement('steps').replaceChildren(...renderSteps(position, run));
@@ -92,11 +94,11 @@ const isLessonEnd = (): boolean =>
   position.userCommands === null && !position.isAtQuestion && nextScene(position) === undefined;
 
 function mainButtonLabel(): string {
-  if (position.userCommands !== null) return 'Let everything happen';
+  if (position.userCommands !== null) return 'Run until idle';
   if (isPlaying) return 'Skip to the end';
   if (position.isAtQuestion)
     return nextScene(position) === lessonOf(position)?.scenes.at(-1) ? 'Show the answer' : 'What happens next?';
-  if (!isLessonEnd()) return 'Go on';
+  if (!isLessonEnd()) return 'Continue';
   if (position.deletedLesson === 0) return 'Delete a line';
   return position.lesson < lessons.length ? 'Next lesson' : 'Break it yourself';
 }
@@ -106,37 +108,40 @@ function showButtons(): void {
   setText(requireElement('back'), position.userCommands === null ? 'Back' : 'Undo');
   requireElement('back').ariaDisabled = String(stepBack(position) === position);
   requireElement('free').hidden = position.lesson === 0;
-  setText(requireElement('free'), position.userCommands === null ? 'Take over' : 'Lesson');
+  setText(requireElement('free'), position.userCommands === null ? 'Free play' : 'Lesson');
 }
 
-/** At the end of a lesson its line is shown; in between only one that is gone. */
+/**
+ * Renders the panel for deleting a line of Raft code. It is visible at the end of a lesson, in free play, and while a
+ * line is deleted.
+ */
 function showDeletion(): void {
   const isDeleted = position.deletedLesson > 0;
   const lesson = lessons[(position.deletedLesson || position.lesson) - 1];
   const toggle = requireElement('toggle');
   requireElement('deletion').hidden = !isDeleted && !isLessonEnd() && position.userCommands === null;
   requireElement('deletion').classList.toggle('is-gone', isDeleted);
-  setText(requireElement('missing'), isDeleted ? 'Without this line' : 'One line to delete');
+  setText(requireElement('missing'), isDeleted ? 'Deleted line' : 'Try deleting this line');
   deletionSelect.hidden = position.lesson > 0;
   deletionSelect.value = String(position.deletedLesson);
   setText(requireElement('line'), position.lesson === 0 ? '' : (lesson?.delete.line ?? ''));
   const where = `${lesson?.delete.within} in src/raft/${lesson?.delete.file}`;
   setText(requireElement('does'), lesson === undefined ? '' : `${lesson.does} (${where})`);
   toggle.hidden = position.lesson === 0 || (isLessonEnd() && !isDeleted);
-  setText(toggle, isDeleted ? 'Put it back' : 'Delete it');
+  setText(toggle, isDeleted ? 'Restore it' : 'Delete it');
 }
 
 function runUserCommand(line: string): void {
   const written = replay(position).steps.flatMap(
     ({ command }) => /^propose \S+ (.*)/.exec(command)?.[1]?.split(' ') ?? [],
   );
-  // Two writes should not look alike.
+  // Give each write an unused letter as its payload, so that writes can be told apart.
   const letter = [...LETTERS].find((each) => !written.includes(each)) ?? 'x';
   const text = /^propose \d+$/.test(line) ? `${line} ${letter}` : line;
   navigateTo({ ...position, userCommands: [...(position.userCommands ?? []), text] });
 }
 
-/** Plays the next scene, one command after the other; pressed meanwhile, all that is left of it. */
+/** Plays the next scene one command at a time. If a scene is already playing, skips to its end. */
 function advance(): void {
   if (position.userCommands !== null) return;
   if (isLessonEnd() && position.deletedLesson === 0) {
@@ -188,14 +193,14 @@ requireElement('form').addEventListener('submit', (event) => {
     command.value = '';
     return;
   }
-  // Who asks for help, or guesses, is shown what there is, below what was typed.
+  // For an unknown command, such as "help", show the list of commands below the input.
   commands.open = true;
   requireElement('form').scrollIntoView();
 });
-// The link that skips to the question leads to no other place.
+// The "skip to the question" link also changes the hash, but must not change the position.
 addEventListener('hashchange', () => navigateTo(/^#\d/.test(location.hash) ? fromUrlHash(location.hash) : position));
 addEventListener('keydown', ({ key, target, altKey, ctrlKey, metaKey }) => {
-  // There the keys have a meaning already.
+  // Form controls use the arrow keys themselves.
   if (target instanceof Element && target.matches('input, select')) return;
   if (altKey || ctrlKey || metaKey) return;
   if (key === 'ArrowRight') advance();

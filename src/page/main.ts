@@ -9,15 +9,15 @@ import { createTimeline } from './view/timeline.ts';
 import { createTraceDiagram } from './view/trace-diagram.ts';
 
 /**
- * The live page of a node: the cluster as a whole, as the feed of the node tells it.
+ * Entry point of the live page, which shows the whole cluster using the feed of the node that served it.
  *
- *   GET /events ─▶ connection ─▶ view ─┬─▶ summary, figures   the state in words, and two numbers
- *                                      ├─▶ journey diagram    the way of one write
- *                                      ├─▶ election diagram   who asked whom, and who voted
- *                                      ├─▶ times              the last ten minutes
+ *   GET /events ─▶ connection ─▶ view ─┬─▶ summary, key metrics   cluster health, commit index and term
+ *                                      ├─▶ trace diagram          the path of one write
+ *                                      ├─▶ election diagram       the messages of the last election
+ *                                      ├─▶ timeline               charts of the last ten minutes
  *                                      └─▶ node table
  *
- * `model/` turns views into text and numbers and knows no document; `view/` puts them on the page.
+ * `model/` turns cluster views into text and numbers and does not touch the DOM; `view/` renders them.
  */
 
 const timeline = createTimeline();
@@ -33,7 +33,9 @@ let lastView: ClusterView | null = null;
 let isDisconnected = false;
 let isFramePending = false;
 
-/** A hidden page gets no frame, so it draws nothing until it is visible again. */
+/**
+ * Renders on the next animation frame. A hidden tab gets no frames, so it does no rendering until it is visible again.
+ */
 function scheduleRender(): void {
   if (!isFramePending) requestAnimationFrame(show);
   isFramePending = true;

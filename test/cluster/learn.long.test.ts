@@ -5,12 +5,15 @@ import { packageFile } from '../../src/base/package.ts';
 import list from '../../src/page/lesson/lessons.json' with { type: 'json' };
 import { CHROMIUM, hasBrowser, openTab, type Tab } from '../support/browser.ts';
 
-/** All lessons in a real browser, as their readers see them. */
+/** Checks the layout and contrast of all lessons in a real browser. */
 
 const PHONE = { width: 375, height: 667 };
 const SCHEMES = ['light', 'dark'] as const;
 
-/** Plays a lesson to its end. For each answer: where the question begins, what changed ends, and the buttons are. */
+/**
+ * A browser expression that plays a lesson to its end. For each answer, it measures the top of the question, the bottom
+ * of the changed content and the top of the button bar.
+ */
 const PLAY_AND_MEASURE = `(() => {
   const main = document.getElementById('next');
   const rows = () => [...document.querySelectorAll('.node')];
@@ -35,19 +38,19 @@ interface Measurement {
   readonly edge: number;
 }
 
-/** Texts with a contrast of less than 4.5:1 to what is behind them (WCAG 2.2, 1.4.3). */
+/** A browser expression that returns the texts with a contrast ratio below 4.5:1 (WCAG 2.2, 1.4.3). */
 const LOW_CONTRAST_TEXTS = `(() => {
-  const numbers = (colour) => colour.match(/[\\d.]+/g).map(Number);
-  const light = (colour) => {
-    const [r, g, b] = numbers(colour).map((part) => {
+  const numbers = (color) => color.match(/[\\d.]+/g).map(Number);
+  const light = (color) => {
+    const [r, g, b] = numbers(color).map((part) => {
       const share = part / 255;
       return share <= 0.03928 ? share / 12.92 : ((share + 0.055) / 1.055) ** 2.4;
     });
     return 0.2126 * r + 0.7152 * g + 0.0722 * b;
   };
   const behind = (element) => {
-    const colour = getComputedStyle(element).backgroundColor;
-    return numbers(colour)[3] === 0 && element.parentElement !== null ? behind(element.parentElement) : colour;
+    const color = getComputedStyle(element).backgroundColor;
+    return numbers(color)[3] === 0 && element.parentElement !== null ? behind(element.parentElement) : color;
   };
   const isWeak = (element) => {
     const [low, high] = [light(getComputedStyle(element).color), light(behind(element))].sort((a, b) => a - b);
@@ -72,14 +75,14 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   const open = (address: string, viewport?: ViewportSize) =>
     tab.open(`${pathToFileURL(packageFile('dist/learn.html'))}${address}`, viewport);
 
-  /** Goes to another place of the open document, as a link does. */
+  /** Navigates within the open page by changing the URL hash, as a link does. */
   const navigate = (address: string) =>
     page.evaluate(`new Promise((resolve) => {
       addEventListener('hashchange', resolve, { once: true });
       location.hash = '${address}';
     })`);
 
-  it('show question, answer and what changed together on a telephone', async () => {
+  it('show the question, the answer and the changed nodes together on a phone', async () => {
     await open('#0', PHONE);
     for (const [i, { title }] of list.entries()) {
       await navigate(`#${i + 1}`);
@@ -92,7 +95,7 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     }
   });
 
-  it('can be read by weak eyes, light and dark', async () => {
+  it('have sufficient contrast in light and dark mode', async () => {
     await open('#1');
     for (const address of ['#1.9', '#3.5.3', '#8.2', '#10.1', '#0.0.2;campaign%201;stabilize;crash%202;stall%201']) {
       await navigate(address);

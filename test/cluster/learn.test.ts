@@ -5,23 +5,23 @@ import { packageFile } from '../../src/base/package.ts';
 import { CHROMIUM, hasBrowser, openTab, type Tab } from '../support/browser.ts';
 
 /**
- * The lessons in a real browser, from a file, as from a clone or any web server.
- * A long test looks at each of their places.
+ * Tests the lessons page in a real browser, loaded from a file with no server. learn.long.test.ts covers every position
+ * of every lesson.
  */
 
 const WIDTHS = [360, 1280, 2560];
 const PHONE = { width: 375, height: 667 };
 const SCHEMES = ['light', 'dark'] as const;
-/** `RAFTKV_SCREENSHOTS=1` draws the images of the documents again, and others to look at. */
+/** `RAFTKV_SCREENSHOTS=1` regenerates the screenshots in the docs, plus others for manual review. */
 const wantsScreenshots = process.env['RAFTKV_SCREENSHOTS'] === '1';
-/** The place, and how often to go on from there. */
+/** For each screenshot, the URL hash to open and the number of steps to advance. */
 const SCREENSHOTS = {
   election: { address: '#1.6', steps: 1 },
   'figure-8': { address: '#3.5', steps: 1 },
   'wiped-disk': { address: '#10.1', steps: 1 },
 };
 
-/** Whether an element is on the screen, and nothing covers its middle. */
+/** Returns a browser expression that checks that an element is on screen and its center is not covered. */
 const isInView = (selector: string): string => `(() => {
   const element = document.querySelector('${selector}');
   const { left, top, width, height } = element.getBoundingClientRect();
@@ -41,7 +41,7 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
   const open = (address: string, viewport?: ViewportSize) =>
     tab.open(`${pathToFileURL(packageFile('dist/learn.html'))}${address}`, viewport);
 
-  it('ask what happens next, and show it, with the keyboard alone', async () => {
+  it('can be played with the keyboard alone', async () => {
     await open('#1');
     const next = page.getByRole('button', { name: 'What happens next?' });
     await next.press('Enter');
@@ -53,7 +53,7 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     expect(tab.faults).toEqual([]);
   });
 
-  it('stay where they are when the reader skips to the question', async () => {
+  it('keep their position when the reader skips to the question', async () => {
     await open('#2');
     await page.getByRole('link', { name: 'Skip to the question' }).press('Enter');
     await page.locator('#next:focus').waitFor();
@@ -61,16 +61,16 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     expect(await page.locator('#place').textContent()).toContain('Lesson 2: Figure 7');
   });
 
-  it('let the reader delete a line and break a promise of Raft', async () => {
+  it('let the reader delete a line and violate a Raft safety property', async () => {
     await open('#0');
     await page.getByRole('combobox').selectOption('1');
-    await page.getByRole('button', { name: 'Timer runs out' }).first().press('Enter');
-    await page.getByRole('button', { name: 'Let everything happen' }).click();
+    await page.getByRole('button', { name: 'Time out' }).first().press('Enter');
+    await page.getByRole('button', { name: 'Run until idle' }).click();
     await page.locator('#steps [data-is="broken"]', { hasText: 'a vote that its sender may forget' }).first().waitFor();
-    const field = page.getByLabel('Any command');
+    const field = page.getByLabel('Enter a command');
     await field.fill('hello');
     await page.keyboard.press('Enter');
-    await page.getByText('The network is cut: 1 | 2 3.').waitFor();
+    await page.getByText('The network is partitioned: 1 | 2 3.').waitFor();
     expect(await field.inputValue()).toBe('hello');
     expect(await page.evaluate(isInView('#command'))).toBe(true);
     await page.getByRole('button', { name: 'Undo' }).click();
@@ -78,27 +78,27 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     expect(tab.faults).toEqual([]);
   });
 
-  it('claim nothing that did not happen', async () => {
+  it('do not describe a rejected command as if it had run', async () => {
     await open('#0');
-    await page.getByLabel('Any command').fill('crash 7');
+    await page.getByLabel('Enter a command').fill('crash 7');
     await page.keyboard.press('Enter');
     expect(await page.locator('#steps li').allTextContents()).toEqual(['crash 7', 'there is no node 7']);
   });
 
-  it('let the reader deliver message after message with the key Enter, and never starts an election so', async () => {
+  it('let the reader deliver messages by pressing Enter repeatedly, without starting an election', async () => {
     await open('#0;campaign%201');
     const focused = () => page.evaluate<string>('document.activeElement.textContent');
     await page.getByRole('button', { name: '1 ▸ preVote', exact: true }).first().press('Enter');
     expect(await focused()).toBe('1 ▸ preVote');
     await page.keyboard.press('Enter');
     expect(await focused()).toBe('2 ▸ preVote: yes');
-    await page.getByRole('button', { name: 'Let everything happen' }).press('Enter');
-    const cut = page.getByRole('button', { name: 'Cut off' }).last();
+    await page.getByRole('button', { name: 'Run until idle' }).press('Enter');
+    const cut = page.getByRole('button', { name: 'Isolate' }).last();
     await cut.press('Enter');
-    expect(await focused()).toBe('Connect');
+    expect(await focused()).toBe('Reconnect');
   });
 
-  it('show on a telephone what a button did, without moving the board', async () => {
+  it('show the output of a button on a phone without moving the board', async () => {
     await open('#0', PHONE);
     const read = page.getByRole('button', { name: 'Read' }).last();
     await read.scrollIntoViewIfNeeded();
@@ -109,17 +109,17 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     expect(await read.boundingBox()).toEqual(before);
   });
 
-  it('keep the focus and the place of the buttons while a line is deleted and put back', async () => {
+  it('keep the focus and the button positions while a line is deleted and restored', async () => {
     await open('#5.3');
     const focused = () => page.evaluate('document.activeElement.id');
     const main = page.locator('#next');
     const before = await main.boundingBox();
-    for (const text of ['Go on', 'Show the answer', 'Delete a line', 'Go on']) {
+    for (const text of ['Continue', 'Show the answer', 'Delete a line', 'Continue']) {
       await main.press('Enter');
       await expect.poll(() => main.textContent()).toBe(text);
     }
     expect([await focused(), await main.boundingBox()]).toEqual(['next', before]);
-    await page.getByRole('button', { name: 'Put it back' }).press('Enter');
+    await page.getByRole('button', { name: 'Restore it' }).press('Enter');
     await page.locator('#deletion').waitFor({ state: 'hidden' });
     await page.evaluate('location.hash = "#0"');
     const choice = page.getByRole('combobox');
@@ -128,7 +128,7 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     expect(await focused()).toBe('choice');
   });
 
-  describe.runIf(wantsScreenshots)('are drawn', () => {
+  describe.runIf(wantsScreenshots)('screenshots', () => {
     const pictures = Object.entries(SCREENSHOTS).flatMap(([name, picture]) =>
       [1280, 375].flatMap((width) => SCHEMES.map((colorScheme) => ({ name, width, colorScheme, ...picture }))),
     );
@@ -139,7 +139,7 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
       await page.screenshot({ path: packageFile(`build/pictures/lesson-${name}-${width}-${colorScheme}.png`) });
     });
 
-    it.each(SCHEMES)('with a broken promise, %s', async (colorScheme) => {
+    it.each(SCHEMES)('with a safety violation, %s', async (colorScheme) => {
       await page.emulateMedia({ colorScheme });
       await open('#3.5.3', { width: 1280, height: 860 });
       await page.locator('#next').press('Enter');
@@ -147,11 +147,11 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     });
   });
 
-  it('need no sideways scrolling, from a telephone to a large screen', async () => {
+  it('need no horizontal scrolling, from a phone to a large screen', async () => {
     await open('#2');
     for (const width of WIDTHS) {
       await page.setViewportSize({ width, height: 800 });
-      await page.getByRole('button', { name: /What happens next|Go on/ }).click();
+      await page.getByRole('button', { name: /What happens next|Continue/ }).click();
       await expect.poll(() => page.evaluate('document.documentElement.scrollWidth')).toBe(width);
     }
   });

@@ -12,10 +12,10 @@ import { adminPortOptions } from '../support/admin-port.ts';
 import { CHROMIUM, hasBrowser, openTab, type Tab } from '../support/browser.ts';
 import { type Cluster, showLogOfFailure, startCluster, untilAllVote } from '../support/cluster.ts';
 
-/** The live page in a real browser: first with the feed of a cluster that does not exist, then with a real one. */
+/** Tests the live page in a real browser, first with a fake cluster feed and then with a real cluster. */
 
 const HOST = '127.0.0.1';
-/** `RAFTKV_SCREENSHOTS=1` draws the images of the documents again, and others to look at. */
+/** `RAFTKV_SCREENSHOTS=1` regenerates the screenshots in the docs, plus others for manual review. */
 const wantsScreenshots = process.env['RAFTKV_SCREENSHOTS'] === '1';
 const FOR_REVIEW = { folder: 'build/pictures', widths: [1280, 360], minutes: 10, height: 1800 };
 const SCREENSHOTS = {
@@ -27,7 +27,7 @@ const SCREENSHOTS = {
 };
 const MINUTE_MS = 60_000;
 const WIDTHS = [360, 400, 1280, 3840];
-/** Words of the diagrams that are not whole within them. */
+/** A browser expression that returns the diagram labels that are clipped. */
 const CLIPPED_LABELS = `[...document.querySelectorAll('.diagram svg')].flatMap((svg) => {
   const whole = svg.getBoundingClientRect();
   return [...svg.querySelectorAll('text')]
@@ -48,7 +48,7 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     await Promise.all(ports.map((port) => port.close()));
   });
 
-  /** An admin port whose feed tells the last minutes of a fake cluster at once. */
+  /** Opens an admin port whose feed quickly replays the last `minutes` of a fake cluster and then continues live. */
   async function openFakePort(
     minutes: number,
     credentials: AdminPortOptions['credentials'] = null,
@@ -66,7 +66,7 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
         watcher(cluster.viewAt(atMs, isFirst));
         isFirst = false;
       }
-      // The clock of the cluster stands still while this machine is busy, so that the plots have no gap.
+      // The fake clock advances only with each view, so a busy test machine causes no gaps in the charts.
       for await (const _ of setInterval(1_000, null, { signal })) {
         watcher(cluster.viewAt(atMs));
         atMs += 1_000;
@@ -88,17 +88,17 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     return { port, url: `http://${HOST}:${port.port}/` };
   }
 
-  describe('of the last ten minutes', () => {
+  describe('with ten minutes of history', () => {
     beforeAll(async () => {
       await tab.open((await openFakePort(10)).url);
-      await page.getByRole('heading', { name: 'Node 2 leads.' }).waitFor();
+      await page.getByRole('heading', { name: 'Node 2 is the leader.' }).waitFor();
     });
 
-    it('shows who leads and led, the way of a write, and the nodes, and asks no other server', async () => {
-      await page.getByText('a majority. That commits it').waitFor();
-      expect(await page.title()).toBe('Node 2 leads – demo');
+    it('shows current and past leaders, a write trace and the nodes, and contacts no other server', async () => {
+      await page.getByText('a majority. The entry is now committed').waitFor();
+      expect(await page.title()).toBe('Node 2 is the leader – demo');
       expect(await page.getByRole('row').count()).toBe(4);
-      expect(await page.getByRole('row', { name: /^Node 2 leads/ }).count()).toBe(1);
+      expect(await page.getByRole('row', { name: /^Node 2 leader/ }).count()).toBe(1);
       expect(await page.locator('.band [data-kind]').allTextContents()).toEqual([
         ...['Node 1term 14', '', 'Node 2term 15', 'Node 1'],
       ]);
@@ -106,26 +106,26 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
       expect([...tab.hosts]).toEqual([new URL(page.url()).host]);
     });
 
-    it('says the values of a moment to those who use the keyboard', async () => {
+    it('exposes chart values to keyboard users', async () => {
       const slider = page.getByRole('slider');
       await slider.press('ArrowLeft');
       expect(await slider.getAttribute('aria-valuetext')).toMatch(/: reads [\d,]+, writes [\d,]+, reads p50 0\.\d+ ms/);
       await page.locator('#moment', { hasText: /^At \d/ }).waitFor();
     });
 
-    it('tells the last election, from the lost leader to the first entry of the new one', async () => {
+    it("explains the last election, from the loss of the leader to the new leader's first entry", async () => {
       const election = page.getByRole('region', { name: 'The last election' });
       expect(await election.getByRole('heading', { level: 3 }).allTextContents()).toEqual([
         'Wait 12 ms',
-        'Question 0.4 ms',
+        'Pre-vote 0.4 ms',
         'Votes 3.8 ms',
         'First entry 1.9 ms',
       ]);
-      await election.getByText('2 of 3 votes: node 2 leads.').waitFor();
+      await election.getByText('With 2 of 3 votes, node 2 became the leader.').waitFor();
       expect(await election.getByRole('listitem').first().textContent()).toBe('Node 1old leader');
     });
 
-    it('needs no sideways scrolling and cuts no word off, from a telephone to a large screen', async () => {
+    it('needs no horizontal scrolling and clips no labels, from a phone to a large screen', async () => {
       for (const width of WIDTHS) {
         await page.setViewportSize({ width, height: 800 });
         // The plots follow the width a moment later.
@@ -135,22 +135,22 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     });
   });
 
-  it('has room for the longest name of a cluster, and one calm sentence for a node that heals', async () => {
+  it('fits the longest cluster name, and shows a single notice for a node that is restoring its data', async () => {
     const { url } = await openFakePort(0, null, { name: 'n'.repeat(64), isWiped: true });
     await tab.open(url, { width: 360, height: 800 });
-    await page.getByText('2 of 3 nodes serve.').waitFor();
+    await page.getByText('2 of 3 nodes are serving.').waitFor();
     await expect.poll(() => page.evaluate('document.documentElement.scrollWidth')).toBe(360);
     expect(await page.locator('#problems li').allTextContents()).toEqual([
-      'Node 1 has lost its data and receives it again; no action is needed.',
+      'Node 1 lost its data and is restoring it from its peers; no action is needed.',
     ]);
   });
 
-  it('says that its node is gone, and links to the others', async () => {
+  it('reports that its node is unreachable, and links to the other nodes', async () => {
     const { port, url } = await openFakePort(0);
     await tab.open(url);
-    await page.getByRole('heading', { name: 'Node 2 leads.' }).waitFor();
+    await page.getByRole('heading', { name: 'Node 2 is the leader.' }).waitFor();
     await port.close();
-    await page.getByRole('heading', { name: 'Node 3 does not answer.' }).waitFor();
+    await page.getByRole('heading', { name: 'Node 3 is not responding.' }).waitFor();
     const links = page.getByRole('navigation', { name: 'Other nodes' }).getByRole('link');
     expect(await links.evaluateAll((all) => all.map(String))).toEqual([
       'http://127.0.0.1:13211/',
@@ -158,19 +158,19 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     ]);
   });
 
-  it('is for operators: with an authFile, the browser asks for a name and a password', async () => {
+  it('requires a username and password if there is an authFile', async () => {
     const { url } = await openFakePort(0, createCredentials([{ user: 'ada', password: 'lovelace' }]));
     await expect(tab.open(url)).rejects.toThrow('ERR_INVALID_AUTH_CREDENTIALS');
     const httpCredentials = { username: 'ada', password: 'lovelace' };
     const operators = await tab.browser.newPage({ httpCredentials });
     onTestFinished(() => operators.close());
     await operators.goto(url);
-    await operators.getByRole('heading', { name: 'Node 2 leads.' }).waitFor();
+    await operators.getByRole('heading', { name: 'Node 2 is the leader.' }).waitFor();
   });
 
-  it('shows the time before it was opened, and which node was out of reach', async () => {
+  it('shows the time before it was opened, including which node was unreachable', async () => {
     await tab.open((await openFakePort(0)).url);
-    await page.getByRole('heading', { name: 'Out of reach' }).waitFor();
+    await page.getByRole('heading', { name: 'Unreachable' }).waitFor();
     expect(await page.locator('.band [data-kind]').evaluateAll((all) => all.map((part) => part.title))).toEqual([
       ...['Node 1 term 14', 'none term 14', 'Node 2 term 15', 'Node 1'],
     ]);
@@ -179,7 +179,7 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     expect(await slider.getAttribute('aria-valuetext')).toMatch(/: reads \d,\d+, writes [\d,]+, reads p50 0\.\d+ ms/);
   });
 
-  describe.runIf(wantsScreenshots)('is drawn', () => {
+  describe.runIf(wantsScreenshots)('screenshots', () => {
     const pictures = Object.entries(SCREENSHOTS).flatMap(([name, picture]) =>
       (['light', 'dark'] as const).map((colorScheme) => ({ ...picture, name, colorScheme })),
     );
@@ -190,8 +190,8 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
         await page.emulateMedia({ colorScheme, reducedMotion: 'reduce' });
         for (const width of widths) {
           await tab.open(url, { width, height });
-          await page.getByRole('heading', { name: 'Node 2 leads.' }).waitFor();
-          await page.getByText('a majority. That commits it').waitFor();
+          await page.getByRole('heading', { name: 'Node 2 is the leader.' }).waitFor();
+          await page.getByText('a majority. The entry is now committed').waitFor();
           const file = widths.length === 1 ? `${name}-${colorScheme}` : `${name}-${width}-${colorScheme}`;
           await page.screenshot({ path: packageFile(`${folder}/${file}.png`) });
         }
@@ -199,50 +199,52 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     );
   });
 
-  describe('of a real cluster', () => {
+  describe('with a real cluster', () => {
     let cluster: Cluster;
     showLogOfFailure(() => cluster);
     beforeAll(async () => {
-      // For so long a wiped node waits before it joins, so that a slow browser sees it.
+      // A wiped node waits for the election timeout before it joins, so a long timeout lets a slow browser observe it.
       cluster = await startCluster({ inProcess: true, settings: { electionTimeoutMs: 3_000 } });
     });
     afterAll(async () => {
       await cluster?.stop();
     });
 
-    it('shows another leader as soon as the old one is killed', async () => {
+    it('shows the new leader as soon as the old one is killed', async () => {
       const [watched = 0] = await cluster.followers();
       const old = await cluster.leader();
       const { host, adminPort } = cluster.node(watched);
       await tab.open(`http://${host}:${adminPort}/`);
-      await page.getByRole('heading', { name: `Node ${old} leads.` }).waitFor();
+      await page.getByRole('heading', { name: `Node ${old} is the leader.` }).waitFor();
       await cluster.kill(old);
       const leader = await cluster.leader(old);
-      await page.getByRole('heading', { name: `Node ${leader} leads.` }).waitFor();
+      await page.getByRole('heading', { name: `Node ${leader} is the leader.` }).waitFor();
       await page.getByText(`Node ${old} is unreachable`).waitFor();
-      await page.getByText(`2 of 3 votes: node ${leader} leads.`).waitFor();
-      await page.getByText(`to the leader, node ${old}, broke.`).waitFor();
+      await page.getByText(`With 2 of 3 votes, node ${leader} became the leader.`).waitFor();
+      await page
+        .getByText(new RegExp(`lost (its connection|their connections) to the leader, node ${old}\\.`))
+        .waitFor();
       expect(tab.faults).toEqual([]);
     });
 
-    it('says that a node which lost its data gets it back by itself', async () => {
+    it('reports that a wiped node is restoring its data automatically', async () => {
       await cluster.heal();
       await untilAllVote(cluster);
       const watched = await cluster.leader();
       const [wiped = 0] = await cluster.followers();
       const { host, adminPort } = cluster.node(watched);
       await tab.open(`http://${host}:${adminPort}/`);
-      await page.getByRole('heading', { name: `Node ${watched} leads.` }).waitFor();
+      await page.getByRole('heading', { name: `Node ${watched} is the leader.` }).waitFor();
       await cluster.kill(wiped);
       await page.getByText(`Node ${wiped} is unreachable`).waitFor();
       rmSync(cluster.directory(wiped), { recursive: true });
       await cluster.start(wiped);
-      const sentence = `Node ${wiped} has lost its data and receives it again; no action is needed.`;
-      const summary = page.locator('.summary', { hasText: sentence }).filter({ hasText: '2 of 3 nodes serve.' });
+      const sentence = `Node ${wiped} lost its data and is restoring it from its peers; no action is needed.`;
+      const summary = page.locator('.summary', { hasText: sentence }).filter({ hasText: '2 of 3 nodes are serving.' });
       await summary.filter({ hasNotText: 'member add' }).waitFor();
-      // A page that is opened only now learns it from the nodes.
+      // A page opened after the outage learns about it from the nodes' recorded past.
       await tab.open(page.url());
-      await page.getByRole('heading', { name: 'Out of reach' }).waitFor();
+      await page.getByRole('heading', { name: 'Unreachable' }).waitFor();
       await page.locator(`.band [data-kind="away"][title*="${wiped}"]`).first().waitFor({ state: 'attached' });
     });
   });

@@ -1,10 +1,10 @@
 import type { NodeSample } from '../../src/server/feed/types.ts';
 
-/** What nodes tell of elections in which node 1 was the old leader. */
+/** Election traces for tests. In all of them, node 1 is the old leader. */
 
 type Traced = NonNullable<NodeSample['electionSteps']>[number];
 
-/** @param steps one a line: the time, what happened, the node, the term */
+/** @param steps one step per line: time, event, node and term */
 export function tracedElection(atMs: number, term: number, leader: number, steps: string): Traced {
   const lines = steps.trim().split('\n');
   return {
@@ -53,7 +53,7 @@ export function failover(atMs: number): ReadonlyMap<number, Traced> {
   ]);
 }
 
-/** Nodes 2 and 3 both stand for term 15, and node 3 wins term 16. */
+/** Nodes 2 and 3 both campaign in term 15, and node 3 wins term 16. */
 export function splitVote(atMs: number): ReadonlyMap<number, Traced> {
   const winner = tracedElection(
     atMs,

@@ -3,33 +3,33 @@ import { sampleWith } from '../server/feed/samples.ts';
 import { failover, splitVote } from './elections.ts';
 
 /**
- * Views of a cluster that does not exist, for any moment: three nodes with a load that rises and falls. Node 1 leads
- * until it fails, and node 2 takes over. The same moment gives the same view.
+ * Generates deterministic views of a fake three-node cluster under varying load, for any point in time. Node 1 is the
+ * leader until it fails, and then node 2 takes over.
  */
 
 export interface FakeCluster {
-  /** The first view of a watcher also has what the nodes remember. */
+  /** With `isFirst`, the view includes each node's recorded past, like the first view that a watcher receives. */
   viewAt(atMs: number, isFirst?: boolean): ClusterView;
 }
 
 export interface FakeClusterOptions {
   /** When the cluster was started. */
   readonly startMs: number;
-  /** When node 1 fails and node 2 is elected; absent: never. */
+  /** When node 1 fails and node 2 is elected. If omitted, node 1 never fails. */
   readonly failureMs?: number;
-  /** When node 1 is back. */
+  /** When node 1 restarts. */
   readonly returnMs?: number;
-  /** Nodes 2 and 3 split the votes before node 3 is elected, as `electionSteps` say; nothing else knows of it. */
+  /** Whether `electionSteps` shows a split vote that node 3 then wins. No other field is affected. */
   readonly isSplit?: boolean;
-  /** It is back without its data, and receives it for longer than anybody looks. */
+  /** Whether node 1 restarts with a wiped disk and stays in recovery indefinitely. */
   readonly isWiped?: boolean;
   readonly name?: string;
-  /** No client uses the cluster. */
+  /** Whether the cluster receives no requests. */
   readonly isIdle?: boolean;
 }
 
 const BOUNDS_MS = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000];
-/** Shares of the requests, by `BOUNDS_MS`. */
+/** The fraction of requests in each bucket of `BOUNDS_MS`. */
 const READS = [0.1, 0.42, 0.3, 0.12, 0.04, 0.012, 0.006, 0.002, 0, 0, 0, 0, 0, 0];
 const WRITES = [0, 0, 0.05, 0.36, 0.42, 0.12, 0.035, 0.01, 0.005, 0, 0, 0, 0, 0];
 const FAILOVER_MS = 60;
@@ -85,7 +85,7 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
     };
   };
 
-  /** In steps of ten seconds, as nodes remember it. */
+  /** A node's recorded past, in ten-second steps. */
   const pastAt = (id: number, atMs: number): NodeSample['past'] => {
     const startedMs = id === 1 && atMs >= returnMs ? returnMs : startMs;
     const steps = Math.min(60, Math.floor((atMs - startedMs) / 10_000));
@@ -120,7 +120,9 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
       voters: IDS.filter((id) => !isHealing(id, atMs)),
       ...{ learners: IDS.filter((id) => isHealing(id, atMs)), joining: IDS.filter((id) => isHealing(id, atMs)) },
       ...{ leader: leaderAt(atMs), term: atMs < failureMs ? 14 : 15, upgrade: '' },
-      memberChange: isHealing(1, atMs) ? 'node 1 has lost its data and receives it again; no action is needed' : '',
+      memberChange: isHealing(1, atMs)
+        ? 'node 1 lost its data and is restoring it from its peers; no action is needed'
+        : '',
       healthProblems: isUp(1, atMs) ? [] : ['node 1 is unreachable: connection refused'],
       warnings: [],
       nodes: IDS.map((id) => nodeAt(id, atMs)).map((node) => {
@@ -131,14 +133,14 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
   };
 }
 
-/** What a node says that has lost its data. */
+/** The sample fields of a node that has lost its data. */
 const WIPED_NODE: Partial<NodeSample> = {
   ...{ role: 'learner', ready: false, firstLogIndex: 1, lastLogIndex: 0, commitIndex: 0, appliedIndex: 0 },
   ...{ snapshotIndex: 0, snapshotBytes: 0, items: 0, storeBytes: 0, connections: 0, pendingReads: 0, pendingWrites: 0 },
   ...{ logBytes: 33_554_432, electionSteps: [], elections: [] },
 };
 
-/** Requests until then: the sum of waves that never repeat within the time that a page shows. */
+/** Cumulative request counts after `seconds`: a sum of waves that does not repeat within the charted range. */
 function countsUntil(seconds: number): { readonly reads: number; readonly writes: number } {
   const wave = (period: number, height: number) => (height * period * (1 - Math.cos(seconds / period))) / 1;
   const jitter = (Math.sin(seconds * 12.9898) * 43_758.5453) % 1;
@@ -148,13 +150,13 @@ function countsUntil(seconds: number): { readonly reads: number; readonly writes
   };
 }
 
-/** So many more requests fall into that bucket at some times than at others. */
+/** Extra requests in a latency bucket, so that the distribution varies over time. */
 function unevenness(seconds: number, bucket: number): number {
   const period = 20 + 7 * bucket;
   return 500 * period * (1 - Math.cos(seconds / period));
 }
 
-/** Writes that had to wait for the election, in the bucket up to 100 ms. */
+/** The latency bucket (up to 100 ms) for writes that had to wait for the election. */
 const DELAYED_BUCKET = 9;
 const delayedWrites = (sinceFailureMs: number): number => Math.min(200, Math.max(0, sinceFailureMs / 10));
 

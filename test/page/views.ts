@@ -1,13 +1,13 @@
 import type { ClusterView, NodeSample, NodeView } from '../../src/server/feed/types.ts';
 
-/** What a test says of a node; the rest is as it should be. */
+/** The fields of a node that a test sets. The defaults describe a healthy node. */
 export interface TestNode {
   readonly sample: NodeSample | null;
   readonly reachable?: boolean;
   readonly silentMs?: number;
 }
 
-/** What node 1 says of a cluster that consists of `nodes`, which are numbered from 1. */
+/** Returns node 1's view of a cluster that consists of `nodes`, numbered from 1. */
 export function viewWith(changes: Partial<ClusterView>, nodes: readonly TestNode[]): ClusterView {
   const views = nodes.map(({ sample, reachable = true, silentMs = 0 }, i): NodeView => {
     const addresses = { client: `h:1121${i + 1}`, peer: `h:1221${i + 1}`, admin: `h:1321${i + 1}` };

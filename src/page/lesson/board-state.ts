@@ -7,43 +7,47 @@ import { describeMessage, payloadOf } from '../../scenario/describe.ts';
 import type { DiskWrite } from '../../scenario/simulated-disk.ts';
 import { stateOf, type Transcript } from '../../scenario/transcript.ts';
 
-/** A cluster as it is to be drawn: a row for each node, a column for each index. */
+/** Converts the state of a simulated cluster into the data that the lesson board displays. */
+
+/** What the board displays: one row per node and one column per log index. */
 export interface BoardState {
-  /** The first and the last index that have a column. */
+  /** The first and last log indexes that have a column. */
   readonly from: number;
   readonly to: number;
   readonly committed: readonly CommittedEntry[];
   readonly nodes: readonly NodeRow[];
 }
 
-/** The entry that was committed first at an index, on whatever node. */
+/** The first entry that any node committed at an index. */
 interface CommittedEntry {
-  /** -1 if there is none. */
+  /** The entry's term; -1 if nothing is committed at this index. */
   readonly term: number;
-  /** Another one is committed there now. That needs a change of the code. */
+  /** Whether a different entry is now committed at this index. This can only happen when a line of code is deleted. */
   readonly isLost: boolean;
 }
 
 export interface NodeRow {
   readonly id: number;
   readonly role: 'down' | 'follower' | 'preCandidate' | 'candidate' | 'leader';
-  /** Role or leader; term and vote; and what sets the node apart from a voter that is linked. */
+  /**
+   * Lines shown under the node's name: its role or leader, its term and vote, and any special status such as learner.
+   */
   readonly details: readonly string[];
-  /** All of it as a transcript says it. */
+  /** The node's full state in transcript notation. */
   readonly state: string;
   readonly boxes: readonly EntryBox[];
   readonly isStalled: boolean;
-  /** Messages to and from all other nodes are lost. */
+  /** Whether the node is partitioned from all other nodes in both directions. */
   readonly isCutOff: boolean;
   readonly others: readonly number[];
-  /** What its disk has not finished; null if there is nothing. */
+  /** A summary of the node's pending disk writes; null if there are none. */
   readonly pendingWrites: string | null;
-  /** On the way to this node, oldest first. */
+  /** Messages in flight to this node, oldest first. */
   readonly inbox: readonly InFlightMessage[];
 }
 
 export interface EntryBox {
-  /** -1: a snapshot stands for this entry. */
+  /** The entry's term; -1 if the entry has been compacted into a snapshot. */
   readonly term: number;
   readonly payload: string;
   readonly isOnDisk: boolean;
@@ -55,7 +59,7 @@ export interface InFlightMessage {
   readonly label: string;
   readonly term: number;
   readonly text: string;
-  /** What `deliver` and `drop` call it. */
+  /** The argument that selects this message in the `deliver` and `drop` commands. */
   readonly name: string;
 }
 
@@ -77,7 +81,7 @@ export function buildBoardState({ cluster, stalled }: Transcript): BoardState {
       others: othersOf(node.id),
       isCutOff,
       role: node.core?.role ?? 'down',
-      details: [...detailsOf(node), isCutOff ? 'cut off' : ''].filter((text) => text !== ''),
+      details: [...detailsOf(node), isCutOff ? 'isolated' : ''].filter((text) => text !== ''),
       state: stateOf(node),
       boxes: boxesOf(node, from),
       isStalled: stalled.has(node.id),
@@ -107,9 +111,9 @@ function detailsOf({ id, core, disk }: ClusterNode): string[] {
 
 function describeMembership(core: Core, id: number): string {
   const { current } = core.configurations;
-  if (withoutRights(core)) return 'without rights';
+  if (withoutRights(core)) return 'cannot vote';
   if (isVoter(current, id)) return '';
-  return isMember(current, id) ? 'learner' : 'no member';
+  return isMember(current, id) ? 'learner' : 'not a member';
 }
 
 function boxesOf({ core, disk }: ClusterNode, from: number): EntryBox[] {
@@ -155,7 +159,7 @@ function inFlightMessages(wire: readonly Message[]): (InFlightMessage & { readon
   });
 }
 
-/** What there is room for. */
+/** Returns a label for a message that is short enough to fit on the board. */
 function shortLabel(message: Message): string {
   switch (message.kind) {
     case 'append':
@@ -170,7 +174,7 @@ function shortLabel(message: Message): string {
     case 'snapshotOffer':
       return `snapshot ${message.snapshotIndex}@${message.snapshotTerm}`;
     case 'heartbeatReply':
-      return 'heartbeat: heard';
+      return 'heartbeat: ack';
     case 'readIndexReply':
       return `read at ${message.index}`;
     default:

@@ -1,8 +1,8 @@
 /**
- * Each lesson names one line of `src/raft` to delete. The build puts a condition before these lines, in the copy of the
- * core that is in the page (scripts/page.js), so that a reader can play without one of them.
+ * Each lesson lets the reader delete one line of `src/raft`. In the page's copy of the Raft core, the build
+ * (scripts/page.js) guards each of these lines with a check of this object, so that a line can be disabled at run time.
  */
 export const deletedLine = {
-  /** The number of the lesson whose line is gone; 0 if all are there. */
+  /** The number of the lesson whose line is deleted; 0 if no line is deleted. */
   lesson: 0,
 };

@@ -1,42 +1,44 @@
 import { type Block, blocksOf } from '../../scenario/blocks.ts';
 import list from './lessons.json' with { type: 'json' };
 
-/** The numbered transcripts, in order; put here by the build (scripts/page.js). */
+/** Builds the lessons by combining their text (lessons.json) with the scenes of the corresponding Raft transcripts. */
+
+/** The text of each lesson's transcript, in lesson order. Injected by the build (scripts/page.js). */
 declare const TRANSCRIPTS: readonly string[];
 
-/** Commands that belong together, with what is said before them, and after it is seen what comes of them. */
+/** A group of commands, with the question shown before they run and the explanation shown afterward. */
 export interface Scene {
   readonly before: string;
   readonly commands: readonly string[];
   readonly after: string;
 }
 
-/** One line of `src/raft`, in the function `within`. */
+/** The line of `src/raft` that a lesson deletes, located in the function named by `within`. */
 interface Deletion {
   readonly file: string;
   readonly within: string;
   readonly line: string;
 }
 
-/** The texts are those of docs/raft-tour.md. */
+/** One lesson. Its text matches docs/raft-tour.md. */
 export interface Lesson {
   readonly title: string;
   readonly question: string;
   readonly answer: string;
-  /** Functions of `src/raft`, by file. */
+  /** Suggested reading: the relevant functions in `src/raft`, grouped by file. */
   readonly read: string;
-  /** The first block of the transcript, played before the first question. */
+  /** The commands in the transcript's first block, which run before the first question. */
   readonly setup: readonly string[];
-  /** The last one asks for the answer to the lesson's question. */
+  /** The scenes in order. The last one reveals the answer to the lesson's question. */
   readonly scenes: readonly Scene[];
   readonly delete: Deletion;
-  /** What that line is for. */
+  /** Explains what the line in `delete` does. */
   readonly does: string;
-  /** What happens without it. */
+  /** Explains what happens when that line is deleted. */
   readonly then: string;
 }
 
-const LAST_QUESTION = 'You have seen it all. What is your answer to the question above?';
+const LAST_QUESTION = 'That was the last step. How would you answer the question above?';
 
 export const lessons: readonly Lesson[] = list.map((lesson, i) => {
   const [setup, ...blocks] = blocksOf(TRANSCRIPTS[i] ?? '');
@@ -53,7 +55,7 @@ export const lessons: readonly Lesson[] = list.map((lesson, i) => {
   };
 });
 
-/** A block without commands ends the scene before it. */
+/** Converts transcript blocks to scenes. A block without commands becomes the explanation of the preceding scene. */
 function groupIntoScenes(blocks: readonly Block[]): Scene[] {
   const scenes: Scene[] = [];
   for (const { comment, commands } of blocks) {
@@ -64,7 +66,7 @@ function groupIntoScenes(blocks: readonly Block[]): Scene[] {
   return scenes;
 }
 
-/** How many commands come before the scene at `index`. */
+/** Returns the number of commands that precede the scene at `index`, including the setup commands. */
 export function sceneStartIndex({ setup, scenes }: Lesson, index: number): number {
   return scenes.slice(0, index).reduce((sum, { commands }) => sum + commands.length, setup.length);
 }

@@ -11,9 +11,7 @@ import {
   withLineDeleted,
 } from './position.ts';
 
-/**
- * What is said beside the board: a question and its answer, which is covered until the reader has seen what happens.
- */
+/** The text beside the lesson board: a question, and an answer that stays hidden until the scene has played. */
 export interface Narration {
   readonly question: string;
   readonly answer: string;
@@ -21,11 +19,11 @@ export interface Narration {
 }
 
 const FREE_PLAY_PROMPT =
-  'Press a message, a disk or any other button. With the whole code, nothing that was committed is lost while a majority keeps its disks.';
+  'Click a message, a disk or any other button. With unmodified code, no committed entry is lost as long as a majority of nodes keep their disks.';
 
 export function buildNarration(position: Position): Narration {
   const lesson = lessonOf(position);
-  // The answer has its place from the beginning, so that nothing moves when it is uncovered.
+  // The hidden answer is laid out in advance, so that nothing moves when it is revealed.
   const after = position.isAtQuestion ? stepForward(position) : position;
   const scene = lesson?.scenes[completedSceneCount(after) - 1];
   if (position.userCommands !== null || scene === undefined)

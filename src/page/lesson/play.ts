@@ -1,31 +1,37 @@
 import { Transcript } from '../../scenario/transcript.ts';
 import { deletedLine } from './deleted-line.ts';
 
-/** A command and what came of it, as a transcript says it. */
+/**
+ * Runs transcript commands on a simulated cluster and, if a line of Raft code is deleted, diffs the output against that
+ * of the unmodified code.
+ */
+
+/** A command and its transcript output. */
 export interface Step {
   readonly command: string;
-  /** It was not carried out; the line says why. */
+  /** Whether the command was rejected instead of executed. `lines` then holds the reason. */
   readonly isRejected: boolean;
   readonly lines: readonly OutputLine[];
 }
 
 export interface OutputLine {
   readonly text: string;
-  /** Compared with the same commands on the whole code: only here, only there, or in both. */
+  /** Whether the line is added, missing or unchanged, compared with the output of the unmodified code. */
   readonly is: 'new' | 'gone' | 'same';
 }
 
-/** Whether something else came of it than on the whole code. */
+/** Whether a step's output differs from that of the unmodified code. */
 export const hasDiff = ({ lines }: Step): boolean => lines.some(({ is }) => is !== 'same');
 
 export interface Run {
   readonly steps: readonly Step[];
-  /** With the cluster as it is after the last step. */
+  /** Holds the state of the cluster after the last step. */
   readonly transcript: Transcript;
 }
 
 /**
- * Plays commands from the beginning. Nothing in a cluster is left to chance, so to go back is to play fewer of them.
+ * Runs the commands on a new cluster. The simulation is deterministic, so going back just means replaying fewer
+ * commands.
  *
  * @param deletedLesson the lesson whose line is deleted; 0 for none
  */
@@ -46,7 +52,7 @@ function playOnce(commands: readonly string[], deletedLesson: number) {
     try {
       return transcript.run(command);
     } catch (error) {
-      // A node that was to campaign may have ended, because a line is gone.
+      // Even a lesson's own command can fail: a deleted line may have crashed the node that it addresses.
       rejected.add(i);
       return [error instanceof Error ? error.message : String(error)];
     }
@@ -54,7 +60,7 @@ function playOnce(commands: readonly string[], deletedLesson: number) {
   return { transcript, output, rejected };
 }
 
-/** The lines of a step in order, with those that are missing where they would be. */
+/** Diffs the actual output against the expected output, keeping missing lines at their original positions. */
 function diffLines(output: readonly string[], expected: readonly string[]): OutputLine[] {
   const lines: OutputLine[] = [];
   let at = 0;

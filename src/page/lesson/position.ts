@@ -1,21 +1,26 @@
 import { type Lesson, lessons, type Scene, sceneStartIndex } from './lessons.ts';
 import { hasDiff, play, type Run, type Step } from './play.ts';
 
-/** Where the reader is. Everything on the page follows from it. */
+/**
+ * Navigation within the lessons: the reader's position, the moves between positions, and their encoding in the URL
+ * hash.
+ */
+
+/** The reader's position in the lessons. Everything on the page is derived from it. */
 export interface Position {
-  /** 1 to 10; 0 for a cluster without a lesson. */
+  /** The lesson number, from 1 to 10; 0 for free play on a new cluster. */
   readonly lesson: number;
-  /** How many commands of the lesson were played. */
+  /** How many of the lesson's commands have been played. */
   readonly commandsPlayed: number;
-  /** The reader is asked what comes next. Otherwise it is shown what came of the last scene. */
+  /** True while the question for the next scene is shown; false while the outcome of the last scene is shown. */
   readonly isAtQuestion: boolean;
-  /** Commands of the reader's own, after those of the lesson; null while the lesson goes on. */
+  /** Commands entered in free play, which run after the lesson's commands; null while following the lesson. */
   readonly userCommands: readonly string[] | null;
   /** The lesson whose line is deleted; 0 for none. */
   readonly deletedLesson: number;
 }
 
-/** What a cluster without a lesson begins with. */
+/** The commands that set up the cluster for free play without a lesson. */
 const FREE_PLAY_SETUP = ['cluster 3'];
 
 const lessonStart = (lesson: number): Position => ({
@@ -28,7 +33,6 @@ const lessonStart = (lesson: number): Position => ({
 
 export const lessonOf = ({ lesson }: Position): Lesson | undefined => lessons[lesson - 1];
 
-/** How many scenes are over. */
 export function completedSceneCount(position: Position): number {
   const lesson = lessonOf(position);
   if (lesson === undefined) return 0;
@@ -38,7 +42,7 @@ export function completedSceneCount(position: Position): number {
 export function nextScene(position: Position): Scene | undefined {
   const scenes = lessonOf(position)?.scenes;
   const scene = scenes?.[completedSceneCount(position)];
-  // The question of the lesson has been answered when its line is deleted.
+  // Skip the final scene when a line is deleted, because the lesson's question has already been answered.
   return position.deletedLesson > 0 && scene === scenes?.at(-1) ? undefined : scene;
 }
 
@@ -56,7 +60,7 @@ export function replay(position: Position): Run {
   );
 }
 
-/** The steps that the page tells: the reader's last one, or those of the scene that goes on or was the last. */
+/** Returns the steps to display: the last command in free play, otherwise those of the current or most recent scene. */
 export function lastSteps(position: Position, { steps }: Run): readonly Step[] {
   const lesson = lessonOf(position);
   if (position.userCommands !== null) return position.userCommands.length === 0 ? [] : steps.slice(-1);
@@ -68,20 +72,26 @@ export function lastSteps(position: Position, { steps }: Run): readonly Step[] {
   );
 }
 
-/** To the end of the scene that comes next. */
+/** Returns the value that `commandsPlayed` will have at the end of the next scene. */
 export function nextSceneEndIndex(position: Position): number {
   const lesson = lessonOf(position);
   return lesson === undefined ? 0 : sceneStartIndex(lesson, completedSceneCount(position) + 1);
 }
 
-/** First what happens, then the next question, and at the end the next lesson. */
+/**
+ * Advances from a question to its outcome, from an outcome to the next question, or from the end of a lesson to the
+ * next lesson.
+ */
 export function stepForward(position: Position): Position {
   if (position.isAtQuestion) return { ...position, commandsPlayed: nextSceneEndIndex(position), isAtQuestion: false };
   if (nextScene(position) !== undefined) return { ...position, isAtQuestion: true };
   return lessonStart((position.lesson + 1) % (lessons.length + 1));
 }
 
-/** Back to the question before, or without the reader's last command; the same place if nothing is before it. */
+/**
+ * Goes back one step in the lesson, or undoes the last command in free play. Returns the same position if there is
+ * nothing to go back to.
+ */
 export function stepBack(position: Position): Position {
   const { userCommands, isAtQuestion } = position;
   const lesson = lessonOf(position);
@@ -93,7 +103,10 @@ export function stepBack(position: Position): Position {
   return { ...position, commandsPlayed: sceneStartIndex(lesson, completed - 1), isAtQuestion: true };
 }
 
-/** The reader goes on alone. What was played of a scene that is not over counts as the reader's own. */
+/**
+ * Switches to free play. Commands already played from an unfinished scene become user commands, so they can be undone
+ * one by one.
+ */
 export function enterFreePlay(position: Position): Position {
   const lesson = lessonOf(position);
   if (lesson === undefined) return position;
@@ -105,7 +118,9 @@ export function enterFreePlay(position: Position): Position {
   };
 }
 
-/** The lesson again without its line, at the first scene that differs. */
+/**
+ * Returns the position with the lesson's line deleted, at the end of the first scene whose output differs as a result.
+ */
 export function withLineDeleted(position: Position): Position {
   const lesson = lessonOf(position);
   if (lesson === undefined) return position;
@@ -122,8 +137,8 @@ export function withLineDeleted(position: Position): Position {
 }
 
 /**
- * For the address of the page: lesson, scene, the line that is deleted, and the reader's own commands, as in `#3.5` and
- * `#0.0.2;campaign%201`. A link leads to the same question, and to the same cluster.
+ * Encodes a position as a URL hash: lesson, scene, deleted line and user commands, as in `#3.5` or
+ * `#0.0.2;campaign%201`. A shared link reproduces the same question and cluster state.
  */
 export function toUrlHash(position: Position): string {
   const where = [position.lesson, completedSceneCount(position), position.deletedLesson]
@@ -132,7 +147,7 @@ export function toUrlHash(position: Position): string {
   return `#${where}${(position.userCommands ?? []).map((command) => `;${encodeURIComponent(command)}`).join('')}`;
 }
 
-/** Without a lesson in the address, the page begins with the first one. */
+/** Parses a URL hash. Falls back to the first lesson if the hash does not name a valid one. */
 export function fromUrlHash(hash: string): Position {
   const [where = '', ...userCommands] = hash.split(';');
   const [number = 1, scene = 0, deletedLesson = 0] = (where.match(/\d+/g) ?? []).map(Number);

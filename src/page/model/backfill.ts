@@ -3,16 +3,16 @@ import { sumHistograms } from './histogram.ts';
 import { gapPoint, HISTORY_MS, type History, type HistoryPoint, quantilesOf } from './history.ts';
 
 /**
- * What the nodes remember of the time before the page was opened, or while it had no
- * connection. Each remembers only itself, and its steps begin when it likes. So the
- * page takes steps of its own, and for each the number of every node at its middle.
- * Absences are short, so they are looked for in the whole step.
+ * Backfills the charts from each node's recorded past, for the time before the page was opened or while it was
+ * disconnected. Each node records only itself, and the nodes' steps are not aligned. The page therefore uses its own
+ * steps and takes each node's values at the midpoint of each. Outages can be short, so they are searched for across the
+ * whole step.
  */
 
 type Past = NonNullable<NodeSample['past']>;
 type NodePoint = NonNullable<Past['points'][number]>;
 
-/** A step of a node, by the clock of the one that answers. */
+/** One step of a node's recorded past, with times converted to the watched node's clock. */
 interface Step {
   readonly point: NodePoint | null;
   readonly startMs: number;
@@ -28,7 +28,10 @@ interface NodePast {
 
 export type Pasts = ReadonlyMap<number, NodePast>;
 
-/** Nodes tell their past once to each page. Returns `known` itself if none is told. */
+/**
+ * Stores the recorded pasts in a view; the feed sends each node's past only once. Returns `known` itself if the view
+ * has none.
+ */
 export function recordPasts(known: Pasts, { nodes, atMs }: ClusterView): Pasts {
   const reported = nodes.flatMap(({ id, sample, silentMs }): [number, NodePast][] => {
     const past = sample?.past;
@@ -47,7 +50,7 @@ function stepsOf({ stepMs, newestMs, points }: Past, reportedAtMs: number): Step
   });
 }
 
-/** Adds points for the times of which the page has seen nothing itself. */
+/** Adds points for the periods that the page did not observe live. */
 export function backfillHistory(history: History, pasts: Pasts): History {
   const observed = history.points.filter((point) => !point.isBackfilled && point.readsPerSecond !== null);
   const nowMs = history.points.at(-1)?.atMs ?? 0;
@@ -70,11 +73,11 @@ interface MatchedPoint {
   readonly boundsMs: readonly number[];
 }
 
-/** Of the step that ends then; null if no node remembers it. */
+/** Builds the point for the step that ends at `atMs`; null if no node has data for it. */
 function pointAt(atMs: number, stepMs: number, pasts: Pasts): HistoryPoint | null {
   const foundAt = (momentMs: number) => [...pasts].flatMap(([id, remembered]) => findAt(id, remembered, momentMs));
   const atMiddle = foundAt(atMs - stepMs / 2);
-  // All nodes may have started since.
+  // Fall back to the end of the step, in case all nodes started after its midpoint.
   const found = atMiddle.length > 0 ? atMiddle : foundAt(atMs);
   const boundsMs = found[0]?.boundsMs;
   if (boundsMs === undefined) return null;
@@ -98,7 +101,10 @@ function findAt(id: number, { steps, boundsMs }: NodePast, momentMs: number): Ma
   return step?.point ? [{ id, point: step.point, boundsMs, seconds: (step.endMs - step.startMs) / 1000 }] : [];
 }
 
-/** Those to which no other node had a link all the time. A node that misses all others is away itself. */
+/**
+ * Returns the nodes that every other node reported as disconnected at some point in the interval. A node that lost all
+ * of its connections is thus reported itself, instead of its peers.
+ */
 function unreachableBetween(pasts: Pasts, fromMs: number, toMs: number): number[] {
   const missed = [...pasts].flatMap(([id, { steps }]) => {
     const overlapping = steps.filter(({ point, startMs, endMs }) => point !== null && startMs < toMs && endMs > fromMs);

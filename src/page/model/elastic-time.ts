@@ -1,12 +1,12 @@
 /**
- * A scale for things that take 0.3 ms and 300 ms in one picture. The room between two moments grows with the logarithm
- * of the time between them, so a long wait stays short, and a short step can be seen.
+ * A nonlinear time scale for showing 0.3 ms and 300 ms intervals in the same diagram. The distance between consecutive
+ * events grows with the logarithm of the time between them, so long waits are compressed and short steps stay visible.
  */
 
-/** Times below this differ little in room. */
+/** Intervals shorter than this get almost no width. */
 const RESOLUTION_MS = 0.2;
 
-/** Returns where a time is, from 0 for the first of `moments` to 1 for the last. */
+/** Returns a function that maps a time to a position, from 0 for the earliest of `moments` to 1 for the latest. */
 export function elasticScale(moments: readonly number[]): (ms: number) => number {
   const sorted = [...new Set(moments)].sort((a, b) => a - b);
   const offsets = [0];

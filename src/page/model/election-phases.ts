@@ -1,11 +1,13 @@
 import type { Campaign, Cause, Election } from './election.ts';
 import { capitalized, countText, nodesText } from './text.ts';
 
+/** Splits an election into phases and writes the explanation that the live page shows for each. */
+
 /**
- * The parts of an election, in the order of time. The picture numbers them, and the text tells what happened in each.
+ * One phase of an election. The diagram numbers the phases in chronological order, and `text` explains what happened.
  */
 export interface ElectionPhase {
-  /** One or two words. */
+  /** A heading of one or two words. */
   readonly name: string;
   readonly fromMs: number;
   readonly toMs: number;
@@ -29,14 +31,14 @@ export function electionPhases(election: Election): ElectionPhase[] {
       ? []
       : [
           {
-            name: isSplitVote(failed) ? 'Split vote' : 'In vain',
+            name: isSplitVote(failed) ? 'Split vote' : 'No majority',
             fromMs: firstAttemptMs,
             toMs: preVoteStartMs,
             text: describeFailedCampaigns(failed, omittedCampaigns, winner.node),
           },
         ]),
     ...(hadPreVote
-      ? [{ name: 'Question', fromMs: preVoteStartMs, toMs: candidateMs, text: describePreVote(winner, rivals) }]
+      ? [{ name: 'Pre-vote', fromMs: preVoteStartMs, toMs: candidateMs, text: describePreVote(winner, rivals) }]
       : []),
     { name: 'Votes', fromMs: candidateMs, toMs: electedMs, text: describeVote(election, rivals) },
     { name: 'First entry', fromMs: electedMs, toMs: committedMs, text: describeFirstEntry(election) },
@@ -47,14 +49,14 @@ function describeLeaderLoss(causes: readonly Cause[]): string {
   const causesOfKind = (what: Cause['what']) => causes.filter((cause) => cause.what === what);
   const lost = causesOfKind('linkLost');
   const leader = causes[0]?.leader;
-  const links = lost.length === 1 ? 'The link' : 'The links';
+  const connections = lost.length === 1 ? 'its connection' : 'their connections';
   return paragraph(
     ...causesOfKind('resigned').map(
-      ({ node }) => `Node ${node} led, but no majority answered it any more, so it stepped down.`,
+      ({ node }) => `Node ${node} stepped down as leader because a majority stopped responding.`,
     ),
-    lost.length === 0 ? '' : `${links} of ${nodesText(distinctNodeIds(lost))} to the leader, node ${leader}, broke.`,
-    sentenceAbout(distinctNodeIds(causesOfKind('lastHeard')), `heard nothing more from the leader, node ${leader}.`),
-    'How long a node waits is drawn by lot, so that they seldom ask at once.',
+    sentenceAbout(distinctNodeIds(lost), `lost ${connections} to the leader, node ${leader}.`),
+    sentenceAbout(distinctNodeIds(causesOfKind('lastHeard')), `stopped hearing from the leader, node ${leader}.`),
+    'Election timeouts are randomized, so nodes rarely campaign at the same time.',
   );
 }
 
@@ -63,14 +65,15 @@ function describeFailedCampaigns(failed: readonly Campaign[], omittedCampaigns: 
   const attempts = terms.map((term) => {
     const all = failed.filter((campaign) => campaign.term === term);
     const candidates = distinctNodeIds(all.filter(({ candidateMs }) => candidateMs !== null));
-    if (candidates.length === 0)
-      return sentenceAbout(distinctNodeIds(all), 'asked, and too few would have voted for it.');
-    if (candidates.length === 1) return sentenceAbout(candidates, `stood for term ${term}, and had no majority.`);
-    const split = 'Each voted for itself, and none had a majority.';
-    return sentenceAbout(candidates, `stood for term ${term} at the same time. ${split}`);
+    if (candidates.length === 0) return sentenceAbout(distinctNodeIds(all), 'did not get enough pre-votes.');
+    if (candidates.length === 1)
+      return sentenceAbout(candidates, `campaigned in term ${term} but did not get a majority.`);
+    const split = 'Each voted for itself, and none got a majority.';
+    return sentenceAbout(candidates, `campaigned in term ${term} at the same time. ${split}`);
   });
-  const more = omittedCampaigns === 0 ? '' : `${countText(omittedCampaigns)} earlier attempts found no majority.`;
-  return paragraph(more, ...attempts, `After another wait, node ${next} tried.`);
+  const more =
+    omittedCampaigns === 0 ? '' : `${countText(omittedCampaigns)} earlier attempts failed to get a majority.`;
+  return paragraph(more, ...attempts, `After another timeout, node ${next} campaigned.`);
 }
 
 function describePreVote({ node, preVotes }: Campaign, rivals: readonly Campaign[]): string {
@@ -78,11 +81,11 @@ function describePreVote({ node, preVotes }: Campaign, rivals: readonly Campaign
   const no = preVotes.filter(({ isGranted }) => !isGranted).map((roundTrip) => roundTrip.node);
   const yielded = distinctNodeIds(rivals.filter(({ candidateMs }) => candidateMs === null));
   return paragraph(
-    `Node ${node} asked who would vote for it.`,
-    sentenceAbout(yes, 'would.'),
-    sentenceAbout(no, 'would not.'),
-    sentenceAbout(yielded, 'asked at the same time, and gave way.'),
-    'Only a question: so a node that is merely cut off cannot disturb a leader that works.',
+    `Node ${node} requested pre-votes.`,
+    sentenceAbout(yes, 'agreed.'),
+    sentenceAbout(no, 'declined.'),
+    sentenceAbout(yielded, 'also requested pre-votes, but yielded.'),
+    'A pre-vote does not change the term, so a partitioned node cannot disrupt a healthy leader.',
   );
 }
 
@@ -94,12 +97,12 @@ function describeVote({ winner, term, causes, voters }: Election, rivals: readon
     .map((roundTrip) => roundTrip.node);
   const candidates = distinctNodeIds(rivals.filter(({ candidateMs }) => candidateMs !== null));
   return paragraph(
-    invited === undefined ? '' : `The leader, node ${invited.leader}, asked node ${node} to take over.`,
-    `Node ${node} opened term ${term} and voted for itself.`,
-    sentenceAbout(candidates, 'stood, too.'),
-    sentenceAbout(votes, `gave it ${votes.length === 1 ? 'a vote' : 'their votes'}.`),
-    'A vote is on disk before it counts, so no node votes twice in a term.',
-    `${votes.length + 1} of ${voters} votes: node ${node} leads.`,
+    invited === undefined ? '' : `The leader, node ${invited.leader}, transferred leadership to node ${node}.`,
+    `Node ${node} started term ${term} and voted for itself.`,
+    sentenceAbout(candidates, 'also campaigned.'),
+    sentenceAbout(votes, `granted ${votes.length === 1 ? 'its vote' : 'their votes'}.`),
+    'Votes are written to disk before they count, so no node can vote twice in a term.',
+    `With ${votes.length + 1} of ${voters} votes, node ${node} became the leader.`,
   );
 }
 
@@ -111,16 +114,16 @@ function describeFirstEntry({ leader, persistedMs, appends, committedMs, causes 
     disks.length === 0
       ? 'a majority of the disks'
       : `the ${disks.length === 1 ? 'disk' : 'disks'} of ${nodesText(disks)}`;
-  return `The new leader wrote its first entry. It was on ${where}, and so committed${causes.length === 0 ? '' : ', with all that earlier leaders left behind'}.`;
+  return `The new leader appended its first entry. The entry reached ${where} and was committed${causes.length === 0 ? '' : ', along with all earlier entries in its log'}.`;
 }
 
-/** What these nodes did; empty if there are none. */
+/** Returns a sentence with the given nodes as its subject, or an empty string if there are no nodes. */
 const sentenceAbout = (nodes: readonly number[], what: string): string =>
   nodes.length === 0 ? '' : `${capitalized(nodesText(nodes))} ${what}`;
 
 const paragraph = (...sentences: readonly string[]): string => sentences.filter((text) => text !== '').join(' ');
 
-/** Several stood for the same term. */
+/** Whether several nodes were candidates in the same term. */
 const isSplitVote = (failed: readonly Campaign[]): boolean =>
   failed.some((one) =>
     failed.some(

@@ -2,35 +2,35 @@ import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 import { estimateTrip } from './message-trace.ts';
 
 /**
- * The last election as a space-time diagram shows it: a lane for each node, time to the right, as in `Journey`.
+ * The last election, modeled as a space-time diagram with one lane per node and time running left to right.
  *
  *   old leader
- *   candidate    ✕       ● asks        ●━ own vote ━┐        │ leads ━ first entry ━●   committed
+ *   candidate    ✕       ● pre-vote    ●━ own vote ━┐        │ elected ━ first entry ━●   committed
  *                          ╲  ╱                      ╲     ╱
  *   voter        ✕           ●                        ●━━━●
  *
- * Each node tells what it did, by its own clock. That of the winner
- * counts, and the others are put right by the messages between them.
+ * Each node reports its steps by its own clock. The winner's clock is the reference, and the other clocks are aligned
+ * to it using the messages that the nodes exchanged.
  */
 export interface Election {
-  /** Tells elections apart. */
+  /** Uniquely identifies the election. */
   readonly key: string;
-  /** When it began, by the clock of the winner. All other times count from here. */
+  /** When the election started, by the winner's clock. All other times are relative to this. */
   readonly atMs: number;
   readonly leader: number;
   readonly term: number;
-  /** How many nodes had a vote. */
+  /** The number of voters. */
   readonly voters: number;
-  /** Why, and who noticed when. Empty if there was no leader before. */
+  /** How and when each node lost the previous leader. Empty if there was no previous leader. */
   readonly causes: readonly Cause[];
   readonly winner: Campaign;
-  /** Other attempts before the winner led, in the order of their beginning. */
+  /** The unsuccessful campaigns that started before the winner was elected, in order of start time. */
   readonly otherCampaigns: readonly Campaign[];
-  /** Further ones before those, which are not shown. */
+  /** The number of even earlier campaigns that are left out of `otherCampaigns`. */
   readonly omittedCampaigns: number;
-  /** The winner had a majority, and appended its first entry. */
+  /** When the winner became leader and appended its first entry. */
   readonly electedMs: number;
-  /** That was on its own disk; null if that is not known. */
+  /** When the first entry reached the leader's own disk; null if unknown. */
   readonly persistedMs: number | null;
   readonly appends: readonly RoundTrip[];
   readonly committedMs: number;
@@ -39,7 +39,7 @@ export interface Election {
 export interface Cause {
   readonly node: number;
   readonly what: 'linkLost' | 'lastHeard' | 'resigned' | 'invited';
-  /** The leader that was lost, or that hands over. */
+  /** The leader that was lost or that transferred leadership. */
   readonly leader: number;
   readonly atMs: number;
 }
@@ -49,24 +49,24 @@ export interface Campaign {
   readonly node: number;
   readonly term: number;
   readonly startMs: number;
-  /** It asked who would vote for it; empty if a leader had invited it, so that it did not ask. */
+  /** The pre-vote exchanges; empty after a leadership transfer, which skips the pre-vote. */
   readonly preVotes: readonly RoundTrip[];
-  /** It opened the term and voted for itself; null if too few would have voted for it. */
+  /** When the node became a candidate and voted for itself; null if it did not get enough pre-votes. */
   readonly candidateMs: number | null;
-  /** Its own vote was on its disk, and it asked for votes. */
+  /** When the node's own vote was persisted and it sent its vote requests. */
   readonly requestedMs: number | null;
   readonly voteRequests: readonly RoundTrip[];
-  /** When the last of this was over. */
+  /** The time of the campaign's last event. */
   readonly endedMs: number;
 }
 
-/** A message to another node, and its answer. */
+/** A request to `node` and its response. */
 export interface RoundTrip {
   readonly node: number;
   readonly sentMs: number;
   readonly arrivedMs: number;
   readonly respondedMs: number;
-  /** Null if the answer was lost, or came after the election. */
+  /** When the response arrived; null if it was lost or arrived after the election. */
   readonly responseMs: number | null;
   readonly isGranted: boolean;
 }
@@ -79,20 +79,20 @@ interface NodeTrace {
   readonly traced: Traced;
 }
 
-/** A step, with the node that took it and its time by the clock of the winner. */
+/** An election step, with the node that recorded it (`by`) and its time on the winner's clock. */
 interface TimedStep {
   readonly by: number;
   readonly what: StepKind;
-  /** The other node. */
+  /** The peer involved in the step. */
   readonly node: number;
   readonly term: number;
   readonly ms: number;
 }
 
-/** Without a majority, nodes campaign again and again. */
+/** Limit on the unsuccessful campaigns shown. Without a quorum, nodes campaign indefinitely. */
 const OTHER_CAMPAIGNS_MAX = 4;
 
-/** The newest one of which the winner tells; null if there is none. */
+/** Returns the latest election for which the winner's trace is available; null if there is none. */
 export function findLastElection({ nodes }: ClusterView): Election | null {
   const traces = nodes.flatMap(({ id, sample }) =>
     (sample?.electionSteps ?? []).map((traced): NodeTrace => ({ id, traced })),
@@ -122,9 +122,9 @@ function eventsOf({ id, traced }: NodeTrace, clockOffsetMs: number): TimedStep[]
 }
 
 /**
- * By how much the clock of `other` is ahead of that of the winner. The request for its vote did not arrive before it
- * was sent, nor did the answer: the middle between the two limits is wrong by half of their way at most. Without these
- * messages, the times of day must do.
+ * Estimates how far the clock of `other` is ahead of the winner's. Neither the vote request nor its response can arrive
+ * before it was sent, which bounds the offset from both sides. The midpoint is off by at most half the network round
+ * trip. Falls back to wall-clock times if the nodes exchanged no vote messages.
  */
 function clockOffsetMs(winner: NodeTrace, other: NodeTrace): number {
   const { term } = winner.traced;
@@ -173,7 +173,9 @@ const isCause = (what: StepKind): what is Cause['what'] =>
   what === 'linkLost' || what === 'lastHeard' || what === 'resigned' || what === 'invited';
 const isStart = (what: StepKind): boolean => what === 'asked' || what === 'stood';
 
-/** Only when the answer came is known of it, as of a write. */
+/**
+ * Builds the round trip of the leader's first entry. Only the response time is measured; the other times are estimated.
+ */
 function appendRoundTrip(node: number, sentMs: number, responseMs: number): RoundTrip {
   const { arrivedMs, respondedMs } = estimateTrip(node, responseMs - sentMs, null);
   return {
@@ -187,8 +189,8 @@ function appendRoundTrip(node: number, sentMs: number, responseMs: number): Roun
 }
 
 /**
- * A node begins one when it asks, or when it stands without having
- * asked. What follows belongs to it until the next one.
+ * Groups steps into campaigns. A campaign starts when a node requests pre-votes, or becomes a candidate without a
+ * pre-vote, and lasts until that node's next campaign.
  */
 function findCampaigns(events: readonly TimedStep[]): Campaign[] {
   const nodes = [...new Set(events.map(({ by }) => by))];
@@ -210,7 +212,7 @@ function findCampaigns(events: readonly TimedStep[]): Campaign[] {
 const isPreVoteFor = (step: TimedStep, stood: TimedStep | undefined): boolean =>
   step.what === 'asked' && step.term === stood?.term;
 
-/** @param events those of its time and its term, of all nodes */
+/** @param events the steps of all nodes that fall within the campaign's time span and term */
 function buildCampaign({ by: node, ms: startMs, what, term }: TimedStep, events: readonly TimedStep[]): Campaign {
   const timeOf = (step: StepKind) => events.find((event) => event.by === node && event.what === step)?.ms ?? null;
   const requestedMs = timeOf('requested');
@@ -222,11 +224,11 @@ function buildCampaign({ by: node, ms: startMs, what, term }: TimedStep, events:
   return { node, term, startMs, preVotes, candidateMs, requestedMs, voteRequests, endedMs };
 }
 
-/** How the steps of the two ends of a message are called. */
+/** The step kinds that the sender and the receiver record for one type of request. */
 interface ExchangeSteps {
   readonly yes: StepKind;
   readonly no: StepKind;
-  /** At the other end: arrived and answered with yes, or with no. */
+  /** The receiver's steps: the request arrived and was granted, the grant was sent, or the request was denied. */
   readonly arrived: StepKind;
   readonly left: StepKind;
   readonly denied: StepKind;
@@ -242,8 +244,8 @@ const VOTE_STEPS: ExchangeSteps = {
 };
 
 /**
- * One for each node of which either end tells. A message of which only
- * the answer is known was on its way for half of the time.
+ * Returns a round trip for each peer whose exchange was recorded by either side. If only the response was recorded, the
+ * request is assumed to have arrived halfway through.
  */
 function findRoundTrips(
   from: number,

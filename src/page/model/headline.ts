@@ -2,30 +2,32 @@ import type { ClusterView, NodeView } from '../../server/feed/types.ts';
 import { leaderOf } from './history.ts';
 import { countText, nodesText } from './text.ts';
 
-/** The state of the cluster in two sentences: who leads, and what the cluster can bear. */
+/** Summarizes the health of the cluster for the top of the live page and of `raftkv top`. */
+
+/** A short summary of the cluster: which node is the leader, and how many failures the cluster can tolerate. */
 export interface Headline {
   readonly title: string;
   readonly detail: string;
-  /** `strained`: it serves, with less to spare than it should have. `down`: it serves nothing. */
-  readonly tone: 'well' | 'strained' | 'down';
+  /** `degraded`: a node is starting or is not serving requests. `down`: the cluster has no leader. */
+  readonly tone: 'healthy' | 'degraded' | 'down';
 }
 
 export function headlineOf(view: ClusterView): Headline {
   const own = view.nodes.find(({ id }) => id === view.seenBy);
   if (own?.sample === null || view.voters.length === 0) {
-    const detail = 'It has just started, and shows the cluster as soon as it belongs to it.';
-    return { title: `Node ${view.seenBy} is starting.`, detail, tone: 'strained' };
+    const detail = 'The cluster will appear here once the node has joined it.';
+    return { title: `Node ${view.seenBy} is starting.`, detail, tone: 'degraded' };
   }
   const serving = view.voters.filter((id) => isServing(findNode(view, id)));
-  // Who gets a vote, maybe again, is missing until then.
+  // A node that is catching up to become a voter counts toward the total, but not yet as serving.
   const all = new Set([...view.voters, ...(view.joining ?? [])]).size;
   const leader = leaderOf(view);
   if (leader === null) return leaderlessHeadline(view);
   const failuresTolerated = serving.length - majorityOf(view);
   return {
-    title: `Node ${leader.id} leads.`,
+    title: `Node ${leader.id} is the leader.`,
     detail: describeFaultTolerance(serving.length, all, failuresTolerated),
-    tone: serving.length === all ? 'well' : 'strained',
+    tone: serving.length === all ? 'healthy' : 'degraded',
   };
 }
 
@@ -41,15 +43,18 @@ function leaderlessHeadline(view: ClusterView): Headline {
   const unreachable = view.voters.filter((id) => !findNode(view, id)?.reachable);
   const wiped = view.voters.filter((id) => !unreachable.includes(id) && hasLostData(findNode(view, id)));
   if (view.voters.length - unreachable.length - wiped.length >= majority) {
-    return { title, detail: 'The nodes elect one now. Requests wait until they have.', tone: 'down' };
+    return { title, detail: 'An election is in progress. Requests are waiting for a new leader.', tone: 'down' };
   }
   const reasons = [
     ...(unreachable.length === 0 ? [] : [`${nodesText(unreachable)} cannot be reached`]),
     ...(wiped.length === 0 ? [] : [`${nodesText(wiped)} lost ${wiped.length === 1 ? 'its' : 'their'} data`]),
   ];
-  const remedy = unreachable.length === 0 ? '' : ` Start what is down${wiped.length === 0 ? ': no data is lost' : ''}.`;
-  const election = `An election takes ${majority} of ${view.voters.length} nodes`;
-  return { title, detail: `${election}, and ${reasons.join(', and ')}.${remedy}`, tone: 'down' };
+  const remedy =
+    unreachable.length === 0
+      ? ''
+      : ` Start the nodes that are down${wiped.length === 0 ? '; no data has been lost' : ''}.`;
+  const election = `An election needs ${majority} of ${view.voters.length} nodes`;
+  return { title, detail: `${election}, but ${reasons.join(', and ')}.${remedy}`, tone: 'down' };
 }
 
 const hasLostData = (node: NodeView | undefined): boolean =>
@@ -57,7 +62,7 @@ const hasLostData = (node: NodeView | undefined): boolean =>
 
 function describeFaultTolerance(serving: number, all: number, failuresTolerated: number): string {
   if (all === 1) return 'It is the only node, so its data is on one disk.';
-  const who = serving === all ? `All ${countText(all)} nodes serve.` : `${serving} of ${all} nodes serve.`;
-  if (failuresTolerated <= 0) return `${who} The cluster goes on, but not if another one fails.`;
-  return `${who} The cluster goes on if any ${failuresTolerated === 1 ? 'one of them fails' : `${failuresTolerated} of them fail`}.`;
+  const who = serving === all ? `All ${countText(all)} nodes are serving.` : `${serving} of ${all} nodes are serving.`;
+  if (failuresTolerated <= 0) return `${who} The cluster is available, but cannot tolerate another failure.`;
+  return `${who} The cluster can tolerate ${failuresTolerated === 1 ? '1 failure' : `${failuresTolerated} failures`}.`;
 }

@@ -1,6 +1,6 @@
 /**
- * Histograms as the feed sends them: `counts[i]` counts the durations up to `boundsMs[i]` and above the bound before.
- * The last count has no bound.
+ * Helpers for the latency histograms in the cluster feed. `counts[i]` is the number of durations above the previous
+ * bound and up to `boundsMs[i]`. The last bucket has no upper bound.
  */
 
 export function sumHistograms(histograms: readonly (readonly number[])[]): number[] {
@@ -14,8 +14,8 @@ export function sumHistograms(histograms: readonly (readonly number[])[]): numbe
 }
 
 /**
- * Estimates a quantile as Prometheus does: durations are taken to be spread evenly within their bucket. Returns
- * milliseconds, at most the last bound, or null if nothing was counted.
+ * Estimates a quantile the way Prometheus does, assuming that durations are evenly distributed within each bucket.
+ * Returns milliseconds, capped at the last bound, or null if the histogram is empty.
  * @param quantile 0.5 for the median
  */
 export function quantileMs(boundsMs: readonly number[], counts: readonly number[], quantile: number): number | null {

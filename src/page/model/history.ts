@@ -3,32 +3,36 @@ import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.
 import { quantileMs, sumHistograms } from './histogram.ts';
 
 /**
- * The last ten minutes: one point for each second since the page was opened, and what the nodes remember of the time
- * before (`remembered.ts`). The nodes send counters since their start, so a point is the difference between two views.
+ * The time series behind the live page's charts: one point per second for the last ten minutes. Points from before the
+ * page was opened are added by `backfill.ts`. Nodes send cumulative counters, so each point is computed from the
+ * difference between two views.
  */
 
 export const HISTORY_MS = 10 * 60 * 1000;
-/** Views come once a second, and at once when a leader changes. Rates over less than this would jump. */
+/**
+ * Minimum interval between points. Views arrive once per second and on leader changes, and rates over shorter intervals
+ * would be noisy.
+ */
 const POINT_INTERVAL_MS = 900;
-/** No view for so long leaves a gap in the plots. */
+/** If no view arrives for this long, the charts show a gap. */
 const GAP_MS = 3_500;
-/** Quantiles are of the requests of so many points, because a second of few requests says little. */
+/** Quantiles are computed over this many points, because a single second may have too few requests to be meaningful. */
 const QUANTILE_POINTS = 5;
 
 export interface HistoryPoint {
-  /** By the clock of the node that answers. */
+  /** The time of the point, by the watched node's clock. */
   readonly atMs: number;
-  /** Of all nodes together, in keys a second. Null where nothing is known: at the start and in a gap. */
+  /** Keys per second, summed over all nodes. Null for the first point and in gaps. */
   readonly readsPerSecond: number | null;
   readonly writesPerSecond: number | null;
-  /** How long requests took. Null if there were none. */
+  /** Request latency. The quantiles are null if there were no requests. */
   readonly readMs: Quantiles;
   readonly writeMs: Quantiles;
-  /** Entries that the slowest follower in reach has not on its disk yet. Null without a leader. */
+  /** The number of entries that the slowest reachable follower has not persisted yet. Null if there is no leader. */
   readonly lagEntries: number | null;
-  /** Nodes that were out of reach at some time since the point before. */
+  /** Nodes that were unreachable at any time since the previous point. */
   readonly away: readonly number[];
-  /** By the nodes: the page itself has not seen this time. */
+  /** Whether the point comes from the nodes' recorded past instead of from views that this page received live. */
   readonly isBackfilled: boolean;
   readonly durations: Durations;
 }
@@ -40,14 +44,14 @@ export interface Quantiles {
 
 export const NO_QUANTILES: Quantiles = { median: null, p99: null };
 
-/** Requests by how long they took, since the point before. */
+/** Latency histograms of the requests since the previous point. */
 interface Durations {
   readonly boundsMs: readonly number[];
   readonly reads: readonly number[];
   readonly writes: readonly number[];
 }
 
-/** The counters of a node, and when it sent them. */
+/** A node's sample and when it was taken, used as the baseline for computing rates. */
 export interface Baseline {
   readonly atMs: number;
   readonly sample: NodeSample;
@@ -63,7 +67,7 @@ export const EMPTY_HISTORY: History = { points: [], baselines: new Map() };
 
 export function recordView(history: History, view: ClusterView): History {
   const last = history.points.at(-1);
-  // The clock of the node was set back. A correction of some milliseconds only delays the next point.
+  // Start over if the node's clock jumped backward. A small correction only delays the next point.
   if (last !== undefined && last.atMs - view.atMs > GAP_MS) return recordView(EMPTY_HISTORY, view);
   if (last !== undefined && view.atMs - last.atMs < POINT_INTERVAL_MS)
     return withUnreachable(history, last, unreachableIds(view));
@@ -77,7 +81,7 @@ export function recordView(history: History, view: ClusterView): History {
 const unreachableIds = ({ nodes }: ClusterView): number[] =>
   nodes.filter(({ reachable }) => !reachable).map(({ id }) => id);
 
-/** A node may be away for less than a second. */
+/** Adds unreachable nodes to the last point, so that an outage shorter than the point interval is still recorded. */
 function withUnreachable(history: History, last: HistoryPoint, away: readonly number[]): History {
   const all = [...new Set([...last.away, ...away])];
   if (all.length === last.away.length) return history;
@@ -135,7 +139,7 @@ function buildPoint(
   };
 }
 
-/** Of the requests between two samples of a node, by how long they took. */
+/** Returns the latency histogram of the requests that a node served between two samples. */
 export function increasesOf(kind: 'reads' | 'writes', now: Baseline, then: Baseline): number[] {
   return counterDeltas(now.sample.requestDurations[kind], then.sample.requestDurations[kind]);
 }
@@ -148,7 +152,7 @@ export function quantilesOf(boundsMs: readonly number[], counts: readonly number
   return { median: quantileMs(boundsMs, counts, 0.5), p99: quantileMs(boundsMs, counts, 0.99) };
 }
 
-/** The node that leads, if it answers. */
+/** Returns the leader, or null if there is none or it is unreachable. */
 export function leaderOf({ nodes, leader }: ClusterView): NodeView | null {
   return nodes.find(({ id, reachable, sample }) => id === leader && reachable && sample?.role === 'leader') ?? null;
 }

@@ -2,7 +2,7 @@ import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.
 
 import type { HistoryPoint } from './history.ts';
 
-/** Who led when, and who was away, as the node that answers has seen it. */
+/** Computes the leadership periods and node outages shown on the live page's timeline. */
 
 type Election = NodeSample['elections'][number];
 
@@ -15,8 +15,8 @@ export interface LeadershipPeriod {
 }
 
 /**
- * Adds what the view tells to the elections known before, oldest first. A node tells only its newest elections, and
- * none from before its last start; so a page that has just been opened asks the one that runs longest.
+ * Merges the leader changes in `view` into `known`, oldest first. A node only reports its latest leader changes, and
+ * none from before its last restart, so a newly opened page uses those of the longest-running node.
  */
 export function recordElections(known: readonly Election[], view: ClusterView, sinceMs: number): readonly Election[] {
   const own = view.nodes.find(({ id }) => id === view.seenBy);
@@ -26,23 +26,23 @@ export function recordElections(known: readonly Election[], view: ClusterView, s
   const reported = (known.length === 0 ? longestRunning : own)?.sample?.elections ?? [];
   const last = known.at(-1)?.atMs ?? Number.NEGATIVE_INFINITY;
   const all = [...known, ...reported.filter(({ atMs }) => atMs > last)];
-  // The last one before the time that is shown says who led when it began.
+  // Keep the last change before `sinceMs`, because it identifies the leader at the start of the visible range.
   const first = all.findLastIndex(({ atMs }) => atMs <= sinceMs);
   return first > 0 ? all.slice(first) : all;
 }
 
-/** Of nodes that were started together, the one that answers is taken. */
+/** The watched node is preferred unless another node has been up for at least this much longer. */
 const UPTIME_MARGIN_SECONDS = 5;
 const uptimeOf = (node: NodeView | undefined): number => node?.sample?.uptimeSeconds ?? 0;
 
 export interface Outage {
   readonly fromMs: number;
   readonly toMs: number;
-  /** Ascending. */
+  /** The unreachable nodes, in ascending order. */
   readonly nodes: readonly number[];
 }
 
-/** When which nodes were out of reach. Each point stands for the time since the one before. */
+/** Returns the periods during which nodes were unreachable. Each point covers the time since the previous point. */
 export function findOutages(points: readonly HistoryPoint[]): Outage[] {
   const outages: Outage[] = [];
   points.forEach(({ atMs, away }, i) => {
@@ -58,8 +58,8 @@ export function findOutages(points: readonly HistoryPoint[]): Outage[] {
 }
 
 /**
- * The elections as stretches of time between `fromMs` and `toMs`. What
- * lies before the first election is unknown, and left out.
+ * Converts leader changes to periods, clipped to `fromMs` and `toMs`. The time before the first known change is
+ * omitted.
  */
 export function leadershipsBetween(elections: readonly Election[], fromMs: number, toMs: number): LeadershipPeriod[] {
   return elections

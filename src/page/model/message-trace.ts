@@ -3,8 +3,8 @@ import { leaderOf } from './history.ts';
 import { countText, listText, millisecondsText, nodesText } from './text.ts';
 
 /**
- * The way of one message through the cluster, as a space-time diagram shows it: a lane for each node, time to the
- * right. It is the newest write, or a heartbeat if there was none.
+ * The path of one message through the cluster, modeled as a space-time diagram with one lane per node and time running
+ * left to right. The message is the latest write, or a heartbeat if there has been no recent write.
  *
  *   leader     ●━━ disk ━━━━━━━━━●     │ committed
  *                ╲            ╱        │
@@ -12,23 +12,23 @@ import { countText, listText, millisecondsText, nodesText } from './text.ts';
  */
 export interface MessageTrace {
   readonly kind: 'write' | 'heartbeat';
-  /** Tells journeys apart. */
+  /** Uniquely identifies the trace. */
   readonly key: string;
   readonly atMs: number;
   readonly leader: number;
-  /** Until the entry was on the leader's own disk; null if that is not known, or of a heartbeat. */
+  /** Time until the entry reached the leader's own disk; null if unknown, and for a heartbeat. */
   readonly leaderDiskMs: number | null;
   readonly trips: readonly FollowerTrip[];
   readonly committedMs: number | null;
   readonly appliedMs: number | null;
-  /** The right end of the diagram: a round number. A trip may take longer. */
+  /** The end of the time axis, rounded up. The trip to a slow follower may extend beyond it. */
   readonly endMs: number;
   readonly description: string;
 }
 
 /**
- * From the leader to a follower and back. Only `backMs` is measured,
- * by the leader's clock; the rest follows from the heartbeats.
+ * A round trip from the leader to a follower. Only `responseMs` is measured, by the leader's clock; the other times are
+ * estimated from the heartbeat round-trip time.
  */
 export interface FollowerTrip {
   readonly node: number;
@@ -40,14 +40,17 @@ export interface FollowerTrip {
 type Write = NonNullable<NodeSample['lastWrite']>;
 type Followers = NodeSample['followers'];
 
-/** After that time without a write, heartbeats are shown. */
+/** A write older than this is no longer shown, and a heartbeat is shown instead. */
 const WRITE_SHOWN_MS = 60_000;
-/** A slow follower may take any time, but the diagram is for the way to the commit. */
+/**
+ * The time axis spans at most this multiple of the time to commit and apply, so that a slow follower cannot squeeze the
+ * rest.
+ */
 const AXIS_TO_COMMIT_RATIO_MAX = 3;
-/** Where no round trip is known, so much of the time until the acknowledgement is taken to be the way there. */
+/** The one-way network time is estimated as at most this share of the time until the acknowledgment. */
 const ONE_WAY_SHARE_MAX = 0.3;
 
-/** Null without a leader that answers, and of a cluster of one node that is not written to. */
+/** Returns null if there is no reachable leader, or if there is neither a recent write nor a responding follower. */
 export function buildMessageTrace(view: ClusterView): MessageTrace | null {
   const leader = leaderOf(view);
   if (leader === null || leader.sample === null) return null;
@@ -82,7 +85,8 @@ function writeTrace(leader: number, write: Write, followers: Followers, voters: 
 }
 
 /**
- * Those of which it is known. A leader of 0.1.0 does not say to whom it sent a write: then those that it reaches now.
+ * Returns the followers known to have been sent the write. Version 0.1.0 does not report `sentTo`, so the currently
+ * reachable followers are used instead.
  */
 function receiversOf({ sentTo, steps }: Write, followers: Followers): number[] {
   const sent = sentTo ?? followers.flatMap(({ id, roundTripMs }) => (roundTripMs === null ? [] : [id]));
@@ -113,13 +117,13 @@ function describeWrite(
   const who = write.proposer === leader ? `${received}, ` : `${received}. The leader, node ${leader}, `;
   const opening = `${who}appended ${write.writes === 1 ? 'it' : 'them'} to its log as entry ${countText(write.index)}${sent}.`;
   if (committedMs === null) return `${opening} It is not committed yet.`;
-  if (voters === 1) return `${opening} After ${millisecondsText(committedMs)} it was on disk, and so committed.`;
+  if (voters === 1) return `${opening} After ${millisecondsText(committedMs)} it was on disk and therefore committed.`;
   const durable = write.steps
     .filter(({ what, afterMs }) => isDurable(what) && afterMs <= committedMs)
     .map(({ node }) => node)
     .sort((a, b) => a - b);
   const where = durable.length === 0 ? 'a majority of the disks' : `the disks of ${nodesText(durable)}, a majority`;
-  return `${opening} After ${millisecondsText(committedMs)} it was on ${where}. That commits it: no failure of a single node can undo it now.`;
+  return `${opening} After ${millisecondsText(committedMs)} it was on ${where}. The entry is now committed and will survive the failure of any single node.`;
 }
 
 function heartbeatTrace(leader: number, followers: Followers, atMs: number): MessageTrace | null {
@@ -137,14 +141,14 @@ function heartbeatTrace(leader: number, followers: Followers, atMs: number): Mes
       return { node: id, arrivedMs: middleMs, respondedMs: middleMs, responseMs: roundTripMs };
     }),
     endMs: roundUpAxisEnd(lastMs),
-    description: `The leader sends heartbeats. As long as they arrive, the others elect no other leader. The last answer took ${listText(times)}. Write something, and its way appears here.`,
+    description: `The leader sends heartbeats. As long as they arrive, the followers do not start an election. The last response took ${listText(times)}. Send a write to see its path here.`,
   };
 }
 
-/** A quarter of each is a round number, too. */
+/** Candidate leading digits for the end of the axis, chosen so that the tick at each quarter is a round number too. */
 const ROUND_MANTISSAS = [1, 1.2, 1.6, 2, 2.4, 3.2, 4, 6, 8, 10] as const;
 
-/** The next round number, so that the scale of the diagram seldom changes. */
+/** Rounds up to a round number, so that the diagram's scale rarely changes. */
 export function roundUpAxisEnd(ms: number): number {
   const power = 10 ** Math.floor(Math.log10(Math.max(ms, 0.01)));
   const step = ROUND_MANTISSAS.find((candidate) => candidate * power >= ms) ?? 10;

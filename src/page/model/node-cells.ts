@@ -2,13 +2,13 @@ import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.
 import { leaderOf } from './history.ts';
 import { bytesText, countText, durationText, millisecondsText, UNKNOWN } from './text.ts';
 
-/** The table of the nodes, as text. */
+/** The text of each cell in the node table, shared by the live page and `raftkv top`. */
 
 export interface Cell {
   readonly text: string;
-  /** What stands below it, smaller. */
+  /** Secondary text, shown in smaller type below `text`. */
   readonly detail: string;
-  /** How full it is, from 0 to 1; null for what has no limit. */
+  /** How full the resource is, from 0 to 1; null if it has no limit. */
   readonly fillRatio: number | null;
 }
 
@@ -29,7 +29,7 @@ export const COLUMNS: readonly Column[] = [
     name: 'Lag',
     cell: (_sample, { id }, view) => {
       const leader = leaderOf(view);
-      if (leader?.id === id) return cell(UNKNOWN, 'leads');
+      if (leader?.id === id) return cell(UNKNOWN, 'leader');
       const follower = leader?.sample?.followers.find((one) => one.id === id);
       if (follower === undefined) return EMPTY;
       return cell(countText(follower.lagEntries), `heartbeat ${millisecondsText(follower.roundTripMs)}`);
@@ -43,9 +43,9 @@ export const COLUMNS: readonly Column[] = [
   {
     name: 'Snapshot',
     cell: ({ snapshotIndex, snapshotBytes, snapshotting }) => {
-      if (snapshotting) return cell('writing', 'a new one');
+      if (snapshotting) return cell('writing', 'in progress');
       return snapshotIndex === 0
-        ? cell('none', 'all is in the log')
+        ? cell('none', 'log only')
         : cell(bytesText(snapshotBytes), `up to ${countText(snapshotIndex)}`);
     },
   },
@@ -83,15 +83,18 @@ export const COLUMNS: readonly Column[] = [
   },
 ];
 
-/** Nothing if nobody follows items: only then is it worth a word what the node remembers for followers and listings. */
+/**
+ * Describes a node's subscribers, their lag and the memory used for them. Returns an empty string if there are no
+ * subscribers.
+ */
 function describeSubscribers(following: NodeSample['following']): string {
   if (following === undefined || following.clients === 0) return '';
   const { clients, lagBytes, changesBytes, orderBytes } = following;
   const lag = lagBytes === 0 ? '' : `, ${bytesText(lagBytes)} behind`;
-  return `, ${countText(clients)} follow${lag} (${bytesText(changesBytes + orderBytes)})`;
+  return `, ${countText(clients)} subscribed${lag} (${bytesText(changesBytes + orderBytes)})`;
 }
 
-/** As far as any node that answers knows, so that the table never shows more. */
+/** Returns the highest commit index of any reachable node, so that no row in the table shows a higher one. */
 export function highestCommitIndex({ nodes }: ClusterView): number {
   return Math.max(0, ...nodes.map(({ reachable, sample }) => (reachable ? (sample?.commitIndex ?? 0) : 0)));
 }
@@ -102,13 +105,13 @@ export function cellsOf(node: NodeView, view: ClusterView): readonly Cell[] {
 }
 
 const ROLE_LABELS: Record<NodeSample['role'], string> = {
-  leader: 'leads',
-  follower: 'follows',
-  preCandidate: 'asks whether to stand',
-  candidate: 'asks for votes',
-  learner: 'learns, without a vote',
-  recovering: 'recovers, without a vote',
-  uninitialized: 'waits for the cluster',
+  leader: 'leader',
+  follower: 'follower',
+  preCandidate: 'pre-candidate',
+  candidate: 'candidate',
+  learner: 'learner',
+  recovering: 'recovering',
+  uninitialized: 'waiting to join',
 };
 
 export function roleText({ reachable, silentMs, sample }: NodeView): string {

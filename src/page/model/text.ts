@@ -1,4 +1,4 @@
-/** Numbers as people read them: grouped digits, a unit, and no more digits than matter. */
+/** Formats numbers for display, with grouped digits, a unit and only the significant decimals. */
 
 const wholeNumber = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
 const oneDigit = new Intl.NumberFormat('en', { maximumFractionDigits: 1 });
@@ -6,7 +6,7 @@ const twoDigits = new Intl.NumberFormat('en', { maximumFractionDigits: 2 });
 
 export const countText = (count: number): string => wholeNumber.format(count);
 
-/** A number for the places where there may be none yet. */
+/** Placeholder shown when a value is not available. */
 export const UNKNOWN = '–';
 
 export function rateText(perSecond: number | null): string {
@@ -33,7 +33,7 @@ const MINUTE_SECONDS = 60;
 const HOUR_SECONDS = 60 * MINUTE_SECONDS;
 const DAY_SECONDS = 24 * HOUR_SECONDS;
 
-/** The two largest units at most: `3 min 12 s`, `2 h 5 min`, `4 days`. */
+/** Formats a duration with at most two units: `3 min 12 s`, `2 h 5 min`, `4 days`. */
 export function durationText(seconds: number): string {
   const whole = Math.max(0, Math.floor(seconds));
   if (whole < MINUTE_SECONDS) return `${whole} s`;
@@ -49,20 +49,20 @@ function formatTwoUnits(seconds: number, large: number, largeUnit: string, small
 
 export const timeText = (atMs: number): string => new Date(atMs).toLocaleTimeString();
 
-/** `1`, `1 and 2`, `1, 2 and 3`. */
+/** Formats a list in English: `1`, `1 and 2`, `1, 2 and 3`. */
 export function listText(words: readonly (string | number)[]): string {
   if (words.length < 2) return words.join('');
   return `${words.slice(0, -1).join(', ')} and ${words.at(-1)}`;
 }
 
-/** `node 1`, `nodes 1 and 2`. */
+/** Formats node ids: `node 1`, `nodes 1 and 2`. */
 export function nodesText(ids: readonly number[]): string {
   return `${ids.length === 1 ? 'node' : 'nodes'} ${listText(ids)}`;
 }
 
 export const capitalized = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
 
-/** A sentence of what the server says in half a sentence. */
+/** Turns a message from the server into a sentence by capitalizing it and adding a period if needed. */
 export function toSentence(text: string): string {
   return /[.!?]$/.test(text) ? capitalized(text) : `${capitalized(text)}.`;
 }

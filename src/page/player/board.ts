@@ -2,11 +2,11 @@ import type { BoardState, EntryBox, InFlightMessage, NodeRow } from '../lesson/b
 import { createElement, prefersReducedMotion } from '../view/elements.ts';
 
 /**
- * The nodes below each other, with their logs as boxes, and under them what is on its way: writes to the disk, and
- * messages to this node. While the reader plays freely all of that can be pressed.
+ * Renders the lesson board: one row per node, with its log entries as boxes and, below them, its pending disk writes
+ * and incoming messages. In free play, these are clickable.
  */
 
-/** How long a message is seen to fly, in milliseconds. */
+/** Duration of the animation for a new message. */
 const FLIGHT_MS = 450;
 
 type RunCommand = (command: string) => void;
@@ -24,8 +24,9 @@ export function createBoard(container: HTMLElement): (board: BoardState, runComm
 }
 
 /**
- * What was pressed is often gone. Then the next message or disk has the focus, of the same node or one below if there
- * is one. It is never another kind of button: who presses Enter twice would start an election.
+ * Restores keyboard focus after rendering. If the focused button is gone, focus moves to the next message or disk
+ * write, preferably of the same node or one below. It never moves to an action button, where pressing Enter twice could
+ * start an election.
  */
 function restoreFocus(container: HTMLElement, key: string): void {
   const [node] = key.split(':');
@@ -36,12 +37,14 @@ function restoreFocus(container: HTMLElement, key: string): void {
     ?.focus();
 }
 
-/** The numbers of the columns. Where an entry was committed, it stands there for good. */
+/**
+ * Renders the header row of log indexes. Once an entry is committed at an index, its term is shown there permanently.
+ */
 function renderIndexRow({ from, committed }: BoardState): HTMLElement {
   const cells = committed.map(({ term, isLost }, i) => {
     if (term < 0) return createElement('span', {}, String(from + i));
-    const attributes = { class: 'entry', 'data-is': isLost ? 'lost' : 'committed', 'data-colour': term % 6 };
-    const text = isLost ? 'was committed, and is lost' : 'is committed';
+    const attributes = { class: 'entry', 'data-is': isLost ? 'lost' : 'committed', 'data-color': term % 6 };
+    const text = isLost ? 'committed, then lost' : 'committed';
     return createElement(
       'span',
       { ...attributes, title: text },
@@ -59,7 +62,7 @@ function renderNodeRow(node: NodeRow, runCommand: RunCommand | null): HTMLElemen
   const disk = isStalled || pendingWrites !== null ? [diskChip(node, runCommand)] : [];
   const pending = createElement(
     'div',
-    { class: 'under' },
+    { class: 'pending' },
     ...disk,
     ...inbox.map((message) => messageChip(message, id, runCommand)),
   );
@@ -74,7 +77,7 @@ function renderEntry({ term, payload, isOnDisk, isCommitted }: EntryBox): HTMLEl
     class: 'entry',
     'data-is': is,
     'data-disk': String(isOnDisk),
-    'data-colour': Math.max(term, 0) % 6,
+    'data-color': Math.max(term, 0) % 6,
   };
   return createElement(
     'span',
@@ -85,10 +88,10 @@ function renderEntry({ term, payload, isOnDisk, isCommitted }: EntryBox): HTMLEl
 }
 
 function diskChip({ id, pendingWrites, isStalled }: NodeRow, runCommand: RunCommand | null): HTMLElement {
-  const text = `disk${isStalled ? ' hangs' : ''}${pendingWrites === null ? '' : `: ${pendingWrites}`}`;
+  const text = `disk${isStalled ? ' stalled' : ''}${pendingWrites === null ? '' : `: ${pendingWrites}`}`;
   return runCommand === null || pendingWrites === null
     ? createElement('span', { class: 'chip disk' }, text)
-    : button(text, `disk ${id}`, id, runCommand, { class: 'chip disk', title: 'Let the disk finish' });
+    : button(text, `disk ${id}`, id, runCommand, { class: 'chip disk', title: 'Complete the disk write' });
 }
 
 function messageChip(
@@ -96,13 +99,13 @@ function messageChip(
   to: number,
   runCommand: RunCommand | null,
 ): HTMLElement {
-  const attributes = { class: 'chip', title: text, 'data-from': from, 'data-colour': term % 6 };
+  const attributes = { class: 'chip', title: text, 'data-from': from, 'data-color': term % 6 };
   const caption = `${from} ▸ ${label}`;
   if (runCommand === null) return createElement('span', attributes, caption);
   const dropButton = button('×', `drop ${name}`, to, runCommand, {
     class: 'lose',
-    'aria-label': `Lose ${text}`,
-    title: 'Lose it',
+    'aria-label': `Drop ${text}`,
+    title: 'Drop this message',
   });
   return createElement(
     'span',
@@ -115,20 +118,21 @@ function messageChip(
 function renderActions({ id, role, isStalled, isCutOff, others }: NodeRow, runCommand: RunCommand): HTMLElement {
   const commands: Record<string, string> =
     role === 'down'
-      ? { 'Lose its disk': `wipe ${id}`, Start: `restart ${id}` }
+      ? { 'Wipe disk': `wipe ${id}`, Start: `restart ${id}` }
       : {
-          ...(role === 'leader' ? { Write: `propose ${id}`, 'Heartbeat time': `tick ${id} 3` } : {}),
-          ...(role === 'leader' ? {} : { 'Timer runs out': `campaign ${id}` }),
+          ...(role === 'leader' ? { Write: `propose ${id}`, Heartbeat: `tick ${id} 3` } : {}),
+          ...(role === 'leader' ? {} : { 'Time out': `campaign ${id}` }),
           Read: `read ${id}`,
-          ...(isStalled ? { 'Disk goes on': `unstall ${id}` } : { 'Disk hangs': `stall ${id}` }),
-          ...(isCutOff ? { Connect: 'heal' } : { 'Cut off': `partition ${id} | ${others.join(' ')}` }),
+          ...(isStalled ? { 'Resume disk': `unstall ${id}` } : { 'Stall disk': `stall ${id}` }),
+          ...(isCutOff ? { Reconnect: 'heal' } : { Isolate: `partition ${id} | ${others.join(' ')}` }),
           Crash: `crash ${id}`,
         };
-  // Counted from the end, a button and the one that undoes it have the same place.
+  // Number the buttons from the end, so that a button and its opposite (crash and start, for example) share a focus
+  // key.
   const buttons = Object.entries(commands).map(([label, command], i, { length }) =>
     button(label, command, id, runCommand, { class: 'act', 'data-key': `${id}:${length - i}` }),
   );
-  return createElement('div', { class: 'acts' }, ...buttons);
+  return createElement('div', { class: 'actions' }, ...buttons);
 }
 
 function button(label: string, command: string, node: number, runCommand: RunCommand, attributes = {}): HTMLElement {
@@ -137,7 +141,7 @@ function button(label: string, command: string, node: number, runCommand: RunCom
   return element;
 }
 
-/** New messages come from the row of their sender. */
+/** Animates each new message moving in from its sender's row. */
 function animateNewMessages(container: HTMLElement, shownMessages: ReadonlySet<string>): void {
   if (prefersReducedMotion()) return;
   for (const message of container.querySelectorAll<HTMLElement>('[data-from]')) {

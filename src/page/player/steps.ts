@@ -3,18 +3,22 @@ import { hasDiff, type OutputLine, type Run, type Step } from '../lesson/play.ts
 import { lastSteps, nextScene, type Position } from '../lesson/position.ts';
 import { createElement } from '../view/elements.ts';
 
-/** Commands in words, and what came of them: the same lines as in a transcript. */
+/** Renders a list of commands, each with its description and its transcript output. */
 
-/** What is to come is there from the beginning, so that the page only gets longer. */
+/**
+ * Renders the current scene's steps. Commands that have not run yet are listed in advance, so the page only grows
+ * during playback.
+ */
 export function renderSteps(position: Position, run: Run): HTMLElement[] {
   const steps = lastSteps(position, run);
   const commands = position.userCommands === null && position.isAtQuestion ? (nextScene(position)?.commands ?? []) : [];
   const upcoming = commands.slice(steps.length).map((command) => ({ command, isRejected: false, lines: null }));
   const violations = steps.flatMap(({ lines }) => lines.flatMap(({ text }) => (text.startsWith('!!') ? [text] : [])));
-  // The board shows the state, too, but not what would be in it with the whole code.
+  // `state` commands are normally hidden because the board shows the state, but keep one if it is the first to show a
+  // difference from the unmodified code.
   const firstDivergent = steps.find(hasDiff);
-  // They would be easy to miss in a long list.
-  const list = violations.map((text) => createElement('li', {}, `Broken: ${text.slice(3)}`));
+  // List safety violations first, because they are easy to miss in long output.
+  const list = violations.map((text) => createElement('li', {}, `Violation: ${text.slice(3)}`));
   return [
     ...(list.length === 0 ? [] : [createElement('ul', { class: 'broken' }, ...list)]),
     renderStepList([...steps, ...upcoming].filter((step) => step.command !== 'state' || step === firstDivergent)),
@@ -33,7 +37,7 @@ export function renderStepList(steps: readonly DisplayedStep[]): HTMLElement {
     ),
     ...(lines?.length === 0 ? [createElement('li', { class: 'quiet' }, 'ok')] : (lines ?? []).map(renderLine)),
   ]);
-  return createElement('ol', { class: 'told' }, ...lines);
+  return createElement('ol', { class: 'step-list' }, ...lines);
 }
 
 function renderLine({ text, is }: OutputLine): HTMLElement {
@@ -44,7 +48,7 @@ function renderLine({ text, is }: OutputLine): HTMLElement {
   return createElement('li', attributes, is === 'gone' ? createElement('del', {}, text.trim()) : text.trim());
 }
 
-/** Each command with an example. */
+/** Renders the command reference, with an example of each command. */
 export function renderCommandList(): HTMLElement {
   const items = commandExamples.flatMap((command) => [
     createElement('dt', {}, createElement('code', {}, command)),

@@ -1,6 +1,6 @@
 /**
- * What the Raft core uses of Node's `Buffer`, for browsers: the same bytes, and so the same digests. The build puts it
- * in the place of the global one (scripts/page.js).
+ * A browser polyfill for the parts of Node's `Buffer` that the Raft core uses. It produces the same bytes, and
+ * therefore the same digests. The build injects it as the global `Buffer` (scripts/page.js).
  */
 class Bytes extends Uint8Array {
   static alloc(length: number): Bytes {

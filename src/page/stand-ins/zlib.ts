@@ -1,4 +1,4 @@
-/** What the Raft core uses of `node:zlib`, for browsers. */
+/** A browser polyfill for the part of `node:zlib` that the Raft core uses. */
 
 const POLYNOMIAL = 0xedb88320;
 

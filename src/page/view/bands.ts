@@ -2,15 +2,18 @@ import type { LeadershipPeriod, Outage } from '../model/leadership.ts';
 import { capitalized, nodesText } from '../model/text.ts';
 import { createElement, setText } from './elements.ts';
 
-/** Bands above the plots, with the same axis of time: who led, and who was out of reach. */
+/**
+ * Horizontal bands above the charts, on the same time axis, that show which node was the leader and which nodes were
+ * unreachable.
+ */
 
-/** A part of a band. */
+/** One time span within a band. */
 interface BandSegment {
   readonly fromMs: number;
   readonly toMs: number;
   readonly kind: 'leader' | 'none' | 'away';
   readonly text: string;
-  /** Is left out first where there is no room. */
+  /** Secondary text, which is hidden first when the segment is too narrow. */
   readonly detail: string;
 }
 
@@ -24,7 +27,10 @@ export function outageSegment({ nodes, fromMs, toMs }: Outage): BandSegment {
   return { fromMs, toMs, kind: 'away', text: capitalized(nodesText(nodes)), detail: '' };
 }
 
-/** Is hidden while there is nothing to show. What is too short for its words is named beside the band, if `isNamed`. */
+/**
+ * Creates a band and returns the function that updates it. The band is hidden while it has no segments. With
+ * `showsLegend`, the segment labels are also listed beside the band, since short segments cannot fit them.
+ */
 export function createBand(container: HTMLElement, title: string, showsLegend = false) {
   const band = createElement('div', { class: 'band' });
   const names = createElement('small');

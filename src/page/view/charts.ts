@@ -1,18 +1,15 @@
 import type { HistoryPoint } from '../model/history.ts';
 import { countText, millisecondsText, rateText } from '../model/text.ts';
 
-/**
- * The plots of the last ten minutes, one above the other, with one
- * axis of time: what they show, and in which words and colours.
- */
+/** Defines the charts on the live page's timeline: their titles, series, colors and value formats. */
 
 export interface Series {
   readonly name: string;
-  /** Of base.css. */
+  /** The name of a color variable in base.css. */
   readonly color: 'reads' | 'writes' | 'soft';
   readonly value: (point: HistoryPoint) => number | null;
   readonly isThin?: boolean;
-  /** The area below it is tinted. */
+  /** Whether the area below the line is shaded. */
   readonly isFilled?: boolean;
 }
 
@@ -20,9 +17,9 @@ export interface Chart {
   readonly title: string;
   readonly series: readonly Series[];
   readonly format: (value: number | null) => string;
-  /** For values that differ by orders of magnitude. Others begin at 0. */
+  /** Use a logarithmic axis, for values that span orders of magnitude. Linear axes start at 0. */
   readonly isLogarithmic?: boolean;
-  /** The axis reaches at least to here, so that small values do not look large. */
+  /** The y axis extends at least to this value, so that small values do not look large. */
   readonly axisMaxAtLeast: number;
 }
 

@@ -1,11 +1,12 @@
 import type { ClusterView } from '../../server/feed/types.ts';
 
 /**
- * The feed of the node that served the page. A browser would connect again by itself, but not after an HTTP error, such
- * as that of a node which starts, and not if the connection hangs. So this does it for all cases.
+ * Connects to the event feed of the node that served the page. `EventSource` reconnects automatically, but not after an
+ * HTTP error (such as from a node that is starting) or when the connection hangs, so this module handles all
+ * reconnection itself.
  */
 
-/** A view comes each second. */
+/** Reconnect if no view arrives for this long. Views normally arrive once per second. */
 const SILENT_MS_MAX = 3_500;
 const RETRY_MS = 1_000;
 

@@ -17,7 +17,7 @@ import {
   showLaneLabels,
 } from './lanes.ts';
 
-/** Draws an `Election`: its parts are numbered in the picture, and told below it. */
+/** Draws the last election as a space-time diagram, with its phases numbered in the diagram and explained below it. */
 
 export function createElectionDiagram(): (view: ClusterView) => void {
   const showDiagram = createDiagramHost(requireElement('election-diagram'));
@@ -98,7 +98,7 @@ function drawElection(
   );
 }
 
-/** From here on there is a leader. */
+/** Shades the part of the diagram after the new leader was elected. */
 function drawTerm({ electedMs }: Election, { x, width, top, height }: Lanes): SVGElement[] {
   const at = x(electedMs);
   return [createSvg('rect', { class: 'term', x: at, y: top, width: width - at, height: height - top })];
@@ -132,7 +132,7 @@ function drawEvents(election: Election, lanes: Lanes): SVGElement[] {
   ];
 }
 
-/** The leader is lost to that node. */
+/** Draws the cross that marks when a node lost its leader. */
 function drawCross(x: number, y: number, size: number): SVGElement {
   const lines = `M${x - size} ${y - size}l${2 * size} ${2 * size}m0 ${-2 * size}l${-2 * size} ${2 * size}`;
   return createSvg('path', { class: 'cross', d: lines });
@@ -165,11 +165,11 @@ function drawRoundTrip(
   lanes: Lanes,
 ): SVGElement[] {
   const lines = [
-    drawMessage('there', { node: from, ms: sentMs }, { node, ms: arrivedMs }, lanes),
+    drawMessage('request', { node: from, ms: sentMs }, { node, ms: arrivedMs }, lanes),
     drawDiskWrite(node, arrivedMs, respondedMs, lanes),
     ...(responseMs === null
       ? []
-      : [drawMessage('back', { node, ms: respondedMs }, { node: from, ms: responseMs }, lanes)]),
+      : [drawMessage('response', { node, ms: respondedMs }, { node: from, ms: responseMs }, lanes)]),
   ];
   return [createSvg('g', { class: isGranted ? 'yes' : 'no' }, ...lines)];
 }

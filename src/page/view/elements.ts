@@ -1,12 +1,10 @@
-/**
- * The few ways in which the page changes its document. Text from the cluster is only ever set as text, never as markup.
- */
+/** DOM helpers shared by both pages. Text from the cluster is always inserted as text, never as markup. */
 
 type Attributes = Readonly<Record<string, string | number>>;
 
 const SVG_NAMESPACE = 'http://www.w3.org/2000/svg';
 
-/** @throws Error if the HTML of the page has no such element */
+/** @throws Error if the page has no element with this id */
 export function requireElement(id: string): HTMLElement {
   const found = document.getElementById(id);
   if (found === null) throw new Error(`the page has no element #${id}`);
@@ -35,17 +33,19 @@ function populate<E extends Element>(element: E, attributes: Attributes, childre
   return element;
 }
 
-/** Leaves the document alone if nothing changes, so that a selection stays and a screen reader is silent. */
+/**
+ * Sets an element's text only if it changed, which preserves the user's selection and avoids screen reader
+ * announcements.
+ */
 export function setText(element: Element, text: string): void {
   if (element.textContent !== text) element.textContent = text;
 }
 
-/** The size of `1rem` in pixels, in which the drawings are measured, as the rest of the page is. */
+/** The size of `1rem` in pixels. Diagrams are measured in rem, like the rest of the page. */
 export const remPixels = (): number => Number.parseFloat(getComputedStyle(document.documentElement).fontSize);
 
-/** Whether the reader has asked for a page on which nothing moves. */
 export const prefersReducedMotion = (): boolean => matchMedia('(prefers-reduced-motion: reduce)').matches;
 
-/** A colour of base.css by its name, for what is drawn on a canvas. */
+/** Returns the value of a color variable from base.css, for drawing on a canvas. */
 export const themeColor = (name: string): string =>
   getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();

@@ -4,8 +4,7 @@ import { countText } from '../model/text.ts';
 import { requireElement, setText } from './elements.ts';
 
 /**
- * The two numbers of Raft: how far the log is committed, which moves
- * all the time, and the term, which should stand still.
+ * Shows the two key Raft metrics: the commit index, which should keep rising, and the term, which should stay constant.
  */
 export function showKeyMetrics(view: ClusterView): void {
   setText(requireElement('term'), countText(view.term));

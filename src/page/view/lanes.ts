@@ -1,27 +1,28 @@
 import { createElement, createSvg, prefersReducedMotion, remPixels } from './elements.ts';
 
 /**
- * What the space-time diagrams share: a lane for each node, time to the right, and words where there is room for them.
+ * Shared layout and drawing for the space-time diagrams: one lane per node, time running left to right, and labels
+ * where they fit.
  */
 
 const REVEAL_MS = 1_600;
-/** In rem. */
+/** This and the following sizes are in rem. */
 const LANE_HEIGHT = 3.25;
-/** Above the lanes, for words. */
+/** Space above the lanes for labels. */
 const HEADER_HEIGHT = 1.5;
 const AXIS_HEIGHT = 1.75;
-/** At both ends of a lane, so that no dot is cut off. */
+/** Margin at both ends of a lane, so that dots are not clipped. */
 const MARGIN = 0.5;
-/** Of the letters in a diagram, a little more than their mean. */
+/** Estimated width of one character in a label, slightly above the average. */
 const CHAR_WIDTH = 0.42;
 const LABEL_GAP = 0.5;
 
 export interface Lanes {
   x(ms: number): number;
-  /** The middle of a node's lane. */
+  /** The vertical center of a node's lane. */
   y(node: number): number;
   readonly width: number;
-  /** Above are the words. */
+  /** The y coordinate of the top of the lanes, below the labels. */
   readonly top: number;
   readonly height: number;
   readonly rem: number;
@@ -41,7 +42,9 @@ export function layoutLanes(nodes: readonly number[], width: number, scale: (ms:
   };
 }
 
-/** Two drawings above each other: the lanes stand still, and what runs along them is drawn as it happened. */
+/**
+ * Returns two stacked SVG layers: the static lanes and background, and the events, which are revealed by an animation.
+ */
 export function drawLanes(
   lanes: Lanes,
   nodes: readonly number[],
@@ -51,12 +54,12 @@ export function drawLanes(
   const { width, height, rem, y } = lanes;
   const size = { width, height: height + AXIS_HEIGHT * rem };
   const lines = nodes.map((node) => createSvg('line', { class: 'lane', x1: 0, x2: width, y1: y(node), y2: y(node) }));
-  return [createSvg('svg', size, ...lines, ...background), createSvg('svg', { ...size, class: 'signals' }, ...events)];
+  return [createSvg('svg', size, ...lines, ...background), createSvg('svg', { ...size, class: 'events' }, ...events)];
 }
 
 /**
- * Returns a function that shows another diagram, given how to draw one of a certain width: it is drawn again whenever
- * the width of `place` changes.
+ * Returns a function that shows a new diagram in `container`. The diagram is given as a callback that draws it at a
+ * certain width, so that it can be redrawn when the container is resized.
  */
 export function createDiagramHost(container: Element): (drawAtWidth: (width: number) => SVGElement[]) => void {
   let redraw = () => {};
@@ -68,7 +71,7 @@ export function createDiagramHost(container: Element): (drawAtWidth: (width: num
   };
 }
 
-/** The diagram appears as the messages travelled, much slower. */
+/** Reveals the events from left to right, like a slow-motion replay. */
 function animateReveal(container: Element): void {
   if (prefersReducedMotion()) return;
   container.lastElementChild?.animate([{ clipPath: 'inset(0 100% 0 0)' }, { clipPath: 'inset(0 0 0 0)' }], {
@@ -79,7 +82,7 @@ function animateReveal(container: Element): void {
 
 export const estimateTextWidth = (text: string, { rem }: Pick<Lanes, 'rem'>): number => text.length * CHAR_WIDTH * rem;
 
-/** Words to the right of `x`, or to the left where there is no room. They are never cut off. */
+/** Draws a label to the right of `x`, or to the left if it would otherwise be clipped. */
 export function drawLabel(text: string, x: number, y: number, lanes: Lanes): SVGElement {
   const gap = LABEL_GAP * lanes.rem;
   const width = estimateTextWidth(text, lanes);
@@ -88,7 +91,7 @@ export function drawLabel(text: string, x: number, y: number, lanes: Lanes): SVG
   return createSvg('text', { x: end, y, 'text-anchor': 'end' }, text);
 }
 
-/** Times below the lanes, from left to right, as far as there is room between them, and each once. */
+/** Draws the time labels below the lanes, skipping any that would overlap or repeat the previous one. */
 export function drawAxis(times: readonly { readonly x: number; readonly text: string }[], lanes: Lanes): SVGElement[] {
   const y = lanes.height + 1.25 * lanes.rem;
   let freeFrom = Number.NEGATIVE_INFINITY;
@@ -104,13 +107,13 @@ export function drawAxis(times: readonly { readonly x: number; readonly text: st
   });
 }
 
-/** The disk of a node writes. */
+/** Draws a disk write as a thick segment on the node's lane. */
 export function drawDiskWrite(node: number, fromMs: number, toMs: number, { x, y }: Lanes): SVGElement {
   return createSvg('line', { class: 'disk', x1: x(fromMs), x2: x(toMs), y1: y(node), y2: y(node) });
 }
 
 export function drawMessage(
-  kind: 'there' | 'back',
+  kind: 'request' | 'response',
   from: { readonly node: number; readonly ms: number },
   to: { readonly node: number; readonly ms: number },
   { x, y }: Lanes,
@@ -120,12 +123,12 @@ export function drawMessage(
 
 export interface LaneLabel {
   readonly id: number;
-  /** For its colour. */
+  /** Determines the label's color. */
   readonly state: 'leader' | 'silent' | '';
   readonly text: string;
 }
 
-/** The names of the nodes beside their lanes. */
+/** Shows the node names beside their lanes. */
 export function showLaneLabels(list: Element, names: readonly LaneLabel[]): void {
   list.replaceChildren(
     ...names.map(({ id, state, text }) =>

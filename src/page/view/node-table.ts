@@ -3,8 +3,8 @@ import { type Cell, COLUMNS, cellsOf, roleText } from '../model/node-cells.ts';
 import { createElement, setText } from './elements.ts';
 
 /**
- * The table of the nodes. On a narrow screen its rows become blocks (page.css). The roles are written out because an
- * element that is no table for the layout would otherwise be none for a screen reader.
+ * Creates the node table. On narrow screens its rows are displayed as blocks (page.css), which strips their table
+ * semantics, so the ARIA roles are set explicitly for screen readers.
  */
 export function createNodeTable(container: HTMLElement): (view: ClusterView) => void {
   const body = createElement('tbody', { role: 'rowgroup' });

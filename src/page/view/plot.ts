@@ -3,9 +3,11 @@ import { durationText } from '../model/text.ts';
 import type { Chart, Series } from './charts.ts';
 import { remPixels, themeColor } from './elements.ts';
 
-/** One plot, drawn by uPlot. Time is in seconds before now, so that the axis stands still and the lines move. */
+/**
+ * Draws one chart with uPlot. The x axis is in seconds relative to now, so the axis stays fixed while the lines scroll.
+ */
 
-/** In rem. */
+/** These sizes are in rem. */
 const AXIS_HEIGHT = 1.75;
 const VALUE_AXIS_WIDTH = 3.5;
 const FONT_SIZE = 0.8125;
@@ -13,13 +15,13 @@ const TIME_STEPS_SECONDS = [15, 60, 120];
 
 export interface PlotOptions {
   readonly chart: Chart;
-  /** Only the lowest one names the minutes. */
+  /** Whether to label the time axis. Only the bottom chart does. */
   readonly hasTimeLabels: boolean;
-  /** Where a vertical line says that the leader changed, in seconds before now. */
+  /** The times of leader changes, in seconds relative to now. Each is drawn as a vertical line. */
   readonly leaderChanges: () => readonly number[];
-  /** The first moment that is shown. */
+  /** The start of the visible range, in seconds relative to now. */
   readonly fromSeconds: () => number;
-  /** The index of the point at the pointer; null if it is elsewhere. */
+  /** Called with the index of the point under the cursor, or null when the cursor leaves the chart. */
   onHover(index: number | null): void;
 }
 
@@ -69,7 +71,7 @@ function seriesOf(series: Series): uPlot.Series {
 
 const faintFill = (series: Series) => () => `color-mix(in srgb, ${themeColor(series.color)} 14%, transparent)`;
 
-/** Whole powers of ten. */
+/** Returns an axis range whose ends are powers of ten. */
 function logarithmicRange(min: number | null, max: number | null, atLeast: number): [number, number] {
   const lowerBound = 10 ** Math.floor(Math.log10(Math.max(0.01, min ?? 0.1)));
   return [Math.min(0.1, lowerBound), 10 ** Math.ceil(Math.log10(Math.max(atLeast, max ?? atLeast)))];
@@ -89,13 +91,13 @@ function timeAxis(hasTimeLabels: boolean): uPlot.Axis {
   };
 }
 
-/** Empty for a line at the left edge, which would cut the text off. */
+/** Formats a tick on the time axis. Returns an empty string near the left edge, where the label would be clipped. */
 function timeText(seconds: number, fromSeconds: number): string {
   if (seconds === 0) return 'now';
   return seconds - fromSeconds < -fromSeconds / 20 ? '' : durationText(-seconds);
 }
 
-/** At most six. */
+/** Returns at most six evenly spaced tick positions, ending at now. */
 function timeTicksSince(fromSeconds: number): number[] {
   const step = TIME_STEPS_SECONDS.find((seconds) => -fromSeconds <= 5 * seconds) ?? -fromSeconds;
   const count = Math.floor(-fromSeconds / step);
@@ -113,7 +115,7 @@ function valueAxis({ format, isLogarithmic }: Chart): uPlot.Axis {
   };
 }
 
-/** Otherwise uPlot leaves out the names of some. */
+/** A uPlot tick filter that keeps every label. By default, uPlot omits some on a logarithmic axis. */
 const keepAll = (_plot: uPlot, splits: number[]) => splits;
 
 function powersOfTen(min: number, max: number): number[] {

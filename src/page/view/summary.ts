@@ -3,49 +3,51 @@ import { headlineOf } from '../model/headline.ts';
 import { toSentence } from '../model/text.ts';
 import { createElement, prefersReducedMotion, requireElement, setText } from './elements.ts';
 
-/** The top of the page: the state of the cluster in words, and what is wrong. */
+/** Renders the top of the live page: the cluster's health summary and its list of problems. */
 
 export function showSummary(view: ClusterView): void {
   const { title, detail, tone } = headlineOf(view);
   document.title = `${title.replace(/\.$/, '')} – ${view.cluster}`;
   document.body.dataset['tone'] = tone;
   setText(requireElement('cluster'), view.cluster);
-  setText(requireElement('connection-text'), `Live, as node ${view.seenBy} sees it`);
+  setText(requireElement('connection-text'), `Live from node ${view.seenBy}`);
   setText(requireElement('title'), title);
   setText(requireElement('detail'), detail);
   requireElement('others').hidden = true;
   const changes = [
     ...(view.memberChange === '' ? [] : [toSentence(view.memberChange)]),
-    // A node of 0.1.0 may have taken over from the one that served this page, and says nothing of upgrades.
+    // The node may have been rolled back to 0.1.0 since it served this page, and that version omits `upgrade`.
     ...(view.upgrade ? [toSentence(view.upgrade)] : []),
   ];
   showProblems([...view.healthProblems, ...view.warnings], changes);
 }
 
-/** @param changes what is under way, in sentences */
+/** @param changes sentences that describe membership changes and upgrades in progress */
 function showProblems(problems: readonly string[], changes: readonly string[]): void {
   const items = [
     ...changes.map((change) => createElement('li', { class: 'change' }, change)),
     ...problems.map((problem) => createElement('li', {}, toSentence(problem))),
   ];
   const list = requireElement('problems');
-  // A screen reader says what is added to the list.
+  // Update the list only if it changed, because screen readers announce every addition.
   if (items.map(({ textContent }) => textContent).join('') !== list.textContent) list.replaceChildren(...items);
 }
 
-/** The node that served the page is gone. `view` is the last one that it sent; null if there was none. */
+/**
+ * Shows that the node that served the page is unreachable. `view` is the last view received, or null if there was none.
+ */
 export function showDisconnected(view: ClusterView | null): void {
-  document.title = 'No answer – raftkv';
+  document.title = 'Disconnected – raftkv';
   stopPulse();
   document.body.dataset['tone'] = 'lost';
-  setText(requireElement('connection-text'), 'No connection');
+  setText(requireElement('connection-text'), 'Disconnected');
   const node = view === null ? 'The node' : `Node ${view.seenBy}`;
-  setText(requireElement('title'), `${node} does not answer.`);
+  setText(requireElement('title'), `${node} is not responding.`);
   const others = (view?.nodes ?? []).filter(
     ({ id, reachable, addresses }) => id !== view?.seenBy && reachable && addresses.admin !== '',
   );
-  const remedy = others.length > 0 ? ' The other nodes have such a page, too:' : '';
-  setText(requireElement('detail'), `This page waits for it, and shows what it said last.${remedy}`);
+  const remedy = others.length > 0 ? ' You can also open this page on another node:' : '';
+  setText(requireElement('detail'), `Showing the last data received while trying to reconnect.${remedy}`);
   const links = others.map(({ id, addresses: { admin } }) =>
     createElement('a', { href: `${location.protocol}//${admin}/` }, `Node ${id}`, createElement('small', {}, admin)),
   );
@@ -55,7 +57,7 @@ export function showDisconnected(view: ClusterView | null): void {
   showProblems([], []);
 }
 
-/** Shows that a view has come: the dot lights up, and fades until the next. */
+/** Signals that a view has arrived: the indicator lights up, then fades until the next one. */
 export function pulseIndicator(): void {
   if (prefersReducedMotion()) return;
   stopPulse();

@@ -9,11 +9,14 @@ import { CHARTS, type Chart } from './charts.ts';
 import { createElement, requireElement, setText } from './elements.ts';
 import { createPlot } from './plot.ts';
 
-/** The last ten minutes: who led, who was away, and the plots below each other with one axis of time. */
+/** The timeline of the last ten minutes: leadership and outage bands above a stack of charts, all on one time axis. */
 
-/** The page begins with a shorter time, so that the first points are not lost at the edge. */
+/**
+ * Minimum visible range. The range starts this short and grows, so that the first points are not squeezed against the
+ * edge.
+ */
 const SHOWN_MS_MIN = 60_000;
-const NOTE = 'The requests of all nodes. Point at a moment to read its values.';
+const NOTE = 'Requests across all nodes. Hover over a chart to see the values at that time.';
 
 export function createTimeline() {
   const container = requireElement('strips');
@@ -26,7 +29,7 @@ export function createTimeline() {
   const fromMs = () => Math.max(nowMs - HISTORY_MS, Math.min(history.points[0]?.atMs ?? nowMs, nowMs - SHOWN_MS_MIN));
   const secondsAgo = (atMs: number) => (atMs - nowMs) / 1000;
   const showLeaders = createBand(container, 'Leader');
-  const showOutages = createBand(container, 'Out of reach', true);
+  const showOutages = createBand(container, 'Unreachable', true);
   const charts = CHARTS.map((chart, i) => {
     const { element, plotContainer, show } = createChartRow(chart);
     container.append(element);
@@ -60,12 +63,12 @@ export function createTimeline() {
   };
   connectSlider(charts[0]?.plot, () => history.points[hovered ?? history.points.length - 1]);
   matchMedia('(prefers-color-scheme: dark)').addEventListener('change', show);
-  // What is drawn before the font is ready has another one.
+  // Redraw once the font has loaded, because text already drawn on a canvas keeps the fallback font.
   void document.fonts.ready.then(show);
 
   return {
     show,
-    /** To be called with each view, also while the page is hidden. */
+    /** Records a view. Call for every view, even while the page is hidden. */
     record(view: ClusterView) {
       nowMs = view.atMs;
       history = recordView(history, view);
@@ -80,7 +83,7 @@ export function createTimeline() {
 function createChartRow({ title, series, format }: Chart) {
   const values = series.map(() => createElement('dd'));
   const names = series.map(({ name, color, isThin }) =>
-    createElement('dt', { 'data-colour': color, class: isThin ? 'thin' : '' }, name),
+    createElement('dt', { 'data-color': color, class: isThin ? 'thin' : '' }, name),
   );
   const list = createElement('dl', {}, ...names.flatMap((name, i) => [name, values[i] ?? '']));
   const plotContainer = createElement('div', { class: 'plot', 'aria-hidden': 'true' });
@@ -101,7 +104,7 @@ function createChartRow({ title, series, format }: Chart) {
   };
 }
 
-/** For those who use the keyboard or a screen reader, a slider moves the pointer of the plots and says their values. */
+/** Connects the slider that lets keyboard and screen reader users move the chart cursor and hear the values. */
 function connectSlider(plot: uPlot | undefined, hovered: () => HistoryPoint | undefined): void {
   const slider = requireElement('slider');
   if (plot === undefined || !(slider instanceof HTMLInputElement)) return;

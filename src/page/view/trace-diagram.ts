@@ -16,7 +16,10 @@ import {
   showLaneLabels,
 } from './lanes.ts';
 
-/** Draws a `Journey`. A new one is shown every few seconds, so that there is time to read it, and longer on request. */
+/**
+ * Draws a `MessageTrace` as a space-time diagram. Each trace stays on screen for a few seconds so that it can be read,
+ * or until the user resumes after pausing.
+ */
 
 const SHOWN_MS = 5_000;
 const TICKS = 4;
@@ -30,7 +33,7 @@ export function createTraceDiagram(): (view: ClusterView) => void {
   pauseButton.addEventListener('click', () => {
     isPaused = !isPaused;
     pauseButton.setAttribute('aria-pressed', String(isPaused));
-    setText(pauseButton, isPaused ? 'Go on' : 'Hold');
+    setText(pauseButton, isPaused ? 'Resume' : 'Pause');
   });
 
   return (view) => {
@@ -42,7 +45,7 @@ export function createTraceDiagram(): (view: ClusterView) => void {
     shownAtMs = performance.now();
     setText(
       requireElement('journey-title'),
-      trace.kind === 'write' ? 'The way of one write' : 'The way of a heartbeat',
+      trace.kind === 'write' ? 'The path of a write' : 'The path of a heartbeat',
     );
     setText(requireElement('journey-time'), `At ${timeText(trace.atMs)}.`);
     setText(requireElement('story'), trace.description);
@@ -52,12 +55,15 @@ export function createTraceDiagram(): (view: ClusterView) => void {
   };
 }
 
-/** As the nodes were at that moment: the picture stays while a leader is missing. */
+/**
+ * Labels the lanes with each node's state at the time of the trace, because the diagram stays on screen while there is
+ * no leader.
+ */
 function laneNames({ leader, trips }: MessageTrace, { nodes }: ClusterView): LaneLabel[] {
   return nodes.map(({ id, reachable }) => {
     if (id === leader) return { id, state: 'leader', text: 'leader' };
     const isUnreachable = !reachable && !trips.some(({ node }) => node === id);
-    return { id, state: isUnreachable ? 'silent' : '', text: isUnreachable ? 'silent' : '' };
+    return { id, state: isUnreachable ? 'silent' : '', text: isUnreachable ? 'unreachable' : '' };
   });
 }
 
@@ -103,13 +109,16 @@ function drawTrip(
   lanes: Lanes,
 ): SVGElement[] {
   return [
-    drawMessage('there', { node: leader, ms: 0 }, { node, ms: arrivedMs }, lanes),
+    drawMessage('request', { node: leader, ms: 0 }, { node, ms: arrivedMs }, lanes),
     drawDiskWrite(node, arrivedMs, respondedMs, lanes),
-    drawMessage('back', { node, ms: respondedMs }, { node: leader, ms: responseMs }, lanes),
+    drawMessage('response', { node, ms: respondedMs }, { node: leader, ms: responseMs }, lanes),
   ];
 }
 
-/** Says what a thick line is. Once is enough, if there is room for it before the commit. */
+/**
+ * Labels the leader's disk write, to explain the thick lines. Omitted if the label does not fit before the commit
+ * marker.
+ */
 function drawDiskLabel({ leader, leaderDiskMs, committedMs }: MessageTrace, lanes: Lanes): SVGElement[] {
   const text = 'on disk';
   const end = lanes.x(leaderDiskMs ?? 0);
@@ -118,7 +127,10 @@ function drawDiskLabel({ leader, leaderDiskMs, committedMs }: MessageTrace, lane
   return fits ? [createSvg('text', { x: end, y, 'text-anchor': 'end' }, text)] : [];
 }
 
-/** The word stands above the lane: the disk of the leader may still write at this moment. */
+/**
+ * Marks when the entry was applied. The label goes above the lane, because the leader's disk write may still be in
+ * progress.
+ */
 function drawApplied(node: number, ms: number, lanes: Lanes): SVGElement {
   const { x, y, rem } = lanes;
   const circle = createSvg('circle', { cx: x(ms), cy: y(node), r: 0.3 * rem });

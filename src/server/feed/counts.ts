@@ -1,7 +1,8 @@
-/** Counters, as samples have them: they count since the start of the node. */
+/** Arithmetic on the cumulative counters in node samples, which count from the start of the node. */
 
 /**
- * What was counted between two samples. A count that fell was set to 0 in between, by a restart or by `stats reset`.
+ * Returns how much each counter increased between two samples. A counter that decreased was reset to 0 in between, by a
+ * restart or by `stats reset`, so its current value is the increase.
  */
 export function counterDeltas(counts: readonly number[], earlier: readonly number[]): number[] {
   return counts.map((count, i) => increase(count, earlier[i] ?? 0));

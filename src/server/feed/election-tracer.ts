@@ -3,60 +3,66 @@ import { hardStateIsPending } from '../../raft/state/core.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Effects, type Input, type Message, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 
+/** Records the steps of recent elections as this node observed them, for the election diagram on the live page. */
+
 export interface TracedElection {
-  /** When this node lost its leader, or heard of the election, since the Unix epoch. */
+  /** When this node lost its leader or first learned of the election, in milliseconds since the Unix epoch. */
   readonly atMs: number;
-  /** The term in which it ended; that of this node while it goes on. */
+  /** The term in which the election ended, or this node's current term while it is in progress. */
   readonly term: number;
-  /** Null while it goes on. */
+  /** The winner; null while the election is in progress. */
   readonly leader: NodeId | null;
-  /** How many nodes had a vote. */
+  /** The number of voters. */
   readonly voters: number;
-  /** In the order in which they happened. */
+  /** In chronological order. */
   readonly steps: ElectionStep[];
 }
 
 interface ElectionStep {
   readonly what: ElectionEvent;
-  /** The other node; this one where no other is part of it. */
+  /** The peer involved in this step, or this node if no peer is involved. */
   readonly node: NodeId;
-  /** The term that a node wants to lead; before a node wants to, the last one. */
+  /** The term that the candidate is campaigning for. For steps before any campaign, the previous term. */
   readonly term: number;
-  /** Counts from `atMs`. */
+  /** Time elapsed since the election's `atMs`. */
   readonly afterMs: number;
 }
 
 export const ELECTION_EVENTS = [
   /**
-   * How it began: the link to the leader `node` broke; this node heard
-   * it for the last time; a majority no longer answered this leader;
+   * How the election started. `linkLost`: the connection to the leader `node` was lost. `lastHeard`: the last message
+   * from the leader arrived. `resigned`: this node stepped down as leader because it lost its quorum.
    */
   'linkLost',
   'lastHeard',
   'resigned',
-  /** the leader `node` asked this node to take over. */
+  /** The leader `node` transferred leadership to this node (TimeoutNow). */
   'invited',
-  /** This node asked the others whether they would vote for it. `node` would; `node` would not. */
+  /** `asked`: this node sent pre-vote requests. `agreed`, `declined`: the response from `node`. */
   'asked',
   'agreed',
   'declined',
-  /** `node` asked this one, which would vote for it, or would not. */
+  /** This node granted or rejected a pre-vote request from `node`. */
   'wouldVote',
   'wouldNotVote',
   /**
-   * This node opened the term and voted for itself. That was on its disk,
-   * and it asked for votes. `node` gave its vote; `node` gave none.
+   * `stood`: this node became a candidate and voted for itself. `requested`: that vote was persisted and the vote
+   * requests were sent. `granted`, `refused`: the response from `node`.
    */
   'stood',
   'requested',
   'granted',
   'refused',
-  /** `node` asked for the vote of this node and got it. That was on the disk, and the answer left. Or it got none. */
+  /**
+   * `chosen`: this node granted its vote to `node`. `voted`: the vote was persisted and the response was sent.
+   * `rejected`: this node rejected the vote request from `node`.
+   */
   'chosen',
   'voted',
   'rejected',
   /**
-   * This node led, and appended its first entry. That was on its own disk; on that of `node`; on those of a majority.
+   * `led`: this node became leader and appended its first entry. The entry then reached its own disk (`persisted`), the
+   * disk of `node` (`acknowledged`), and a majority (`committed`).
    */
   'led',
   'persisted',
@@ -66,14 +72,14 @@ export const ELECTION_EVENTS = [
 
 type ElectionEvent = (typeof ELECTION_EVENTS)[number];
 
-/** Enough to see how an unrest began. */
+/** Enough to show how a period of instability started. */
 export const ELECTIONS_TRACED_MAX = 5;
 /**
- * An election among nine nodes has fewer. Where no majority is there,
- * campaigns follow each other without an end: then the newest are kept.
+ * More than an election among nine nodes needs. Without a quorum, campaigns repeat indefinitely, and only the first
+ * step and the latest ones are kept.
  */
 export const ELECTION_STEPS_MAX = 48;
-/** Without these, a node only learned who leads. */
+/** Events that show this node took part in an election, as opposed to only learning who the leader is. */
 const PARTICIPATION_EVENTS: readonly ElectionEvent[] = [
   'asked',
   'wouldVote',
@@ -88,14 +94,14 @@ interface Trace {
   readonly atMs: number;
   readonly termBefore: number;
   readonly steps: ElectionStep[];
-  /** The index of this node's first entry as the leader; 0 while it does not lead. */
+  /** The index of this node's first entry as leader; 0 if it is not the leader. */
   firstIndex: number;
 }
 
 /**
- * Keeps what this node has seen of the last elections in which it took part, for those who want to understand one. It
- * looks at the steps of the core while there is no leader, and until the first entry of this node as the leader is
- * committed. At all other steps it notes three numbers and costs two comparisons.
+ * Records the last few elections in which this node took part. It observes the Raft core's steps from the loss of a
+ * leader until a new one is known or, if this node wins, until its first entry is committed. At all other times it does
+ * almost no work per step.
  */
 export class ElectionTracer {
   readonly #clock: Pick<Clock, 'monotonicMs' | 'wallMs'>;
@@ -103,7 +109,7 @@ export class ElectionTracer {
   readonly #tickMs: number;
   #current: Trace | null = null;
   readonly #completed: TracedElection[] = [];
-  /** As they were before the step. */
+  /** The core's leader, term and election timer start before the current step. */
   #leaderBefore = NO_NODE;
   #termBefore = 0;
   #timerStartedAtBefore = 0;
@@ -114,7 +120,7 @@ export class ElectionTracer {
     this.#tickMs = tickMs;
   }
 
-  /** Oldest first. The last one may be under way. */
+  /** The recorded elections, oldest first. The last one may still be in progress. */
   get elections(): TracedElection[] {
     const current = this.#current;
     if (current === null || !hasParticipated(current)) return [...this.#completed];
@@ -148,9 +154,9 @@ export class ElectionTracer {
     return this.#current;
   }
 
-  /** How this node lost its leader. */
+  /** Determines why this node lost its leader; null if there is no cause to show. */
   #leaderLossCause(input: Input): ElectionEvent | null {
-    // In another term, a successor has taken over, perhaps by invitation.
+    // If the term changed, this leader did not resign: a successor took over, possibly through a leadership transfer.
     if (this.#leaderBefore === this.#core.id) return this.#core.term === this.#termBefore ? 'resigned' : null;
     if (input.kind === 'linkLost') return 'linkLost';
     if (input.kind === 'tick') return 'lastHeard';
@@ -179,7 +185,8 @@ export class ElectionTracer {
 
   #addReceived(trace: Trace, message: Message): void {
     const { kind, from } = message;
-    // An answer may have changed the term of this node, and a refusal names another one.
+    // Use the term of the request: the response may have changed this node's term, and a rejection carries the sender's
+    // term.
     if (kind === 'preVoteReply')
       this.#add(trace, isGranted(message) ? 'agreed' : 'declined', from, termOfLastStep(trace, 'asked'));
     else if (kind === 'voteReply')
@@ -190,13 +197,15 @@ export class ElectionTracer {
 
   #addSent(trace: Trace, message: Message, input: Input): void {
     const { kind, to, term } = message;
-    // A refusal names the term of this node, and not the one that was asked for.
+    // A rejection carries this node's term, not the requested one, so take the term from the request.
     const requestedTerm = input.kind === 'receive' ? input.message.term : term;
     if (kind === 'preVoteReply') this.#add(trace, isGranted(message) ? 'wouldVote' : 'wouldNotVote', to, requestedTerm);
     else if (kind === 'voteReply') this.#add(trace, isGranted(message) ? 'chosen' : 'rejected', to, requestedTerm);
   }
 
-  /** The requests or the answer that waited for the disk leave now. */
+  /**
+   * Records that the vote is durable, which releases the vote requests or the vote response that were waiting for it.
+   */
   #addVotePersisted(trace: Trace): void {
     const { id, vote, term } = this.#core;
     if (vote === id && hasStep(trace, 'stood', term)) this.#addOnce(trace, 'requested', id);
@@ -208,13 +217,15 @@ export class ElectionTracer {
   }
 
   #add({ steps, startMs }: Trace, what: ElectionEvent, node: NodeId, term = this.#core.term): void {
-    // The first says how it began.
+    // Drop the second step, not the first, which records how the election started.
     if (steps.length >= ELECTION_STEPS_MAX) steps.splice(1, 1);
     const afterMs = Math.round((this.#clock.monotonicMs() - startMs) * 1000) / 1000;
     steps.push({ what, node, term, afterMs });
   }
 
-  /** If the same leader goes on, there was no election. */
+  /**
+   * Ends the current trace. It is discarded if the term is unchanged (there was no election) or this node took no part.
+   */
   #finishTrace(trace: Trace): void {
     this.#current = null;
     if (this.#core.term === trace.termBefore || !hasParticipated(trace)) return;

@@ -17,21 +17,25 @@ import {
 import { type ListedNode, listNodeIds, type PeerState, viewOf } from './view.ts';
 
 /**
- * The cluster as a whole, told by any node to those who watch it. A node that is not watched asks nothing and sends
- * nothing; it only remembers a few numbers of itself.
+ * The cluster feed: any node can publish views of the whole cluster to its watchers, such as the live page and `raftkv
+ * top`. A node without watchers requests no samples and only records a small summary of its own recent past.
  *
- *   first watcher, a second later, or at once when something has changed
- *     └─▶ ask all peers ─▶ all have answered, or 100 ms have passed ─▶ one view to all watchers
+ *   a watcher connects, a second passes, or the cluster changes
+ *     └─▶ request samples from all peers ─▶ all respond, or 100 ms pass ─▶ publish one view to all watchers
  */
 
-/** Rare enough to cost nothing, often enough to see the cluster move. */
+/** Interval between regular views: frequent enough to look live, at negligible cost. */
 const VIEW_INTERVAL_MS = 1000;
-/** Elections may change the leader many times in a moment. */
+/** Minimum interval between views, because elections can change the leader many times in quick succession. */
 const VIEW_INTERVAL_MS_MIN = 100;
-/** A peer that works answers within a few milliseconds. The answer of a slower one is in the next view. */
+/**
+ * How long to wait for samples from peers. A healthy peer responds within milliseconds; a late sample appears in the
+ * next view.
+ */
 const SAMPLE_WAIT_MS_MAX = 100;
 /**
- * People and dashboards. Each costs one write a second, and one of the requests that the admin port answers at a time.
+ * Enough for operators and dashboards. Each watcher costs one socket write per second and counts against the admin
+ * port's limit on concurrent requests.
  */
 const WATCHERS_MAX = 16;
 
@@ -56,27 +60,30 @@ export class ClusterFeed implements SampleHandler {
   #tracers: Tracers | null = null;
   readonly #watchers = new Set<Watcher>();
   #watchedSinceMs = 0;
-  /** The newest of each peer since the first of the present watchers came. */
+  /** The latest sample from each peer. Cleared when the first watcher connects. */
   readonly #peerSamples = new Map<NodeId, ReceivedSample>();
-  /** Peers that have not answered yet; null if none was asked since the last view. */
+  /** Peers whose samples are still outstanding; null if no round of sample requests is in flight. */
   #pendingPeers: Set<NodeId> | null = null;
   #requestedAtMs = Number.NEGATIVE_INFINITY;
-  /** Something has changed since the peers were asked. */
+  /** Whether the cluster has changed since samples were last requested. */
   #hasChanged = false;
   #cancelTimer: () => void = () => {};
   #elections: NodeSample['elections'] = [];
-  /** Nodes that have had a vote since this one started. */
+  /** Nodes that have been voters at any time since this node started. */
   readonly #knownVoters = new Set<NodeId>();
   readonly #past = new PastRecorder();
   #cancelPastTimer: () => void = () => {};
-  /** Nodes whose past was told since the newest watcher came. Once is enough: watchers see the rest happen. */
+  /**
+   * Nodes whose `past` has been sent since the latest watcher connected. Once is enough, because watchers see later
+   * activity live.
+   */
   readonly #nodesWithPastSent = new Set<NodeId>();
 
   constructor(options: FeedOptions) {
     this.#options = options;
   }
 
-  /** To be called once the replica has started. */
+  /** Connects the feed to the replica and starts recording this node's past. Call once the replica has started. */
   connect(monitor: PeerMonitor, tracers: Tracers): void {
     this.#monitor = monitor;
     this.#tracers = tracers;
@@ -85,7 +92,7 @@ export class ClusterFeed implements SampleHandler {
     this.#recordPastStep();
   }
 
-  /** Ends what goes on without a watcher. */
+  /** Stops recording this node's past, the only work that runs without watchers. */
   stop(): void {
     this.#cancelPastTimer();
   }
@@ -96,7 +103,7 @@ export class ClusterFeed implements SampleHandler {
     this.#cancelPastTimer = clock.after(PAST_STEP_MS, this.#recordPastStep);
   };
 
-  /** To which other members there is a link. */
+  /** Returns, for every other member, whether this node is connected to it. */
   #peerConnectivity(): Map<NodeId, boolean> {
     const monitor = this.#monitor;
     if (monitor === null) return new Map();
@@ -104,7 +111,9 @@ export class ClusterFeed implements SampleHandler {
     return new Map(others.map((id) => [id, monitor.isLinked(id)]));
   }
 
-  /** Calls `watcher` with each view until the returned function is called. Returns null if too many watch already. */
+  /**
+   * Calls `watcher` with each view until the returned function is called. Returns null if there are too many watchers.
+   */
   watch(watcher: Watcher): (() => void) | null {
     if (this.#watchers.size >= WATCHERS_MAX) return null;
     if (this.#watchers.size === 0) {
@@ -133,7 +142,7 @@ export class ClusterFeed implements SampleHandler {
   }
 
   changed(leader: NodeId, term: number): void {
-    // A node that loses its data loses its link first, and its vote a moment later.
+    // Record the voters now: a node that loses its data disconnects first and is demoted shortly afterward.
     for (const id of this.#monitor?.configuration.voters ?? []) this.#knownVoters.add(id);
     const last = this.#elections.at(-1);
     const knownLeader = leader === 0 ? null : leader;
@@ -141,7 +150,7 @@ export class ClusterFeed implements SampleHandler {
       const election = { atMs: this.#options.clock.wallMs(), term, leader: knownLeader };
       this.#elections = [...this.#elections, election].slice(-ELECTIONS_REPORTED_MAX);
     }
-    // Before there is a first leader, links are made, and made again.
+    // Ignore connectivity until the first leader is known, because peers connect and reconnect during startup.
     if (this.#elections.length > 0) this.#past.connectivityChanged(this.#peerConnectivity());
     if (this.#watchers.size > 0) this.#scheduleEarlyView();
   }
@@ -156,7 +165,7 @@ export class ClusterFeed implements SampleHandler {
     this.#schedule(this.#requestedAtMs + intervalMs - this.#options.clock.monotonicMs(), this.#requestSamples);
   }
 
-  /** There is one timer, for whatever comes next. */
+  /** Schedules the next action, replacing any that is already scheduled. */
   #schedule(delayMs: number, step: () => void): void {
     this.#cancelTimer();
     this.#cancelTimer = this.#options.clock.after(Math.max(0, delayMs), step);
@@ -218,7 +227,10 @@ export class ClusterFeed implements SampleHandler {
   }
 }
 
-/** Null if it is no sample, as from a node of another version: its view then says that it does not answer. */
+/**
+ * Returns null if the bytes are not a valid sample, for example from an incompatible version. The view then shows that
+ * node as unresponsive.
+ */
 function parseSample(bytes: Buffer): NodeSample | null {
   let value: unknown;
   try {

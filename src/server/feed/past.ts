@@ -3,36 +3,39 @@ import { counterDeltas, increase } from './counts.ts';
 import { type NodeSample, PAST_POINTS_MAX, PAST_STEP_MS } from './types.ts';
 
 /**
- * The last ten minutes of one node in a few numbers, so that a page which is opened after an incident can show it. One
- * point each ten seconds, in memory: a node that restarts begins anew, and the others know when it was away.
+ * Keeps a summary of this node's last ten minutes, so that a live page opened after an incident can still show it.
+ * There is one point per ten-second step, in memory only. A restarted node starts over, but its peers have recorded
+ * when it was unreachable.
  */
 
 type PastReport = NonNullable<NodeSample['past']>;
 type Point = NonNullable<PastReport['points'][number]>;
 
-/** What a sample has of it. */
+/** The fields of a sample from which points are computed. */
 type SampleCounters = Pick<NodeSample, 'operations' | 'requestDurations' | 'followers' | 'role' | 'peersMissing'>;
 
 export class PastRecorder {
   readonly #points: PastReport['points'] = [];
-  /** With which the running step began, and when. */
+  /** The sample taken at the start of the current step. */
   #stepStartSample: SampleCounters | null = null;
   #stepStartMs = 0;
   readonly #connectedPeers = new Set<NodeId>();
   readonly #disconnectedInStep = new Set<NodeId>();
 
-  /** To be called when a link may have changed. `isLinked` tells of each other member. */
+  /**
+   * Call when peer connectivity may have changed. `connectivity` says for every other member whether it is connected.
+   */
   connectivityChanged(connectivity: ReadonlyMap<NodeId, boolean>): void {
     for (const [id, isUp] of connectivity) {
       if (isUp) this.#connectedPeers.add(id);
-      // One that has never been up is only late.
+      // A peer that has never been connected is still starting up, so it does not count as disconnected.
       else if (this.#connectedPeers.delete(id)) this.#disconnectedInStep.add(id);
     }
   }
 
   /**
-   * Ends a step, and begins the next one. To be called after `PAST_STEP_MS`; if it is later, the process did not run
-   * meanwhile.
+   * Ends the current step and starts the next. Call every `PAST_STEP_MS`. A late call means that the process was
+   * paused, and the missed steps are recorded as null.
    */
   step(sample: SampleCounters | null, nowMs: number): void {
     if (this.#stepStartSample !== null) {
@@ -42,14 +45,14 @@ export class PastRecorder {
       this.#points.splice(0, this.#points.length - PAST_POINTS_MAX);
     }
     this.#disconnectedInStep.clear();
-    // A node that has just started has no links yet.
+    // Skip this on the first step, because a node that has just started has no peer connections yet.
     if (this.#stepStartSample !== null)
       for (const { id } of sample?.peersMissing ?? []) this.#disconnectedInStep.add(id);
     this.#stepStartSample = sample;
     this.#stepStartMs = nowMs;
   }
 
-  /** Up to `sample`, which is of now. */
+  /** Returns the recorded points, plus a partial point for the current step that ends at `sample`. */
   report(sample: SampleCounters, nowMs: number): PastReport {
     if (this.#stepStartSample === null) return { stepMs: PAST_STEP_MS, newestMs: 0, points: [] };
     const newestMs = Math.min(PAST_STEP_MS, Math.round(nowMs - this.#stepStartMs));
@@ -76,7 +79,10 @@ export class PastRecorder {
   }
 }
 
-/** One that is out of reach is away, and not slow. */
+/**
+ * A follower's lag in entries. An unreachable follower counts as 0, because it is reported as unreachable instead of
+ * slow.
+ */
 const reachableLag = ({ lagEntries, roundTripMs }: NodeSample['followers'][number]): number =>
   roundTripMs === null ? 0 : lagEntries;
 

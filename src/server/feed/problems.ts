@@ -1,11 +1,11 @@
 import { type MissingPeer, reasonOf } from '../../transport/link-problems.ts';
 
 /**
- * What is wrong in a cluster, from what its nodes say of themselves. `raftkv status` and the live view name the same
- * problems.
+ * Derives health problems from what the nodes report about themselves. Shared by `raftkv status` and the live view, so
+ * that both report the same problems.
  */
 
-/** Alerts have the same limits: deploy/prometheus/raftkv.rules.yml. */
+/** These thresholds match the alerts in deploy/prometheus/raftkv.rules.yml. */
 const LAG_ENTRIES_MAX = 10_000;
 const CERTIFICATE_DAYS_MIN = 14;
 const STORE_USAGE_RATIO_MAX = 0.9;
@@ -13,18 +13,21 @@ const DAY_MS = 24 * 3600 * 1000;
 
 interface NodeReport {
   readonly id: number;
-  /** Why it cannot serve; empty if it can. */
+  /** Why the node is not ready; empty if it is ready. */
   readonly reason: string;
-  /** What it says of the cluster. If the reason is among this, it is not named again. */
+  /** The problems and warnings that the node reports itself. If `reason` is among them, it is not repeated. */
   readonly reported: readonly string[];
   readonly isRecovering: boolean;
-  /** Null if it recovers its log. */
+  /** Null while the node is recovering its log. */
   readonly appliedIndex: number | null;
   /** Null without TLS. */
   readonly certificateExpiryMs: number | null;
 }
 
-/** `commitIndex` is the newest that any node knows. Up to `lagMax` entries behind it are no problem. */
+/**
+ * Returns the problems of one node. `commitIndex` is the highest known to any node; lagging behind it by up to `lagMax`
+ * entries is not a problem.
+ */
 export function problemsOfNode(
   report: NodeReport,
   commitIndex: number,
@@ -34,8 +37,8 @@ export function problemsOfNode(
   const { id, reason, reported, isRecovering, appliedIndex, certificateExpiryMs } = report;
   const problems: string[] = [];
   if (reason !== '' && !reported.includes(reason)) problems.push(`node ${id} is not ready: ${reason}`);
-  // Such a node of 0.1.0 says that it is ready.
-  if (isRecovering && reason === '') problems.push(`node ${id} has no vote until it has received all data`);
+  // Version 0.1.0 reports a recovering node as ready.
+  if (isRecovering && reason === '') problems.push(`node ${id} cannot vote until it has received all data`);
   const lag = appliedIndex === null ? 0 : commitIndex - appliedIndex;
   if (lag > lagMax) problems.push(`node ${id} is ${lag} log entries behind`);
   const days = certificateExpiryMs === null ? Number.POSITIVE_INFINITY : (certificateExpiryMs - nowMs) / DAY_MS;
@@ -48,18 +51,20 @@ export function problemsOfNode(
 export function problemsOfStore(storeBytes: number, storeBytesMax: number): string[] {
   const usageRatio = storeBytes / storeBytesMax;
   return usageRatio > STORE_USAGE_RATIO_MAX
-    ? [`the store is ${Math.floor(usageRatio * 100)} % full; a full store refuses writes`]
+    ? [`the store is ${Math.floor(usageRatio * 100)}% full; a full store rejects writes`]
     : [];
 }
 
 interface NodeConnectivity {
   readonly id: number;
   readonly peersConnected: readonly number[];
-  /** Nodes of 0.1.0 do not report this. */
+  /** Not reported by version 0.1.0. */
   readonly peersMissing?: readonly MissingPeer[] | undefined;
 }
 
-/** Between nodes that both answer; one that does not is named already. */
+/**
+ * Reports pairs of responding nodes that are not connected to each other. Unreachable nodes are reported separately.
+ */
 export function missingLinks(nodes: readonly NodeConnectivity[]): string[] {
   return nodes.flatMap((node) =>
     nodes
@@ -67,7 +72,7 @@ export function missingLinks(nodes: readonly NodeConnectivity[]): string[] {
       .filter((other) => !(node.peersConnected.includes(other.id) && other.peersConnected.includes(node.id)))
       .map((other) => {
         const reasons = [...connectionProblems(other.id, node), ...connectionProblems(node.id, other)];
-        return `nodes ${node.id} and ${other.id} are not connected with each other${reasonOf(reasons)}`;
+        return `nodes ${node.id} and ${other.id} are not connected to each other${reasonOf(reasons)}`;
       }),
   );
 }

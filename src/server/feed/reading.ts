@@ -6,47 +6,47 @@ import type { TcpTransport } from '../../transport/transport.ts';
 import type { ClientPort } from '../clients/client-port.ts';
 
 /**
- * What a node knows of itself, and has counted and measured, as of one moment. The metrics and the samples of the feed
- * show it. The parts of the node keep their numbers themselves, whether anyone asks or not.
+ * A point-in-time view of a node's status and statistics, from which the Prometheus metrics and the feed's samples are
+ * built. The node's components maintain their own statistics whether or not anyone reads them.
  */
 export interface Reading {
   readonly version: string;
-  /** As `raftkv --version` prints it. */
+  /** The output of `raftkv --version`. */
   readonly build: string;
   readonly uptimeSeconds: number;
   readonly ready: boolean;
-  /** Why it is not ready; empty if it is. */
+  /** Why the node is not ready; empty if it is ready. */
   readonly reason: string;
   readonly storeBytesMax: number;
-  /** Null while the node recovers its log, as all that comes from its parts. */
+  /** Null while the node is recovering its log, like the other fields that come from its components. */
   readonly status: ReplicaStatus | null;
   readonly replica: ReplicaMetrics | null;
-  /** Null if this node does not lead. */
+  /** Null if this node is not the leader. */
   readonly members: MembersView | null;
   readonly transport: ReturnType<TcpTransport['stats']> | null;
   readonly clients: MeasuredParts['clients'];
-  /** In milliseconds since the Unix epoch; null without TLS. */
+  /** When the node's certificate expires, in milliseconds since the Unix epoch; null without TLS. */
   readonly certificateExpiryMs: number | null;
-  /** The file system of the data directory; null if it has not answered, or with an error. */
+  /** Space on the data directory's file system; null if the query has not completed yet or has failed. */
   readonly disk: DiskSpace | null;
 }
 
 interface DiskSpace {
   readonly sizeBytes: number;
-  /** As much as the user of this process may write. */
+  /** The space available to the user running this process. */
   readonly freeBytes: number;
 }
 
-/** The parts of the node that count. Each is null until it has started. */
+/** The components of the node that keep statistics. Each is null until it has started. */
 export interface MeasuredParts {
   replica: { readonly replica: Pick<Replica, 'status' | 'members'>; readonly metrics: ReplicaMetrics } | null;
   transport: Pick<TcpTransport, 'stats'> | null;
   clients: Pick<ClientPort, 'counters' | 'connections' | 'connectionsMax' | 'subscribers'> | null;
-  /** The certificate that new connections use; null if all ports are plain. */
+  /** The certificate used for new connections; null if no port uses TLS. */
   identity: TlsIdentity | null;
 }
 
-/** What a reading has besides. */
+/** The inputs to a reading that do not come from the node's components. */
 export interface ReadingSources extends Pick<Reading, 'version' | 'build' | 'storeBytesMax'> {
   readonly clock: Clock;
   readonly readiness: () => Pick<Reading, 'ready' | 'reason'>;
@@ -58,7 +58,10 @@ export function createReader(parts: Readonly<MeasuredParts>, sources: ReadingSou
   const startedAtMs = clock.monotonicMs();
   let disk: DiskSpace | null = null;
   let isQueryPending = false;
-  /** A reading waits for no disk: it tells what was asked for before. A disk that hangs is asked only once. */
+  /**
+   * Queries disk space in the background, so a reading uses the previous result and never waits for the disk. Only one
+   * query is in flight at a time, in case the disk hangs.
+   */
   const refreshDiskSpace = async () => {
     if (isQueryPending) return;
     isQueryPending = true;

@@ -4,10 +4,12 @@ import { type Counters, newCounters } from '../requests/counters.ts';
 import type { Reading } from './reading.ts';
 import type { NodeSample } from './types.ts';
 
-/** What the feed itself sees. */
+/** Builds the `NodeSample` in which a node describes itself to the cluster feed. */
+
+/** The fields of a sample that come from the feed and its tracers instead of from a `Reading`. */
 type TracedFields = Pick<NodeSample, 'elections' | 'electionSteps' | 'lastWrite'>;
 
-/** Describes a node; null while it recovers its log. */
+/** Returns null while the node is recovering its log. */
 export function buildSample(reading: Reading, observed: TracedFields): NodeSample | null {
   const { version, build, uptimeSeconds, ready, reason, storeBytesMax, certificateExpiryMs, ...components } = reading;
   const { status, replica: metrics, members, clients, disk } = components;
@@ -75,7 +77,7 @@ function describeFollowers(
     }));
 }
 
-/** Shorter as text, and still finer than what a link is measured by. */
+/** Rounding shortens the JSON, and microseconds are still finer than the accuracy of the measurement. */
 function roundToMicroseconds(durationMs: number | undefined): number | null {
   return durationMs === undefined ? null : Math.round(durationMs * 1000) / 1000;
 }

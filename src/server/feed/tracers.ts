@@ -3,7 +3,10 @@ import type { NodeReplica } from '../../replica/assembly/node-replica.ts';
 import { ElectionTracer } from './election-tracer.ts';
 import { WriteTracer } from './write-tracer.ts';
 
-/** Record elections and single writes for those who watch. They only look at the steps of the core. */
+/**
+ * The tracers that record elections and individual writes for the cluster feed. They only observe the Raft core's
+ * steps.
+ */
 export interface Tracers {
   readonly elections: ElectionTracer;
   readonly writes: WriteTracer;

@@ -3,25 +3,25 @@ import { MEMBERS_MAX } from '../../raft/state/configuration.ts';
 import { ELECTION_EVENTS, ELECTION_STEPS_MAX, ELECTIONS_TRACED_MAX } from './election-tracer.ts';
 
 /**
- * What `GET /events` sends: the cluster as one node sees it. Each node describes itself in a `NodeSample`. The node
- * that is watched asks all others for theirs and puts them together in a `ClusterView`.
+ * The data that `GET /events` sends: the cluster as one node sees it. Each node describes itself in a `NodeSample`. The
+ * watched node requests samples from its peers and combines them into a `ClusterView`.
  *
- * Names end in their units. Times of day (`atMs`) are in milliseconds since the Unix epoch, by the clock of the node
- * that says so.
+ * Field names end in their unit. Timestamps (`atMs`) are in milliseconds since the Unix epoch, by the clock of the node
+ * that reports them.
  */
 
-/** Changes of the leader that a sample tells. */
+/** Limit on the number of leader changes reported in a sample. */
 export const ELECTIONS_REPORTED_MAX = 20;
-/** What a node remembers of its past: ten minutes, coarse enough to cost nothing. */
+/** Resolution of a node's recorded past. Sixty such steps cover ten minutes at negligible cost. */
 export const PAST_STEP_MS = 10_000;
 export const PAST_POINTS_MAX = 60;
-/** Far more than the buckets of `DurationHistogram`. */
+/** Far more than the number of buckets in a `DurationHistogram`. */
 const BUCKETS_MAX = 64;
-/** Longer than any health problem, which may name each member. */
+/** Longer than any health problem message, which may list every member. */
 const TEXT_LENGTH_MAX = 4096;
-/** More than a node has ever to say. */
+/** More warnings than a node ever reports. */
 const WARNINGS_MAX = 128;
-/** A leader tells how far a write has come once for itself and once for each follower, and four more steps. */
+/** A traced write has one step per member (reaching that member's disk) and at most four others. */
 const WRITE_STEPS_MAX = MEMBERS_MAX + 4;
 
 const number = z.number().check(z.minimum(0));
@@ -29,93 +29,94 @@ const node = z.int().check(z.minimum(1));
 const text = z.string().check(z.maxLength(TEXT_LENGTH_MAX));
 const counts = z.array(number).check(z.maxLength(BUCKETS_MAX));
 const nodes = z.array(node).check(z.maxLength(2 * MEMBERS_MAX));
-/** At most so many objects of this form. */
+/** A schema for an array of at most `lengthMax` objects with the given shape. */
 const boundedObjectArray = <Shape extends z.core.$ZodShape>(lengthMax: number, shape: Shape) =>
   z.array(z.object(shape)).check(z.maxLength(lengthMax));
 
-/** What a node remembers of one step of its past. */
+/** A summary of one time step in a node's recorded past. */
 const pastPoint = z.object({
-  /** Keys that clients of this node have read, and writes. */
+  /** The number of keys read, and of writes made, by this node's clients during the step. */
   reads: number,
   writes: number,
-  /** As in `requestDurations`, without the zeros at the end. */
+  /** Histogram counts as in `requestDurations`, with trailing zeros removed. */
   readDurations: counts,
   writeDurations: counts,
-  /** Of the slowest follower in reach; null if this node did not lead. */
+  /** The lag of the slowest reachable follower; null if this node was not the leader. */
   lagEntries: z.nullable(number),
-  /** Members to which it had no link at some time. */
+  /** Members that were disconnected from this node at some point during the step. */
   away: nodes,
 });
 
 /**
- * A sample comes from another node, maybe of another version: unknown fields are ignored, and a wrong one makes it
- * invalid.
+ * Validates a sample from a peer, which may run a different version. Unknown fields are ignored, and a malformed field
+ * makes the whole sample invalid.
  */
 export const nodeSampleSchema = z.object({
   version: text,
-  /** As `raftkv --version` prints it. Nodes of 0.1.0 lack this, and all other fields that may be absent. */
+  /** The output of `raftkv --version`. Version 0.1.0 omits this and all other optional fields. */
   build: z.optional(text),
   /**
-   * The level of the cluster as of the last applied entry (docs/versions.md), and as the leader sees it, the next one.
+   * The cluster level (feature version) as of the last applied entry; see docs/versions.md. `nextLevel` is the pending
+   * upgrade, reported only by the leader.
    */
   level: z.optional(number),
   nextLevel: z.optional(z.nullable(z.object({ level: number, dueInMs: number, obstacle: text }))),
   uptimeSeconds: number,
-  /** Whether the node can serve, as `/readyz` says. */
+  /** Whether the node can serve requests, as reported by `/readyz`. */
   ready: z.boolean(),
-  /** Why it is not ready; empty if it is. */
+  /** Why the node is not ready; empty if it is ready. */
   reason: text,
-  /** Why the cluster, as that node sees it, cannot serve or takes no writes; empty if it does. */
+  /** Why, in this node's view, the cluster cannot serve requests or accept writes; empty if it is healthy. */
   healthProblem: text,
-  /** What an operator should correct although the cluster serves. */
+  /** Problems that an operator should fix, but that do not stop the cluster from serving. */
   warnings: z.array(text).check(z.maxLength(WARNINGS_MAX)),
   /**
-   * As in `/status`; but a learner, and a node that is `recovering` or `uninitialized` and so has no vote, say this
-   * instead.
+   * The Raft role as in `/status`, except for non-voting nodes, which report `learner`, `recovering` or
+   * `uninitialized`.
    */
   role: z.enum(['leader', 'follower', 'preCandidate', 'candidate', 'learner', 'recovering', 'uninitialized']),
   term: number,
-  /** Null if it knows none. */
+  /** The id of the leader; null if no leader is known. */
   leader: z.nullable(node),
-  /** The oldest and the newest entry in the log. */
+  /** The indexes of the first and last entries in the log. */
   firstLogIndex: number,
   lastLogIndex: number,
-  /** The last entry that the node knows to be committed, and the last that it has applied. */
+  /** The indexes of the last entry known to be committed and of the last applied entry. */
   commitIndex: number,
   appliedIndex: number,
-  /** Disk space of the log, with what is reserved ahead of it. */
+  /** Disk space used by the log, including preallocated space. */
   logBytes: number,
-  /** The last entry in the newest snapshot; 0 if there is no snapshot. */
+  /** The index of the last entry in the latest snapshot; 0 if there is no snapshot. */
   snapshotIndex: number,
   snapshotBytes: number,
   /** Whether a snapshot is being written. */
   snapshotting: z.boolean(),
-  /** Members to which it has a link. */
+  /** Members that this node is connected to. */
   peersConnected: nodes,
-  /** Members to which it has none, and why. */
+  /** Members that this node is not connected to, with the reason. */
   peersMissing: z.optional(boundedObjectArray(2 * MEMBERS_MAX, { id: node, refused: z.boolean(), problem: text })),
-  /** When its certificate expires; null without TLS. */
+  /** When the node's certificate expires; null without TLS. */
   certificateExpiryMs: z.nullable(number),
-  /** The file system of the data directory; null if it has not answered yet. */
+  /** Space on the data directory's file system; null if not known yet. */
   diskFreeBytes: z.nullable(number),
   diskSizeBytes: z.nullable(number),
   items: number,
-  /** The size of all items, and the size beyond which writes are refused. */
+  /** The total size of all items, and the limit above which writes are rejected. */
   storeBytes: number,
   storeBytesMax: number,
-  /** Of clients. */
+  /** The number of open client connections, and the limit. */
   connections: number,
   connectionsMax: number,
-  /** Clients that follow items, and the memory that this takes (`FollowersSummary`). */
+  /** The number of clients subscribed to item changes, and the memory used for them. */
   following: z.optional(z.object({ clients: number, lagBytes: number, changesBytes: number, orderBytes: number })),
-  /** Requests of this node's clients that wait for the cluster. */
+  /** Requests from this node's clients that are waiting for the cluster. */
   pendingWrites: number,
   pendingReads: number,
   /** Resident memory of the process. */
   memoryBytes: number,
   /**
-   * Requests of this node's clients since its start, by kind; `get` counts keys. Readers take differences. `stats
-   * reset` sets them to 0.
+   * Cumulative counts of client requests to this node, by kind; `get` counts keys. Compute rates from the difference
+   * between samples. `stats reset` resets the counts to 0.
    */
   operations: z.object({
     get: number,
@@ -128,26 +129,23 @@ export const nodeSampleSchema = z.object({
     flush: number,
   }),
   /**
-   * How long requests of this node's clients took since its start: the histogram behind
-   * `raftkv_request_duration_seconds`. `reads[i]` counts those above `boundsMs[i - 1]` and up to `boundsMs[i]`. The
-   * last count, which has no bound, is of all longer ones.
+   * The cumulative latency histogram of client requests to this node, as in `raftkv_request_duration_seconds`.
+   * `reads[i]` counts durations above `boundsMs[i - 1]` and up to `boundsMs[i]`. The last bucket has no upper bound.
    */
   requestDurations: z.object({ boundsMs: counts, reads: counts, writes: counts }),
-  /** The other members, as the leader sees them; empty if this node does not lead. */
+  /** The other members, as the leader sees them; empty if this node is not the leader. */
   followers: boundedObjectArray(2 * MEMBERS_MAX, {
     id: node,
-    /** Entries of the leader that are not known to be on the follower's disk. */
+    /** The number of the leader's entries that are not yet known to be on the follower's disk. */
     lagEntries: number,
-    /** From the last heartbeat to its answer; null if it is unreachable or has not answered yet. */
+    /** The round-trip time of the last heartbeat; null if the follower is unreachable or has not responded yet. */
     roundTripMs: z.nullable(number),
   }),
-  /**
-   * The newest changes of the leader that this node saw, oldest first. A null `leader` means that it lost its leader.
-   */
+  /** The latest leader changes seen by this node, oldest first. A null `leader` means that the node lost its leader. */
   elections: boundedObjectArray(ELECTIONS_REPORTED_MAX, { atMs: number, term: number, leader: z.nullable(node) }),
   /**
-   * The last ten minutes of this node, oldest first: one point for each `stepMs`, and a newest one that is `newestMs`
-   * long. A point is null if the process stood still. A watcher gets this once of each node.
+   * This node's last ten minutes, oldest first: one point per `stepMs`, except that the last point covers `newestMs`. A
+   * point is null if the process was paused. Each watcher receives this once per node.
    */
   past: z.optional(
     z.object({
@@ -157,8 +155,8 @@ export const nodeSampleSchema = z.object({
     }),
   ),
   /**
-   * What the node did in the last elections in which it took part, oldest first. The steps and what their fields mean
-   * are those of `src/server/feed/election-tracer.ts`.
+   * The steps of the last elections in which this node took part, oldest first. `src/server/feed/election-tracer.ts`
+   * documents the steps and their fields.
    */
   electionSteps: z.optional(
     boundedObjectArray(ELECTIONS_TRACED_MAX, {
@@ -175,25 +173,28 @@ export const nodeSampleSchema = z.object({
     }),
   ),
   /**
-   * The way of one recent write through the cluster, as the leader sees it; null if this node does not lead or there
-   * was none since it is watched.
+   * A trace of one recent write, as seen by the leader; null if this node is not the leader or there has been no write
+   * since watching started.
    */
   lastWrite: z.nullable(
     z.object({
-      /** Its entry in the log, which holds all writes that one node received at the same moment. */
+      /** The index of the log entry, which holds a batch of writes that one node received together. */
       index: number,
-      /** When the leader appended it. */
+      /** When the leader appended the entry. */
       atMs: number,
-      /** The node whose clients sent the writes, and how many they are. */
+      /** The node whose clients sent the writes, and the number of writes in the batch. */
       proposer: node,
       writes: number,
-      /** To whom the leader sent it at once. The others were out of reach, or had too much under way. */
+      /**
+       * The followers to which the leader sent the entry immediately. The others were unreachable or had too much in
+       * flight.
+       */
       sentTo: z.optional(nodes),
-      /** In the order in which they happened. `afterMs` counts from `atMs`. */
+      /** In chronological order. `afterMs` is the time elapsed since `atMs`. */
       steps: boundedObjectArray(WRITE_STEPS_MAX, {
         /**
-         * `persisted`: on the leader's disk. `acknowledged`: on the disk of follower `node`. Otherwise `node` is the
-         * leader.
+         * `persisted`: the entry reached the leader's disk. `acknowledged`: it reached the disk of the follower `node`.
+         * For all other steps, `node` is the leader.
          */
         what: z.enum(['appended', 'persisted', 'acknowledged', 'committed', 'applied']),
         node,
@@ -203,43 +204,43 @@ export const nodeSampleSchema = z.object({
   ),
 });
 
-/** What one node says of itself. */
+/** A node's report of its own status and statistics. */
 export type NodeSample = z.infer<typeof nodeSampleSchema>;
 
 export interface NodeView {
   readonly id: number;
   /** `host:port` of each port; empty if unknown. */
   readonly addresses: { readonly client: string; readonly peer: string; readonly admin: string };
-  /** The link to it is up, and it has answered lately. */
+  /** Whether the node is connected to the watched node and has responded recently. */
   readonly reachable: boolean;
-  /** Since its last sample; since the node that answers began to watch, if there was none. */
+  /** Time since the node's last sample, or since watching started if it has sent none. */
   readonly silentMs: number;
-  /** The last one that it gave; null if there was none since the node that answers began to watch. */
+  /** The node's latest sample; null if it has sent none since watching started. */
   readonly sample: NodeSample | null;
 }
 
 /** The data of an event named `cluster`. */
 export interface ClusterView {
   readonly cluster: string;
-  /** Empty while the node that answers belongs to no cluster yet. */
+  /** Empty until the watched node belongs to a cluster. */
   readonly clusterId: string;
   readonly atMs: number;
-  /** The node that answers. Voters, learners, leader and term are as it knows them. */
+  /** The watched node, which built this view. The voters, learners, leader and term are as known to that node. */
   readonly seenBy: number;
   readonly voters: readonly number[];
   readonly learners: readonly number[];
-  /** Members that get a vote, maybe again, as soon as they have received all data. Nodes of 0.1.0 do not say this. */
+  /** Members that will become voters, possibly again, once they have caught up. Not reported by version 0.1.0. */
   readonly joining?: readonly number[] | undefined;
-  /** Null if it knows none. */
+  /** The id of the leader; null if no leader is known. */
   readonly leader: number | null;
   readonly term: number;
-  /** The change of members that is under way, in words; empty if there is none. */
+  /** A description of the membership change in progress; empty if there is none. */
   readonly memberChange: string;
-  /** The upgrade that is under way, in words; empty if there is none. */
+  /** A description of the upgrade in progress; empty if there is none. */
   readonly upgrade: string;
-  /** All that is not as it should be, from all nodes, each once. */
+  /** The health problems of all nodes, without duplicates. */
   readonly healthProblems: readonly string[];
   readonly warnings: readonly string[];
-  /** All members, and the nodes of the configuration file, by id. */
+  /** All members, plus the nodes listed in the configuration file, sorted by id. */
   readonly nodes: readonly NodeView[];
 }

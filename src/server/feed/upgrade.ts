@@ -1,30 +1,33 @@
 import { listed } from '../../base/node-names.ts';
 import type { NextLevel } from '../../replica/replica.ts';
 
-/** What `raftkv status` and the live view say of an upgrade that is under way. */
+/** Describes an upgrade in progress, for `raftkv status` and the live view. */
 
 interface UpgradeReport {
   readonly id: number;
   readonly version: string;
-  /** Nodes of 0.1.0 report none of these. */
+  /** Version 0.1.0 reports neither this field nor the following ones. */
   readonly build?: string | undefined;
   readonly level?: number | undefined;
-  /** Only the leader has one. */
+  /** The pending increase of the cluster level. Reported only by the leader. */
   readonly nextLevel?: NextLevel | null | undefined;
 }
 
 const MINUTE_MS = 60_000;
 
-/** In words; empty if all nodes run the same build, and the cluster uses all that this brings. */
+/**
+ * Describes the state of the upgrade. Returns an empty string if all nodes run the same build and the cluster level is
+ * up to date.
+ */
 export function upgradeOf(nodes: readonly UpgradeReport[]): string {
   for (const { level, nextLevel } of nodes) {
     if (!nextLevel) continue;
     const { level: next, dueInMs, obstacle } = nextLevel;
-    if (obstacle !== '') return `the level of the cluster stays ${level}: ${obstacle}`;
+    if (obstacle !== '') return `the cluster level stays at ${level}: ${obstacle}`;
     const minutes = Math.max(1, Math.ceil(dueInMs / MINUTE_MS));
     return (
-      `the level of the cluster rises from ${level} to ${next} in ${minutes} min, or with \`raftkv upgrade finish\`; ` +
-      'until then every node can go back to the older release'
+      `the cluster level will be raised from ${level} to ${next} in ${minutes} min, or with \`raftkv upgrade finish\`; ` +
+      'until then, any node can be rolled back to the previous release'
     );
   }
   const builds = new Map<string, number[]>();

@@ -6,28 +6,31 @@ import { missingLinks, problemsOfNode, problemsOfStore } from './problems.ts';
 import type { ClusterView, NodeSample, NodeView } from './types.ts';
 import { upgradeOf } from './upgrade.ts';
 
-/** Puts together what the nodes of a cluster say of themselves. */
+/** Combines the samples from all nodes into a `ClusterView`, including the cluster's health problems. */
 
-/** A node that is linked and has not answered for this long counts as unreachable: it has missed two requests. */
+/** A connected node that has not responded for this long has missed two sample requests and counts as unreachable. */
 const SILENT_MS_MAX = 2500;
 
-/** A node that joins a cluster makes its links again. It is not away while it does. */
+/**
+ * A node reconnects to its peers when it joins a cluster. A wiped node that is disconnected for less than this still
+ * counts as healing.
+ */
 const RECONNECT_GRACE_MS = 1000;
 
-/** All that the watched node knows. */
+/** Everything the watched node knows, from which a view is built. */
 export interface Knowledge {
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly atMs: number;
-  /** Null while this node recovers its log. */
+  /** This node's own sample; null while it is recovering its log. */
   readonly own: NodeSample | null;
-  /** Why this node is not ready; empty if it is. */
+  /** Why this node is not ready; empty if it is ready. */
   readonly ownReason: string;
-  /** As this node knows the members; null while it recovers its log. */
+  /** The cluster membership as known to this node; null while it is recovering its log. */
   readonly configuration: Configuration | null;
-  /** The nodes of the configuration file. */
+  /** The nodes listed in the configuration file. */
   readonly listedNodes: readonly ListedNode[];
-  /** Whether the node has had a vote since this one started. */
+  /** Whether the given node has been a voter at any time since this node started. */
   readonly hadVote: (id: NodeId) => boolean;
   readonly peerOf: (id: NodeId) => PeerState;
 }
@@ -38,11 +41,11 @@ export interface PeerState {
   readonly isLinked: boolean;
   readonly silentMs: number;
   readonly sample: NodeSample | null;
-  /** Why the last attempt to reach it failed; may be empty. */
+  /** Why the last attempt to connect to the peer failed; may be empty. */
   readonly problem: string;
 }
 
-/** All members and the nodes of the configuration file, ascending. */
+/** Returns the ids of all members and of the nodes in the configuration file, in ascending order. */
 export function listNodeIds({ nodeId, configuration, listedNodes }: Pick<Knowledge, NodeListFields>): NodeId[] {
   const memberIds = configuration === null ? [] : members(configuration);
   const ids = new Set([nodeId, ...memberIds, ...listedNodes.map(({ id }) => id)]);
@@ -56,7 +59,7 @@ export function viewOf(inputs: Knowledge): ClusterView {
   const memberIds = configuration === null ? [] : members(configuration);
   const nodes = listNodeIds(inputs).map((id) => describeNode(id, inputs));
   const healing = findHealingNodes(nodes, inputs);
-  // Before it has read its log, this node has no links, so it knows nothing of the others.
+  // Until this node has recovered its log, it has no peer connections and cannot assess the other nodes.
   const isHealthChecked = ({ id }: NodeView) => (own === null ? id === nodeId : !healing.includes(id));
   const isMember = ({ id }: NodeView) => memberIds.length === 0 || memberIds.includes(id);
   const healthChecked = nodes.filter((node) => isMember(node) && isHealthChecked(node));
@@ -78,7 +81,10 @@ export function viewOf(inputs: Knowledge): ClusterView {
   };
 }
 
-/** A node that takes the place of another is no further one. */
+/**
+ * Returns the nodes that are catching up to become voters. A replacement for another node is excluded, because it does
+ * not add a voter.
+ */
 function joiningNodeIds(configuration: Configuration | null): NodeId[] {
   const { voters = [], details = [] } = configuration ?? {};
   return details
@@ -87,8 +93,9 @@ function joiningNodeIds(configuration: Configuration | null): NodeId[] {
 }
 
 /**
- * Nodes that have lost their data and get it back, with their vote, from the others. None of what they say of
- * themselves meanwhile asks for anything. Without a majority that has its data, nobody can give it to them.
+ * Returns the nodes that lost their data and are automatically restoring it, and their voting eligibility, from their
+ * peers. The problems they report in the meantime need no operator action. Healing requires a leader and a majority
+ * with intact data.
  */
 function findHealingNodes(nodes: readonly NodeView[], { own, configuration, hadVote }: Knowledge): NodeId[] {
   if (configuration === null || !own?.leader) return [];
@@ -103,7 +110,7 @@ function findHealingNodes(nodes: readonly NodeView[], { own, configuration, hadV
     .map(({ id }) => id);
 }
 
-/** Those that gain or lose their vote. */
+/** Returns the nodes that are being added or removed as voters in a joint configuration. */
 function changingVoters({ voters, votersOutgoing }: Configuration): NodeId[] {
   if (votersOutgoing.length === 0) return [];
   return [...voters, ...votersOutgoing].filter((id) => !voters.includes(id) || !votersOutgoing.includes(id));
@@ -112,7 +119,7 @@ function changingVoters({ voters, votersOutgoing }: Configuration): NodeId[] {
 function describeMemberChange(configuration: Configuration, healing: readonly NodeId[]): string {
   const joining = configuration.details.filter(({ joins }) => joins).map(({ id }) => id);
   const isOnlyHealing = [...joining, ...changingVoters(configuration)].every((id) => healing.includes(id));
-  const texts = healing.map((id) => `node ${id} has lost its data and receives it again; no action is needed`);
+  const texts = healing.map((id) => `node ${id} lost its data and is restoring it from its peers; no action is needed`);
   return [...texts, ...(isOnlyHealing ? [] : [memberChangeOf(configuration)])].join('; ');
 }
 
@@ -134,13 +141,13 @@ function addressesOf(address: NodeAddress | null): NodeView['addresses'] {
   };
 }
 
-/** `nodes` are the members, or all nodes if the members are not known. */
+/** Returns the health problems of `nodes`, which are the members, or all nodes if the membership is unknown. */
 function collectHealthProblems(nodes: readonly NodeView[], inputs: Knowledge): string[] {
   const responding = nodes.flatMap(({ id, reachable, sample }) =>
     reachable && sample !== null ? [{ id, ...sample }] : [],
   );
   const commitIndex = Math.max(0, ...responding.map((sample) => sample.commitIndex));
-  // The others do not know the members yet, so they do not say to which they have links.
+  // Uninitialized and recovering nodes do not know the members yet, so they do not report their peer connections.
   const settled = responding.filter(({ role }) => role !== 'uninitialized' && role !== 'recovering');
   const { own } = inputs;
   return [

@@ -5,27 +5,28 @@ import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import type { Effects, Input, NodeId } from '../../raft/state/types.ts';
 
 /**
- * Follows single writes through the cluster, as their leader sees it, for those who watch. It looks at the steps of the
- * core, so the path of a write knows nothing of it.
+ * Traces individual writes on the leader, from append to apply, while the cluster feed has watchers. The tracer
+ * observes the Raft core's steps, so the write path needs no instrumentation.
  */
 
 export interface TracedWrite {
-  /** The entry in the log. It holds all writes that its proposer received in one turn. */
+  /** The index of the log entry, which holds all writes that its proposer received in one event loop iteration. */
   readonly index: number;
-  /** When the leader appended it, since the Unix epoch. */
+  /** When the leader appended the entry, in milliseconds since the Unix epoch. */
   readonly atMs: number;
   /** The node whose clients sent the writes. */
   readonly proposer: NodeId;
   readonly writes: number;
   /** Followers to which the leader sent the entry in the same step. */
   readonly sentTo: NodeId[];
-  /** In the order in which they happened. `afterMs` counts from `atMs`. */
+  /** In chronological order. `afterMs` is the time elapsed since `atMs`. */
   readonly steps: WriteStep[];
 }
 
 interface WriteStep {
   /**
-   * `persisted`: on the leader's disk. `acknowledged`: on the disk of follower `node`. Otherwise `node` is the leader.
+   * `persisted`: the entry reached the leader's disk. `acknowledged`: it reached the disk of the follower `node`. For
+   * all other steps, `node` is the leader.
    */
   readonly what: 'appended' | 'persisted' | 'acknowledged' | 'committed' | 'applied';
   readonly node: NodeId;
@@ -37,18 +38,18 @@ interface Trace extends TracedWrite {
   readonly startMs: number;
 }
 
-/** Without a question for so long, tracing ends. */
+/** Tracing stops if `poll` has not been called for this long. */
 const WATCHED_MS_MAX = 2000;
-/** Several may watch, each once a second: they all see the same write. */
+/** Minimum interval between traces, so that several watchers, each polling once per second, see the same write. */
 const TRACE_INTERVAL_MS_MIN = 500;
 
 export class WriteTracer {
   readonly #clock: Pick<Clock, 'monotonicMs' | 'wallMs'>;
   readonly #core: CoreView;
   #isWatched = false;
-  /** The newest write that is followed. It gets late acknowledgements until the next one is. */
+  /** The latest traced write. It keeps collecting late acknowledgments until the next trace starts. */
   #current: Trace | null = null;
-  /** The one before it. */
+  /** The trace before the current one, returned until the current write has been applied. */
   #previous: Trace | null = null;
   #polledAtMs = 0;
 
@@ -58,8 +59,8 @@ export class WriteTracer {
   }
 
   /**
-   * Returns the newest write that was followed until it was applied;
-   * null if this node does not lead. Has the next one followed.
+   * Returns the latest traced write that has been applied, or null if there is none or this node is not the leader.
+   * Also enables tracing of subsequent writes.
    */
   poll(): TracedWrite | null {
     if (this.#core.leading === null) return null;
@@ -103,7 +104,7 @@ export class WriteTracer {
     for (const { kind, index, bytes } of append) {
       if (kind !== 'data') continue;
       const { proposer, count } = readBatchHeader(bytes, ENTRY_HEADER_BYTES);
-      // Only advances the time, or begins a session.
+      // A batch without writes only advances cluster time or starts a session.
       if (count === 0) continue;
       this.#previous = current;
       const sentTo = sendNow.flatMap((message) =>

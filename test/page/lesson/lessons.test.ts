@@ -27,17 +27,17 @@ describe('the lessons', () => {
     player = await loadPlayer();
   });
 
-  it.each(lessons)('play $transcript in a browser as the tests do, byte for byte', ({ transcript }) => {
+  it.each(lessons)('produce the same output for $transcript in the browser build as in the tests', ({ transcript }) => {
     const text = transcriptText(transcript);
     expect(player.played(text)).toBe(text);
   });
 
-  it('say each command in words', () => {
+  it('have a description for every command', () => {
     const commands = player.lessons.flatMap(({ scenes }) => scenes.flatMap((scene) => scene.commands));
     expect(commands.filter((command) => player.describeCommand(command) === '')).toEqual([]);
   });
 
-  it.each(lessons)('lead through number $number and back again', ({ number }) => {
+  it.each(lessons)('can be stepped through forward and backward: lesson $number', ({ number }) => {
     const trail: Position[] = [];
     for (
       let position = player.fromUrlHash(`#${number}`);
@@ -57,11 +57,11 @@ describe('the lessons', () => {
     expect(player.stepBack(player.fromUrlHash(`#${number}`))).toEqual(first);
   });
 
-  it.each(['', '#', '#x', '#11'])('begin with the first one at the address "%s"', (address) => {
+  it.each(['', '#', '#x', '#11'])('start at lesson 1 for the URL hash "%s"', (address) => {
     expect(player.fromUrlHash(address)).toEqual(player.fromUrlHash('#1'));
   });
 
-  it.each(lessons)('show number $number without its line where it begins to differ', ({ number }) => {
+  it.each(lessons)('jump to the first difference when the line of lesson $number is deleted', ({ number }) => {
     const position = player.withLineDeleted(player.fromUrlHash(`#${number}`));
     const { steps } = player.replay(position);
     const differs = steps.map(({ lines }) => lines.some(({ is }) => is !== 'same'));
@@ -72,7 +72,7 @@ describe('the lessons', () => {
   });
 
   it.each(lessons)(
-    'explain the missing line of number $number once, and keep the other answers',
+    'explain the deleted line of lesson $number once, and keep the other answers',
     ({ number, then }) => {
       const answers = new Map<string, string>();
       for (
@@ -82,7 +82,7 @@ describe('the lessons', () => {
       ) {
         const { question, answer, isAnswerHidden } = player.buildNarration(position);
         expect(isAnswerHidden).toBe(position.isAtQuestion);
-        // It has the same place on the page before it is uncovered.
+        // The answer must be the same while hidden and once revealed, so that the layout does not shift.
         if (isAnswerHidden) answers.set(question, answer);
         else expect(answers.get(question)).toBe(answer);
       }
@@ -95,7 +95,7 @@ describe('the lessons', () => {
     },
   );
 
-  it('keep what the reader does in the address', () => {
+  it("store the user's commands in the URL hash", () => {
     const userCommands = ['propose 1 x;y', 'partition 1 | 2 3', 'deliver 1->2 100%'];
     for (const lesson of ['#0', '#3.5']) {
       const position = { ...player.fromUrlHash(lesson), userCommands, deletedLesson: 2 };
@@ -104,7 +104,7 @@ describe('the lessons', () => {
     expect(player.fromUrlHash('#1;%').userCommands).toEqual(['%']);
   });
 
-  it('let the reader take over in the middle of a scene, and undo it command by command', () => {
+  it('allow free play in the middle of a scene, and undo it one command at a time', () => {
     const atQuestion = player.fromUrlHash('#3.5');
     const freePlay = player.enterFreePlay({ ...atQuestion, commandsPlayed: atQuestion.commandsPlayed + 2 });
     expect(freePlay.userCommands).toEqual(player.lessons[2]?.scenes[5]?.commands.slice(0, 2));
@@ -129,7 +129,7 @@ describe('the lessons', () => {
     ['partition 1->7', 'there is no node 7'],
     ['restart 1', 'node 1 runs'],
     ['wipe 1', 'node 1 runs'],
-  ])('answer the command "%s" with what is wrong', (command, answer) => {
+  ])('reject the command "%s" with an explanation', (command, answer) => {
     const { steps } = player.play(['cluster 3', command, 'state'], 0);
     expect(steps.map(({ isRejected }) => isRejected)).toEqual([false, true, false]);
     expect(steps[1]?.lines.map(({ text }) => text)).toEqual([answer]);
@@ -141,14 +141,14 @@ describe('the lessons', () => {
     expect([1, 3].map((i) => steps[i]?.lines.map(({ text }) => text))).toEqual([['no entries'], ['2 is down']]);
   });
 
-  it('cut the network in one direction or between two sides', () => {
+  it('partition the network in one direction or between two groups', () => {
     const cut = ['partition 1->2', 'partition 1 2 | 3'].map((command) => {
       return [...player.play(['cluster 3', command], 0).transcript.cluster.partitions].sort();
     });
     expect(cut).toEqual([['1->2'], ['1->3', '2->3', '3->1', '3->2']]);
   });
 
-  it('keep a node with the leader that it heard first, if a missing line lets two lead in one term', () => {
+  it('keep a node following the first leader it heard from if a deleted line allows two leaders in a term', () => {
     const votes = ['vote', 'voteReply'].flatMap((kind) => {
       const [from, to] = kind === 'vote' ? ['*', '2'] : ['2', '*'];
       return [`deliver ${from}->${to} ${kind}`, 'disk 2'];
@@ -172,7 +172,7 @@ describe('the lessons', () => {
     });
   });
 
-  it('say what to do in a clone without packages', async () => {
+  it('explain what to do if the dependencies are not installed', async () => {
     await withTempDirectory((directory) => {
       for (const file of ['package.json', 'scripts/learn.js', 'scripts/page.js']) {
         cpSync(join(root, file), join(directory, file));

@@ -9,7 +9,7 @@ import type { Run } from '../../../src/page/lesson/play.ts';
 import type { Position } from '../../../src/page/lesson/position.ts';
 import { changed, root } from '../../sim/mutants/patched.ts';
 
-/** What the page of the lessons runs, but for what draws it. */
+/** The logic of the lessons page, without the rendering. */
 export interface Player {
   readonly lessons: readonly Lesson[];
   played(text: string): string;
@@ -31,8 +31,8 @@ const MODULES = [
 ];
 
 /**
- * Builds it as for a browser, and loads it where there is nothing of Node.js.
- * @param deleted the line of this lesson is deleted from the source
+ * Bundles the lesson logic for the browser and loads it in a context without Node.js globals.
+ * @param deleted a line to delete from the Raft source before bundling
  */
 export async function loadPlayer(deleted?: Lesson['delete']): Promise<Player> {
   const { plugins = [], ...options } = playerOptions();

@@ -17,7 +17,7 @@ const nodeWithPast = (newestMs: number, ...points: Past['points']): TestNode => 
   sample: sampleWith({ past: { stepMs: 10_000, newestMs, points } }),
 });
 
-/** The points of a page that gets these views. */
+/** Returns the chart points of a page that received these views. */
 function pointsOf(...views: readonly ClusterView[]) {
   let history = EMPTY_HISTORY;
   let pasts: ReturnType<typeof recordPasts> = new Map();
@@ -32,8 +32,8 @@ function pointsOf(...views: readonly ClusterView[]) {
 
 const viewAt = (atMs: number, ...nodes: readonly TestNode[]) => viewWith({ atMs }, nodes);
 
-describe('a page that has just been opened', () => {
-  it('shows what the nodes remember, all together', () => {
+describe('a newly opened page', () => {
+  it('combines the recorded pasts of all nodes', () => {
     const one = nodeWithPast(
       6_000,
       pointWith({ reads: 100, lagEntries: 3 }),
@@ -50,7 +50,7 @@ describe('a page that has just been opened', () => {
     expect(points[1]?.readMs.median).toBe(5.5);
   });
 
-  it('goes on with what it sees itself', () => {
+  it('continues with the views that it receives live', () => {
     const past = nodeWithPast(10_000, pointWith({ reads: 100 }), pointWith({ reads: 200 }));
     const nodes = [{ sample: sampleWith() }];
     const points = pointsOf(viewAt(NOW_MS, past), viewAt(NOW_MS + 1_000, ...nodes), viewAt(NOW_MS + 2_000, ...nodes));
@@ -62,7 +62,7 @@ describe('a page that has just been opened', () => {
     ]);
   });
 
-  it('waits for no node: what another one tells later is added', () => {
+  it('does not wait for all nodes, and adds a past that arrives later', () => {
     const [one, other] = [
       nodeWithPast(10_000, pointWith({ reads: 100 })),
       nodeWithPast(10_000, pointWith({ reads: 100 })),
@@ -74,9 +74,9 @@ describe('a page that has just been opened', () => {
     expect(points.map(({ readsPerSecond }) => readsPerSecond)).toEqual([20]);
   });
 
-  it('marks a node that no other one could reach', () => {
+  it('marks a node that no other node could reach', () => {
     const lost = (...away: number[]) => pointWith({ away });
-    // Node 3 was restarted, and remembers only what came after. Then the link between nodes 1 and 2 broke.
+    // Node 3 restarted and has no earlier data. Then nodes 1 and 2 lost their connection to each other.
     const nodes = [
       nodeWithPast(10_000, lost(3), lost(2), lost()),
       nodeWithPast(10_000, lost(3), lost(1), lost()),
@@ -85,9 +85,9 @@ describe('a page that has just been opened', () => {
     expect(pointsOf(viewAt(NOW_MS, ...nodes)).map(({ away }) => away)).toEqual([[3], [], []]);
   });
 
-  it('marks it also if it was away for a moment, and each node counts that to another part of the step', () => {
+  it("marks a brief outage even if the nodes' steps are not aligned", () => {
     const [lost, healthy] = [pointWith({ away: [3] }), pointWith({})];
-    // Three seconds ago: a step of node 1 had just begun, and one of node 2 was about to end.
+    // The outage was three seconds ago, when node 1's step had just started and node 2's was about to end.
     const nodes = [nodeWithPast(4_000, healthy, healthy, lost), nodeWithPast(2_000, healthy, lost, healthy)];
     expect(pointsOf(viewAt(NOW_MS, ...nodes)).at(-1)?.away).toEqual([3]);
   });
@@ -97,7 +97,7 @@ describe('a page that has just been opened', () => {
     expect(points.map(({ readsPerSecond }) => readsPerSecond)).toEqual([5]);
   });
 
-  it('has a gap where nobody remembers anything', () => {
+  it('has a gap where no node has data', () => {
     const points = pointsOf(
       viewAt(NOW_MS, nodeWithPast(10_000, pointWith({ reads: 10 }), null, pointWith({ reads: 20 }))),
     );
@@ -105,6 +105,6 @@ describe('a page that has just been opened', () => {
   });
 });
 
-it('nothing is added while the nodes tell nothing of the past', () => {
+it('nothing is backfilled if no node reports its past', () => {
   expect(pointsOf(viewAt(NOW_MS, { sample: sampleWith() }), viewAt(NOW_MS + 1_000, { sample: null }))).toHaveLength(2);
 });

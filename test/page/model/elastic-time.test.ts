@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { elasticScale } from '../../../src/page/model/elastic-time.ts';
 
-it('keeps the order of moments, and shows a short step beside a long wait', () => {
+it('preserves the order of events, and keeps a short step visible next to a long wait', () => {
   const moments = [0, 300, 300.3, 302, 304];
   const place = elasticScale(moments);
   const places = moments.map(place);
@@ -12,7 +12,7 @@ it('keeps the order of moments, and shows a short step beside a long wait', () =
   expect(place(150)).toBeCloseTo((steps[0] ?? 0) / 2);
 });
 
-it('has a place for all times, also with a single moment', () => {
+it('maps every time to a position, even with a single event', () => {
   expect([-1, 0, 5, 11].map(elasticScale([0, 10]))).toEqual([0, 0, expect.closeTo(0.5), 1]);
   expect([3, 4].map(elasticScale([3]))).toEqual([0, 1]);
 });

@@ -9,14 +9,14 @@ import { viewWith } from '../views.ts';
 
 type TracesByNode = ReadonlyMap<number, NonNullable<NodeSample['electionSteps']>[number]>;
 
-/** Of what these nodes tell. */
+/** Builds the election and its phases from the given traces. */
 function electionFromTraces(...elections: readonly TracesByNode[]) {
   const nodes = [1, 2, 3].map((id) => {
     const electionSteps = elections.flatMap((traces) => traces.get(id) ?? []);
     return { sample: sampleWith({ electionSteps }) };
   });
   const election = findLastElection(viewWith({}, nodes));
-  if (election === null) throw new Error('no election is seen');
+  if (election === null) throw new Error('no election was found');
   return { election, parts: electionPhases(election) };
 }
 
@@ -27,14 +27,14 @@ const expectCausalOrder = ({ preVotes, voteRequests }: Campaign) => {
   }
 };
 
-describe('the election after a leader has died', () => {
-  it('puts the clocks right by the messages, so that none arrives before it was sent', () => {
+describe('the election after a leader fails', () => {
+  it('aligns the clocks so that no message arrives before it was sent', () => {
     const { election } = electionFromTraces(failover(5_000));
     expect(election).toMatchObject({ atMs: 5_000, leader: 2, term: 15, otherCampaigns: [], omittedCampaigns: 0 });
     expectCausalOrder(election.winner);
     const [vote] = election.winner.voteRequests;
     expect(vote).toMatchObject({ node: 3, isGranted: true, sentMs: 13.71, responseMs: 16.02 });
-    // As long on the way there as back.
+    // The request and the response take equally long.
     expect((vote?.arrivedMs ?? 0) - 13.71).toBeCloseTo(16.02 - (vote?.respondedMs ?? 0));
     expect((vote?.respondedMs ?? 0) - (vote?.arrivedMs ?? 0)).toBeCloseTo(15.43 - 13.49);
     expect(election.causes.map(({ node, leader }) => [node, leader])).toEqual([
@@ -43,19 +43,21 @@ describe('the election after a leader has died', () => {
     ]);
   });
 
-  it('is told in parts that follow each other', () => {
+  it('is split into consecutive phases', () => {
     const { election, parts } = electionFromTraces(failover(0));
-    expect(parts.map(({ name }) => name)).toEqual(['Wait', 'Question', 'Votes', 'First entry']);
+    expect(parts.map(({ name }) => name)).toEqual(['Wait', 'Pre-vote', 'Votes', 'First entry']);
     expect(parts.map(({ fromMs }) => fromMs)).toEqual([0, ...parts.slice(0, -1).map(({ toMs }) => toMs)]);
     expect(parts.at(-1)?.toMs).toBe(election.committedMs);
     const [wait, question, votes, entry] = parts.map(({ text }) => text);
-    expect(wait).toMatch(/^The links of nodes 2 and 3 to the leader, node 1, broke\./);
-    expect(question).toMatch(/^Node 2 asked who would vote for it\. Node 3 would\./);
-    expect(votes).toMatch(/^Node 2 opened term 15 .* Node 3 gave it a vote\. .* 2 of 3 votes: node 2 leads\.$/);
-    expect(entry).toContain('on the disks of nodes 2 and 3, and so committed');
+    expect(wait).toMatch(/^Nodes 2 and 3 lost their connections to the leader, node 1\./);
+    expect(question).toMatch(/^Node 2 requested pre-votes\. Node 3 agreed\./);
+    expect(votes).toMatch(
+      /^Node 2 started term 15 .* Node 3 granted its vote\. .* With 2 of 3 votes, node 2 became the leader\.$/,
+    );
+    expect(entry).toContain('reached the disks of nodes 2 and 3 and was committed');
   });
 
-  it('is known from the winner alone', () => {
+  it("can be built from the winner's trace alone", () => {
     const [winner] = [...failover(0)].filter(([id]) => id === 2);
     const { election, parts } = electionFromTraces(new Map(winner === undefined ? [] : [winner]));
     expectCausalOrder(election.winner);
@@ -64,14 +66,14 @@ describe('the election after a leader has died', () => {
   });
 });
 
-it('the newest election of which the winner still tells is shown, and none if there is no such', () => {
+it('shows the latest election for which the winner has a trace, if any', () => {
   expect(electionFromTraces(failover(0), splitVote(9_000)).election.term).toBe(16);
   const withoutWinner: TracesByNode = new Map([...splitVote(9_000)].filter(([id]) => id !== 3));
   expect(electionFromTraces(failover(0), withoutWinner).election.term).toBe(15);
   expect(findLastElection(viewWith({}, [{ sample: sampleWith() }, { sample: null }]))).toBeNull();
 });
 
-it('two candidates that split the votes are shown with their attempts, and the term that nobody won', () => {
+it('shows both campaigns of a split vote, and the term that nobody won', () => {
   const { election, parts } = electionFromTraces(splitVote(0));
   expect(election.otherCampaigns.map(({ node, term, candidateMs }) => [node, term, candidateMs !== null])).toEqual([
     [3, 15, true],
@@ -79,13 +81,13 @@ it('two candidates that split the votes are shown with their attempts, and the t
   ]);
   for (const { voteRequests } of election.otherCampaigns)
     expect(voteRequests.map(({ isGranted }) => isGranted)).toEqual([false]);
-  expect(parts.map(({ name }) => name)).toEqual(['Wait', 'Split vote', 'Question', 'Votes', 'First entry']);
+  expect(parts.map(({ name }) => name)).toEqual(['Wait', 'Split vote', 'Pre-vote', 'Votes', 'First entry']);
   expect(parts[1]?.text).toMatch(
-    /^Nodes 2 and 3 stood for term 15 at the same time\. Each voted for itself, and none had a majority\./,
+    /^Nodes 2 and 3 campaigned in term 15 at the same time\. Each voted for itself, and none got a majority\./,
   );
 });
 
-it('a node that asks at the same time and gives way is named', () => {
+it('mentions a node that requested pre-votes at the same time and yielded', () => {
   const rival = tracedElection(
     0,
     15,
@@ -97,11 +99,11 @@ it('a node that asks at the same time and gives way is named', () => {
      15.43 voted     2 15`,
   );
   const { parts } = electionFromTraces(new Map([...failover(0), [3, rival]]));
-  expect(parts.map(({ name }) => name)).toEqual(['Wait', 'Question', 'Votes', 'First entry']);
-  expect(parts[1]?.text).toContain('Node 3 asked at the same time, and gave way.');
+  expect(parts.map(({ name }) => name)).toEqual(['Wait', 'Pre-vote', 'Votes', 'First entry']);
+  expect(parts[1]?.text).toContain('Node 3 also requested pre-votes, but yielded.');
 });
 
-it('a leader that hands over asks another node to stand at once', () => {
+it('shows a leadership transfer without a wait or a pre-vote', () => {
   const winner = tracedElection(
     0,
     15,
@@ -117,11 +119,11 @@ it('a leader that hands over asks another node to stand at once', () => {
   );
   const { parts } = electionFromTraces(new Map([[2, winner]]));
   expect(parts.map(({ name }) => name)).toEqual(['Votes', 'First entry']);
-  expect(parts[0]?.text).toMatch(/^The leader, node 1, asked node 2 to take over\. Node 2 opened term 15/);
-  expect(parts[1]?.text).toContain('on the disk of node 1, and so committed');
+  expect(parts[0]?.text).toMatch(/^The leader, node 1, transferred leadership to node 2\. Node 2 started term 15/);
+  expect(parts[1]?.text).toContain('reached the disk of node 1 and was committed');
 });
 
-it('attempts without a majority are counted if they are many', () => {
+it('summarizes a long series of failed campaigns as a count', () => {
   const failedAttempts = Array.from({ length: 9 }, (_, i) => `${300 * (i + 1)} asked 2 15`).join('\n');
   const end = '3000 asked 2 15\n3001 agreed 3 15\n3001 stood 2 15\n3002 requested 2 15\n3003 granted 3 15';
   const led = '3003 led 2 15\n3004 persisted 2 15\n3005 acknowledged 3 15\n3005 committed 2 15';
@@ -129,13 +131,13 @@ it('attempts without a majority are counted if they are many', () => {
     new Map([[2, tracedElection(0, 15, 2, `0 linkLost 1 14\n${failedAttempts}\n${end}\n${led}`)]]),
   );
   expect([election.otherCampaigns.length, election.omittedCampaigns]).toEqual([4, 5]);
-  expect(parts[1]).toMatchObject({ name: 'In vain', toMs: 3000 });
+  expect(parts[1]).toMatchObject({ name: 'No majority', toMs: 3000 });
   expect(parts[1]?.text).toMatch(
-    /^5 earlier attempts found no majority\. Node 2 asked, and too few would have voted for it\./,
+    /^5 earlier attempts failed to get a majority\. Node 2 did not get enough pre-votes\./,
   );
 });
 
-it('what real nodes tell becomes an election', async () => {
+it('builds an election from the traces of real nodes', async () => {
   const cluster = await Cluster.start({ nodes: 5 });
   cluster.kill(1);
   await cluster.run(ELECTION_MS);

@@ -7,57 +7,57 @@ const leader: TestNode = { sample: sampleWith({ role: 'leader' }) };
 const follower: TestNode = { sample: sampleWith() };
 const down: TestNode = { sample: sampleWith(), reachable: false };
 
-describe('the headline says who leads, and what the cluster can bear', () => {
+describe('the headline names the leader and the number of tolerated failures', () => {
   it.each([
-    ['three nodes', [leader, follower, follower], 'All 3 nodes serve. The cluster goes on if any one of them fails.'],
-    ['five', [leader, follower, follower, follower, follower], /All 5 .* if any 2 of them fail\.$/],
-    ['three, one down', [leader, follower, down], /^2 of 3 .* but not if another one fails\.$/],
+    ['three nodes', [leader, follower, follower], 'All 3 nodes are serving. The cluster can tolerate 1 failure.'],
+    ['five', [leader, follower, follower, follower, follower], /All 5 .* can tolerate 2 failures\.$/],
+    ['three, one down', [leader, follower, down], /^2 of 3 .* but cannot tolerate another failure\.$/],
     ['three, one not ready', [leader, follower, { sample: sampleWith({ ready: false }) }], /^2 of 3 /],
     ['a single node', [leader], 'It is the only node, so its data is on one disk.'],
   ])('%s', (_what, nodes, detail) => {
     const headline = headlineOf(viewWith({}, nodes));
-    expect(headline.title).toBe('Node 1 leads.');
+    expect(headline.title).toBe('Node 1 is the leader.');
     expect(headline.detail).toMatch(detail);
     expect(headline.tone).toBe(
-      nodes.every(({ reachable, sample }) => reachable !== false && sample?.ready) ? 'well' : 'strained',
+      nodes.every(({ reachable, sample }) => reachable !== false && sample?.ready) ? 'healthy' : 'degraded',
     );
   });
 });
 
-it('a node that receives its data again is one of those that should serve', () => {
+it('a node that is restoring its data counts toward the total', () => {
   const nodes = [leader, { sample: sampleWith({ role: 'learner', ready: false }) }, follower];
   const { detail, tone } = headlineOf(viewWith({ voters: [1, 3], joining: [2] }, nodes));
-  expect(detail).toBe('2 of 3 nodes serve. The cluster goes on, but not if another one fails.');
-  expect(tone).toBe('strained');
+  expect(detail).toBe('2 of 3 nodes are serving. The cluster is available, but cannot tolerate another failure.');
+  expect(tone).toBe('degraded');
 });
 
 describe('without a leader', () => {
-  it('the nodes elect one if a majority of them can be reached', () => {
+  it('an election is reported if a majority is reachable', () => {
     const headline = headlineOf(viewWith({ leader: null }, [follower, follower, down]));
     expect(headline).toMatchObject({ title: 'There is no leader.', tone: 'down' });
-    expect(headline.detail).toMatch(/^The nodes elect one now/);
+    expect(headline.detail).toMatch(/^An election is in progress/);
   });
 
-  it('the headline names those that are missing if no majority can be reached', () => {
+  it('the unreachable nodes are named if there is no majority', () => {
     const headline = headlineOf(viewWith({ leader: null }, [follower, down, down]));
-    expect(headline.detail).toMatch(/^An election takes 2 of 3 nodes, and nodes 2 and 3 cannot be reached/);
+    expect(headline.detail).toMatch(/^An election needs 2 of 3 nodes, but nodes 2 and 3 cannot be reached/);
   });
 
-  it('no election is promised if the nodes that can be reached have lost their data', () => {
+  it('no election is reported if the reachable nodes have lost their data', () => {
     const empty: TestNode = { sample: sampleWith({ role: 'recovering' }) };
     const headline = headlineOf(viewWith({ leader: null }, [follower, empty, empty]));
-    expect(headline.detail).toBe('An election takes 2 of 3 nodes, and nodes 2 and 3 lost their data.');
+    expect(headline.detail).toBe('An election needs 2 of 3 nodes, but nodes 2 and 3 lost their data.');
     expect(headlineOf(viewWith({ leader: null }, [follower, empty, down])).detail).toBe(
-      'An election takes 2 of 3 nodes, and node 3 cannot be reached, and node 2 lost its data. Start what is down.',
+      'An election needs 2 of 3 nodes, but node 3 cannot be reached, and node 2 lost its data. Start the nodes that are down.',
     );
   });
 
-  it('a leader that no longer answers is none', () => {
+  it('an unreachable leader does not count as a leader', () => {
     const dead: TestNode = { sample: sampleWith({ role: 'leader' }), reachable: false };
     expect(headlineOf(viewWith({ leader: 2 }, [follower, dead, follower])).title).toBe('There is no leader.');
   });
 });
 
-it('a node that reads its log says that it starts', () => {
+it('a node that is recovering its log is shown as starting', () => {
   expect(headlineOf(viewWith({ voters: [] }, [{ sample: null }])).title).toBe('Node 1 is starting.');
 });

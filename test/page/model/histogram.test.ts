@@ -6,21 +6,21 @@ import { counterDeltas } from '../../../src/server/feed/counts.ts';
 const BOUNDS_MS = [1, 10, 100];
 
 describe('a quantile', () => {
-  it('lies within its bucket, as far as requests are counted up to it', () => {
+  it('is interpolated within its bucket', () => {
     expect(quantileMs(BOUNDS_MS, [10, 0, 0, 0], 0.5)).toBe(0.5);
     expect(quantileMs(BOUNDS_MS, [50, 50, 0, 0], 0.75)).toBe(5.5);
   });
 
-  it('is the last bound if the request took longer', () => {
+  it('is capped at the last bound', () => {
     expect(quantileMs(BOUNDS_MS, [0, 0, 0, 1], 0.5)).toBe(100);
   });
 
-  it('is unknown without requests', () => {
+  it('is null for an empty histogram', () => {
     expect(quantileMs(BOUNDS_MS, [0, 0, 0, 0], 0.5)).toBeNull();
     expect(quantileMs([], [], 0.5)).toBeNull();
   });
 
-  it('never falls as more of the requests are asked for', () => {
+  it('never decreases as the quantile increases', () => {
     const counts = fc.array(fc.nat(1000), { minLength: 4, maxLength: 4 });
     const share = fc.double({ min: 0, max: 1, noNaN: true });
     fc.assert(
@@ -32,7 +32,7 @@ describe('a quantile', () => {
   });
 });
 
-it('a counter that fell has begun again at 0', () => {
+it('a counter that decreased is treated as reset to 0', () => {
   expect(counterDeltas([5, 3], [2, 9])).toEqual([3, 3]);
   expect(counterDeltas([5, 3], [])).toEqual([5, 3]);
 });

@@ -6,7 +6,7 @@ import { type TestNode, viewWith } from '../views.ts';
 
 const NO_OPERATIONS = sampleWith().operations;
 
-/** A view at that time in which node 1 leads. */
+/** Returns a view at `atMs` in which node 1 is the leader. */
 function viewAt(atMs: number, nodes: readonly TestNode[]): ClusterView {
   return viewWith({ atMs }, nodes);
 }
@@ -17,7 +17,7 @@ const sampleWithCounts = (get: number, set = 0, changes: Partial<NodeSample> = {
 const historyOf = (...views: readonly ClusterView[]): History => views.reduce(recordView, EMPTY_HISTORY);
 
 describe('the history', () => {
-  it('has the requests of all nodes per second', () => {
+  it('sums the request rates of all nodes', () => {
     const { points } = historyOf(
       viewAt(1_000, [{ sample: sampleWithCounts(100, 10) }, { sample: sampleWithCounts(500) }]),
       viewAt(3_000, [{ sample: sampleWithCounts(140, 30) }, { sample: sampleWithCounts(600) }]),
@@ -28,7 +28,7 @@ describe('the history', () => {
     ]);
   });
 
-  it('counts what a node that did not answer has done meanwhile over that whole time', () => {
+  it('averages the requests of an unresponsive node over the whole time it was silent', () => {
     const { points } = historyOf(
       viewAt(1_000, [{ sample: sampleWithCounts(100) }]),
       viewAt(2_000, [{ sample: sampleWithCounts(100), silentMs: 1_000 }]),
@@ -37,7 +37,7 @@ describe('the history', () => {
     expect(points.map(({ readsPerSecond }) => readsPerSecond)).toEqual([null, null, 100]);
   });
 
-  it('begins again with a node that was restarted', () => {
+  it('handles the counter reset of a restarted node', () => {
     const { points } = historyOf(
       viewAt(1_000, [{ sample: sampleWithCounts(9_000) }]),
       viewAt(2_000, [{ sample: sampleWithCounts(7) }]),
@@ -45,7 +45,7 @@ describe('the history', () => {
     expect(points.at(-1)?.readsPerSecond).toBe(7);
   });
 
-  it('skips views that come early because a leader has changed, and loses none of their requests', () => {
+  it('skips early views caused by leader changes without losing their requests', () => {
     const { points } = historyOf(
       viewAt(1_000, [{ sample: sampleWithCounts(0) }]),
       viewAt(1_100, [{ sample: sampleWithCounts(80) }]),
@@ -57,7 +57,7 @@ describe('the history', () => {
     ]);
   });
 
-  it('has a gap where no view came', () => {
+  it('has a gap where no views arrived', () => {
     const { points } = historyOf(
       viewAt(1_000, [{ sample: sampleWithCounts(0) }]),
       viewAt(2_000, [{ sample: sampleWithCounts(10) }]),
@@ -66,7 +66,7 @@ describe('the history', () => {
     expect(points.map(({ readsPerSecond }) => readsPerSecond)).toEqual([null, 10, null, 10]);
   });
 
-  it('forgets what is older than ten minutes, and all if the clock was set back', () => {
+  it('drops points older than ten minutes, and all points if the clock jumps backward', () => {
     const nodes = [{ sample: sampleWithCounts(0) }];
     const times = (history: History) => history.points.map(({ atMs }) => atMs);
     const long = historyOf(viewAt(0, nodes), viewAt(3_000, nodes), viewAt(HISTORY_MS + 1_000, nodes));
@@ -75,7 +75,7 @@ describe('the history', () => {
     expect(recordView(long, viewAt(HISTORY_MS + 990, nodes))).toBe(long);
   });
 
-  it('takes quantiles of the last five seconds, and reads and writes apart', () => {
+  it('computes quantiles over the last five seconds, separately for reads and writes', () => {
     const slow = (reads: number[], writes: number[]) =>
       sampleWith({ requestDurations: { boundsMs: [1, 10, 100], reads, writes } });
     const { points } = historyOf(
@@ -86,7 +86,7 @@ describe('the history', () => {
     expect(points.at(-1)).toMatchObject({ readMs: { median: 0.5 }, writeMs: { median: 55 } });
   });
 
-  it('has the lag of the slowest follower that can be reached', () => {
+  it('reports the lag of the slowest reachable follower', () => {
     const followers = [
       { id: 2, lagEntries: 7, roundTripMs: 1 },
       { id: 3, lagEntries: 900, roundTripMs: null },

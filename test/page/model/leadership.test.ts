@@ -8,7 +8,7 @@ const election = (atMs: number, term: number, leader: number | null) => ({ atMs,
 const viewReporting = (...elections: ReturnType<typeof election>[]) =>
   viewWith({}, [{ sample: sampleWith({ elections }) }]);
 
-it('elections become stretches of time, cut at both ends of the plot', () => {
+it('leader changes become periods, clipped to the visible range', () => {
   const elections = [election(10, 1, 1), election(50, 1, null), election(60, 2, 3)];
   expect(leadershipsBetween(elections, 20, 100)).toEqual([
     { fromMs: 20, toMs: 50, leader: 1, term: 1 },
@@ -18,7 +18,7 @@ it('elections become stretches of time, cut at both ends of the plot', () => {
   expect(leadershipsBetween(elections, 70, 100)).toEqual([{ fromMs: 70, toMs: 100, leader: 3, term: 2 }]);
 });
 
-it('elections that a restarted node tells no more are kept, and those before the shown time forgotten', () => {
+it('leader changes survive a node restart, and those before the visible range are dropped', () => {
   const before = recordElections([], viewReporting(election(10, 1, 1), election(20, 2, 2), election(30, 3, 1)), 25);
   expect(before.map(({ term }) => term)).toEqual([2, 3]);
   const after = recordElections(before, viewReporting(election(40, 4, 2)), 25);
@@ -26,7 +26,7 @@ it('elections that a restarted node tells no more are kept, and those before the
   expect(recordElections(after, viewReporting(election(40, 4, 2)), 25)).toEqual(after);
 });
 
-it('a page that has just been opened asks the node that runs longest, because one that was restarted knows no elections', () => {
+it('a newly opened page uses the longest-running node, because a restarted node has no earlier elections', () => {
   const elections = [election(10, 1, 2), election(20, 2, 1)];
   const view = viewWith({}, [
     { sample: sampleWith({ uptimeSeconds: 3, elections: [election(30, 2, 1)] }) },
@@ -35,7 +35,7 @@ it('a page that has just been opened asks the node that runs longest, because on
   expect(recordElections([], view, 0)).toEqual(elections);
 });
 
-it('nodes that were out of reach become stretches of time, however short', () => {
+it('unreachable nodes become outages, however short', () => {
   const [up, down] = [{ sample: sampleWith() }, { sample: sampleWith(), reachable: false }];
   const views = [
     viewWith({ atMs: 1_000 }, [up, up, up]),

@@ -29,25 +29,25 @@ const traceWith = (changes: Partial<NodeSample>) => {
   );
 };
 
-describe('the way of a write', () => {
-  it('to a follower and back takes a heartbeat, and the rest of the time its disk', () => {
+describe('the trace of a write', () => {
+  it('estimates network time from the heartbeat round trip, and attributes the rest to the disk', () => {
     const [near, unknown] = traceWith({ lastWrite })?.trips ?? [];
     expect(near).toMatchObject({ node: 2, arrivedMs: 0.2, responseMs: 1.1 });
     expect(near?.respondedMs).toBeCloseTo(0.9);
     expect(unknown).toMatchObject({ node: 3, arrivedMs: 12, respondedMs: 28 });
   });
 
-  it('is shown up to a little after the commit, however slow the last follower is', () => {
+  it('ends shortly after the commit, no matter how slow the last follower is', () => {
     expect(traceWith({ lastWrite })?.endMs).toBe(4);
   });
 
-  it('is told with the node that received it and the disks that committed it', () => {
+  it('names the node that received the write and the disks that committed it', () => {
     expect(traceWith({ lastWrite })?.description).toMatch(
       /^Node 2 received a write\. The leader, node 1, appended it to its log as entry 1,234 and sent it to nodes 2 and 3\. After 1\.1 ms it was on the disks of nodes 1 and 2, a majority/,
     );
   });
 
-  it('names as receivers only those to which it was sent, and those that answered later', () => {
+  it('lists as receivers only the followers that were sent the entry or acknowledged it', () => {
     const steps = lastWrite.steps.filter(({ node }) => node !== 3);
     expect(traceWith({ lastWrite: { ...lastWrite, steps } })?.description).toContain('sent it to node 2.');
     expect(traceWith({ lastWrite: { ...lastWrite, steps, sentTo: [3] } })?.description).toContain(
@@ -58,12 +58,12 @@ describe('the way of a write', () => {
     );
   });
 
-  it('is shorter if the leader received it, maybe with others', () => {
+  it('has a shorter description if the leader received the writes itself', () => {
     const story = traceWith({ lastWrite: { ...lastWrite, proposer: 1, writes: 12 } })?.description;
     expect(story).toMatch(/^Node 1 received 12 writes at once, appended them to its log/);
   });
 
-  it('is told without an end while it is not committed', () => {
+  it('says when the write is not committed yet', () => {
     const steps = lastWrite.steps.slice(0, 2);
     expect(traceWith({ lastWrite: { ...lastWrite, steps } })?.description).toMatch(/not committed yet\.$/);
   });
@@ -72,17 +72,17 @@ describe('the way of a write', () => {
 it.each([
   ['without a write', {}],
   ['after a minute without a write', { lastWrite: { ...lastWrite, atMs: -60_000 } }],
-])('%s, a heartbeat is shown to those that answer', (_when, changes) => {
+])('%s, a heartbeat to the responding followers is shown', (_when, changes) => {
   const trace = traceWith(changes);
   expect(trace).toMatchObject({ kind: 'heartbeat', committedMs: null, endMs: 0.4 });
   expect(trace?.trips).toEqual([{ node: 2, arrivedMs: 0.2, respondedMs: 0.2, responseMs: 0.4 }]);
 });
 
-it('there is no way to show without a leader, or in a cluster of one node that is not written to', () => {
+it('there is no trace without a leader, or in an idle single-node cluster', () => {
   expect(buildMessageTrace(viewWith({ leader: null }, [{ sample: sampleWith() }]))).toBeNull();
   expect(buildMessageTrace(viewWith({}, [{ sample: sampleWith({ role: 'leader' }) }]))).toBeNull();
 });
 
-it('the scale ends at a round number that is not smaller', () => {
+it('the end of the axis is rounded up to a round number', () => {
   expect([0.07, 0.41, 1, 1.01, 13, 990].map(roundUpAxisEnd)).toEqual([0.08, 0.6, 1, 1.2, 16, 1000]);
 });

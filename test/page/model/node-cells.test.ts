@@ -19,29 +19,29 @@ function textsOf({ nodes }: ClusterView, i: number): Record<string, string> {
   );
 }
 
-it('a node has its numbers in words, with the lag that its leader knows', () => {
+it("formats each node's statistics, with the lag reported by the leader", () => {
   expect(textsOf(view, 0)).toMatchObject({
-    Lag: '– leads',
-    Snapshot: 'none all is in the log',
+    Lag: '– leader',
+    Snapshot: 'none log only',
     Disk: '500 B free of 1,000 B',
-    Clients: '3 0 pending, 2 follow, 1,000 B behind (64 KiB)',
+    Clients: '3 0 pending, 2 subscribed, 1,000 B behind (64 KiB)',
     Build: '0.1.0 0a1b',
   });
   expect(textsOf(view, 1)).toMatchObject({
     Lag: '1,500 heartbeat 0.4 ms',
-    Snapshot: 'writing a new one',
+    Snapshot: 'writing in progress',
     Disk: '– ',
     Build: '0.1.0 ',
   });
   expect(new Set(Object.values(textsOf(view, 2)))).toEqual(new Set(['– ']));
 });
 
-it('a full disk has a full meter, and what has no limit has none', () => {
+it('only cells with a limit have a meter', () => {
   const [node] = view.nodes;
   const shares = node === undefined ? [] : cellsOf(node, view).map(({ fillRatio }) => fillRatio);
   expect(shares.filter((fillRatio) => fillRatio !== null)).toEqual([expect.closeTo(1e-6, 5), 0.5]);
 });
 
-it('a node that is silent says so, whatever it was', () => {
-  expect(view.nodes.map(roleText)).toEqual(['leads', 'follows', 'silent for 1 min 5 s']);
+it('an unreachable node is shown as silent, regardless of its last role', () => {
+  expect(view.nodes.map(roleText)).toEqual(['leader', 'follower', 'silent for 1 min 5 s']);
 });

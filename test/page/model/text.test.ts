@@ -9,7 +9,7 @@ import {
   toSentence,
 } from '../../../src/page/model/text.ts';
 
-describe('the page writes', () => {
+describe('the page formats', () => {
   it.each([
     [0.1234, '0.12 ms'],
     [3.14, '3.1 ms'],
@@ -35,11 +35,11 @@ describe('the page writes', () => {
     [4 * 86_400, '4 days'],
   ])('%s seconds as %s', (seconds, text) => expect(durationText(seconds)).toBe(text));
 
-  it('a rate with a digit after the point only while it is small', () => {
+  it('a rate with one decimal only if it is small', () => {
     expect([rateText(0.25), rateText(9.96), rateText(1234.5), rateText(null)]).toEqual(['0.3', '10', '1,235', '–']);
   });
 
-  it('several things as a list', () => {
+  it('several items as a list', () => {
     expect([listText([]), listText([1]), listText([1, 2]), listText([1, 2, 3])]).toEqual([
       '',
       '1',
@@ -49,7 +49,7 @@ describe('the page writes', () => {
     expect([nodesText([3]), nodesText([1, 3])]).toEqual(['node 3', 'nodes 1 and 3']);
   });
 
-  it('what the server says in half a sentence as a whole one', () => {
+  it('a server message as a full sentence', () => {
     expect([toSentence('no quorum'), toSentence('Start it.')]).toEqual(['No quorum.', 'Start it.']);
   });
 });

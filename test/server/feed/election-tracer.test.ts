@@ -4,14 +4,14 @@ import { Cluster, ELECTION_MS } from '../../replica/cluster.ts';
 
 const electionsOf = (cluster: Cluster, id: number) => cluster.tracers(id).elections.elections;
 
-/** The newest one, as `what node/term`. */
+/** Returns the steps of a node's latest election, each formatted as `what node/term`. */
 function lastOf(cluster: Cluster, id: number): string[] {
   const steps = electionsOf(cluster, id).at(-1)?.steps ?? [];
   return steps.map(({ what, node, term }) => `${what} ${node}/${term}`);
 }
 
-describe('the trace of an election', () => {
-  it('has what the winner and the voter did, from the lost link to the first entry', async () => {
+describe('the election tracer', () => {
+  it('records the steps of the winner and the voter, from the lost connection to the first entry', async () => {
     const cluster = await Cluster.start();
     cluster.kill(1);
     await cluster.run(ELECTION_MS);
@@ -23,7 +23,7 @@ describe('the trace of an election', () => {
     expect(lastOf(cluster, 3)).toEqual(['linkLost 1/1', 'wouldVote 2/2', 'chosen 2/2', 'voted 2/2']);
   });
 
-  it('begins with the last word of a leader that fell silent', async () => {
+  it('starts at the last message from a leader that stopped responding', async () => {
     const cluster = await Cluster.start();
     for (const id of [2, 3]) cluster.network.held.add(`1>${id}`);
     await cluster.run(ELECTION_MS);
@@ -35,7 +35,7 @@ describe('the trace of an election', () => {
     expect(second?.afterMs).toBeLessThan(620);
   });
 
-  it('names the leader that handed over', async () => {
+  it('records the leader that transferred leadership', async () => {
     const cluster = await Cluster.start();
     void cluster.replica(1).handOver();
     await cluster.run(ELECTION_MS);
@@ -43,7 +43,7 @@ describe('the trace of an election', () => {
     expect(lastOf(cluster, 1)[0]).toMatch(/^chosen/);
   });
 
-  it('is none where the old leader goes on, or a node only learns who leads', async () => {
+  it('records nothing if the old leader stays, or if a node only learns who the leader is', async () => {
     const cluster = await Cluster.start();
     cluster.partition(1, 3);
     await cluster.run(ELECTION_MS);
@@ -58,7 +58,7 @@ describe('the trace of an election', () => {
     expect(electionsOf(cluster, 1)).toEqual([]);
   });
 
-  it('is bounded, however long no majority is there, and says how that began', async () => {
+  it('bounds its trace during a long loss of quorum, and keeps the initial cause', async () => {
     const cluster = await Cluster.start();
     for (let i = 0; i < ELECTIONS_TRACED_MAX + 1; i++) {
       void cluster.replica(cluster.leader()).handOver();

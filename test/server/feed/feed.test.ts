@@ -11,7 +11,7 @@ interface Watched {
   readonly end: () => void;
 }
 
-/** Real replicas, each with a feed. */
+/** A cluster of real replicas, each with its own feed. */
 class WatchedCluster {
   readonly cluster: Cluster;
   readonly feeds = new Map<number, ClusterFeed>();
@@ -58,8 +58,8 @@ class WatchedCluster {
 const rolesIn = (view: ClusterView | undefined) => view?.nodes.map(({ sample }) => sample?.role);
 const reachableIn = (view: ClusterView | undefined) => view?.nodes.map(({ reachable }) => reachable);
 
-describe('the feed of the cluster', () => {
-  it('tells by any node what all nodes say of themselves, each second', async () => {
+describe('the cluster feed', () => {
+  it('publishes the samples of all nodes once per second, from any node', async () => {
     const all = await WatchedCluster.start();
     const { views } = all.watch(3);
     await all.cluster.run(50);
@@ -82,20 +82,20 @@ describe('the feed of the cluster', () => {
     expect(views.at(-1)?.nodes.map(({ sample }) => sample?.diskFreeBytes)).toEqual([1, 2, 3]);
   });
 
-  it('asks the peers only while somebody watches', async () => {
+  it('requests samples only while there are watchers', async () => {
     const all = await WatchedCluster.start();
     await all.cluster.run(3000);
     expect(all.requests).toEqual([]);
     const watchers = [all.watch(2), all.watch(2)];
     await all.cluster.run(2050);
-    // Once for both, and once more a second.
+    // One round of requests for both watchers, then one more per second.
     expect(all.requests).toEqual(['2>1', '2>3', '2>1', '2>3', '2>1', '2>3']);
     for (const { end } of watchers) end();
     await all.cluster.run(3000);
     expect(all.requests).toHaveLength(6);
   });
 
-  it('tells at once that a node has gone, and who leads then', async () => {
+  it('immediately reports a failed node and the new leader', async () => {
     const all = await WatchedCluster.start();
     const { views } = all.watch(3);
     await all.cluster.run(1500);
@@ -112,11 +112,11 @@ describe('the feed of the cluster', () => {
     const elected = first?.nodes.find(({ id }) => id === leader)?.sample?.elections.at(-1);
     expect(elected?.leader).toBe(leader);
     expect((first?.atMs ?? 0) - (elected?.atMs ?? 0)).toBeLessThanOrEqual(200);
-    // At most ten a second, whatever happens.
+    // At most ten views per second, no matter what happens.
     expect(views.length - before).toBeLessThanOrEqual((all.cluster.clock.nowMs - startMs + 120) / 100);
   });
 
-  it('waits for no node that does not answer, and calls it unreachable after a while', async () => {
+  it('does not wait for an unresponsive node, and eventually reports it as unreachable', async () => {
     const all = await WatchedCluster.start();
     all.cluster.network.held.add('2>3');
     const { views } = all.watch(3);
@@ -128,7 +128,7 @@ describe('the feed of the cluster', () => {
     expect(views.at(-1)?.nodes[1]?.silentMs).toBeGreaterThan(2500);
   });
 
-  it('takes no answer that it did not ask for, and none that is no sample', async () => {
+  it('ignores unsolicited and invalid samples', async () => {
     const all = await WatchedCluster.start();
     const replica = all.cluster.replica(3);
     const received: string[] = [];
@@ -152,7 +152,7 @@ describe('the feed of the cluster', () => {
     expect(views[0]?.nodes.map(({ sample }) => sample === null)).toEqual([false, false, true]);
   });
 
-  it('answers a peer that asks without a pause at intervals', async () => {
+  it('rate-limits responses to a peer that requests samples continuously', async () => {
     const all = await WatchedCluster.start();
     let described = 0;
     const { clock } = all.cluster;
@@ -174,7 +174,7 @@ describe('the feed of the cluster', () => {
     expect(described).toBe(4);
   });
 
-  it('tells each new watcher once what the nodes remember', async () => {
+  it("sends each node's recorded past once to each new watcher", async () => {
     const all = await WatchedCluster.start();
     await all.cluster.run(25_000);
     expect(all.requests).toEqual([]);
@@ -189,7 +189,7 @@ describe('the feed of the cluster', () => {
     for (const feed of all.feeds.values()) feed.stop();
   });
 
-  it('has a limited number of watchers', async () => {
+  it('limits the number of watchers', async () => {
     const all = await WatchedCluster.start();
     const watchers = Array.from({ length: 16 }, () => all.watch(1));
     expect(all.feeds.get(1)?.watch(() => {})).toBeNull();

@@ -14,8 +14,8 @@ const sampleWithCounts = (get: number, set: number, changes: Partial<NodeSample>
   });
 };
 
-describe('what a node remembers of itself', () => {
-  it('is what it did in each step, and since the last one', () => {
+describe("a node's recorded past", () => {
+  it('has one point per completed step, plus one for the current step', () => {
     const past = new PastRecorder();
     past.step(sampleWithCounts(100, 10), 0);
     past.step(sampleWithCounts(150, 10), PAST_STEP_MS);
@@ -27,7 +27,7 @@ describe('what a node remembers of itself', () => {
     ]);
   });
 
-  it('names members that were away, also for a moment, but not while this node makes its first links', () => {
+  it('lists members that were disconnected, even briefly, but not during startup', () => {
     const past = new PastRecorder();
     const missing = (...ids: number[]) =>
       sampleWithCounts(0, 0, { peersMissing: ids.map((id) => ({ id, refused: false, problem: '' })) });
@@ -47,7 +47,7 @@ describe('what a node remembers of itself', () => {
     expect(points.map((point) => point?.away)).toEqual([[], [2], [3], [3], [2]]);
   });
 
-  it('has the lag of followers in reach while this node leads', () => {
+  it('includes the lag of reachable followers while this node is the leader', () => {
     const past = new PastRecorder();
     const followers = [
       { id: 2, lagEntries: 7, roundTripMs: 1 },
@@ -57,7 +57,7 @@ describe('what a node remembers of itself', () => {
     expect(past.report(sampleWithCounts(0, 0, { role: 'leader', followers }), 1).points.at(-1)?.lagEntries).toBe(7);
   });
 
-  it('says when the process stood still, and has at most ten minutes', () => {
+  it('marks steps in which the process was paused, and covers at most ten minutes', () => {
     const past = new PastRecorder();
     past.step(sampleWithCounts(0, 0), 0);
     past.step(sampleWithCounts(0, 0), PAST_STEP_MS);
@@ -68,7 +68,7 @@ describe('what a node remembers of itself', () => {
     expect(isKnown()).toHaveLength(PAST_POINTS_MAX + 1);
   });
 
-  it('fits into a sample when it is largest', () => {
+  it('fits in a sample at its maximum size', () => {
     const past = new PastRecorder();
     const counts = (count: number) => Array.from({ length: 17 }, () => count);
     const busy = (count: number) =>

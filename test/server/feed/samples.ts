@@ -1,6 +1,6 @@
 import type { NodeSample } from '../../../src/server/feed/types.ts';
 
-/** What a follower of node 1 says of itself that has nothing to do. */
+/** Returns the sample of an idle follower of node 1, with `changes` applied. */
 export function sampleWith(changes: Partial<NodeSample> = {}): NodeSample {
   return {
     ...{ version: '0.1.0', uptimeSeconds: 60, ready: true, reason: '', healthProblem: '', warnings: [] },

@@ -6,26 +6,26 @@ const finished = nodes('0.2.0 (b)', '0.2.0 (b)', '0.2.0 (b)');
 const withNext = (level: number, dueInMs: number, obstacle = '') =>
   finished.map((node) => ({ ...node, nextLevel: node.id === 2 ? { level, dueInMs, obstacle } : null }));
 
-it('an upgrade is over when all nodes run the same build and the cluster uses it', () => {
+it('reports nothing once all nodes run the same build and the cluster level is up to date', () => {
   expect(upgradeOf(finished)).toBe('');
   expect(upgradeOf([])).toBe('');
 });
 
-it('until all nodes run the same build, it is said which run which, also of nodes that tell only their version', () => {
+it('lists the nodes that run each build, including nodes that report only their version', () => {
   expect(
     upgradeOf([{ id: 1, version: '0.1.0' }, ...nodes('0.1.0', '0.2.0 (b)').slice(1), { id: 3, version: '0.1.0' }]),
   ).toBe('the nodes run different builds: 0.1.0 on nodes 1 and 3, 0.2.0 (b) on node 2');
 });
 
-it('then it is said how long every node can go back, and how to end that', () => {
+it('reports how long rollback remains possible and how to finish the upgrade', () => {
   expect(upgradeOf(withNext(5, 40 * 60_000 - 1))).toBe(
-    'the level of the cluster rises from 4 to 5 in 40 min, or with `raftkv upgrade finish`; until then every node can go back to the older release',
+    'the cluster level will be raised from 4 to 5 in 40 min, or with `raftkv upgrade finish`; until then, any node can be rolled back to the previous release',
   );
   expect(upgradeOf(withNext(5, 0))).toContain('in 1 min');
 });
 
-it('a node that keeps the cluster from using the new release is named', () => {
+it('names a node that blocks the upgrade', () => {
   expect(upgradeOf(withNext(4, 3_600_000, 'node 3 runs an older program'))).toBe(
-    'the level of the cluster stays 4: node 3 runs an older program',
+    'the cluster level stays at 4: node 3 runs an older program',
   );
 });

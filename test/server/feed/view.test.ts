@@ -21,8 +21,8 @@ function buildView(changes: Partial<Knowledge> = {}) {
 
 const changeOf = (configuration: Configuration) => buildView({ configuration }).memberChange;
 
-describe('a view of the cluster', () => {
-  it('has all members and all nodes of the configuration file, with the addresses that are known', () => {
+describe('a cluster view', () => {
+  it('lists all members and all nodes in the configuration file, with their known addresses', () => {
     const { nodes } = buildView({ listedNodes: [{ id: 5, ...addressOf(5) }] });
     expect(nodes.map(({ id, addresses }) => [id, addresses.admin])).toEqual([
       [1, '127.0.0.1:13001'],
@@ -31,13 +31,13 @@ describe('a view of the cluster', () => {
     ]);
   });
 
-  it('names each health problem and each warning once, even if several nodes report it', () => {
+  it('reports each health problem and warning once, even if several nodes report it', () => {
     const sample = sampleWith({ healthProblem: 'no disk', warnings: ['a clock is wrong'] });
     const view = buildView({ own: sample, peerOf: () => ({ isLinked: true, silentMs: 0, sample, problem: '' }) });
     expect([view.healthProblems, view.warnings]).toEqual([['no disk'], ['a clock is wrong']]);
   });
 
-  it('says why a node is not ready or unreachable, but not of one that is no member', () => {
+  it('explains why a member is not ready or is unreachable, and ignores non-members', () => {
     const unreachable = { isLinked: false, silentMs: 10, sample: null, problem: 'refused' };
     const view = buildView({
       ownReason: 'stopping',
@@ -47,36 +47,34 @@ describe('a view of the cluster', () => {
     expect(view.healthProblems).toEqual(['node 1 is not ready: stopping', 'node 2 is unreachable: refused']);
   });
 
-  it('names what `raftkv status` names', () => {
+  it('reports the same problems as `raftkv status`', () => {
     const own = sampleWith({ commitIndex: 20_000, appliedIndex: 20_000, storeBytes: 95, storeBytesMax: 100 });
     const sample = sampleWith({ appliedIndex: 5, certificateExpiryMs: 24 * 3600 * 1000, peersConnected: [3] });
     const view = buildView({ own, peerOf: () => ({ isLinked: true, silentMs: 0, sample, problem: '' }) });
     expect(view.healthProblems).toEqual([
       'node 2 is 19995 log entries behind',
       'the certificate of node 2 expires in 1.0 days',
-      'the store is 95 % full; a full store refuses writes',
-      'nodes 1 and 2 are not connected with each other',
+      'the store is 95% full; a full store rejects writes',
+      'nodes 1 and 2 are not connected to each other',
     ]);
   });
 
-  it('says why two other nodes have no link, and takes the reason that waiting does not help against', () => {
+  it('explains why two nodes are not connected, preferring a permanent reason to a transient one', () => {
     const missing = (id: number, refused: boolean, problem: string) => ({ peersMissing: [{ id, refused, problem }] });
     const own = sampleWith({ peersConnected: [], ...missing(2, false, 'no answer') });
     const sample = sampleWith({ peersConnected: [], ...missing(1, true, 'refused by a peer (version)') });
     const view = buildView({ own, peerOf: () => ({ isLinked: true, silentMs: 0, sample, problem: '' }) });
-    expect(view.healthProblems).toEqual([
-      'nodes 1 and 2 are not connected with each other: refused by a peer (version)',
-    ]);
+    expect(view.healthProblems).toEqual(['nodes 1 and 2 are not connected to each other: refused by a peer (version)']);
   });
 
-  it('says what is to become of an upgrade, by what the nodes say that answer', () => {
+  it('describes an upgrade based on the reachable nodes', () => {
     const own = sampleWith({ version: '0.2.0', build: '0.2.0 (b)' });
     const peer = { isLinked: true, silentMs: 0, sample: sampleWith(), problem: '' };
     expect(buildView({ own, peerOf: () => peer }).upgrade).toMatch(/0\.2\.0 \(b\) on node 1, 0\.1\.0 on node 2$/);
     expect(buildView({ own, peerOf: () => ({ ...peer, isLinked: false }) }).upgrade).toBe('');
   });
 
-  it('shows the nodes of the file while this one recovers its log', () => {
+  it('lists the nodes in the configuration file while this node recovers its log', () => {
     const listedNodes = [1, 2].map((id) => ({ id, ...addressOf(id) }));
     const peerOf = () => ({ isLinked: false, silentMs: 0, sample: null, problem: '' });
     const view = buildView({ own: null, ownReason: 'recovering the log', configuration: null, listedNodes, peerOf });
@@ -86,12 +84,12 @@ describe('a view of the cluster', () => {
   });
 
   it.each([
-    ['waits for the leader', [1, 2, 3], [], 'uninitialized'],
-    ['gives up its old vote', [1, 3], [1, 2, 3], 'recovering'],
-    ['receives the data', [1, 3], [], 'learner'],
-    ['gets its vote', [1, 2, 3], [1, 3], 'follower'],
+    ['is waiting for the leader', [1, 2, 3], [], 'uninitialized'],
+    ['is being demoted', [1, 3], [1, 2, 3], 'recovering'],
+    ['is receiving data', [1, 3], [], 'learner'],
+    ['is being promoted', [1, 2, 3], [1, 3], 'follower'],
   ] satisfies [string, number[], number[], NodeSample['role']][])(
-    'says one calm sentence of a node that has lost its data: it %s',
+    'reports a single notice and no problems for a wiped node that %s',
     (_what, voters, votersOutgoing, role) => {
       const learners = voters.includes(2) || votersOutgoing.length > 0 ? [] : [2];
       const details = [detail(1), { ...detail(2), joins: !voters.includes(2) }, detail(3)];
@@ -101,10 +99,10 @@ describe('a view of the cluster', () => {
       const peerOf = (id: number) => (id === 2 ? { ...hasAll, sample: empty } : hasAll);
       const known = { configuration, peerOf, hadVote: () => true };
       const view = buildView(known);
-      expect(view.memberChange).toBe('node 2 has lost its data and receives it again; no action is needed');
+      expect(view.memberChange).toBe('node 2 lost its data and is restoring it from its peers; no action is needed');
       expect(view.healthProblems).toEqual([]);
       expect([...new Set([...view.voters, ...(view.joining ?? [])])].sort()).toEqual([1, 2, 3]);
-      // Nobody can give it the data.
+      // Without a leader or an intact majority, the node cannot restore its data.
       const withoutLeader = buildView({ ...known, own: sampleWith({ leader: null }) });
       const withoutMajority = buildView({ ...known, peerOf: (id) => ({ ...peerOf(id), isLinked: id === 2 }) });
       for (const { healthProblems } of [withoutLeader, ...(role === 'uninitialized' ? [withoutMajority] : [])])
@@ -112,7 +110,7 @@ describe('a view of the cluster', () => {
     },
   );
 
-  it('says in words which change of members is under way', () => {
+  it('describes the membership change in progress', () => {
     const settled = configurationOf([1, 2, 3], [1, 2, 3, 4].map(detail));
     const joining = { ...detail(4), joins: true };
     expect(changeOf(settled)).toBe('');

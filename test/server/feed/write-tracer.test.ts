@@ -3,8 +3,8 @@ import { Cluster, ELECTION_MS } from '../../replica/cluster.ts';
 
 const tracerOf = (cluster: Cluster, id: number) => cluster.tracers(id).writes;
 
-describe('the trace of a write', () => {
-  it('tells each step that the leader sees, in its order', async () => {
+describe('the write tracer', () => {
+  it('records each step that the leader sees, in order', async () => {
     const cluster = await Cluster.start();
     const tracer = tracerOf(cluster, 1);
     expect(tracer.poll()).toBeNull();
@@ -27,7 +27,7 @@ describe('the trace of a write', () => {
     expect(steps.filter((_, i) => i < steps.indexOf('committed 1')).length).toBeGreaterThanOrEqual(3);
   });
 
-  it('shows the last complete write while the next one waits for a quorum', async () => {
+  it('returns the last complete write while the next one waits for a quorum', async () => {
     const cluster = await Cluster.start();
     const tracer = tracerOf(cluster, 1);
     tracer.poll();
@@ -43,7 +43,7 @@ describe('the trace of a write', () => {
     expect(tracer.poll()?.index).toBe((first?.index ?? 0) + 1);
   });
 
-  it('follows at most two writes a second', async () => {
+  it('traces at most two writes per second', async () => {
     const cluster = await Cluster.start();
     const tracer = tracerOf(cluster, 1);
     const indexes = new Set<number | undefined>();
@@ -56,7 +56,7 @@ describe('the trace of a write', () => {
     expect(indexes.size).toBe(2);
   });
 
-  it('is not one of an entry that only lets time pass', async () => {
+  it('ignores entries that only advance cluster time', async () => {
     const cluster = await Cluster.start();
     cluster.set(1, 'a', '1', 2);
     await cluster.run(100);
@@ -68,7 +68,7 @@ describe('the trace of a write', () => {
     expect(cluster.replica(1).status().appliedIndex).toBeGreaterThan(appliedIndex);
   });
 
-  it('is made only by the leader, and ends when no one asks for it', async () => {
+  it('traces only on the leader, and stops when it is no longer polled', async () => {
     const cluster = await Cluster.start();
     const tracer = tracerOf(cluster, 1);
     tracer.poll();
