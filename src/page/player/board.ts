@@ -118,7 +118,7 @@ function messageChip(
 function renderActions({ id, role, isStalled, isCutOff, others }: NodeRow, runCommand: RunCommand): HTMLElement {
   const commands: Record<string, string> =
     role === 'down'
-      ? { 'Wipe disk': `wipe ${id}`, Start: `restart ${id}` }
+      ? { 'Lose disk': `wipe ${id}`, Start: `restart ${id}` }
       : {
           ...(role === 'leader' ? { Write: `propose ${id}`, Heartbeat: `tick ${id} 3` } : {}),
           ...(role === 'leader' ? {} : { 'Time out': `campaign ${id}` }),

@@ -10,7 +10,7 @@ import type { ClusterView } from '../../server/feed/types.ts';
 const SILENT_MS_MAX = 3_500;
 const RETRY_MS = 1_000;
 
-/** @param onDisconnected the node has not answered, or answers no more. Called once until the next view */
+/** @param onDisconnected called when the node cannot be reached or stops responding, once per outage */
 export function connectToFeed(onView: (view: ClusterView) => void, onDisconnected: () => void): void {
   let isDisconnected = false;
   const open = () => {

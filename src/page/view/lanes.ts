@@ -28,7 +28,7 @@ export interface Lanes {
   readonly rem: number;
 }
 
-/** @param scale where a time is, from 0 to 1 */
+/** @param scale maps a time to a horizontal position from 0 to 1 */
 export function layoutLanes(nodes: readonly number[], width: number, scale: (ms: number) => number): Lanes {
   const rem = remPixels();
   const margin = MARGIN * rem;
