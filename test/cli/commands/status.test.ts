@@ -188,7 +188,7 @@ describe('raftkv status', () => {
     const { code, output } = await status(bodies, { strict: true });
     expect(code).toBe(0);
     expect(output).toMatch(/^1 .* 1\.0\.0 {9}ready\n2 .* 1\.0\.1 \(0a1b\) {2}ready$/m);
-    expect(output).toMatch(/^Upgrade: the level of the cluster rises from 4 to 5 in 1 min, /m);
+    expect(output).toMatch(/^Upgrade: the cluster level will be raised from 4 to 5 in 1 min, /m);
     const json = JSON.parse((await status(bodies, { json: true })).output);
     expect(json).toMatchObject({ upgrade: expect.stringContaining('from 4 to 5'), healthProblems: [] });
     expect(json.nodes[1]).toMatchObject({ build: '1.0.1 (0a1b)', replica: { level: 4, nextLevel } });
@@ -234,11 +234,11 @@ describe('raftkv status --strict', () => {
     ['node 3 is not ready: catching up', answer(3, 3, 2, { ready: false, reason: 'catching up' })],
     ['the disk of node 3 is full', replicaAnswer(3, { healthProblem: 'the disk of node 3 is full' })],
     ['the clock of node 1 is 2.0 s ahead', replicaAnswer(3, { warnings: ['the clock of node 1 is 2.0 s ahead'] })],
-    ['node 3 has no vote until it has received all data', replicaAnswer(3, { lifecycle: 'recovering' })],
+    ['node 3 cannot vote until it has received all data', replicaAnswer(3, { lifecycle: 'recovering' })],
     ['node 3 is 5 log entries behind', replicaAnswer(3, { appliedIndex: 36 })],
-    ['nodes 1 and 3 are not connected with each other', replicaAnswer(3, { peersConnected: [2] })],
+    ['nodes 1 and 3 are not connected to each other', replicaAnswer(3, { peersConnected: [2] })],
     [
-      'nodes 1 and 3 are not connected with each other: refused by a peer (version)',
+      'nodes 1 and 3 are not connected to each other: refused by a peer (version)',
       replicaAnswer(3, {
         peersConnected: [2],
         peersMissing: [{ id: 1, refused: true, problem: 'refused by a peer (version)' }],
@@ -249,7 +249,7 @@ describe('raftkv status --strict', () => {
       'membership change in progress: node 3 receives all data, then it votes',
       replicaAnswer(3, { term: 4, memberChange: 'node 3 receives all data, then it votes' }),
     ],
-    ['the store is 95 % full; a full store refuses writes', replicaAnswer(3, { term: 4, storeBytes: 1023e6 })],
+    ['the store is 95% full; a full store rejects writes', replicaAnswer(3, { term: 4, storeBytes: 1023e6 })],
     ['the certificate of node 3 expires in 13.0 days', answer(3, 3, 2, { certificateExpiryMs: inDays(13) })],
     ['the certificate of node 3 has expired', answer(3, 3, 2, { certificateExpiryMs: inDays(-1) })],
   ])('fails because %s, although the cluster is serving', async (problem, node3) => {

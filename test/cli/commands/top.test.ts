@@ -41,7 +41,7 @@ describe('raftkv top', () => {
     await topCommand({ config: configWith((server.address() as AddressInfo).port), once: true });
     await new Promise((closed) => server.close(closed));
     expect(printed).toMatch(
-      /^demo, seen by node 2: Node 1 leads\.\n.*\n\nnode .*\n.*\n.*\n {2}3 {3}follows .* 77 .*\n$/,
+      /^demo, seen by node 2: Node 1 is the leader\.\n.*\n\nnode .*\n.*\n.*\n {2}3 {3}follower .* 77 .*\n$/,
     );
   });
 

@@ -18,13 +18,13 @@ const rowsWith = (...shown: Parameters<typeof linesWith>) =>
 describe('the screen of raftkv top', () => {
   it('is a table of all nodes', () => {
     expect(textWith()).toEqual([
-      'demo, seen by node 2: Node 1 leads.',
-      'All 3 nodes serve. The cluster goes on if any one of them fails.',
+      'demo, seen by node 2: Node 1 is the leader.',
+      'All 3 nodes are serving. The cluster can tolerate 1 failure.',
       '',
       'node  state        term    applied    lag  gets/s  writes/s  get p99  write p99  clients       log  snapshot     store  disk free    memory    build',
-      '  1   leads           2        100      –       0         0        –          –        3     4 KiB         –   1,000 B      500 B    64 MiB    0.1.0',
-      '  2   follows         2        100      2       0         0        –          –        3     4 KiB         –   1,000 B      500 B    64 MiB    0.1.0',
-      '  3   follows         2        100      3       0         0        –          –        3     4 KiB         –   1,000 B      500 B    64 MiB    0.1.0',
+      '  1   leader          2        100      –       0         0        –          –        3     4 KiB         –   1,000 B      500 B    64 MiB    0.1.0',
+      '  2   follower        2        100      2       0         0        –          –        3     4 KiB         –   1,000 B      500 B    64 MiB    0.1.0',
+      '  3   follower        2        100      3       0         0        –          –        3     4 KiB         –   1,000 B      500 B    64 MiB    0.1.0',
     ]);
   });
 
@@ -38,15 +38,15 @@ describe('the screen of raftkv top', () => {
       ],
     };
     expect(textWith({ selectedId: 2, view: viewAfter(1, { 2: busy }) }, { columns: 80, rows: 24 })).toEqual([
-      'demo, seen by node 2: Node 1 leads.',
-      'All 3 nodes serve. The cluster goes on if any one of them fails.',
+      'demo, seen by node 2: Node 1 is the leader.',
+      'All 3 nodes are serving. The cluster can tolerate 1 failure.',
       '',
       'node  state        term    applied    lag  gets/s  writes/s  get p99  write p99',
-      '  1   leads           2        100      –       0         0        –          –',
-      '> 2   follows         2        100      2   1,200       305   9.5 ms      45 ms',
-      '  3   follows         2        100      3       0         0        –          –',
+      '  1   leader          2        100      –       0         0        –          –',
+      '> 2   follower        2        100      2   1,200       305   9.5 ms      45 ms',
+      '  3   follower        2        100      3       0         0        –          –',
       '',
-      'Node 2     follows',
+      'Node 2     follower',
       'addresses  clients h2:11211, peers h2:12211, admin h2:13211',
       'requests   get 1,200/s, set 300/s, delete 5/s, incr and decr 0/s, touch 0/s',
       '           flush 0/s',
@@ -54,7 +54,7 @@ describe('the screen of raftkv top', () => {
       'applied    100 (committed 100)',
       'lag        2 (heartbeat 1 ms)',
       'log        100 entries (4 KiB reserved)',
-      'snapshot   none (all is in the log)',
+      'snapshot   none (log only)',
       'store      1,000 B (10 items)',
       'disk       500 B free (of 1,000 B)',
       'clients    3 (0 pending)',
