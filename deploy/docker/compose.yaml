@@ -1,24 +1,24 @@
-# Three nodes on one machine, to try raftkv or to develop with it:
+# Three nodes on one machine, for evaluation and development:
 #
 #   docker compose -f deploy/docker/compose.yaml up --build --wait
 #
-# Clients on this machine reach them at the ports 11211, 11212 and 11213.
+# Clients on this machine connect to ports 11211, 11212 and 11213.
 
 name: raftkv
 
 x-node: &node
-  # Each service gets an image name of its own. Several builds of one name at a time can fail.
+  # No shared image name, because concurrent builds of the same name can fail.
   build:
     context: ../..
     dockerfile: deploy/docker/Dockerfile
   restart: unless-stopped
-  # A node stops within 5 s.
+  # A graceful shutdown takes at most 5 seconds.
   stop_grace_period: 10s
   read_only: true
   cap_drop: [ALL]
   security_opt: ['no-new-privileges:true']
   healthcheck:
-    # Compose restarts no unhealthy container. So this asks whether the node serves, which is what `up --wait` waits for.
+    # Checks readiness, so that `up --wait` waits for the cluster. Compose does not restart unhealthy containers.
     test: [CMD, node, -e, "fetch('http://127.0.0.1:13211/readyz').then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))"]
     interval: 5s
     timeout: 3s

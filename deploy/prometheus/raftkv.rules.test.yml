@@ -1,6 +1,6 @@
 # promtool test rules deploy/prometheus/raftkv.rules.test.yml
 #
-# A cluster of three nodes, a, b and c, on which one thing after the other goes wrong.
+# Each test simulates a failure in a cluster with the nodes a, b and c.
 rule_files:
   - raftkv.rules.yml
 evaluation_interval: 30s
@@ -37,7 +37,7 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS)', eval_time: 25m, exp_samples: [] }
 
-  - name: a node that dies
+  - name: one node is down
     interval: 30s
     input_series:
       - { series: 'up{job="raftkv", instance="a"}', values: '1x60' }
@@ -54,16 +54,16 @@ tests:
         eval_time: 4m
         exp_alerts:
           - exp_labels: { severity: warning, job: raftkv, instance: c }
-            exp_annotations: { summary: 'c of raftkv does not answer.' }
+            exp_annotations: { summary: 'c in raftkv is unreachable.' }
       - { alertname: RaftkvClusterDown, eval_time: 10m, exp_alerts: [] }
       - { alertname: RaftkvNoFailureTolerated, eval_time: 5m, exp_alerts: [] }
       - alertname: RaftkvNoFailureTolerated
         eval_time: 10m
         exp_alerts:
           - exp_labels: { severity: warning, job: raftkv }
-            exp_annotations: { summary: 'Only 2 nodes of raftkv are ready. One more failure stops the cluster.' }
+            exp_annotations: { summary: 'Only 2 nodes in raftkv are ready. One more failure will make the cluster unavailable.' }
 
-  - name: all nodes that die at once
+  - name: all nodes are down
     interval: 30s
     input_series:
       - { series: 'up{job="raftkv", instance="a"}', values: '1x3 0x60' }
@@ -75,9 +75,9 @@ tests:
         eval_time: 4m
         exp_alerts:
           - exp_labels: { severity: critical, job: raftkv }
-            exp_annotations: { summary: 'No node of raftkv answers.' }
+            exp_annotations: { summary: 'All nodes in raftkv are unreachable.' }
 
-  - name: a cluster of one node tolerates no failure and says nothing of it
+  - name: a single-node cluster raises no fault tolerance alert
     interval: 30s
     input_series:
       - { series: 'raftkv_voters{job="raftkv", instance="a"}', values: '1x60' }
@@ -96,14 +96,14 @@ tests:
         eval_time: 1m
         exp_alerts:
           - exp_labels: { severity: critical, job: raftkv }
-            exp_annotations: { summary: 'No node of raftkv knows a leader: the cluster does not serve.' }
+            exp_annotations: { summary: 'Cluster raftkv has no leader and is unavailable.' }
       - alertname: RaftkvHealthProblem
         eval_time: 2m
         exp_alerts:
           - exp_labels: { severity: critical, job: raftkv, instance: a }
-            exp_annotations: { summary: 'a reports a health problem. `raftkv status` says which.' }
+            exp_annotations: { summary: 'a reports a health problem. Run `raftkv status` for details.' }
 
-  - name: a node whose program the others refuse, which two of them say
+  - name: two nodes reject the version of the third
     interval: 30s
     input_series:
       - { series: 'raftkv_peer_refused{job="raftkv", instance="a", peer="2"}', values: '1x60' }
@@ -115,7 +115,7 @@ tests:
         eval_time: 2m
         exp_alerts:
           - exp_labels: { severity: warning, job: raftkv }
-            exp_annotations: { summary: 'Nodes of raftkv refuse each other. `raftkv status` says why.' }
+            exp_annotations: { summary: 'Nodes in raftkv are rejecting each other. Run `raftkv status` for details.' }
 
   - name: a wrong clock, an unstable leader, a slow follower, failing requests and a slow disk
     interval: 30s
@@ -133,7 +133,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: { severity: warning, job: raftkv, instance: a }
-            exp_annotations: { summary: 'a sees something to correct. `raftkv status` says what.' }
+            exp_annotations: { summary: 'a reports a warning. Run `raftkv status` for details.' }
       - alertname: RaftkvLeaderUnstable
         eval_time: 20m
         exp_alerts:
@@ -143,19 +143,19 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: { severity: warning, job: raftkv, instance: a, peer: '2' }
-            exp_annotations: { summary: 'Node 2 of raftkv is 20k log entries behind the leader.' }
+            exp_annotations: { summary: 'Node 2 in raftkv is 20k log entries behind the leader.' }
       - alertname: RaftkvRequestsFail
         eval_time: 20m
         exp_alerts:
           - exp_labels: { severity: critical, job: raftkv, instance: a }
-            exp_annotations: { summary: 'a answers 2 requests per second with an error.' }
+            exp_annotations: { summary: 'a is failing 2 requests per second.' }
       - alertname: RaftkvLogWritesSlow
         eval_time: 20m
         exp_alerts:
           - exp_labels: { severity: warning, job: raftkv, instance: a }
-            exp_annotations: { summary: 'One in a hundred log writes of a takes 496ms or more.' }
+            exp_annotations: { summary: 'The p99 log write latency on a is 496ms.' }
 
-  - name: limits that are almost reached
+  - name: limits are almost reached
     interval: 30s
     input_series:
       - { series: 'raftkv_store_bytes{job="raftkv", instance="a"}', values: '95x60' }
@@ -170,17 +170,17 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: { severity: warning, job: raftkv, instance: a }
-            exp_annotations: { summary: 'The store of a is 95% full. A full store refuses writes.' }
+            exp_annotations: { summary: 'The store on a is 95% full. A full store rejects writes.' }
       - alertname: RaftkvDiskAlmostFull
         eval_time: 10m
         exp_alerts:
           - exp_labels: { severity: warning, job: raftkv, instance: a }
-            exp_annotations: { summary: '5% of the disk of a is free.' }
+            exp_annotations: { summary: 'The disk on a has only 5% free.' }
       - alertname: RaftkvConnectionsAlmostExhausted
         eval_time: 10m
         exp_alerts:
           - exp_labels: { severity: warning, job: raftkv, instance: a }
-            exp_annotations: { summary: 'a has 95% of the connections that it allows.' }
+            exp_annotations: { summary: 'a is using 95% of its connection limit.' }
       - alertname: RaftkvCertificateExpires
         eval_time: 10m
         exp_alerts:

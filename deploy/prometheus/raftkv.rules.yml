@@ -1,6 +1,6 @@
-# Alerts for raftkv. docs/monitoring.md says what each means and what to do.
+# Alert rules for raftkv. For what to do about each, see docs/guides/monitoring.md, "Alerts".
 #
-# They expect one scrape job per cluster, whose name begins with "raftkv", with the admin port of every node as a target.
+# The rules expect one scrape job per cluster, with a name that starts with "raftkv" and every node as a target.
 groups:
   - name: raftkv
     rules:
@@ -10,22 +10,22 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} of {{ $labels.job }} does not answer.'
-      # If no node answers, there is no metric of theirs that another rule could judge.
+          summary: '{{ $labels.instance }} in {{ $labels.job }} is unreachable.'
+      # When all nodes are down, there are no raftkv metrics for the other rules to evaluate.
       - alert: RaftkvClusterDown
         expr: max by (job) (up{job=~"raftkv.*"}) == 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: 'No node of {{ $labels.job }} answers.'
+          summary: 'All nodes in {{ $labels.job }} are unreachable.'
       - alert: RaftkvNoLeader
         expr: max by (job) (raftkv_has_leader) == 0
         for: 30s
         labels:
           severity: critical
         annotations:
-          summary: 'No node of {{ $labels.job }} knows a leader: the cluster does not serve.'
+          summary: 'Cluster {{ $labels.job }} has no leader and is unavailable.'
       - alert: RaftkvNoFailureTolerated
         expr: >-
           sum by (job) (raftkv_ready) <= floor(max by (job) (raftkv_voters) / 2) + 1
@@ -34,28 +34,28 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Only {{ $value }} nodes of {{ $labels.job }} are ready. One more failure stops the cluster.'
+          summary: 'Only {{ $value }} nodes in {{ $labels.job }} are ready. One more failure will make the cluster unavailable.'
       - alert: RaftkvPeerRefused
         expr: max by (job) (raftkv_peer_refused) == 1
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: 'Nodes of {{ $labels.job }} refuse each other. `raftkv status` says why.'
+          summary: 'Nodes in {{ $labels.job }} are rejecting each other. Run `raftkv status` for details.'
       - alert: RaftkvHealthProblem
         expr: raftkv_health_problem == 1
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: '{{ $labels.instance }} reports a health problem. `raftkv status` says which.'
+          summary: '{{ $labels.instance }} reports a health problem. Run `raftkv status` for details.'
       - alert: RaftkvWarning
         expr: raftkv_warnings > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} sees something to correct. `raftkv status` says what.'
+          summary: '{{ $labels.instance }} reports a warning. Run `raftkv status` for details.'
       - alert: RaftkvLeaderUnstable
         expr: max by (job) (increase(raftkv_leader_changes_total[15m])) > 4
         labels:
@@ -68,7 +68,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Node {{ $labels.peer }} of {{ $labels.job }} is {{ $value | humanize }} log entries behind the leader.'
+          summary: 'Node {{ $labels.peer }} in {{ $labels.job }} is {{ $value | humanize }} log entries behind the leader.'
       - alert: RaftkvRequestsFail
         expr: >-
           sum by (job, instance) (rate(raftkv_proposals_failed_total[5m]))
@@ -77,7 +77,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: '{{ $labels.instance }} answers {{ $value | humanize }} requests per second with an error.'
+          summary: '{{ $labels.instance }} is failing {{ $value | humanize }} requests per second.'
       - alert: RaftkvLogWritesSlow
         expr: >-
           histogram_quantile(0.99, sum by (job, instance, le) (rate(raftkv_log_write_duration_seconds_bucket[5m]))) > 0.1
@@ -85,28 +85,28 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'One in a hundred log writes of {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more.'
+          summary: 'The p99 log write latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}.'
       - alert: RaftkvStoreAlmostFull
         expr: raftkv_store_bytes / raftkv_store_limit_bytes > 0.9
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: 'The store of {{ $labels.instance }} is {{ $value | humanizePercentage }} full. A full store refuses writes.'
+          summary: 'The store on {{ $labels.instance }} is {{ $value | humanizePercentage }} full. A full store rejects writes.'
       - alert: RaftkvDiskAlmostFull
         expr: raftkv_disk_free_bytes / raftkv_disk_size_bytes < 0.1
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: '{{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free.'
+          summary: 'The disk on {{ $labels.instance }} has only {{ $value | humanizePercentage }} free.'
       - alert: RaftkvConnectionsAlmostExhausted
         expr: raftkv_client_connections / raftkv_client_connections_limit > 0.9
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} has {{ $value | humanizePercentage }} of the connections that it allows.'
+          summary: '{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its connection limit.'
       - alert: RaftkvCertificateExpires
         expr: raftkv_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
         labels:

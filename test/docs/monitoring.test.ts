@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
 
-/** The alert rules, as `promtool` judges them. What nodes answer is in test/cluster/monitoring.long.test.ts. */
+/** Checks the alert rules with `promtool`. For scraping real nodes, see test/cluster/monitoring.long.test.ts. */
 const RULES = resolve(import.meta.dirname, '../../deploy/prometheus');
 const installed = spawnSync('promtool', ['--version']).error === undefined;
 if (!installed) console.warn("skipped: no promtool on this machine (Debian's prometheus)");

@@ -8,8 +8,8 @@ import { type PortBlock, reservePorts } from '../../src/library/ports.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 import { connect } from '../support/memcached-client.ts';
 
-/** The configuration of docs/scaling.md, its addresses exchanged for those of two real clusters. */
-const FILE = resolve(import.meta.dirname, '../../docs/scaling.md');
+/** Runs the configuration in docs/guides/sizing.md, "Shard with twemproxy", against two real clusters. */
+const FILE = resolve(import.meta.dirname, '../../docs/guides/sizing.md');
 const installed = spawnSync('nutcracker', ['--version']).error === undefined;
 if (!installed) console.warn("skipped: no nutcracker on this machine (Debian's nutcracker)");
 const KEYS = Array.from({ length: 200 }, (_, i) => `user:${i}`);
@@ -23,7 +23,7 @@ let folder: string;
 let port = 0;
 showLogOfFailure(() => a);
 
-describe.skipIf(!installed)('two clusters behind nutcracker, as docs/scaling.md has it', () => {
+describe.skipIf(!installed)('two clusters behind nutcracker, configured as in the sizing guide', () => {
   beforeAll(async () => {
     [a, b] = await Promise.all([startCluster({ inProcess: true }), startCluster({ inProcess: true })]);
     block = await reservePorts(4);
@@ -59,7 +59,7 @@ describe.skipIf(!installed)('two clusters behind nutcracker, as docs/scaling.md 
     if (folder !== undefined) rmSync(folder, { recursive: true, force: true });
   });
 
-  it('keeps each key in one cluster, and both have their share', async () => {
+  it('stores each key in exactly one cluster, and uses both', async () => {
     const client = await connect(port);
     for (const key of KEYS) expect(await client.set(key, `value of ${key}`)).toBe('STORED');
     const [inA, inB] = await Promise.all([keysIn(a), keysIn(b)]);
@@ -68,7 +68,7 @@ describe.skipIf(!installed)('two clusters behind nutcracker, as docs/scaling.md 
     client.destroy();
   });
 
-  it('answers a get of keys in both clusters as one, and cas, incr and touch', async () => {
+  it('supports a multi-key get across clusters, and cas, incr and touch', async () => {
     const client = await connect(port);
     const found = await client.gets(...KEYS.slice(0, 20));
     expect(found.map(({ key }) => key).sort()).toEqual(KEYS.slice(0, 20).sort());
@@ -82,17 +82,17 @@ describe.skipIf(!installed)('two clusters behind nutcracker, as docs/scaling.md 
     client.destroy();
   });
 
-  it('goes on when a node of a cluster is killed, and loses nothing', async () => {
+  it('keeps serving without data loss when a node is killed', async () => {
     const leader = await a.leader();
     const client = await connect(port);
     const stored: string[] = [];
     for (const [i, key] of KEYS.entries()) {
       if (i === 50) await a.kill(leader);
-      expect(await inTheEnd(() => client.set(key, `second ${key}`))).toBe('STORED');
+      expect(await retryOnError(() => client.set(key, `second ${key}`))).toBe('STORED');
       stored.push(key);
     }
     for (const key of stored) {
-      const found = await inTheEnd(() => client.request(`get ${key}\r\n`, 'block'));
+      const found = await retryOnError(() => client.request(`get ${key}\r\n`, 'block'));
       expect(found).toBe(`VALUE ${key} 0 ${key.length + 7}\r\nsecond ${key}\r\nEND`);
     }
     await a.start(leader);
@@ -100,7 +100,7 @@ describe.skipIf(!installed)('two clusters behind nutcracker, as docs/scaling.md 
     client.destroy();
   });
 
-  it('answers with errors for the keys of a cluster that is down, serves the others, and sends none astray', async () => {
+  it('fails the keys of a cluster that is down without rerouting them, and serves the rest', async () => {
     const [inA, inB] = await Promise.all([keysIn(a), keysIn(b)]);
     await Promise.all(a.running().map((id) => a.kill(id)));
     const client = await connect(port);
@@ -129,8 +129,8 @@ async function keysIn(cluster: Cluster): Promise<string[]> {
   return [...listing.matchAll(/^key=(\S+)/gm)].map(([, key]) => decodeURIComponent(key ?? ''));
 }
 
-/** Sends a request until the reply is no error of the proxy's: what is asked here does no harm twice. */
-async function inTheEnd(ask: () => Promise<string>): Promise<string> {
+/** Retries an idempotent request until the proxy stops replying with an error. */
+async function retryOnError(ask: () => Promise<string>): Promise<string> {
   return until('a reply that is no error', async () => {
     const reply = await ask();
     if (!reply.startsWith('SERVER_ERROR')) return reply;

@@ -1,16 +1,16 @@
 # kubectl apply -k deploy/kubernetes/base
 #
-# docs/deployment.md explains the choices, and how to change the number of nodes.
+# See docs/guides/deployment.md, "Kubernetes".
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
   - raftkv.yaml
 images:
-  # Where your cluster finds the image of deploy/docker/Dockerfile.
+  # Set this to your registry's copy of the image built from deploy/docker/Dockerfile.
   - name: raftkv
     newName: registry.example/raftkv
     newTag: 0.3.0
 configMapGenerator:
-  # The name of the config map ends in a digest of the file. So a change of the file restarts the pods, one after the other.
+  # The generated name includes a hash of the file, so changing the file triggers a rolling restart.
   - name: raftkv
     files: [cluster.json]

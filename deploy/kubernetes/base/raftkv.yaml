@@ -1,4 +1,4 @@
-# Where clients connect: raftkv:11211. Any node serves any request, and only nodes that can serve are behind this name.
+# Clients connect to raftkv:11211, which routes to ready nodes. Any node can serve any request.
 apiVersion: v1
 kind: Service
 metadata:
@@ -9,7 +9,7 @@ spec:
   ports:
     - { name: client, port: 11211, targetPort: client }
 ---
-# Gives each node a name of its own, as in cluster.json.
+# Gives each node the DNS name that cluster.json uses.
 apiVersion: v1
 kind: Service
 metadata:
@@ -17,7 +17,7 @@ metadata:
   labels: &labels { app.kubernetes.io/name: raftkv }
 spec:
   clusterIP: None
-  # A node is ready when there is a leader, and the nodes have to find each other before that.
+  # Nodes must find each other to elect a leader before any of them can become ready.
   publishNotReadyAddresses: true
   selector: *labels
   ports:
@@ -26,7 +26,7 @@ spec:
     - { name: admin, port: 13211, targetPort: admin }
     - { name: probe, port: 14211, targetPort: probe }
 ---
-# Draining machines must not cost the majority.
+# Keeps a majority running while machines are drained.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -36,7 +36,7 @@ spec:
   maxUnavailable: 1
   selector: { matchLabels: *labels }
 ---
-# Without TLS, whoever reaches a peer or admin port can read and change everything. The probe port serves only health and metrics.
+# Without TLS, the peer and admin ports give full access. The probe port serves only health checks and metrics.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -62,17 +62,17 @@ metadata:
   labels: &labels { app.kubernetes.io/name: raftkv }
 spec:
   replicas: 3
-  # Node ids begin at 1, and a node takes its id from the name of its pod: raftkv-1, raftkv-2, raftkv-3.
+  # Node ids start at 1, and each node takes its id from its pod name: raftkv-1, raftkv-2, raftkv-3.
   ordinals: { start: 1 }
   serviceName: raftkv-nodes
-  # No node becomes ready before a majority runs.
+  # Start all pods at once, because none becomes ready until a majority is up.
   podManagementPolicy: Parallel
   selector: { matchLabels: *labels }
   template:
     metadata:
       labels: *labels
     spec:
-      # Otherwise the pods would get variables such as RAFTKV_PORT, which look like settings of raftkv.
+      # Service links would inject variables such as RAFTKV_PORT, which look like raftkv settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
@@ -84,7 +84,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
       topologySpreadConstraints:
-        # With DoNotSchedule, a pod waits for a machine of its own.
+        # Use DoNotSchedule to make the spread across machines mandatory.
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
@@ -95,18 +95,18 @@ spec:
           args: [node, --id-from-hostname]
           env:
             - { name: NODE_OPTIONS, value: --disable-sigusr1 }
-            # Otherwise any client can delete all items with one command.
+            # Disables flush_all, which would let any client delete all items.
             - { name: RAFTKV_FLUSH_ENABLED, value: 'false' }
           ports:
             - { name: client, containerPort: 11211 }
             - { name: peer, containerPort: 12211 }
             - { name: admin, containerPort: 13211 }
             - { name: probe, containerPort: 14211 }
-          # No limit for the CPU: a throttled node misses heartbeats.
+          # No CPU limit, because a throttled node misses heartbeats.
           resources:
             requests: { cpu: 500m, memory: 1536Mi }
             limits: { memory: 1536Mi }
-          # It answers while the process works, also without a leader and while the node reads its log.
+          # Succeeds while the process is responsive, even without a leader or while the node loads its log.
           livenessProbe:
             httpGet: { path: /livez, port: probe }
             periodSeconds: 10
@@ -117,7 +117,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
           lifecycle:
-            # The node serves on until the service has stopped sending it new connections.
+            # Keep serving until the service stops routing new connections to this pod.
             preStop:
               sleep: { seconds: 5 }
           securityContext:

@@ -1,4 +1,5 @@
-# The same with TLS at every port but the probe port. docs/deployment.md says how to make the secret with the certificates.
+# Enables TLS on every port except the probe port.
+# To create the certificate secret, see docs/guides/deployment.md, "TLS on Kubernetes".
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
