@@ -161,7 +161,7 @@ describe('the manifests for Kubernetes', () => {
   });
 
   it('give a node the memory that a full store needs', () => {
-    // The rule of docs/sizing.md.
+    // The formula in docs/guides/sizing.md, "Memory".
     const neededMib = (1.5 * config.limits.storeBytesMax) / 1024 ** 2 + 768;
     for (const [, mib] of text.matchAll(/memory: (\d+)Mi/g)) expect(Number(mib)).toBeGreaterThanOrEqual(neededMib);
   });

@@ -48,7 +48,9 @@ export async function describeMetrics(): Promise<MetricDescription[]> {
 export async function renderMetricsPage(): Promise<string> {
   const metrics = await describeMetrics();
   const sections = Object.entries(HEADINGS).map(([type, heading]) => {
-    const rows = metrics.filter((metric) => metric.type === type).map(({ name, help }) => `| \`${name}\` | ${help} |\n`);
+    const rows = metrics
+      .filter((metric) => metric.type === type)
+      .map(({ name, help }) => `| \`${name}\` | ${help} |\n`);
     return `## ${heading}\n\n| Metric | Description |\n| --- | --- |\n${rows.join('')}`;
   });
   return [INTRODUCTION, ...sections].join('\n');

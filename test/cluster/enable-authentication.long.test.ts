@@ -8,7 +8,7 @@ import { newClient } from '../support/client-port.ts';
 import { type Cluster, startCluster, until } from '../support/cluster.ts';
 import { filesBelow } from '../support/stored-data.ts';
 
-/** Follows "Enabling authentication on a running cluster" in docs/security.md. */
+/** Follows docs/guides/security.md, "Enable authentication on a running cluster". */
 const LOGIN = { user: 'shop', password: 'never-in-the-log' };
 /** Shows that searching the data directories finds stored values. */
 const STORED_VALUE = 'this-is-in-the-log';

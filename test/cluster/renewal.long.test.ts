@@ -9,7 +9,7 @@ import { connect as connectOnce } from '../support/memcached-client.ts';
 import { hasOpenssl, verifyStrictly } from '../support/openssl.ts';
 
 /**
- * The authority of a cluster is replaced as docs/security.md says, while clients with certificates write all the time.
+ * The authority of a cluster is replaced as docs/guides/security.md says, while clients with certificates write all the time.
  * Each node has a folder of its own, as on a machine of its own, to which the operator copies files.
  */
 

@@ -14,7 +14,7 @@ import { runCommand } from '../support/node-process.ts';
 import { filesBelow } from '../support/stored-data.ts';
 
 /**
- * Upgrades with real programs, as docs/deployment.md describes them: the first release, the previous one, this
+ * Upgrades with real programs, as docs/guides/upgrading.md describes them: the first release, the previous one, this
  * one, and the next one.
  *
  * `RAFTKV_RUNS=10` repeats those that programs notice, each time with a new cluster, for the pauses that they see.
@@ -107,7 +107,7 @@ async function expectRefusal(id: number, release: Release, reason: string): Prom
   expect(contentOf(id)).toEqual(before);
 }
 
-/** The steps of docs/deployment.md, for one node after the other. */
+/** The steps of docs/guides/upgrading.md, for one node after the other. */
 async function upgrade(release: Release, ids = ALL): Promise<void> {
   for (const id of ids) {
     await writers?.progress();
