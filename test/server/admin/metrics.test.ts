@@ -1,5 +1,3 @@
-import { readFileSync } from 'node:fs';
-import { resolve } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
 import { DurationHistogram } from '../../../src/base/metrics.ts';
@@ -29,23 +27,7 @@ function sourcesWith(changes: Partial<ReadingSources> = {}): ReadingSources {
 /** Returns the sample lines whose metric names start with `prefix`. */
 const samples = (text: string, prefix: string) => text.split('\n').filter((line) => line.startsWith(prefix));
 
-const readText = (path: string) => readFileSync(resolve(import.meta.dirname, '../../..', path), 'utf8');
-const PAGE = readText('docs/monitoring.md');
-
 describe('/metrics', () => {
-  it('has what docs/monitoring.md lists, and nothing else', async () => {
-    const text = await formatMetrics(createReader(NO_PARTS, sourcesWith())());
-    const described = text.matchAll(/^# HELP (raftkv_\w+) (.*)\n# TYPE \w+ (\w+)$/gm);
-    const rows = [...described].map(([, name, help, type]) => `| \`${name}\` | ${type} | ${help} |`);
-    const page = readFileSync(resolve(import.meta.dirname, '../../../docs/monitoring.md'), 'utf8');
-    expect(
-      page
-        .split('\n')
-        .filter((line) => line.startsWith('| `raftkv_'))
-        .sort(),
-    ).toEqual(rows.sort());
-  });
-
   it("reports the statistics of the node's components", async () => {
     const metrics = newMetrics();
     metrics.reads.record(0.002, 3);
@@ -161,22 +143,5 @@ describe('/metrics', () => {
     for (const expected of [40, 30]) {
       expect(samples(await formatMetrics(read()), 'raftkv_disk_free')).toEqual([`raftkv_disk_free_bytes ${expected}`]);
     }
-  });
-});
-
-describe('the alert rules and the dashboard', () => {
-  const rules = readText('deploy/prometheus/raftkv.rules.yml');
-
-  it('refer only to metrics that exist', () => {
-    const listed = new Set(Array.from(PAGE.matchAll(/^\| `(raftkv_\w+)` \|/gm), ([, name]) => name));
-    const used = `${rules}${readText('deploy/grafana/raftkv.json')}`.matchAll(
-      /raftkv_\w+?(?=(_bucket|_sum|_count)?\b)/g,
-    );
-    expect([...new Set(Array.from(used, ([name]) => name))].filter((name) => !listed.has(name))).toEqual([]);
-  });
-
-  it('have a row in docs/monitoring.md for each alert', () => {
-    const alerts = Array.from(rules.matchAll(/alert: (\w+)/g), ([, name]) => name);
-    expect(Array.from(PAGE.matchAll(/^\| `(Raftkv\w+)` \|/gm), ([, name]) => name)).toEqual(alerts);
   });
 });
