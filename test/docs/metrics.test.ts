@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { describeMetrics, METRICS_PAGE, renderMetricsPage } from '../../scripts/docs/metrics-page.ts';
+import { describeMetrics, METRICS_PAGE, renderMetricsPage } from '../../scripts/docs/metrics.ts';
 
 const RULES = 'deploy/prometheus/raftkv.rules.yml';
 const GUIDE = 'docs/guides/monitoring.md';
