@@ -1,7 +1,7 @@
 import type { Loop } from './node-loop.ts';
 
 /** An event loop iteration without input takes about 10 µs. Others may be long, so the time is limited, too. */
-const IDLE_TURNS_MAX = 3;
+const IDLE_ITERATIONS_MAX = 3;
 const DELAY_MS_MAX = 0.5;
 /** The limit while a client connects in every iteration: enough time to accept about sixteen of them. */
 export const CONNECTING_MS_MAX = 2;
@@ -17,23 +17,23 @@ export const CONNECTING_MS_MAX = 2;
  */
 export class BatchDelay {
   /** How many requests are likely to be pending again. */
-  expected = 0;
-  readonly #loop: Pick<Loop, 'scheduleTurn'>;
+  expectedRequests = 0;
+  readonly #loop: Pick<Loop, 'scheduleIterationEnd'>;
   #hasNewConnection = false;
   #lastClient: unknown;
   #isSingleClient = false;
   /** How many requests were pending when the batch last waited, and for how many iterations in a row. */
-  #count = 0;
-  #turns = 0;
+  #lastPendingCount = 0;
+  #idleIterations = 0;
 
-  constructor(loop: Pick<Loop, 'scheduleTurn'>) {
+  constructor(loop: Pick<Loop, 'scheduleIterationEnd'>) {
     this.#loop = loop;
   }
 
   /** Enables rule 1 for this iteration, which must end with a call of `waits` or `skipTurn`. */
   clientConnected(): void {
     this.#hasNewConnection = true;
-    this.#loop.scheduleTurn();
+    this.#loop.scheduleIterationEnd();
   }
 
   /** Records the sender of a request, for rule 2. */
@@ -43,7 +43,7 @@ export class BatchDelay {
   }
 
   /** Ends an iteration without an open batch. */
-  skipTurn(): void {
+  skipIteration(): void {
     this.#hasNewConnection = false;
   }
 
@@ -52,19 +52,20 @@ export class BatchDelay {
    * @param count the pending requests, including those of the batch
    * @param ageMs the time since the batch was opened
    */
-  waits(count: number, ageMs: number): boolean {
+  shouldWait(count: number, ageMs: number): boolean {
     const isAccepting = this.#hasNewConnection && ageMs < CONNECTING_MS_MAX;
     this.#hasNewConnection = false;
-    const waits = isAccepting || (!this.#isSingleClient && this.#expectsMore(count, ageMs));
-    if (waits) this.#loop.scheduleTurn();
-    return waits;
+    const shouldWait = isAccepting || (!this.#isSingleClient && this.#expectsMore(count, ageMs));
+    if (shouldWait) this.#loop.scheduleIterationEnd();
+    return shouldWait;
   }
 
   #expectsMore(count: number, ageMs: number): boolean {
-    this.#turns = count === this.#count ? this.#turns + 1 : 1;
-    const expectsMore = count < this.expected && this.#turns <= IDLE_TURNS_MAX && ageMs <= DELAY_MS_MAX;
-    this.#count = expectsMore ? count : 0;
-    if (!expectsMore) this.expected = count;
+    this.#idleIterations = count === this.#lastPendingCount ? this.#idleIterations + 1 : 1;
+    const expectsMore =
+      count < this.expectedRequests && this.#idleIterations <= IDLE_ITERATIONS_MAX && ageMs <= DELAY_MS_MAX;
+    this.#lastPendingCount = expectsMore ? count : 0;
+    if (!expectsMore) this.expectedRequests = count;
     return expectsMore;
   }
 }

@@ -21,12 +21,12 @@ export const NEVER = Number.POSITIVE_INFINITY;
  *   for a file              it gives an `async` function to `loop.background`. That runs between actions, so the core
  *                           and the state may have changed after each `await`
  */
-export abstract class Component<Own extends Parts = Parts> {
-  protected readonly parts: Own;
+export abstract class Component<Context extends Parts = Parts> {
+  protected readonly parts: Context;
   protected readonly loop: Loop;
   protected readonly core: CoreView;
 
-  constructor(parts: Own, loop: Loop) {
+  constructor(parts: Context, loop: Loop) {
     this.parts = parts;
     this.loop = loop;
     this.core = loop.core;
@@ -42,13 +42,13 @@ export abstract class Component<Own extends Parts = Parts> {
    * The loop's timer has gone off. It does so at each deadline, and whenever the core needs a tick: at each heartbeat
    * of a leader, within two election timeouts on a follower. So periodic work that may be late needs no deadline.
    */
-  timePassed?(nowMs: number): void;
+  onTimer?(nowMs: number): void;
 
   /**
    * A turn of the event loop is over: send what it has gathered, and try again what was blocked. No further one follows
    * by itself, so code that unblocks work from here calls `loop.scheduleTurn`.
    */
-  endTurn?(nowMs: number): void;
+  onIterationEnd?(nowMs: number): void;
 
   /** The term or the leader has changed. */
   leaderChanged?(): void;
@@ -62,13 +62,13 @@ export abstract class Component<Own extends Parts = Parts> {
   /** There is a new link to `peer`. What was sent over the last one may be lost. */
   linkUp?(peer: NodeId, hello: PeerHello): void;
 
-  linkLost?(peer: NodeId): void;
+  peerDisconnected?(peer: NodeId): void;
 
   /** The replica has ended: fail all requests. Called again if more requests come. */
-  replicaEnded?(failure: Failure): void;
+  replicaStopped?(failure: Failure): void;
 }
 
-export type Events = Pick<Component, keyof Component>;
+export type ComponentEvents = Pick<Component, keyof Component>;
 
 /** What a peer has said of itself when its link began. */
 export interface PeerHello {

@@ -63,4 +63,4 @@ export const DEFAULT_LIMITS: Omit<ReplicaLimits, keyof ConfiguredLimits> = {
 };
 
 /** Those that have no default, and any others. */
-export type GivenLimits = ConfiguredLimits & Partial<ReplicaLimits>;
+export type LimitOptions = ConfiguredLimits & Partial<ReplicaLimits>;

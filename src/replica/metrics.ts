@@ -8,9 +8,9 @@ const BATCH_BYTES_BOUNDS = [256, 1024, 4096, 16_384, 65_536, 262_144, 1_048_576,
 const SNAPSHOT_BOUNDS_SECONDS = [0.01, 0.05, 0.1, 0.5, 1, 5, 10, 30, 60, 300];
 
 /** Reads that arrived in one turn of the event loop. */
-interface ReadTurn {
+interface ReadGroup {
   readonly completions: { readonly length: number };
-  readonly cameAtMs: number;
+  readonly arrivedAtMs: number;
 }
 
 /**
@@ -45,7 +45,7 @@ export class ReplicaMetrics {
   #lastLeader = NO_NODE;
   #hasServedReads = false;
   /** When the application of the next entry began, which is when that of the last one ended. */
-  #applyBeganMs = 0;
+  #applyStartedAtMs = 0;
   #lastApplyMs = 0;
 
   constructor(clock: Pick<Clock, 'monotonicMs'>, logWrites: DurationHistogram) {
@@ -62,7 +62,7 @@ export class ReplicaMetrics {
   }
 
   /** `peer` has answered a heartbeat. */
-  roundTrip(peer: NodeId, roundTripMs: number): void {
+  recordRoundTrip(peer: NodeId, roundTripMs: number): void {
     const roundTrips = this.roundTrips.get(peer) ?? new DurationHistogram();
     this.roundTrips.set(peer, roundTrips);
     roundTrips.recordMs(roundTripMs);
@@ -71,20 +71,20 @@ export class ReplicaMetrics {
 
   /** Entries are about to be applied, one after the other. */
   beginApplying(): void {
-    this.#applyBeganMs = this.#clock.monotonicMs();
+    this.#applyStartedAtMs = this.#clock.monotonicMs();
   }
 
   /** An entry with data was applied. */
   entryApplied(): void {
     const nowMs = this.#clock.monotonicMs();
-    this.#lastApplyMs = nowMs - this.#applyBeganMs;
+    this.#lastApplyMs = nowMs - this.#applyStartedAtMs;
     this.applies.recordMs(this.#lastApplyMs);
-    this.#applyBeganMs = nowMs;
+    this.#applyStartedAtMs = nowMs;
   }
 
   /** That entry was a batch of this node's clients, and its `writes` commands have their results. */
   clientBatchApplied(acceptedAtMs: number, writes: number, bytes: number): void {
-    const tookMs = this.#applyBeganMs - acceptedAtMs;
+    const tookMs = this.#applyStartedAtMs - acceptedAtMs;
     this.commits.recordMs(tookMs - this.#lastApplyMs);
     this.writes.recordMs(tookMs, writes);
     this.batchWrites.record(writes);
@@ -95,14 +95,14 @@ export class ReplicaMetrics {
    * The first batch since the start is not measured. It has the read with which the node finds out that it can serve,
    * and would show an idle node with a latency of half a second.
    */
-  readsServed(batches: readonly { readonly turns: readonly ReadTurn[] }[]): void {
+  readsServed(batches: readonly { readonly groups: readonly ReadGroup[] }[]): void {
     if (!this.#hasServedReads) {
       this.#hasServedReads = true;
       return;
     }
     const nowMs = this.#clock.monotonicMs();
-    for (const { turns } of batches) {
-      for (const { completions, cameAtMs } of turns) this.reads.recordMs(nowMs - cameAtMs, completions.length);
+    for (const { groups } of batches) {
+      for (const { completions, arrivedAtMs } of groups) this.reads.recordMs(nowMs - arrivedAtMs, completions.length);
     }
   }
 }

@@ -4,12 +4,12 @@ import { emptyEffects } from '../raft/state/core.ts';
 import type { CoreView } from '../raft/state/core-view.ts';
 import type { Effects, Input } from '../raft/state/types.ts';
 import type { StepObserver } from './observer.ts';
-import { Outcomes } from './outcomes.ts';
 import type { Parts } from './parts.ts';
+import { PendingRequests } from './pending-requests.ts';
 import { Ticker } from './ticker.ts';
 
 /** How a replica has ended. It never goes on: its process ends too, or opens another replica. */
-export type End =
+export type StopReason =
   | { readonly kind: 'stopping' }
   /** Its state differs from that of the others. Its process goes on, so that operators can ask why. */
   | { readonly kind: 'outOfService'; readonly reason: string }
@@ -24,13 +24,13 @@ export interface LoopHandler {
   notify(effects: Effects): void;
   applyCommitted(): void;
   /** These three go to all components: see `Component`. */
-  endTurn(nowMs: number): void;
-  timePassed(nowMs: number): void;
+  onIterationEnd(nowMs: number): void;
+  onTimer(nowMs: number): void;
   deadlineMs(): number;
   /** Records how far the log is committed, for the next start. Not called if the replica has failed. */
-  beforeEnd(): void;
+  beforeStop(): void;
   /** Fails all pending requests, because the loop has ended. Called again if more arrive after that. */
-  failAll(end: End): void;
+  failAll(end: StopReason): void;
 }
 
 /**
@@ -57,19 +57,19 @@ export interface LoopHandler {
  */
 export class NodeLoop {
   readonly core: CoreView;
-  readonly outcomes: Outcomes;
+  readonly pendingRequests: PendingRequests;
   readonly observers: StepObserver[] = [];
   readonly #raft: Raft;
   readonly #parts: Parts;
   readonly #handler: () => LoopHandler;
   readonly #ticker: Ticker;
   /** The effects of the steps that the components were not notified of yet, oldest first. */
-  readonly #steps: Effects[] = [];
+  readonly #unnotifiedEffects: Effects[] = [];
   readonly #background = new Set<Promise<void>>();
-  #turnScheduled = false;
+  #isIterationEndScheduled = false;
   /** An action is on the stack. */
-  #isActing = false;
-  #ended: End | null = null;
+  #isInAction = false;
+  #stopReason: StopReason | null = null;
 
   /** Ticks begin at once. `handler` is a function because the handler is made later: its components need the loop. */
   constructor(raft: Raft, parts: Parts, handler: () => LoopHandler) {
@@ -78,15 +78,15 @@ export class NodeLoop {
     this.#raft = raft;
     this.#parts = parts;
     this.#handler = handler;
-    this.outcomes = new Outcomes(clock);
+    this.pendingRequests = new PendingRequests(clock);
     // After a pause of the process, the leader's heartbeats may be waiting to be read. So a pause proves no silence.
     const pauseTicksMax = this.core.options.electionTimeoutTicks >> 1;
-    this.#ticker = new Ticker(clock, timing.tickMs, pauseTicksMax, () => this.run(this.#timePassed));
+    this.#ticker = new Ticker(clock, timing.tickMs, pauseTicksMax, () => this.run(this.#onTimer));
   }
 
   /** Null while the loop runs. */
-  get ended(): End | null {
-    return this.#ended;
+  get stopReason(): StopReason | null {
+    return this.#stopReason;
   }
 
   /**
@@ -94,80 +94,85 @@ export class NodeLoop {
    * @throws RaftkvError INVARIANT_BROKEN outside an action: callbacks and promises come back through `run`
    */
   step(input: Input): Effects {
-    if (!this.#isActing) throw new RaftkvError('INVARIANT_BROKEN', `the input "${input.kind}" came outside an action`);
-    if (this.#ended !== null) return emptyEffects();
+    if (!this.#isInAction)
+      throw new RaftkvError('INVARIANT_BROKEN', `the input "${input.kind}" came outside an action`);
+    if (this.#stopReason !== null) return emptyEffects();
     for (const observer of this.observers) observer.stepping?.(input);
     const effects = this.#raft.step(input);
     for (const observer of this.observers) observer.stepped(input, effects);
-    this.#steps.push(effects);
+    this.#unnotifiedEffects.push(effects);
     this.#handler().sendAndPersist(effects);
     return effects;
   }
 
   /** Runs an action, unless the loop has ended. An error ends the loop. Within an action, it is a part of that one. */
   run(action: () => void): void {
-    if (this.#ended !== null) return;
-    if (this.#isActing) {
+    if (this.#stopReason !== null) return;
+    if (this.#isInAction) {
       action();
       return;
     }
-    this.#act(action);
-    if (this.#ended === null) this.scheduleTurn();
+    this.#runAction(action);
+    if (this.#stopReason === null) this.scheduleIterationEnd();
   }
 
-  #act(action: () => void): void {
-    if (this.#ended !== null || !this.#parts.mayAct()) return;
-    this.#isActing = true;
+  #runAction(action: () => void): void {
+    if (this.#stopReason !== null || !this.#parts.mayAct()) return;
+    this.#isInAction = true;
     try {
-      for (let due = this.#ticker.takeDue(); due > 0; due--) {
+      for (let due = this.#ticker.takeDueTicks(); due > 0; due--) {
         this.step({ kind: 'tick' });
         this.#notify();
       }
-      if (this.#ended === null) action();
+      if (this.#stopReason === null) action();
       do {
         this.#notify();
-        if (this.#ended === null) this.#handler().applyCommitted();
-      } while (this.#steps.length > 0);
-      if (this.#ended !== null) return;
-      this.outcomes.settle();
-      this.#ticker.wake(this.#raft.idleTicks, this.#handler().deadlineMs());
+        if (this.#stopReason === null) this.#handler().applyCommitted();
+      } while (this.#unnotifiedEffects.length > 0);
+      if (this.#stopReason !== null) return;
+      this.pendingRequests.settle();
+      this.#ticker.schedule(this.#raft.idleTicks, this.#handler().deadlineMs());
     } catch (error) {
       this.fail(error);
     } finally {
-      this.#isActing = false;
+      this.#isInAction = false;
     }
   }
 
   #notify(): void {
-    for (let effects = this.#steps.shift(); effects !== undefined; effects = this.#steps.shift())
+    for (
+      let effects = this.#unnotifiedEffects.shift();
+      effects !== undefined;
+      effects = this.#unnotifiedEffects.shift()
+    )
       this.#handler().notify(effects);
   }
 
-  readonly #timePassed = (): void => this.#handler().timePassed(this.#parts.clock.monotonicMs());
-  readonly #endTurn = (): void => this.#handler().endTurn(this.#parts.clock.monotonicMs());
+  readonly #onTimer = (): void => this.#handler().onTimer(this.#parts.clock.monotonicMs());
+  readonly #onIterationEnd = (): void => this.#handler().onIterationEnd(this.#parts.clock.monotonicMs());
 
   /**
    * Has `endTurn` called when this turn of the event loop is over; within `endTurn`, when the next one is. `run` does
    * so by itself. A request of a client is no action, because it only joins a batch, so it calls this.
    */
-  scheduleTurn(): void {
-    if (this.#turnScheduled) return;
-    this.#turnScheduled = true;
-    this.#parts.clock.endOfTurn(this.#turnEnds);
+  scheduleIterationEnd(): void {
+    if (this.#isIterationEndScheduled) return;
+    this.#isIterationEndScheduled = true;
+    this.#parts.clock.endOfTurn(this.#finishIteration);
   }
 
-  readonly #turnEnds = (): void => {
-    this.#turnScheduled = false;
+  readonly #finishIteration = (): void => {
+    this.#isIterationEndScheduled = false;
     // A connection that is itself being closed may still have asked for something.
-    if (this.#ended !== null) this.#handler().failAll(this.#ended);
-    else this.#act(this.#endTurn);
+    if (this.#stopReason !== null) this.#handler().failAll(this.#stopReason);
+    else this.#runAction(this.#onIterationEnd);
   };
 
   /**
    * Runs `action` with the result of `work`. If the work fails, the node can't go on. Resolves after either, so that
    * further work can wait for this one.
    */
-  background<T>(work: Promise<T>, action: (result: T) => void = () => {}): Promise<void> {
+  runInBackground<T>(work: Promise<T>, action: (result: T) => void = () => {}): Promise<void> {
     const done = work
       .then(
         (result) => this.run(() => action(result)),
@@ -184,29 +189,29 @@ export class NodeLoop {
   }
 
   /** Work in the background awaits this between its pieces. Rejects once the loop has ended, to stop that work. */
-  async longWorkTurn(): Promise<void> {
+  async waitForTimeSlice(): Promise<void> {
     await this.#parts.longWork.turn();
-    if (this.#ended !== null) throw new Error('the node has ended');
+    if (this.#stopReason !== null) throw new Error('the node has ended');
   }
 
   /** The node can't go on. An error after the end is ignored, because the end has caused it. */
   fail(error: unknown): void {
-    if (this.#ended !== null) return;
+    if (this.#stopReason !== null) return;
     this.#parts.onFatal(error);
-    this.end({ kind: 'failed' });
+    this.stop({ kind: 'failed' });
   }
 
   /** Ends the loop at once, also within an action. All pending requests fail. */
-  end(how: End): void {
-    if (how.kind !== 'failed') this.run(() => this.#handler().beforeEnd());
+  stop(reason: StopReason): void {
+    if (reason.kind !== 'failed') this.run(() => this.#handler().beforeStop());
     // If `beforeEnd` failed, the loop has ended already.
-    if (this.#ended !== null) return;
-    this.#ended = how;
-    this.#steps.length = 0;
+    if (this.#stopReason !== null) return;
+    this.#stopReason = reason;
+    this.#unnotifiedEffects.length = 0;
     this.#raft.end();
     this.#ticker.stop();
-    this.#handler().failAll(how);
-    this.outcomes.end();
+    this.#handler().failAll(reason);
+    this.pendingRequests.end();
   }
 }
 

@@ -55,7 +55,7 @@ export interface Parts {
 }
 
 /** For those who put a replica together, and close it. */
-export interface AllParts extends Parts {
+export interface MutableContext extends Parts {
   readonly snapshots: Snapshots;
   readonly meta: Meta;
   readonly stateMachine: StateMachine;
@@ -64,7 +64,7 @@ export interface AllParts extends Parts {
 }
 
 /** The parts for a component that changes some of them, such as `Mutating<'wal'>` for one that writes the log. */
-export type Mutating<Name extends keyof AllParts> = Omit<Parts, Name> & Pick<AllParts, Name>;
+export type ContextWithMutable<Name extends keyof MutableContext> = Omit<Parts, Name> & Pick<MutableContext, Name>;
 
 /** What all components may know of the state. */
 type StateView = Readonly<

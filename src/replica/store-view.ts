@@ -2,27 +2,27 @@ import type { ChangeObserver } from '../kv/changes.ts';
 import type { Store } from '../kv/items/store.ts';
 import type { Item } from '../kv/operations/operations.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
-import type { Events } from './component.ts';
+import type { ComponentEvents } from './component.ts';
 
 /** To put a million keys in order takes about a second, and to keep them so costs each new item some microseconds. */
-const ORDER_KEPT_MS = 600_000;
+const SORTED_INDEX_TTL_MS = 600_000;
 
 /** All items of this node, as of the last applied command, for clients that list them or keep copies of them. */
-export class StoreView implements Pick<Events, 'timePassed' | 'entriesApplied'> {
+export class StoreView implements Pick<ComponentEvents, 'onTimer' | 'entriesApplied'> {
   /**
    * Set while clients follow the store. Called when entries were applied or a snapshot was installed, and must only
    * record that.
    */
   onApplied: (() => void) | null = null;
   readonly #stateMachine: StateMachine;
-  #orderLookedAtMs = 0;
+  #sortedIndexCheckedAtMs = 0;
 
   constructor(stateMachine: StateMachine) {
     this.#stateMachine = stateMachine;
   }
 
   /** If so, this node asks the leader to tell it of each commit at once (`CommitNews`). */
-  get isFollowed(): boolean {
+  get hasSubscribers(): boolean {
     return this.onApplied !== null;
   }
 
@@ -41,9 +41,9 @@ export class StoreView implements Pick<Events, 'timePassed' | 'entriesApplied'> 
   }
 
   /** Frees the sorted index of the keys if no listing has used it for `ORDER_KEPT_MS`. */
-  timePassed(nowMs: number): void {
-    if (nowMs - this.#orderLookedAtMs < ORDER_KEPT_MS) return;
-    this.#orderLookedAtMs = nowMs;
+  onTimer(nowMs: number): void {
+    if (nowMs - this.#sortedIndexCheckedAtMs < SORTED_INDEX_TTL_MS) return;
+    this.#sortedIndexCheckedAtMs = nowMs;
     this.store.dropUnusedOrder();
   }
 

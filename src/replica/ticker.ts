@@ -11,7 +11,7 @@ export class Ticker {
   readonly #onTimer: () => void;
   #lastTickMs: number;
   /** When `takeDue` was called last. */
-  #lookedAtMs: number;
+  #polledAtMs: number;
   /** When the last timer that was set goes off, or should have. */
   #wakesAtMs = Number.POSITIVE_INFINITY;
   /** Null if it has gone off. */
@@ -27,15 +27,15 @@ export class Ticker {
       onTimer();
     };
     this.#lastTickMs = clock.monotonicMs();
-    this.#lookedAtMs = this.#lastTickMs;
-    this.wake(1, Number.POSITIVE_INFINITY);
+    this.#polledAtMs = this.#lastTickMs;
+    this.schedule(1, Number.POSITIVE_INFINITY);
   }
 
   /** Has the timer go off in `ticks` or at `deadlineMs`, whichever is first. To be called soon after `takeDue`. */
-  wake(ticks: number, deadlineMs: number): void {
+  schedule(ticks: number, deadlineMs: number): void {
     // At least 1 ms, as for all timers of Node.js.
-    const delayMs = Math.max(1, Math.min(ticks * this.#tickMs, Math.ceil(deadlineMs - this.#lookedAtMs)));
-    if (this.#cancelTimer !== null && this.#wakesAtMs <= this.#lookedAtMs + delayMs) return;
+    const delayMs = Math.max(1, Math.min(ticks * this.#tickMs, Math.ceil(deadlineMs - this.#polledAtMs)));
+    if (this.#cancelTimer !== null && this.#wakesAtMs <= this.#polledAtMs + delayMs) return;
     this.stop();
     // What was done since `takeDue` may have taken long. That is no pause.
     this.#wakesAtMs = this.#clock.monotonicMs() + delayMs;
@@ -43,13 +43,13 @@ export class Ticker {
   }
 
   /** Returns how many ticks are due since the last call. */
-  takeDue(): number {
+  takeDueTicks(): number {
     const nowMs = this.#clock.monotonicMs();
     const due = Math.floor((nowMs - this.#lastTickMs) / this.#tickMs);
     // On a busy node the timer waits for other events, and each of them comes here, too.
-    const expectedMs = Math.max(this.#wakesAtMs, this.#lookedAtMs);
+    const expectedMs = Math.max(this.#wakesAtMs, this.#polledAtMs);
     const wasPaused = nowMs > expectedMs + TICKS_LATE_MAX * this.#tickMs;
-    this.#lookedAtMs = nowMs;
+    this.#polledAtMs = nowMs;
     this.#lastTickMs = wasPaused ? nowMs : this.#lastTickMs + due * this.#tickMs;
     return wasPaused ? Math.min(due, this.#pauseTicksMax) : due;
   }

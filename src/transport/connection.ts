@@ -5,7 +5,7 @@ import { FRAME_BYTES_MAX, FrameDecoder, type FrameType } from './frame.ts';
 import {
   type Channel,
   checkHello,
-  type Dialed,
+  type DialTarget,
   decodeHello,
   decodeRefusal,
   encodeHello,
@@ -27,17 +27,17 @@ import type { TransportEvents, TransportLimits } from './types.ts';
  */
 type State = 'opening' | 'greeting' | 'confirming' | 'up' | 'parting' | 'closed';
 
-export interface ConnectionOwner {
-  onUp(connection: Connection): void;
-  onData(connection: Connection, frame: Buffer): void;
+export interface PeerSocketOwner {
+  onUp(connection: PeerSocket): void;
+  onData(connection: PeerSocket, frame: Buffer): void;
   /**
    * Called once, from any state. `why` is null if the other end closed the connection without an error, or `close` got
    * null.
    */
-  onClosed(connection: Connection, why: Error | null): void;
+  onClosed(connection: PeerSocket, cause: Error | null): void;
 }
 
-export interface ConnectionContext {
+export interface PeerSocketContext {
   readonly local: LocalIdentity;
   readonly clock: Clock;
   readonly limits: TransportLimits;
@@ -54,30 +54,30 @@ export interface Traffic {
 }
 
 /** One TCP connection to a peer: handshake, frames, keep-alive and end. */
-export class Connection {
+export class PeerSocket {
   readonly #socket: Socket;
-  readonly #context: ConnectionContext;
+  readonly #context: PeerSocketContext;
   /** Null if the connection was accepted. */
-  readonly #dialed: Dialed | null;
+  readonly #dialed: DialTarget | null;
   readonly #outbox: Outbox;
   readonly #decoder: FrameDecoder;
-  #owner: ConnectionOwner;
+  #owner: PeerSocketOwner;
   #state: State;
 
   #peerId: number;
   #channel: Channel;
   /** What the other end has said of itself, once it is accepted. */
   #hello: Hello | null = null;
-  #refusedFor: Refusal | null = null;
-  #refusal: Refusal | null = null;
-  #partingWith: Error | null = null;
+  #remoteRefusal: Refusal | null = null;
+  #localRefusal: Refusal | null = null;
+  #closeError: Error | null = null;
 
   #framesIn = 0;
   #framesInBefore = 0; // As of the last keep-alive.
   #bytesIn = 0;
 
   /** Whether anything was received since the last keep-alive, and after how many keep-alives in a row nothing was. */
-  #heard = false;
+  #hasReceivedData = false;
   #silentKeepAlives = 0;
   /** Whether frames were sent since the last keep-alive. A bulk link that is not in use has rare keep-alives. */
   #isInUse = false;
@@ -85,7 +85,7 @@ export class Connection {
   #cancelTimer: () => void;
 
   /** @param dialed null if the connection was accepted */
-  constructor(socket: Socket, dialed: Dialed | null, owner: ConnectionOwner, context: ConnectionContext) {
+  constructor(socket: Socket, dialed: DialTarget | null, owner: PeerSocketOwner, context: PeerSocketContext) {
     const { limits } = context;
     this.#socket = socket;
     this.#context = context;
@@ -94,14 +94,14 @@ export class Connection {
     this.#state = dialed === null ? 'greeting' : 'opening';
     this.#peerId = dialed?.id ?? 0;
     this.#channel = dialed?.channel ?? 'main';
-    this.#outbox = new Outbox(socket, limits.linkBufferBytesMax);
+    this.#outbox = new Outbox(socket, limits.sendBufferBytesMax);
     this.#decoder = new FrameDecoder(HANDSHAKE_PAYLOAD_BYTES_MAX, (type, payload) => this.#onFrame(type, payload));
     this.#cancelTimer =
       dialed === null
         ? this.#closeAfter(limits.handshakeMsMax, 'no handshake')
         : this.#closeAfter(limits.connectMsMax, 'not connected');
-    const end = (error: Error | null) => this.close(this.#partingWith ?? error);
-    socket.on('data', (chunk: Buffer) => this.#received(chunk));
+    const end = (error: Error | null) => this.close(this.#closeError ?? error);
+    socket.on('data', (chunk: Buffer) => this.#handleData(chunk));
     socket.on('end', () => end(null));
     socket.on('error', end);
     socket.on('close', () => end(null));
@@ -124,13 +124,13 @@ export class Connection {
    * Why the other end refused this connection, if it did and this end had dialed it. Anyone can connect here as a peer
    * and refuse; whether the peer itself does, its address tells.
    */
-  get refusedFor(): Refusal | null {
-    return this.#refusedFor;
+  get remoteRefusal(): Refusal | null {
+    return this.#remoteRefusal;
   }
 
   /** Why this end refused the connection, if it did. */
-  get refusal(): Refusal | null {
-    return this.#refusal;
+  get localRefusal(): Refusal | null {
+    return this.#localRefusal;
   }
 
   get incarnation(): number {
@@ -143,7 +143,7 @@ export class Connection {
   }
 
   /** Why the hello of the other end would be refused by now: what it was checked against may have changed. */
-  get objection(): Refusal | null {
+  get currentRefusal(): Refusal | null {
     return this.#hello && checkHello(this.#hello, this.#context.local, this.#dialed);
   }
 
@@ -176,14 +176,14 @@ export class Connection {
   /** Returns false and drops the frame if the connection is not up or its buffer is full. */
   send(parts: readonly Buffer[]): boolean {
     if (this.#state !== 'up') return false;
-    const wasAtRest = this.#isAtRest();
+    const wasIdle = this.#isIdle();
     this.#isInUse = true;
-    if (wasAtRest) this.#keepAliveLater();
+    if (wasIdle) this.#scheduleKeepAlive();
     return this.#outbox.send('data', parts);
   }
 
   /** Gives the connection to another owner, which receives all later events. */
-  handTo(owner: ConnectionOwner): void {
+  setOwner(owner: PeerSocketOwner): void {
     this.#owner = owner;
   }
 
@@ -191,23 +191,23 @@ export class Connection {
    * Closes the connection after the sent frames, and `reason` if it is not null, were written. `onClosed` is called
    * then, as after any other end.
    */
-  part(reason: Refusal | null): void {
+  closeGracefully(reason: Refusal | null): void {
     if (reason !== null) this.#outbox.send('refuse', [encodeRefusal(reason)]);
-    this.#partFor(null);
+    this.#flushAndClose(null);
   }
 
   /** Closes at once. */
-  close(why: Error | null): void {
+  close(cause: Error | null): void {
     if (this.#state === 'closed') return;
     this.#state = 'closed';
     this.#cancelTimer();
     this.#decoder.close();
     this.#socket.destroy();
-    this.#owner.onClosed(this, why);
+    this.#owner.onClosed(this, cause);
   }
 
-  #received(chunk: Buffer): void {
-    this.#heard = true;
+  #handleData(chunk: Buffer): void {
+    this.#hasReceivedData = true;
     this.#bytesIn += chunk.length;
     try {
       this.#decoder.push(chunk);
@@ -224,7 +224,7 @@ export class Connection {
         this.#onFrameWhenUp(type, payload);
         break;
       case 'greeting':
-        this.#onGreeting(type, payload);
+        this.#onHello(type, payload);
         break;
       case 'confirming':
         this.#onConfirmation(type, payload);
@@ -247,88 +247,88 @@ export class Connection {
       case 'pong':
         break;
       case 'refuse':
-        this.#refusedByPeer(payload);
+        this.#handleRefusal(payload);
         break;
       case 'hello':
-        throw unexpected(type);
+        throw unexpectedFrameError(type);
     }
   }
 
-  #onGreeting(type: FrameType, payload: Buffer): void {
+  #onHello(type: FrameType, payload: Buffer): void {
     if (type === 'refuse' && this.#dialed !== null) {
-      this.#refusedByPeer(payload);
+      this.#handleRefusal(payload);
       return;
     }
-    if (type !== 'hello') throw unexpected(type);
+    if (type !== 'hello') throw unexpectedFrameError(type);
     const { local } = this.#context;
     const hello = decodeHello(payload);
-    const refusal = checkHello(hello, local, this.#dialed) ?? this.#checkProof(hello.fromId);
-    if (refusal !== null) {
-      this.#refuse(refusal, hello.fromId);
+    const localRefusal = checkHello(hello, local, this.#dialed) ?? this.#checkCertificate(hello.fromId);
+    if (localRefusal !== null) {
+      this.#refuse(localRefusal, hello.fromId);
       return;
     }
     this.#peerId = hello.fromId;
     this.#hello = hello;
     this.#channel = hello.channel ?? this.#channel;
     if (this.#dialed !== null) {
-      this.#goUp('ping');
+      this.#establish('ping');
       return;
     }
     this.#outbox.send('hello', [encodeHello(local, this.#peerId, this.#channel)]);
     this.#state = 'confirming';
   }
 
-  #refuse(refusal: Refusal, fromId: number): void {
-    this.#refusal = refusal;
-    this.#outbox.send('refuse', [encodeRefusal(refusal)]);
-    this.#partFor(refusalError(refusal, 'us'));
-    if (this.#checkProof(fromId) !== null) return;
+  #refuse(localRefusal: Refusal, fromId: number): void {
+    this.#localRefusal = localRefusal;
+    this.#outbox.send('refuse', [encodeRefusal(localRefusal)]);
+    this.#flushAndClose(refusalError(localRefusal, 'us'));
+    if (this.#checkCertificate(fromId) !== null) return;
     if (this.#dialed === null) this.#peerId = fromId;
-    if (refusal.code === 'unknownPeer') this.#context.events.onUnknownPeer(fromId);
-    else if (refusal.code === 'history') this.#context.events.onForeignPeer(fromId, refusal.text);
+    if (localRefusal.code === 'unknownPeer') this.#context.events.onUnknownPeer(fromId);
+    else if (localRefusal.code === 'history') this.#context.events.onForeignPeer(fromId, localRefusal.text);
   }
 
-  #refusedByPeer(payload: Buffer): void {
-    const refusal = decodeRefusal(payload);
-    if (this.#dialed !== null) this.#refusedFor = refusal;
-    this.close(refusalError(refusal, 'peer'));
+  #handleRefusal(payload: Buffer): void {
+    const localRefusal = decodeRefusal(payload);
+    if (this.#dialed !== null) this.#remoteRefusal = localRefusal;
+    this.close(refusalError(localRefusal, 'peer'));
   }
 
-  #checkProof(claimedId: number): Refusal | null {
-    if (this.#context.sockets.proves(this.#socket, claimedId)) return null;
+  #checkCertificate(claimedId: number): Refusal | null {
+    if (this.#context.sockets.certifiesNode(this.#socket, claimedId)) return null;
     return { code: 'certificate', text: `the certificate of the peer does not name node ${claimedId}` };
   }
 
   #onConfirmation(type: FrameType, payload: Buffer): void {
     if (type === 'refuse') {
-      this.#refusedByPeer(payload);
+      this.#handleRefusal(payload);
       return;
     }
-    if (type !== 'ping') throw unexpected(type);
-    const { objection } = this;
-    if (objection === null) this.#goUp('pong');
-    else this.#refuse(objection, this.#peerId);
+    if (type !== 'ping') throw unexpectedFrameError(type);
+    const { currentRefusal } = this;
+    if (currentRefusal === null) this.#establish('pong');
+    else this.#refuse(currentRefusal, this.#peerId);
   }
 
-  #goUp(say: 'ping' | 'pong'): void {
+  #establish(confirmation: 'ping' | 'pong'): void {
     const { limits } = this.#context;
-    this.#outbox.send(say, []);
+    this.#outbox.send(confirmation, []);
     this.#state = 'up';
     this.#decoder.payloadBytesMax = FRAME_BYTES_MAX;
-    if (this.#channel === 'bulk') this.#outbox.bufferedBytesMax = limits.bulkBufferBytesMax;
-    this.#keepAliveLater();
+    if (this.#channel === 'bulk') this.#outbox.bufferedBytesMax = limits.snapshotBufferBytesMax;
+    this.#scheduleKeepAlive();
     this.#owner.onUp(this);
   }
 
   /** Whether nothing waits for this link: no snapshot is being transferred, and no ping is unanswered. */
-  #isAtRest(): boolean {
+  #isIdle(): boolean {
     return this.#channel === 'bulk' && !this.#isInUse && this.#silentKeepAlives === 0;
   }
 
   /** The timers of all links go off at the same moments, so that they wake an idle node only once. */
-  #keepAliveLater(): void {
+  #scheduleKeepAlive(): void {
     const { clock, limits } = this.#context;
-    const intervalMs = this.#isAtRest() ? limits.bulkKeepAliveMs : limits.keepAliveMs;
+    const intervalMs = this.#isIdle() ? limits.snapshotKeepAliveMs : limits.keepAliveMs;
     const waitMs = intervalMs - (clock.monotonicMs() % intervalMs);
     const isShort = waitMs < intervalMs / 2;
     this.#cancelTimer();
@@ -337,7 +337,7 @@ export class Connection {
 
   readonly #keepAlive = (): void => {
     const { limits } = this.#context;
-    this.#silentKeepAlives = this.#heard ? 0 : this.#silentKeepAlives + 1;
+    this.#silentKeepAlives = this.#hasReceivedData ? 0 : this.#silentKeepAlives + 1;
     if (this.#silentKeepAlives >= limits.silentKeepAlivesMax) {
       this.close(new Error(`no answer to ${this.#silentKeepAlives - 1} pings`));
       return;
@@ -345,26 +345,26 @@ export class Connection {
     // While a long frame arrives on a slow line, there is no other sign of life for the end that sends it.
     if (this.#framesIn === this.#framesInBefore) this.#outbox.send('ping', []);
     this.#framesInBefore = this.#framesIn;
-    this.#heard = false;
+    this.#hasReceivedData = false;
     this.#isInUse = false;
-    this.#keepAliveLater();
+    this.#scheduleKeepAlive();
   };
 
   /** Returns a function that cancels this. */
   #closeAfter(ms: number, what: string): () => void {
-    return this.#context.clock.after(ms, () => this.close(this.#partingWith ?? new Error(`${what} within ${ms} ms`)));
+    return this.#context.clock.after(ms, () => this.close(this.#closeError ?? new Error(`${what} within ${ms} ms`)));
   }
 
   /** Closes the connection when everything queued was written, or when the present timer expires. */
-  #partFor(why: Error | null): void {
+  #flushAndClose(cause: Error | null): void {
     if (this.#state === 'closed' || this.#state === 'parting') return;
     this.#state = 'parting';
-    this.#partingWith = why;
+    this.#closeError = cause;
     this.#decoder.close();
     this.#outbox.flush();
     // A refused peer may never close its end, so this end doesn't wait for it.
-    if (why === null) this.#socket.end();
-    else this.#socket.end(() => this.close(why));
+    if (cause === null) this.#socket.end();
+    else this.#socket.end(() => this.close(cause));
   }
 }
 
@@ -373,11 +373,11 @@ export class Connection {
  * its connection. Any other error is a bug and ends the process.
  */
 export function isPeersFault(error: unknown): error is RaftkvError {
-  return error instanceof RaftkvError && PEERS_FAULTS.includes(error.code);
+  return error instanceof RaftkvError && PEER_PROTOCOL_ERROR_CODES.includes(error.code);
 }
 
-const PEERS_FAULTS: readonly ErrorCode[] = ['FRAME_INVALID', 'MESSAGE_INVALID', 'FORMAT_UNSUPPORTED'];
+const PEER_PROTOCOL_ERROR_CODES: readonly ErrorCode[] = ['FRAME_INVALID', 'MESSAGE_INVALID', 'FORMAT_UNSUPPORTED'];
 
-function unexpected(type: FrameType): RaftkvError {
+function unexpectedFrameError(type: FrameType): RaftkvError {
   return new RaftkvError('FRAME_INVALID', `unexpected ${type} frame`);
 }

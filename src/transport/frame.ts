@@ -57,7 +57,7 @@ export class FrameDecoder {
   /** The length of the longest payload, for all frames whose header was not read yet. */
   payloadBytesMax: number;
   readonly #onFrame: (type: FrameType, payload: Buffer) => void;
-  #closed = false;
+  #isClosed = false;
 
   /** A header that spans chunks, and the number of its bytes that were received. */
   readonly #partialHeader = Buffer.alloc(FRAME_HEADER_BYTES);
@@ -82,10 +82,10 @@ export class FrameDecoder {
    * @throws RaftkvError FRAME_INVALID if the bytes are no valid frame. Later bytes are then ignored.
    */
   push(chunk: Buffer): void {
-    if (this.#closed) return;
+    if (this.#isClosed) return;
     let at = this.#partial === null ? 0 : this.#fillPartial(this.#partial, chunk);
-    while (!this.#closed && at < chunk.length) {
-      const start = this.#takeHeader(chunk, at);
+    while (!this.#isClosed && at < chunk.length) {
+      const start = this.#consumeHeader(chunk, at);
       if (start < 0) return;
       if (chunk.length - start < this.#length) {
         this.#partial = Buffer.allocUnsafe(this.#length);
@@ -99,7 +99,7 @@ export class FrameDecoder {
 
   /** Ignores all further bytes, including those of the present chunk. */
   close(): void {
-    this.#closed = true;
+    this.#isClosed = true;
     this.#partial = null;
   }
 
@@ -107,7 +107,7 @@ export class FrameDecoder {
    * Reads a header at `at`, or keeps the part that was received. Returns where the payload starts; -1 if it is
    * incomplete.
    */
-  #takeHeader(chunk: Buffer, at: number): number {
+  #consumeHeader(chunk: Buffer, at: number): number {
     if (this.#partialHeaderBytes === 0 && chunk.length - at >= FRAME_HEADER_BYTES) {
       this.#readHeader(chunk, at);
       return at + FRAME_HEADER_BYTES;

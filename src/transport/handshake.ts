@@ -34,7 +34,7 @@ import { thisProgram } from '../base/versions.ts';
  * ```
  */
 const MAGIC = 0x50564b52;
-const CLUSTER_ID_AT = 24;
+const CLUSTER_ID_OFFSET = 24;
 const HELLO_FIXED_BYTES = 40;
 const NO_CLUSTER_ID = '0'.repeat(32);
 /**
@@ -135,7 +135,7 @@ export function encodeHello(local: Identity, toId: number, channel: Channel = 'm
   payload.writeUInt32LE(local.selfId, 8);
   payload.writeUInt32LE(toId, 12);
   writeUint64(payload, local.incarnation, 16);
-  payload.write(local.clusterId, CLUSTER_ID_AT, 'hex');
+  payload.write(local.clusterId, CLUSTER_ID_OFFSET, 'hex');
   payload.set(clusterName, HELLO_FIXED_BYTES);
   payload.writeUInt8(CHANNELS.indexOf(channel), channelAt);
   payload.writeUInt16LE(thisProgram.oldestSpoken, channelAt + 1);
@@ -144,10 +144,10 @@ export function encodeHello(local: Identity, toId: number, channel: Channel = 'm
 
 /** @throws RaftkvError FRAME_INVALID if the bytes are no hello */
 export function decodeHello(payload: Buffer): Hello {
-  if (payload.length < HELLO_FIXED_BYTES || payload.readUInt32LE(0) !== MAGIC) throw notHello();
+  if (payload.length < HELLO_FIXED_BYTES || payload.readUInt32LE(0) !== MAGIC) throw invalidHelloError();
   const nameEnd = HELLO_FIXED_BYTES + payload.readUInt16LE(6);
   const fromId = payload.readUInt32LE(8);
-  if (nameEnd > payload.length || fromId === 0 || fromId > NODE_ID_MAX) throw notHello();
+  if (nameEnd > payload.length || fromId === 0 || fromId > NODE_ID_MAX) throw invalidHelloError();
   const newestSpoken = payload.readUInt16LE(4);
   const hasRange = payload.length >= nameEnd + 3;
   return {
@@ -157,22 +157,22 @@ export function decodeHello(payload: Buffer): Hello {
     fromId,
     toId: payload.readUInt32LE(12),
     incarnation: readUint64(payload, 16),
-    clusterId: clusterIdIn(payload),
+    clusterId: readClusterId(payload),
     channel: CHANNELS[payload[nameEnd] ?? 0] ?? null,
   };
 }
 
-function clusterIdIn(payload: Buffer): string {
-  const clusterId = payload.toString('hex', CLUSTER_ID_AT, HELLO_FIXED_BYTES);
+function readClusterId(payload: Buffer): string {
+  const clusterId = payload.toString('hex', CLUSTER_ID_OFFSET, HELLO_FIXED_BYTES);
   return clusterId === NO_CLUSTER_ID ? '' : clusterId;
 }
 
-function notHello(): RaftkvError {
+function invalidHelloError(): RaftkvError {
   return new RaftkvError('FRAME_INVALID', 'a peer connection did not begin with a raftkv hello');
 }
 
 /** The peer that was dialed, and the channel. */
-export interface Dialed {
+export interface DialTarget {
   readonly id: number;
   readonly channel: Channel;
 }
@@ -181,14 +181,14 @@ export interface Dialed {
  * Returns why the sender of `hello` must be refused, or null if it is accepted.
  * @param dialed null if the connection was accepted rather than dialed
  */
-export function checkHello(hello: Hello, local: LocalIdentity, dialed: Dialed | null): Refusal | null {
+export function checkHello(hello: Hello, local: LocalIdentity, dialed: DialTarget | null): Refusal | null {
   const { selfId } = local;
   const { oldestSpoken, newestSpoken } = hello;
-  const spoken = `node ${hello.fromId} speaks only ${rangeOf(hello)}`;
+  const peerVersions = `node ${hello.fromId} speaks only ${formatVersionRange(hello)}`;
   if (newestSpoken < thisProgram.oldestSpoken || oldestSpoken > thisProgram.newestSpoken)
-    return refusal('version', `node ${selfId} speaks protocol ${rangeOf(thisProgram)}, but ${spoken}`);
+    return refusal('version', `node ${selfId} speaks protocol ${formatVersionRange(thisProgram)}, but ${peerVersions}`);
   if (newestSpoken < local.level)
-    return refusal('version', `the cluster has risen to level ${local.level}, but ${spoken}`);
+    return refusal('version', `the cluster has risen to level ${local.level}, but ${peerVersions}`);
   if (hello.clusterName !== local.clusterName) {
     // The name is text from outside, and this text goes into logs and terminals.
     const name = printable(hello.clusterName);
@@ -200,7 +200,7 @@ export function checkHello(hello: Hello, local: LocalIdentity, dialed: Dialed | 
   if (dialed !== null && hello.fromId !== dialed.id) {
     return refusal('wrongAddressee', `node ${dialed.id} was dialed, but node ${hello.fromId} answered`);
   }
-  if (areForeign(hello.clusterId, local.clusterId)) {
+  if (areDifferentClusters(hello.clusterId, local.clusterId)) {
     return refusal(
       'history',
       `the data directory of node ${selfId} belongs to cluster id ${local.clusterId}, that of node ${hello.fromId} to ${hello.clusterId}`,
@@ -222,13 +222,13 @@ export function checkHello(hello: Hello, local: LocalIdentity, dialed: Dialed | 
   return null;
 }
 
-function rangeOf({ oldestSpoken, newestSpoken }: Pick<Hello, 'oldestSpoken' | 'newestSpoken'>): string {
+function formatVersionRange({ oldestSpoken, newestSpoken }: Pick<Hello, 'oldestSpoken' | 'newestSpoken'>): string {
   return oldestSpoken === newestSpoken ? `version ${newestSpoken}` : `versions ${oldestSpoken} to ${newestSpoken}`;
 }
 
 /** Whether two data directories belong to different histories. One that has no cluster id yet belongs to none. */
-export function areForeign(oneClusterId: string, otherClusterId: string): boolean {
-  return oneClusterId !== '' && otherClusterId !== '' && oneClusterId !== otherClusterId;
+export function areDifferentClusters(clusterIdA: string, clusterIdB: string): boolean {
+  return clusterIdA !== '' && clusterIdB !== '' && clusterIdA !== clusterIdB;
 }
 
 export function removedRefusal(id: number): Refusal {
@@ -244,8 +244,8 @@ function refusal(code: RefusalCode, text: string): Refusal {
  * `REFUSAL_TEXT_BYTES_MAX`).
  */
 export function encodeRefusal({ code, text }: Refusal): Buffer {
-  const words = Buffer.from(text, 'utf8').subarray(0, REFUSAL_TEXT_BYTES_MAX);
-  return Buffer.concat([Buffer.of(REFUSAL_CODES.indexOf(code) + 1), words]);
+  const textBytes = Buffer.from(text, 'utf8').subarray(0, REFUSAL_TEXT_BYTES_MAX);
+  return Buffer.concat([Buffer.of(REFUSAL_CODES.indexOf(code) + 1), textBytes]);
 }
 
 /** @throws RaftkvError FRAME_INVALID if the bytes are no refusal */

@@ -31,7 +31,7 @@ export class Outbox {
   #slab: Buffer = EMPTY;
   #slabStart = 0;
   #slabEnd = 0;
-  #pieces: Buffer[] = [];
+  #chunks: Buffer[] = [];
   #queuedBytes = 0;
   readonly #flushSoon = endOfCallback(() => this.flush());
 
@@ -52,7 +52,7 @@ export class Outbox {
   send(type: FrameType, parts: readonly Buffer[]): boolean {
     let payloadBytes = 0;
     for (const part of parts) payloadBytes += part.length;
-    if (payloadBytes > FRAME_BYTES_MAX) throw tooLong(payloadBytes);
+    if (payloadBytes > FRAME_BYTES_MAX) throw frameTooLargeError(payloadBytes);
     const frameBytes = FRAME_HEADER_BYTES + payloadBytes;
     if (this.bufferedBytes + frameBytes > this.bufferedBytesMax) return false;
 
@@ -69,27 +69,27 @@ export class Outbox {
 
   /** Passes everything that is queued to the socket now. */
   flush(): void {
-    this.#takeSlab();
-    const ready = this.#pieces;
+    this.#queueSlabBytes();
+    const ready = this.#chunks;
     if (ready.length === 0) return;
-    this.#pieces = [];
+    this.#chunks = [];
     this.#queuedBytes = 0;
     const socket = this.#socket;
     if (!socket.writable) return;
     socket.cork();
-    for (const piece of ready) socket.write(piece);
+    for (const chunk of ready) socket.write(chunk);
     socket.uncork();
   }
 
   /** Adds the copied bytes that wait in the slab to the queue. */
-  #takeSlab(): void {
-    if (this.#slabEnd > this.#slabStart) this.#pieces.push(this.#slab.subarray(this.#slabStart, this.#slabEnd));
+  #queueSlabBytes(): void {
+    if (this.#slabEnd > this.#slabStart) this.#chunks.push(this.#slab.subarray(this.#slabStart, this.#slabEnd));
     this.#slabStart = this.#slabEnd;
   }
 
   #reserve(bytes: number): void {
     if (this.#slab.length - this.#slabEnd >= bytes) return;
-    this.#takeSlab();
+    this.#queueSlabBytes();
     this.#slab = Buffer.allocUnsafeSlow(SLAB_BYTES);
     this.#slabStart = 0;
     this.#slabEnd = 0;
@@ -97,8 +97,8 @@ export class Outbox {
 
   #enqueue(part: Buffer): void {
     if (part.length > COPIED_PART_BYTES_MAX) {
-      this.#takeSlab();
-      this.#pieces.push(part);
+      this.#queueSlabBytes();
+      this.#chunks.push(part);
       return;
     }
     this.#reserve(part.length);
@@ -107,7 +107,7 @@ export class Outbox {
   }
 }
 
-function tooLong(payloadBytes: number): RaftkvError {
+function frameTooLargeError(payloadBytes: number): RaftkvError {
   return new RaftkvError(
     'FRAME_INVALID',
     `a frame of ${payloadBytes} bytes is larger than the limit of ${FRAME_BYTES_MAX}`,

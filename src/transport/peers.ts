@@ -1,17 +1,22 @@
-import type { Connection } from './connection.ts';
+import type { PeerSocket } from './connection.ts';
 import { type Refusal, removedRefusal } from './handshake.ts';
-import { type LinkStats, PeerLink, type PeerLinkContext, type PeerLinkOwner } from './peer-link.ts';
+import {
+  type ConnectionStats,
+  PeerConnection,
+  type PeerConnectionContext,
+  type PeerConnectionOwner,
+} from './peer-connection.ts';
 import type { PeerAddress, TransportEvents } from './types.ts';
 
 /** The statistics of the main link and, in `bulk`, those of the bulk link. */
-export interface PeerStats extends LinkStats {
+export interface PeerStats extends ConnectionStats {
   readonly peer: number;
   /** The peer's incarnation on its last main link; 0 before the first. */
   readonly incarnation: number;
-  readonly bulk: LinkStats;
+  readonly bulk: ConnectionStats;
 }
 
-interface PeerContext extends PeerLinkContext {
+interface PeerContext extends PeerConnectionContext {
   readonly events: TransportEvents;
 }
 
@@ -20,23 +25,23 @@ interface PeerContext extends PeerLinkContext {
  * is up, and it is closed when the main link is lost.
  */
 export class Peer {
-  readonly main: PeerLink;
-  readonly bulk: PeerLink;
+  readonly main: PeerConnection;
+  readonly bulk: PeerConnection;
   #address: PeerAddress;
   /** The last dial at the first address has failed, so the other one is next. */
-  #isAtOther = false;
+  #usesFallback = false;
 
   constructor(address: PeerAddress, context: PeerContext) {
     const { id } = address;
     const { events } = context;
     this.#address = address;
-    const mainOwner: PeerLinkOwner = {
-      address: () => this.#dialed,
+    const mainOwner: PeerConnectionOwner = {
+      address: () => this.#dialAddress,
       onDialFailed: () => {
-        this.#isAtOther = !this.#isAtOther;
+        this.#usesFallback = !this.#usesFallback;
       },
-      onUp: (connection) => {
-        events.onLinkUp(id, connection.peerClusterId, connection.newestSpoken);
+      onUp: (socket) => {
+        events.onLinkUp(id, socket.peerClusterId, socket.newestSpoken);
         if (this.main.isUp) this.bulk.open();
       },
       onLost: () => {
@@ -49,8 +54,8 @@ export class Peer {
         else if (code === 'history' || code === 'cloned') events.onForeignPeer(id, text);
       },
     };
-    const bulkOwner: PeerLinkOwner = {
-      address: () => this.#dialed,
+    const bulkOwner: PeerConnectionOwner = {
+      address: () => this.#dialAddress,
       // The main link stands, so its address is right.
       onDialFailed() {},
       onUp: () => events.onBulkUp(id),
@@ -58,39 +63,39 @@ export class Peer {
       onFrame: (frame) => events.onBulkFrame(id, frame),
       onRefused() {},
     };
-    this.main = new PeerLink(id, 'main', mainOwner, context);
-    this.bulk = new PeerLink(id, 'bulk', bulkOwner, context);
+    this.main = new PeerConnection(id, 'main', mainOwner, context);
+    this.bulk = new PeerConnection(id, 'bulk', bulkOwner, context);
   }
 
-  get #dialed(): PeerAddress {
-    const { otherwise } = this.#address;
-    return this.#isAtOther && otherwise !== undefined ? { ...this.#address, ...otherwise } : this.#address;
+  get #dialAddress(): PeerAddress {
+    const { fallback } = this.#address;
+    return this.#usesFallback && fallback !== undefined ? { ...this.#address, ...fallback } : this.#address;
   }
 
   /** Closes both links and makes them again. */
-  remake(why: Error): void {
-    this.bulk.drop(why);
-    this.main.remake(why);
+  reconnect(cause: Error): void {
+    this.bulk.drop(cause);
+    this.main.reconnect(cause);
   }
 
   /** Makes an accepted connection of this peer one of its links. Returns false if it must be closed instead. */
-  take(connection: Connection): boolean {
-    if (connection.channel === 'main') {
-      this.main.take(connection);
+  adopt(socket: PeerSocket): boolean {
+    if (socket.channel === 'main') {
+      this.main.adopt(socket);
       return true;
     }
     // A bulk connection belongs to a main link, which may have been lost.
     if (!this.main.isUp) return false;
-    this.bulk.take(connection);
+    this.bulk.adopt(socket);
     return true;
   }
 
   /** From now on the peer is dialed at `address`. Links that stand lead to the same node, wherever it is, and stay. */
-  readdress(address: PeerAddress): void {
-    if (keyOf(address) === keyOf(this.#address)) return;
+  updateAddress(address: PeerAddress): void {
+    if (addressKey(address) === addressKey(this.#address)) return;
     this.#address = address;
-    this.#isAtOther = false;
-    if (!this.main.isUp) this.main.remake(new Error('the peer has another address'));
+    this.#usesFallback = false;
+    if (!this.main.isUp) this.main.reconnect(new Error('the peer has another address'));
   }
 
   /** Closes both links after the sent frames, and `reason` on the main link, were written. */
@@ -109,10 +114,10 @@ export class PeerSet {
   readonly #context: PeerContext;
   readonly #peers = new Map<number, Peer>();
   /** The released links whose last frames are still being written. */
-  readonly #parting = new Set<Promise<void>>();
+  readonly #closing = new Set<Promise<void>>();
   /** The peers whose main link was released and not reported as lost yet, in this order. */
   #released: number[] = [];
-  #stopped = false;
+  #isStopped = false;
 
   constructor(base: Omit<PeerContext, 'beforeUp'>) {
     this.#context = { ...base, beforeUp: () => this.#reportReleased() };
@@ -124,13 +129,13 @@ export class PeerSet {
 
   /** See `Transport.setPeers`. */
   set(wanted: readonly PeerAddress[], removedIds: ReadonlySet<number>): void {
-    if (this.#stopped) return;
+    if (this.#isStopped) return;
     const { selfId } = this.#context.local;
     const addresses = new Map(wanted.filter(({ id }) => id !== selfId).map((address) => [address.id, address]));
     for (const [id, peer] of [...this.#peers]) {
       if (addresses.has(id)) continue;
       this.#peers.delete(id);
-      this.#seeOff(id, peer, removedIds.has(id) ? removedRefusal(id) : null);
+      this.#releasePeer(id, peer, removedIds.has(id) ? removedRefusal(id) : null);
     }
     for (const [id, address] of addresses) {
       const known = this.#peers.get(id);
@@ -138,7 +143,7 @@ export class PeerSet {
         const peer = new Peer(address, this.#context);
         this.#peers.set(id, peer);
         peer.main.open();
-      } else known.readdress(address);
+      } else known.updateAddress(address);
     }
   }
 
@@ -148,24 +153,24 @@ export class PeerSet {
    */
   recheck(): void {
     for (const [id, peer] of this.#peers) {
-      const { objection } = peer.main;
-      if (objection === null) continue;
-      this.#seeOff(id, peer, objection);
+      const { currentRefusal } = peer.main;
+      if (currentRefusal === null) continue;
+      this.#releasePeer(id, peer, currentRefusal);
       peer.main.open();
     }
   }
 
   /** Closes all links at once and makes them again. */
-  remake(why: Error): void {
-    for (const peer of [...this.#peers.values()]) peer.remake(why);
+  reconnect(cause: Error): void {
+    for (const peer of [...this.#peers.values()]) peer.reconnect(cause);
   }
 
   /** Closes all links after the sent frames were written. Reports no further losses. */
   async stop(): Promise<void> {
-    this.#stopped = true;
+    this.#isStopped = true;
     this.#released = [];
-    for (const [id, peer] of this.#peers) this.#seeOff(id, peer, null);
-    await Promise.all(this.#parting);
+    for (const [id, peer] of this.#peers) this.#releasePeer(id, peer, null);
+    await Promise.all(this.#closing);
   }
 
   stats(): PeerStats[] {
@@ -179,17 +184,17 @@ export class PeerSet {
   }
 
   /** Closes both links of a peer. If it was up, its loss is reported, but only after this callback has returned. */
-  #seeOff(id: number, peer: Peer, reason: Refusal | null): void {
-    if (peer.main.isUp && !this.#stopped) {
+  #releasePeer(id: number, peer: Peer, reason: Refusal | null): void {
+    if (peer.main.isUp && !this.#isStopped) {
       if (this.#released.length === 0) this.#context.clock.endOfTurn(() => this.#reportReleased());
       this.#released.push(id);
     }
-    const gone = peer.release(reason);
-    this.#parting.add(gone);
-    void gone.then(() => this.#parting.delete(gone));
+    const closed = peer.release(reason);
+    this.#closing.add(closed);
+    void closed.then(() => this.#closing.delete(closed));
   }
 }
 
-function keyOf({ host, port, otherwise }: PeerAddress): string {
-  return `${host} ${port} ${otherwise?.host} ${otherwise?.port}`;
+function addressKey({ host, port, fallback }: PeerAddress): string {
+  return `${host} ${port} ${fallback?.host} ${fallback?.port}`;
 }

@@ -19,7 +19,7 @@ export interface Sockets extends PortSecurity {
   dial(peer: PeerAddress, onOpen: () => void): Socket;
   createListener(onSocket: (socket: Socket) => void): Server;
   /** Whether the certificate of the other end names this node. Always true for plain sockets. */
-  proves(socket: Socket, nodeId: number): boolean;
+  certifiesNode(socket: Socket, nodeId: number): boolean;
 }
 
 /** Both ends are raftkv nodes, so no older version is needed. */
@@ -29,7 +29,7 @@ export const plainSockets: Sockets = {
   ...PLAIN,
   dial: ({ host, port }, onOpen) => connect({ host, port, lookup: lookupHost }, onOpen).setNoDelay(true),
   createListener: (onSocket) => createServer((socket) => onSocket(socket.setNoDelay(true))),
-  proves: () => true,
+  certifiesNode: () => true,
 };
 
 /** Each end must have a certificate of the common authority that names its node. */
@@ -51,7 +51,7 @@ export async function createTlsSockets(
           lookup: lookupHost,
           secureContext,
           checkServerIdentity: (_host, { subjectaltname }) =>
-            isNodeCertificate(subjectaltname, clusterName, id) ? undefined : anotherNode(id, clusterName),
+            isNodeCertificate(subjectaltname, clusterName, id) ? undefined : wrongCertificateError(id, clusterName),
         },
         onOpen,
       );
@@ -63,21 +63,21 @@ export async function createTlsSockets(
       listener = secure(server, guard, TLS_VERSION_MIN);
       return server;
     },
-    proves(socket, nodeId) {
+    certifiesNode(socket, nodeId) {
       if (!(socket instanceof tls.TLSSocket) || !socket.authorized) return false;
       return isNodeCertificate(socket.getPeerCertificate().subjectaltname, clusterName, nodeId);
     },
-    replaceIdentity(other) {
+    replaceIdentity(newIdentity) {
       // The listener may not be there yet: a node that starts may read its log for minutes.
-      identity = other;
-      secureContext = tls.createSecureContext(contextOptions(other, TLS_VERSION_MIN));
-      listener.replaceIdentity(other);
+      identity = newIdentity;
+      secureContext = tls.createSecureContext(contextOptions(newIdentity, TLS_VERSION_MIN));
+      listener.replaceIdentity(newIdentity);
     },
     endHandshakes: () => listener.endHandshakes(),
   };
 }
 
-function anotherNode(id: number, clusterName: string): RaftkvError {
+function wrongCertificateError(id: number, clusterName: string): RaftkvError {
   return new RaftkvError(
     'PEER_REFUSED',
     `refused a peer (certificate): the certificate is not that of node ${id} of cluster "${clusterName}"`,

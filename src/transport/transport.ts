@@ -5,13 +5,13 @@ import { RaftkvError } from '../base/errors.ts';
 import { createRateLimitedLog, type Logger, type RateLimitedLog } from '../base/logger.ts';
 import type { TlsIdentity } from '../base/tls.ts';
 import { FIRST_LEVEL } from '../base/versions.ts';
-import { Connection, type ConnectionContext, type ConnectionOwner } from './connection.ts';
+import { PeerSocket, type PeerSocketContext, type PeerSocketOwner } from './connection.ts';
 import { encodeHello, type LocalIdentity } from './handshake.ts';
 import { PeerSet, type PeerStats } from './peers.ts';
 import { createTlsSockets, plainSockets, type Sockets } from './sockets.ts';
 import {
+  type ConnectionProblem,
   DEFAULT_LIMITS,
-  type LinkProblem,
   NO_PROBLEM,
   type PeerAddress,
   type Transport,
@@ -89,14 +89,14 @@ export class TcpTransport implements Transport {
   #peers: PeerSet | null = null;
   #listener: Server | null = null;
   #sockets: Sockets = plainSockets;
-  #stopping = false;
+  #isStopping = false;
 
   /** The accepted connections with unfinished handshakes, oldest first. At most `pendingHandshakesMax`. */
-  readonly #pending = new Set<Connection>();
-  readonly #pendingOwner: ConnectionOwner = {
-    onUp: (connection) => this.#accepted(connection),
+  readonly #pending = new Set<PeerSocket>();
+  readonly #pendingOwner: PeerSocketOwner = {
+    onUp: (connection) => this.#handleHandshakeSuccess(connection),
     onData() {},
-    onClosed: (connection, why) => this.#rejected(connection, why),
+    onClosed: (connection, cause) => this.#handleHandshakeFailure(connection, cause),
   };
   readonly #counters = { rejected: 0, refusals: 0, evictions: 0 };
 
@@ -112,7 +112,7 @@ export class TcpTransport implements Transport {
       incarnation,
       isPeer: (id) => this.#peers?.get(id) !== undefined,
       isRemoved: (id) => this.#removedIds.has(id),
-      isTaken: (id, incarnation) => this.#peers?.get(id)?.main.isTaken(incarnation) ?? false,
+      isTaken: (id, incarnation) => this.#peers?.get(id)?.main.isIdInUse(incarnation) ?? false,
       clusterId: options.clusterId,
       level: FIRST_LEVEL,
     };
@@ -131,8 +131,8 @@ export class TcpTransport implements Transport {
     const sockets = this.#sockets;
     const context = { local: this.#local, clock, limits, sockets, random, logger, rateLimitedLog, events };
     const listener = sockets.createListener((socket) => this.#accept(socket, context));
-    const place = { ...this.#options.listen, backlog: limits.backlog };
-    await listen(listener, { ...place, portName: 'peer port', setting: 'peerPort', clock, logger, signal });
+    const endpoint = { ...this.#options.listen, backlog: limits.backlog };
+    await listen(listener, { ...endpoint, portName: 'peer port', setting: 'peerPort', clock, logger, signal });
     this.#listener = listener;
     this.#listener.on('error', (error) => rateLimitedLog.warn('listener', error, {}));
     this.#peers = new PeerSet(context);
@@ -147,7 +147,7 @@ export class TcpTransport implements Transport {
     return this.#peers?.get(peer)?.main.isUp ?? false;
   }
 
-  problemOf(peer: number): LinkProblem {
+  problemOf(peer: number): ConnectionProblem {
     return this.#peers?.get(peer)?.main.problem ?? NO_PROBLEM;
   }
 
@@ -164,7 +164,7 @@ export class TcpTransport implements Transport {
   setClusterId(clusterId: string): void {
     this.#local.clusterId = clusterId;
     for (const connection of [...this.#pending]) connection.close(null);
-    this.#peers?.remake(
+    this.#peers?.reconnect(
       new Error('this node has become part of a cluster: its links are made again under the cluster id'),
     );
   }
@@ -175,9 +175,9 @@ export class TcpTransport implements Transport {
   }
 
   async stop(): Promise<void> {
-    this.#stopping = true;
+    this.#isStopping = true;
     for (const connection of [...this.#pending]) connection.close(null);
-    const closed = this.#listener === null ? null : closing(this.#listener);
+    const closed = this.#listener === null ? null : closeServer(this.#listener);
     this.#listener = null;
     this.#sockets.endHandshakes();
     await this.#peers?.stop();
@@ -199,37 +199,37 @@ export class TcpTransport implements Transport {
     this.#sockets.replaceIdentity(identity);
   }
 
-  #accept(socket: Socket, context: ConnectionContext): void {
+  #accept(socket: Socket, context: PeerSocketContext): void {
     const [oldest] = this.#pending;
     if (oldest !== undefined && this.#pending.size >= this.#limits.pendingHandshakesMax) {
       this.#counters.evictions += 1;
       oldest.close(new Error('too many unfinished handshakes at the peer port'));
     }
-    this.#pending.add(new Connection(socket, null, this.#pendingOwner, context));
+    this.#pending.add(new PeerSocket(socket, null, this.#pendingOwner, context));
   }
 
-  #accepted(connection: Connection): void {
+  #handleHandshakeSuccess(connection: PeerSocket): void {
     this.#pending.delete(connection);
-    if (this.#peers?.get(connection.peerId)?.take(connection)) return;
+    if (this.#peers?.get(connection.peerId)?.adopt(connection)) return;
     connection.close(new Error(`the connection of node ${connection.peerId} is no longer wanted`));
   }
 
-  #rejected(connection: Connection, why: Error | null): void {
+  #handleHandshakeFailure(connection: PeerSocket, cause: Error | null): void {
     this.#pending.delete(connection);
-    if (this.#stopping) return;
+    if (this.#isStopping) return;
     this.#counters.rejected += 1;
-    const code = why instanceof RaftkvError ? why.code : 'none';
+    const code = cause instanceof RaftkvError ? cause.code : 'none';
     if (code === 'PEER_REFUSED') this.#counters.refusals += 1;
     // To reset a connection is to close it: a probe of the port does so, and a peer that makes its links again.
-    if (why === null || 'syscall' in why) return;
+    if (cause === null || 'syscall' in cause) return;
     // A peer that waits to be dialed sends a probe, as when this node is about to be added.
-    if (connection.refusal?.code === 'wrongDirection') return;
-    if (connection.refusal !== null) this.#peers?.get(connection.peerId)?.main.refused(why);
-    this.#rateLimitedLog.warn(`rejected connection ${code}`, why, { claimedPeer: connection.peerId });
+    if (connection.localRefusal?.code === 'wrongDirection') return;
+    if (connection.localRefusal !== null) this.#peers?.get(connection.peerId)?.main.refused(cause);
+    this.#rateLimitedLog.warn(`rejected connection ${code}`, cause, { claimedPeer: connection.peerId });
   }
 }
 
-function closing(server: Server): Promise<void> {
+function closeServer(server: Server): Promise<void> {
   return new Promise((resolve) => {
     server.close(() => resolve());
   });

@@ -46,18 +46,18 @@ export interface PeerAddress {
   readonly host: string;
   readonly port: number;
   /** Another address, which is dialed when a dial at the first one has failed, and the first one again after that. */
-  readonly otherwise?: { readonly host: string; readonly port: number };
+  readonly fallback?: { readonly host: string; readonly port: number };
 }
 
 /** Why there is no link to a peer. */
-export interface LinkProblem {
+export interface ConnectionProblem {
   /** One of the two nodes refuses the other: only another program, configuration or data directory can help. */
   readonly refused: boolean;
   /** For people; empty before the first attempt. */
   readonly problem: string;
 }
 
-export const NO_PROBLEM: LinkProblem = { refused: false, problem: '' };
+export const NO_PROBLEM: ConnectionProblem = { refused: false, problem: '' };
 
 export interface Transport {
   /**
@@ -76,7 +76,7 @@ export interface Transport {
   /**
    * Why the last attempt to make the link to `peer` failed, of this node or of the peer; `NO_PROBLEM` while it is up.
    */
-  problemOf(peer: number): LinkProblem;
+  problemOf(peer: number): ConnectionProblem;
   /** Sends a frame on the bulk link; otherwise like `send`. */
   sendBulk(peer: number, parts: readonly Buffer[]): boolean;
   /**
@@ -120,19 +120,19 @@ export const DEFAULT_LIMITS = {
    * second on a gigabit network. If a peer is further behind, frames are dropped, and later it gets the entries from
    * the log.
    */
-  linkBufferBytesMax: 64 * 1024 * 1024,
+  sendBufferBytesMax: 64 * 1024 * 1024,
   /**
    * The same for a bulk link, on which the receiver requests piece after piece: room for one frame of the maximum
    * length and some pieces of a snapshot.
    */
-  bulkBufferBytesMax: 40 * 1024 * 1024,
+  snapshotBufferBytesMax: 40 * 1024 * 1024,
   /** If nothing was received on a link for this long, a ping is sent. */
   keepAliveMs: 1000,
   /**
    * The same for a bulk link that is not in use. It is longer, because the main link shows whether the peer lives.
    * Pings every second, with their timers and answers, were a tenth of what an idle node woke for.
    */
-  bulkKeepAliveMs: 8000,
+  snapshotKeepAliveMs: 8000,
   /**
    * A link is closed after this many intervals of `keepAliveMs` in a row in which nothing was received. Intervals are
    * counted rather than time measured, so that a process that was paused itself doesn't close its links.
@@ -163,7 +163,7 @@ export const DEFAULT_LIMITS = {
   /**
    * If a link was up for this long, its loss resets the wait before dialing again. A shorter one counts as a failure.
    */
-  soundLinkMs: 5000,
+  stableConnectionMs: 5000,
   /** How long sent frames may take to be written when the node stops or the peer is removed. */
   stopMsMax: 1000,
   /** A warning of the same kind about the same peer is logged at most this often. */

@@ -4,11 +4,11 @@ import { BatchDelay } from '../../src/replica/batch-delay.ts';
 /** What a batch does in each turn, with so many requests under way, after one that left with `before`. */
 function turnsAfter(before: number, counts: readonly number[], turnMs = 0): string[] {
   let asked: string[] = [];
-  const delay = new BatchDelay({ scheduleTurn: () => asked.push('waits') });
-  expect(delay.waits(before, 0)).toBe(false);
+  const delay = new BatchDelay({ scheduleIterationEnd: () => asked.push('waits') });
+  expect(delay.shouldWait(before, 0)).toBe(false);
   return counts.map((count, turn) => {
     asked = [];
-    if (!delay.waits(count, turn * turnMs)) asked.push('leaves');
+    if (!delay.shouldWait(count, turn * turnMs)) asked.push('leaves');
     return asked.join(', ');
   });
 }

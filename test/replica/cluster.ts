@@ -459,13 +459,13 @@ export class Cluster {
   /** Lets `durationMs` pass, and all that can happen in it. */
   async run(durationMs: number): Promise<void> {
     const endMs = this.clock.nowMs + durationMs;
-    let askedAtMs = this.clock.nowMs;
+    let lastRequestMs = this.clock.nowMs;
     this.network.askAgain();
     await this.waitUntilIdle();
     for (let nextMs = this.clock.nextTimerMs(); nextMs <= endMs; nextMs = this.clock.nextTimerMs()) {
       this.clock.moveTo(nextMs);
-      if (nextMs - askedAtMs >= ASK_AGAIN_MS) {
-        askedAtMs = nextMs;
+      if (nextMs - lastRequestMs >= ASK_AGAIN_MS) {
+        lastRequestMs = nextMs;
         this.network.askAgain();
       }
       await this.waitUntilIdle();

@@ -18,10 +18,10 @@ it('counts a campaign, not the question whether one would succeed', () => {
 it('measures each read from the turn in which it came, but not the first, with which the node starts to serve', () => {
   const metrics = newMetrics({ monotonicMs: () => 1000 });
   const turns = [
-    { cameAtMs: 0, completions: { length: 2 } },
-    { cameAtMs: 500, completions: { length: 1 } },
+    { arrivedAtMs: 0, completions: { length: 2 } },
+    { arrivedAtMs: 500, completions: { length: 1 } },
   ];
-  metrics.readsServed([{ turns }]);
-  metrics.readsServed([{ turns }, { turns }]);
+  metrics.readsServed([{ groups: turns }]);
+  metrics.readsServed([{ groups: turns }, { groups: turns }]);
   expect([metrics.reads.count, metrics.reads.sum]).toEqual([6, 5]);
 });

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { type Input, NO_NODE } from '../../src/raft/state/types.ts';
 import { NEVER } from '../../src/replica/component.ts';
-import { type End, NodeLoop } from '../../src/replica/node-loop.ts';
+import { NodeLoop, type StopReason } from '../../src/replica/node-loop.ts';
 import { raftOf } from './cores.ts';
 import { ManualClock, microtasks, partsOf } from './support.ts';
 
@@ -68,18 +68,18 @@ describe('the loop of a node', () => {
         if (failure !== null) throw failure;
         effectOf(input);
       },
-      timePassed() {
+      onTimer() {
         events.push('looked after');
         clock.nowMs += tickTakesMs;
       },
       deadlineMs: () => deadlineMs(),
-      endTurn() {
+      onIterationEnd() {
         events.push('end of turn');
-        if (turnsWanted-- > 0) loop.scheduleTurn();
+        if (turnsWanted-- > 0) loop.scheduleIterationEnd();
       },
       applyCommitted: () => onApply(),
-      beforeEnd: () => events.push('before end'),
-      failAll: ({ kind }: End) => events.push(`refuse all: ${kind}`),
+      beforeStop: () => events.push('before end'),
+      failAll: ({ kind }: StopReason) => events.push(`refuse all: ${kind}`),
     };
     loop = new NodeLoop(raftOf(2), parts, () => handler);
     loop.observers.push({ stepped: (input) => stepped.push(input) });
@@ -123,15 +123,15 @@ describe('the loop of a node', () => {
   });
 
   it('lets nobody wait beyond the time limit while it may not act', async () => {
-    const outcome = loop.outcomes.wait({ find: () => undefined, timeoutMs: 100, giveUp: (why) => why });
+    const outcome = loop.pendingRequests.wait({ poll: () => undefined, timeoutMs: 100, onAbort: (why) => why });
     mayAct = false;
     clock.moveTo(clock.nowMs + 100);
     expect(await Promise.race([outcome, microtasks()])).toBe('TIMEOUT');
   });
 
   it('tells at once who begins to wait for an outcome after its end', async () => {
-    loop.end({ kind: 'stopping' });
-    expect(await loop.outcomes.wait({ find: () => undefined, timeoutMs: 60_000, giveUp: (why) => why })).toBe(
+    loop.stop({ kind: 'stopping' });
+    expect(await loop.pendingRequests.wait({ poll: () => undefined, timeoutMs: 60_000, onAbort: (why) => why })).toBe(
       'STOPPING',
     );
     expect(clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);
@@ -140,7 +140,7 @@ describe('the loop of a node', () => {
   it('notifies of nothing and steps no more once a component has ended it', () => {
     effectOf = () => {
       loop.step({ kind: 'linkUp', peer: 3 });
-      loop.end({ kind: 'stopping' });
+      loop.stop({ kind: 'stopping' });
       loop.step({ kind: 'diskFull', full: false });
     };
     loop.run(() => loop.step({ kind: 'diskFull', full: true }));
@@ -148,7 +148,7 @@ describe('the loop of a node', () => {
   });
 
   it('runs no action once a tick before it has ended the loop', () => {
-    effectOf = () => loop.end({ kind: 'failed' });
+    effectOf = () => loop.stop({ kind: 'failed' });
     clock.nowMs += TICK_MS;
     loop.run(() => events.push('not reached'));
     expect(events).toEqual(['tick', 'refuse all: failed']);
@@ -156,7 +156,7 @@ describe('the loop of a node', () => {
 
   it('runs no further action within the one that has ended it', () => {
     loop.run(() => {
-      loop.end({ kind: 'failed' });
+      loop.stop({ kind: 'failed' });
       loop.run(() => events.push('not reached'));
     });
     expect(events).toEqual(['refuse all: failed']);
@@ -168,25 +168,25 @@ describe('the loop of a node', () => {
   });
 
   it('brings the result of work back as an action', async () => {
-    await loop.background(Promise.resolve(true), (full) => loop.step({ kind: 'diskFull', full }));
+    await loop.runInBackground(Promise.resolve(true), (full) => loop.step({ kind: 'diskFull', full }));
     expect(loop.core.diskFull).toBe(true);
   });
 
   it('ends if work in the background fails', async () => {
-    await loop.background(Promise.reject(new Error('no disk')), () => events.push('not reached'));
-    expect(loop.ended).toEqual({ kind: 'failed' });
+    await loop.runInBackground(Promise.reject(new Error('no disk')), () => events.push('not reached'));
+    expect(loop.stopReason).toEqual({ kind: 'failed' });
     expect(events).not.toContain('not reached');
   });
 
   it('says after its end when the work in the background is done, whose result nobody gets any more', async () => {
     let finish = () => {};
-    void loop.background(
+    void loop.runInBackground(
       new Promise<void>((resolve) => {
         finish = resolve;
       }),
       () => events.push('not reached'),
     );
-    loop.end({ kind: 'failed' });
+    loop.stop({ kind: 'failed' });
     const done = loop.whenBackgroundDone().then(() => events.push('done'));
     await microtasks();
     events.push('finishes');
@@ -204,7 +204,7 @@ describe('the loop of a node', () => {
   });
 
   it('leaves no timer behind when it fails, also of those who wait for an outcome', async () => {
-    const outcome = loop.outcomes.wait({ find: () => undefined, timeoutMs: 60_000, giveUp: () => 'unknown' });
+    const outcome = loop.pendingRequests.wait({ poll: () => undefined, timeoutMs: 60_000, onAbort: () => 'unknown' });
     loop.fail(new Error('a fault'));
     expect([await outcome, clock.nextTimerMs()]).toEqual(['unknown', Number.POSITIVE_INFINITY]);
   });
@@ -314,29 +314,29 @@ describe('the loop of a node', () => {
   });
 
   it('ends a turn once, however often that is asked for', () => {
-    loop.scheduleTurn();
-    loop.scheduleTurn();
+    loop.scheduleIterationEnd();
+    loop.scheduleIterationEnd();
     expect(events).toEqual([]);
     clock.endTurns();
-    loop.scheduleTurn();
+    loop.scheduleIterationEnd();
     clock.endTurns();
     expect(events).toEqual(['end of turn', 'end of turn']);
   });
 
   it('does nothing more after an error, which it reports once, but refuse all requests', () => {
     failure = new Error('broken');
-    loop.scheduleTurn();
+    loop.scheduleIterationEnd();
     loop.run(() => {
       loop.step({ kind: 'linkUp', peer: 3 });
       loop.step({ kind: 'diskFull', full: true });
     });
     loop.run(() => events.push('run after the error'));
     loop.fail(new Error('another'));
-    loop.end({ kind: 'stopping' });
+    loop.stop({ kind: 'stopping' });
     clock.moveTo(clock.nowMs + 10 * TICK_MS);
     clock.endTurns();
     expect(events).toEqual(['linkUp', 'refuse all: failed', 'refuse all: failed']);
-    expect([fatal, loop.ended?.kind]).toEqual([[failure], 'failed']);
+    expect([fatal, loop.stopReason?.kind]).toEqual([[failure], 'failed']);
   });
 
   it('looks for outcomes once an action is complete, with all that it has run', () => {
@@ -345,7 +345,7 @@ describe('the loop of a node', () => {
       seen.push([...events]);
       return undefined;
     };
-    void loop.outcomes.wait({ find, timeoutMs: 1000, giveUp: () => true });
+    void loop.pendingRequests.wait({ poll: find, timeoutMs: 1000, onAbort: () => true });
     loop.run(() => {
       loop.run(() => events.push('inner'));
       events.push('outer');
@@ -369,11 +369,11 @@ describe('the loop of a node', () => {
     expect(enqueue).toThrow(expect.objectContaining({ code: 'INVARIANT_BROKEN' }));
     loop.run(enqueue);
     expect(enqueue).toThrow('linkUp');
-    expect([events, fatal, loop.ended]).toEqual([['linkUp'], [], null]);
+    expect([events, fatal, loop.stopReason]).toEqual([['linkUp'], [], null]);
   });
 
   it('does nothing more once another process may act in its place', () => {
-    loop.scheduleTurn();
+    loop.scheduleIterationEnd();
     mayAct = false;
     loop.run(() => events.push('a frame'));
     clock.moveTo(clock.nowMs + 10 * TICK_MS);
@@ -382,14 +382,14 @@ describe('the loop of a node', () => {
   });
 
   it('refuses all requests once it has ended, also those that come later, and breaks off long work', async () => {
-    await loop.longWorkTurn();
-    loop.end({ kind: 'outOfService', reason: 'another state' });
-    loop.end({ kind: 'stopping' });
+    await loop.waitForTimeSlice();
+    loop.stop({ kind: 'outOfService', reason: 'another state' });
+    loop.stop({ kind: 'stopping' });
     expect(events.splice(0)).toEqual(['before end', 'refuse all: outOfService']);
-    await expect(loop.longWorkTurn()).rejects.toThrow('ended');
+    await expect(loop.waitForTimeSlice()).rejects.toThrow('ended');
     loop.run(() => events.push('run after the end'));
     clock.moveTo(clock.nowMs + 10 * TICK_MS);
-    loop.scheduleTurn();
+    loop.scheduleIterationEnd();
     clock.endTurns();
     expect([events, fatal]).toEqual([['refuse all: outOfService'], []]);
   });

@@ -9,7 +9,7 @@ it('the order of the keys is kept for as long as somebody lists them every ten m
   writer.set('key', 'value');
   const view = new StoreView({ store } as StateMachine);
   const isOrderedAfter = (minutes: number) => {
-    view.timePassed(minutes * 60_000);
+    view.onTimer(minutes * 60_000);
     return store.orderBytes > 0;
   };
   store.order(1);

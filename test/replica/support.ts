@@ -14,10 +14,10 @@ import type { Failure } from '../../src/replica/failure.ts';
 import { DEFAULT_LIMITS, type ReplicaLimits } from '../../src/replica/limits.ts';
 import { ReplicaMetrics } from '../../src/replica/metrics.ts';
 import type { Loop } from '../../src/replica/node-loop.ts';
-import { Outcomes } from '../../src/replica/outcomes.ts';
-import type { AllParts } from '../../src/replica/parts.ts';
+import type { MutableContext } from '../../src/replica/parts.ts';
 import type { PeerMessage } from '../../src/replica/peers/messages.ts';
 import { decodeMessage } from '../../src/replica/peers/wire.ts';
+import { PendingRequests } from '../../src/replica/pending-requests.ts';
 import type { ReadCompletion, WriteCompletion } from '../../src/replica/replica.ts';
 import type { Wal, WalWrite } from '../../src/storage/wal/types.ts';
 import { NO_PROBLEM, type Transport } from '../../src/transport/types.ts';
@@ -38,13 +38,13 @@ export const LIMITS: ReplicaLimits = {
 };
 
 type Fakes = {
-  readonly [Name in keyof AllParts]?: AllParts[Name] extends (...args: never[]) => unknown
-    ? AllParts[Name]
-    : Partial<AllParts[Name]>;
+  readonly [Name in keyof MutableContext]?: MutableContext[Name] extends (...args: never[]) => unknown
+    ? MutableContext[Name]
+    : Partial<MutableContext[Name]>;
 };
 
 /** The parts of a replica. Those that a test does not give stand still and say nothing. */
-export function partsOf({ limits, timing, ...fakes }: Fakes = {}): AllParts {
+export function partsOf({ limits, timing, ...fakes }: Fakes = {}): MutableContext {
   const clock = { wallMs: () => 0, monotonicMs: () => 0, after: () => () => {}, endOfTurn() {} };
   const parts: Fakes = {
     nodeId: 1,
@@ -67,7 +67,7 @@ export function partsOf({ limits, timing, ...fakes }: Fakes = {}): AllParts {
     metrics: newMetrics(),
     ...fakes,
   };
-  return parts as AllParts;
+  return parts as MutableContext;
 }
 
 /** A loop that only runs what it is given. `onStep` sees each input, whose effects are none. */
@@ -78,10 +78,10 @@ export function loopOf(
   const background: Promise<void>[] = [];
   return {
     core,
-    outcomes: new Outcomes({ after: () => () => {} }),
+    pendingRequests: new PendingRequests({ after: () => () => {} }),
     observers: [],
-    ended: null,
-    background(work, action) {
+    stopReason: null,
+    runInBackground(work, action) {
       const done = work.then(
         (result) => this.run(() => action?.(result)),
         (error) => this.fail(error),
@@ -97,11 +97,11 @@ export function loopOf(
       return emptyEffects();
     },
     run(action) {
-      if (this.ended === null) action();
+      if (this.stopReason === null) action();
     },
-    longWorkTurn: () => Promise.resolve(),
-    scheduleTurn() {},
-    end() {},
+    waitForTimeSlice: () => Promise.resolve(),
+    scheduleIterationEnd() {},
+    stop() {},
     fail(error) {
       throw error;
     },

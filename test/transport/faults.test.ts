@@ -5,7 +5,7 @@ import { afterEach, describe, expect, it, vi } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { FIRST_LEVEL } from '../../src/base/versions.ts';
-import { Connection } from '../../src/transport/connection.ts';
+import { PeerSocket } from '../../src/transport/connection.ts';
 import { FRAME_BYTES_MAX } from '../../src/transport/frame.ts';
 import { decodeRefusal, encodeHello, type RefusalCode } from '../../src/transport/handshake.ts';
 import { plainSockets } from '../../src/transport/sockets.ts';
@@ -215,7 +215,7 @@ describe('a dialing node', () => {
       manual.advance(waits()[i - 1] ?? 0);
     }
     await node.until(() => node.events.length === 1);
-    manual.advance(DEFAULT_LIMITS.soundLinkMs);
+    manual.advance(DEFAULT_LIMITS.stableConnectionMs);
     (last as RawPeer | null)?.socket.destroy();
     await manual.until(() => waits().length === 4);
     expect(waits()).toEqual([5, 10, 20, 5]);
@@ -345,7 +345,7 @@ describe('a bad message', () => {
         },
         onClosed() {},
       };
-      const connection = new Connection(socket, null, owner, {
+      const connection = new PeerSocket(socket, null, owner, {
         local: {
           selfId: 1,
           clusterName: 'test',

@@ -6,7 +6,7 @@ import { FIRST_LEVEL, thisProgram } from '../../src/base/versions.ts';
 import {
   type Channel,
   checkHello,
-  type Dialed,
+  type DialTarget,
   decodeHello,
   decodeRefusal,
   encodeHello,
@@ -46,7 +46,7 @@ const tooNew: Hello = {
   oldestSpoken: thisProgram.newestSpoken + 1,
   newestSpoken: thisProgram.newestSpoken + 2,
 };
-const node1: Dialed = { id: 1, channel: 'main' };
+const node1: DialTarget = { id: 1, channel: 'main' };
 const fromNode1: Hello = { ...fromNode3, fromId: 1 };
 
 describe('hello', () => {
@@ -142,7 +142,7 @@ describe('checking a hello', () => {
     }
   });
 
-  const refused: [RefusalCode, Hello, Dialed | null][] = [
+  const refused: [RefusalCode, Hello, DialTarget | null][] = [
     ['version', tooNew, null],
     ['version', { ...fromNode3, oldestSpoken: 4, newestSpoken: thisProgram.oldestSpoken - 1 }, null],
     ['cluster', { ...fromNode3, clusterName: 'other' }, null],

@@ -140,7 +140,7 @@ describe('a link', () => {
 describe('send', () => {
   it('returns false and drops beyond the limit of the buffer, and takes frames again when the peer has read', async () => {
     const linkBufferBytesMax = 1024 * 1024;
-    const one = await startNode({ id: 1, peers: { 2: NO_PORT }, limits: { linkBufferBytesMax } });
+    const one = await startNode({ id: 1, peers: { 2: NO_PORT }, limits: { sendBufferBytesMax: linkBufferBytesMax } });
     const peer = await dialAs(2, 1, one.transport.port);
     await one.until(() => one.events.length === 1);
     peer.socket.pause();
@@ -165,7 +165,7 @@ describe('send', () => {
   });
 
   it('counts what waits within one callback against the limit too', async () => {
-    const one = await startNode({ id: 1, peers: { 2: NO_PORT }, limits: { linkBufferBytesMax: 10_000 } });
+    const one = await startNode({ id: 1, peers: { 2: NO_PORT }, limits: { sendBufferBytesMax: 10_000 } });
     await dialAs(2, 1, one.transport.port);
     await one.until(() => one.events.length === 1);
     const taken = Array.from({ length: 20 }, () => one.transport.send(2, [Buffer.alloc(988)]));

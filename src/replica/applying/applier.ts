@@ -5,7 +5,7 @@ import { readEntry } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Mutating, Parts } from '../parts.ts';
+import type { ContextWithMutable, Parts } from '../parts.ts';
 import type { OwnBatch, Proposer } from '../writes/proposer.ts';
 import { applyEntry } from './apply-entry.ts';
 
@@ -24,7 +24,7 @@ import { applyEntry } from './apply-entry.ts';
  */
 
 /** The length of a slice, in `longWorkMs`. It gets more than other long work, because clients wait for it. */
-export const APPLY_SHARE = 10;
+export const APPLY_SLICE_MULTIPLIER = 10;
 
 /** Called when the checkpoint entry at `index` was applied, and nothing after it. */
 interface CheckpointListener {
@@ -34,22 +34,27 @@ interface CheckpointListener {
 interface PartialEntry {
   readonly entry: Entry;
   /** Its batch, if that is of this node's clients. */
-  readonly own: OwnBatch | null;
+  readonly ownBatch: OwnBatch | null;
 }
 
-export class Applier extends Component<Mutating<'stateMachine'>> implements Pace {
+export class Applier extends Component<ContextWithMutable<'stateMachine'>> implements Pace {
   /** Bytes of the entries that were applied since the start. */
   bytesApplied = 0;
   readonly stepBytes = this.parts.limits.applyStepBytes;
   readonly #proposer: Proposer;
   readonly #checkpoints: CheckpointListener;
   readonly #entries = new CommittedEntries(this.parts, this.loop);
-  #sliceBeganMs = 0;
-  #restsUntilEndOfTurn = false;
+  #sliceStartedAtMs = 0;
+  #isYielding = false;
   /** The entry that is partly applied. */
-  #partial: PartialEntry | null = null;
+  #partialEntry: PartialEntry | null = null;
 
-  constructor(parts: Mutating<'stateMachine'>, loop: Loop, proposer: Proposer, checkpoints: CheckpointListener) {
+  constructor(
+    parts: ContextWithMutable<'stateMachine'>,
+    loop: Loop,
+    proposer: Proposer,
+    checkpoints: CheckpointListener,
+  ) {
     super(parts, loop);
     this.#proposer = proposer;
     this.#checkpoints = checkpoints;
@@ -60,27 +65,30 @@ export class Applier extends Component<Mutating<'stateMachine'>> implements Pace
   }
 
   applyCommitted(): void {
-    if (this.#restsUntilEndOfTurn || this.#appliedIndex() === this.core.log.commitIndex) return;
-    this.#sliceBeganMs = this.parts.clock.monotonicMs();
-    this.#restsUntilEndOfTurn = this.#partial === null ? this.#applyNewEntries() : this.#goOnWith(this.#partial);
-    if (this.#restsUntilEndOfTurn) this.loop.scheduleTurn();
+    if (this.#isYielding || this.#appliedIndex() === this.core.log.commitIndex) return;
+    this.#sliceStartedAtMs = this.parts.clock.monotonicMs();
+    this.#isYielding =
+      this.#partialEntry === null ? this.#applyNewEntries() : this.#resumePartialEntry(this.#partialEntry);
+    if (this.#isYielding) this.loop.scheduleIterationEnd();
   }
 
-  override endTurn(): void {
-    this.#restsUntilEndOfTurn = false;
+  override onIterationEnd(): void {
+    this.#isYielding = false;
   }
 
   /** Whether the time of this slice is up. The state machine asks between commands. */
   isOver(): boolean {
-    return this.parts.clock.monotonicMs() - this.#sliceBeganMs >= APPLY_SHARE * this.parts.limits.longWorkMs;
+    return (
+      this.parts.clock.monotonicMs() - this.#sliceStartedAtMs >= APPLY_SLICE_MULTIPLIER * this.parts.limits.longWorkMs
+    );
   }
 
   /**
    * The rest of an entry has a slice to itself. Otherwise slices might always end within an entry, and a snapshot,
    * which needs a moment between two entries, could never begin. Returns whether committed entries are left.
    */
-  #goOnWith({ entry, own }: PartialEntry): boolean {
-    this.#pauseOrFinish(entry, own, this.parts.stateMachine.resume(this));
+  #resumePartialEntry({ entry, ownBatch }: PartialEntry): boolean {
+    this.#pauseOrFinish(entry, ownBatch, this.parts.stateMachine.resume(this));
     return this.#appliedIndex() < this.core.log.commitIndex;
   }
 
@@ -92,7 +100,7 @@ export class Applier extends Component<Mutating<'stateMachine'>> implements Pace
       const entry = this.#entries.next();
       if (entry === undefined) return false;
       this.#apply(entry);
-      if (this.#partial !== null || (this.#appliedIndex() < log.commitIndex && this.isOver())) return true;
+      if (this.#partialEntry !== null || (this.#appliedIndex() < log.commitIndex && this.isOver())) return true;
     }
     return false;
   }
@@ -101,8 +109,8 @@ export class Applier extends Component<Mutating<'stateMachine'>> implements Pace
   install(state: StateMachine): void {
     this.parts.stateMachine.adopt(state);
     this.parts.observer?.installed(state.appliedIndex);
-    this.#partial = null;
-    this.#entries.forget();
+    this.#partialEntry = null;
+    this.#entries.reset();
   }
 
   #apply(entry: Entry): void {
@@ -112,24 +120,24 @@ export class Applier extends Component<Mutating<'stateMachine'>> implements Pace
         `entry ${entry.index} does not follow the last applied entry ${this.#appliedIndex()}`,
       );
     }
-    const own = this.#proposer.beginApplying(entry);
-    this.#pauseOrFinish(entry, own, applyEntry(this.parts.stateMachine, entry, own, this));
+    const ownBatch = this.#proposer.beginApplying(entry);
+    this.#pauseOrFinish(entry, ownBatch, applyEntry(this.parts.stateMachine, entry, ownBatch, this));
   }
 
-  #pauseOrFinish(entry: Entry, own: OwnBatch | null, outcome: ApplyOutcome): void {
-    this.#partial = outcome === 'paused' ? { entry, own } : null;
+  #pauseOrFinish(entry: Entry, ownBatch: OwnBatch | null, outcome: ApplyOutcome): void {
+    this.#partialEntry = outcome === 'paused' ? { entry, ownBatch } : null;
     if (outcome === 'paused') return;
     this.bytesApplied += entry.bytes.length;
     if (entry.kind !== 'data') return;
     this.parts.metrics.entryApplied();
-    this.#proposer.endApplying(entry, own, outcome);
+    this.#proposer.endApplying(entry, ownBatch, outcome);
     this.parts.observer?.applied(entry);
     if (outcome === 'checkpoint') this.#checkpoints.checkpointApplied(entry.index);
   }
 }
 
 /** The size of one read from disk while a node catches up from there. */
-const READ_BYTES = 4 * 1024 * 1024;
+const DISK_READ_BYTES = 4 * 1024 * 1024;
 
 /** Hands out the committed entries in order: from the log's memory, or if that has them no more, from the log file. */
 class CommittedEntries {
@@ -155,7 +163,7 @@ class CommittedEntries {
   }
 
   /** A snapshot was installed in the place of the entries that were to come. */
-  forget(): void {
+  reset(): void {
     this.#fromDisk = [];
     this.#isReading = false;
   }
@@ -165,14 +173,14 @@ class CommittedEntries {
     const { log } = this.#loop.core;
     const last = Math.min(log.commitIndex, log.firstCachedIndex - 1);
     // A snapshot may be installed in their place meanwhile. Then it does not matter whether the disk could read them.
-    const isOvertaken = () => stateMachine.appliedIndex !== appliedIndex;
-    const read = wal.read(appliedIndex + 1, last, READ_BYTES).catch((error) => {
-      if (!isOvertaken()) throw error;
+    const isSuperseded = () => stateMachine.appliedIndex !== appliedIndex;
+    const read = wal.read(appliedIndex + 1, last, DISK_READ_BYTES).catch((error) => {
+      if (!isSuperseded()) throw error;
       return [];
     });
     this.#isReading = true;
-    this.#loop.background(read, (records) => {
-      if (isOvertaken()) return;
+    this.#loop.runInBackground(read, (records) => {
+      if (isSuperseded()) return;
       this.#fromDisk = records.toReversed();
       this.#isReading = false;
     });

@@ -1,16 +1,16 @@
 import { Applier } from '../applying/applier.ts';
-import type { Events } from '../component.ts';
+import type { ComponentEvents } from '../component.ts';
 import { HealthReporter } from '../health/health.ts';
 import { LeaderTransfers } from '../leader-transfers.ts';
 import { Persister } from '../log/persister.ts';
 import { Bootstrap } from '../membership/bootstrap.ts';
-import { Membership, MetaWriter, Removal } from '../membership/membership.ts';
-import { Neighbors, PeerSelection } from '../membership/peer-selection.ts';
+import { Membership, MetaWriter, RemovalDetector } from '../membership/membership.ts';
+import { ConnectedPeers, PeerSelection } from '../membership/peer-selection.ts';
 import type { Loop } from '../node-loop.ts';
-import { LevelKeeper } from '../operators/level-keeper.ts';
+import { LevelUpgrader } from '../operators/level-upgrader.ts';
 import { MemberRequests } from '../operators/member-requests.ts';
-import { leaveService, StateCheck } from '../operators/state-check.ts';
-import type { AllParts } from '../parts.ts';
+import { StateCheck, takeOutOfService } from '../operators/state-check.ts';
+import type { MutableContext } from '../parts.ts';
 import { PeerMonitor } from '../peers/peer-monitor.ts';
 import { Sender } from '../peers/sender.ts';
 import { ReadGate } from '../reads/read-gate.ts';
@@ -31,22 +31,22 @@ import { WritePath } from '../writes/write-path.ts';
  *
  * @param bytesSinceSnapshot the length of the log after the newest snapshot
  */
-export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot: number) {
+export function createComponents(parts: MutableContext, loop: Loop, bytesSinceSnapshot: number) {
   const view = new StoreView(parts.stateMachine);
   const clusterClock = new ClusterClock(parts, loop);
-  const sender = new Sender(parts, loop, () => view.isFollowed, clusterClock);
+  const sender = new Sender(parts, loop, () => view.hasSubscribers, clusterClock);
   const expiry = new Expiry(parts, loop, clusterClock);
   const readGate = new ReadGate(parts, loop, expiry);
   const transfers = new LeaderTransfers(parts, loop);
   const proposals = new ProposalQueue(parts, loop, clusterClock, transfers.placement);
   const writes = new WritePath(parts, loop);
   const proposer = new Proposer(parts, loop, writes.batches, proposals);
-  const stateCheck = new StateCheck(parts, loop, (reason) => leaveService(parts, loop, reason));
+  const stateCheck = new StateCheck(parts, loop, (reason) => takeOutOfService(parts, loop, reason));
   const applier = new Applier(parts, loop, proposer, stateCheck);
   const snapshotter = new Snapshotter(parts, loop, applier, bytesSinceSnapshot);
-  const neighbors = new Neighbors(parts, loop);
+  const connectedPeers = new ConnectedPeers(parts, loop);
   const peers = new PeerSelection(parts, loop);
-  const bootstrap = new Bootstrap(parts, loop.core, peers, neighbors);
+  const bootstrap = new Bootstrap(parts, loop.core, peers, connectedPeers);
   const metaWriter = new MetaWriter(parts, loop);
   return {
     // What the Raft paper has: disk, network, writes, reads and snapshots.
@@ -66,17 +66,17 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
     readGate,
     view,
     // What it takes to operate a cluster.
-    neighbors,
+    connectedPeers,
     peers,
     metaWriter,
-    membership: new Membership(parts, loop, { neighbors, peers, bootstrap, metaWriter }),
-    removal: new Removal(parts, loop),
+    membership: new Membership(parts, loop, { connectedPeers, peers, bootstrap, metaWriter }),
+    removal: new RemovalDetector(parts, loop),
     memberRequests: new MemberRequests(parts, loop),
-    levels: new LevelKeeper(parts, loop),
+    levels: new LevelUpgrader(parts, loop),
     stateCheck,
     backups: new Backups(parts, loop, snapshotter),
     transfers,
-    health: new HealthReporter(parts, loop, bootstrap, neighbors),
+    health: new HealthReporter(parts, loop, bootstrap, connectedPeers),
     monitor: new PeerMonitor(parts, loop),
   };
 }
@@ -84,6 +84,6 @@ export function createComponents(parts: AllParts, loop: Loop, bytesSinceSnapshot
 export type Components = Readonly<ReturnType<typeof createComponents>>;
 
 /** The components, each as one that gets events. */
-export function listOf(components: Components): readonly Events[] {
+export function listComponents(components: Components): readonly ComponentEvents[] {
   return Object.values(components);
 }

@@ -1,8 +1,8 @@
 import { type Effects, NO_NODE, type NodeId } from '../../raft/state/types.ts';
-import { type Events, NEVER } from '../component.ts';
-import type { End, Loop, LoopHandler } from '../node-loop.ts';
+import { type ComponentEvents, NEVER } from '../component.ts';
+import type { Loop, LoopHandler, StopReason } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
-import { type Components, listOf } from './components.ts';
+import { type Components, listComponents } from './components.ts';
 
 /**
  * Carries out what the Raft core asks for: `Raft.step` itself writes, sends and applies nothing, but returns effects.
@@ -17,11 +17,11 @@ export class EffectHandler implements LoopHandler {
   readonly #parts: Parts;
   readonly #loop: Loop;
   readonly #components: Components;
-  readonly #all: readonly Events[];
+  readonly #allComponents: readonly ComponentEvents[];
   /** These three are frequent, so only the components that have these methods are visited. */
-  readonly #withEndTurn: readonly Events[];
-  readonly #withDeadline: readonly Events[];
-  readonly #withEntriesApplied: readonly Events[];
+  readonly #withIterationEnd: readonly ComponentEvents[];
+  readonly #withDeadline: readonly ComponentEvents[];
+  readonly #withEntriesApplied: readonly ComponentEvents[];
   /** What the components were told last. */
   #leader: NodeId = NO_NODE;
   #term = -1;
@@ -32,10 +32,10 @@ export class EffectHandler implements LoopHandler {
     this.#loop = loop;
     this.#components = components;
     this.#appliedIndex = parts.stateMachine.appliedIndex;
-    this.#all = listOf(components);
-    this.#withEndTurn = this.#all.filter((component) => 'endTurn' in component);
-    this.#withDeadline = this.#all.filter((component) => 'deadlineMs' in component);
-    this.#withEntriesApplied = this.#all.filter((component) => 'entriesApplied' in component);
+    this.#allComponents = listComponents(components);
+    this.#withIterationEnd = this.#allComponents.filter((component) => 'onIterationEnd' in component);
+    this.#withDeadline = this.#allComponents.filter((component) => 'deadlineMs' in component);
+    this.#withEntriesApplied = this.#allComponents.filter((component) => 'entriesApplied' in component);
   }
 
   sendAndPersist(effects: Effects): void {
@@ -48,14 +48,14 @@ export class EffectHandler implements LoopHandler {
 
   notify(effects: Effects): void {
     const { reads, membership, fetcher, health, transfers } = this.#components;
-    if (effects.install !== null) for (const component of this.#all) component.snapshotInstalled?.();
-    reads.answered(effects);
+    if (effects.install !== null) for (const component of this.#allComponents) component.snapshotInstalled?.();
+    reads.handleReadResults(effects);
     if (effects.configuration !== null) membership.configurationChanged();
     if (effects.recovered) membership.recovered();
-    if (effects.wantSnapshot !== null) fetcher.want(effects.wantSnapshot);
+    if (effects.wantSnapshot !== null) fetcher.handleOffer(effects.wantSnapshot);
     if (effects.difference !== null) health.report();
     transfers.afterStep(effects);
-    this.#noticeLeader();
+    this.#detectLeaderChange();
   }
 
   applyCommitted(): void {
@@ -67,33 +67,33 @@ export class EffectHandler implements LoopHandler {
     this.#loop.step({ kind: 'applied', index: appliedIndex });
     for (const component of this.#withEntriesApplied) component.entriesApplied?.();
     // Batches and reads may have waited for these entries.
-    this.#loop.scheduleTurn();
+    this.#loop.scheduleIterationEnd();
   }
 
-  #noticeLeader(): void {
+  #detectLeaderChange(): void {
     const { core } = this.#loop;
     if (core.leader === this.#leader && core.term === this.#term) return;
-    const isOtherLeader = core.leader !== this.#leader;
+    const isNewLeader = core.leader !== this.#leader;
     this.#leader = core.leader;
     this.#term = core.term;
     this.#parts.metrics.leaderChanged(core);
-    for (const component of this.#all) component.leaderChanged?.();
-    if (isOtherLeader) this.#parts.onLeaderChanged(core.leader, core.term);
+    for (const component of this.#allComponents) component.leaderChanged?.();
+    if (isNewLeader) this.#parts.onLeaderChanged(core.leader, core.term);
   }
 
-  endTurn(nowMs: number): void {
+  onIterationEnd(nowMs: number): void {
     const { writes, proposer, proposals, sender } = this.#components;
     // Each hands on to the next, so a leader appends the writes of its own clients in the turn in which they came.
-    writes.closeTurn(nowMs);
+    writes.closeBatchIfReady(nowMs);
     proposer.sendToLeader(nowMs);
     proposals.appendToLog();
-    for (const component of this.#withEndTurn) component.endTurn?.(nowMs);
+    for (const component of this.#withIterationEnd) component.onIterationEnd?.(nowMs);
     // Last, because an append says what is committed, which makes such a message needless.
     sender.sendCommits();
   }
 
-  timePassed(nowMs: number): void {
-    for (const component of this.#all) component.timePassed?.(nowMs);
+  onTimer(nowMs: number): void {
+    for (const component of this.#allComponents) component.onTimer?.(nowMs);
   }
 
   deadlineMs(): number {
@@ -102,12 +102,13 @@ export class EffectHandler implements LoopHandler {
     return earliestMs;
   }
 
-  beforeEnd(): void {
+  beforeStop(): void {
     const { term, vote, log } = this.#loop.core;
     this.#components.persister.writeHardState({ term, vote, commitIndex: log.commitIndex });
   }
 
-  failAll({ kind }: End): void {
-    for (const component of this.#all) component.replicaEnded?.(kind === 'outOfService' ? 'outOfService' : 'stopping');
+  failAll({ kind }: StopReason): void {
+    for (const component of this.#allComponents)
+      component.replicaStopped?.(kind === 'outOfService' ? 'outOfService' : 'stopping');
   }
 }

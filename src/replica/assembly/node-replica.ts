@@ -7,7 +7,7 @@ import { type MemberChange, NO_NODE } from '../../raft/state/types.ts';
 import type { Recovered } from '../log/recovery.ts';
 import { NodeLoop } from '../node-loop.ts';
 import type { StepObserver } from '../observer.ts';
-import type { AllParts } from '../parts.ts';
+import type { MutableContext } from '../parts.ts';
 import type { PeerMonitor } from '../peers/peer-monitor.ts';
 import type {
   Backup,
@@ -19,7 +19,7 @@ import type {
   ReplicaStatus,
   WriteCompletion,
 } from '../replica.ts';
-import { markStale, quorumForBackup } from '../snapshots/backup.ts';
+import { awaitReadBarrier, markStale } from '../snapshots/backup.ts';
 import type { StoreView } from '../store-view.ts';
 import { type Components, createComponents } from './components.ts';
 import { EffectHandler } from './effect-handler.ts';
@@ -58,12 +58,12 @@ export class NodeReplica implements Replica {
   readonly tickMs: number;
   /** What the transport calls. */
   readonly peerEvents: PeerEvents;
-  readonly #parts: AllParts;
+  readonly #parts: MutableContext;
   readonly #loop: NodeLoop;
   readonly #components: Components;
 
   /** @param bytesSinceSnapshot the length of the log after the newest snapshot */
-  constructor(parts: AllParts, raft: Raft, bytesSinceSnapshot: number) {
+  constructor(parts: MutableContext, raft: Raft, bytesSinceSnapshot: number) {
     const { stateMachine, observer, wal, incarnation } = parts;
     this.#parts = parts;
     this.stateMachine = stateMachine;
@@ -118,11 +118,11 @@ export class NodeReplica implements Replica {
   }
 
   accepting(): boolean {
-    return this.#components.writes.hasRoom;
+    return this.#components.writes.hasCapacity;
   }
 
   onceAccepting(callback: () => void): void {
-    this.#components.writes.onceRoom(callback);
+    this.#components.writes.onceCapacity(callback);
   }
 
   /** Whether a write is under way that this node has proposed or, if it leads, has in its log. */
@@ -155,8 +155,8 @@ export class NodeReplica implements Replica {
   }
 
   async backup({ isWanted, isStale = false }: BackupOptions = {}): Promise<Backup> {
-    if (!isStale) await quorumForBackup(this);
-    const backup = await this.#components.backups.take(isWanted);
+    if (!isStale) await awaitReadBarrier(this);
+    const backup = await this.#components.backups.create(isWanted);
     return isStale ? markStale(backup) : backup;
   }
 
@@ -167,24 +167,24 @@ export class NodeReplica implements Replica {
 
   /** The log file has failed, and has reported that. */
   logFailed(): void {
-    this.#loop.end({ kind: 'failed' });
+    this.#loop.stop({ kind: 'failed' });
   }
 
   /** Transfers leadership before a shutdown. Resolves once another node leads, or if none can take over. */
   async handOver(): Promise<void> {
-    const { core, outcomes } = this.#loop;
+    const { core, pendingRequests } = this.#loop;
     if (core.leading === null || core.configurations.current.voters.length === 1) return;
     this.#loop.run(() => this.#loop.step({ kind: 'transferLeadership', to: NO_NODE, reason: 'shutdown' }));
-    await outcomes.wait({
-      find: () => (core.leader !== NO_NODE && core.leader !== core.id) || undefined,
+    await pendingRequests.wait({
+      poll: () => (core.leader !== NO_NODE && core.leader !== core.id) || undefined,
       timeoutMs: this.#parts.timing.electionTimeoutMs,
-      giveUp: () => true,
+      onAbort: () => true,
     });
   }
 
   /** Ends the loop. Pending requests learn that their outcome is unknown. */
   stop(): void {
-    this.#loop.end({ kind: 'stopping' });
+    this.#loop.stop({ kind: 'stopping' });
   }
 
   /** Stops, and closes the links and then the files. */

@@ -15,29 +15,37 @@ import type { Snapshots } from '../../storage/snapshots/types.ts';
 import type { Wal } from '../../storage/wal/types.ts';
 import { openWal, type WalLimits } from '../../storage/wal/wal.ts';
 import type { Transport } from '../../transport/types.ts';
-import { DEFAULT_LIMITS, type GivenLimits, type ReplicaLimits } from '../limits.ts';
+import { DEFAULT_LIMITS, type LimitOptions, type ReplicaLimits } from '../limits.ts';
 import { LogRecovery, type Recovered, type RecoveryBase } from '../log/recovery.ts';
 import { newDirectoryId, newIncarnation } from '../membership/new-ids.ts';
 import { ReplicaMetrics } from '../metrics.ts';
 import { DIVERGED_REMEDY } from '../operators/state-check.ts';
-import type { AllParts, Parts, ReplicaTiming } from '../parts.ts';
+import type { MutableContext, Parts, ReplicaTiming } from '../parts.ts';
 import { StateLoader } from '../snapshots/state-loader.ts';
 import { NodeReplica } from './node-replica.ts';
 
-export interface OpenReplicaOptions extends Omit<Parts, Opened | 'timing' | 'limits'> {
+export interface OpenReplicaOptions extends Omit<Parts, CreatedOnOpen | 'timing' | 'limits'> {
   readonly clusterName: string;
   /** The node's own data directory. The caller has made sure that no other process uses it. */
   readonly directory: string;
   readonly disk: Disk;
   /** `tickMs` is given only if time is simulated. */
   readonly timing: Omit<ReplicaTiming, 'tickMs'> & Partial<ReplicaTiming>;
-  readonly limits: GivenLimits & Partial<WalLimits>;
+  readonly limits: LimitOptions & Partial<WalLimits>;
   /** Called when the data directory is open, because the handshake of a link names both arguments. */
   readonly createTransport: (incarnation: number, clusterId: ClusterId) => Transport;
 }
 
 /** The parts that `openReplica` makes itself. */
-type Opened = 'incarnation' | 'longWork' | 'meta' | 'wal' | 'snapshots' | 'transport' | 'stateMachine' | 'metrics';
+type CreatedOnOpen =
+  | 'incarnation'
+  | 'longWork'
+  | 'meta'
+  | 'wal'
+  | 'snapshots'
+  | 'transport'
+  | 'stateMachine'
+  | 'metrics';
 
 /** Fine enough for an election within tens of milliseconds, coarse enough to cost nothing. */
 const TICK_MS = 10;
@@ -69,15 +77,15 @@ export async function openReplica(options: OpenReplicaOptions): Promise<OpenedRe
     const recovered = recovery.finish();
     // Only now, because a start that refuses the log promises that it has changed nothing.
     if (!meta.logCreated || meta.writer !== describeVersion()) await meta.persist({ logCreated: true });
-    warnOfNonMembers(options, recovered);
+    warnAboutNonMembers(options, recovered);
     const incarnation = newIncarnation(random);
     const transport = options.createTransport(incarnation, meta.clusterId);
     const metrics = new ReplicaMetrics(clock, wal.writeTimes);
     const { stateMachine } = recovered;
     const timing = { tickMs: TICK_MS, ...options.timing };
     const longWork = new LongWork(clock, limits.longWorkMs, () => replica?.isWriting() === true);
-    const opening = { incarnation, longWork, meta, wal, snapshots, transport, stateMachine, metrics };
-    const parts: AllParts = { ...options, timing, limits, ...opening };
+    const created = { incarnation, longWork, meta, wal, snapshots, transport, stateMachine, metrics };
+    const parts: MutableContext = { ...options, timing, limits, ...created };
     const opened = new NodeReplica(parts, createCore(parts, recovered), recovered.bytesAfterBase);
     replica = opened;
     await opened.start(recovered);
@@ -98,24 +106,24 @@ async function openDataDirectory(
   replica: () => NodeReplica | null,
 ): Promise<{ meta: Meta; snapshots: Snapshots; wal: Wal; recovery: LogRecovery }> {
   const { disk, clock, random, logger, directory, clusterName, nodeId, onFatal } = options;
-  const moveAside = (error: RaftkvError) => folderForDamaged(error, options);
+  const quarantine = (error: RaftkvError) => quarantineDirectoryFor(error, options);
   const meta = await openMeta({
     disk,
     directory,
     clusterName,
     nodeId,
-    onDamage: isOnlyNode(options) ? null : moveAside,
+    onDamage: isOnlyNode(options) ? null : quarantine,
     newDirectoryId: () => newDirectoryId(random),
   });
   if (meta.divergence !== '') throw new RaftkvError('DIVERGED', meta.divergence, DIVERGED_REMEDY);
-  const isAlone = meta.onlyVoter ?? isOnlyNode(options);
+  const isOnlyVoter = meta.onlyVoter ?? isOnlyNode(options);
   const snapshots = await openSnapshots({
     disk,
     clusterName,
     logger,
     directory: join(directory, SNAPSHOTS_DIRECTORY),
     // To lose a snapshot breaks no promise: it only repeats committed entries.
-    onDamage: isAlone ? null : moveAside,
+    onDamage: isOnlyVoter ? null : quarantine,
   });
   const hasLostEntries = () => meta.lifecycle === 'recovering';
   const { wal, sink: recovery } = await openWal({
@@ -129,7 +137,7 @@ async function openDataDirectory(
     directory: join(directory, WAL_DIRECTORY),
     mustExist: meta.logCreated,
     writer: meta.writer,
-    onDamage: isAlone ? null : (error) => loseVote(meta, random).then(() => moveAside(error)),
+    onDamage: isOnlyVoter ? null : (error) => revokeVotingEligibility(meta, random).then(() => quarantine(error)),
     onFatal(error) {
       onFatal(error);
       replica()?.logFailed();
@@ -171,7 +179,7 @@ async function loadBase(options: OpenReplicaOptions, meta: Meta, snapshots: Snap
     const startedMs = clock.monotonicMs();
     const loader = new StateLoader(meta.clusterId);
     // If it is damaged, it was moved aside, and the one before it is the newest now.
-    if (!(await isLoaded(snapshots, loader))) continue;
+    if (!(await tryLoadSnapshot(snapshots, loader))) continue;
     const { index, term, byteLength, logDigest } = info;
     const { configuration, stateMachine } = loader.loaded;
     const tookMs = Math.round(clock.monotonicMs() - startedMs);
@@ -182,19 +190,20 @@ async function loadBase(options: OpenReplicaOptions, meta: Meta, snapshots: Snap
   return { index: 0, term: 0, logDigest: NO_DIGEST, configuration, stateMachine: new StateMachine() };
 }
 
-async function isLoaded(snapshots: Snapshots, loader: StateLoader): Promise<boolean> {
-  const damaged = snapshots.newest;
+async function tryLoadSnapshot(snapshots: Snapshots, loader: StateLoader): Promise<boolean> {
+  const attempted = snapshots.newest;
   try {
     await snapshots.load(loader);
     return true;
   } catch (error) {
-    const isGone = error instanceof RaftkvError && error.code === 'SNAPSHOT_DAMAGED' && snapshots.newest !== damaged;
-    if (!isGone) throw error;
+    const wasQuarantined =
+      error instanceof RaftkvError && error.code === 'SNAPSHOT_DAMAGED' && snapshots.newest !== attempted;
+    if (!wasQuarantined) throw error;
     return false;
   }
 }
 
-function warnOfNonMembers({ initial, nodeId, logger }: OpenReplicaOptions, { configurations }: Recovered): void {
+function warnAboutNonMembers({ initial, nodeId, logger }: OpenReplicaOptions, { configurations }: Recovered): void {
   const configuration = configurations.at(-1)?.configuration;
   if (configuration === undefined || !isMember(configuration, nodeId)) return;
   const nonMembers = initial.nodes.map(({ id }) => id).filter((id) => !isMember(configuration, id));
@@ -218,12 +227,15 @@ function isOnlyNode({ initial }: OpenReplicaOptions): boolean {
  * The directory has lost promises. It gets a new id, also if it is recovering already: the cluster may have given it
  * rights for the log that it had.
  */
-function loseVote(meta: Meta, random: () => number): Promise<void> {
+function revokeVotingEligibility(meta: Meta, random: () => number): Promise<void> {
   return meta.persist({ lifecycle: 'recovering', directoryId: newDirectoryId(random) });
 }
 
-async function folderForDamaged(error: RaftkvError, { directory, clock, logger }: OpenReplicaOptions): Promise<string> {
-  const aside = join(directory, 'damaged', new Date(clock.wallMs()).toISOString().replaceAll(':', '-'));
-  logger.error({ code: error.code, movedTo: aside }, `${error.message}; moving it aside`);
-  return aside;
+async function quarantineDirectoryFor(
+  error: RaftkvError,
+  { directory, clock, logger }: OpenReplicaOptions,
+): Promise<string> {
+  const quarantineDirectory = join(directory, 'damaged', new Date(clock.wallMs()).toISOString().replaceAll(':', '-'));
+  logger.error({ code: error.code, movedTo: quarantineDirectory }, `${error.message}; moving it aside`);
+  return quarantineDirectory;
 }

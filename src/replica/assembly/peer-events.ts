@@ -5,7 +5,7 @@ import type { Parts } from '../parts.ts';
 import type { CoreMessage, PeerMessage } from '../peers/messages.ts';
 import { PeerGuard } from '../peers/peer-guard.ts';
 import { decodeBulk } from '../snapshots/bulk-wire.ts';
-import { type Components, listOf } from './components.ts';
+import { type Components, listComponents } from './components.ts';
 
 /** Gives what comes from the other nodes, messages and news of the links, to the components. */
 export class PeerEvents implements TransportEvents {
@@ -52,24 +52,24 @@ export class PeerEvents implements TransportEvents {
   #receiveForCore(message: CoreMessage): void {
     const { membership, sender, clusterClock, readGate } = this.#components;
     if (message.kind === 'heartbeatReply') {
-      sender.heartbeatAnswered(message);
-      clusterClock.heartbeatAnswered(message);
+      sender.handleHeartbeatReply(message);
+      clusterClock.handleHeartbeatReply(message);
     }
     if (!membership.admit(message)) return;
-    if (message.kind === 'readIndex') readGate.expireAndPass(message.from, { kind: 'receive', message });
+    if (message.kind === 'readIndex') readGate.expireThenRead(message.from, { kind: 'receive', message });
     else this.#loop.step({ kind: 'receive', message });
   }
 
   onLinkUp(peer: NodeId, clusterId: ClusterId, newestSpoken: number): void {
     this.#loop.run(() => {
-      for (const component of listOf(this.#components)) component.linkUp?.(peer, { clusterId, newestSpoken });
+      for (const component of listComponents(this.#components)) component.linkUp?.(peer, { clusterId, newestSpoken });
       this.#loop.step({ kind: 'linkUp', peer });
     });
   }
 
   onLinkLost(peer: NodeId): void {
     this.#loop.run(() => {
-      for (const component of listOf(this.#components)) component.linkLost?.(peer);
+      for (const component of listComponents(this.#components)) component.peerDisconnected?.(peer);
       this.#loop.step({ kind: 'linkLost', peer });
     });
   }
@@ -83,18 +83,18 @@ export class PeerEvents implements TransportEvents {
   }
 
   onBulkUp(peer: NodeId): void {
-    this.#loop.run(() => this.#components.fetcher.bulkLinkUp(peer));
+    this.#loop.run(() => this.#components.fetcher.snapshotConnectionUp(peer));
   }
 
   onSaysRemoved(peer: NodeId): void {
-    this.#loop.run(() => this.#components.removal.saysRemoved(peer));
+    this.#loop.run(() => this.#components.removal.handleRemovalNotice(peer));
   }
 
   onUnknownPeer(peer: NodeId): void {
-    this.#loop.run(() => this.#components.membership.unknownPeer(peer));
+    this.#loop.run(() => this.#components.membership.handleUnknownPeer(peer));
   }
 
   onForeignPeer(peer: NodeId, text: string): void {
-    this.#loop.run(() => this.#components.health.foreignPeer(peer, text));
+    this.#loop.run(() => this.#components.health.recordForeignPeer(peer, text));
   }
 }

@@ -1,7 +1,7 @@
 import { detailOf } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { NO_NODE } from '../../raft/state/types.ts';
-import { memberChangeOf, misplacementOf } from '../health/health.ts';
+import { describeAddressMismatch, memberChangeOf } from '../health/health.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import type { ReplicaStatus } from '../replica.ts';
@@ -10,20 +10,20 @@ import type { Components } from './components.ts';
 /** All that a replica says of itself. */
 export function describeStatus(
   { nodeId, initial, transport, meta, wal, snapshots, stateMachine }: Parts,
-  { core, ended }: Loop,
+  { core, stopReason }: Loop,
   { writes, clusterClock, reads, levels, fetcher, snapshotter, health, stateCheck }: Components,
 ): ReplicaStatus {
   const { log, configurations } = core;
   const { voters, learners } = configurations.current;
-  const misplacement = misplacementOf(core, initial);
-  const { wrongClocks } = clusterClock;
+  const addressMismatch = describeAddressMismatch(core, initial);
+  const { skewWarnings } = clusterClock;
   const peers = [...voters, ...learners].filter((id) => id !== nodeId);
   return {
     nodeId,
     role: core.role,
     term: core.term,
     // After its end, a node follows nobody.
-    leader: ended === null ? core.leader : NO_NODE,
+    leader: stopReason === null ? core.leader : NO_NODE,
     commitIndex: log.commitIndex,
     appliedIndex: stateMachine.appliedIndex,
     firstLogIndex: log.snapshotIndex + 1,
@@ -33,7 +33,7 @@ export function describeStatus(
     storeBytes: stateMachine.storeBytes,
     totalItems: stateMachine.totalItems,
     level: stateMachine.level,
-    nextLevel: levels.next(),
+    nextLevel: levels.nextLevel(),
     clusterTimeMs: stateMachine.timeMs,
     pendingWrites: writes.pendingCommands,
     pendingReads: reads.pending,
@@ -44,18 +44,18 @@ export function describeStatus(
     voters,
     learners,
     memberChange: memberChangeOf(configurations.current),
-    catchingUp: fetcher.progress || (lacksVote(core) ? 'it has no vote yet' : ''),
+    catchingUp: fetcher.progress || (isAwaitingVotingEligibility(core) ? 'it has no vote yet' : ''),
     snapshotIndex: snapshots.newest?.index ?? 0,
     snapshotBytes: snapshots.newest?.byteLength ?? 0,
     snapshotting: snapshotter.isRunning,
     refusesWrites: core.clusterFull,
-    healthProblem: ended?.kind === 'outOfService' ? ended.reason : health.problem || stateCheck.problem,
-    warnings: misplacement === '' ? wrongClocks : [misplacement, ...wrongClocks],
+    healthProblem: stopReason?.kind === 'outOfService' ? stopReason.reason : health.problem || stateCheck.problem,
+    warnings: addressMismatch === '' ? skewWarnings : [addressMismatch, ...skewWarnings],
   };
 }
 
 /** Whether this node is to vote and does not yet: its data directory has no rights, or it is a learner that joins. */
-function lacksVote({ id, rights, configurations }: CoreView): boolean {
+function isAwaitingVotingEligibility({ id, rights, configurations }: CoreView): boolean {
   const { voters, learners } = configurations.current;
   if (voters.includes(id)) return rights.lifecycle !== 'normal';
   return learners.includes(id) && detailOf(configurations.current, id)?.joins === true;

@@ -4,7 +4,7 @@ import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { Bootstrap } from '../membership/bootstrap.ts';
-import type { Neighbors } from '../membership/peer-selection.ts';
+import type { ConnectedPeers } from '../membership/peer-selection.ts';
 import type { Loop } from '../node-loop.ts';
 import type { InitialCluster, Parts } from '../parts.ts';
 
@@ -12,35 +12,35 @@ const QUORUM_LOST_REMEDY =
   'Bring back the disks of these nodes, as they were when they last stopped; an older copy of one must not come back. ' +
   '`raftkv recover --force-new-cluster` goes on with what is left, `raftkv snapshot restore` with a backup.';
 
-const NODES_DIFFER_REMEDY =
+const NODE_LIST_MISMATCH_REMEDY =
   'List all nodes of the cluster in the configuration file, on each node the same, and start this node again. The first ' +
   'nodes of a new cluster start without --join.';
 
-const OTHER_LOG_REMEDY =
+const LOG_MISMATCH_REMEDY =
   'Start all voters. If the others serve, a majority has another log than this node: restart it, because its disk may still hold the ' +
   'right one. If it then says the same again, check its memory and disk, move its data directory away, for analysis, and start it: ' +
   'the others fill it. If the others do not serve, keep this data directory: it may be right. See "Replicas that differ" in ' +
   'docs/operations.md.';
 
 /** A node of another history that still runs asks for a link every second. After this long without, it is gone. */
-const FOREIGN_REMEMBERED_MS = 10_000;
+const FOREIGN_PEER_TTL_MS = 10_000;
 
 /** Reports what keeps the cluster from serving, and warnings about this node: in the log, and to those who ask. */
 export class HealthReporter extends Component {
   readonly #bootstrap: Bootstrap;
-  readonly #neighbors: Neighbors;
+  readonly #connectedPeers: ConnectedPeers;
   /** Which other nodes belong to another history, with the text that names both, and when they showed it last. */
   readonly #foreignPeers = new Map<NodeId, { readonly text: string; readonly atMs: number }>();
   /** By remedy: the problem that was logged last. */
-  readonly #reported = new Map<string, string>();
+  readonly #lastLoggedByRemedy = new Map<string, string>();
 
-  constructor(parts: Parts, loop: Loop, bootstrap: Bootstrap, neighbors: Neighbors) {
+  constructor(parts: Parts, loop: Loop, bootstrap: Bootstrap, connectedPeers: ConnectedPeers) {
     super(parts, loop);
     this.#bootstrap = bootstrap;
-    this.#neighbors = neighbors;
+    this.#connectedPeers = connectedPeers;
   }
 
-  foreignPeer(peer: NodeId, text: string): void {
+  recordForeignPeer(peer: NodeId, text: string): void {
     this.#foreignPeers.set(peer, { text, atMs: this.parts.clock.monotonicMs() });
   }
 
@@ -50,11 +50,12 @@ export class HealthReporter extends Component {
 
   /** Why the cluster can't serve, or take writes; empty if it can. */
   get problem(): string {
-    const { contradiction, waitingFor } = this.#bootstrap;
+    const { nodeListConflict, waitingFor } = this.#bootstrap;
     const [foreign] = this.#foreignPeers.values();
-    const apart = contradiction === '' ? foreign?.text || waitingFor : `${contradiction}. ${NODES_DIFFER_REMEDY}`;
-    const problem = healthProblemOf(this.core, this.#neighbors.lostData(), apart);
-    return problem || (this.core.leader === NO_NODE && this.#misplacement) || this.#logDifference;
+    const isolationReason =
+      nodeListConflict === '' ? foreign?.text || waitingFor : `${nodeListConflict}. ${NODE_LIST_MISMATCH_REMEDY}`;
+    const problem = describeHealthProblem(this.core, this.#connectedPeers.nodesWithDataLoss(), isolationReason);
+    return problem || (this.core.leader === NO_NODE && this.#addressMismatch) || this.#logDifference;
   }
 
   /** Where the log differs from a leader's, as the core has found; empty if it does not. */
@@ -66,14 +67,14 @@ export class HealthReporter extends Component {
   }
 
   /** This node has moved, and the cluster was not told: nodes with a higher id dial it where it was. */
-  get #misplacement(): string {
-    return misplacementOf(this.core, this.parts.initial);
+  get #addressMismatch(): string {
+    return describeAddressMismatch(this.core, this.parts.initial);
   }
 
-  override timePassed(nowMs: number): void {
+  override onTimer(nowMs: number): void {
     // A member of another history is reported until it has a link, however long it is silent.
     for (const [peer, { atMs }] of this.#foreignPeers) {
-      const isGone = nowMs - atMs > FOREIGN_REMEMBERED_MS && !isMember(this.core.configurations.current, peer);
+      const isGone = nowMs - atMs > FOREIGN_PEER_TTL_MS && !isMember(this.core.configurations.current, peer);
       if (isGone) this.#foreignPeers.delete(peer);
     }
     this.report();
@@ -82,20 +83,24 @@ export class HealthReporter extends Component {
   /** Logs the problems that are new. */
   report(): void {
     const core = this.core;
-    const lost = core.leader === NO_NODE ? lostQuorum(core, this.#neighbors.lostData()) : '';
-    this.#report('error', { code: 'QUORUM_LOST', remedy: QUORUM_LOST_REMEDY }, lost);
-    this.#report('error', { code: 'CONFIG_INVALID', remedy: NODES_DIFFER_REMEDY }, this.#bootstrap.contradiction);
+    const lost = core.leader === NO_NODE ? describeLostQuorum(core, this.#connectedPeers.nodesWithDataLoss()) : '';
+    this.#logOnce('error', { code: 'QUORUM_LOST', remedy: QUORUM_LOST_REMEDY }, lost);
+    this.#logOnce(
+      'error',
+      { code: 'CONFIG_INVALID', remedy: NODE_LIST_MISMATCH_REMEDY },
+      this.#bootstrap.nodeListConflict,
+    );
     // Each new link shows the difference again, so it is not forgotten in between.
     const difference = this.#logDifference;
-    if (difference !== '') this.#report('error', { code: 'DIVERGED', remedy: OTHER_LOG_REMEDY }, difference);
-    this.#report('warn', { remedy: `raftkv member update ${core.id}` }, this.#misplacement);
+    if (difference !== '') this.#logOnce('error', { code: 'DIVERGED', remedy: LOG_MISMATCH_REMEDY }, difference);
+    this.#logOnce('warn', { remedy: `raftkv member update ${core.id}` }, this.#addressMismatch);
   }
 
   /** Logs a problem once for as long as it stays the same; an empty text is none. */
-  #report(level: 'error' | 'warn', fields: { readonly code?: string; readonly remedy: string }, text: string): void {
-    const isNews = text !== '' && text !== this.#reported.get(fields.remedy);
-    this.#reported.set(fields.remedy, text);
-    if (isNews) this.parts.logger[level](fields, text);
+  #logOnce(level: 'error' | 'warn', fields: { readonly code?: string; readonly remedy: string }, text: string): void {
+    const isNew = text !== '' && text !== this.#lastLoggedByRemedy.get(fields.remedy);
+    this.#lastLoggedByRemedy.set(fields.remedy, text);
+    if (isNew) this.parts.logger[level](fields, text);
   }
 }
 
@@ -104,14 +109,14 @@ export class HealthReporter extends Component {
  * that say of themselves that they have lost data and have no vote; `standsApart` says why this node takes no part in a
  * cluster, if it takes none.
  */
-export function healthProblemOf(core: CoreView, lost: ReadonlySet<NodeId>, standsApart: string): string {
-  if (core.diskFull || core.clusterFull) return fullDisk(core);
-  if (standsApart !== '') return standsApart;
-  return core.leader === NO_NODE ? lostQuorum(core, lost) : '';
+export function describeHealthProblem(core: CoreView, lost: ReadonlySet<NodeId>, isolationReason: string): string {
+  if (core.diskFull || core.clusterFull) return describeFullDisk(core);
+  if (isolationReason !== '') return isolationReason;
+  return core.leader === NO_NODE ? describeLostQuorum(core, lost) : '';
 }
 
 /** Says also whether writes are refused: the full disk of one node alone stops none. */
-function fullDisk({ id, diskFull, clusterFull, leader }: CoreView): string {
+function describeFullDisk({ id, diskFull, clusterFull, leader }: CoreView): string {
   const ownDisk = diskFull ? `the disk of node ${id} is full: its log cannot grow until space is freed` : '';
   const refusal = 'no quorum of nodes has free disk space: writes are refused, reads are served';
   if (clusterFull) return ownDisk === '' ? refusal : `${ownDisk}; ${refusal}`;
@@ -119,13 +124,13 @@ function fullDisk({ id, diskFull, clusterFull, leader }: CoreView): string {
 }
 
 /** Names the nodes that have lost data if the intact directories are no quorum; else empty. */
-export function lostQuorum(core: CoreView, lost: ReadonlySet<NodeId>): string {
+export function describeLostQuorum(core: CoreView, lost: ReadonlySet<NodeId>): string {
   const { voters, votersOutgoing } = core.configurations.current;
   for (const group of [voters, votersOutgoing]) {
-    const without = group.filter((id) => lost.has(id));
-    if (group.length === 0 || (group.length - without.length) * 2 > group.length) continue;
+    const lostVoters = group.filter((id) => lost.has(id));
+    if (group.length === 0 || (group.length - lostVoters.length) * 2 > group.length) continue;
     return (
-      `${listed(without)} lost data, so no majority of intact directories is left among ${listed(group)}: ` +
+      `${listed(lostVoters)} lost data, so no majority of intact directories is left among ${listed(group)}: ` +
       'the cluster stops rather than lose what it acknowledged'
     );
   }
@@ -133,17 +138,17 @@ export function lostQuorum(core: CoreView, lost: ReadonlySet<NodeId>): string {
 }
 
 /** Says where the members take this node to be, if its own configuration file says something else; else empty. */
-export function misplacementOf({ id, configurations }: CoreView, { nodes }: InitialCluster): string {
+export function describeAddressMismatch({ id, configurations }: CoreView, { nodes }: InitialCluster): string {
   const own = nodes.find((node) => node.id === id)?.address;
   const known = detailOf(configurations.current, id)?.address ?? null;
-  if (own === undefined || known === null || placeOf(own) === placeOf(known)) return '';
+  if (own === undefined || known === null || formatAddress(own) === formatAddress(known)) return '';
   return (
-    `the members know node ${id} at ${placeOf(known)}, but its configuration file says ${placeOf(own)}; ` +
+    `the members know node ${id} at ${formatAddress(known)}, but its configuration file says ${formatAddress(own)}; ` +
     `to tell them: raftkv member update ${id}`
   );
 }
 
-function placeOf({ host, clientPort, peerPort, adminPort }: NodeAddress): string {
+function formatAddress({ host, clientPort, peerPort, adminPort }: NodeAddress): string {
   return `${host} (ports ${clientPort}, ${peerPort}, ${adminPort})`;
 }
 

@@ -4,11 +4,11 @@ import type { Effects, Entry, HardState, Message, ReadBack } from '../../raft/st
 import type { LogBase } from '../../storage/wal/types.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Mutating } from '../parts.ts';
+import type { ContextWithMutable } from '../parts.ts';
 import type { Sender } from '../peers/sender.ts';
 import { encodeHardState } from './hard-state.ts';
 
-interface Write {
+interface PendingWrite {
   /** The term and index of the last entry of the write; both 0 if it had no entry. */
   readonly term: number;
   readonly index: number;
@@ -21,12 +21,12 @@ interface Write {
  * Between the core's effects and the log file: writes what must be durable. Once it is, sends the messages that promise
  * it, and tells the core. The log completes writes in order, so a promise never overtakes what it rests on.
  */
-export class Persister extends Component<Mutating<'wal'>> {
+export class Persister extends Component<ContextWithMutable<'wal'>> {
   readonly #sender: Pick<Sender, 'send'>;
   /** Written or waiting to be, oldest first. */
-  readonly #pending: Write[] = [];
+  readonly #pending: PendingWrite[] = [];
 
-  constructor(parts: Mutating<'wal'>, loop: Loop, sender: Pick<Sender, 'send'>) {
+  constructor(parts: ContextWithMutable<'wal'>, loop: Loop, sender: Pick<Sender, 'send'>) {
     super(parts, loop);
     this.#sender = sender;
   }
@@ -74,7 +74,7 @@ export class Persister extends Component<Mutating<'wal'>> {
       for (const message of messages) this.#sender.send(message);
       return;
     }
-    const needed = last.messages.filter((earlier) => !messages.some((later) => isReplacedBy(earlier, later)));
+    const needed = last.messages.filter((earlier) => !messages.some((later) => isSupersededBy(earlier, later)));
     this.#pending.push({ ...last, messages: [...needed, ...messages] });
   }
 
@@ -95,7 +95,7 @@ export class Persister extends Component<Mutating<'wal'>> {
       if (fromIndex > log.snapshotIndex) throw error;
       return [];
     });
-    this.loop.background(read, (records) =>
+    this.loop.runInBackground(read, (records) =>
       this.loop.step({ kind: 'readBack', peer, entries: records.map((record) => readEntry(record, 0)) }),
     );
   }
@@ -105,7 +105,7 @@ export class Persister extends Component<Mutating<'wal'>> {
  * Whether an answer to the leader says no more than a later one. A follower whose disk hangs still gets heartbeats and
  * empty appends. If it kept an answer to each, they would take more and more memory for as long as the disk hangs.
  */
-function isReplacedBy(earlier: Message, later: Message): boolean {
+function isSupersededBy(earlier: Message, later: Message): boolean {
   if (earlier.to !== later.to || earlier.term > later.term) return false;
   if (earlier.kind === 'heartbeatReply') return later.kind === 'heartbeatReply' && earlier.round <= later.round;
   if (earlier.kind !== 'appendReply' || later.kind !== 'appendReply') return false;

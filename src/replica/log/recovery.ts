@@ -7,7 +7,7 @@ import { RaftLog } from '../../raft/state/log.ts';
 import { type Configuration, type Entry, type HardState, NO_NODE } from '../../raft/state/types.ts';
 import type { LogBase, RecoverySink } from '../../storage/wal/types.ts';
 import { applyEntry } from '../applying/apply-entry.ts';
-import { EntryMemory } from './entry-memory.ts';
+import { EntryArena } from './entry-arena.ts';
 import { decodeHardState } from './hard-state.ts';
 
 /** The start of a node before it reads its log: its newest snapshot, or an empty state at index 0. */
@@ -136,7 +136,7 @@ export class LogRecovery implements RecoverySink {
 }
 
 /** `EntryMemory` divides the log's memory into this many pieces, and uses each again once its entries are applied. */
-const MEMORY_PIECES = 32;
+const ARENA_SLABS = 32;
 
 /** The last entry that the newest snapshot contains; index 0 if there is no snapshot. */
 interface SnapshotEnd {
@@ -162,14 +162,14 @@ class LogRebuilder {
   readonly configurations: IndexedConfiguration[];
   readonly #snapshot: SnapshotEnd;
   readonly #cacheBytesMax: number;
-  readonly #memory: EntryMemory;
+  readonly #arena: EntryArena;
   #hasRecords = false;
 
   constructor(snapshot: SnapshotEnd, cacheBytesMax: number) {
     const { index, term, logDigest, configuration } = snapshot;
     this.#snapshot = snapshot;
     this.#cacheBytesMax = cacheBytesMax;
-    this.#memory = new EntryMemory(Math.ceil(cacheBytesMax / MEMORY_PIECES));
+    this.#arena = new EntryArena(Math.ceil(cacheBytesMax / ARENA_SLABS));
     this.configurations = [{ index, configuration }];
     this.log = new RaftLog({ snapshotIndex: index, snapshotTerm: term, snapshotDigest: logDigest, cacheBytesMax });
   }
@@ -181,23 +181,23 @@ class LogRebuilder {
 
   /** A snapshot up to this entry has replaced the whole log. It is the newest, or later entries lead to the newest. */
   reset(index: number, term: number): void {
-    this.#beginAfter(index, term, index === this.#snapshot.index ? this.#snapshot.logDigest : NO_DIGEST);
+    this.#startAfter(index, term, index === this.#snapshot.index ? this.#snapshot.logDigest : NO_DIGEST);
   }
 
   add(index: number, bytes: Buffer): void {
-    const entry = readEntry(this.#memory.copy(bytes, index, this.log.firstCachedIndex), 0);
-    if (!this.#isFirst(index)) this.#append(entry);
-    else if (index > 1) this.#beginAfter(index, entry.term, digestOf(entry));
+    const entry = readEntry(this.#arena.copy(bytes, index, this.log.firstCachedIndex), 0);
+    if (!this.#isLogStart(index)) this.#append(entry);
+    else if (index > 1) this.#startAfter(index, entry.term, digestOf(entry));
     else {
       // No entry comes before entry 1, so it can be kept.
-      this.#beginAfter(0, 0, NO_DIGEST);
+      this.#startAfter(0, 0, NO_DIGEST);
       this.#append(entry);
     }
   }
 
   /** To be called after the last record. */
   finish(): void {
-    this.#memory.release();
+    this.#arena.release();
   }
 
   /**
@@ -205,21 +205,21 @@ class LogRebuilder {
    * log began. For example, the snapshot ends at 20, and the oldest segment that is left holds 7 and 8 of term 2, then
    * 5 of term 3, with which a later leader replaced them. So the log begins at 5.
    */
-  #isFirst(index: number): boolean {
+  #isLogStart(index: number): boolean {
     return index <= this.#snapshot.index && (!this.#hasRecords || index <= this.log.snapshotIndex);
   }
 
-  #beginAfter(snapshotIndex: number, snapshotTerm: number, snapshotDigest: number): void {
+  #startAfter(snapshotIndex: number, snapshotTerm: number, snapshotDigest: number): void {
     this.#hasRecords = true;
     this.log = new RaftLog({ snapshotIndex, snapshotTerm, snapshotDigest, cacheBytesMax: this.#cacheBytesMax });
-    this.#forgetConfigurationsFrom(snapshotIndex + 1);
+    this.#dropConfigurationsFrom(snapshotIndex + 1);
   }
 
   #append(entry: Entry): void {
     const { index, kind, bytes } = entry;
     if (index <= this.log.lastIndex) {
       this.log.truncateFrom(index);
-      this.#forgetConfigurationsFrom(index);
+      this.#dropConfigurationsFrom(index);
     }
     this.#hasRecords = true;
     this.log.append(entry);
@@ -228,7 +228,7 @@ class LogRebuilder {
       this.configurations.push({ index, configuration: decodeConfiguration(bytes, ENTRY_HEADER_BYTES) });
   }
 
-  #forgetConfigurationsFrom(index: number): void {
+  #dropConfigurationsFrom(index: number): void {
     const { configurations } = this;
     while (configurations.length > 1 && (configurations.at(-1)?.index ?? 0) >= index) configurations.pop();
   }

@@ -14,15 +14,15 @@ import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { MetaState } from '../../storage/meta.ts';
 import { Component, NEVER } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Mutating } from '../parts.ts';
+import type { ContextWithMutable } from '../parts.ts';
 import type { LifecycleMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { Bootstrap } from './bootstrap.ts';
 import { newDirectoryId } from './new-ids.ts';
-import type { Neighbors, PeerSelection } from './peer-selection.ts';
+import type { ConnectedPeers, PeerSelection } from './peer-selection.ts';
 
 interface Collaborators {
-  readonly neighbors: Neighbors;
+  readonly connectedPeers: ConnectedPeers;
   readonly peers: PeerSelection;
   readonly bootstrap: Bootstrap;
   readonly metaWriter: MetaWriter;
@@ -35,23 +35,27 @@ interface Collaborators {
  *   uninitialized ── first configuration, drawn or told (`Bootstrap`) ──▶ normal
  *        └── heard the leader of an existing cluster ──▶ recovering ── named by a committed configuration ──▶ normal
  */
-export class Membership extends Component<Mutating<'transport'>> {
-  readonly #neighbors: Neighbors;
+export class Membership extends Component<ContextWithMutable<'transport'>> {
+  readonly #connectedPeers: ConnectedPeers;
   readonly #peers: PeerSelection;
   readonly #bootstrap: Bootstrap;
-  readonly #meta: MetaWriter;
+  readonly #metaWriter: MetaWriter;
   /** This directory has chosen its cluster, though `meta` may not say so yet. It never chooses another one. */
-  #isEntering = false;
+  #hasChosenCluster = false;
   /** What `meta` says, or is about to say; null if it has never said. */
   #onlyVoter = this.parts.meta.onlyVoter;
   #announcedAtMs = 0;
 
-  constructor(parts: Mutating<'transport'>, loop: Loop, { neighbors, peers, bootstrap, metaWriter }: Collaborators) {
+  constructor(
+    parts: ContextWithMutable<'transport'>,
+    loop: Loop,
+    { connectedPeers, peers, bootstrap, metaWriter }: Collaborators,
+  ) {
     super(parts, loop);
-    this.#neighbors = neighbors;
+    this.#connectedPeers = connectedPeers;
     this.#peers = peers;
     this.#bootstrap = bootstrap;
-    this.#meta = metaWriter;
+    this.#metaWriter = metaWriter;
   }
 
   /** To be called once other nodes can link with this one. */
@@ -61,30 +65,30 @@ export class Membership extends Component<Mutating<'transport'>> {
   }
 
   override linkUp(peer: NodeId): void {
-    this.#tell([peer]);
+    this.#sendLifecycle([peer]);
   }
 
   /** A node of this cluster's name that is no peer asked for a link. */
-  unknownPeer(peer: NodeId): void {
-    if (this.#bootstrap.unknownPeer(peer)) this.#announce();
+  handleUnknownPeer(peer: NodeId): void {
+    if (this.#bootstrap.recordUnknownPeer(peer)) this.#announce();
   }
 
   receive(peer: NodeId, message: LifecycleMessage): void {
-    this.#neighbors.receive(peer, message);
-    this.#beginIfDecided();
-    this.#peers.tellMembers(peer);
+    this.#connectedPeers.receive(peer, message);
+    this.#bootstrapIfReady();
+    this.#peers.sendMembers(peer);
   }
 
-  override timePassed(nowMs: number): void {
+  override onTimer(nowMs: number): void {
     // While no leader is known, the other nodes may know members that this node does not, and answer with them.
     const isDue = this.core.leader === NO_NODE && nowMs - this.#announcedAtMs >= this.parts.timing.electionTimeoutMs;
-    if (this.#bootstrap.timePassed(nowMs) || isDue) this.#announce();
-    this.#beginIfDecided();
+    if (this.#bootstrap.onTimer(nowMs) || isDue) this.#announce();
+    this.#bootstrapIfReady();
   }
 
   #announce(): void {
     this.#announcedAtMs = this.parts.clock.monotonicMs();
-    this.#tell(this.#neighbors.links.keys());
+    this.#sendLifecycle(this.#connectedPeers.clusterIds.keys());
   }
 
   /**
@@ -94,10 +98,10 @@ export class Membership extends Component<Mutating<'transport'>> {
    * others can wait for a leader. And an old copy of a directory, from before it came in, must not come in a second
    * time: it would have forgotten its promises.
    */
-  #tell(peers: Iterable<NodeId>): void {
+  #sendLifecycle(peers: Iterable<NodeId>): void {
     const { term, log, rights } = this.core;
     const { lifecycle, directoryId } = rights;
-    if (lifecycle === 'uninitialized' && (this.#bootstrap.isListening || this.#isEntering)) return;
+    if (lifecycle === 'uninitialized' && (this.#bootstrap.isListening || this.#hasChosenCluster)) return;
     const first = term === 0 && log.lastIndex === 0 ? this.parts.meta.first : null;
     const message = { kind: 'lifecycle', lifecycle, directoryId, nodes: this.#bootstrap.knownNodes, first } as const;
     for (const peer of peers) sendMessage(this.parts, peer, message);
@@ -109,31 +113,31 @@ export class Membership extends Component<Mutating<'transport'>> {
    */
   admit(message: Message): boolean {
     if (this.parts.meta.clusterId !== NO_CLUSTER) return true;
-    const clusterId = this.#neighbors.clusterIdOf(message.from);
-    if (clusterId !== NO_CLUSTER && comesFromLeader(message) && !this.#isEntering) this.#adopt(clusterId);
+    const clusterId = this.#connectedPeers.clusterIdOf(message.from);
+    if (clusterId !== NO_CLUSTER && comesFromLeader(message) && !this.#hasChosenCluster) this.#joinCluster(clusterId);
     return false;
   }
 
   /** A new cluster begins, with this directory among its first members. */
-  #beginIfDecided(): void {
-    if (this.core.rights.lifecycle !== 'uninitialized' || this.#isEntering) return;
-    const first = this.#bootstrap.decide();
+  #bootstrapIfReady(): void {
+    if (this.core.rights.lifecycle !== 'uninitialized' || this.#hasChosenCluster) return;
+    const first = this.#bootstrap.chooseFirstConfiguration();
     if (first === null) return;
     const { clusterId } = first;
     this.parts.logger.info({ clusterId, voters: first.voters }, 'beginning a new cluster');
-    this.#isEntering = true;
-    this.#become({ lifecycle: 'normal', clusterId, first }, { kind: 'begin', first });
+    this.#hasChosenCluster = true;
+    this.#persistTransition({ lifecycle: 'normal', clusterId, first }, { kind: 'begin', first });
   }
 
   /**
    * The leader of an existing cluster has this node as a member. The directory gets a new id: an old copy of it, from
    * before it belonged to the cluster, would otherwise pass for the directory that has made promises since.
    */
-  #adopt(clusterId: ClusterId): void {
+  #joinCluster(clusterId: ClusterId): void {
     this.parts.logger.info({ clusterId }, 'joining an existing cluster, without a vote yet');
     const change = { lifecycle: 'recovering', directoryId: newDirectoryId(this.parts.random) } as const;
-    this.#isEntering = true;
-    this.#become({ ...change, clusterId }, { kind: 'lifecycle', ...change });
+    this.#hasChosenCluster = true;
+    this.#persistTransition({ ...change, clusterId }, { kind: 'lifecycle', ...change });
   }
 
   /** A committed configuration names this directory id, so the node becomes a member. */
@@ -143,7 +147,7 @@ export class Membership extends Component<Mutating<'transport'>> {
       { directoryId: change.directoryId },
       'this data directory is in the committed configuration',
     );
-    this.#become(change, { kind: 'lifecycle', ...change });
+    this.#persistTransition(change, { kind: 'lifecycle', ...change });
   }
 
   /**
@@ -151,8 +155,8 @@ export class Membership extends Component<Mutating<'transport'>> {
    * back as one that has never had a vote. A directory belongs to one history in its life, and then has links only
    * with nodes of that one.
    */
-  #become(change: Partial<MetaState>, input: Input): void {
-    this.#meta.write(change, () => {
+  #persistTransition(change: Partial<MetaState>, input: Input): void {
+    this.#metaWriter.write(change, () => {
       if (change.clusterId !== undefined) this.parts.transport.setClusterId(change.clusterId);
       this.loop.step(input);
       this.configurationChanged();
@@ -161,7 +165,7 @@ export class Membership extends Component<Mutating<'transport'>> {
   }
 
   configurationChanged(): void {
-    this.#peers.updateLinks();
+    this.#peers.updatePeers();
     this.#persistOnlyVoter();
   }
 
@@ -177,14 +181,16 @@ export class Membership extends Component<Mutating<'transport'>> {
     const onlyVoter = [voters, votersOutgoing].some((group) => group.length === 1 && group[0] === core.id);
     if (onlyVoter === this.#onlyVoter) return;
     this.#onlyVoter = onlyVoter;
-    this.#meta.write({ onlyVoter });
+    this.#metaWriter.write({ onlyVoter });
   }
 }
 
-const WAITS = new Error('disk full: this node cannot record its place in the cluster until space is freed');
+const META_DISK_FULL_ERROR = new Error(
+  'disk full: this node cannot record its place in the cluster until space is freed',
+);
 
 /** Writes changes of `meta`. One that finds the disk full is tried again, and later ones wait for it. */
-export class MetaWriter extends Component<Mutating<'meta'>> {
+export class MetaWriter extends Component<ContextWithMutable<'meta'>> {
   readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
   /** Oldest first. That one is being written, or waits for `#retryAtMs`. */
   readonly #changes: { readonly change: Partial<MetaState>; readonly onDurable: () => void }[] = [];
@@ -200,7 +206,7 @@ export class MetaWriter extends Component<Mutating<'meta'>> {
     return this.#retryAtMs;
   }
 
-  override timePassed(nowMs: number): void {
+  override onTimer(nowMs: number): void {
     if (nowMs >= this.#retryAtMs) this.#writeOldest();
   }
 
@@ -208,9 +214,9 @@ export class MetaWriter extends Component<Mutating<'meta'>> {
     this.#retryAtMs = NEVER;
     const [oldest] = this.#changes;
     if (oldest === undefined) return;
-    this.loop.background(this.#persist(oldest.change), (isDurable) => {
+    this.loop.runInBackground(this.#persist(oldest.change), (isDurable) => {
       if (!isDurable) {
-        this.#rateLimitedLog.warn('meta', WAITS, {});
+        this.#rateLimitedLog.warn('meta', META_DISK_FULL_ERROR, {});
         this.#retryAtMs = this.parts.clock.monotonicMs() + this.parts.timing.electionTimeoutMs;
         return;
       }
@@ -238,19 +244,19 @@ export class MetaWriter extends Component<Mutating<'meta'>> {
  *   a change without it is committed ─▶ `onLeaving`: its clients go elsewhere while it can still answer them
  *   a majority refuses its links     ─▶ `onRemoved`: its process ends
  */
-export class Removal extends Component {
+export class RemovalDetector extends Component {
   /** The committed configuration that was looked at last. */
-  #seen: Configuration | null = null;
+  #lastCheckedConfiguration: Configuration | null = null;
   #isLeaving = false;
   /** Members that say that this node was removed. */
-  readonly #saidBy = new Set<NodeId>();
+  readonly #reportedBy = new Set<NodeId>();
   #isReported = false;
 
   override entriesApplied(): void {
     const { configurations, id } = this.core;
     const { configuration } = configurations.committed;
-    if (configuration === this.#seen) return;
-    this.#seen = configuration;
+    if (configuration === this.#lastCheckedConfiguration) return;
+    this.#lastCheckedConfiguration = configuration;
     // A committed joint configuration is left for its new half, whoever leads (§4.3).
     const next = isJoint(configuration) ? leaveJoint(configuration) : configuration;
     const isLeaving = !isMember(next, id) && (this.#isLeaving || isMember(configuration, id));
@@ -261,7 +267,7 @@ export class Removal extends Component {
 
   /** A peer that accepts a link does not take this node for removed any more. */
   override linkUp(peer: NodeId): void {
-    this.#saidBy.delete(peer);
+    this.#reportedBy.delete(peer);
   }
 
   /**
@@ -269,14 +275,14 @@ export class Removal extends Component {
    * which a node learns of its removal. It ends once a majority of the voters that it knows say so: a single one may
    * have an older configuration than this node, from before this node was added again.
    */
-  saysRemoved(peer: NodeId): void {
+  handleRemovalNotice(peer: NodeId): void {
     const { id: self, rights, configurations } = this.core;
     // A node without rights may be a new one under an id that was used before, and wait to be added. The addition may
     // be in its own log already while the nodes that refuse it still lack that entry.
     if (rights.lifecycle !== 'normal') return;
-    this.#saidBy.add(peer);
+    this.#reportedBy.add(peer);
     const others = configurations.current.voters.filter((id) => id !== self);
-    const agreeing = others.filter((id) => this.#saidBy.has(id));
+    const agreeing = others.filter((id) => this.#reportedBy.has(id));
     if (agreeing.length * 2 <= others.length || this.#isReported) return;
     this.#isReported = true;
     this.parts.onRemoved();

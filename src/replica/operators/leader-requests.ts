@@ -3,7 +3,7 @@ import { detailOf } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type MemberRefusal, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Pending, Unfinished } from '../outcomes.ts';
+import type { AbortReason, PendingRequest } from '../pending-requests.ts';
 
 /**
  * What operators ask, and only the leader answers: changes of members, checks of the states, and a higher level. Any
@@ -32,12 +32,12 @@ export class NotLeaderError extends RaftkvError {
 }
 
 /** @throws NotLeaderError if this node does not lead */
-export function mustLead({ core }: Loop): void {
+export function assertLeader({ core }: Loop): void {
   if (core.leading === null) throw new NotLeaderError(core);
 }
 
 /** `BUSY`: too many other requests wait, so this one was not begun. */
-export type Refusal = MemberRefusal | Unfinished | 'BUSY';
+export type Refusal = MemberRefusal | AbortReason | 'BUSY';
 
 /** A request that was refused. Programs decide by `refusal`, whatever the message says. */
 export class RefusedError extends RaftkvError {
@@ -49,26 +49,29 @@ export class RefusedError extends RaftkvError {
   }
 }
 
-interface LeaderRequest<T> extends Pick<Pending<T>, 'find'> {
+interface LeaderRequest<T> extends Pick<PendingRequest<T>, 'poll'> {
   readonly timeoutMs: number;
   /** Gives the core its input. Runs within the loop. */
-  readonly begin: () => void;
+  readonly start: () => void;
   /** Returns or throws what the operator is told then; `text` says why. */
-  readonly giveUp: (why: Unfinished | 'BUSY', text: string) => T;
+  readonly onAbort: (reason: AbortReason | 'BUSY', text: string) => T;
 }
 
 /**
  * Begins what an operator asks for, and resolves with its outcome.
  * @throws NotLeaderError if this node does not lead
  */
-export async function askLeader<T>(loop: Loop, { begin, find, timeoutMs, giveUp }: LeaderRequest<T>): Promise<T> {
-  mustLead(loop);
-  if (loop.outcomes.isFull) return giveUp('BUSY', 'too many requests are pending on this node');
-  loop.run(begin);
+export async function runLeaderRequest<T>(
+  loop: Loop,
+  { start, poll, timeoutMs, onAbort }: LeaderRequest<T>,
+): Promise<T> {
+  assertLeader(loop);
+  if (loop.pendingRequests.isFull) return onAbort('BUSY', 'too many requests are pending on this node');
+  loop.run(start);
   const reasons = { TIMEOUT: `no answer within ${timeoutMs} ms`, STOPPING: 'this node is stopping' };
-  return loop.outcomes.wait({
-    find,
+  return loop.pendingRequests.wait({
+    poll,
     timeoutMs,
-    giveUp: (why) => giveUp(why, `${reasons[why]}; whether the change takes place is unknown`),
+    onAbort: (reason) => onAbort(reason, `${reasons[reason]}; whether the change takes place is unknown`),
   });
 }

@@ -2,7 +2,7 @@ import { detailOf, members } from '../../raft/state/configuration.ts';
 import { type MemberChange, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { MembersView, MemberView } from '../replica.ts';
-import { askLeader, mustLead, type Refusal, RefusedError } from './leader-requests.ts';
+import { assertLeader, type Refusal, RefusedError, runLeaderRequest } from './leader-requests.ts';
 
 /**
  * What operators ask about the members.
@@ -11,43 +11,43 @@ import { askLeader, mustLead, type Refusal, RefusedError } from './leader-reques
  */
 
 /** What the core has said to a request: that it is refused, or where it is in this leader's log. */
-type Answer = RefusedError | { readonly index: number; readonly term: number };
+type AppendResult = RefusedError | { readonly index: number; readonly term: number };
 
 export class MemberRequests extends Component {
   /** Resolves once the change is committed. @throws RaftkvError NOT_LEADER (`NotLeaderError`), MEMBER_CHANGE_REFUSED */
   async change(change: MemberChange): Promise<void> {
-    let answer: Answer | null = null;
-    await askLeader(this.loop, {
-      begin: () => {
-        answer = this.#append(change);
+    let result: AppendResult | null = null;
+    await runLeaderRequest(this.loop, {
+      start: () => {
+        result = this.#append(change);
       },
-      find: () => (answer !== null && this.#isCommitted(answer)) || undefined,
+      poll: () => (result !== null && this.#isCommitted(result)) || undefined,
       timeoutMs: this.parts.timing.requestTimeoutMs,
-      giveUp(why, text) {
-        throw refusal(why, text);
+      onAbort(reason, text) {
+        throw changeRejectedError(reason, text);
       },
     });
   }
 
-  #append(change: MemberChange): Answer {
+  #append(change: MemberChange): AppendResult {
     const { changeRefused } = this.loop.step({ kind: 'changeMembers', change });
-    if (changeRefused !== null) return refusal(changeRefused.code, changeRefused.text);
+    if (changeRefused !== null) return changeRejectedError(changeRefused.code, changeRefused.text);
     return { index: this.core.configurations.newest.index, term: this.core.term };
   }
 
-  #isCommitted(answer: Answer): boolean {
-    if (answer instanceof RefusedError) throw answer;
+  #isCommitted(result: AppendResult): boolean {
+    if (result instanceof RefusedError) throw result;
     const { log, leading, term } = this.core;
-    if (log.commitIndex >= answer.index && log.termAt(answer.index) === answer.term) return true;
+    if (log.commitIndex >= result.index && log.termAt(result.index) === result.term) return true;
     // A node that stops says so instead; see `giveUp`.
-    if (this.loop.ended === null && (leading === null || term !== answer.term))
-      throw refusal('NOT_LEADER', 'leadership has changed; whether the change takes place is unknown');
+    if (this.loop.stopReason === null && (leading === null || term !== result.term))
+      throw changeRejectedError('NOT_LEADER', 'leadership has changed; whether the change takes place is unknown');
     return false;
   }
 
   /** @throws NotLeaderError */
   view(): MembersView {
-    mustLead(this.loop);
+    assertLeader(this.loop);
     const { core } = this;
     const { configurations, log } = core;
     const configuration = configurations.current;
@@ -102,6 +102,6 @@ const REMEDIES: Partial<Record<Refusal, string>> = {
   TIMEOUT: '`raftkv member list` shows whether the change took place.',
 };
 
-function refusal(code: Refusal, text: string): RefusedError {
+function changeRejectedError(code: Refusal, text: string): RefusedError {
   return new RefusedError('MEMBER_CHANGE_REFUSED', code, `${text} (${code})`, REMEDIES[code] ?? DEFAULT_REMEDY);
 }

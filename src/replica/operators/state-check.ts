@@ -9,11 +9,11 @@ import { isDiskFull } from '../../storage/disk/disk.ts';
 import { Component } from '../component.ts';
 import { LeaderEntry } from '../leader-entry.ts';
 import type { Loop } from '../node-loop.ts';
-import type { AllParts, Mutating } from '../parts.ts';
+import type { ContextWithMutable, MutableContext } from '../parts.ts';
 import type { StateDigestMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { CheckOutcome } from '../replica.ts';
-import { askLeader, mustLead, RefusedError } from './leader-requests.ts';
+import { assertLeader, RefusedError, runLeaderRequest } from './leader-requests.ts';
 
 /**
  * Compares the states of the replicas (docs/why/storage.md, "Replicas compare their states"): each computes the digest
@@ -28,7 +28,7 @@ import { askLeader, mustLead, RefusedError } from './leader-requests.ts';
  * A replica that is busy with a snapshot misses a checkpoint. Then another one follows after this share of the
  * interval, or after `RETRY_MS` if an operator waits.
  */
-const RETRY_SHARE = 0.1;
+const RETRY_INTERVAL_FRACTION = 0.1;
 const RETRY_MS = 1_000;
 /**
  * How long a check waits for the replicas: a fixed time, and for each item ten times what its digest takes on an idle
@@ -37,35 +37,35 @@ const RETRY_MS = 1_000;
 const CHECK_MS_MAX = 60_000;
 const CHECK_MS_PER_ITEM = 0.01;
 
-export class StateCheck extends Component<Mutating<'stateMachine'>> {
-  readonly #leaveService: (reason: string) => void;
+export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
+  readonly #takeOutOfService: (reason: string) => void;
   /** This replica's own digest while it is computed. */
-  #running: StateDigest | null = null;
+  #runningDigest: StateDigest | null = null;
   /** The checkpoint that is compared: the newest that this replica has applied. And when it did. */
-  #index = 0;
+  #checkpointIndex = 0;
   #appliedAtMs = this.parts.clock.monotonicMs();
-  readonly #digests = new Digests();
+  readonly #digests = new ReportedDigests();
   /** Operators who wait, each for a checkpoint from this entry on. */
   readonly #requests = new Set<{ readonly sinceIndex: number }>();
   /** The checkpoint that this leader has appended last. */
   readonly #entry = new LeaderEntry(this.parts, this.loop);
   /** The problem of the present checkpoint that was logged last. */
-  #reported = '';
+  #lastLogged = '';
 
-  constructor(parts: Mutating<'stateMachine'>, loop: Loop, leaveService: (reason: string) => void) {
+  constructor(parts: ContextWithMutable<'stateMachine'>, loop: Loop, takeOutOfService: (reason: string) => void) {
     super(parts, loop);
-    this.#leaveService = leaveService;
+    this.#takeOutOfService = takeOutOfService;
     // The start has applied the log, and with it perhaps a checkpoint.
     const index = parts.stateMachine.appliedIndex;
-    if (index > 0) this.#digests.add(parts.nodeId, { kind: 'stateDigest', index, digest: UNKNOWN });
+    if (index > 0) this.#digests.add(parts.nodeId, { kind: 'stateDigest', index, digest: NO_DIGEST });
   }
 
   /** Names the replicas whose states differ, if it is not known which is right; else empty. */
   get problem(): string {
     if (this.core.leading === null) return '';
     const { digest, differing } = this.#comparison();
-    if (digest !== UNKNOWN || differing.length === 0) return '';
-    return `the states of nodes ${differing.join(', ')} differ as of entry ${this.#index}, and no majority has the same`;
+    if (digest !== NO_DIGEST || differing.length === 0) return '';
+    return `the states of nodes ${differing.join(', ')} differ as of entry ${this.#checkpointIndex}, and no majority has the same`;
   }
 
   /**
@@ -77,21 +77,21 @@ export class StateCheck extends Component<Mutating<'stateMachine'>> {
     const sinceIndex = this.core.log.lastIndex + 1;
     const request = { sinceIndex };
     this.#requests.add(request);
-    return askLeader(this.loop, {
-      begin: () => this.#appendIfDue(this.parts.clock.monotonicMs()),
-      find: () => this.#outcomeSince(sinceIndex),
+    return runLeaderRequest(this.loop, {
+      start: () => this.#appendIfDue(this.parts.clock.monotonicMs()),
+      poll: () => this.#outcomeSince(sinceIndex),
       timeoutMs: CHECK_MS_MAX + this.parts.stateMachine.items * CHECK_MS_PER_ITEM,
-      giveUp: (why, text) => {
+      onAbort: (reason, text) => {
         // The digests of an earlier checkpoint would pass for those of the present state.
-        if (this.#index >= sinceIndex) return this.#outcome();
+        if (this.#checkpointIndex >= sinceIndex) return this.#outcome();
         const what =
-          why === 'BUSY' ? text : 'no states were compared, because the checkpoint was not committed in time';
-        throw new RefusedError('CHECK_REFUSED', why, what, 'Try again; `raftkv status` shows what is missing.');
+          reason === 'BUSY' ? text : 'no states were compared, because the checkpoint was not committed in time';
+        throw new RefusedError('CHECK_REFUSED', reason, what, 'Try again; `raftkv status` shows what is missing.');
       },
     }).finally(() => this.#requests.delete(request));
   }
 
-  override timePassed(nowMs: number): void {
+  override onTimer(nowMs: number): void {
     this.#appendIfDue(nowMs);
   }
 
@@ -103,62 +103,62 @@ export class StateCheck extends Component<Mutating<'stateMachine'>> {
   #isDue(ageMs: number): boolean {
     const { checkpointIntervalMs } = this.parts.limits;
     if (ageMs >= checkpointIntervalMs) return true;
-    for (const { sinceIndex } of this.#requests) if (sinceIndex > this.#index) return true;
+    for (const { sinceIndex } of this.#requests) if (sinceIndex > this.#checkpointIndex) return true;
     // Another checkpoint would end the digests that are being computed.
-    if (this.#running !== null) return false;
-    const retryMs = this.#requests.size > 0 ? RETRY_MS : RETRY_SHARE * checkpointIntervalMs;
-    return ageMs >= retryMs && this.#digests.isMissedByAny(this.core.configurations.current, this.#index);
+    if (this.#runningDigest !== null) return false;
+    const retryMs = this.#requests.size > 0 ? RETRY_MS : RETRY_INTERVAL_FRACTION * checkpointIntervalMs;
+    return ageMs >= retryMs && this.#digests.isMissedByAny(this.core.configurations.current, this.#checkpointIndex);
   }
 
   /** The checkpoint entry at `index` was applied, and nothing after it yet. */
   checkpointApplied(index: number): void {
-    this.#moveTo(index);
+    this.#switchToCheckpoint(index);
     const digest = this.parts.stateMachine.beginDigest();
     if (digest === null) {
       // A snapshot is being written.
-      this.#tell(UNKNOWN);
+      this.#broadcastDigest(NO_DIGEST);
       return;
     }
-    this.#running = digest;
-    this.loop.background(this.#compute(digest), (result) => {
-      if (this.#running !== digest) return;
-      this.#running = null;
-      this.#tell(result);
+    this.#runningDigest = digest;
+    this.loop.runInBackground(this.#compute(digest), (result) => {
+      if (this.#runningDigest !== digest) return;
+      this.#runningDigest = null;
+      this.#broadcastDigest(result);
     });
   }
 
   /** The snapshot may have overtaken a checkpoint. */
   override snapshotInstalled(): void {
-    this.#moveTo(this.parts.stateMachine.appliedIndex);
-    this.#tell(UNKNOWN);
+    this.#switchToCheckpoint(this.parts.stateMachine.appliedIndex);
+    this.#broadcastDigest(NO_DIGEST);
   }
 
-  #moveTo(index: number): void {
-    this.#running?.close();
-    this.#running = null;
-    this.#index = index;
+  #switchToCheckpoint(index: number): void {
+    this.#runningDigest?.close();
+    this.#runningDigest = null;
+    this.#checkpointIndex = index;
     this.#appliedAtMs = this.parts.clock.monotonicMs();
-    this.#reported = '';
+    this.#lastLogged = '';
   }
 
   async #compute(digest: StateDigest): Promise<string> {
     for (;;) {
-      await this.loop.longWorkTurn();
-      const result = digest.isClosed ? UNKNOWN : digest.next();
+      await this.loop.waitForTimeSlice();
+      const result = digest.isClosed ? NO_DIGEST : digest.next();
       if (result !== null) return result;
     }
   }
 
-  #tell(digest: string): void {
+  #broadcastDigest(digest: string): void {
     const { core } = this;
-    const message = { kind: 'stateDigest', index: this.#index, digest } as const;
+    const message = { kind: 'stateDigest', index: this.#checkpointIndex, digest } as const;
     for (const id of members(core.configurations.current)) if (id !== core.id) sendMessage(this.parts, id, message);
     this.receive(core.id, message);
   }
 
   override linkUp(peer: NodeId): void {
-    const told = this.#digests.lastOf(this.core.id);
-    if (told !== undefined) sendMessage(this.parts, peer, told);
+    const reported = this.#digests.lastOf(this.core.id);
+    if (reported !== undefined) sendMessage(this.parts, peer, reported);
   }
 
   /** A replica, perhaps this one, has a digest, or says that it has none. */
@@ -170,7 +170,7 @@ export class StateCheck extends Component<Mutating<'stateMachine'>> {
   /** What the members have told of the checkpoint that is compared. */
   #comparison(): Comparison & { readonly digests: ReadonlyMap<NodeId, string> } {
     const { current } = this.core.configurations;
-    const digests = this.#digests.at(current, this.#index);
+    const digests = this.#digests.at(current, this.#checkpointIndex);
     return { ...compareDigests(current, digests), digests };
   }
 
@@ -178,21 +178,21 @@ export class StateCheck extends Component<Mutating<'stateMachine'>> {
     const { id, leading } = this.core;
     const { digest, differing, digests } = this.#comparison();
     if (leading !== null && differing.length > 0) this.#report(digest, differing, digests);
-    if (digest === UNKNOWN || !differing.includes(id)) return;
-    this.#leaveService(
-      `the state of node ${id} as of entry ${this.#index} has digest ${digests.get(id)}, but a majority of the voters has ${digest}`,
+    if (digest === NO_DIGEST || !differing.includes(id)) return;
+    this.#takeOutOfService(
+      `the state of node ${id} as of entry ${this.#checkpointIndex} has digest ${digests.get(id)}, but a majority of the voters has ${digest}`,
     );
   }
 
   #report(digest: string, differing: readonly NodeId[], digests: ReadonlyMap<NodeId, string>): void {
     const named = differing.map((id) => `node ${id}: ${digests.get(id)}`).join(', ');
-    if (this.#reported === named) return;
-    this.#reported = named;
+    if (this.#lastLogged === named) return;
+    this.#lastLogged = named;
     this.parts.logger.error(
       {
         code: 'DIVERGED',
-        index: this.#index,
-        majority: digest === UNKNOWN ? 'none' : digest,
+        index: this.#checkpointIndex,
+        majority: digest === NO_DIGEST ? 'none' : digest,
         remedy: DIVERGED_REMEDY,
       },
       `the states of the replicas differ: ${named}`,
@@ -204,15 +204,15 @@ export class StateCheck extends Component<Mutating<'stateMachine'>> {
     const { core } = this;
     const outcome = this.#outcome();
     // This node differs and leaves service, so no later outcome will come.
-    if (outcome.digest !== UNKNOWN && outcome.nodes.some(({ id, differs }) => id === core.id && differs))
+    if (outcome.digest !== NO_DIGEST && outcome.nodes.some(({ id, differs }) => id === core.id && differs))
       return outcome;
     // Also if this node stops: a check changes nothing, so the operator can ask the next leader.
-    mustLead(this.loop);
-    if (this.#running !== null) return undefined;
+    assertLeader(this.loop);
+    if (this.#runningDigest !== null) return undefined;
     // A node that is not linked can tell nothing, so the leader does not wait for it.
-    const isAway = (id: NodeId) => id !== core.id && !this.parts.transport.isUp(id);
-    const isComplete = outcome.nodes.every(({ id, digest }) => digest !== null || isAway(id));
-    return this.#index >= sinceIndex && isComplete ? outcome : undefined;
+    const isDisconnected = (id: NodeId) => id !== core.id && !this.parts.transport.isUp(id);
+    const isComplete = outcome.nodes.every(({ id, digest }) => digest !== null || isDisconnected(id));
+    return this.#checkpointIndex >= sinceIndex && isComplete ? outcome : undefined;
   }
 
   #outcome(): CheckOutcome {
@@ -220,36 +220,36 @@ export class StateCheck extends Component<Mutating<'stateMachine'>> {
     const nodes = members(this.core.configurations.current).map((id) => {
       return { id, digest: digests.get(id) ?? null, differs: differing.includes(id) };
     });
-    return { index: this.#index, digest, nodes };
+    return { index: this.#checkpointIndex, digest, nodes };
   }
 }
 
 /** In the place of a digest: there is none. */
-const UNKNOWN = '';
+const NO_DIGEST = '';
 
 /** What each replica has said last of its state, this one included. Some may be at a later checkpoint than others. */
-class Digests {
-  readonly #told = new Map<NodeId, StateDigestMessage>();
+class ReportedDigests {
+  readonly #latestByNode = new Map<NodeId, StateDigestMessage>();
 
   /**
    * If a replica tells two digests in a row for one checkpoint, two processes run under its id, and neither counts.
    * This guards against accidents; only TLS keeps a stranger out (docs/security.md).
    */
   add(from: NodeId, message: StateDigestMessage): void {
-    const before = this.#told.get(from);
+    const before = this.#latestByNode.get(from);
     const isContradiction = before?.index === message.index && before.digest !== message.digest;
-    this.#told.set(from, isContradiction ? { ...message, digest: UNKNOWN } : message);
+    this.#latestByNode.set(from, isContradiction ? { ...message, digest: NO_DIGEST } : message);
   }
 
   lastOf(id: NodeId): StateDigestMessage | undefined {
-    return this.#told.get(id);
+    return this.#latestByNode.get(id);
   }
 
   /** Whether a member has passed the checkpoint at `index` without a digest, and so will never tell one. */
   isMissedByAny(configuration: Configuration, index: number): boolean {
     return members(configuration).some((id) => {
-      const told = this.#told.get(id);
-      return told !== undefined && told.index >= index && told.digest === UNKNOWN;
+      const reported = this.#latestByNode.get(id);
+      return reported !== undefined && reported.index >= index && reported.digest === NO_DIGEST;
     });
   }
 
@@ -257,8 +257,8 @@ class Digests {
   at(configuration: Configuration, index: number): Map<NodeId, string> {
     const digests = new Map<NodeId, string>();
     for (const id of members(configuration)) {
-      const told = this.#told.get(id);
-      if (told?.index === index && told.digest !== UNKNOWN) digests.set(id, told.digest);
+      const reported = this.#latestByNode.get(id);
+      if (reported?.index === index && reported.digest !== NO_DIGEST) digests.set(id, reported.digest);
     }
     return digests;
   }
@@ -283,11 +283,11 @@ export function compareDigests(configuration: Configuration, digests: ReadonlyMa
     const differing = [...digests].filter(([, other]) => other !== digest).map(([id]) => id);
     return { digest, differing: differing.sort(byId) };
   }
-  return { digest: UNKNOWN, differing: distinct.size > 1 ? [...digests.keys()].sort(byId) : [] };
+  return { digest: NO_DIGEST, differing: distinct.size > 1 ? [...digests.keys()].sort(byId) : [] };
 }
 
-function byId(one: NodeId, other: NodeId): number {
-  return one - other;
+function byId(a: NodeId, b: NodeId): number {
+  return a - b;
 }
 
 export const DIVERGED_REMEDY =
@@ -298,11 +298,15 @@ export const DIVERGED_REMEDY =
  * Takes this node out of service for good: its state is not that of the others. It takes no input any more, so it
  * neither votes, acknowledges nor serves, and closes its links, so that the others replace it at once if it leads.
  */
-export function leaveService({ logger, transport, meta, onFatal }: AllParts, loop: Loop, reason: string): void {
+export function takeOutOfService(
+  { logger, transport, meta, onFatal }: MutableContext,
+  loop: Loop,
+  reason: string,
+): void {
   logger.error({ code: 'DIVERGED', remedy: DIVERGED_REMEDY }, reason);
-  loop.end({ kind: 'outOfService', reason });
+  loop.stop({ kind: 'outOfService', reason });
   // Not through `MetaWriter`, because that needs the loop.
-  const remembered = meta.persist({ divergence: reason }).catch((error: unknown) => {
+  const persisted = meta.persist({ divergence: reason }).catch((error: unknown) => {
     // The process goes on: after its end, the next one would serve, because it would not know.
     if (!isDiskFull(error)) throw error;
     logger.error(
@@ -310,5 +314,5 @@ export function leaveService({ logger, transport, meta, onFatal }: AllParts, loo
       'the disk is full, so this node will not know after a restart that it is out of service',
     );
   });
-  Promise.all([remembered, transport.stop()]).catch(onFatal);
+  Promise.all([persisted, transport.stop()]).catch(onFatal);
 }

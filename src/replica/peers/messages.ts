@@ -27,7 +27,7 @@ export interface LifecycleMessage {
  * message. So a node that was away while members changed learns where the leader is, which it does not know and so
  * refuses.
  */
-export interface MembersNews {
+export interface MembersUpdate {
   readonly kind: 'membersNews';
   readonly index: number;
   readonly configuration: Configuration;
@@ -45,7 +45,7 @@ export interface StateDigestMessage {
 }
 
 /** The core's answer to a heartbeat, with what the core does not know. */
-export interface ClockedReply extends HeartbeatReply {
+export interface TimedHeartbeatReply extends HeartbeatReply {
   /** What the sender's clock shows, since the Unix epoch; see `ClusterClock`. */
   readonly wallMs: number;
   /** The sender asks to be told of each commit at once, because its clients watch for changes; see `CommitNews`. */
@@ -71,19 +71,19 @@ export interface SampleReply {
 }
 
 /** The messages of Raft. */
-export type CoreMessage = Exclude<Message, HeartbeatReply> | ClockedReply;
+export type CoreMessage = Exclude<Message, HeartbeatReply> | TimedHeartbeatReply;
 
 export type PeerMessage =
   | CoreMessage
   | Proposal
   | LifecycleMessage
-  | MembersNews
+  | MembersUpdate
   | StateDigestMessage
   | SampleRequest
   | SampleReply;
 
 /** What `from` has sent is no message, or none that this node may take. It closes the link, and does nothing else. */
-export function invalid(from: NodeId, what: string): RaftkvError {
+export function invalidMessageError(from: NodeId, what: string): RaftkvError {
   return new RaftkvError(
     'MESSAGE_INVALID',
     `a message from node ${from} ${what}`,

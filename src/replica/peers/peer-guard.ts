@@ -12,9 +12,9 @@ import {
   NO_NODE,
   type NodeId,
 } from '../../raft/state/types.ts';
-import { areForeign } from '../../transport/handshake.ts';
+import { areDifferentClusters } from '../../transport/handshake.ts';
 import type { Parts } from '../parts.ts';
-import { invalid, type PeerMessage, type Proposal } from './messages.ts';
+import { invalidMessageError, type PeerMessage, type Proposal } from './messages.ts';
 import { decodeMessage } from './wire.ts';
 
 /**
@@ -41,7 +41,7 @@ const ENTRIES_AHEAD_MAX = 2 ** 44;
  * Reads of one follower that wait at the leader. A follower asks for its next read once the last one is answered or
  * overdue.
  */
-const READS_WAITING_MAX = 1024;
+const PENDING_READS_MAX = 1024;
 
 export class PeerGuard {
   readonly #parts: Parts;
@@ -60,7 +60,7 @@ export class PeerGuard {
         checkProposal(from, message);
         break;
       case 'membersNews':
-        this.#checkHistory(from, message.configuration);
+        this.#checkClusterId(from, message.configuration);
         break;
       case 'lifecycle':
       case 'stateDigest':
@@ -77,23 +77,27 @@ export class PeerGuard {
     const core = this.#core;
     if (message.kind === 'append') this.#checkPayloads(message);
     if (message.term > core.term + TERMS_AHEAD_MAX)
-      throw invalid(message.from, `is of term ${message.term}, ${message.term - core.term} ahead of this node`);
+      throw invalidMessageError(
+        message.from,
+        `is of term ${message.term}, ${message.term - core.term} ahead of this node`,
+      );
     // The core refuses a message of an older term by itself, whatever it says.
     if (message.term < core.term) return;
     if (comesFromLeader(message)) this.#checkLeader(message);
     switch (message.kind) {
       case 'append':
-        this.#checkOrder(message);
+        this.#checkTermOrder(message);
         break;
       case 'snapshotOffer':
-        if (message.snapshotTerm > message.term) throw invalid(message.from, 'offers a snapshot of a later term');
+        if (message.snapshotTerm > message.term)
+          throw invalidMessageError(message.from, 'offers a snapshot of a later term');
         if (message.snapshotIndex > core.log.lastIndex + ENTRIES_AHEAD_MAX)
-          throw invalid(message.from, `offers a snapshot of ${message.snapshotIndex} entries`);
+          throw invalidMessageError(message.from, `offers a snapshot of ${message.snapshotIndex} entries`);
         break;
       case 'appendReply':
         // This leader only appends, so it is the sender that is wrong. Taken, it would commit entries that don't exist.
         if (core.leading !== null && message.success && message.index > core.log.lastIndex)
-          throw invalid(
+          throw invalidMessageError(
             message.from,
             `acknowledges entry ${message.index} of a log that ends at ${core.log.lastIndex}`,
           );
@@ -101,11 +105,11 @@ export class PeerGuard {
       case 'heartbeatReply':
         // Taken, it would confirm reads of rounds that no follower has answered.
         if (core.leading !== null && message.round > core.round)
-          throw invalid(message.from, `answers round ${message.round}, but the newest is ${core.round}`);
+          throw invalidMessageError(message.from, `answers round ${message.round}, but the newest is ${core.round}`);
         break;
       case 'readIndex':
-        if (readsWaiting(core, message.from) >= READS_WAITING_MAX)
-          throw invalid(message.from, `asks for a read while ${READS_WAITING_MAX} of its reads wait`);
+        if (countPendingReads(core, message.from) >= PENDING_READS_MAX)
+          throw invalidMessageError(message.from, `asks for a read while ${PENDING_READS_MAX} of its reads wait`);
         break;
       default:
     }
@@ -114,13 +118,13 @@ export class PeerGuard {
   #checkPayloads({ from, entries }: Append): void {
     for (const entry of entries) {
       const configuration = checkEntry(entry);
-      if (configuration !== null) this.#checkHistory(from, configuration);
+      if (configuration !== null) this.#checkClusterId(from, configuration);
     }
   }
 
-  #checkHistory(from: NodeId, { clusterId }: Configuration): void {
-    if (areForeign(clusterId, this.#parts.meta.clusterId))
-      throw invalid(from, `has a configuration of another history, ${clusterId}`);
+  #checkClusterId(from: NodeId, { clusterId }: Configuration): void {
+    if (areDifferentClusters(clusterId, this.#parts.meta.clusterId))
+      throw invalidMessageError(from, `has a configuration of another history, ${clusterId}`);
   }
 
   /**
@@ -131,26 +135,26 @@ export class PeerGuard {
   #checkLeader({ from, term }: Message): void {
     const { leader } = this.#core;
     if (term === this.#core.term && leader !== NO_NODE && leader !== from)
-      throw invalid(from, `claims to lead in term ${term}, in which node ${leader} leads`);
+      throw invalidMessageError(from, `claims to lead in term ${term}, in which node ${leader} leads`);
   }
 
   /**
    * Terms never fall along a log. Within the message `wire.ts` has checked that. Where the message begins in the
    * committed part of this log, the core does not compare the term before it.
    */
-  #checkOrder({ from, prevIndex, entries }: Append): void {
+  #checkTermOrder({ from, prevIndex, entries }: Append): void {
     const { log } = this.#core;
     if (prevIndex > log.commitIndex) return;
     const next = entries[log.commitIndex - prevIndex];
     if (next !== undefined && next.term < log.termAt(log.commitIndex))
-      throw invalid(from, `has entry ${next.index} of term ${next.term} after one of a later term`);
+      throw invalidMessageError(from, `has entry ${next.index} of term ${next.term} after one of a later term`);
   }
 }
 
-function readsWaiting({ leading }: CoreView, reader: NodeId): number {
+function countPendingReads({ leading }: CoreView, reader: NodeId): number {
   const reads = leading?.reads ?? [];
   // Seldom more than one read of each follower waits, so they are not counted one by one.
-  return reads.length < READS_WAITING_MAX ? 0 : reads.filter(({ from }) => from === reader).length;
+  return reads.length < PENDING_READS_MAX ? 0 : reads.filter(({ from }) => from === reader).length;
 }
 
 /**
@@ -167,7 +171,7 @@ function checkEntry({ kind, index, bytes }: Entry): Configuration | null {
 
 /** @throws RaftkvError MESSAGE_INVALID if what `from` proposes is no batch, or not its own. */
 export function checkProposal(from: NodeId, { bytes }: Proposal): void {
-  if (bytes.length > ENTRY_BYTES_MAX) throw invalid(from, `proposes a batch of ${bytes.length} bytes`);
+  if (bytes.length > ENTRY_BYTES_MAX) throw invalidMessageError(from, `proposes a batch of ${bytes.length} bytes`);
   const { proposer } = validateBatch(bytes, ENTRY_HEADER_BYTES);
-  if (proposer !== from) throw invalid(from, `proposes a batch of node ${proposer}`);
+  if (proposer !== from) throw invalidMessageError(from, `proposes a batch of node ${proposer}`);
 }

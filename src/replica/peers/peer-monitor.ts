@@ -14,7 +14,7 @@ export interface SampleHandler {
 }
 
 /** A peer gets one answer in this time. Those that a watched node asks for are at least twice as far apart. */
-const ANSWER_INTERVAL_MS_MIN = 50;
+const RESPONSE_INTERVAL_MS_MIN = 50;
 
 /**
  * For a node at which somebody watches the whole cluster: asks its peers what they say of themselves, and answers
@@ -30,8 +30,8 @@ export class PeerMonitor extends Component {
    * Peers that were asked and have not answered. Only they may answer, so that no peer can have this node read samples
    * at will.
    */
-  readonly #asked = new Set<NodeId>();
-  readonly #answeredAtMs = new Map<NodeId, number>();
+  readonly #awaitedPeers = new Set<NodeId>();
+  readonly #respondedAtMs = new Map<NodeId, number>();
 
   /** The members as this node knows them, with their addresses. */
   get configuration(): Configuration {
@@ -49,41 +49,41 @@ export class PeerMonitor extends Component {
 
   /** Asks for the samples of `peers`. Returns those that were asked: to the others there is no link, or it is full. */
   ask(peers: readonly NodeId[]): readonly NodeId[] {
-    const asked: NodeId[] = [];
+    const requested: NodeId[] = [];
     this.loop.run(() => {
       for (const peer of peers)
-        if (this.isLinked(peer) && sendMessage(this.parts, peer, { kind: 'sampleRequest' })) asked.push(peer);
+        if (this.isLinked(peer) && sendMessage(this.parts, peer, { kind: 'sampleRequest' })) requested.push(peer);
     });
-    for (const peer of asked) this.#asked.add(peer);
-    return asked;
+    for (const peer of requested) this.#awaitedPeers.add(peer);
+    return requested;
   }
 
-  #tellChange(): void {
+  #notifyChange(): void {
     this.handler?.changed(this.core.leader, this.core.term);
   }
 
   override leaderChanged(): void {
-    this.#tellChange();
+    this.#notifyChange();
   }
 
   override linkUp(): void {
-    this.#tellChange();
+    this.#notifyChange();
   }
 
-  override linkLost(): void {
-    this.#tellChange();
+  override peerDisconnected(): void {
+    this.#notifyChange();
   }
 
   receive(peer: NodeId, message: SampleRequest | SampleReply): void {
-    if (message.kind === 'sampleRequest') this.#answer(peer);
-    else if (this.#asked.delete(peer)) this.handler?.receive(peer, message.bytes);
+    if (message.kind === 'sampleRequest') this.#sendSample(peer);
+    else if (this.#awaitedPeers.delete(peer)) this.handler?.receive(peer, message.bytes);
   }
 
-  #answer(peer: NodeId): void {
+  #sendSample(peer: NodeId): void {
     const nowMs = this.parts.clock.monotonicMs();
-    const lastMs = this.#answeredAtMs.get(peer) ?? Number.NEGATIVE_INFINITY;
-    if (this.handler === null || nowMs - lastMs < ANSWER_INTERVAL_MS_MIN) return;
-    this.#answeredAtMs.set(peer, nowMs);
+    const lastMs = this.#respondedAtMs.get(peer) ?? Number.NEGATIVE_INFINITY;
+    if (this.handler === null || nowMs - lastMs < RESPONSE_INTERVAL_MS_MIN) return;
+    this.#respondedAtMs.set(peer, nowMs);
     const bytes = this.handler.describe();
     // The peer would close the link if the sample were longer.
     if (bytes.length <= SAMPLE_BYTES_MAX) sendMessage(this.parts, peer, { kind: 'sampleReply', bytes });

@@ -4,7 +4,7 @@ import type { Append, Commit, Entry, Heartbeat, Message, NodeId } from '../../ra
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
-import type { ClockedReply } from './messages.ts';
+import type { TimedHeartbeatReply } from './messages.ts';
 import { sendMessage } from './wire.ts';
 
 /** Told of each heartbeat that has left. */
@@ -19,7 +19,7 @@ interface HeartbeatListener {
 export class Sender extends Component {
   readonly #wantsCommits: () => boolean;
   readonly #clusterClock: HeartbeatListener;
-  readonly #commitNews = new CommitNews();
+  readonly #commitNotifier = new CommitNotifier();
 
   /** @param wantsCommits whether this node asks its leader to tell it of each commit at once */
   constructor(parts: Parts, loop: Loop, wantsCommits: () => boolean, clusterClock: HeartbeatListener) {
@@ -32,7 +32,7 @@ export class Sender extends Component {
     const { parts } = this;
     switch (message.kind) {
       case 'commit':
-        this.#commitNews.hold(message);
+        this.#commitNotifier.hold(message);
         return;
       case 'heartbeat':
         if (sendMessage(parts, message.to, message)) this.#clusterClock.heartbeatSent(message);
@@ -46,7 +46,7 @@ export class Sender extends Component {
         });
         return;
       case 'append':
-        this.#commitNews.appended(message);
+        this.#commitNotifier.appended(message);
         break;
       case 'readIndexReply':
         // The reader can serve its clients only once it knows that the entry is committed.
@@ -56,17 +56,17 @@ export class Sender extends Component {
     sendMessage(parts, message.to, message);
   }
 
-  heartbeatAnswered({ from, wantsCommits }: ClockedReply): void {
-    this.#commitNews.setWantsAll(from, wantsCommits);
+  handleHeartbeatReply({ from, wantsCommits }: TimedHeartbeatReply): void {
+    this.#commitNotifier.setWantsAll(from, wantsCommits);
   }
 
   /** To be called after the appends of a turn were sent: they say what is committed, which may be enough. */
   sendCommits(): void {
-    for (const peer of this.#commitNews.waiting) this.#sendCommit(peer);
+    for (const peer of this.#commitNotifier.waitingPeers) this.#sendCommit(peer);
   }
 
   #sendCommit(peer: NodeId): void {
-    const message = this.#commitNews.take(peer);
+    const message = this.#commitNotifier.takeHeld(peer);
     if (message !== undefined) sendMessage(this.parts, peer, message);
   }
 }
@@ -79,13 +79,13 @@ export class Sender extends Component {
  *
  * Safety does not depend on this: a message that is dropped here only makes a follower wait longer.
  */
-class CommitNews {
+class CommitNotifier {
   /** By follower: the newest message that was not sent. A later append, which says as much, replaces it. */
   readonly #held = new Map<NodeId, Commit>();
   /** By follower: the last entry that it waits for. Absent once it was told that this entry is committed. */
-  readonly #awaited = new Map<NodeId, number>();
+  readonly #awaitedIndexes = new Map<NodeId, number>();
   /** The followers that have asked to be told of each commit. */
-  readonly #wantAll = new Set<NodeId>();
+  readonly #peersWantingAll = new Set<NodeId>();
 
   /** Keeps a message until `take`. */
   hold(message: Commit): void {
@@ -95,33 +95,33 @@ class CommitNews {
   /** An append is being sent, which says how far the log is committed. */
   appended({ to, commitIndex, entries }: Append): void {
     this.#held.delete(to);
-    this.#told(to, commitIndex);
-    const awaitsAll = this.#wantAll.has(to);
-    for (const entry of entries) if (awaitsAll || isAwaited(entry, to)) this.#awaited.set(to, entry.index);
+    this.#markNotified(to, commitIndex);
+    const awaitsAll = this.#peersWantingAll.has(to);
+    for (const entry of entries) if (awaitsAll || isAwaited(entry, to)) this.#awaitedIndexes.set(to, entry.index);
   }
 
   /** `peer` says in each reply to a heartbeat whether it wants to be told of each commit. */
   setWantsAll(peer: NodeId, wantsAll: boolean): void {
-    if (wantsAll) this.#wantAll.add(peer);
-    else this.#wantAll.delete(peer);
+    if (wantsAll) this.#peersWantingAll.add(peer);
+    else this.#peersWantingAll.delete(peer);
   }
 
   /** Removes and returns the message for `peer`, if there is one that it does not know yet. */
-  take(peer: NodeId): Commit | undefined {
+  takeHeld(peer: NodeId): Commit | undefined {
     const message = this.#held.get(peer);
     if (message === undefined) return undefined;
     this.#held.delete(peer);
-    this.#told(peer, message.commitIndex);
+    this.#markNotified(peer, message.commitIndex);
     return message;
   }
 
   /** The followers that wait for news. `take` may be called while they are visited. */
-  get waiting(): IterableIterator<NodeId> {
-    return this.#awaited.keys();
+  get waitingPeers(): IterableIterator<NodeId> {
+    return this.#awaitedIndexes.keys();
   }
 
-  #told(peer: NodeId, commitIndex: number): void {
-    if ((this.#awaited.get(peer) ?? 0) <= commitIndex) this.#awaited.delete(peer);
+  #markNotified(peer: NodeId, commitIndex: number): void {
+    if ((this.#awaitedIndexes.get(peer) ?? 0) <= commitIndex) this.#awaitedIndexes.delete(peer);
   }
 }
 

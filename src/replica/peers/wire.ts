@@ -17,7 +17,7 @@ import {
   type VoteReply,
 } from '../../raft/state/types.ts';
 import type { Parts } from '../parts.ts';
-import { invalid, type PeerMessage, SAMPLE_BYTES_MAX } from './messages.ts';
+import { invalidMessageError, type PeerMessage, SAMPLE_BYTES_MAX } from './messages.ts';
 
 /**
  * The messages of peers (`messages.ts`) as the payload of one frame of the transport. Little-endian; every message
@@ -35,32 +35,32 @@ import { invalid, type PeerMessage, SAMPLE_BYTES_MAX } from './messages.ts';
  */
 
 /** What the kind says with yes or no. Each has one such thing at most, which its form names. */
-const YES = 1;
+const FLAG_BOOLEAN = 1;
 /** The sender knows that it has no rights. */
-const WITHOUT_RIGHTS = 2;
+const FLAG_CANNOT_VOTE = 2;
 /** The disk of the sender is full, or those of too many nodes. */
-const FULL = 4;
+const FLAG_DISK_FULL = 4;
 
 const LIFECYCLE_STATUSES: readonly LifecycleStatus[] = ['uninitialized', 'recovering', 'normal'];
 
 /** Nodes in a `lifecycle` message: the members, and unknown nodes that asked for a link (see `Bootstrap`). */
-const NODES_TOLD_MAX = 2 * MEMBERS_MAX;
+const LIFECYCLE_NODES_MAX = 2 * MEMBERS_MAX;
 
-const HEAD_BYTES = 12;
+const HEADER_BYTES = 12;
 const NUMBER_BYTES = 8;
 
 type Kind = PeerMessage['kind'];
 
 /** How one kind of message is written and read. */
-interface Form<M> {
+interface Codec<M> {
   readonly code: number;
   /** The parts of one frame. Entries are not copied. */
   encode(message: M): Buffer[];
   /** Entries and batches are views of the frame. */
-  decode(frame: Frame): M;
+  decode(frame: MessageReader): M;
 }
 
-const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: K }>> } = {
+const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind: K }>> } = {
   preVote: {
     code: 1,
     encode: ({ term, lastIndex, lastTerm }) => [head(0, term, [lastIndex, lastTerm])],
@@ -69,7 +69,7 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
       return { kind: 'preVote', from, to, term, lastIndex: frame.number(0), lastTerm: frame.number(1) };
     },
   },
-  preVoteReply: answerToVote('preVoteReply', 2),
+  preVoteReply: voteReplyCodec('preVoteReply', 2),
   vote: {
     code: 3,
     encode: ({ term, transfer, lastIndex, lastTerm }) => [
@@ -80,7 +80,7 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
       return { kind: 'vote', from, to, term, transfer, lastIndex: frame.number(0), lastTerm: frame.number(1) };
     },
   },
-  voteReply: answerToVote('voteReply', 4),
+  voteReply: voteReplyCodec('voteReply', 4),
   append: {
     code: 5,
     encode: ({ term, prevIndex, prevTerm, commitIndex, entries }) => {
@@ -91,7 +91,7 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
     decode: (frame) => {
       const { from, to, term } = frame;
       const [prevIndex, prevTerm, commitIndex] = [frame.number(0), frame.number(1), frame.number(2)];
-      const entries = entriesIn(frame, 3, prevIndex, prevTerm);
+      const entries = readEntries(frame, 3, prevIndex, prevTerm);
       return { kind: 'append', from, to, term, prevIndex, prevTerm, commitIndex, entries };
     },
   },
@@ -184,7 +184,7 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
   proposal: {
     code: 13,
     encode: ({ term, bytes }) => [head(0, term, []), bytes],
-    decode: ({ term, bytes }) => ({ kind: 'proposal', term, bytes: bytes.subarray(HEAD_BYTES) }),
+    decode: ({ term, bytes }) => ({ kind: 'proposal', term, bytes: bytes.subarray(HEADER_BYTES) }),
   },
   snapshotOffer: {
     code: 14,
@@ -199,7 +199,7 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
     encode: ({ term, directoryId }) => [head(0, term, [directoryId])],
     decode: (frame) => {
       const { from, to, term } = frame;
-      return { kind: 'recovering', from, to, term, directoryId: directoryIdIn(frame, 0) };
+      return { kind: 'recovering', from, to, term, directoryId: readDirectoryId(frame, 0) };
     },
   },
   lifecycle: {
@@ -213,17 +213,17 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
     },
     decode: (frame) => {
       const lifecycle = LIFECYCLE_STATUSES[frame.number(0)];
-      if (lifecycle === undefined) throw invalid(frame.from, 'has an unknown lifecycle status');
-      const nodes = nodesIn(frame, 2);
-      const first = frame.yes ? decodeConfiguration(frame.bytes, numberAt(3 + nodes.length)) : null;
-      return { kind: 'lifecycle', lifecycle, directoryId: directoryIdIn(frame, 1), nodes, first };
+      if (lifecycle === undefined) throw invalidMessageError(frame.from, 'has an unknown lifecycle status');
+      const nodes = readNodeIds(frame, 2);
+      const first = frame.yes ? decodeConfiguration(frame.bytes, numberOffset(3 + nodes.length)) : null;
+      return { kind: 'lifecycle', lifecycle, directoryId: readDirectoryId(frame, 1), nodes, first };
     },
   },
   membersNews: {
     code: 17,
     encode: ({ index, configuration }) => [head(0, 0, [index]), encodeConfiguration(configuration, 0)],
     decode: (frame) => {
-      const configuration = decodeConfiguration(frame.bytes, numberAt(1));
+      const configuration = decodeConfiguration(frame.bytes, numberOffset(1));
       return { kind: 'membersNews', index: frame.number(0), configuration };
     },
   },
@@ -235,7 +235,7 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
       return [head(flagsOf({ yes: digest !== '' }), 0, [index, ...halves])];
     },
     decode: (frame) => {
-      const digest = digestIn(frame);
+      const digest = readDigest(frame);
       return { kind: 'stateDigest', index: frame.number(0), digest: frame.yes ? digest : '' };
     },
   },
@@ -248,20 +248,20 @@ const FORMS: { readonly [K in Kind]: Form<Extract<PeerMessage, { readonly kind: 
     code: 20,
     encode: ({ bytes }) => [head(0, 0, []), bytes],
     decode: ({ from, bytes: all }) => {
-      const bytes = all.subarray(HEAD_BYTES);
-      if (bytes.length > SAMPLE_BYTES_MAX) throw invalid(from, `has a sample of ${bytes.length} bytes`);
+      const bytes = all.subarray(HEADER_BYTES);
+      if (bytes.length > SAMPLE_BYTES_MAX) throw invalidMessageError(from, `has a sample of ${bytes.length} bytes`);
       return { kind: 'sampleReply', bytes };
     },
   },
 };
 
-function answerToVote<K extends 'preVoteReply' | 'voteReply'>(kind: K, code: number) {
+function voteReplyCodec<K extends 'preVoteReply' | 'voteReply'>(kind: K, code: number) {
   return {
     code,
     encode({ term, granted, withoutRights, directoryId }: PreVoteReply | VoteReply) {
       return [head(flagsOf({ yes: granted, withoutRights }), term, [directoryId])];
     },
-    decode(frame: Frame) {
+    decode(frame: MessageReader) {
       const { from, to, term, yes: granted, withoutRights } = frame;
       return { kind, from, to, term, granted, directoryId: frame.number(0), withoutRights };
     },
@@ -269,12 +269,12 @@ function answerToVote<K extends 'preVoteReply' | 'voteReply'>(kind: K, code: num
 }
 
 /** The first byte of each message. */
-export const CODES = Object.fromEntries(Object.entries(FORMS).map(([kind, { code }]) => [kind, code])) as Readonly<
+export const CODES = Object.fromEntries(Object.entries(CODECS).map(([kind, { code }]) => [kind, code])) as Readonly<
   Record<Kind, number>
 >;
 
-const BY_CODE: (Form<PeerMessage> | undefined)[] = [];
-for (const form of Object.values(FORMS)) BY_CODE[form.code] = form as Form<PeerMessage>;
+const CODECS_BY_CODE: (Codec<PeerMessage> | undefined)[] = [];
+for (const codec of Object.values(CODECS)) CODECS_BY_CODE[codec.code] = codec as Codec<PeerMessage>;
 
 /** Returns false if the message was dropped, because there is no link or it is full. */
 export function sendMessage({ transport }: Parts, to: NodeId, message: PeerMessage): boolean {
@@ -283,7 +283,7 @@ export function sendMessage({ transport }: Parts, to: NodeId, message: PeerMessa
 
 export function encodeMessage(message: PeerMessage): Buffer[] {
   // TypeScript does not see that the form is the one of this kind.
-  const { code, encode } = FORMS[message.kind] as Form<PeerMessage>;
+  const { code, encode } = CODECS[message.kind] as Codec<PeerMessage>;
   const parts = encode(message);
   parts[0]?.writeUInt8(code);
   return parts;
@@ -291,28 +291,28 @@ export function encodeMessage(message: PeerMessage): Buffer[] {
 
 /** @throws RaftkvError MESSAGE_INVALID if the frame, which `from` has sent, is no message */
 export function decodeMessage(bytes: Buffer, from: NodeId, to: NodeId): PeerMessage {
-  const frame = new Frame(bytes, from, to);
+  const frame = new MessageReader(bytes, from, to);
   const code = bytes.readUInt8(0);
-  const form = BY_CODE[code];
-  if (form === undefined) throw invalid(from, `is of unknown kind ${code}`);
-  return form.decode(frame);
+  const codec = CODECS_BY_CODE[code];
+  if (codec === undefined) throw invalidMessageError(from, `is of unknown kind ${code}`);
+  return codec.decode(frame);
 }
 
 function flagsOf({ yes = false, withoutRights = false, full = false }): number {
-  return (yes ? YES : 0) | (withoutRights ? WITHOUT_RIGHTS : 0) | (full ? FULL : 0);
+  return (yes ? FLAG_BOOLEAN : 0) | (withoutRights ? FLAG_CANNOT_VOTE : 0) | (full ? FLAG_DISK_FULL : 0);
 }
 
 /** The head of a message, without its code. */
 function head(flags: number, term: number, numbers: readonly number[]): Buffer {
-  return numbersOf(flags << 8, term, numbers);
+  return encodeNumbers(flags << 8, term, numbers);
 }
 
 /** How each message begins, also on the bulk link: u32 `word`, u64 `first`, u64 × n `numbers`. */
-export function numbersOf(word: number, first: number, numbers: readonly number[]): Buffer {
-  const buffer = Buffer.allocUnsafe(numberAt(numbers.length));
+export function encodeNumbers(word: number, first: number, numbers: readonly number[]): Buffer {
+  const buffer = Buffer.allocUnsafe(numberOffset(numbers.length));
   buffer.writeUInt32LE(word, 0);
   writeUint64(buffer, first, 4);
-  let at = HEAD_BYTES;
+  let at = HEADER_BYTES;
   for (const number of numbers) {
     writeUint64(buffer, number, at);
     at += NUMBER_BYTES;
@@ -320,12 +320,12 @@ export function numbersOf(word: number, first: number, numbers: readonly number[
   return buffer;
 }
 
-function numberAt(position: number): number {
-  return HEAD_BYTES + position * NUMBER_BYTES;
+function numberOffset(position: number): number {
+  return HEADER_BYTES + position * NUMBER_BYTES;
 }
 
 /** A message that has come: the fields that all have, and its numbers. */
-class Frame {
+class MessageReader {
   readonly bytes: Buffer;
   readonly from: NodeId;
   readonly to: NodeId;
@@ -335,35 +335,42 @@ class Frame {
   readonly full: boolean;
 
   constructor(bytes: Buffer, from: NodeId, to: NodeId) {
-    if (bytes.length < HEAD_BYTES) throw invalid(from, 'is truncated');
+    if (bytes.length < HEADER_BYTES) throw invalidMessageError(from, 'is truncated');
     const flags = bytes.readUInt8(1);
     this.bytes = bytes;
     this.from = from;
     this.to = to;
     this.term = readUint64(bytes, 4);
-    this.yes = (flags & YES) !== 0;
-    this.withoutRights = (flags & WITHOUT_RIGHTS) !== 0;
-    this.full = (flags & FULL) !== 0;
-    if (this.term > COUNT_MAX) throw invalid(from, 'has a term out of range');
+    this.yes = (flags & FLAG_BOOLEAN) !== 0;
+    this.withoutRights = (flags & FLAG_CANNOT_VOTE) !== 0;
+    this.full = (flags & FLAG_DISK_FULL) !== 0;
+    if (this.term > COUNT_MAX) throw invalidMessageError(from, 'has a term out of range');
   }
 
   number(position: number): number {
-    const at = numberAt(position);
-    if (at + NUMBER_BYTES > this.bytes.length) throw invalid(this.from, 'is truncated');
+    const at = numberOffset(position);
+    if (at + NUMBER_BYTES > this.bytes.length) throw invalidMessageError(this.from, 'is truncated');
     const value = readUint64(this.bytes, at);
-    if (value > COUNT_MAX) throw invalid(this.from, 'has a number out of range');
+    if (value > COUNT_MAX) throw invalidMessageError(this.from, 'has a number out of range');
     return value;
   }
 }
 
 /** The entries of a frame, after its numbers. They follow `prevIndex` of `prevTerm`. */
-function entriesIn({ bytes, from, term }: Frame, numbers: number, prevIndex: number, prevTerm: number): Entry[] {
+function readEntries(
+  { bytes, from, term }: MessageReader,
+  numbers: number,
+  prevIndex: number,
+  prevTerm: number,
+): Entry[] {
   const entries: Entry[] = [];
   let lastTerm = prevTerm;
-  for (let at = numberAt(numbers); at < bytes.length; ) {
+  for (let at = numberOffset(numbers); at < bytes.length; ) {
     const entry = readEntry(bytes, at);
-    if (entry.index !== prevIndex + entries.length + 1) throw invalid(from, 'has a gap between its entries');
-    if (entry.term < lastTerm || entry.term > term) throw invalid(from, 'has an entry of an impossible term');
+    if (entry.index !== prevIndex + entries.length + 1)
+      throw invalidMessageError(from, 'has a gap between its entries');
+    if (entry.term < lastTerm || entry.term > term)
+      throw invalidMessageError(from, 'has an entry of an impossible term');
     lastTerm = entry.term;
     entries.push(entry);
     at += entry.bytes.length;
@@ -373,27 +380,27 @@ function entriesIn({ bytes, from, term }: Frame, numbers: number, prevIndex: num
   return entries;
 }
 
-function digestIn(frame: Frame): string {
+function readDigest(frame: MessageReader): string {
   const halves = [frame.number(1), frame.number(2)];
-  if (halves.some((half) => half >= 2 ** 32)) throw invalid(frame.from, 'has a digest out of range');
+  if (halves.some((half) => half >= 2 ** 32)) throw invalidMessageError(frame.from, 'has a digest out of range');
   return halves.map((half) => half.toString(16).padStart(8, '0')).join('');
 }
 
 /** Receivers write it into configurations, which every node must be able to read. */
-function directoryIdIn(frame: Frame, position: number): number {
+function readDirectoryId(frame: MessageReader, position: number): number {
   const directoryId = frame.number(position);
-  if (directoryId >= DIRECTORY_UNKNOWN) throw invalid(frame.from, 'has a directory id out of range');
+  if (directoryId >= DIRECTORY_UNKNOWN) throw invalidMessageError(frame.from, 'has a directory id out of range');
   return directoryId;
 }
 
 /** The number at `position` says how many of those after it are ids of nodes. */
-function nodesIn(frame: Frame, position: number): NodeId[] {
+function readNodeIds(frame: MessageReader, position: number): NodeId[] {
   const nodes: NodeId[] = [];
   const length = frame.number(position);
-  if (length > NODES_TOLD_MAX) throw invalid(frame.from, `names ${length} nodes`);
+  if (length > LIFECYCLE_NODES_MAX) throw invalidMessageError(frame.from, `names ${length} nodes`);
   while (nodes.length < length) {
     const id = frame.number(position + 1 + nodes.length);
-    if (id === NO_NODE || id > NODE_ID_MAX) throw invalid(frame.from, 'names a node by an impossible id');
+    if (id === NO_NODE || id > NODE_ID_MAX) throw invalidMessageError(frame.from, 'names a node by an impossible id');
     nodes.push(id);
   }
   return nodes;

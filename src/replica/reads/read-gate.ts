@@ -15,7 +15,7 @@ import type { Expiry } from '../time/expiry.ts';
 export class ReadGate extends Component {
   readonly #expiry: Pick<Expiry, 'expireDue'>;
   /** By the node that asks: the input of its read. A node counts only the answer to its newest one. */
-  readonly #held = new Map<NodeId, Input>();
+  readonly #heldReads = new Map<NodeId, Input>();
 
   constructor(parts: Parts, loop: Loop, expiry: Pick<Expiry, 'expireDue'>) {
     super(parts, loop);
@@ -23,23 +23,23 @@ export class ReadGate extends Component {
   }
 
   /** Has the leader append an entry for the items that are due, and lets the read into the core after it. */
-  expireAndPass(reader: NodeId, input: Input): void {
+  expireThenRead(reader: NodeId, input: Input): void {
     // Until a leader has applied its first entry, it may not know all items.
     const knowsAllItems = this.parts.stateMachine.appliedIndex >= (this.core.leading?.firstIndex ?? 0);
     if (knowsAllItems && this.#expiry.expireDue() === 'done') this.loop.step(input);
-    else this.#held.set(reader, input);
+    else this.#heldReads.set(reader, input);
   }
 
   /** The reads that wait try again. */
-  override endTurn(): void {
-    if (this.#held.size === 0) return;
-    const held = [...this.#held];
-    this.#held.clear();
-    for (const [reader, input] of held) this.expireAndPass(reader, input);
+  override onIterationEnd(): void {
+    if (this.#heldReads.size === 0) return;
+    const held = [...this.#heldReads];
+    this.#heldReads.clear();
+    for (const [reader, input] of held) this.expireThenRead(reader, input);
   }
 
   /** Another data directory may be at the end of the next link. */
-  override linkLost(peer: NodeId): void {
-    this.#held.delete(peer);
+  override peerDisconnected(peer: NodeId): void {
+    this.#heldReads.delete(peer);
   }
 }

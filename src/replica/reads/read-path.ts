@@ -8,25 +8,25 @@ import type { ReadCompletion } from '../replica.ts';
 import type { ReadGate } from './read-gate.ts';
 
 /** The reads of one turn. */
-interface Gathered {
+interface ReadGroup {
   readonly completions: ReadCompletion[];
-  readonly cameAtMs: number;
+  readonly arrivedAtMs: number;
 }
 /** The batch that is being confirmed. */
-interface Asked {
-  readonly turns: Gathered[];
+interface InflightBatch {
+  readonly groups: ReadGroup[];
   /** Only an answer to this id counts. */
   readonly id: number;
   /** When it is asked for again if there is no answer. */
-  againAtMs: number;
+  retryAtMs: number;
 }
-interface Confirmed {
-  readonly turns: Gathered[];
+interface ConfirmedBatch {
+  readonly groups: ReadGroup[];
   readonly index: number;
 }
 
 /** The number of different upper parts of ids. Each leaves room for 2^32 batches. */
-const ID_UPPER_PARTS = 2 ** 20;
+const ID_PREFIXES = 2 ** 20;
 
 /**
  * The path of a linearizable read (§6.4): a batch of reads asks the core for a ReadIndex, directly or through the
@@ -38,73 +38,73 @@ const ID_UPPER_PARTS = 2 ** 20;
  *                                       at the leader: read-gate.ts ─▶ raft/reads.ts
  */
 export class ReadPath extends Component {
-  readonly #gate: Pick<ReadGate, 'expireAndPass'>;
+  readonly #gate: Pick<ReadGate, 'expireThenRead'>;
   /** The reads of the present turn. */
-  #open: ReadCompletion[] = [];
+  #openGroup: ReadCompletion[] = [];
   /** Oldest first, as in every list of turns here. */
-  readonly #gathered: Gathered[] = [];
-  #asked: Asked | null = null;
+  readonly #queued: ReadGroup[] = [];
+  #inflight: InflightBatch | null = null;
   readonly #delay = new BatchDelay(this.loop);
-  readonly #confirmed: Confirmed[] = [];
+  readonly #confirmed: ConfirmedBatch[] = [];
   /** Its upper part is random, so that an answer to an earlier process of this node fits no read of this one. */
-  #nextId = Math.floor(this.parts.random() * ID_UPPER_PARTS) * 2 ** 32 + 1;
+  #nextId = Math.floor(this.parts.random() * ID_PREFIXES) * 2 ** 32 + 1;
 
-  constructor(parts: Parts, loop: Loop, gate: Pick<ReadGate, 'expireAndPass'>) {
+  constructor(parts: Parts, loop: Loop, gate: Pick<ReadGate, 'expireThenRead'>) {
     super(parts, loop);
     this.#gate = gate;
   }
 
   get pending(): number {
-    const confirmed = this.#confirmed.reduce((sum, { turns }) => sum + countReads(turns), 0);
-    return this.#open.length + countReads(this.#gathered) + countReads(this.#asked?.turns ?? []) + confirmed;
+    const confirmed = this.#confirmed.reduce((sum, { groups }) => sum + countReads(groups), 0);
+    return this.#openGroup.length + countReads(this.#queued) + countReads(this.#inflight?.groups ?? []) + confirmed;
   }
 
   read(completion: ReadCompletion): void {
-    this.#open.push(completion);
-    this.loop.scheduleTurn();
+    this.#openGroup.push(completion);
+    this.loop.scheduleIterationEnd();
   }
 
-  closeTurn(nowMs: number): void {
-    if (this.#open.length === 0) return;
-    this.#gathered.push({ completions: this.#open, cameAtMs: nowMs });
-    this.#open = [];
+  closeGroup(nowMs: number): void {
+    if (this.#openGroup.length === 0) return;
+    this.#queued.push({ completions: this.#openGroup, arrivedAtMs: nowMs });
+    this.#openGroup = [];
   }
 
   /** Asks for the next batch if reads wait, none is on its way, and a leader is known. */
-  override endTurn(nowMs: number): void {
-    this.closeTurn(nowMs);
-    const [oldest] = this.#gathered;
-    if (oldest === undefined || this.#asked !== null || this.core.leader === NO_NODE) return;
-    if (this.#delay.waits(countReads(this.#gathered), nowMs - oldest.cameAtMs)) return;
-    this.#ask(this.#gathered.splice(0), nowMs);
+  override onIterationEnd(nowMs: number): void {
+    this.closeGroup(nowMs);
+    const [oldest] = this.#queued;
+    if (oldest === undefined || this.#inflight !== null || this.core.leader === NO_NODE) return;
+    if (this.#delay.shouldWait(countReads(this.#queued), nowMs - oldest.arrivedAtMs)) return;
+    this.#requestReadIndex(this.#queued.splice(0), nowMs);
   }
 
-  #ask(turns: Gathered[], nowMs: number): void {
+  #requestReadIndex(groups: ReadGroup[], nowMs: number): void {
     const id = this.#nextId++;
-    this.#asked = { turns, id, againAtMs: nowMs + this.parts.timing.electionTimeoutMs };
-    this.#gate.expireAndPass(this.parts.nodeId, { kind: 'read', id });
+    this.#inflight = { groups, id, retryAtMs: nowMs + this.parts.timing.electionTimeoutMs };
+    this.#gate.expireThenRead(this.parts.nodeId, { kind: 'read', id });
   }
 
   /** The core has confirmed or rejected these reads. */
-  answered({ reads, readsRejected }: Effects): void {
+  handleReadResults({ reads, readsRejected }: Effects): void {
     for (const { id, index } of reads) this.#confirm(id, index);
-    for (const id of readsRejected) if (id === this.#asked?.id) this.#askAgain();
+    for (const id of readsRejected) if (id === this.#inflight?.id) this.#scheduleRetry();
     if (reads.length > 0) this.#serve();
   }
 
   override leaderChanged(): void {
-    if (this.core.leader !== NO_NODE) this.#askAgain();
+    if (this.core.leader !== NO_NODE) this.#scheduleRetry();
   }
 
   /** The batch `id` may be served once `index` is applied. */
   #confirm(id: number, index: number): void {
-    if (this.#asked?.id !== id) return;
-    const { turns } = this.#asked;
-    this.#confirmed.push({ turns, index });
-    this.#delay.expected = countReads(turns) + countReads(this.#gathered) + this.#open.length;
-    this.#asked = null;
+    if (this.#inflight?.id !== id) return;
+    const { groups } = this.#inflight;
+    this.#confirmed.push({ groups, index });
+    this.#delay.expectedRequests = countReads(groups) + countReads(this.#queued) + this.#openGroup.length;
+    this.#inflight = null;
     // A single voter confirms a batch within `endTurn`.
-    if (this.#gathered.length > 0) this.loop.scheduleTurn();
+    if (this.#queued.length > 0) this.loop.scheduleIterationEnd();
   }
 
   override entriesApplied(): void {
@@ -119,8 +119,8 @@ export class ReadPath extends Component {
     if (waiting === 0 || this.#confirmed.length === 0) return;
     // They leave the list first, so that no read is told twice if a completion ends the replica.
     const batches = this.#confirmed.splice(0, waiting < 0 ? this.#confirmed.length : waiting);
-    for (const { turns } of batches)
-      for (const { completions } of turns) for (const completion of completions) completion.readable();
+    for (const { groups } of batches)
+      for (const { completions } of groups) for (const completion of completions) completion.readable();
     this.parts.metrics.readsServed(batches);
   }
 
@@ -128,49 +128,49 @@ export class ReadPath extends Component {
    * No leader will answer the batch that is on its way. It is asked for again after a tick: to ask at once would be a
    * busy loop with a node that has stopped to lead.
    */
-  #askAgain(): void {
+  #scheduleRetry(): void {
     const { clock, timing } = this.parts;
-    if (this.#asked !== null)
-      this.#asked.againAtMs = Math.min(this.#asked.againAtMs, clock.monotonicMs() + timing.tickMs);
+    if (this.#inflight !== null)
+      this.#inflight.retryAtMs = Math.min(this.#inflight.retryAtMs, clock.monotonicMs() + timing.tickMs);
   }
 
   override deadlineMs(): number {
-    const oldest = this.#confirmed[0]?.turns[0] ?? this.#asked?.turns[0] ?? this.#gathered[0];
+    const oldest = this.#confirmed[0]?.groups[0] ?? this.#inflight?.groups[0] ?? this.#queued[0];
     if (oldest === undefined) return NEVER;
-    return Math.min(oldest.cameAtMs + this.parts.timing.requestTimeoutMs, this.#againAtMs());
+    return Math.min(oldest.arrivedAtMs + this.parts.timing.requestTimeoutMs, this.#retryAtMs());
   }
 
   /** Without a leader there is nobody to ask. */
-  #againAtMs(): number {
-    return this.#asked === null || this.core.leader === NO_NODE ? NEVER : this.#asked.againAtMs;
+  #retryAtMs(): number {
+    return this.#inflight === null || this.core.leader === NO_NODE ? NEVER : this.#inflight.retryAtMs;
   }
 
-  override timePassed(nowMs: number): void {
-    if (this.#asked !== null && nowMs >= this.#againAtMs()) this.#ask(this.#asked.turns, nowMs);
+  override onTimer(nowMs: number): void {
+    if (this.#inflight !== null && nowMs >= this.#retryAtMs()) this.#requestReadIndex(this.#inflight.groups, nowMs);
     this.#failOlderThan(nowMs - this.parts.timing.requestTimeoutMs, 'timeout');
   }
 
-  override replicaEnded(failure: Failure): void {
-    this.closeTurn(0);
+  override replicaStopped(failure: Failure): void {
+    this.closeGroup(0);
     this.#failOlderThan(Number.POSITIVE_INFINITY, failure);
   }
 
   /** Gives up on the reads that came before `cameBeforeMs`. */
-  #failOlderThan(cameBeforeMs: number, failure: Failure): void {
-    for (const { turns } of this.#confirmed) failTurns(turns, cameBeforeMs, failure);
-    while (this.#confirmed[0]?.turns.length === 0) this.#confirmed.shift();
-    if (this.#asked !== null) failTurns(this.#asked.turns, cameBeforeMs, failure);
-    if (this.#asked?.turns.length === 0) this.#asked = null;
-    failTurns(this.#gathered, cameBeforeMs, failure);
+  #failOlderThan(arrivedBeforeMs: number, failure: Failure): void {
+    for (const { groups } of this.#confirmed) failGroups(groups, arrivedBeforeMs, failure);
+    while (this.#confirmed[0]?.groups.length === 0) this.#confirmed.shift();
+    if (this.#inflight !== null) failGroups(this.#inflight.groups, arrivedBeforeMs, failure);
+    if (this.#inflight?.groups.length === 0) this.#inflight = null;
+    failGroups(this.#queued, arrivedBeforeMs, failure);
   }
 }
 
-function countReads(turns: readonly Gathered[]): number {
-  return turns.reduce((sum, { completions }) => sum + completions.length, 0);
+function countReads(groups: readonly ReadGroup[]): number {
+  return groups.reduce((sum, { completions }) => sum + completions.length, 0);
 }
 
-function failTurns(turns: Gathered[], cameBeforeMs: number, failure: Failure): void {
-  const young = turns.findIndex(({ cameAtMs }) => cameAtMs > cameBeforeMs);
-  const old = turns.splice(0, young < 0 ? turns.length : young);
-  for (const { completions } of old) for (const completion of completions) completion.readFailed(failure);
+function failGroups(groups: ReadGroup[], arrivedBeforeMs: number, failure: Failure): void {
+  const firstUnexpired = groups.findIndex(({ arrivedAtMs }) => arrivedAtMs > arrivedBeforeMs);
+  const expired = groups.splice(0, firstUnexpired < 0 ? groups.length : firstUnexpired);
+  for (const { completions } of expired) for (const completion of completions) completion.readFailed(failure);
 }

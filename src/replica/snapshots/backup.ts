@@ -4,12 +4,12 @@ import { snapshotCorruptError } from '../../storage/snapshots/reader.ts';
 import type { SnapshotInfo, Snapshots } from '../../storage/snapshots/types.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Mutating } from '../parts.ts';
+import type { ContextWithMutable } from '../parts.ts';
 import type { Backup, Replica } from '../replica.ts';
 import type { Snapshotter } from './snapshotter.ts';
 
 /** An operator waits for a snapshot that holds the entry at `index`. */
-interface Request {
+interface BackupRequest {
   readonly index: number;
   readonly isWanted: () => boolean;
   /** A snapshot that was begun for it is over, with or without success. */
@@ -17,11 +17,15 @@ interface Request {
 }
 
 /** Backups: snapshot files of this node, read by others. If the newest one is too old, it has another one taken. */
-export class Backups extends Component<Mutating<'snapshots'>> {
-  readonly #snapshotter: Pick<Snapshotter, 'mayBegin' | 'begin'>;
-  readonly #requests = new Set<Request>();
+export class Backups extends Component<ContextWithMutable<'snapshots'>> {
+  readonly #snapshotter: Pick<Snapshotter, 'canStart' | 'start'>;
+  readonly #requests = new Set<BackupRequest>();
 
-  constructor(parts: Mutating<'snapshots'>, loop: Loop, snapshotter: Pick<Snapshotter, 'mayBegin' | 'begin'>) {
+  constructor(
+    parts: ContextWithMutable<'snapshots'>,
+    loop: Loop,
+    snapshotter: Pick<Snapshotter, 'canStart' | 'start'>,
+  ) {
     super(parts, loop);
     this.#snapshotter = snapshotter;
   }
@@ -30,43 +34,46 @@ export class Backups extends Component<Mutating<'snapshots'>> {
    * Resolves with a snapshot that holds all that is applied now.
    * @throws RaftkvError BACKUP_INVALID if the disk is full, the node is empty or has ended, or `isWanted` says no
    */
-  async take(isWanted = () => true): Promise<Backup> {
+  async create(isWanted = () => true): Promise<Backup> {
     const { stateMachine, snapshots } = this.parts;
     const request = { index: stateMachine.appliedIndex, isWanted, wasTried: false };
     this.#requests.add(request);
-    this.loop.run(() => this.#beginIfAsked());
-    const find = () => !this.#isOpen(request) || undefined;
-    await this.loop.outcomes.wait({ find, timeoutMs: null, giveUp: () => true });
+    this.loop.run(() => this.#startIfRequested());
+    const poll = () => !this.#isPending(request) || undefined;
+    await this.loop.pendingRequests.wait({ poll, timeoutMs: null, onAbort: () => true });
     this.#requests.delete(request);
     // The state of a node that is out of service may be wrong.
-    return hold(snapshots, this.loop.ended === null && isWanted() && this.#isMet(request) ? snapshots.newest : null);
+    return pinSnapshot(
+      snapshots,
+      this.loop.stopReason === null && isWanted() && this.#isSatisfied(request) ? snapshots.newest : null,
+    );
   }
 
   /** Under load, a turn may always end within an entry. */
   override entriesApplied(): void {
-    this.#beginIfAsked();
+    this.#startIfRequested();
   }
 
-  override endTurn(): void {
-    this.#beginIfAsked();
+  override onIterationEnd(): void {
+    this.#startIfRequested();
   }
 
-  #beginIfAsked(): void {
-    if (this.#requests.size === 0 || !this.#snapshotter.mayBegin) return;
-    const open = [...this.#requests].filter((request) => this.#isOpen(request));
+  #startIfRequested(): void {
+    if (this.#requests.size === 0 || !this.#snapshotter.canStart) return;
+    const pending = [...this.#requests].filter((request) => this.#isPending(request));
     const onEnd = () => {
-      for (const request of open) request.wasTried = true;
+      for (const request of pending) request.wasTried = true;
     };
-    if (open.length > 0) this.#snapshotter.begin(() => open.some(({ isWanted }) => isWanted()), onEnd);
+    if (pending.length > 0) this.#snapshotter.start(() => pending.some(({ isWanted }) => isWanted()), onEnd);
   }
 
   /** Also by a snapshot that was taken for another reason, or received from the leader. */
-  #isMet({ index }: Request): boolean {
+  #isSatisfied({ index }: BackupRequest): boolean {
     return (this.parts.snapshots.newest?.index ?? -1) >= index;
   }
 
-  #isOpen(request: Request): boolean {
-    return !request.wasTried && !this.#isMet(request) && request.isWanted();
+  #isPending(request: BackupRequest): boolean {
+    return !request.wasTried && !this.#isSatisfied(request) && request.isWanted();
   }
 }
 
@@ -74,14 +81,17 @@ export class Backups extends Component<Mutating<'snapshots'>> {
  * Resolves when `replica` has applied all that had been acknowledged before the call.
  * @throws RaftkvError BACKUP_INVALID if no quorum confirms what that is, or the replica ends
  */
-export function quorumForBackup(replica: Pick<Replica, 'read'>): Promise<void> {
+export function awaitReadBarrier(replica: Pick<Replica, 'read'>): Promise<void> {
   const error = new RaftkvError(
     'BACKUP_INVALID',
     'no majority of the nodes answered, so it is unknown what has been acknowledged',
     'Try again in a moment; `raftkv status` shows what is missing. A stale backup needs no majority.',
   );
   return new Promise((resolve, reject) =>
-    replica.read({ readable: resolve, readFailed: (failure) => reject(failure === 'timeout' ? error : noSnapshot()) }),
+    replica.read({
+      readable: resolve,
+      readFailed: (failure) => reject(failure === 'timeout' ? error : noSnapshotError()),
+    }),
   );
 }
 
@@ -89,16 +99,16 @@ export function quorumForBackup(replica: Pick<Replica, 'read'>): Promise<void> {
  * Keeps a snapshot until the backup is released.
  * @throws RaftkvError BACKUP_INVALID if there is none
  */
-function hold(snapshots: Snapshots, info: SnapshotInfo | null): Backup {
+function pinSnapshot(snapshots: Snapshots, info: SnapshotInfo | null): Backup {
   const release = info && snapshots.hold(info.index, info.term);
-  if (info === null || release === null) throw noSnapshot();
+  if (info === null || release === null) throw noSnapshotError();
   return {
     info,
     release,
     async read(offset, length) {
-      const piece = await snapshots.read(info.index, info.term, offset, length);
-      if (piece === null) throw noSnapshot();
-      return piece.bytes;
+      const chunk = await snapshots.read(info.index, info.term, offset, length);
+      if (chunk === null) throw noSnapshotError();
+      return chunk.bytes;
     },
   };
 }
@@ -126,7 +136,7 @@ export async function markStale(backup: Backup): Promise<Backup> {
 }
 
 /** The error of a backup for which no snapshot could be taken. */
-function noSnapshot(): RaftkvError {
+function noSnapshotError(): RaftkvError {
   return new RaftkvError(
     'BACKUP_INVALID',
     'no snapshot could be taken: the disk of this node is full, or the node is empty, stopping or out of service',

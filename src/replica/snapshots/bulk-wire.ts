@@ -1,7 +1,7 @@
 import { COUNT_MAX, readUint64 } from '../../base/uint64.ts';
 import type { NodeId, SnapshotMark } from '../../raft/state/types.ts';
-import { invalid } from '../peers/messages.ts';
-import { numbersOf } from '../peers/wire.ts';
+import { invalidMessageError } from '../peers/messages.ts';
+import { encodeNumbers } from '../peers/wire.ts';
 
 /**
  * What peers say on the bulk link, as the payload of one frame. Little-endian; every message begins with
@@ -20,7 +20,7 @@ export interface SnapshotRead extends SnapshotMark {
   readonly offset: number;
   readonly length: number;
 }
-export interface SnapshotPieceMessage extends SnapshotMark {
+export interface SnapshotChunkMessage extends SnapshotMark {
   readonly kind: 'piece';
   readonly offset: number;
   readonly byteLength: number;
@@ -30,39 +30,39 @@ export interface SnapshotPieceMessage extends SnapshotMark {
 export interface SnapshotGone extends SnapshotMark {
   readonly kind: 'gone';
 }
-export type BulkMessage = SnapshotRead | SnapshotPieceMessage | SnapshotGone;
+export type BulkMessage = SnapshotRead | SnapshotChunkMessage | SnapshotGone;
 
 const KIND = { read: 1, piece: 2, gone: 3 } as const;
-const HEAD_BYTES = 36;
+const HEADER_BYTES = 36;
 
 export function encodeBulk(message: BulkMessage): Buffer[] {
   const { index, term } = message;
   switch (message.kind) {
     case 'read':
-      return [numbersOf(KIND.read, index, [term, message.offset, message.length])];
+      return [encodeNumbers(KIND.read, index, [term, message.offset, message.length])];
     case 'piece':
-      return [numbersOf(KIND.piece, index, [term, message.offset, message.byteLength]), message.bytes];
+      return [encodeNumbers(KIND.piece, index, [term, message.offset, message.byteLength]), message.bytes];
     case 'gone':
-      return [numbersOf(KIND.gone, index, [term, 0, 0])];
+      return [encodeNumbers(KIND.gone, index, [term, 0, 0])];
   }
 }
 
 /** The bytes of a piece are a view of the frame. @throws RaftkvError MESSAGE_INVALID if the frame is no message. */
 export function decodeBulk(frame: Buffer, from: NodeId): BulkMessage {
-  if (frame.length < HEAD_BYTES) throw invalid(from, 'is truncated');
+  if (frame.length < HEADER_BYTES) throw invalidMessageError(from, 'is truncated');
   const [index, term, offset, length] = [4, 12, 20, 28].map((at) => readUint64(frame, at)) as Numbers;
   for (const number of [index, term, offset, length]) {
-    if (number > COUNT_MAX) throw invalid(from, 'has a number out of range');
+    if (number > COUNT_MAX) throw invalidMessageError(from, 'has a number out of range');
   }
   switch (frame.readUInt32LE(0)) {
     case KIND.read:
       return { kind: 'read', index, term, offset, length };
     case KIND.piece:
-      return { kind: 'piece', index, term, offset, byteLength: length, bytes: frame.subarray(HEAD_BYTES) };
+      return { kind: 'piece', index, term, offset, byteLength: length, bytes: frame.subarray(HEADER_BYTES) };
     case KIND.gone:
       return { kind: 'gone', index, term };
     default:
-      throw invalid(from, 'is of unknown kind');
+      throw invalidMessageError(from, 'is of unknown kind');
   }
 }
 

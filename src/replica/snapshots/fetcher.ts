@@ -6,36 +6,36 @@ import type { SnapshotReceiver } from '../../storage/snapshots/types.ts';
 import type { Applier } from '../applying/applier.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Mutating, Parts } from '../parts.ts';
-import { encodeBulk, type SnapshotGone, type SnapshotPieceMessage } from './bulk-wire.ts';
+import type { ContextWithMutable, Parts } from '../parts.ts';
+import { encodeBulk, type SnapshotChunkMessage, type SnapshotGone } from './bulk-wire.ts';
 import { StateLoader } from './state-loader.ts';
 
 /** The pause after a transfer that found the disk full, or whose file did not verify. */
-const PAUSE_MS = 1_000;
+const RETRY_DELAY_MS = 1_000;
 
 /** A snapshot that is verified and durable: the input that tells the core of it, and the state in it. */
-interface Fetched {
+interface FetchedSnapshot {
   readonly input: Input;
   readonly state: StateMachine;
 }
 
-type Outcome = Fetched | 'abandoned' | 'failed';
+type Outcome = FetchedSnapshot | 'abandoned' | 'failed';
 
 /**
  * The follower's side of InstallSnapshot (§5.1): fetches the file that the leader offers, verifies it, loads the state
  * from it, and installs that. `#fetch` has these steps in their order. What has arrived survives a lost link.
  */
-export class SnapshotFetcher extends Component<Mutating<'snapshots'>> {
+export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> {
   readonly #applier: Pick<Applier, 'install'>;
   /** The newest transfer. It may be over. */
   #transfer: SnapshotTransfer | null = null;
   /** Resolves when all transfers are done. They run one after the other, because they may write the same file. */
   #work: Promise<void> = Promise.resolve();
   /** The node whose file has partly arrived. Another node's snapshot of the same entry is a different file. */
-  #partlyFrom: NodeId = NO_NODE;
+  #partialFileSender: NodeId = NO_NODE;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
 
-  constructor(parts: Mutating<'snapshots'>, loop: Loop, applier: Pick<Applier, 'install'>) {
+  constructor(parts: ContextWithMutable<'snapshots'>, loop: Loop, applier: Pick<Applier, 'install'>) {
     super(parts, loop);
     this.#applier = applier;
   }
@@ -51,16 +51,16 @@ export class SnapshotFetcher extends Component<Mutating<'snapshots'>> {
   }
 
   /** The leader offers a snapshot. It repeats the offer until this node has the snapshot. */
-  want(wanted: WantSnapshot): void {
-    if (this.#fetching !== null && !isSame(this.#fetching.wanted, wanted)) this.#fetching.end();
+  handleOffer(wanted: WantSnapshot): void {
+    if (this.#fetching !== null && !isSameOffer(this.#fetching.wanted, wanted)) this.#fetching.close();
     const isBusy = this.#transfer !== null && this.#transfer.phase !== 'over';
     if (isBusy || this.parts.clock.monotonicMs() < this.#notBeforeMs) return;
     const transfer = new SnapshotTransfer(this.parts, wanted);
     this.#transfer = transfer;
     const fetched = this.#work.then(() => this.#fetch(transfer));
-    this.#work = this.loop.background(fetched, (outcome) => {
-      transfer.end();
-      if (outcome === 'failed') this.#notBeforeMs = this.parts.clock.monotonicMs() + PAUSE_MS;
+    this.#work = this.loop.runInBackground(fetched, (outcome) => {
+      transfer.close();
+      if (outcome === 'failed') this.#notBeforeMs = this.parts.clock.monotonicMs() + RETRY_DELAY_MS;
       else if (outcome !== 'abandoned') this.#install(outcome);
     });
   }
@@ -72,7 +72,7 @@ export class SnapshotFetcher extends Component<Mutating<'snapshots'>> {
    *   2. The state machine takes the new state.
    *   3. The loop notifies the components: `snapshotInstalled`, then `entriesApplied`.
    */
-  #install({ input, state }: Fetched): void {
+  #install({ input, state }: FetchedSnapshot): void {
     if (this.loop.step(input).install !== null) this.#applier.install(state);
   }
 
@@ -83,11 +83,11 @@ export class SnapshotFetcher extends Component<Mutating<'snapshots'>> {
       file = await this.#openFile(transfer.wanted);
       const resumedAtByte = file.byteLength;
       logger.info({ ...transfer.wanted, resumedAtByte }, 'fetching a snapshot from the leader');
-      this.loop.run(() => transfer.begin(resumedAtByte));
-      for (let piece = await transfer.nextPiece(); piece !== undefined; piece = await transfer.nextPiece()) {
-        await file.append(piece);
-        const { length } = piece;
-        this.loop.run(() => transfer.written(length));
+      this.loop.run(() => transfer.start(resumedAtByte));
+      for (let chunk = await transfer.nextChunk(); chunk !== undefined; chunk = await transfer.nextChunk()) {
+        await file.append(chunk);
+        const { length } = chunk;
+        this.loop.run(() => transfer.markWritten(length));
       }
       return transfer.phase === 'complete' ? await this.#load(file, transfer.wanted) : 'abandoned';
     } catch (error) {
@@ -104,11 +104,11 @@ export class SnapshotFetcher extends Component<Mutating<'snapshots'>> {
   async #openFile({ from, index, term }: WantSnapshot): Promise<SnapshotReceiver> {
     const { snapshots } = this.parts;
     let file = await snapshots.receive(index, term);
-    if (file.byteLength > 0 && this.#partlyFrom !== from) {
+    if (file.byteLength > 0 && this.#partialFileSender !== from) {
       await file.abandon();
       file = await snapshots.receive(index, term);
     }
-    this.#partlyFrom = from;
+    this.#partialFileSender = from;
     return file;
   }
 
@@ -120,11 +120,11 @@ export class SnapshotFetcher extends Component<Mutating<'snapshots'>> {
     const { index, term, logDigest, byteLength } = await file.finish({
       chunk: (bytes) => {
         loader.chunk(bytes);
-        return this.loop.longWorkTurn();
+        return this.loop.waitForTimeSlice();
       },
       end: (head) => {
         // A leader has all that is committed. If its log disagrees with the snapshot, the snapshot is forged.
-        if (this.core.leading !== null || this.loop.ended !== null)
+        if (this.core.leading !== null || this.loop.stopReason !== null)
           throw new RaftkvError('MESSAGE_INVALID', 'this node leads by now, or has ended, so it needs no snapshot');
         loader.end(head);
       },
@@ -137,32 +137,32 @@ export class SnapshotFetcher extends Component<Mutating<'snapshots'>> {
     return { input: { kind: 'snapshotReceived', index, term, configuration, logDigest }, state };
   }
 
-  receive(from: NodeId, message: SnapshotPieceMessage | SnapshotGone): void {
+  receive(from: NodeId, message: SnapshotChunkMessage | SnapshotGone): void {
     const transfer = this.#fetching;
-    if (transfer === null || !isSame(transfer.wanted, { from, index: message.index, term: message.term })) return;
+    if (transfer === null || !isSameOffer(transfer.wanted, { from, index: message.index, term: message.term })) return;
     // If the leader has dropped this snapshot, it will offer another one.
-    if (message.kind === 'gone') transfer.end();
+    if (message.kind === 'gone') transfer.close();
     else transfer.receive(message);
   }
 
   /** There is a new bulk link to `peer`. */
-  bulkLinkUp(peer: NodeId): void {
-    if (this.#fetching?.wanted.from === peer) this.#fetching.askAgain();
+  snapshotConnectionUp(peer: NodeId): void {
+    if (this.#fetching?.wanted.from === peer) this.#fetching.resendRequests();
   }
 
   /** Without a leader a transfer goes on, because heartbeats come late on a line that is full with it. */
-  override timePassed(nowMs: number): void {
+  override onTimer(nowMs: number): void {
     const { leader } = this.core;
-    if (leader !== NO_NODE && leader !== this.#fetching?.wanted.from) this.#fetching?.end();
-    this.#transfer?.timePassed(nowMs);
+    if (leader !== NO_NODE && leader !== this.#fetching?.wanted.from) this.#fetching?.close();
+    this.#transfer?.onTimer(nowMs);
   }
 
-  override replicaEnded(): void {
-    this.#transfer?.end();
+  override replicaStopped(): void {
+    this.#transfer?.close();
   }
 }
 
-function isSame(a: WantSnapshot, b: WantSnapshot): boolean {
+function isSameOffer(a: WantSnapshot, b: WantSnapshot): boolean {
   return a.from === b.from && a.index === b.index && a.term === b.term;
 }
 
@@ -184,14 +184,14 @@ class SnapshotTransfer {
   /** Offsets in the file: `#writtenTo ≤ #receivedTo ≤ #askedTo`. */
   #writtenTo = 0;
   #receivedTo = 0;
-  #askedTo = 0;
+  #requestedTo = 0;
   /** The length of the whole file; null until the first piece tells it. */
   #fileBytes: number | null = null;
   /** The pieces that have come, and were not given to the writer yet. */
-  readonly #pieces: Buffer[] = [];
+  readonly #chunks: Buffer[] = [];
   #wakeWriter = (): void => {};
   /** When something last came or was written, or the leader was asked whether it is there. */
-  #movedAtMs = 0;
+  #lastActivityMs = 0;
 
   constructor(parts: Parts, wanted: WantSnapshot) {
     this.#parts = parts;
@@ -206,70 +206,70 @@ class SnapshotTransfer {
   }
 
   /** Asks for the file from `offset` on. An earlier transfer has brought what is before that. */
-  begin(offset: number): void {
+  start(offset: number): void {
     this.phase = 'fetching';
     this.#writtenTo = offset;
     this.#receivedTo = offset;
-    this.askAgain();
+    this.resendRequests();
   }
 
-  end(): void {
+  close(): void {
     this.phase = 'over';
-    this.#pieces.length = 0;
+    this.#chunks.length = 0;
     this.#wakeWriter();
   }
 
   /** Resolves with the next piece to write, or with undefined if no more will come. */
-  async nextPiece(): Promise<Buffer | undefined> {
-    if (this.phase === 'fetching' && this.#pieces.length === 0) {
+  async nextChunk(): Promise<Buffer | undefined> {
+    if (this.phase === 'fetching' && this.#chunks.length === 0) {
       await new Promise<void>((resolve) => {
         this.#wakeWriter = resolve;
       });
     }
-    return this.#pieces.shift();
+    return this.#chunks.shift();
   }
 
   /** The piece that `nextPiece` has given is written. */
-  written(bytes: number): void {
+  markWritten(bytes: number): void {
     this.#writtenTo += bytes;
-    this.#askAhead();
+    this.#fillRequestWindow();
   }
 
-  receive({ offset, bytes, byteLength }: SnapshotPieceMessage): void {
+  receive({ offset, bytes, byteLength }: SnapshotChunkMessage): void {
     const { clock, limits } = this.#parts;
     // Even a piece that came before shows that answers are on their way. Asking again would only bring more of them.
-    this.#movedAtMs = clock.monotonicMs();
+    this.#lastActivityMs = clock.monotonicMs();
     if (bytes.length === 0) {
-      if (offset > this.#receivedTo) this.askAgain();
+      if (offset > this.#receivedTo) this.resendRequests();
       return;
     }
     // A piece from another place in the file answers a question that was asked before a link was lost.
     if (offset !== this.#receivedTo) return;
     // A sender that does not wait for questions could fill the memory.
-    if (bytes.length > limits.transferPieceBytes || this.#pieces.length >= limits.transferPiecesMax) return;
-    this.#pieces.push(bytes);
+    if (bytes.length > limits.transferPieceBytes || this.#chunks.length >= limits.transferPiecesMax) return;
+    this.#chunks.push(bytes);
     this.#fileBytes = byteLength;
     this.#receivedTo += bytes.length;
-    this.#askedTo = Math.max(this.#askedTo, this.#receivedTo);
+    this.#requestedTo = Math.max(this.#requestedTo, this.#receivedTo);
     if (this.#receivedTo >= byteLength) this.phase = 'complete';
     this.#wakeWriter();
   }
 
   /** The questions that have no answer yet are lost. */
-  askAgain(): void {
-    this.#askedTo = this.#receivedTo;
-    this.#askAhead();
+  resendRequests(): void {
+    this.#requestedTo = this.#receivedTo;
+    this.#fillRequestWindow();
   }
 
-  #askAhead(): void {
+  #fillRequestWindow(): void {
     const { clock, limits } = this.#parts;
-    this.#movedAtMs = clock.monotonicMs();
+    this.#lastActivityMs = clock.monotonicMs();
     // Until the first piece tells how long the file is, one is enough.
     const fileEnd = this.#fileBytes ?? this.#writtenTo + 1;
-    const end = Math.min(fileEnd, this.#writtenTo + limits.transferPiecesMax * limits.transferPieceBytes);
-    while (this.phase === 'fetching' && this.#askedTo < end) {
-      this.#ask(this.#askedTo, limits.transferPieceBytes);
-      this.#askedTo += limits.transferPieceBytes;
+    const close = Math.min(fileEnd, this.#writtenTo + limits.transferPiecesMax * limits.transferPieceBytes);
+    while (this.phase === 'fetching' && this.#requestedTo < close) {
+      this.#requestChunk(this.#requestedTo, limits.transferPieceBytes);
+      this.#requestedTo += limits.transferPieceBytes;
     }
   }
 
@@ -277,14 +277,14 @@ class SnapshotTransfer {
    * Asks for zero bytes if nothing has moved. That also shows the leader that this follower is still there: a slow
    * line, a slow disk and the verification of a large file can all take longer than a leader waits for a silent one.
    */
-  timePassed(nowMs: number): void {
+  onTimer(nowMs: number): void {
     if (this.phase === 'opening' || this.phase === 'over') return;
-    if (nowMs - this.#movedAtMs < this.#parts.timing.electionTimeoutMs) return;
-    this.#movedAtMs = nowMs;
-    this.#ask(Math.min(this.#askedTo, this.#fileBytes ?? this.#askedTo), 0);
+    if (nowMs - this.#lastActivityMs < this.#parts.timing.electionTimeoutMs) return;
+    this.#lastActivityMs = nowMs;
+    this.#requestChunk(Math.min(this.#requestedTo, this.#fileBytes ?? this.#requestedTo), 0);
   }
 
-  #ask(offset: number, length: number): void {
+  #requestChunk(offset: number, length: number): void {
     const { from, index, term } = this.wanted;
     this.#parts.transport.sendBulk(from, encodeBulk({ kind: 'read', index, term, offset, length }));
   }

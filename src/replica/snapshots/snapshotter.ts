@@ -4,7 +4,7 @@ import type { SnapshotInfo, SnapshotWriter } from '../../storage/snapshots/types
 import type { Applier } from '../applying/applier.ts';
 import { Component } from '../component.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Mutating } from '../parts.ts';
+import type { ContextWithMutable } from '../parts.ts';
 
 /**
  * This folder takes, sends and receives snapshots. The state of a received one is installed by `fetcher.ts`.
@@ -23,12 +23,12 @@ const RETRY_MS = 10_000;
  * Staggers the snapshots of the nodes, which apply the same log at the same time: the first voter takes its snapshot at
  * this share of the limit, the last one at the limit.
  */
-const EARLIEST_SHARE = 0.75;
+const EARLIEST_THRESHOLD_FRACTION = 0.75;
 
 /** How often the log is compacted. Not at each entry, because finding the tail visits thousands of entries. */
 const COMPACTION_INTERVAL_MS = 1000;
 
-export class Snapshotter extends Component<Mutating<'snapshots' | 'stateMachine' | 'wal'>> {
+export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'stateMachine' | 'wal'>> {
   readonly #applier: Pick<Applier, 'bytesApplied'>;
   #isWriting = false;
   /** `Applier.bytesApplied` as of the newest snapshot. Negative if the snapshot is older than this process. */
@@ -38,7 +38,7 @@ export class Snapshotter extends Component<Mutating<'snapshots' | 'stateMachine'
 
   /** @param bytesSince the length of the log after the newest snapshot */
   constructor(
-    parts: Mutating<'snapshots' | 'stateMachine' | 'wal'>,
+    parts: ContextWithMutable<'snapshots' | 'stateMachine' | 'wal'>,
     loop: Loop,
     applier: Pick<Applier, 'bytesApplied'>,
     bytesSince: number,
@@ -49,28 +49,28 @@ export class Snapshotter extends Component<Mutating<'snapshots' | 'stateMachine'
   }
 
   get isRunning(): boolean {
-    return this.#isWriting && this.loop.ended === null;
+    return this.#isWriting && this.loop.stopReason === null;
   }
 
   /** One snapshot is written at a time, and it needs the state between two entries. */
-  get mayBegin(): boolean {
+  get canStart(): boolean {
     return !this.#isWriting && this.parts.stateMachine.isWhole;
   }
 
   override entriesApplied(): void {
-    this.#beginIfDue();
+    this.#startIfDue();
   }
 
-  #beginIfDue(): void {
-    if (!this.mayBegin) return;
+  #startIfDue(): void {
+    if (!this.canStart) return;
     const bytesSince = this.#applier.bytesApplied - this.#bytesAtSnapshot;
-    const isNeeded = this.#newestIsMissing() || bytesSince >= this.#thresholdBytes();
-    if (isNeeded && this.parts.clock.monotonicMs() >= this.#notBeforeMs) this.begin(() => true);
+    const isNeeded = this.#isNewestMissing() || bytesSince >= this.#thresholdBytes();
+    if (isNeeded && this.parts.clock.monotonicMs() >= this.#notBeforeMs) this.start(() => true);
   }
 
   /** Compacts again, because a follower may need less of the log by now, and a log file that lagged has caught up. */
-  override timePassed(nowMs: number): void {
-    this.#beginIfDue();
+  override onTimer(nowMs: number): void {
+    this.#startIfDue();
     if (nowMs - this.#compactedAtMs >= COMPACTION_INTERVAL_MS) this.#compact();
   }
 
@@ -82,14 +82,14 @@ export class Snapshotter extends Component<Mutating<'snapshots' | 'stateMachine'
     const isDone = newest <= this.core.log.snapshotIndex;
     const index = isDone ? newest : Math.min(newest, wal.indexBeforeTail(limits.logTailBytes));
     this.loop.step({ kind: 'compact', index });
-    this.loop.background(wal.compact(this.core.log.snapshotIndex, this.#thresholdBytes()));
+    this.loop.runInBackground(wal.compact(this.core.log.snapshotIndex, this.#thresholdBytes()));
   }
 
   /**
    * Whether the newest snapshot was found damaged. The log may lack entries before it, so another is needed even
    * without new entries.
    */
-  #newestIsMissing(): boolean {
+  #isNewestMissing(): boolean {
     return (this.parts.snapshots.newest?.index ?? 0) < (this.core.snapshot?.index ?? 0);
   }
 
@@ -97,10 +97,11 @@ export class Snapshotter extends Component<Mutating<'snapshots' | 'stateMachine'
     const { limits, snapshots } = this.parts;
     const { core } = this;
     const { voters } = core.configurations.current;
-    const place = Math.max(0, voters.indexOf(core.id));
-    const share = EARLIEST_SHARE + ((1 - EARLIEST_SHARE) * place) / Math.max(1, voters.length - 1);
+    const position = Math.max(0, voters.indexOf(core.id));
+    const fraction =
+      EARLIEST_THRESHOLD_FRACTION + ((1 - EARLIEST_THRESHOLD_FRACTION) * position) / Math.max(1, voters.length - 1);
     // Writing a large state again for every little log would cost more than the log.
-    return share * Math.max(limits.snapshotLogBytes, snapshots.newest?.byteLength ?? 0);
+    return fraction * Math.max(limits.snapshotLogBytes, snapshots.newest?.byteLength ?? 0);
   }
 
   override snapshotInstalled(): void {
@@ -108,31 +109,32 @@ export class Snapshotter extends Component<Mutating<'snapshots' | 'stateMachine'
   }
 
   /** Only if `mayBegin`. The snapshot is abandoned once `isWanted` returns false. `onEnd` is called in any case. */
-  begin(isWanted: () => boolean, onEnd = () => {}): void {
+  start(isWanted: () => boolean, onEnd = () => {}): void {
     const index = this.parts.stateMachine.appliedIndex;
-    const bytesAtBegin = this.#applier.bytesApplied;
+    const bytesAtStart = this.#applier.bytesApplied;
     const startedMs = this.parts.clock.monotonicMs();
     this.#isWriting = true;
-    this.loop.background(writeState(this.parts, this.loop, isWanted), (outcome) => {
+    this.loop.runInBackground(writeState(this.parts, this.loop, isWanted), (outcome) => {
       this.#isWriting = false;
       onEnd();
-      if (outcome === 'diskFull') this.#putOff();
+      if (outcome === 'diskFull') this.#postpone();
       // A snapshot that was fetched meanwhile may reach further. The core hears of that once its state is installed.
-      else if (outcome !== 'abandoned' && outcome.index === index) this.#taken(outcome, bytesAtBegin, startedMs);
+      else if (outcome !== 'abandoned' && outcome.index === index)
+        this.#finishSnapshot(outcome, bytesAtStart, startedMs);
     });
   }
 
-  #taken({ index, term, byteLength }: SnapshotInfo, bytesAtBegin: number, startedMs: number): void {
+  #finishSnapshot({ index, term, byteLength }: SnapshotInfo, bytesAtStart: number, startedMs: number): void {
     const { clock, metrics, logger } = this.parts;
     const tookMs = Math.round(clock.monotonicMs() - startedMs);
     metrics.snapshots.recordMs(tookMs);
     logger.info({ index, bytes: byteLength, tookMs }, 'took a snapshot');
-    this.#bytesAtSnapshot = bytesAtBegin;
+    this.#bytesAtSnapshot = bytesAtStart;
     this.loop.step({ kind: 'snapshotStored', index, term });
     this.#compact();
   }
 
-  #putOff(): void {
+  #postpone(): void {
     this.#notBeforeMs = this.parts.clock.monotonicMs() + RETRY_MS;
     this.parts.logger.warn({ retryMs: RETRY_MS }, 'disk full: no snapshot taken; retrying later');
   }
@@ -146,7 +148,7 @@ type WriteOutcome = SnapshotInfo | 'abandoned' | 'diskFull';
  * All that it needs of the core, it takes before it waits for the first time.
  */
 async function writeState(
-  parts: Mutating<'snapshots' | 'stateMachine'>,
+  parts: ContextWithMutable<'snapshots' | 'stateMachine'>,
   loop: Loop,
   isWanted: () => boolean,
 ): Promise<WriteOutcome> {
@@ -165,7 +167,7 @@ async function writeState(
   try {
     writer = await snapshots.write(head);
     for (;;) {
-      await loop.longWorkTurn();
+      await loop.waitForTimeSlice();
       // A received snapshot that replaces the state closes the iterator.
       if (!iterator.isOpen || !isWanted()) break;
       const chunk = iterator.next(limits.snapshotChunkBytes);

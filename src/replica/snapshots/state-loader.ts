@@ -5,7 +5,7 @@ import type { StateMachine } from '../../kv/state-machine.ts';
 import { decodeConfiguration } from '../../raft/state/configuration.ts';
 import type { ClusterId, Configuration } from '../../raft/state/types.ts';
 import type { SnapshotHead, SnapshotReader } from '../../storage/snapshots/types.ts';
-import { areForeign } from '../../transport/handshake.ts';
+import { areDifferentClusters } from '../../transport/handshake.ts';
 
 /**
  * Loads the state from a snapshot file while the file is verified. So a received file gets its name only if this node
@@ -28,10 +28,10 @@ export class StateLoader implements SnapshotReader {
   /** @throws RaftkvError SNAPSHOT_DAMAGED */
   end({ index, term, configuration: bytes }: SnapshotHead): void {
     if (index > COUNT_MAX || term > COUNT_MAX)
-      throw damaged(index, `is of term ${term}, and no later one could follow`);
-    const configuration = configurationIn(index, bytes);
-    if (areForeign(configuration.clusterId, this.#clusterId))
-      throw damaged(index, `belongs to another history, ${configuration.clusterId}`);
+      throw corruptSnapshotError(index, `is of term ${term}, and no later one could follow`);
+    const configuration = readConfiguration(index, bytes);
+    if (areDifferentClusters(configuration.clusterId, this.#clusterId))
+      throw corruptSnapshotError(index, `belongs to another history, ${configuration.clusterId}`);
     this.#loaded = { configuration, stateMachine: this.#loader.finish(index) };
   }
 
@@ -42,16 +42,16 @@ export class StateLoader implements SnapshotReader {
   }
 }
 
-function configurationIn(index: number, bytes: Buffer): Configuration {
+function readConfiguration(index: number, bytes: Buffer): Configuration {
   try {
     return decodeConfiguration(bytes, 0);
   } catch (error) {
     if (!(error instanceof RaftkvError) || error.code !== 'MESSAGE_INVALID') throw error;
-    throw damaged(index, `can't be used: ${error.message}`);
+    throw corruptSnapshotError(index, `can't be used: ${error.message}`);
   }
 }
 
-function damaged(index: number, what: string): RaftkvError {
+function corruptSnapshotError(index: number, what: string): RaftkvError {
   return new RaftkvError(
     'SNAPSHOT_DAMAGED',
     `the snapshot of entry ${index} ${what}`,

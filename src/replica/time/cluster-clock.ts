@@ -3,7 +3,7 @@ import { createRateLimitedLog } from '../../base/logger.ts';
 import type { Heartbeat, NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { Parts } from '../parts.ts';
-import type { ClockedReply } from '../peers/messages.ts';
+import type { TimedHeartbeatReply } from '../peers/messages.ts';
 
 /**
  * The time that a leader writes into its entries: that of its own clock, unless a majority of the voters' clocks shows
@@ -27,10 +27,10 @@ const CATCH_UP_SPEED = 0.5;
 /** A comparison of the voters' clocks. An *offset* is a wall time minus this node's monotonic time. */
 interface Comparison {
   /** Those that are known, this node's included. */
-  readonly samples: ReadonlyMap<NodeId, Sample>;
+  readonly samples: ReadonlyMap<NodeId, ClockSample>;
   readonly ownOffsetMs: number;
   /** The largest offset that a majority meets or exceeds, valid while a majority is known. Null if none is. */
-  readonly majority: Sample | null;
+  readonly majority: ClockSample | null;
 }
 
 export class ClusterClock extends Component {
@@ -40,44 +40,44 @@ export class ClusterClock extends Component {
   #comparison: Comparison = { samples: new Map(), ownOffsetMs: 0, majority: null };
   /** When this leader last checked for wrong clocks, by the monotonic clock. */
   #checkedAtMs = Number.NEGATIVE_INFINITY;
-  #wrongClocks: readonly string[] = [];
+  #skewWarnings: readonly string[] = [];
   /** The last time that was given, and when. The time is 0 until the log has one. */
   #last = { timeMs: 0, atMs: 0 };
 
   /** Says of each clock that is wrong by how much. Empty if this node does not lead. */
-  get wrongClocks(): readonly string[] {
-    return this.core.leading === null ? [] : this.#wrongClocks;
+  get skewWarnings(): readonly string[] {
+    return this.core.leading === null ? [] : this.#skewWarnings;
   }
 
   heartbeatSent(heartbeat: Pick<Heartbeat, 'to' | 'term' | 'round'>): void {
     this.#peers.heartbeatSent(heartbeat);
   }
 
-  heartbeatAnswered(reply: Pick<ClockedReply, 'from' | 'round' | 'wallMs'>): void {
+  handleHeartbeatReply(reply: Pick<TimedHeartbeatReply, 'from' | 'round' | 'wallMs'>): void {
     const nowMs = this.parts.clock.monotonicMs();
-    this.#noticeJump(nowMs);
+    this.#detectClockJump(nowMs);
     // The first sample of a clock may reveal that this node's is slow. Items stored meanwhile would expire too early.
-    if (this.#peers.heartbeatAnswered(reply, nowMs)) this.#compare(nowMs);
+    if (this.#peers.handleHeartbeatReply(reply, nowMs)) this.#compare(nowMs);
   }
 
-  override timePassed(nowMs: number): void {
+  override onTimer(nowMs: number): void {
     // Also while it follows: a jump that is noticed only after an election would void the first replies.
-    this.#noticeJump(nowMs);
+    this.#detectClockJump(nowMs);
     if (this.core.leading === null || nowMs < this.#checkedAtMs + SKEW_CHECK_INTERVAL_MS) return;
     const { samples, majority } = this.#compare(nowMs);
     if (majority === null) return;
     this.#checkedAtMs = nowMs;
-    const wrong = findWrongClocks(samples, majority, this.core.configurations.current.voters.length);
-    for (const { error, ...fields } of wrong) this.#rateLimitedLog.warn(`clock ${fields.peer}`, error, fields);
-    this.#wrongClocks = wrong.map(({ error }) => error.message);
+    const skewed = findSkewedClocks(samples, majority, this.core.configurations.current.voters.length);
+    for (const { error, ...fields } of skewed) this.#rateLimitedLog.warn(`clock ${fields.peer}`, error, fields);
+    this.#skewWarnings = skewed.map(({ error }) => error.message);
   }
 
   /** The time goes on from that of the state. */
   override leaderChanged(): void {
     const nowMs = this.parts.clock.monotonicMs();
-    this.#wrongClocks = [];
+    this.#skewWarnings = [];
     this.#last = { timeMs: this.parts.stateMachine.timeMs, atMs: nowMs };
-    this.#noticeJump(nowMs);
+    this.#detectClockJump(nowMs);
     this.#compare(nowMs);
   }
 
@@ -87,14 +87,14 @@ export class ClusterClock extends Component {
    */
   advance(): number | null {
     const atMs = this.parts.clock.monotonicMs();
-    this.#noticeJump(atMs);
+    this.#detectClockJump(atMs);
     const known = this.#comparison.majority;
     const { ownOffsetMs, majority } =
-      known !== null && atMs <= known.countsUntilMs ? this.#comparison : this.#compare(atMs);
+      known !== null && atMs <= known.validUntilMs ? this.#comparison : this.#compare(atMs);
     if (majority === null) return null;
     // The own clock is exact, and a reply is late by the time that it was on its way.
-    const isRight = Math.abs(ownOffsetMs - majority.offsetMs) <= SKEW_MS_MAX;
-    const clockMs = atMs + (isRight ? ownOffsetMs : majority.offsetMs);
+    const isOwnClockAccurate = Math.abs(ownOffsetMs - majority.offsetMs) <= SKEW_MS_MAX;
+    const clockMs = atMs + (isOwnClockAccurate ? ownOffsetMs : majority.offsetMs);
     const timeMs = Math.max(clockMs, this.#last.timeMs + (atMs - this.#last.atMs) * CATCH_UP_SPEED);
     this.#last = { timeMs, atMs };
     return Math.floor(timeMs);
@@ -104,16 +104,16 @@ export class ClusterClock extends Component {
    * While a machine is suspended, its monotonic clock stands still and the other one goes on. So replies from before
    * look new, both those that were taken and those that are still in the sockets.
    */
-  #noticeJump(nowMs: number): void {
+  #detectClockJump(nowMs: number): void {
     if (Math.abs(this.parts.clock.wallMs() - nowMs - this.#comparison.ownOffsetMs) <= SKEW_MS_MAX) return;
-    this.#peers.forget(nowMs);
+    this.#peers.reset(nowMs);
     this.#compare(nowMs);
   }
 
   #compare(nowMs: number): Comparison {
     const { voters } = this.core.configurations.current;
-    const own = { offsetMs: this.parts.clock.wallMs() - nowMs, countsUntilMs: Number.POSITIVE_INFINITY };
-    const samples = new Map<NodeId, Sample>();
+    const own = { offsetMs: this.parts.clock.wallMs() - nowMs, validUntilMs: Number.POSITIVE_INFINITY };
+    const samples = new Map<NodeId, ClockSample>();
     for (const id of voters) {
       const sample = id === this.parts.nodeId ? own : this.#peers.sampleOf(id, nowMs);
       if (sample !== undefined) samples.set(id, sample);
@@ -127,12 +127,12 @@ export class ClusterClock extends Component {
   }
 }
 
-function majorityOf(samples: readonly Sample[], voters: number): Sample | null {
-  const reachedByMajority = (field: keyof Sample) =>
-    samples.map((sample) => sample[field]).sort((one, other) => other - one)[Math.floor(voters / 2)];
+function majorityOf(samples: readonly ClockSample[], voters: number): ClockSample | null {
+  const reachedByMajority = (field: keyof ClockSample) =>
+    samples.map((sample) => sample[field]).sort((a, b) => b - a)[Math.floor(voters / 2)];
   const offsetMs = reachedByMajority('offsetMs');
-  const countsUntilMs = reachedByMajority('countsUntilMs');
-  return offsetMs === undefined || countsUntilMs === undefined ? null : { offsetMs, countsUntilMs };
+  const validUntilMs = reachedByMajority('validUntilMs');
+  return offsetMs === undefined || validUntilMs === undefined ? null : { offsetMs, validUntilMs };
 }
 
 /** An older sample no longer counts: clocks run at different speeds. */
@@ -144,11 +144,11 @@ const SAMPLE_AGE_MS_MAX = 10_000;
 const SKEW_MS_MAX = 1_000;
 
 /** What is known of one clock. */
-interface Sample {
+interface ClockSample {
   /** Its wall time minus this node's monotonic time. */
   readonly offsetMs: number;
   /** By the monotonic clock. */
-  readonly countsUntilMs: number;
+  readonly validUntilMs: number;
 }
 
 /**
@@ -162,10 +162,13 @@ class PeerClocks {
   /** A reply that takes longer does not count. It must be longer than the round trip of a slow link. */
   readonly #roundTripMsMax: number;
   /** By peer: the heartbeat whose reply is the next sample. */
-  readonly #timed = new Map<NodeId, { readonly term: number; readonly round: number; readonly sentAtMs: number }>();
-  readonly #samples = new Map<NodeId, Sample>();
+  readonly #timedHeartbeats = new Map<
+    NodeId,
+    { readonly term: number; readonly round: number; readonly sentAtMs: number }
+  >();
+  readonly #samples = new Map<NodeId, ClockSample>();
   /** What was asked before does not count. */
-  #forgottenAtMs = 0;
+  #resetAtMs = 0;
 
   constructor(parts: Parts) {
     this.#parts = parts;
@@ -174,41 +177,44 @@ class PeerClocks {
   }
 
   /** Undefined if there is none that counts. */
-  sampleOf(peer: NodeId, nowMs: number): Sample | undefined {
+  sampleOf(peer: NodeId, nowMs: number): ClockSample | undefined {
     const sample = this.#samples.get(peer);
-    return sample !== undefined && nowMs <= sample.countsUntilMs ? sample : undefined;
+    return sample !== undefined && nowMs <= sample.validUntilMs ? sample : undefined;
   }
 
   heartbeatSent({ to, term, round }: Pick<Heartbeat, 'to' | 'term' | 'round'>): void {
-    if (this.#timed.get(to)?.term === term) return;
-    this.#timed.set(to, { term, round, sentAtMs: this.#parts.clock.monotonicMs() });
+    if (this.#timedHeartbeats.get(to)?.term === term) return;
+    this.#timedHeartbeats.set(to, { term, round, sentAtMs: this.#parts.clock.monotonicMs() });
   }
 
   /** Returns whether a clock is known now that was not. */
-  heartbeatAnswered({ from, round, wallMs }: Pick<ClockedReply, 'from' | 'round' | 'wallMs'>, nowMs: number): boolean {
-    const timed = this.#timed.get(from);
+  handleHeartbeatReply(
+    { from, round, wallMs }: Pick<TimedHeartbeatReply, 'from' | 'round' | 'wallMs'>,
+    nowMs: number,
+  ): boolean {
+    const timed = this.#timedHeartbeats.get(from);
     if (timed === undefined || round < timed.round) return false;
-    this.#timed.delete(from);
+    this.#timedHeartbeats.delete(from);
     // Replies come in order, so a reply to a later heartbeat shows that the timed one is lost.
     if (round > timed.round) return false;
     const roundTripMs = nowMs - timed.sentAtMs;
-    this.#parts.metrics.roundTrip(from, roundTripMs);
+    this.#parts.metrics.recordRoundTrip(from, roundTripMs);
     // A late reply shows an old time. It may have waited in the socket while this process was paused.
     if (roundTripMs > this.#roundTripMsMax) return false;
-    if (timed.sentAtMs < this.#forgottenAtMs) return false;
+    if (timed.sentAtMs < this.#resetAtMs) return false;
     const wasKnown = this.sampleOf(from, nowMs) !== undefined;
-    this.#samples.set(from, { offsetMs: wallMs - nowMs, countsUntilMs: timed.sentAtMs + this.#sampleAgeMsMax });
+    this.#samples.set(from, { offsetMs: wallMs - nowMs, validUntilMs: timed.sentAtMs + this.#sampleAgeMsMax });
     return !wasKnown;
   }
 
   /** Forgets all samples, also those that are still on their way. */
-  forget(nowMs: number): void {
-    this.#forgottenAtMs = nowMs;
+  reset(nowMs: number): void {
+    this.#resetAtMs = nowMs;
     this.#samples.clear();
   }
 }
 
-interface WrongClock {
+interface SkewedClock {
   readonly peer: NodeId;
   readonly aheadMs: number;
   readonly error: RaftkvError;
@@ -218,14 +224,21 @@ interface WrongClock {
  * The clocks that differ from the one that the cluster goes by, `used`. If no majority of the voters agrees with that
  * one, it may be the wrong one itself, so the message names both nodes.
  */
-function findWrongClocks(samples: ReadonlyMap<NodeId, Sample>, used: Sample, voters: number): WrongClock[] {
-  const clocks = [...samples].map(([peer, { offsetMs }]) => ({ peer, aheadMs: Math.round(offsetMs - used.offsetMs) }));
-  const wrong = clocks.filter(({ aheadMs }) => Math.abs(aheadMs) > SKEW_MS_MAX);
+function findSkewedClocks(
+  samples: ReadonlyMap<NodeId, ClockSample>,
+  reference: ClockSample,
+  voters: number,
+): SkewedClock[] {
+  const clocks = [...samples].map(([peer, { offsetMs }]) => ({
+    peer,
+    aheadMs: Math.round(offsetMs - reference.offsetMs),
+  }));
+  const skewed = clocks.filter(({ aheadMs }) => Math.abs(aheadMs) > SKEW_MS_MAX);
   const others =
-    2 * (clocks.length - wrong.length) > voters
+    2 * (clocks.length - skewed.length) > voters
       ? 'those of a majority'
       : `that of node ${clocks.find(({ aheadMs }) => aheadMs === 0)?.peer}; either may be wrong`;
-  return wrong.map(({ peer, aheadMs }) => {
+  return skewed.map(({ peer, aheadMs }) => {
     const seconds = (Math.abs(aheadMs) / 1000).toFixed(1);
     const error = new RaftkvError(
       'CLOCK_WRONG',

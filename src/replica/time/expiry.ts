@@ -8,7 +8,7 @@ import type { Parts } from '../parts.ts';
 import type { ClusterClock } from './cluster-clock.ts';
 
 /** The least time between two clock entries. Otherwise a store whose items expire all the time would always write. */
-const INTERVAL_MS = 10;
+const CLOCK_ENTRY_INTERVAL_MS = 10;
 
 /**
  * Items expire by the time in the log. If one is due and nobody writes, the leader appends a *clock entry*, which only
@@ -31,7 +31,7 @@ export class Expiry extends Component {
     return this.#dueAtMs;
   }
 
-  override timePassed(): void {
+  override onTimer(): void {
     this.expireDue();
   }
 
@@ -55,7 +55,7 @@ export class Expiry extends Component {
     if (timeMs === null || !acceptsProposals(core))
       return expiresAtMs > (timeMs ?? clock.wallMs()) ? 'done' : 'blocked';
     const nowMs = clock.monotonicMs();
-    const dueAtMs = Math.max(nowMs + (expiresAtMs - timeMs), this.#appendedAtMs + INTERVAL_MS);
+    const dueAtMs = Math.max(nowMs + (expiresAtMs - timeMs), this.#appendedAtMs + CLOCK_ENTRY_INTERVAL_MS);
     if (dueAtMs > nowMs) this.#dueAtMs = dueAtMs;
     else this.#append(timeMs, nowMs);
     return 'done';

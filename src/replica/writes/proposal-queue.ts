@@ -29,9 +29,9 @@ export class ProposalQueue extends Component {
   /** Oldest first. */
   #batches: Buffer[] = [];
   /** Entries of this leader's log up to here may hold copies of what is sent again. */
-  #copiesUpTo = 0;
+  #duplicatesUpTo = 0;
   /** By peer that has proposed nothing over its new link yet: the end of the log when that link began. */
-  readonly #linkedAt = new Map<NodeId, number>();
+  readonly #lastIndexAtConnect = new Map<NodeId, number>();
 
   constructor(
     parts: Parts,
@@ -50,15 +50,15 @@ export class ProposalQueue extends Component {
       this.#batches = [];
       return;
     }
-    this.#copiesUpTo = log.lastIndex;
+    this.#duplicatesUpTo = log.lastIndex;
     // These indexes are of the log as it was. It may have been truncated since.
-    this.#linkedAt.clear();
+    this.#lastIndexAtConnect.clear();
   }
 
   /** `peer` sends again, over its new link, what it had sent over the last one. */
   override linkUp(peer: NodeId): void {
     this.#batches = this.#batches.filter((bytes) => readBatchHeader(bytes, ENTRY_HEADER_BYTES).proposer !== peer);
-    this.#linkedAt.set(peer, this.core.log.lastIndex);
+    this.#lastIndexAtConnect.set(peer, this.core.log.lastIndex);
   }
 
   /**
@@ -69,8 +69,8 @@ export class ProposalQueue extends Component {
   add(from: NodeId, { term, bytes }: Proposal): void {
     if (this.core.leading === null || this.core.term !== term) return;
     // This is not done in `linkUp`, because a link that comes and goes would then hold up the writes of all nodes.
-    this.#copiesUpTo = Math.max(this.#copiesUpTo, this.#linkedAt.get(from) ?? 0);
-    this.#linkedAt.delete(from);
+    this.#duplicatesUpTo = Math.max(this.#duplicatesUpTo, this.#lastIndexAtConnect.get(from) ?? 0);
+    this.#lastIndexAtConnect.delete(from);
     this.#batches.push(bytes);
     this.#placement.countBatch(from);
   }
@@ -83,26 +83,26 @@ export class ProposalQueue extends Component {
     const { core } = this;
     // While leadership is being handed over, all batches wait.
     if (this.#batches.length === 0 || !acceptsProposals(core)) return;
-    if (this.parts.stateMachine.appliedIndex < this.#copiesUpTo) return;
-    const roomBytes = proposalRoomBytes(core);
-    if (roomBytes <= 0) return;
+    if (this.parts.stateMachine.appliedIndex < this.#duplicatesUpTo) return;
+    const capacityBytes = proposalRoomBytes(core);
+    if (capacityBytes <= 0) return;
     const timeMs = this.#clusterClock.advance();
     if (timeMs === null) return;
-    const batches = this.#take(timeMs, roomBytes);
+    const batches = this.#dequeue(timeMs, capacityBytes);
     if (batches.length > 0) this.loop.step({ kind: 'propose', batches });
   }
 
   /** Removes the oldest batches until they fill `roomBytes`; the last one may exceed it. */
-  #take(timeMs: number, roomBytes: number): Buffer[] {
+  #dequeue(timeMs: number, capacityBytes: number): Buffer[] {
     const batches: Buffer[] = [];
     let count = 0;
-    let leftBytes = roomBytes;
+    let remainingBytes = capacityBytes;
     for (const bytes of this.#batches) {
-      if (leftBytes <= 0) break;
+      if (remainingBytes <= 0) break;
       count++;
-      if (this.#isDone(bytes)) continue;
+      if (this.#isObsolete(bytes)) continue;
       stampBatchTime(bytes, ENTRY_HEADER_BYTES, timeMs);
-      leftBytes -= entryCost(bytes);
+      remainingBytes -= entryCost(bytes);
       batches.push(bytes);
     }
     this.#batches.splice(0, count);
@@ -110,10 +110,10 @@ export class ProposalQueue extends Component {
   }
 
   /** Whether the batch was applied, or never will be because its session has ended. */
-  #isDone(bytes: Buffer): boolean {
+  #isObsolete(bytes: Buffer): boolean {
     const { proposer, sessionId, sequence } = readBatchHeader(bytes, ENTRY_HEADER_BYTES);
-    const row = this.parts.stateMachine.session(proposer);
-    if (row === undefined || sequence === REGISTRATION_SEQUENCE) return false;
-    return sessionId < row.sessionId || (sessionId === row.sessionId && sequence <= row.lastSequence);
+    const session = this.parts.stateMachine.session(proposer);
+    if (session === undefined || sequence === REGISTRATION_SEQUENCE) return false;
+    return sessionId < session.sessionId || (sessionId === session.sessionId && sequence <= session.lastSequence);
   }
 }

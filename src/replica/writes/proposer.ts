@@ -47,7 +47,7 @@ export class Proposer extends Component {
     // Only a member with rights registers a session, and proposes in it.
     if (leader === NO_NODE || rights.lifecycle !== 'normal') return;
     // The same leader may be lost and found again within a term. It still has what it was sent.
-    if (leader !== this.#leader || term !== this.#term) this.#batches.sendAllAgain();
+    if (leader !== this.#leader || term !== this.#term) this.#batches.rewind();
     this.#leader = leader;
     this.#term = term;
     this.#batches.register(nowMs, this.#sendRegistration);
@@ -55,7 +55,7 @@ export class Proposer extends Component {
   }
 
   override linkUp(peer: NodeId): void {
-    if (peer === this.#leader) this.#batches.sendAllAgain();
+    if (peer === this.#leader) this.#batches.rewind();
   }
 
   readonly #sendRegistration = (): boolean =>
@@ -77,24 +77,24 @@ export class Proposer extends Component {
   }
 
   /** `entry` is applied. `own` is what `beginApplying` has returned for it. */
-  endApplying(entry: Entry, own: OwnBatch | null, outcome: ApplyOutcome): void {
+  endApplying(entry: Entry, ownBatch: OwnBatch | null, outcome: ApplyOutcome): void {
     const { nodeId, metrics } = this.parts;
     if (outcome === 'registered' && readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES).proposer === nodeId)
       this.#adoptSession();
-    if (own === null) return;
+    if (ownBatch === null) return;
     // `aboveLevel` is no fault of this node: without TLS, another process can write such a batch under its id.
     if (outcome !== 'applied' && outcome !== 'aboveLevel') {
       const batch = `the batch of this node in entry ${entry.index}, session ${this.#batches.sessionId},`;
       throw new RaftkvError('INVARIANT_BROKEN', `${batch} was not applied: ${outcome}`);
     }
-    metrics.clientBatchApplied(own.acceptedAtMs, own.answered, entry.bytes.length);
+    metrics.clientBatchApplied(ownBatch.acceptedAtMs, ownBatch.resultCount, entry.bytes.length);
     this.#batches.endApplying();
   }
 
   override snapshotInstalled(): void {
     const { stateMachine, nodeId, metrics } = this.parts;
-    const row = stateMachine.session(nodeId);
-    if (row !== undefined) metrics.writesOvertaken += this.#batches.dropCoveredBySnapshot(row);
+    const record = stateMachine.session(nodeId);
+    if (record !== undefined) metrics.writesOvertaken += this.#batches.dropCoveredBySnapshot(record);
     this.#adoptSession();
   }
 
@@ -105,15 +105,15 @@ export class Proposer extends Component {
    */
   #adoptSession(): void {
     const { stateMachine, nodeId, incarnation, clock, timing } = this.parts;
-    const row = stateMachine.session(nodeId);
+    const record = stateMachine.session(nodeId);
     const { sessionId } = this.#batches;
-    if (row === undefined || row.sessionId === sessionId) return;
-    if (sessionId !== null) this.#rateLimitedLog.warn('session', superseded(nodeId), { sessionId });
-    this.#batches.adopt(row, row.incarnation === incarnation, clock.monotonicMs() + timing.electionTimeoutMs);
+    if (record === undefined || record.sessionId === sessionId) return;
+    if (sessionId !== null) this.#rateLimitedLog.warn('session', supersededSessionError(nodeId), { sessionId });
+    this.#batches.adopt(record, record.incarnation === incarnation, clock.monotonicMs() + timing.electionTimeoutMs);
   }
 }
 
-function superseded(nodeId: number): RaftkvError {
+function supersededSessionError(nodeId: number): RaftkvError {
   return new RaftkvError(
     'PEER_CLONED',
     `another process registered a session as node ${nodeId}; this one registers again`,
@@ -207,7 +207,7 @@ export class SessionQueue {
   }
 
   /** What was sent may be lost. */
-  sendAllAgain(): void {
+  rewind(): void {
     if (this.#session.kind === 'open') this.#session.sentUpTo = 0;
     else if (this.#session.kind === 'registering') this.#session = { kind: 'none', registerAtMs: 0 };
   }
@@ -234,19 +234,19 @@ export class SessionQueue {
    * node has not seen, and any batch that was sent may have taken effect before. Neither may be proposed again.
    * @returns how many commands get no result
    */
-  dropCoveredBySnapshot(row: SessionProgress): number {
+  dropCoveredBySnapshot(record: SessionProgress): number {
     const session = this.#session;
     if (session.kind !== 'open') return 0;
-    return this.#removeThrough(session, row.sessionId === session.id ? row.lastSequence : session.everSentUpTo);
+    return this.#removeThrough(session, record.sessionId === session.id ? record.lastSequence : session.everSentUpTo);
   }
 
   /**
    * `row` is another session than before (docs/why/raft.md, "A session begins with an entry of the log"). If this
    * process has registered it, the batches get its numbers. Otherwise this one registers again at `registerAtMs`.
    */
-  adopt(row: SessionProgress, isOwn: boolean, registerAtMs: number): void {
-    const oldestSequence = row.lastSequence + 1;
-    if (isOwn) this.#session = { kind: 'open', id: row.sessionId, oldestSequence, sentUpTo: 0, everSentUpTo: 0 };
+  adopt(record: SessionProgress, isOwn: boolean, registerAtMs: number): void {
+    const oldestSequence = record.lastSequence + 1;
+    if (isOwn) this.#session = { kind: 'open', id: record.sessionId, oldestSequence, sentUpTo: 0, everSentUpTo: 0 };
     else if (this.#session.kind !== 'none') this.#session = { kind: 'none', registerAtMs };
   }
 
@@ -257,7 +257,7 @@ export class SessionQueue {
       if (batch === undefined || batch.acceptedAtMs > acceptedBeforeMs) return;
       this.#failedBatches++;
       this.pendingCommands -= batch.completions.length;
-      batch.failUnanswered(failure);
+      batch.failRemaining(failure);
     }
   }
 
@@ -269,11 +269,11 @@ export class SessionQueue {
 
   /** Removes the batches up to `sequence`. Returns how many of their commands have no result, and never will. */
   #removeThrough(session: OpenSession, sequence: number): number {
-    let unanswered = 0;
-    for (let left = Math.min(sequence + 1 - session.oldestSequence, this.length); left > 0; left--)
-      unanswered += this.#removeOldest();
+    let unresolved = 0;
+    for (let remaining = Math.min(sequence + 1 - session.oldestSequence, this.length); remaining > 0; remaining--)
+      unresolved += this.#removeOldest();
     session.oldestSequence = Math.max(session.oldestSequence, sequence + 1);
-    return unanswered;
+    return unresolved;
   }
 
   #removeOldest(): number {
@@ -282,11 +282,11 @@ export class SessionQueue {
     this.bytes -= batch.byteLength;
     this.#failedBatches = Math.max(0, this.#failedBatches - 1);
     this.pendingCommands -= batch.completions.length;
-    return batch.failUnanswered('overtaken');
+    return batch.failRemaining('overtaken');
   }
 }
 
-const NOBODY: readonly WriteCompletion[] = [];
+const NO_COMPLETIONS: readonly WriteCompletion[] = [];
 
 /** A batch of this node's clients. While it is applied, it gives each result to the completion of its command. */
 export class OwnBatch implements ResultSink {
@@ -295,7 +295,7 @@ export class OwnBatch implements ResultSink {
   /** One for each command; none once they were told of a failure. */
   completions: readonly WriteCompletion[];
   /** The number of commands that have their results. */
-  answered = 0;
+  resultCount = 0;
   #bytes: Buffer;
   /** A link or the log has taken `#bytes`. It keeps them, and a leader writes into them, so they must not change. */
   #isShared = false;
@@ -308,23 +308,23 @@ export class OwnBatch implements ResultSink {
   }
 
   /** Gives the batch under these numbers to `take`, which returns false if it has no room for it. Returns the same. */
-  send(sessionId: number, sequence: number, take: (bytes: Buffer) => boolean): boolean {
+  send(sessionId: number, sequence: number, trySend: (bytes: Buffer) => boolean): boolean {
     if (this.#isShared) this.#bytes = Buffer.from(this.#bytes);
     setBatchSession(this.#bytes, ENTRY_HEADER_BYTES, sessionId, sequence);
-    this.#isShared = take(this.#bytes);
+    this.#isShared = trySend(this.#bytes);
     return this.#isShared;
   }
 
   result(position: number, code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void {
-    this.answered = position + 1;
+    this.resultCount = position + 1;
     this.completions[position]?.written(code, item, text, detail);
   }
 
   /** Returns their number. Nobody is told anything afterwards. */
-  failUnanswered(failure: Failure): number {
-    const { completions, answered } = this;
-    this.completions = NOBODY;
-    for (let i = answered; i < completions.length; i++) completions[i]?.writeFailed(failure);
-    return Math.max(0, completions.length - answered);
+  failRemaining(failure: Failure): number {
+    const { completions, resultCount } = this;
+    this.completions = NO_COMPLETIONS;
+    for (let i = resultCount; i < completions.length; i++) completions[i]?.writeFailed(failure);
+    return Math.max(0, completions.length - resultCount);
   }
 }

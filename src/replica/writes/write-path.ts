@@ -25,14 +25,14 @@ export class WritePath extends Component {
   #openSinceMs = NEVER;
   readonly #delay = new BatchDelay(this.loop);
   /** Writes that were refused in this turn. They are told at its end, because `propose` must not call back. */
-  readonly #refused: WriteCompletion[] = [];
-  readonly #waitingForRoom: (() => void)[] = [];
+  readonly #rejected: WriteCompletion[] = [];
+  readonly #capacityCallbacks: (() => void)[] = [];
 
   /** Adds a command to the open batch, or if that is full to a new one. */
   propose(command: WriteCommand, completion: WriteCompletion): void {
-    this.loop.scheduleTurn();
+    this.loop.scheduleIterationEnd();
     if (this.core.clusterFull) {
-      this.#refused.push(completion);
+      this.#rejected.push(completion);
       return;
     }
     const isFull = this.#builder.length >= this.parts.limits.batchBytesMax;
@@ -48,18 +48,19 @@ export class WritePath extends Component {
   }
 
   /** Makes a batch of the writes that have come, unless more are about to. */
-  closeTurn(nowMs: number): void {
-    this.#tellRefused();
+  closeBatchIfReady(nowMs: number): void {
+    this.#failRejected();
     if (this.#builder.count === 0) {
-      this.#delay.skipTurn();
+      this.#delay.skipIteration();
       return;
     }
     this.#openSinceMs = Math.min(this.#openSinceMs, nowMs);
-    if (!this.#delay.waits(this.pendingCommands, nowMs - this.#openSinceMs)) this.#closeBatch(nowMs);
+    if (!this.#delay.shouldWait(this.pendingCommands, nowMs - this.#openSinceMs)) this.#closeBatch(nowMs);
   }
 
-  #tellRefused(): void {
-    if (this.#refused.length > 0) for (const completion of this.#refused.splice(0)) completion.writeFailed('diskFull');
+  #failRejected(): void {
+    if (this.#rejected.length > 0)
+      for (const completion of this.#rejected.splice(0)) completion.writeFailed('diskFull');
   }
 
   #closeBatch(nowMs: number): void {
@@ -77,31 +78,32 @@ export class WritePath extends Component {
     return this.#completions.length + this.batches.pendingCommands;
   }
 
-  get hasRoom(): boolean {
+  get hasCapacity(): boolean {
     return this.batches.bytes + this.#builder.length < this.parts.limits.pendingWriteBytesMax;
   }
 
   /** Calls back once there is room again, or the replica has ended. */
-  onceRoom(callback: () => void): void {
-    this.#waitingForRoom.push(callback);
+  onceCapacity(callback: () => void): void {
+    this.#capacityCallbacks.push(callback);
   }
 
   override entriesApplied(): void {
-    if (this.#waitingForRoom.length > 0 && this.hasRoom) for (const goOn of this.#waitingForRoom.splice(0)) goOn();
+    if (this.#capacityCallbacks.length > 0 && this.hasCapacity)
+      for (const resume of this.#capacityCallbacks.splice(0)) resume();
   }
 
   override deadlineMs(): number {
     return (this.batches.oldestAwaited?.acceptedAtMs ?? NEVER) + this.parts.timing.requestTimeoutMs;
   }
 
-  override timePassed(nowMs: number): void {
+  override onTimer(nowMs: number): void {
     this.batches.failOlderThan(nowMs - this.parts.timing.requestTimeoutMs, 'timeout');
   }
 
-  override replicaEnded(failure: Failure): void {
-    this.#tellRefused();
+  override replicaStopped(failure: Failure): void {
+    this.#failRejected();
     this.#closeBatch(0);
     this.batches.failAll(failure);
-    for (const goOn of this.#waitingForRoom.splice(0)) goOn();
+    for (const resume of this.#capacityCallbacks.splice(0)) resume();
   }
 }

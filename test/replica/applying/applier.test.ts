@@ -5,7 +5,7 @@ import { StateMachine } from '../../../src/kv/state-machine.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import { RaftLog } from '../../../src/raft/state/log.ts';
-import { APPLY_SHARE, Applier } from '../../../src/replica/applying/applier.ts';
+import { APPLY_SLICE_MULTIPLIER, Applier } from '../../../src/replica/applying/applier.ts';
 import type { ReplicaMetrics } from '../../../src/replica/metrics.ts';
 import { Proposer } from '../../../src/replica/writes/proposer.ts';
 import { WritePath } from '../../../src/replica/writes/write-path.ts';
@@ -26,7 +26,7 @@ import {
 const SELF = 1;
 const SESSION = 4;
 
-const SLICE_MS = APPLY_SHARE * LIMITS.longWorkMs;
+const SLICE_MS = APPLY_SLICE_MULTIPLIER * LIMITS.longWorkMs;
 
 describe('the applier', () => {
   let log: RaftLog;
@@ -64,7 +64,7 @@ describe('the applier', () => {
     const clock = { monotonicMs: () => (sliceMs += lookMs) };
     turns = 0;
     const loop = loopOf({ log, leader: SELF, rights: { lifecycle: 'normal' } } as Core, {
-      scheduleTurn: () => void turns++,
+      scheduleIterationEnd: () => void turns++,
       run(action: () => void) {
         try {
           action();
@@ -93,7 +93,7 @@ describe('the applier', () => {
   }
 
   function applyInNextTurn(): number {
-    applier.endTurn();
+    applier.onIterationEnd();
     return apply();
   }
 
@@ -119,12 +119,12 @@ describe('the applier', () => {
   function propose(key: string, nowMs = 0): Request {
     const request = new Request();
     writes.propose(commandOf(Op.set, key), request);
-    endTurn(nowMs);
+    onIterationEnd(nowMs);
     return request;
   }
 
-  function endTurn(nowMs = 0): void {
-    writes.closeTurn(nowMs);
+  function onIterationEnd(nowMs = 0): void {
+    writes.closeBatchIfReady(nowMs);
     proposer.sendToLeader(nowMs);
   }
 
@@ -192,7 +192,7 @@ describe('the applier', () => {
   it('calls no completion whose request has timed out, and applies their batch all the same', () => {
     const own = propose('a', 5);
     append(bytesOf(1));
-    writes.timePassed(5 + TIMING.requestTimeoutMs);
+    writes.onTimer(5 + TIMING.requestTimeoutMs);
     commit();
     applier.applyCommitted();
     expect(own.outcomes).toEqual(['failed: timeout']);
@@ -243,7 +243,7 @@ describe('the applier', () => {
   it('answers each command once if another process has written a shorter batch in the place of its own', () => {
     const requests = [new Request(), new Request()];
     for (const request of requests) writes.propose(commandOf(Op.set, 'a'), request);
-    endTurn();
+    onIterationEnd();
     append(batchOf('forged', 'v', { proposer: SELF, sessionId: SESSION, sequence: 1 }));
     commit();
     applier.applyCommitted();
@@ -290,7 +290,7 @@ describe('the applier', () => {
     beforeEach(() => {
       requests = Array.from({ length: COMMANDS }, () => new Request());
       for (const [i, request] of requests.entries()) writes.propose(commandOf(Op.set, `key ${i}`, `${i}`), request);
-      endTurn();
+      onIterationEnd();
       append(bytesOf(1));
       appendSets(1);
       commit();
@@ -337,7 +337,7 @@ describe('the applier', () => {
 
     it('fails the rest when the node stops', () => {
       const done = completed();
-      writes.replicaEnded('stopping');
+      writes.replicaStopped('stopping');
       expect(outcomes()).toEqual(requests.map((_, i) => (i < done ? 'stored' : 'failed: stopping')));
     });
   });

@@ -30,7 +30,7 @@ describe('the effects of a step', () => {
     stateMachine = new StateMachine();
     const loop = loopOf(raftOf(2).core, {
       onStep: ({ kind }) => events.push(`input ${kind}`),
-      scheduleTurn: says('turn'),
+      scheduleIterationEnd: says('turn'),
     });
     handler = new EffectHandler(partsOf({ stateMachine, onLeaderChanged() {} }), loop, components);
     handler.notify(emptyEffects());

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { configurationOf } from '../../../src/raft/state/configuration.ts';
-import { healthProblemOf, lostQuorum } from '../../../src/replica/health/health.ts';
+import { describeHealthProblem, describeLostQuorum } from '../../../src/replica/health/health.ts';
 import { coreOf } from '../cores.ts';
 
 const none = new Set<number>();
@@ -8,9 +8,9 @@ const none = new Set<number>();
 describe('what keeps a cluster from serving', () => {
   it('is nothing while somebody leads, or is only about to', () => {
     const core = coreOf(1);
-    expect(healthProblemOf(core, none, '')).toBe('');
+    expect(describeHealthProblem(core, none, '')).toBe('');
     core.leader = 2;
-    expect(healthProblemOf(core, new Set([2, 3]), '')).toBe('');
+    expect(describeHealthProblem(core, new Set([2, 3]), '')).toBe('');
   });
 
   it('is a full disk, of this node or of too many, and it says whether writes are refused', () => {
@@ -18,21 +18,21 @@ describe('what keeps a cluster from serving', () => {
     core.leader = 2;
     core.clusterFull = true;
     const refusal = 'no quorum of nodes has free disk space: writes are refused, reads are served';
-    expect(healthProblemOf(core, none, '')).toBe(refusal);
+    expect(describeHealthProblem(core, none, '')).toBe(refusal);
     core.diskFull = true;
     const ownDisk = 'the disk of node 1 is full: its log cannot grow until space is freed';
-    expect(healthProblemOf(core, none, '')).toBe(`${ownDisk}; ${refusal}`);
+    expect(describeHealthProblem(core, none, '')).toBe(`${ownDisk}; ${refusal}`);
     core.clusterFull = false;
-    expect(healthProblemOf(core, none, '')).toBe(`${ownDisk}; the cluster accepts writes`);
+    expect(describeHealthProblem(core, none, '')).toBe(`${ownDisk}; the cluster accepts writes`);
     core.leader = 0;
-    expect(healthProblemOf(core, none, '')).toBe(ownDisk);
+    expect(describeHealthProblem(core, none, '')).toBe(ownDisk);
   });
 
   it('is that this node takes no part in a cluster, whatever else the others miss', () => {
     const core = coreOf(1);
-    expect(healthProblemOf(core, new Set([2, 3]), 'another history')).toBe('another history');
+    expect(describeHealthProblem(core, new Set([2, 3]), 'another history')).toBe('another history');
     core.diskFull = true;
-    expect(healthProblemOf(core, none, 'another history')).toContain('disk');
+    expect(describeHealthProblem(core, none, 'another history')).toContain('disk');
   });
 
   it.each([
@@ -47,13 +47,13 @@ describe('what keeps a cluster from serving', () => {
     [[], [1], ''],
   ])('of the voters %j, %j lost data: %s', (voters, lost, said) => {
     const core = coreOf(1, { configuration: configurationOf(voters) });
-    expect(lostQuorum(core, new Set(lost)).slice(0, said.length || undefined)).toBe(said);
+    expect(describeLostQuorum(core, new Set(lost)).slice(0, said.length || undefined)).toBe(said);
   });
 
   it('counts both halves of a joint configuration', () => {
     const configuration = { ...configurationOf([1, 2, 3]), votersOutgoing: [3, 4, 5] };
     const core = coreOf(1, { configuration });
-    expect(lostQuorum(core, new Set([3]))).toBe('');
-    expect(lostQuorum(core, new Set([4, 5]))).toMatch(/nodes 4 and 5 lost data.*among nodes 3, 4 and 5/);
+    expect(describeLostQuorum(core, new Set([3]))).toBe('');
+    expect(describeLostQuorum(core, new Set([4, 5]))).toMatch(/nodes 4 and 5 lost data.*among nodes 3, 4 and 5/);
   });
 });

@@ -6,9 +6,9 @@ import type { Core } from '../../../src/raft/state/core.ts';
 import type { Configuration, Input, LifecycleStatus, Message, NodeAddress } from '../../../src/raft/state/types.ts';
 import { HealthReporter } from '../../../src/replica/health/health.ts';
 import { Bootstrap } from '../../../src/replica/membership/bootstrap.ts';
-import { Membership, MetaWriter, Removal } from '../../../src/replica/membership/membership.ts';
+import { Membership, MetaWriter, RemovalDetector } from '../../../src/replica/membership/membership.ts';
 import { newDirectoryId } from '../../../src/replica/membership/new-ids.ts';
-import { Neighbors, PeerSelection } from '../../../src/replica/membership/peer-selection.ts';
+import { ConnectedPeers, PeerSelection } from '../../../src/replica/membership/peer-selection.ts';
 import type { LifecycleMessage } from '../../../src/replica/peers/messages.ts';
 import type { MetaState } from '../../../src/storage/meta.ts';
 import { NO_PROBLEM, type PeerAddress } from '../../../src/transport/types.ts';
@@ -78,11 +78,11 @@ describe('the membership of a node', () => {
   let leavings: boolean[];
   /** What is to become durable waits here. */
   let disk: { resolve: () => void; reject: (error: Error) => void }[];
-  let neighbors: Neighbors;
+  let connectedPeers: ConnectedPeers;
   let peers: PeerSelection;
   let membership: Membership;
   let metaWriter: MetaWriter;
-  let removal: Removal;
+  let removal: RemovalDetector;
   let health: HealthReporter;
   /** The nodes with which links are kept. */
   let linked: number[];
@@ -177,28 +177,28 @@ describe('the membership of a node', () => {
       },
       fail: (error: unknown) => fatal.push(error),
     });
-    neighbors = new Neighbors(parts, loop);
+    connectedPeers = new ConnectedPeers(parts, loop);
     peers = new PeerSelection(parts, loop);
-    const bootstrap = new Bootstrap(parts, core, peers, neighbors);
+    const bootstrap = new Bootstrap(parts, core, peers, connectedPeers);
     metaWriter = new MetaWriter(parts, loop);
-    membership = new Membership(parts, loop, { neighbors, peers, bootstrap, metaWriter });
-    removal = new Removal(parts, loop);
-    health = new HealthReporter(parts, loop, bootstrap, neighbors);
+    membership = new Membership(parts, loop, { connectedPeers, peers, bootstrap, metaWriter });
+    removal = new RemovalDetector(parts, loop);
+    health = new HealthReporter(parts, loop, bootstrap, connectedPeers);
     membership.listen();
   }
 
   function tick(nowMs: number): void {
     clock.moveTo(nowMs);
-    peers.timePassed(nowMs);
-    membership.timePassed(nowMs);
-    metaWriter.timePassed(nowMs);
+    peers.onTimer(nowMs);
+    membership.onTimer(nowMs);
+    metaWriter.onTimer(nowMs);
     health.report();
   }
 
   function linkUp(peer: number, clusterId: string): void {
     health.linkUp(peer);
     removal.linkUp(peer);
-    neighbors.linkUp(peer, { clusterId, newestSpoken: 5 });
+    connectedPeers.linkUp(peer, { clusterId, newestSpoken: 5 });
     membership.linkUp(peer);
   }
 
@@ -208,7 +208,7 @@ describe('the membership of a node', () => {
   }
 
   /** A node that is lost also keeps links with nodes that only its configuration file lists. */
-  const isLost = () => linked.includes(NOT_A_MEMBER);
+  const isIsolated = () => linked.includes(NOT_A_MEMBER);
 
   async function written(): Promise<void> {
     for (const { resolve } of disk.splice(0)) resolve();
@@ -343,7 +343,7 @@ describe('the membership of a node', () => {
       expect(
         membership.admit({ kind: 'vote', from: 1, to: SELF, term: 9, transfer: false, lastIndex: 1, lastTerm: 1 }),
       ).toBe(false);
-      neighbors.linkLost(1);
+      connectedPeers.peerDisconnected(1);
       expect(membership.admit(fromLeader('heartbeat'))).toBe(false);
       expect(persisted).toEqual([]);
     });
@@ -378,7 +378,7 @@ describe('the membership of a node', () => {
 
     it('begins no cluster while an unknown member of one asks for links, says why, and tells the others', () => {
       begin('uninitialized', { initialMembers: LIST });
-      for (const id of [7, 5, 7, 5, 7, 5]) membership.unknownPeer(id);
+      for (const id of [7, 5, 7, 5, 7, 5]) membership.handleUnknownPeer(id);
       listen();
       linkAll(3, 4);
       expect(persisted).toEqual([]);
@@ -387,7 +387,7 @@ describe('the membership of a node', () => {
       // It is forgotten once it has not asked for long; each time that it asks counts.
       for (let timeouts = 2; timeouts <= 100; timeouts++) {
         tick(timeouts * ELECTION_MS);
-        if (timeouts === 50) membership.unknownPeer(5);
+        if (timeouts === 50) membership.handleUnknownPeer(5);
       }
       tick(150 * ELECTION_MS);
       expect(persisted).toEqual([]);
@@ -397,7 +397,7 @@ describe('the membership of a node', () => {
 
     it('waits only for a moment for an unknown node that does not ask again, and names some of many', () => {
       begin('uninitialized', { initialMembers: LIST });
-      for (let id = 100; id < 200; id++) membership.unknownPeer(id);
+      for (let id = 100; id < 200; id++) membership.handleUnknownPeer(id);
       listen();
       linkAll(3, 4);
       expect(nodesSent.at(-1)).toHaveLength(LIST.length + 16);
@@ -430,7 +430,7 @@ describe('the membership of a node', () => {
       begin('uninitialized', { initialMembers: LIST });
       listen();
       linkAll(3);
-      neighbors.linkLost(3);
+      connectedPeers.peerDisconnected(3);
       linkAll(4);
       expect(persisted).toEqual([]);
     });
@@ -469,19 +469,19 @@ describe('the membership of a node', () => {
   it('forgets a node of another history that has stopped asking for a link, unless it is a member', () => {
     begin('normal', { term: 3 });
     core.leader = 3;
-    health.foreignPeer(NOT_A_MEMBER, 'cluster id a here, b there');
-    health.timePassed(clock.nowMs + 5000);
+    health.recordForeignPeer(NOT_A_MEMBER, 'cluster id a here, b there');
+    health.onTimer(clock.nowMs + 5000);
     expect(health.problem).toBe('cluster id a here, b there');
-    health.timePassed(clock.nowMs + 11_000);
+    health.onTimer(clock.nowMs + 11_000);
     expect(health.problem).toBe('');
-    health.foreignPeer(1, 'a member');
-    health.timePassed(clock.nowMs + 11_000);
+    health.recordForeignPeer(1, 'a member');
+    health.onTimer(clock.nowMs + 11_000);
     expect(health.problem).toBe('a member');
   });
 
   it('names the histories if its directory belongs to another one than a peer, until that is mended', () => {
     begin('normal', { term: 3 });
-    health.foreignPeer(1, 'cluster id a here, b there');
+    health.recordForeignPeer(1, 'cluster id a here, b there');
     expect(health.problem).toBe('cluster id a here, b there');
     // Also where it has a leader, so that somebody looks after the other one.
     core.leader = 3;
@@ -525,23 +525,23 @@ describe('the membership of a node', () => {
 
     it('ends when most of the others say that it was removed; one alone may be behind', () => {
       begin('normal', { term: 3 });
-      removal.saysRemoved(1);
-      removal.saysRemoved(1);
-      removal.saysRemoved(9);
+      removal.handleRemovalNotice(1);
+      removal.handleRemovalNotice(1);
+      removal.handleRemovalNotice(9);
       expect(removals).toBe(0);
-      removal.saysRemoved(3);
-      removal.saysRemoved(1);
+      removal.handleRemovalNotice(3);
+      removal.handleRemovalNotice(1);
       expect(removals).toBe(1);
     });
   });
 
   it('does not end because of what a node said that has accepted its link since', () => {
     begin('normal', { term: 3 });
-    removal.saysRemoved(1);
+    removal.handleRemovalNotice(1);
     linkUp(1, CLUSTER);
-    removal.saysRemoved(3);
+    removal.handleRemovalNotice(3);
     expect(removals).toBe(0);
-    removal.saysRemoved(1);
+    removal.handleRemovalNotice(1);
     expect(removals).toBe(1);
   });
 
@@ -569,12 +569,12 @@ describe('the membership of a node', () => {
 
   it('tells where an unknown node of the cluster has asked in vain, until it has found a leader or is a member', () => {
     begin('recovering', { initialMembers: [SELF] });
-    membership.unknownPeer(1);
+    membership.handleUnknownPeer(1);
     expect(health.problem).toMatch(/^node 1 of this cluster is not in the configuration file/);
     core.leader = 3;
     expect(health.problem).toBe('');
     begin('normal', { term: 3 });
-    membership.unknownPeer(9);
+    membership.handleUnknownPeer(9);
     expect(health.problem).toBe('');
   });
 
@@ -600,22 +600,22 @@ describe('the membership of a node', () => {
   it('is lost when it has heard of no leader for long; from then on unknown nodes are news', () => {
     begin('normal', { term: 3 });
     listen(9);
-    membership.unknownPeer(9);
-    expect([isLost(), health.problem]).toEqual([false, '']);
+    membership.handleUnknownPeer(9);
+    expect([isIsolated(), health.problem]).toEqual([false, '']);
     listen(10);
-    membership.unknownPeer(9);
-    expect(isLost()).toBe(true);
+    membership.handleUnknownPeer(9);
+    expect(isIsolated()).toBe(true);
     expect(health.problem).toMatch(/^node 9 of this cluster is not in the configuration file/);
     core.leader = 1;
     tick(11 * ELECTION_MS);
-    expect([isLost(), health.problem]).toEqual([false, '']);
+    expect([isIsolated(), health.problem]).toEqual([false, '']);
     // Another time counts from its own beginning, and by its own unknown nodes.
     core.leader = 0;
     tick(12 * ELECTION_MS);
     tick(21 * ELECTION_MS);
-    expect(isLost()).toBe(false);
+    expect(isIsolated()).toBe(false);
     tick(22 * ELECTION_MS);
-    expect([isLost(), health.problem]).toEqual([true, '']);
+    expect([isIsolated(), health.problem]).toEqual([true, '']);
   });
 
   it('writes nothing at a start that finds it as it was remembered', () => {
@@ -664,7 +664,7 @@ describe('the membership of a node', () => {
 
   it('does not end as removed while it waits to be added again', () => {
     begin('recovering');
-    for (const peer of [1, 3]) removal.saysRemoved(peer);
+    for (const peer of [1, 3]) removal.handleRemovalNotice(peer);
     expect(removals).toBe(0);
   });
 
@@ -674,7 +674,7 @@ describe('the membership of a node', () => {
     expect(health.problem).toBe('');
     membership.receive(3, news('recovering', [1, SELF, 3]));
     expect(health.problem).toContain('nodes 1 and 3 lost data');
-    neighbors.linkLost(1);
+    connectedPeers.peerDisconnected(1);
     expect(health.problem).toBe('');
     membership.receive(1, news('recovering', [1, SELF, 3]));
     membership.receive(3, news('normal', [1, SELF, 3]));

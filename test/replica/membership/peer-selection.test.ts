@@ -34,7 +34,7 @@ describe('whom a node keeps links with', () => {
       send: sendTo((to, news) => said.push({ to, news }) > 0),
     };
     const peers = new PeerSelection(partsOf({ transport, initial: { nodes } }), loopOf(core));
-    peers.updateLinks();
+    peers.updatePeers();
     return peers;
   }
 
@@ -67,11 +67,11 @@ describe('whom a node keeps links with', () => {
   it('are told to the transport only when they change', () => {
     const core = coreOf(2, { configuration: of([1, 2, 3]) });
     const peers = peersOf(core, addressesOf(1, 3));
-    peers.updateLinks();
+    peers.updatePeers();
     expect(told).toHaveLength(1);
     adopt(core, of([1, 2, 3, 4]));
-    peers.updateLinks();
-    peers.updateLinks();
+    peers.updatePeers();
+    peers.updatePeers();
     expect(told).toHaveLength(2);
     expect(ids()).toEqual([1, 3, 4]);
   });
@@ -83,10 +83,10 @@ describe('whom a node keeps links with', () => {
     const core = coreOf(1, { configuration: of([1, 2, 3]) });
     const peers = peersOf(core, listed);
     adopt(core, of([1, 2], { removed: [3] }), { committed: false });
-    peers.updateLinks();
+    peers.updatePeers();
     expect([ids(), told.at(-1)?.removed]).toEqual([[2, 3], []]);
     core.configurations.commit(core.configurations.newest.index);
-    peers.updateLinks();
+    peers.updatePeers();
     expect([ids(), told.at(-1)?.removed]).toEqual([[2], [3]]);
   });
 
@@ -103,7 +103,7 @@ describe('whom a node keeps links with', () => {
   it('are those of the file, too, while no leader is heard of for long: the others may have been replaced', () => {
     const core = coreOf(1, { configuration: of([1, 2], { removed: [3] }) });
     const peers = peersOf(core, addressesOf(1, 2, 3, 4));
-    const timeoutsPass = (count: number) => peers.timePassed(count * TIMING.electionTimeoutMs);
+    const timeoutsPass = (count: number) => peers.onTimer(count * TIMING.electionTimeoutMs);
     timeoutsPass(0);
     timeoutsPass(9);
     expect(ids()).toEqual([2]);
@@ -124,7 +124,7 @@ describe('whom a node keeps links with', () => {
     const peers = peersOf(core, addressesOf(1, 2));
     expect(told.at(-1)?.removed).toEqual([]);
     core.rights.lifecycle = 'normal';
-    peers.updateLinks();
+    peers.updatePeers();
     expect(told.at(-1)?.removed).toEqual([3]);
   });
 
@@ -133,7 +133,7 @@ describe('whom a node keeps links with', () => {
     const peers = peersOf(core, addressesOf(1, 2, 3));
     expect([ids(), told.at(-1)?.removed]).toEqual([[2], [3]]);
     adopt(core, of([1, 2], { learners: [3], details: [1, 2, 3].map(detail) }), { committed: false });
-    peers.updateLinks();
+    peers.updatePeers();
     expect([ids(), told.at(-1)?.removed]).toEqual([[2, 3], []]);
   });
 
@@ -157,7 +157,7 @@ describe('whom a node keeps links with', () => {
     expect(told).toHaveLength(changes);
     core.configurations.append(6, of([1, 4]));
     core.configurations.commit(6);
-    peers.updateLinks();
+    peers.updatePeers();
     expect(ids()).toEqual([4]);
     peers.receive(3, { kind: 'membersNews', index: 6, configuration: of([1, 9]) });
     expect(ids()).toEqual([4]);
@@ -171,21 +171,21 @@ describe('whom a node keeps links with', () => {
     expect(ids()).toEqual([2, 3]);
     // A node that was away is found by the leader of members that it does not know.
     core.leader = 0;
-    peers.updateLinks();
+    peers.updatePeers();
     peers.receive(2, { kind: 'membersNews', index: 7, configuration: of([1, 4, 5]) });
     expect(ids()).toEqual([2, 3, 4, 5, 9]);
     core.leader = 5;
-    peers.updateLinks();
+    peers.updatePeers();
     expect(ids()).toEqual([2, 3, 5]);
   });
 
   it('hear who the members are, as far as that is certain and not what all began with', () => {
     const core = coreOf(1, { configuration: of([1, 2, 3]) });
     const peers = peersOf(core, addressesOf());
-    peers.tellMembers(2);
+    peers.sendMembers(2);
     adopt(core, of([1, 2, 3, 4]));
     adopt(core, of([1, 2]), { committed: false });
-    peers.tellMembers(3);
+    peers.sendMembers(3);
     expect(said).toEqual([{ to: 3, news: { kind: 'membersNews', index: 1, configuration: of([1, 2, 3, 4]) } }]);
   });
 });

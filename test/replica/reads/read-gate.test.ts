@@ -11,7 +11,7 @@ function readAtDueItem(transfer: object | null) {
   const inputs: string[] = [];
   const loop = loopOf({ term: 1, leading, log: { lastIndex: 2 } } as Core, { onStep: ({ kind }) => inputs.push(kind) });
   const gate = new ReadGate(parts, loop, new Expiry(parts, loop, { advance: () => 2000 }));
-  gate.expireAndPass(1, { kind: 'read', id: 1 });
+  gate.expireThenRead(1, { kind: 'read', id: 1 });
   return { leading, gate, inputs };
 }
 
@@ -21,10 +21,10 @@ it('lets a read pass after the entry for an item that is due', () => {
 
 it('holds the read until the leader can append that entry', () => {
   const { leading, gate, inputs } = readAtDueItem({});
-  gate.endTurn();
+  gate.onIterationEnd();
   expect(inputs).toEqual([]);
   leading.transfer = null;
-  gate.endTurn();
-  gate.endTurn();
+  gate.onIterationEnd();
+  gate.onIterationEnd();
   expect(inputs).toEqual(['propose', 'read']);
 });

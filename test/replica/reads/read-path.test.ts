@@ -18,12 +18,12 @@ describe('batches of reads', () => {
     const core = coreOf(2);
     core.leader = 1;
     const loop = loopOf(core, {
-      scheduleTurn: () => void turnsAskedFor++,
+      scheduleIterationEnd: () => void turnsAskedFor++,
       onStep: (input) => void (input.kind === 'read' && asked.push(input.id)),
     });
     const timing = { electionTimeoutMs: ELECTION_TIMEOUT_MS, requestTimeoutMs: 1000 };
     reads = new ReadPath(partsOf({ random: () => random, timing, stateMachine }), loop, {
-      expireAndPass: (_, input) => loop.step(input),
+      expireThenRead: (_, input) => loop.step(input),
     });
   }
 
@@ -36,21 +36,21 @@ describe('batches of reads', () => {
   function add(nowMs = 0): Request {
     const request = new Request();
     reads.read(request);
-    reads.closeTurn(nowMs);
+    reads.closeGroup(nowMs);
     return request;
   }
 
   /** The id that is asked for at the end of a turn; 0 for none. */
   function begin(nowMs = 0): number {
     asked = [];
-    reads.endTurn(nowMs);
+    reads.onIterationEnd(nowMs);
     return asked[0] ?? 0;
   }
 
   /** The same for a tick. */
   function tick(nowMs: number): number {
     asked = [];
-    reads.timePassed(nowMs);
+    reads.onTimer(nowMs);
     return asked[0] ?? 0;
   }
 
@@ -60,13 +60,13 @@ describe('batches of reads', () => {
     reads.entriesApplied();
   }
 
-  const confirm = (id: number, index = 1) => reads.answered({ ...emptyEffects(), reads: [{ id, index }] });
-  const reject = (id: number) => reads.answered({ ...emptyEffects(), readsRejected: [id] });
+  const confirm = (id: number, index = 1) => reads.handleReadResults({ ...emptyEffects(), reads: [{ id, index }] });
+  const reject = (id: number) => reads.handleReadResults({ ...emptyEffects(), readsRejected: [id] });
 
   it('confirm all that gathered with one question', () => {
     const requests = [new Request(), new Request()];
     for (const request of requests) reads.read(request);
-    reads.closeTurn(0);
+    reads.closeGroup(0);
     requests.push(add());
     const id = begin();
     expect(id).toBeGreaterThan(0);
@@ -100,13 +100,13 @@ describe('batches of reads', () => {
 
   it('are told once, also if the replica ends while they are served', () => {
     const first = add();
-    reads.read({ readable: () => reads.replicaEnded('stopping'), readFailed() {} });
-    reads.answered({ ...emptyEffects(), reads: [{ id: begin(), index: 0 }] });
+    reads.read({ readable: () => reads.replicaStopped('stopping'), readFailed() {} });
+    reads.handleReadResults({ ...emptyEffects(), reads: [{ id: begin(), index: 0 }] });
     expect(first.outcomes).toHaveLength(1);
   });
 
   it('ask nothing if no read waits', () => {
-    reads.closeTurn(0);
+    reads.closeGroup(0);
     expect(begin()).toBe(0);
   });
 
@@ -221,7 +221,7 @@ describe('batches of reads', () => {
       for (let i = 0; i < 3; i++) {
         add();
         ids.add(begin()).add(tick(ELECTION_TIMEOUT_MS));
-        reads.replicaEnded('stopping');
+        reads.replicaStopped('stopping');
       }
     }
     expect(ids.size).toBe(18);
@@ -236,7 +236,7 @@ describe('batches of reads', () => {
     requests.push(add(50), add(60));
     expect(reads.pending).toBe(6);
     const failedAfter = (nowMs: number) => {
-      reads.timePassed(1000 + nowMs);
+      reads.onTimer(1000 + nowMs);
       return requests.filter(({ outcomes }) => outcomes.length > 0).length;
     };
     expect([9, 10, 20, 30, 49, 50, 60].map(failedAfter)).toEqual([0, 1, 2, 3, 4, 5, 6]);
@@ -257,7 +257,7 @@ describe('batches of reads', () => {
   it('ignore the answer to a batch that is no longer waited for', () => {
     add(10);
     const id = begin(10);
-    reads.timePassed(1010);
+    reads.onTimer(1010);
     const next = add(1020);
     confirm(id);
     serve(1);
@@ -275,7 +275,7 @@ describe('batches of reads', () => {
       },
     };
     reads.read(again);
-    reads.replicaEnded('stopping');
+    reads.replicaStopped('stopping');
     expect(failures).toEqual(['stopping']);
     expect(reads.pending).toBe(1);
   });

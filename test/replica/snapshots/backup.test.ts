@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest';
-import { quorumForBackup } from '../../../src/replica/snapshots/backup.ts';
+import { awaitReadBarrier } from '../../../src/replica/snapshots/backup.ts';
 
 it.each([
   ['timeout', /^no majority of the nodes answered/],
   ['stopping', /stopping or out of service$/],
   ['outOfService', /stopping or out of service$/],
 ] as const)('a backup whose read fails with %s says so', async (failure, message) => {
-  const confirmed = quorumForBackup({ read: (completion) => completion.readFailed(failure) });
+  const confirmed = awaitReadBarrier({ read: (completion) => completion.readFailed(failure) });
   await expect(confirmed).rejects.toMatchObject({ code: 'BACKUP_INVALID', message: expect.stringMatching(message) });
 });

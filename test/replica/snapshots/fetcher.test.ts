@@ -129,14 +129,14 @@ describe('fetching a snapshot', () => {
   }
 
   async function want(wanted = WANTED): Promise<void> {
-    fetcher.want(wanted);
+    fetcher.handleOffer(wanted);
     await microtasks();
   }
 
   async function passMs(ms: number): Promise<void> {
     for (let at = 0; at < ms; at += 10) {
       clock.moveTo(clock.nowMs + 10);
-      fetcher.timePassed(clock.nowMs);
+      fetcher.onTimer(clock.nowMs);
       await microtasks();
     }
   }
@@ -174,7 +174,7 @@ describe('fetching a snapshot', () => {
     await microtasks();
     expect(heldWrites).toHaveLength(1);
     offsets();
-    fetcher.bulkLinkUp(LEADER);
+    fetcher.snapshotConnectionUp(LEADER);
     answer(PIECE_BYTES);
     const [release] = heldWrites;
     heldWrites = null;
@@ -239,9 +239,9 @@ describe('fetching a snapshot', () => {
     answer(0);
     await microtasks();
     offsets();
-    fetcher.bulkLinkUp(3);
+    fetcher.snapshotConnectionUp(3);
     expect(asked).toEqual([]);
-    fetcher.bulkLinkUp(LEADER);
+    fetcher.snapshotConnectionUp(LEADER);
     expect(offsets()).toEqual([1, 2, 3].map((piece) => piece * PIECE_BYTES));
   });
 
@@ -265,10 +265,10 @@ describe('fetching a snapshot', () => {
     for (const offset of [0, PIECE_BYTES]) answer(offset);
     await microtasks();
     core.leader = 0;
-    fetcher.timePassed(clock.nowMs);
+    fetcher.onTimer(clock.nowMs);
     expect(fetcher.progress).not.toBe('');
     core.leader = 3;
-    fetcher.timePassed(clock.nowMs);
+    fetcher.onTimer(clock.nowMs);
     expect(fetcher.progress).toBe('');
     offsets();
     answer(2 * PIECE_BYTES);
@@ -398,7 +398,7 @@ describe('fetching a snapshot', () => {
     await microtasks();
     let stopped = false;
     Object.assign(loop, { run() {}, fail() {} });
-    fetcher.replicaEnded();
+    fetcher.replicaStopped();
     const stopping = loop.whenBackgroundDone().then(() => {
       stopped = true;
     });

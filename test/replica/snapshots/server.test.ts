@@ -127,13 +127,13 @@ describe('serving a snapshot', () => {
     await answerReads();
     clock.moveTo(clock.nowMs + STALLED_MS - 1);
     ask(3, 100, 20);
-    server.timePassed(clock.nowMs);
+    server.onTimer(clock.nowMs);
     clock.moveTo(clock.nowMs + 1);
-    server.timePassed(clock.nowMs);
+    server.onTimer(clock.nowMs);
     expect([...snapshots.holds.values()]).toEqual([0, 1]);
     clock.moveTo(clock.nowMs + STALLED_MS);
-    server.timePassed(clock.nowMs);
-    server.timePassed(clock.nowMs);
+    server.onTimer(clock.nowMs);
+    server.onTimer(clock.nowMs);
     expect([...snapshots.holds.values()]).toEqual([0, 0]);
     expect(stalled).toEqual([]);
   });
@@ -142,7 +142,7 @@ describe('serving a snapshot', () => {
     progress.set(2, { state: 'snapshot' });
     progress.set(3, { state: 'replicate' });
     for (let ms = 0; ms < 2.5 * STALLED_MS; ms += 100) {
-      server.timePassed(clock.nowMs);
+      server.onTimer(clock.nowMs);
       clock.moveTo(clock.nowMs + 100);
     }
     expect(stalled).toEqual([2, 2]);
@@ -153,11 +153,11 @@ describe('serving a snapshot', () => {
     ask(2, 0);
     await answerReads();
     clock.moveTo(clock.nowMs + 2 * STALLED_MS);
-    server.timePassed(clock.nowMs);
+    server.onTimer(clock.nowMs);
     expect([snapshots.holds.get(9), stalled]).toEqual([1, [2]]);
     progress.set(2, { state: 'replicate' });
     clock.moveTo(clock.nowMs + STALLED_MS);
-    server.timePassed(clock.nowMs);
+    server.onTimer(clock.nowMs);
     expect(snapshots.holds.get(9)).toBe(0);
   });
 

@@ -46,10 +46,10 @@ it('compacts further once the log file has caught up, though no other snapshot i
   expect(metrics.snapshots.count).toBe(1);
   tailBegin = 8;
   clock.moveTo(clock.nowMs + 1000);
-  snapshotter.timePassed(clock.nowMs);
+  snapshotter.onTimer(clock.nowMs);
   expect(compactions.at(-1)).toBe(8);
   tailBegin = LAST_INDEX + 5;
   clock.moveTo(clock.nowMs + 1000);
-  snapshotter.timePassed(clock.nowMs);
+  snapshotter.onTimer(clock.nowMs);
   expect(compactions.at(-1)).toBe(LAST_INDEX);
 });

@@ -45,7 +45,7 @@ function beat(peers: readonly number[], round = 1, term = 1): void {
   for (const to of peers) clusterClock.heartbeatSent({ to, term, round });
 }
 
-const reply = (from: number, wallMs: number, round = 1) => clusterClock.heartbeatAnswered({ from, round, wallMs });
+const reply = (from: number, wallMs: number, round = 1) => clusterClock.handleHeartbeatReply({ from, round, wallMs });
 
 /** A heartbeat goes to the peers, who answer. The replies arrive after `lateMs`. */
 function answer(peers: readonly number[] = [2, 3], lateMs = 0): void {
@@ -65,7 +65,7 @@ function offMs(): number {
 /** A second passes, and then a heartbeat. The replies arrive after `lateMs`. */
 function passSecond(peers?: readonly number[], lateMs?: number): void {
   monotonicMs += 1000;
-  clusterClock.timePassed(monotonicMs);
+  clusterClock.onTimer(monotonicMs);
   answer(peers, lateMs);
 }
 
@@ -183,7 +183,7 @@ describe('the time of a leader', () => {
     for (const timeMs of [0, START_MS - 5000]) {
       create([1, 2, 3], timeMs);
       ahead.set(SELF, HOUR_MS);
-      for (; monotonicMs < 3000; monotonicMs += 10) clusterClock.timePassed(monotonicMs);
+      for (; monotonicMs < 3000; monotonicMs += 10) clusterClock.onTimer(monotonicMs);
       expect(clusterClock.advance()).toBeNull();
       answer([2]);
       expect(offMs()).toBe(0);
@@ -194,7 +194,7 @@ describe('the time of a leader', () => {
     create([1, 2, 3], 0, false);
     for (; monotonicMs < 3000; monotonicMs += 10) {
       ahead.set(SELF, monotonicMs * 2);
-      clusterClock.timePassed(monotonicMs);
+      clusterClock.onTimer(monotonicMs);
     }
     core.leading = {} as Leadership;
     beat([2]);
@@ -242,7 +242,7 @@ describe('a leader that wakes from a long pause', () => {
 
   it('does not take for the present time what had waited for some seconds', () => {
     passSecond([2, 3], 5000);
-    clusterClock.timePassed(monotonicMs);
+    clusterClock.onTimer(monotonicMs);
     monotonicMs += 1000;
     expect(offMs()).toBe(0);
   });
@@ -289,7 +289,7 @@ describe('a clock that is off', () => {
     create([1, 2, 3]);
     ahead.set(2, -90_000);
     pass(2, [2]);
-    expect(clusterClock.wrongClocks).toEqual([
+    expect(clusterClock.skewWarnings).toEqual([
       'the clock of node 1 is 90.0 s ahead of that of node 2; either may be wrong',
     ]);
   });
@@ -298,9 +298,9 @@ describe('a clock that is off', () => {
     create([1, 2, 3]);
     ahead.set(3, -90_000);
     pass(2);
-    expect(clusterClock.wrongClocks).toEqual(['the clock of node 3 is 90.0 s behind those of a majority']);
+    expect(clusterClock.skewWarnings).toEqual(['the clock of node 3 is 90.0 s behind those of a majority']);
     ahead.clear();
     pass(2);
-    expect(clusterClock.wrongClocks).toEqual([]);
+    expect(clusterClock.skewWarnings).toEqual([]);
   });
 });

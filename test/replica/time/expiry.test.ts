@@ -112,7 +112,7 @@ it('has a deadline at the next item, but not within 10 ms of its last entry, and
   const expiry = new Expiry(parts, loop, { advance: () => 5000 + nowMs });
   const at = (ms: number) => {
     nowMs = ms;
-    expiry.timePassed();
+    expiry.onTimer();
     return [core.log.lastIndex, expiry.deadlineMs()];
   };
   // Timers of Node.js go off up to a millisecond early.

@@ -93,10 +93,10 @@ class Process {
     const request = new Request();
     this.requests.set(key, request);
     this.writes.propose(commandOf(Op.set, key), request);
-    this.writes.closeTurn(this.#nowMs);
+    this.writes.closeBatchIfReady(this.#nowMs);
   }
 
-  endTurn(): void {
+  onIterationEnd(): void {
     this.proposer.sendToLeader(this.#nowMs);
   }
 
@@ -160,7 +160,7 @@ function run(seed: number, counts: Counts): void {
     const before = process.writes.batches.sessionId;
     const dice = random();
     if (dice < 0.2) process.write(`w${written++}`);
-    else if (dice < 0.4) process.endTurn();
+    else if (dice < 0.4) process.onIterationEnd();
     else if (dice < 0.42) process.tick();
     else if (dice < 0.62) deliver(link);
     else if (dice < 0.66) again();
@@ -190,7 +190,7 @@ function run(seed: number, counts: Counts): void {
   for (let round = 0; round < 20 && process.writes.batches.length > 0; round++) {
     process.tick();
     for (let turn = 0; turn < 50; turn++) {
-      process.endTurn();
+      process.onIterationEnd();
       while (link.length > 0) deliver(link);
       while (history.commitIndex < history.entries.length) history.commit();
       for (let i = 0; i < 100; i++) process.applyOne();

@@ -60,13 +60,13 @@ function accept(count = 1): Request[] {
   return Array.from({ length: count }, () => {
     const request = new Request();
     writes.propose(commandOf(Op.set, 'k'), request);
-    writes.closeTurn(nowMs);
+    writes.closeBatchIfReady(nowMs);
     return request;
   });
 }
 
 /** What is sent at the end of a turn, as `session:sequence`. */
-function endTurn(): string[] {
+function onIterationEnd(): string[] {
   sent = [];
   proposer.sendToLeader(nowMs);
   const headers = sent.map(({ message }) => readBatchHeader(message.bytes, ENTRY_HEADER_BYTES));
@@ -100,27 +100,27 @@ const outcomesOf = (requests: readonly Request[]) => requests.map(({ outcomes })
 describe('a proposer without a session', () => {
   it('sends only its registration, once', () => {
     accept(2);
-    expect([endTurn(), writes.batches.sessionId]).toEqual([[REGISTRATION], null]);
+    expect([onIterationEnd(), writes.batches.sessionId]).toEqual([[REGISTRATION], null]);
     const [{ to, message }] = sent as [(typeof sent)[0]];
     expect([to, message.term]).toEqual([1, core.term]);
     checkProposal(SELF, message);
     nowMs += 1e6;
-    expect(endTurn()).toEqual([]);
+    expect(onIterationEnd()).toEqual([]);
   });
 
   it('tries again if the link takes no registration', () => {
     linkTakes = 0;
-    expect(endTurn()).toEqual([]);
+    expect(onIterationEnd()).toEqual([]);
     linkTakes = 1;
-    expect(endTurn()).toEqual([REGISTRATION]);
+    expect(onIterationEnd()).toEqual([REGISTRATION]);
   });
 
   it('sends its registration to each new leader, and over each new link', () => {
-    endTurn();
+    onIterationEnd();
     follow(3, core.term + 1);
-    expect([endTurn(), sent[0]?.to]).toEqual([[REGISTRATION], 3]);
+    expect([onIterationEnd(), sent[0]?.to]).toEqual([[REGISTRATION], 3]);
     proposer.linkUp(3);
-    expect(endTurn()).toEqual([REGISTRATION]);
+    expect(onIterationEnd()).toEqual([REGISTRATION]);
   });
 
   it('has none until its own registration is applied, and then sends its batches from the first', () => {
@@ -129,23 +129,23 @@ describe('a proposer without a session', () => {
     expect([writes.batches.sessionId, apply(5, 1)]).toEqual([null, false]);
     register(6);
     accept();
-    expect([writes.batches.sessionId, endTurn()]).toEqual([6, ['6:1', '6:2']]);
+    expect([writes.batches.sessionId, onIterationEnd()]).toEqual([6, ['6:1', '6:2']]);
     apply(6, 1);
     expect(outcomesOf(requests)).toEqual(['stored']);
   });
 
   it('registers at once though the log still has to say which incarnation was there before', () => {
     register(5, OTHER);
-    expect(endTurn()).toEqual([REGISTRATION]);
+    expect(onIterationEnd()).toEqual([REGISTRATION]);
   });
 
   it('registers again if a snapshot shows another one, which may have ended a session that began in it', () => {
-    endTurn();
+    onIterationEnd();
     install(9, OTHER);
     nowMs += PAUSE_MS - 1;
-    expect(endTurn()).toEqual([]);
+    expect(onIterationEnd()).toEqual([]);
     nowMs++;
-    expect(endTurn()).toEqual([REGISTRATION]);
+    expect(onIterationEnd()).toEqual([REGISTRATION]);
   });
 });
 
@@ -154,54 +154,54 @@ describe('a proposer in its session', () => {
 
   it('sends its batches to the leader in order, each once', () => {
     accept(2);
-    expect(endTurn()).toEqual(['7:1', '7:2']);
+    expect(onIterationEnd()).toEqual(['7:1', '7:2']);
     expect(sent).toMatchObject(Array(2).fill({ to: 1, message: { kind: 'proposal', term: core.term } }));
     accept();
-    expect([endTurn(), endTurn()]).toEqual([['7:3'], []]);
+    expect([onIterationEnd(), onIterationEnd()]).toEqual([['7:3'], []]);
   });
 
   it('waits if there is no leader', () => {
     follow(0);
     accept();
-    expect(endTurn()).toEqual([]);
+    expect(onIterationEnd()).toEqual([]);
     follow(3);
-    expect([endTurn(), sent[0]?.to]).toEqual([['7:1'], 3]);
+    expect([onIterationEnd(), sent[0]?.to]).toEqual([['7:1'], 3]);
   });
 
   it('sends them to a new leader from the oldest that is not applied, and changes no bytes that it has sent', () => {
     accept(3);
-    endTurn();
+    onIterationEnd();
     follow(SELF, 5);
     apply(SESSION, 1);
-    expect(endTurn()).toEqual(['7:2', '7:3']);
+    expect(onIterationEnd()).toEqual(['7:2', '7:3']);
     expect(sent).toMatchObject(Array(2).fill({ to: SELF, message: { term: 5 } }));
     const before = sent[0]?.message.bytes;
     follow(SELF, 6);
-    endTurn();
+    onIterationEnd();
     expect(sent[0]?.message.bytes).not.toBe(before);
   });
 
   it('sends them again over a new link to the leader, but not if that was only silent for a while', () => {
     accept(2);
-    endTurn();
+    onIterationEnd();
     follow(0);
-    endTurn();
+    onIterationEnd();
     proposer.linkUp(3);
     follow(1);
-    expect(endTurn()).toEqual([]);
+    expect(onIterationEnd()).toEqual([]);
     follow(0);
     proposer.linkUp(1);
     follow(1);
-    expect(endTurn()).toEqual(['7:1', '7:2']);
+    expect(onIterationEnd()).toEqual(['7:1', '7:2']);
   });
 
   it('keeps their order if a link takes no more', () => {
     accept(3);
     linkTakes = 1;
-    expect(endTurn()).toEqual(['7:1']);
+    expect(onIterationEnd()).toEqual(['7:1']);
     linkTakes = Number.POSITIVE_INFINITY;
     accept();
-    expect(endTurn()).toEqual(['7:2', '7:3', '7:4']);
+    expect(onIterationEnd()).toEqual(['7:2', '7:3', '7:4']);
   });
 
   it('has only its own batches answered, in their order', () => {
@@ -212,12 +212,12 @@ describe('a proposer in its session', () => {
 
   it('registers again only after a while if another one has ended it: two that run would fill the log', () => {
     proposer.linkUp(1);
-    endTurn();
+    onIterationEnd();
     register(9, OTHER);
     nowMs += PAUSE_MS - 1;
-    expect(endTurn()).toEqual([]);
+    expect(onIterationEnd()).toEqual([]);
     nowMs++;
-    expect([endTurn(), endTurn()]).toEqual([[REGISTRATION], []]);
+    expect([onIterationEnd(), onIterationEnd()]).toEqual([[REGISTRATION], []]);
   });
 
   it('has a deadline at the end of that while, and none before or after it', () => {
@@ -231,13 +231,13 @@ describe('a proposer in its session', () => {
 
   it('expects no batch of a session that has ended, and gives the rest to the next one, from 1', () => {
     const requests = accept(3);
-    endTurn();
+    onIterationEnd();
     apply(SESSION, 1);
     register(20, OTHER);
     expect([writes.batches.sessionId, apply(SESSION, 2)]).toEqual([null, false]);
     requests.push(...accept());
     register(30);
-    expect(endTurn()).toEqual(['30:1', '30:2', '30:3']);
+    expect(onIterationEnd()).toEqual(['30:1', '30:2', '30:3']);
     for (const sequence of [1, 2, 3]) apply(30, sequence);
     expect(outcomesOf(requests)).toEqual(Array(4).fill('stored'));
   });
@@ -245,7 +245,7 @@ describe('a proposer in its session', () => {
   it('gives up the batches that a snapshot has applied', () => {
     const requests = accept(3);
     install(SESSION, INCARNATION, 2);
-    expect([outcomesOf(requests), endTurn()]).toEqual([['failed: overtaken', 'failed: overtaken', ''], ['7:3']]);
+    expect([outcomesOf(requests), onIterationEnd()]).toEqual([['failed: overtaken', 'failed: overtaken', ''], ['7:3']]);
   });
 
   it.each([
@@ -253,29 +253,29 @@ describe('a proposer in its session', () => {
     ['its own incarnation', INCARNATION, 40],
   ])('cannot know of what it has sent if a snapshot has a later session of %s', (_, incarnation, sessionId) => {
     const requests = accept();
-    endTurn();
+    onIterationEnd();
     proposer.linkUp(1);
     requests.push(...accept());
     install(40, incarnation);
     expect([outcomesOf(requests), writes.batches.sessionId]).toEqual([['failed: overtaken', ''], sessionId]);
     register(50);
-    expect(endTurn()).toEqual(['50:1']);
+    expect(onIterationEnd()).toEqual(['50:1']);
   });
 
   it('goes on behind what another process has written in its session, as a snapshot shows', () => {
     install(SESSION, INCARNATION, 4);
     accept();
-    expect(endTurn()).toEqual(['7:5']);
+    expect(onIterationEnd()).toEqual(['7:5']);
     install(40, INCARNATION, 2);
     accept();
-    expect(endTurn()).toEqual(['40:3']);
+    expect(onIterationEnd()).toEqual(['40:3']);
   });
 
   it('keeps everything over a snapshot if the log has shown before that the session ended', () => {
     const requests = accept();
-    endTurn();
+    onIterationEnd();
     register(20, OTHER);
     install(40);
-    expect([outcomesOf(requests), endTurn()]).toEqual([[''], ['40:1']]);
+    expect([outcomesOf(requests), onIterationEnd()]).toEqual([[''], ['40:1']]);
   });
 });

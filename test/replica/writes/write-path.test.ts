@@ -22,7 +22,10 @@ describe('the writes of a node', () => {
 
   function start(limits: Partial<ReplicaLimits> = {}): void {
     core = coreOf(SELF);
-    writes = new WritePath(partsOf({ nodeId: SELF, limits }), loopOf(core, { scheduleTurn: () => turnsScheduled++ }));
+    writes = new WritePath(
+      partsOf({ nodeId: SELF, limits }),
+      loopOf(core, { scheduleIterationEnd: () => turnsScheduled++ }),
+    );
     writes.batches.adopt({ sessionId: 8, incarnation: 1, lastSequence: 0 }, true, 0);
   }
 
@@ -37,7 +40,7 @@ describe('the writes of a node', () => {
 
   function addBatch(nowMs = 0): Request {
     const request = add();
-    writes.closeTurn(nowMs);
+    writes.closeBatchIfReady(nowMs);
     return request;
   }
 
@@ -48,12 +51,12 @@ describe('the writes of a node', () => {
   }
 
   /** The time of what was accepted up to `acceptedAtMs` is up. */
-  const timeOut = (acceptedAtMs: number) => writes.timePassed(acceptedAtMs + TIMING.requestTimeoutMs);
+  const timeOut = (acceptedAtMs: number) => writes.onTimer(acceptedAtMs + TIMING.requestTimeoutMs);
 
   it('become one batch in each turn, under the limits of the node', () => {
     add();
     add();
-    writes.closeTurn(5);
+    writes.closeBatchIfReady(5);
     addBatch(6);
     const bytes: Buffer[] = [];
     for (const position of [0, 1]) writes.batches.at(position)?.send(8, 1, (sent) => bytes.push(sent) > 0);
@@ -71,10 +74,10 @@ describe('the writes of a node', () => {
       writes.clientConnected();
       add();
       turnsScheduled = 0;
-      writes.closeTurn(nowMs);
+      writes.closeBatchIfReady(nowMs);
       expect([writes.batches.length, turnsScheduled]).toEqual([0, 1]);
     }
-    writes.closeTurn(5.3);
+    writes.closeBatchIfReady(5.3);
     expect([writes.batches.length, writes.batches.pendingCommands]).toEqual([1, 3]);
     expect(writes.deadlineMs()).toBe(5 + TIMING.requestTimeoutMs);
   });
@@ -92,7 +95,7 @@ describe('the writes of a node', () => {
     turnsScheduled = 0;
     writes.clientConnected();
     expect(turnsScheduled).toBe(1);
-    writes.closeTurn(0);
+    writes.closeBatchIfReady(0);
     addBatch(0);
     expect(writes.batches.length).toBe(1);
   });
@@ -100,7 +103,7 @@ describe('the writes of a node', () => {
   it('fail with the replica, also in a turn in which a client has connected', () => {
     writes.clientConnected();
     const request = add();
-    writes.replicaEnded('stopping');
+    writes.replicaStopped('stopping');
     expect(request.outcomes).toEqual(['failed: stopping']);
   });
 
@@ -109,13 +112,13 @@ describe('the writes of a node', () => {
       for (const owner of owners) writes.propose(commandOf(Op.set, 'k', 'v'), Object.assign(new Request(), { owner }));
     }
     const batchesAfterTurn = (nowMs = 0) => {
-      writes.closeTurn(nowMs);
+      writes.closeBatchIfReady(nowMs);
       return writes.batches.length;
     };
 
     beforeEach(() => {
       addOf('a', 'b', 'c');
-      writes.closeTurn(0);
+      writes.closeBatchIfReady(0);
     });
 
     it('wait until three are under way again', () => {
@@ -147,7 +150,7 @@ describe('the writes of a node', () => {
   });
 
   it('make no batch of a turn without any', () => {
-    writes.closeTurn(0);
+    writes.closeBatchIfReady(0);
     expect([writes.batches.length, writes.deadlineMs()]).toEqual([0, Number.POSITIVE_INFINITY]);
   });
 
@@ -167,13 +170,13 @@ describe('the writes of a node', () => {
     core.clusterFull = true;
     const request = add();
     expect(request.outcomes).toEqual([]);
-    writes.closeTurn(0);
+    writes.closeBatchIfReady(0);
     expect([request.outcomes, writes.batches.length, writes.pendingCommands]).toEqual([['failed: diskFull'], 0, 0]);
   });
 
   it('get each its own result, once', () => {
     const requests = [add(), add()];
-    writes.closeTurn(0);
+    writes.closeBatchIfReady(0);
     const later = addBatch();
     writes.batches.at(0)?.result(0, 'stored', null, '', null);
     writes.batches.at(0)?.result(1, 'number', null, '42', null);
@@ -187,11 +190,11 @@ describe('the writes of a node', () => {
   it('are not kept if they come after the end of their node', () => {
     start({ pendingWriteBytesMax: 1000 });
     addBatch();
-    writes.replicaEnded('stopping');
+    writes.replicaStopped('stopping');
     for (let i = 0; i < 10; i++) {
       const late = add(500);
-      expect(writes.hasRoom).toBe(true);
-      writes.replicaEnded('outOfService');
+      expect(writes.hasCapacity).toBe(true);
+      writes.replicaStopped('outOfService');
       expect([late.outcomes, writes.batches.length, writes.pendingCommands]).toEqual([['failed: outOfService'], 0, 0]);
     }
   });
@@ -212,23 +215,23 @@ describe('the writes of a node', () => {
   it('have room until what is not applied reaches its limit, and again when enough is', () => {
     start({ pendingWriteBytesMax: 4000 });
     add(1000);
-    writes.closeTurn(0);
+    writes.closeBatchIfReady(0);
     add(2000);
-    expect(writes.hasRoom).toBe(true);
+    expect(writes.hasCapacity).toBe(true);
     add(1000);
-    expect(writes.hasRoom).toBe(false);
-    writes.closeTurn(0);
-    expect(writes.hasRoom).toBe(false);
+    expect(writes.hasCapacity).toBe(false);
+    writes.closeBatchIfReady(0);
+    expect(writes.hasCapacity).toBe(false);
     completeOldest();
-    expect(writes.hasRoom).toBe(true);
+    expect(writes.hasCapacity).toBe(true);
   });
 
   it('count against that limit after a timeout, too: the memory is still in use', () => {
     start({ pendingWriteBytesMax: 1000 });
     add(1000);
-    writes.closeTurn(0);
+    writes.closeBatchIfReady(0);
     timeOut(0);
-    expect(writes.hasRoom).toBe(false);
+    expect(writes.hasCapacity).toBe(false);
   });
 
   it('are pending until they are answered', () => {
@@ -247,7 +250,7 @@ describe('the writes of a node', () => {
   it('are taken while others get their results', () => {
     const again: Request[] = [];
     writes.propose(commandOf(Op.delete, 'k'), { written: () => again.push(addBatch()), writeFailed() {} });
-    writes.closeTurn(0);
+    writes.closeBatchIfReady(0);
     completeOldest();
     expect([again.map(({ outcomes }) => outcomes), writes.batches.length]).toEqual([[[]], 1]);
   });

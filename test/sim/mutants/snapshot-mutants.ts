@@ -239,7 +239,7 @@ acknowledge(core, from, snapshotIndex);`,
     name: 'gone-for-ever',
     fault: 'goes on offering a snapshot that it no longer has',
     file: 'replica/snapshots/server.ts',
-    find: 'this.#stalled(to);',
+    find: 'this.#reportStalled(to);',
     replace: '',
   },
   {

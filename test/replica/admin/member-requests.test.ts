@@ -6,7 +6,7 @@ import { type ChangeRefusal, type Input, type MemberChange, NO_NODE } from '../.
 import type { Loop } from '../../../src/replica/node-loop.ts';
 import { NotLeaderError } from '../../../src/replica/operators/leader-requests.ts';
 import { MemberRequests } from '../../../src/replica/operators/member-requests.ts';
-import { Outcomes } from '../../../src/replica/outcomes.ts';
+import { PendingRequests } from '../../../src/replica/pending-requests.ts';
 import { coreOf } from '../cores.ts';
 import { loopOf, ManualClock, microtasks, partsOf } from '../support.ts';
 
@@ -30,7 +30,7 @@ describe('questions about members', () => {
     outcomes = [];
     changeRefused = null;
     const parts = partsOf({ clock: clock.forProcess(() => true), timing: { requestTimeoutMs: TIMEOUT_MS } });
-    loop = loopOf(core, { step, outcomes: new Outcomes(parts.clock) });
+    loop = loopOf(core, { step, pendingRequests: new PendingRequests(parts.clock) });
     requests = new MemberRequests(parts, loop);
   });
 
@@ -49,7 +49,7 @@ describe('questions about members', () => {
   }
 
   async function told(): Promise<string[]> {
-    loop.outcomes.settle();
+    loop.pendingRequests.settle();
     await microtasks();
     return outcomes.splice(0);
   }
@@ -136,7 +136,7 @@ describe('questions about members', () => {
     expect(await told()).toEqual([]);
     await ask();
     expect(await told()).toEqual(['BUSY']);
-    loop.outcomes.end();
+    loop.pendingRequests.end();
     expect(await told()).toEqual(Array(64).fill('STOPPING'));
     expect(clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);
   });

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { EntryMemory } from '../../../src/replica/log/entry-memory.ts';
+import { EntryArena } from '../../../src/replica/log/entry-arena.ts';
 import { bufferBytesAtMost, bufferBytesBefore } from '../../support/garbage.ts';
 
 const PIECE_BYTES = 1_000_000;
@@ -8,7 +8,7 @@ const entry = (index: number, bytes = ENTRY_BYTES) => Buffer.alloc(bytes, index)
 
 describe('the memory of entries', () => {
   it('keeps the copies that are needed, whatever their lengths', () => {
-    const memory = new EntryMemory(PIECE_BYTES);
+    const memory = new EntryArena(PIECE_BYTES);
     const pairs: { readonly bytes: Buffer; readonly copy: Buffer }[] = [];
     for (let index = 1; index <= 200; index++) {
       const bytes = entry(index, index % 50 === 0 ? 3_000_000 : (index * 7919) % ENTRY_BYTES);
@@ -19,14 +19,14 @@ describe('the memory of entries', () => {
   });
 
   it('keeps a copy that is needed if a later entry has a lower index', () => {
-    const memory = new EntryMemory(PIECE_BYTES);
+    const memory = new EntryArena(PIECE_BYTES);
     const needed = memory.copy(entry(200), 200, 1);
     for (let index = 100; index < 200; index++) memory.copy(entry(index), index, index);
     expect(needed.equals(entry(200))).toBe(true);
   });
 
   it('keeps a copy that is the last in its piece and the first that is needed', () => {
-    const memory = new EntryMemory(PIECE_BYTES);
+    const memory = new EntryArena(PIECE_BYTES);
     const lastOfPiece = PIECE_BYTES / ENTRY_BYTES;
     const copies = Array.from({ length: lastOfPiece }, (_, i) => memory.copy(entry(i + 1), i + 1, 1));
     for (let i = 1; i <= lastOfPiece; i++) memory.copy(entry(lastOfPiece + i), lastOfPiece + i, lastOfPiece);
@@ -34,14 +34,14 @@ describe('the memory of entries', () => {
   });
 
   it('is used again for entries that come later', () => {
-    const memory = new EntryMemory(PIECE_BYTES);
+    const memory = new EntryArena(PIECE_BYTES);
     const pieces = new Set<ArrayBufferLike>();
     for (let index = 1; index <= 1000; index++) pieces.add(memory.copy(entry(index), index, index - 20).buffer);
     expect(pieces.size).toBeLessThan(6);
   });
 
   it('does not grow with long entries that are needed no more', async () => {
-    const memory = new EntryMemory(PIECE_BYTES);
+    const memory = new EntryArena(PIECE_BYTES);
     for (let index = 1; index <= 100; index++) memory.copy(entry(index), index, 1);
     const long = entry(101, 5 * PIECE_BYTES);
     const bytesMax = (await bufferBytesBefore()) + PIECE_BYTES;

@@ -1,12 +1,12 @@
 import { hostAndPort } from '../base/addresses.ts';
 import { RaftkvError } from '../base/errors.ts';
 import type { Logger, RateLimitedLog } from '../base/logger.ts';
-import { Connection, type ConnectionContext, type ConnectionOwner, isPeersFault, type Traffic } from './connection.ts';
+import { isPeersFault, PeerSocket, type PeerSocketContext, type PeerSocketOwner, type Traffic } from './connection.ts';
 import type { Channel, Refusal, RefusalCode } from './handshake.ts';
-import { type LinkProblem, NO_PROBLEM, type PeerAddress } from './types.ts';
+import { type ConnectionProblem, NO_PROBLEM, type PeerAddress } from './types.ts';
 
 /** Counters of one link, summed over all its connections. */
-export interface LinkStats extends Traffic {
+export interface ConnectionStats extends Traffic {
   readonly up: boolean;
   /** The number of frames that `send` dropped, because the link was down or its buffer was full. */
   readonly drops: number;
@@ -19,7 +19,7 @@ export interface LinkStats extends Traffic {
   readonly bufferedBytes: number;
 }
 
-export interface PeerLinkContext extends ConnectionContext {
+export interface PeerConnectionContext extends PeerSocketContext {
   readonly random: () => number;
   readonly logger: Logger;
   readonly rateLimitedLog: RateLimitedLog;
@@ -27,12 +27,12 @@ export interface PeerLinkContext extends ConnectionContext {
   readonly beforeUp: () => void;
 }
 
-export interface PeerLinkOwner {
+export interface PeerConnectionOwner {
   /** The address at which the peer is dialed next. */
   address(): PeerAddress;
   /** A dial has failed, before or in the handshake. */
   onDialFailed(): void;
-  onUp(connection: Connection): void;
+  onUp(connection: PeerSocket): void;
   onLost(): void;
   onFrame(frame: Buffer): void;
   /** The peer refused this node. The link continues to dial. */
@@ -43,9 +43,9 @@ export interface PeerLinkOwner {
  * The number of failed dials in a row from which on a warning is logged. They take up to a second; a peer that starts
  * at the same time may be unreachable for that long.
  */
-const QUIET_DIALS = 8;
+const DIAL_FAILURES_BEFORE_WARNING = 8;
 /** The limit of the exponent of the wait, so that the power stays finite. The wait is at `redialMsMax` long before. */
-const DOUBLINGS_MAX = 16;
+const BACKOFF_EXPONENT_MAX = 16;
 
 const NO_TRAFFIC: Traffic = { bytesIn: 0, bytesOut: 0, framesIn: 0, framesOut: 0 };
 
@@ -53,16 +53,16 @@ const NO_TRAFFIC: Traffic = { bytesIn: 0, bytesOut: 0, framesIn: 0, framesOut: 0
  * One link to a peer. If this node has the higher id, it dials the peer again and again; otherwise it waits for a
  * connection of the peer. Reports when the link comes up and when it is lost.
  */
-export class PeerLink {
+export class PeerConnection {
   readonly #peerId: number;
   readonly #channel: Channel;
-  readonly #owner: PeerLinkOwner;
-  readonly #context: PeerLinkContext;
-  readonly #connectionOwner: ConnectionOwner;
+  readonly #owner: PeerConnectionOwner;
+  readonly #context: PeerConnectionContext;
+  readonly #socketOwner: PeerSocketOwner;
   /**
    * Whether this node dials the peer. The node with the higher id does, so that a pair never makes two links at once.
    */
-  readonly #dials: boolean;
+  readonly #isDialer: boolean;
   readonly #counters = { drops: 0, refusals: 0, invalidFrames: 0, links: 0 };
   /** Of all connections that have ended. */
   #traffic: Traffic = NO_TRAFFIC;
@@ -71,30 +71,30 @@ export class PeerLink {
   #problem = NO_PROBLEM;
 
   /** The connection that is up, and the one that is being dialed. At most one of them is not null. */
-  #current: Connection | null = null;
-  #dialing: Connection | null = null;
+  #current: PeerSocket | null = null;
+  #dialing: PeerSocket | null = null;
   #cancelRedial: (() => void) | null = null;
   /** Whether the link is made again when it is lost. */
-  #wanted = false;
+  #shouldReconnect = false;
 
   #upSinceMs = 0;
   /** Whether the present link was made before both ends belonged to a cluster. It is made again then. */
   #isProvisional = false;
   /** The number of links in a row that were shorter than `soundLinkMs`. */
-  #shortLinks = 0;
+  #shortLivedConnections = 0;
   /** The same, with the failed dials since the last link. */
   #failures = 0;
 
-  constructor(peerId: number, channel: Channel, owner: PeerLinkOwner, context: PeerLinkContext) {
+  constructor(peerId: number, channel: Channel, owner: PeerConnectionOwner, context: PeerConnectionContext) {
     this.#peerId = peerId;
     this.#channel = channel;
     this.#owner = owner;
     this.#context = context;
-    this.#dials = context.local.selfId > peerId;
-    this.#connectionOwner = {
-      onUp: (connection) => this.#dialed(connection),
+    this.#isDialer = context.local.selfId > peerId;
+    this.#socketOwner = {
+      onUp: (connection) => this.#handleDialSuccess(connection),
       onData: (_, frame) => owner.onFrame(frame),
-      onClosed: (connection, why) => this.#closed(connection, why),
+      onClosed: (connection, cause) => this.#handleClose(connection, cause),
     };
   }
 
@@ -103,7 +103,7 @@ export class PeerLink {
   }
 
   /** See `Transport.problemOf`. */
-  get problem(): LinkProblem {
+  get problem(): ConnectionProblem {
     return this.#problem;
   }
 
@@ -113,32 +113,32 @@ export class PeerLink {
   }
 
   /** See `Connection.objection`. */
-  get objection(): Refusal | null {
-    return this.#current?.objection ?? null;
+  get currentRefusal(): Refusal | null {
+    return this.#current?.currentRefusal ?? null;
   }
 
   /** See `LocalIdentity`. */
-  isTaken(incarnation: number): boolean {
+  isIdInUse(incarnation: number): boolean {
     return this.isUp && incarnation !== this.#incarnation;
   }
 
   /** Makes the link, and makes it again whenever it is lost, until `drop` or `release`. */
   open(): void {
-    this.#wanted = true;
+    this.#shouldReconnect = true;
     this.#failures = 0;
     if (this.#current !== null || this.#dialing !== null) return;
-    if (this.#dials) this.#dial();
-    else this.#redialLater(false);
+    if (this.#isDialer) this.#dial();
+    else this.#scheduleRedial(false);
   }
 
   /** Makes an accepted connection the link, after its handshake. It replaces the present connection. */
-  take(connection: Connection): void {
-    connection.handTo(this.#connectionOwner);
+  adopt(connection: PeerSocket): void {
+    connection.setOwner(this.#socketOwner);
     // This reports the loss of the link before it is reported up again.
     this.#current?.close(new Error('replaced by a newer connection of the peer'));
     this.#context.beforeUp();
     // These reports may have made the owner release the peer.
-    if (this.#wanted) this.#up(connection);
+    if (this.#shouldReconnect) this.#activate(connection);
     else connection.close(null);
   }
 
@@ -146,8 +146,8 @@ export class PeerLink {
    * The peer has asked for the link, and this node refused it. If both refuse, the answer of the peer is told, and not
    * both in turn.
    */
-  refused(why: Error): void {
-    if (!this.isUp && !this.#problem.refused) this.#problem = { refused: true, problem: why.message };
+  refused(cause: Error): void {
+    if (!this.isUp && !this.#problem.refused) this.#problem = { refused: true, problem: cause.message };
   }
 
   send(parts: readonly Buffer[]): boolean {
@@ -157,17 +157,17 @@ export class PeerLink {
   }
 
   /** Closes the present connection and makes the link again, if it is wanted. */
-  remake(why: Error): void {
+  reconnect(cause: Error): void {
     this.#abandonDial();
-    if (this.#current !== null) this.#current.close(why);
-    else if (this.#wanted) this.open();
+    if (this.#current !== null) this.#current.close(cause);
+    else if (this.#shouldReconnect) this.open();
   }
 
   /** Closes the link at once, and reports its loss if it was up. It stays down until `open`. */
-  drop(why: Error): void {
-    this.#wanted = false;
+  drop(cause: Error): void {
+    this.#shouldReconnect = false;
     this.#abandonDial();
-    this.#current?.close(why);
+    this.#current?.close(cause);
   }
 
   /**
@@ -175,21 +175,21 @@ export class PeerLink {
    * passed. Resolves when the connection is closed. The link can be opened again before that.
    */
   release(reason: Refusal | null): Promise<void> {
-    this.#wanted = false;
+    this.#shouldReconnect = false;
     this.#abandonDial();
     const last = this.#current;
     this.#current = null;
     if (last === null) return Promise.resolve();
-    this.#traffic = sumOf(this.#traffic, last.traffic);
-    return parting(last, reason, this.#context);
+    this.#traffic = addTraffic(this.#traffic, last.traffic);
+    return closeGracefully(last, reason, this.#context);
   }
 
-  stats(): LinkStats {
+  stats(): ConnectionStats {
     const { links, ...counters } = this.#counters;
     const current = this.#current;
     return {
       up: current !== null,
-      ...sumOf(this.#traffic, current?.traffic ?? NO_TRAFFIC),
+      ...addTraffic(this.#traffic, current?.traffic ?? NO_TRAFFIC),
       ...counters,
       reconnects: Math.max(0, links - 1),
       bufferedBytes: current?.bufferedBytes ?? 0,
@@ -200,16 +200,16 @@ export class PeerLink {
     this.#cancelRedial = null;
     const dialed = { id: this.#peerId, channel: this.#channel };
     const socket = this.#context.sockets.dial(this.#owner.address(), () => connection.opened());
-    const connection = new Connection(socket, dialed, this.#connectionOwner, this.#context);
+    const connection = new PeerSocket(socket, dialed, this.#socketOwner, this.#context);
     this.#dialing = connection;
   };
 
-  #redialLater(refused: boolean): void {
+  #scheduleRedial(refused: boolean): void {
     const { limits } = this.#context;
-    const doubled = limits.redialMsMin * 2 ** Math.min(this.#failures, DOUBLINGS_MAX);
+    const doubled = limits.redialMsMin * 2 ** Math.min(this.#failures, BACKOFF_EXPONENT_MAX);
     const longest = refused ? limits.refusedRedialMs : Math.min(limits.redialMsMax, doubled);
     this.#failures += 1;
-    if (this.#dials) this.#redialAfter(longest);
+    if (this.#isDialer) this.#redialAfter(longest);
     // A node that waits to be dialed sends a probe. If the node was removed, the refusal says so.
     else if (this.#channel === 'main') this.#redialAfter(limits.probeMs);
   }
@@ -228,14 +228,14 @@ export class PeerLink {
     abandoned?.close(null);
   }
 
-  #dialed(connection: Connection): void {
+  #handleDialSuccess(connection: PeerSocket): void {
     this.#context.beforeUp();
     if (connection !== this.#dialing) return;
     this.#dialing = null;
-    this.#up(connection);
+    this.#activate(connection);
   }
 
-  #up(connection: Connection): void {
+  #activate(connection: PeerSocket): void {
     this.#abandonDial();
     const { clock, local } = this.#context;
     this.#current = connection;
@@ -243,7 +243,7 @@ export class PeerLink {
     this.#upSinceMs = clock.monotonicMs();
     // Dials fail until a peer listens. That says nothing about the
     // link, which the peer may soon close to join a new cluster.
-    this.#failures = this.#shortLinks;
+    this.#failures = this.#shortLivedConnections;
     this.#counters.links += 1;
     const { incarnation } = connection;
     const peer = this.#peerId;
@@ -253,44 +253,44 @@ export class PeerLink {
     this.#owner.onUp(connection);
   }
 
-  #closed(connection: Connection, why: Error | null): void {
-    this.#traffic = sumOf(this.#traffic, connection.traffic);
+  #handleClose(connection: PeerSocket, cause: Error | null): void {
+    this.#traffic = addTraffic(this.#traffic, connection.traffic);
     const wasCurrent = connection === this.#current;
     if (!wasCurrent && connection !== this.#dialing) return;
     this.#current = null;
     this.#dialing = null;
     const { clock, limits } = this.#context;
     if (wasCurrent) {
-      const wasShort = clock.monotonicMs() - this.#upSinceMs < limits.soundLinkMs;
-      this.#shortLinks = wasShort ? this.#shortLinks + 1 : 0;
+      const wasShort = clock.monotonicMs() - this.#upSinceMs < limits.stableConnectionMs;
+      this.#shortLivedConnections = wasShort ? this.#shortLivedConnections + 1 : 0;
       if (!wasShort) this.#failures = 0;
     }
-    this.#report(why, wasCurrent, connection.refusedFor?.code ?? null);
+    this.#report(cause, wasCurrent, connection.remoteRefusal?.code ?? null);
     if (!wasCurrent) this.#owner.onDialFailed();
-    if (this.#wanted) this.#redialLater(isRefusal(why));
+    if (this.#shouldReconnect) this.#scheduleRedial(isRefusal(cause));
     if (wasCurrent) this.#owner.onLost();
-    if (connection.refusedFor !== null) this.#owner.onRefused(connection.refusedFor);
+    if (connection.remoteRefusal !== null) this.#owner.onRefused(connection.remoteRefusal);
   }
 
-  #report(why: Error | null, wasCurrent: boolean, refusedFor: RefusalCode | null): void {
+  #report(cause: Error | null, wasCurrent: boolean, remoteRefusalCode: RefusalCode | null): void {
     const { rateLimitedLog } = this.#context;
     const address = this.#owner.address();
     const fields = { peer: this.#peerId, host: address.host, port: address.port };
-    if (isRefusal(why)) this.#counters.refusals += 1;
-    if (isPeersFault(why)) this.#counters.invalidFrames += 1;
+    if (isRefusal(cause)) this.#counters.refusals += 1;
+    if (isPeersFault(cause)) this.#counters.invalidFrames += 1;
     // That it dialed in the wrong direction tells a probe only that the peer is there.
-    const isNews = !wasCurrent && why !== null && refusedFor !== 'wrongDirection';
-    if (isNews) this.#problem = { refused: isRefusal(why), problem: why.message };
+    const isInformative = !wasCurrent && cause !== null && remoteRefusalCode !== 'wrongDirection';
+    if (isInformative) this.#problem = { refused: isRefusal(cause), problem: cause.message };
     // A member refuses a probe because of its direction. That is expected, and so is a probe that fails.
-    const wasProbe = !this.#dials && !wasCurrent && (!isRefusal(why) || refusedFor === 'wrongDirection');
+    const wasProbe = !this.#isDialer && !wasCurrent && (!isRefusal(cause) || remoteRefusalCode === 'wrongDirection');
     if (wasProbe) return;
-    if (why instanceof RaftkvError) rateLimitedLog.warn(`peer ${this.#peerId} ${why.code}`, why, fields);
+    if (cause instanceof RaftkvError) rateLimitedLog.warn(`peer ${this.#peerId} ${cause.code}`, cause, fields);
     if (wasCurrent) {
-      this.#logChange({ ...fields, why: why?.message ?? 'closed by the peer' }, 'is lost');
+      this.#logChange({ ...fields, why: cause?.message ?? 'closed by the peer' }, 'is lost');
       return;
     }
-    if (why instanceof RaftkvError || this.#failures < QUIET_DIALS) return;
-    rateLimitedLog.warn(`peer ${this.#peerId} unreachable`, unreachable(address, why), fields);
+    if (cause instanceof RaftkvError || this.#failures < DIAL_FAILURES_BEFORE_WARNING) return;
+    rateLimitedLog.warn(`peer ${this.#peerId} unreachable`, unreachableError(address, cause), fields);
   }
 
   /**
@@ -303,28 +303,28 @@ export class PeerLink {
   }
 }
 
-function sumOf(one: Traffic, other: Traffic): Traffic {
+function addTraffic(a: Traffic, b: Traffic): Traffic {
   return {
-    bytesIn: one.bytesIn + other.bytesIn,
-    bytesOut: one.bytesOut + other.bytesOut,
-    framesIn: one.framesIn + other.framesIn,
-    framesOut: one.framesOut + other.framesOut,
+    bytesIn: a.bytesIn + b.bytesIn,
+    bytesOut: a.bytesOut + b.bytesOut,
+    framesIn: a.framesIn + b.framesIn,
+    framesOut: a.framesOut + b.framesOut,
   };
 }
 
-function isRefusal(why: Error | null): boolean {
-  return why instanceof RaftkvError && why.code === 'PEER_REFUSED';
+function isRefusal(cause: Error | null): boolean {
+  return cause instanceof RaftkvError && cause.code === 'PEER_REFUSED';
 }
 
 /** Closes a connection that is no link any more. Resolves when both ends have closed it or `stopMsMax` has passed. */
-function parting(
-  connection: Connection,
+function closeGracefully(
+  connection: PeerSocket,
   reason: Refusal | null,
-  { clock, limits }: Pick<ConnectionContext, 'clock' | 'limits'>,
+  { clock, limits }: Pick<PeerSocketContext, 'clock' | 'limits'>,
 ): Promise<void> {
   return new Promise((resolve) => {
     const cancel = clock.after(limits.stopMsMax, () => connection.close(null));
-    connection.handTo({
+    connection.setOwner({
       onUp() {},
       onData() {},
       onClosed() {
@@ -332,12 +332,12 @@ function parting(
         resolve();
       },
     });
-    connection.part(reason);
+    connection.closeGracefully(reason);
   });
 }
 
-function unreachable(peer: PeerAddress, why: Error | null): RaftkvError {
-  const detail = why?.message ?? 'the peer closed the connection during the handshake';
+function unreachableError(peer: PeerAddress, cause: Error | null): RaftkvError {
+  const detail = cause?.message ?? 'the peer closed the connection during the handshake';
   return new RaftkvError(
     'PEER_UNREACHABLE',
     `node ${peer.id} cannot be reached at ${hostAndPort(peer.host, peer.port)}: ${detail}`,

@@ -1,22 +1,22 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { Outcomes } from '../../src/replica/outcomes.ts';
+import { PendingRequests } from '../../src/replica/pending-requests.ts';
 import { ManualClock, microtasks } from './support.ts';
 
 describe('the outcome of a request', () => {
   let clock: ManualClock;
-  let outcomes: Outcomes;
+  let outcomes: PendingRequests;
   let found: string | undefined;
   let settled: string[];
 
   beforeEach(() => {
     clock = new ManualClock();
-    outcomes = new Outcomes(clock.forProcess(() => true));
+    outcomes = new PendingRequests(clock.forProcess(() => true));
     found = undefined;
     settled = [];
   });
 
   async function ask(find = () => found): Promise<void> {
-    outcomes.wait({ find, timeoutMs: 100, giveUp: () => 'given up' }).then(
+    outcomes.wait({ poll: find, timeoutMs: 100, onAbort: () => 'given up' }).then(
       (outcome) => settled.push(outcome),
       (error: Error) => settled.push(error.message),
     );

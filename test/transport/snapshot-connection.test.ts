@@ -110,7 +110,7 @@ describe('a bulk link', () => {
   });
 
   it('has a buffer of its own: full, it takes no more, while the main link does', async () => {
-    const { node, main, bulk } = await withRawPeer({ limits: { bulkBufferBytesMax: 1024 * 1024 } });
+    const { node, main, bulk } = await withRawPeer({ limits: { snapshotBufferBytesMax: 1024 * 1024 } });
     bulk.socket.pause();
     const piece = pattern(256 * 1024, 1);
     let taken = 0;
@@ -132,7 +132,10 @@ describe('a bulk link', () => {
   it('has a keep-alive of its own', async () => {
     const manual = createManualClock();
     const bulkKeepAliveMs = 2 * DEFAULT_LIMITS.keepAliveMs;
-    const { node, main, bulk } = await withRawPeer({ clock: manual.clock, limits: { bulkKeepAliveMs } });
+    const { node, main, bulk } = await withRawPeer({
+      clock: manual.clock,
+      limits: { snapshotKeepAliveMs: bulkKeepAliveMs },
+    });
     const pings = () => bulk.received.filter(({ type }) => type === 'ping').length;
     for (let silent = 0; silent <= 2 * DEFAULT_LIMITS.silentKeepAlivesMax + 1; silent++) {
       manual.advance(DEFAULT_LIMITS.keepAliveMs);

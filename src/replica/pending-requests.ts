@@ -1,16 +1,16 @@
 import type { Clock } from '../base/clock.ts';
 
 /** Why a request has no outcome. */
-export type Unfinished = 'TIMEOUT' | 'STOPPING';
+export type AbortReason = 'TIMEOUT' | 'STOPPING';
 
 /** What somebody waits for, such as an operator for the change of a member. */
-export interface Pending<T> {
+export interface PendingRequest<T> {
   /** Returns undefined while the outcome is open. May throw: then the request has failed. */
-  readonly find: () => T | undefined;
+  readonly poll: () => T | undefined;
   /** Null for no limit. */
   readonly timeoutMs: number | null;
   /** Returns or throws the outcome after this time, or when the node ends. */
-  readonly giveUp: (why: Unfinished) => T;
+  readonly onAbort: (reason: AbortReason) => T;
 }
 
 /** Requests come from an operator or two. More would be a program gone wrong, and each is looked at in each action. */
@@ -21,11 +21,11 @@ const WAITING_MAX = 64;
  * brings an outcome about need not know who waits for it. Their time limits are timers of their own, because they must
  * also hold while the loop may not act (`Parts.mayAct`).
  */
-export class Outcomes {
+export class PendingRequests {
   readonly #clock: Pick<Clock, 'after'>;
   /** Each settles its request if it can. With a reason to give up, in any case. */
-  readonly #waiting = new Set<(why?: Unfinished) => void>();
-  #hasEnded = false;
+  readonly #waiting = new Set<(reason?: AbortReason) => void>();
+  #isStopped = false;
 
   constructor(clock: Pick<Clock, 'after'>) {
     this.#clock = clock;
@@ -36,15 +36,15 @@ export class Outcomes {
     return this.#waiting.size >= WAITING_MAX;
   }
 
-  wait<T>({ find, timeoutMs, giveUp }: Pending<T>): Promise<T> {
+  wait<T>({ poll, timeoutMs, onAbort }: PendingRequest<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       const end = () => {
         cancelTimer?.();
         this.#waiting.delete(settle);
       };
-      const settle = (why?: Unfinished) => {
+      const settle = (reason?: AbortReason) => {
         try {
-          const outcome = find() ?? (why && giveUp(why));
+          const outcome = poll() ?? (reason && onAbort(reason));
           if (outcome === undefined) return;
           end();
           resolve(outcome);
@@ -55,7 +55,7 @@ export class Outcomes {
       };
       const cancelTimer = timeoutMs === null ? null : this.#clock.after(timeoutMs, () => settle('TIMEOUT'));
       this.#waiting.add(settle);
-      settle(this.#hasEnded ? 'STOPPING' : undefined);
+      settle(this.#isStopped ? 'STOPPING' : undefined);
     });
   }
 
@@ -65,7 +65,7 @@ export class Outcomes {
 
   /** The node has ended. */
   end(): void {
-    this.#hasEnded = true;
+    this.#isStopped = true;
     for (const settle of this.#waiting) settle('STOPPING');
   }
 }
