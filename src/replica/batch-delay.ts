@@ -1,28 +1,36 @@
+// The heuristic that briefly delays a batch of reads or writes so that concurrent requests can join it.
+
 import type { Loop } from './node-loop.ts';
 
-/** An event loop iteration without input takes about 10 µs. Others may be long, so the time is limited, too. */
+/**
+ * How many idle event loop iterations (about 10 µs each) a batch waits. Busy iterations can be slow, so `DELAY_MS_MAX`
+ * also limits the total delay.
+ */
 const IDLE_ITERATIONS_MAX = 3;
 const DELAY_MS_MAX = 0.5;
-/** The limit while a client connects in every iteration: enough time to accept about sixteen of them. */
+/** Maximum batch delay while new clients keep connecting: enough time to accept about sixteen connections. */
 export const CONNECTING_MS_MAX = 2;
 
 /**
  * Decides whether a batch of reads or writes stays open for another event loop iteration. Every batch costs messages,
  * so a batch waits while more requests are likely to arrive (docs/why/raft.md, "A batch waits for those who ask
- * together"). No guarantee depends on this. The first rule that applies decides:
+ * together"). Correctness does not depend on this. The first matching rule wins:
  *
- *   1. A client has just connected: wait. Node.js accepts one connection per iteration, so more may be queued.
- *   2. One client has sent the whole batch and the request before it: close. There is nobody to wait for.
- *   3. Fewer requests are pending than before: wait. Clients that got their replies together return together.
+ * 1. A client has just connected: wait. Node.js accepts one connection per iteration, so more may be queued.
+ * 2. A single client sent the whole batch and the preceding request: close, since no other client is active.
+ * 3. Fewer requests are pending than last time: wait. Clients that received their responses together tend to send their
+ *    next requests together.
  */
 export class BatchDelay {
-  /** How many requests are likely to be pending again. */
+  /** How many pending requests to wait for (rule 3), estimated from the previous batch. */
   expectedRequests = 0;
   readonly #loop: Pick<Loop, 'scheduleIterationEnd'>;
   #hasNewConnection = false;
   #lastClient: unknown;
   #isSingleClient = false;
-  /** How many requests were pending when the batch last waited, and for how many iterations in a row. */
+  /**
+   * The pending request count when the batch last waited, and for how many consecutive iterations it has not changed.
+   */
   #lastPendingCount = 0;
   #idleIterations = 0;
 
@@ -30,27 +38,29 @@ export class BatchDelay {
     this.#loop = loop;
   }
 
-  /** Enables rule 1 for this iteration, which must end with a call of `waits` or `skipTurn`. */
+  /** Enables rule 1 for this iteration, which must end with a call to `shouldWait` or `skipIteration`. */
   clientConnected(): void {
     this.#hasNewConnection = true;
     this.#loop.scheduleIterationEnd();
   }
 
-  /** Records the sender of a request, for rule 2. */
+  /** Records which client sent a request, to detect a single active client (rule 2). */
   requestAdded(client: unknown, isFirstOfBatch: boolean): void {
     this.#isSingleClient = (isFirstOfBatch || this.#isSingleClient) && client === this.#lastClient;
     this.#lastClient = client;
   }
 
-  /** Ends an iteration without an open batch. */
+  /** Call at the end of an event loop iteration in which no batch is open. */
   skipIteration(): void {
     this.#hasNewConnection = false;
   }
 
   /**
-   * Ends an iteration with an open batch. Returns whether the batch waits for the next one, which is then scheduled.
-   * @param count the pending requests, including those of the batch
-   * @param ageMs the time since the batch was opened
+   * Call at the end of an event loop iteration in which a batch is open. Returns whether the batch should stay open,
+   * and if so schedules another iteration.
+   *
+   * @param count number of pending requests, including those in the batch
+   * @param ageMs time since the batch was opened
    */
   shouldWait(count: number, ageMs: number): boolean {
     const isAccepting = this.#hasNewConnection && ageMs < CONNECTING_MS_MAX;

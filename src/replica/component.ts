@@ -1,25 +1,29 @@
+// The base class of the replica's components, and the events that the loop delivers to them.
+
 import type { CoreView } from '../raft/state/core-view.ts';
 import type { ClusterId, NodeId } from '../raft/state/types.ts';
 import type { Failure } from './failure.ts';
 import type { Loop } from './node-loop.ts';
 import type { Parts } from './parts.ts';
 
-/** A deadline that never comes. */
+/** The deadline value that means "no deadline". */
 export const NEVER = Number.POSITIVE_INFINITY;
 
 /**
- * One job of a replica, such as applying entries or taking snapshots. A component reads `core`, and changes it only by
- * `loop.step`. If it changes the log file, the state, `meta`, snapshots or links, its type says so (`Mutating`).
+ * A part of the replica with one responsibility, such as applying entries or taking snapshots. A component may read
+ * `core` but modifies it only through `loop.step`. If it modifies the WAL, state machine, metadata, snapshots or
+ * transport, it declares that with `ContextWithMutable`.
  *
- * It overrides the events that it needs. Each event goes to all components of `assembly/components.ts`, and nothing
- * depends on their order. All but `replicaEnded` come within an action, so they may step the core.
+ * Subclasses override the event methods they need. Every event is delivered to all components in
+ * `assembly/components.ts`, and nothing may depend on the delivery order. All events except `replicaStopped` are
+ * delivered inside a loop action, so handlers may step the core.
  *
- * A component waits in one of three ways:
+ * A component can wait in three ways:
  *
- *   for a time              it names that in `deadlineMs`, and acts in `timePassed`
- *   for a change of state   it tries again in `endTurn`, which follows every other action
- *   for a file              it gives an `async` function to `loop.background`. That runs between actions, so the core
- *                           and the state may have changed after each `await`
+ * - For a point in time: return it from `deadlineMs` and act in `onTimer`.
+ * - For a state change: retry in `onIterationEnd`, which follows every other action.
+ * - For file I/O: pass a promise to `loop.runInBackground`. Background work runs between actions, so the core and the
+ *   state machine may have changed after each `await`.
  */
 export abstract class Component<Context extends Parts = Parts> {
   protected readonly parts: Context;
@@ -33,47 +37,48 @@ export abstract class Component<Context extends Parts = Parts> {
   }
 
   /**
-   * When it needs `timePassed` at the latest, by the monotonic clock; or `NEVER`. Asked after each action. `timePassed`
-   * must move a deadline that has come, otherwise the node wakes each millisecond.
+   * Returns the latest monotonic time at which `onTimer` must be called, or `NEVER`. Polled after every action.
+   * `onTimer` must advance an expired deadline, or the node will wake up every millisecond.
    */
   deadlineMs?(): number;
 
   /**
-   * The loop's timer has gone off. It does so at each deadline, and whenever the core needs a tick: at each heartbeat
-   * of a leader, within two election timeouts on a follower. So periodic work that may be late needs no deadline.
+   * Called when the loop's timer fires: at every component deadline and whenever the core needs a tick, which is every
+   * heartbeat interval on a leader and at least every two election timeouts on a follower. Periodic work that tolerates
+   * this delay needs no deadline of its own.
    */
   onTimer?(nowMs: number): void;
 
   /**
-   * A turn of the event loop is over: send what it has gathered, and try again what was blocked. No further one follows
-   * by itself, so code that unblocks work from here calls `loop.scheduleTurn`.
+   * Called at the end of an event loop iteration, to flush batched work and retry blocked work. It is not called again
+   * automatically, so a handler that unblocks more work must call `loop.scheduleIterationEnd`.
    */
   onIterationEnd?(nowMs: number): void;
 
-  /** The term or the leader has changed. */
+  /** Called when the term or the leader has changed. */
   leaderChanged?(): void;
 
-  /** `stateMachine.appliedIndex` has risen. The next entry may be applied in part: see `Applier`. */
+  /** Called when `stateMachine.appliedIndex` has advanced. The next entry may be partially applied; see `Applier`. */
   entriesApplied?(): void;
 
-  /** A snapshot from the leader has replaced the state machine's state. `entriesApplied` follows. */
+  /** Called when a snapshot from the leader has replaced the state machine's contents, just before `entriesApplied`. */
   snapshotInstalled?(): void;
 
-  /** There is a new link to `peer`. What was sent over the last one may be lost. */
+  /** Called when a connection to `peer` is established. Messages sent on the previous connection may have been lost. */
   linkUp?(peer: NodeId, hello: PeerHello): void;
 
   peerDisconnected?(peer: NodeId): void;
 
-  /** The replica has ended: fail all requests. Called again if more requests come. */
+  /** Called when the replica has stopped, to fail all pending requests. Called again if more requests arrive later. */
   replicaStopped?(failure: Failure): void;
 }
 
 export type ComponentEvents = Pick<Component, keyof Component>;
 
-/** What a peer has said of itself when its link began. */
+/** What a peer reported about itself in the connection handshake. */
 export interface PeerHello {
-  /** `NO_CLUSTER` if its data directory belongs to none yet. */
+  /** The cluster id of the peer's data directory, or `NO_CLUSTER` if it has not joined a cluster yet. */
   readonly clusterId: ClusterId;
-  /** The newest version of the links that its program speaks. */
+  /** The newest peer protocol version that the peer supports. */
   readonly newestSpoken: number;
 }

@@ -1,18 +1,18 @@
-/** Why a request got no result. */
+/** The reason a client's read or write failed without a result. */
 export type Failure =
-  /** The request timeout passed without a quorum. A write may still take effect; a read has not happened. */
+  /** The request timed out waiting for a quorum. A write may still take effect; a read was not performed. */
   | 'timeout'
-  /** The node is stopping. The same caution holds for writes. */
+  /** The node is shutting down. A write may still take effect. */
   | 'stopping'
   /**
-   * This node installed a snapshot instead of applying the entries that hold the request, so its result is lost. A
-   * write has usually taken effect, but not if it was sent in parts, or if another process ended this node's session.
+   * This node installed a snapshot instead of applying the entries that contain the request, so the result is lost. The
+   * write has usually taken effect, unless it was sent in parts or another process ended this node's session.
    */
   | 'overtaken'
   /**
-   * This node has taken itself out of service, because its state differs from that of the others. A write may take
+   * This node took itself out of service because its state diverged from the other replicas. A write may still take
    * effect.
    */
   | 'outOfService'
-  /** Refused, and certainly without effect: no quorum of nodes has room on its disk. */
+  /** The write was rejected and has no effect, because no quorum of nodes has free disk space. */
   | 'diskFull';

@@ -3,8 +3,9 @@ import type { Loop } from './node-loop.ts';
 import type { Parts } from './parts.ts';
 
 /**
- * An entry that a leader appends by itself: to let time pass, to compare the states, or to raise the level. One of each
- * kind is enough until it is applied. A second one would do no harm.
+ * Tracks one kind of entry that the leader appends on its own initiative: a clock entry, a checkpoint or a cluster
+ * level increase. It lets the owner avoid appending another until the previous entry is applied. Duplicates are
+ * harmless.
  */
 export class LeaderEntry {
   readonly #parts: Parts;
@@ -17,12 +18,12 @@ export class LeaderEntry {
     this.#loop = loop;
   }
 
-  /** This leader has appended it, and not applied it yet. */
+  /** Whether the entry was appended in the current term and has not been applied yet. */
   get isPending(): boolean {
     return this.#term === this.#loop.core.term && this.#parts.stateMachine.appliedIndex < this.#index;
   }
 
-  /** If the core refuses it, it is not pending, so its owner appends it again. */
+  /** Appends the entry. If the core rejects it, `isPending` stays false, so the caller retries later. */
   append(input: Extract<Input, { readonly kind: 'propose' | 'raiseLevel' }>): void {
     if (this.#loop.step(input).proposalRefused) return;
     const { term, log } = this.#loop.core;

@@ -1,3 +1,5 @@
+// Connects the leader placement policy to the Raft core, and logs leadership transfers with their reasons.
+
 import { RaftkvError } from '../base/errors.ts';
 import { LeaderPlacement } from '../placement/leader-placement.ts';
 import type { Effects, StartedTransfer, TransferReason } from '../raft/state/types.ts';
@@ -6,7 +8,7 @@ import { Component } from './component.ts';
 const DISK_SLOW = new RaftkvError(
   'DISK_SLOW',
   'the disk of this node is slower than that of another node',
-  'If this repeats, look for what else uses the disk, and check its health.',
+  'If this recurs, check for other processes using the disk, and check its health.',
 );
 
 const EXPLANATIONS: Record<TransferReason, string> = {

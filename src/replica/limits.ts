@@ -1,45 +1,58 @@
+// The replica's size and time limits, with their defaults.
+
 import type { CoreOptions } from '../raft/state/core.ts';
 
-/** The limits that an operator may set. Their defaults are in `config/schema.ts`. */
+/** The limits that an operator can configure. Their defaults are in `config/schema.ts`. */
 interface ConfiguredLimits {
-  /** The largest item and store. Each batch carries both, so that all replicas refuse the same writes. */
+  /** Maximum item size and store size. Every batch carries both values, so that all replicas reject the same writes. */
   readonly itemBytesMax: number;
   readonly storeBytesMax: number;
-  /** Accepted and not yet applied; beyond it the ports stop reading. Bounds this node's memory and the leader's. */
+  /**
+   * Maximum size of accepted but unapplied writes. Above it, the client ports stop reading, which bounds memory use on
+   * this node and on the leader.
+   */
   readonly pendingWriteBytesMax: number;
-  /** Log since the last snapshot that makes a node take one. Bounds the disk, and what a restart has to apply. */
+  /**
+   * Log growth since the last snapshot that triggers a new snapshot. Bounds disk usage and replay time after a restart.
+   */
   readonly snapshotLogBytes: number;
-  /** The time between two checkpoints, at which the replicas compare their states. */
+  /** Interval between checkpoints, at which the replicas compare digests of their state. */
   readonly checkpointIntervalMs: number;
 }
 
-/** The limits that operators and tests set, each with its reason. Others stand where they apply. */
+/** All limits that operators or tests can override. Fixed limits are defined next to the code that uses them. */
 export interface ReplicaLimits extends ConfiguredLimits, Pick<CoreOptions, 'appendBytesMax' | 'flow'> {
   /**
-   * A turn that gathers more than this is split into several batches, so that no frame or log write grows without
-   * bound: with the largest item added to it, one still fits a frame.
+   * Size at which a write batch is closed and a new one started, which bounds frames and WAL writes. A full batch plus
+   * the largest item still fits into one frame.
    */
   readonly batchBytesMax: number;
   /**
-   * Time that all long work of a node may take in one turn of the event loop. Each short request waits for a few turns
-   * (docs/why/speed.md, "Long work has half a millisecond in a turn").
+   * Time budget for all background work in one event loop iteration. It adds to the latency of small requests, each of
+   * which spans a few iterations (docs/why/speed.md, "Long work has half a millisecond in a turn").
    */
   readonly longWorkMs: number;
-  /** While an entry is applied, the clock is read after each such number of bytes: about 0.2 ms of work. */
+  /** How many bytes of an entry are applied between checks of the time slice: about 0.2 ms of work. */
   readonly applyStepBytes: number;
-  /** Log entries kept in memory for followers that lag a little; older ones are read back from the log file. */
+  /** Size of the in-memory entry cache for slightly lagging followers. Older entries are read from the WAL. */
   readonly logCacheBytesMax: number;
-  /** Log before the newest snapshot that is kept for followers that lag: cheaper for them than a snapshot. */
+  /**
+   * How much log to retain before the newest snapshot, so that lagging followers can catch up without a snapshot
+   * transfer.
+   */
   readonly logTailBytes: number;
-  /** The largest slice of a snapshot that is encoded at once: it takes about a millisecond. */
+  /** Maximum amount of snapshot data encoded in one step, which takes about a millisecond. */
   readonly snapshotChunkBytes: number;
-  /** A piece of a snapshot file that travels as one frame. */
+  /** Size of the chunks in which a snapshot file is sent to a follower, one per frame. */
   readonly transferPieceBytes: number;
-  /** Pieces asked for ahead: enough to keep a link busy, few enough to be no burden. Bounds what waits for the disk. */
+  /**
+   * Maximum number of snapshot chunks requested but not yet written to disk. Keeps the connection busy while bounding
+   * memory use.
+   */
   readonly transferPiecesMax: number;
   /**
-   * How long all members have to know a level before the leader raises the cluster to it: time to go back to the older
-   * program.
+   * How long all members must have supported a new cluster level before the leader raises it. This is the operator's
+   * window for rolling back.
    */
   readonly levelDelayMs: number;
 }
@@ -49,7 +62,7 @@ const MIB = 1024 * KIB;
 
 export const DEFAULT_LIMITS: Omit<ReplicaLimits, keyof ConfiguredLimits> = {
   batchBytesMax: MIB,
-  // Larger appends are split, so that a heartbeat after one never waits long.
+  // Larger appends are split so that they do not delay the heartbeats queued after them.
   appendBytesMax: MIB,
   flow: { inflightMessagesMax: 256, inflightBytesMax: 16 * MIB },
   longWorkMs: 0.5,
@@ -62,5 +75,7 @@ export const DEFAULT_LIMITS: Omit<ReplicaLimits, keyof ConfiguredLimits> = {
   levelDelayMs: 60 * 60 * 1000,
 };
 
-/** Those that have no default, and any others. */
+/**
+ * The limits that a caller passes: the configured limits, which are required, and optional overrides for the others.
+ */
 export type LimitOptions = ConfiguredLimits & Partial<ReplicaLimits>;

@@ -1,3 +1,5 @@
+// The replica's counters and latency histograms.
+
 import type { Clock } from '../base/clock.ts';
 import { DurationHistogram, Histogram } from '../base/metrics.ts';
 import type { CoreView } from '../raft/state/core-view.ts';
@@ -7,44 +9,44 @@ const BATCH_WRITES_BOUNDS = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 4096];
 const BATCH_BYTES_BOUNDS = [256, 1024, 4096, 16_384, 65_536, 262_144, 1_048_576, 4_194_304];
 const SNAPSHOT_BOUNDS_SECONDS = [0.01, 0.05, 0.1, 0.5, 1, 5, 10, 30, 60, 300];
 
-/** Reads that arrived in one turn of the event loop. */
+/** Reads that arrived in the same event loop iteration. */
 interface ReadGroup {
   readonly completions: { readonly length: number };
   readonly arrivedAtMs: number;
 }
 
 /**
- * What one replica has counted and measured since its start, for `/metrics`. The clock is read once per applied entry
- * and once per batch of reads, not per request: reading it costs about as much as encoding a command.
+ * Counters and histograms since the replica started, exposed at `/metrics`. The clock is read once per applied entry
+ * and once per read batch instead of per request, because reading it costs about as much as encoding a command.
  */
 export class ReplicaMetrics {
-  /** Campaigns of this node for a new term. */
+  /** Number of elections in which this node was a candidate. */
   elections = 0;
-  /** How often this node has learned of a leader other than the last one. */
+  /** Number of times this node has seen a different node become leader. */
   leaderChanges = 0;
-  /** Writes of this node's clients whose results were lost when a snapshot was installed. */
+  /** Number of local client writes whose results were lost because a snapshot was installed. */
   writesOvertaken = 0;
-  /** From a heartbeat of this node, while it leads, to the answer of each follower. */
+  /** Heartbeat round-trip times per follower, measured while this node is leader. */
   readonly roundTrips = new Map<NodeId, DurationHistogram>();
-  /** The last of them. */
+  /** The most recent heartbeat round-trip time per follower. */
   readonly lastRoundTripMs = new Map<NodeId, number>();
-  /** Writes to the log file. */
+  /** Latency of WAL writes. */
   readonly logWrites: DurationHistogram;
-  /** From when a batch of this node's clients is complete until this node knows that it is committed. */
+  /** Time from closing a local write batch until this node learns that it is committed. */
   readonly commits = new DurationHistogram();
-  /** The execution of one log entry, from any node. */
+  /** Time to apply one log entry, whichever node proposed it. */
   readonly applies = new DurationHistogram();
-  /** From when this node accepts requests of its clients until it has their results. */
+  /** Read and write latency, from accepting a client's request until its result is available. */
   readonly reads = new DurationHistogram();
   readonly writes = new DurationHistogram();
   readonly batchWrites = new Histogram(BATCH_WRITES_BOUNDS);
   readonly batchBytes = new Histogram(BATCH_BYTES_BOUNDS);
-  /** Snapshots that this node has taken. */
+  /** Duration of the snapshots that this node has taken. */
   readonly snapshots = new DurationHistogram(SNAPSHOT_BOUNDS_SECONDS);
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   #lastLeader = NO_NODE;
   #hasServedReads = false;
-  /** When the application of the next entry began, which is when that of the last one ended. */
+  /** When applying the current entry started, which is also when the previous entry finished. */
   #applyStartedAtMs = 0;
   #lastApplyMs = 0;
 
@@ -53,7 +55,7 @@ export class ReplicaMetrics {
     this.logWrites = logWrites;
   }
 
-  /** To be called when the term or the leader has changed. */
+  /** Call when the term or the leader has changed. */
   leaderChanged({ role, leader }: Pick<CoreView, 'role' | 'leader'>): void {
     if (role === 'candidate') this.elections++;
     if (leader === NO_NODE || leader === this.#lastLeader) return;
@@ -61,7 +63,7 @@ export class ReplicaMetrics {
     this.leaderChanges++;
   }
 
-  /** `peer` has answered a heartbeat. */
+  /** Records the round-trip time of a heartbeat to `peer`. */
   recordRoundTrip(peer: NodeId, roundTripMs: number): void {
     const roundTrips = this.roundTrips.get(peer) ?? new DurationHistogram();
     this.roundTrips.set(peer, roundTrips);
@@ -69,12 +71,12 @@ export class ReplicaMetrics {
     this.lastRoundTripMs.set(peer, roundTripMs);
   }
 
-  /** Entries are about to be applied, one after the other. */
+  /** Call before applying a run of consecutive entries, to start the timer. */
   beginApplying(): void {
     this.#applyStartedAtMs = this.#clock.monotonicMs();
   }
 
-  /** An entry with data was applied. */
+  /** Call after applying a `data` entry, to record its duration. */
   entryApplied(): void {
     const nowMs = this.#clock.monotonicMs();
     this.#lastApplyMs = nowMs - this.#applyStartedAtMs;
@@ -82,7 +84,10 @@ export class ReplicaMetrics {
     this.#applyStartedAtMs = nowMs;
   }
 
-  /** That entry was a batch of this node's clients, and its `writes` commands have their results. */
+  /**
+   * Call after `entryApplied` if the entry was a local write batch. `writes` is the number of commands that got
+   * results.
+   */
   clientBatchApplied(acceptedAtMs: number, writes: number, bytes: number): void {
     const tookMs = this.#applyStartedAtMs - acceptedAtMs;
     this.commits.recordMs(tookMs - this.#lastApplyMs);
@@ -92,8 +97,8 @@ export class ReplicaMetrics {
   }
 
   /**
-   * The first batch since the start is not measured. It has the read with which the node finds out that it can serve,
-   * and would show an idle node with a latency of half a second.
+   * Records read latencies. The first batch after startup is skipped: it contains the node's own readiness check, which
+   * would make an idle node report a latency of half a second.
    */
   readsServed(batches: readonly { readonly groups: readonly ReadGroup[] }[]): void {
     if (!this.#hasServedReads) {

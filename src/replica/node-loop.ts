@@ -1,3 +1,5 @@
+// The replica's main loop, which serializes all access to the Raft core and dispatches its effects.
+
 import { RaftkvError } from '../base/errors.ts';
 import type { Raft } from '../raft/raft.ts';
 import { emptyEffects } from '../raft/state/core.ts';
@@ -8,52 +10,53 @@ import type { Parts } from './parts.ts';
 import { PendingRequests } from './pending-requests.ts';
 import { Ticker } from './ticker.ts';
 
-/** How a replica has ended. It never goes on: its process ends too, or opens another replica. */
+/** Why a replica stopped. A stopped replica never resumes: the process exits or opens a new replica. */
 export type StopReason =
   | { readonly kind: 'stopping' }
-  /** Its state differs from that of the others. Its process goes on, so that operators can ask why. */
+  /** The replica's state diverged from the others. The process keeps running so that operators can query the reason. */
   | { readonly kind: 'outOfService'; readonly reason: string }
-  /** It can't go on, for example after a failed write. */
+  /** A fatal error occurred, such as a failed disk write. */
   | { readonly kind: 'failed' };
 
-/** What the loop calls; `EffectHandler` implements it. */
+/** The callbacks that the loop invokes. Implemented by `EffectHandler`. */
 export interface LoopHandler {
-  /** Gives the messages of a step to the links, and its entries to the log file. Never steps the core. */
+  /** Passes a step's messages to the transport and its entries to the WAL. Must not step the core. */
   sendAndPersist(effects: Effects): void;
-  /** Tells the components what a step has changed. */
+  /** Notifies the components of the changes made by a step. */
   notify(effects: Effects): void;
   applyCommitted(): void;
-  /** These three go to all components: see `Component`. */
+  /** These three calls are forwarded to all components; see `Component`. */
   onIterationEnd(nowMs: number): void;
   onTimer(nowMs: number): void;
   deadlineMs(): number;
-  /** Records how far the log is committed, for the next start. Not called if the replica has failed. */
+  /** Persists the commit index for the next startup. Not called after a fatal error. */
   beforeStop(): void;
-  /** Fails all pending requests, because the loop has ended. Called again if more arrive after that. */
+  /** Fails all pending requests because the loop has stopped. Called again if more requests arrive later. */
   failAll(end: StopReason): void;
 }
 
 /**
- * The loop of one replica. All that the replica does to the core, the state machine and the links happens in an
- * *action*, a function that the loop runs in this way:
+ * The main loop of a replica. Every change to the core, the state machine or the transport happens inside an *action*,
+ * a function that the loop runs as follows:
  *
- *   1. The core gets the *ticks* that are due, its unit of time.
- *   2. The function runs. It may `step` the core, which sends the messages and begins the writes of that step at once.
- *   3. The components are notified of each step, oldest first. They may step the core again.
- *   4. Committed entries are applied. If that leads to steps, 3 follows again.
- *   5. Waiting operators are answered (`outcomes`), and the timer is set.
+ * 1. The core receives any *ticks* (Raft's unit of time) that are due.
+ * 2. The function runs. It may `step` the core, which immediately sends that step's messages and starts its writes.
+ * 3. The components are notified of each step, oldest first, and may step the core again.
+ * 4. Committed entries are applied. If that causes more steps, the loop returns to 3.
+ * 5. Pending admin requests are polled, and the timer is rearmed.
  *
- * So `step` is a plain call: the core has changed when it returns, and no component was notified or has stepped it
- * (docs/why/raft.md, "A step notifies no component"). Four things cause an action:
+ * `step` is therefore not reentrant: when it returns, the core has changed, but no component has been notified or has
+ * stepped the core again (docs/why/raft.md, "A step notifies no component"). Actions have four triggers:
  *
- *   `run`           something has arrived: a frame, a completed write, the request of an operator
- *   `background`    work on files has its result
- *   the timer       the core needs a tick, or the deadline of a component has come: `timePassed`
- *   `scheduleTurn`  a *turn*, one round of Node's event loop, is over: `endTurn`
+ *   `run`                   an external event: a frame, a completed WAL write or an admin request
+ *   `runInBackground`       background file I/O has completed
+ *   the timer               the core needs a tick, or a component's deadline has expired; calls `onTimer`
+ *   `scheduleIterationEnd`  the current event loop iteration is ending; calls `onIterationEnd`
  *
- * The first three are always followed by `endTurn`. So work that they unblock needs no callback: it goes on there.
+ * The first three are always followed by `onIterationEnd`, so work that they unblock can resume there without a
+ * callback.
  *
- * After `end` no action runs any more, and requests that still come fail at the end of the turn.
+ * After `stop`, no more actions run, and new requests fail at the end of the iteration.
  */
 export class NodeLoop {
   readonly core: CoreView;
@@ -63,15 +66,18 @@ export class NodeLoop {
   readonly #parts: Parts;
   readonly #handler: () => LoopHandler;
   readonly #ticker: Ticker;
-  /** The effects of the steps that the components were not notified of yet, oldest first. */
+  /** Effects of the steps that the components have not been notified of yet, oldest first. */
   readonly #unnotifiedEffects: Effects[] = [];
   readonly #background = new Set<Promise<void>>();
   #isIterationEndScheduled = false;
-  /** An action is on the stack. */
+  /** Whether an action is currently running. */
   #isInAction = false;
   #stopReason: StopReason | null = null;
 
-  /** Ticks begin at once. `handler` is a function because the handler is made later: its components need the loop. */
+  /**
+   * Starts the tick timer immediately. `handler` is a getter because the handler's components need the loop and are
+   * created after it.
+   */
   constructor(raft: Raft, parts: Parts, handler: () => LoopHandler) {
     const { clock, timing } = parts;
     this.core = raft.core;
@@ -79,23 +85,28 @@ export class NodeLoop {
     this.#parts = parts;
     this.#handler = handler;
     this.pendingRequests = new PendingRequests(clock);
-    // After a pause of the process, the leader's heartbeats may be waiting to be read. So a pause proves no silence.
+    // Limit the ticks counted for a process pause. The leader's heartbeats may be waiting in the socket, so a pause
+    // must not trigger an election.
     const pauseTicksMax = this.core.options.electionTimeoutTicks >> 1;
     this.#ticker = new Ticker(clock, timing.tickMs, pauseTicksMax, () => this.run(this.#onTimer));
   }
 
-  /** Null while the loop runs. */
+  /** Why the loop stopped, or null while it is running. */
   get stopReason(): StopReason | null {
     return this.#stopReason;
   }
 
   /**
-   * Gives the core an input, and returns its effects. There are none if the present action has ended the loop.
-   * @throws RaftkvError INVARIANT_BROKEN outside an action: callbacks and promises come back through `run`
+   * Passes an input to the core and returns its effects, which are empty if the current action has stopped the loop.
+   *
+   * @throws RaftkvError INVARIANT_BROKEN outside an action. Callbacks and promise handlers must go through `run`.
    */
   step(input: Input): Effects {
     if (!this.#isInAction)
-      throw new RaftkvError('INVARIANT_BROKEN', `the input "${input.kind}" came outside an action`);
+      throw new RaftkvError(
+        'INVARIANT_BROKEN',
+        `the input "${input.kind}" was passed to the core outside a loop action`,
+      );
     if (this.#stopReason !== null) return emptyEffects();
     for (const observer of this.observers) observer.stepping?.(input);
     const effects = this.#raft.step(input);
@@ -105,7 +116,10 @@ export class NodeLoop {
     return effects;
   }
 
-  /** Runs an action, unless the loop has ended. An error ends the loop. Within an action, it is a part of that one. */
+  /**
+   * Runs an action unless the loop has stopped. An exception stops the loop. A nested call runs as part of the current
+   * action.
+   */
   run(action: () => void): void {
     if (this.#stopReason !== null) return;
     if (this.#isInAction) {
@@ -152,8 +166,9 @@ export class NodeLoop {
   readonly #onIterationEnd = (): void => this.#handler().onIterationEnd(this.#parts.clock.monotonicMs());
 
   /**
-   * Has `endTurn` called when this turn of the event loop is over; within `endTurn`, when the next one is. `run` does
-   * so by itself. A request of a client is no action, because it only joins a batch, so it calls this.
+   * Schedules `onIterationEnd` for the end of this event loop iteration, or of the next one if called from
+   * `onIterationEnd`. `run` does this automatically. Client requests call it directly, because they only join a batch
+   * and do not run as actions.
    */
   scheduleIterationEnd(): void {
     if (this.#isIterationEndScheduled) return;
@@ -163,14 +178,14 @@ export class NodeLoop {
 
   readonly #finishIteration = (): void => {
     this.#isIterationEndScheduled = false;
-    // A connection that is itself being closed may still have asked for something.
+    // A client connection that is being closed may still have submitted requests after the loop stopped.
     if (this.#stopReason !== null) this.#handler().failAll(this.#stopReason);
     else this.#runAction(this.#onIterationEnd);
   };
 
   /**
-   * Runs `action` with the result of `work`. If the work fails, the node can't go on. Resolves after either, so that
-   * further work can wait for this one.
+   * Awaits `work` and then runs `action` with its result as a loop action. A rejection of `work` is fatal to the node.
+   * The returned promise resolves in both cases, so that further work can be chained to it.
    */
   runInBackground<T>(work: Promise<T>, action: (result: T) => void = () => {}): Promise<void> {
     const done = work
@@ -183,28 +198,31 @@ export class NodeLoop {
     return done;
   }
 
-  /** For a loop that has ended: resolves once no work touches a file any more. */
+  /** Call after stopping the loop. Resolves once no background work is accessing files. */
   async whenBackgroundDone(): Promise<void> {
     await Promise.all(this.#background);
   }
 
-  /** Work in the background awaits this between its pieces. Rejects once the loop has ended, to stop that work. */
+  /** Background work awaits this between time slices. Rejects once the loop has stopped, which aborts the work. */
   async waitForTimeSlice(): Promise<void> {
     await this.#parts.longWork.turn();
-    if (this.#stopReason !== null) throw new Error('the node has ended');
+    if (this.#stopReason !== null) throw new Error('the replica has stopped');
   }
 
-  /** The node can't go on. An error after the end is ignored, because the end has caused it. */
+  /**
+   * Reports a fatal error and stops the loop. Errors after the loop has stopped are ignored as side effects of
+   * stopping.
+   */
   fail(error: unknown): void {
     if (this.#stopReason !== null) return;
     this.#parts.onFatal(error);
     this.stop({ kind: 'failed' });
   }
 
-  /** Ends the loop at once, also within an action. All pending requests fail. */
+  /** Stops the loop immediately, even inside an action, and fails all pending requests. */
   stop(reason: StopReason): void {
     if (reason.kind !== 'failed') this.run(() => this.#handler().beforeStop());
-    // If `beforeEnd` failed, the loop has ended already.
+    // If `beforeStop` threw, the loop has already stopped.
     if (this.#stopReason !== null) return;
     this.#stopReason = reason;
     this.#unnotifiedEffects.length = 0;
@@ -215,5 +233,5 @@ export class NodeLoop {
   }
 }
 
-/** What is public of the loop, so that a test can give a component another one. */
+/** The public interface of `NodeLoop`, so that tests can give a component a fake loop. */
 export type Loop = Pick<NodeLoop, keyof NodeLoop>;

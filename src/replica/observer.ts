@@ -1,45 +1,48 @@
+// Read-only hooks through which the simulator and the tracers watch a replica.
+
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { Core } from '../raft/state/core.ts';
 import type { Effects, Entry, HardState, Input } from '../raft/state/types.ts';
 import type { LogBase, Wal } from '../storage/wal/types.ts';
 
-/** Sees each step of the core, and changes nothing. */
+/** Observes every step of the Raft core without modifying anything. */
 export interface StepObserver {
-  /** The core is about to take `input`. */
+  /** Called before the core processes `input`. */
   stepping?(input: Input): void;
-  /** The core has taken `input`. None of the effects has been carried out yet. */
+  /** Called after the core has processed `input` and before any of the effects are executed. */
   stepped(input: Input, effects: Effects): void;
 }
 
 /**
- * A way to watch a replica from outside: the simulator checks its promises through this. The shipped program has no
- * observer; then each call costs one comparison with null.
+ * Hooks through which the simulator checks a replica's invariants. Production nodes have no observer, so each hook
+ * costs only a null check.
  *
- * An observer changes nothing and calls nothing of the replica. What it is given belongs to the replica: to be read
- * during the call, and of a `ReplicaView` at any time.
+ * An observer must not modify or call into the replica. Arguments belong to the replica and may be read only during the
+ * call, except for the `ReplicaView`, which may be read at any time.
  */
 export interface ReplicaObserver extends StepObserver {
-  /** The replica has been put together from its files. It has done nothing yet, and every call below comes later. */
+  /** Called before any other hook, when the replica has been restored from disk but has not started running. */
   opened(view: ReplicaView): void;
   /**
-   * One write is given to the log file, which writes in the order of these calls. `reset` is where the log is to begin.
+   * Called when a write is submitted to the WAL, in write order. `reset` is the new start of the log, if it is being
+   * reset.
    */
   writing(reset: LogBase | null, hardState: HardState | null, entries: readonly Entry[]): void;
-  /** The state machine has applied the committed batch of commands in `entry`. */
+  /** Called after the state machine has applied the write batch in `entry`. */
   applied(entry: Entry): void;
-  /** A snapshot of the present state, in which entry `index` is the last that was applied, is about to be taken. */
+  /** Called just before a snapshot is taken. `index` is the last applied entry. */
   snapshotBegins(index: number): void;
-  /** The state was replaced by that of a snapshot up to entry `index`. */
+  /** Called after the state has been replaced with a snapshot that ends at entry `index`. */
   installed(index: number): void;
 }
 
-/** The parts of a replica that an observer may look at. */
+/** The internals of a replica that an observer may read. */
 export interface ReplicaView {
   readonly core: Readonly<Core>;
   readonly stateMachine: StateMachine;
   readonly wal: Pick<Wal, 'firstIndex'>;
   readonly incarnation: number;
-  /** The batches that were accepted from clients and wait to be applied, oldest first. */
+  /** The write batches accepted from clients but not yet applied, oldest first. */
   readonly batches: {
     readonly length: number;
     readonly sessionId: number | null;

@@ -12,49 +12,53 @@ import type { ReplicaMetrics } from './metrics.ts';
 import type { ReplicaObserver } from './observer.ts';
 
 /**
- * What the classes of this folder work with: the files, links, clock and settings of this node.
- * `assembly/open-replica.ts` puts them together.
+ * The dependencies shared by all components of a replica: storage, transport, clock and settings. Assembled by
+ * `assembly/open-replica.ts`.
  */
 export interface Parts {
   readonly nodeId: NodeId;
-  /** Random, drawn when this process started; see `INCARNATIONS`. */
+  /** A random number that identifies this run of the process; see `INCARNATIONS`. */
   readonly incarnation: number;
   readonly initial: InitialCluster;
   readonly timing: ReplicaTiming;
   readonly limits: ReplicaLimits;
   readonly clock: Clock;
   /**
-   * False once another process may use the data directory. A process that was suspended for long finds out here before
-   * it acts on what it knew: another one may have voted with its node id since.
+   * Returns false once another process may have taken over the data directory. This keeps a process that was suspended
+   * for a long time from acting on stale state, since another process may have voted under the same node id.
    */
   readonly mayAct: () => boolean;
   readonly longWork: LongWork;
-  /** Uniform in [0, 1). */
+  /** Returns a uniformly distributed random number in [0, 1). */
   readonly random: () => number;
   readonly logger: Logger;
-  // The next five are read-only views. A component that changes one of them asks for it with `Mutating`.
+  // The next five fields are restricted views. A component that needs to modify one declares it with
+  // `ContextWithMutable`.
   readonly snapshots: Pick<Snapshots, 'newest'>;
   readonly meta: Omit<Meta, 'persist'>;
   readonly stateMachine: StateView;
   readonly wal: Pick<Wal, 'firstIndex' | 'byteLength' | 'read' | 'indexBeforeTail'>;
   readonly transport: Pick<Transport, 'send' | 'sendBulk' | 'isUp' | 'problemOf'>;
   readonly metrics: ReplicaMetrics;
-  /** Told what the replica does; for tests. */
+  /** Hooks for tests and the simulator. */
   readonly observer?: ReplicaObserver;
-  /** The node can't go on: its process must end. If it is called again, the first error is the cause. */
+  /**
+   * Called on a fatal error, after which the process must exit. If called repeatedly, the first error is the root
+   * cause.
+   */
   readonly onFatal: (error: unknown) => void;
   readonly onLeaderChanged: (leader: NodeId, term: number) => void;
   /**
-   * Whether a committed change is about to remove this node: its clients should go elsewhere while it can still answer
-   * them. Called with each change. A node that was away may find in the log that it was removed, and then that it was
-   * added again.
+   * Called with true when a committed change is about to remove this node, so that clients can move elsewhere while it
+   * can still respond. It may later be called with false: a node that is catching up can find in the log that it was
+   * removed and then added again.
    */
   readonly onLeaving: (isLeaving: boolean) => void;
-  /** The node is no longer a member: its process should say so and end. Called once. */
+  /** Called once when the node is no longer a member. The process should log that and exit. */
   readonly onRemoved: () => void;
 }
 
-/** For those who put a replica together, and close it. */
+/** The context with full access to every dependency, for the code that assembles and closes a replica. */
 export interface MutableContext extends Parts {
   readonly snapshots: Snapshots;
   readonly meta: Meta;
@@ -63,10 +67,10 @@ export interface MutableContext extends Parts {
   readonly transport: Transport;
 }
 
-/** The parts for a component that changes some of them, such as `Mutating<'wal'>` for one that writes the log. */
+/** A context with write access to the named dependencies, such as `ContextWithMutable<'wal'>` for writing the log. */
 export type ContextWithMutable<Name extends keyof MutableContext> = Omit<Parts, Name> & Pick<MutableContext, Name>;
 
-/** What all components may know of the state. */
+/** The read-only subset of the state machine that is available to all components. */
 type StateView = Readonly<
   Pick<StateMachine, 'appliedIndex' | 'isWhole' | 'level' | 'timeMs' | 'nextEventMs' | 'session'> &
     Pick<StateMachine, 'items' | 'totalItems' | 'storeBytes'>
@@ -76,22 +80,24 @@ export interface ReplicaTiming {
   readonly heartbeatIntervalMs: number;
   readonly electionTimeoutMs: number;
   readonly requestTimeoutMs: number;
-  /** The core's unit of time. */
+  /** Duration of one Raft tick. */
   readonly tickMs: number;
 }
 
 /**
- * What the configuration file says of the cluster. Its members are in `meta`, in the log and in snapshots as soon as
- * the cluster has begun; then this only tells where the nodes are that it lists.
+ * The cluster as described by the configuration file. After bootstrap, membership comes from the metadata, the log and
+ * snapshots, and this only supplies addresses for the nodes it lists.
  */
 export interface InitialCluster {
-  /** `join`: this node never begins a cluster, but waits to be added to the one of `nodes`. */
+  /**
+   * With `join`, this node never bootstraps a cluster and instead waits to be added to the cluster formed by `nodes`.
+   */
   readonly kind: 'bootstrap' | 'join';
   readonly nodes: readonly InitialMember[];
   /**
-   * The addresses of the nodes were never those of another cluster. Otherwise a node with an empty directory first
-   * listens for an election timeout: it may be a wiped member whose file is old, and then the other members ask for
-   * links.
+   * Whether the nodes' addresses have never been used by another cluster. If not set, a node with an empty directory
+   * first listens for an election timeout, since it may be a wiped member with an outdated configuration file that the
+   * other members are trying to reach.
    */
   readonly isUnknown?: boolean;
 }

@@ -1,29 +1,34 @@
+// Tracks long-running requests, such as admin operations, by polling each for its result after every loop action.
+
 import type { Clock } from '../base/clock.ts';
 
-/** Why a request has no outcome. */
+/** Why a request was aborted before it had a result. */
 export type AbortReason = 'TIMEOUT' | 'STOPPING';
 
-/** What somebody waits for, such as an operator for the change of a member. */
+/** A request that is waiting for its result, such as a membership change waiting to be committed. */
 export interface PendingRequest<T> {
-  /** Returns undefined while the outcome is open. May throw: then the request has failed. */
+  /** Returns the result, or undefined if there is none yet. Throwing fails the request. */
   readonly poll: () => T | undefined;
-  /** Null for no limit. */
+  /** Null means no timeout. */
   readonly timeoutMs: number | null;
-  /** Returns or throws the outcome after this time, or when the node ends. */
+  /** Returns or throws the result when the request times out or the replica stops. */
   readonly onAbort: (reason: AbortReason) => T;
 }
 
-/** Requests come from an operator or two. More would be a program gone wrong, and each is looked at in each action. */
+/**
+ * Maximum number of pending requests, each of which is polled in every action. They come from one or two operators, so
+ * more suggests a runaway script.
+ */
 const WAITING_MAX = 64;
 
 /**
- * Requests that take longer than one turn. The loop looks at all of them at the end of each action, so the code that
- * brings an outcome about need not know who waits for it. Their time limits are timers of their own, because they must
- * also hold while the loop may not act (`Parts.mayAct`).
+ * Requests that outlast one event loop iteration. The loop polls them all at the end of every action, so the code that
+ * produces a result does not need to know who is waiting. Each timeout has its own timer, because it must fire even
+ * while the loop is suspended (`ReplicaContext.mayAct`).
  */
 export class PendingRequests {
   readonly #clock: Pick<Clock, 'after'>;
-  /** Each settles its request if it can. With a reason to give up, in any case. */
+  /** One callback per request, which settles the request if it has a result or if an abort reason is passed. */
   readonly #waiting = new Set<(reason?: AbortReason) => void>();
   #isStopped = false;
 
@@ -31,7 +36,7 @@ export class PendingRequests {
     this.#clock = clock;
   }
 
-  /** The next request should be refused. */
+  /** Whether the limit has been reached, so that new requests should be rejected. */
   get isFull(): boolean {
     return this.#waiting.size >= WAITING_MAX;
   }
@@ -63,7 +68,7 @@ export class PendingRequests {
     if (this.#waiting.size > 0) for (const settle of this.#waiting) settle();
   }
 
-  /** The node has ended. */
+  /** Aborts all pending and future requests because the replica has stopped. */
   end(): void {
     this.#isStopped = true;
     for (const settle of this.#waiting) settle('STOPPING');

@@ -1,3 +1,6 @@
+// The interface that the replica layer offers to the client and admin servers, and its result and status types. The
+// implementation is `assembly/node-replica.ts`.
+
 import type { LongWork } from '../base/long-work.ts';
 import type { Item, Op, ResultCode, ResultDetail, WriteCommand } from '../kv/operations/operations.ts';
 import type {
@@ -15,92 +18,100 @@ import type { Failure } from './failure.ts';
 import type { StoreView } from './store-view.ts';
 
 /**
- * Receives the outcome of each command that was proposed with it: exactly one of the two calls, once, in the order of
- * proposing. Only `diskFull` and `timeout` may come earlier.
+ * Receives the outcome of each command proposed with it: exactly one call to `written` or `writeFailed` per command, in
+ * proposal order. Only the failures `diskFull` and `timeout` may arrive out of order.
  */
 export interface WriteCompletion {
-  /** The same for all writes of a client. Its writes wait for nobody while it writes alone. */
+  /** Identifies the client. When a single client is writing, its batches are not delayed to wait for other clients. */
   readonly owner?: unknown;
   written(code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void;
   writeFailed(failure: Failure): void;
 }
 
-/** Told when one linearizable read may be served, or that it failed: exactly one of the two calls, once. */
+/** Receives the outcome of one linearizable read: exactly one call to `readable` or `readFailed`. */
 export interface ReadCompletion {
-  /** From this call on, `Replica.get` is linearizable for this read: the state can only be newer. */
+  /** Called when the read may be served. Any `Replica.get` from this point on is linearizable for this read. */
   readable(): void;
   readFailed(failure: Failure): void;
 }
 
 /**
- * The replicated store, as the ports for clients and operators see it. Commands proposed in one turn of the event loop
- * are in one batch and one log entry, or a few if they are long; reads asked for in one turn share one ReadIndex
- * request. Both may be called at any time; results come in a later turn, or in this one's end, but never from inside
- * the call.
+ * The replicated store as seen by the client and admin servers. Commands proposed in the same event loop iteration
+ * share one batch and log entry (or several if they are large), and reads in the same iteration share one ReadIndex
+ * request. `propose` and `read` may be called at any time. They never call back synchronously: results arrive at the
+ * end of the iteration or later.
  */
 export interface Replica {
   /**
-   * Copies what it needs before it returns, so that the caller may fill `command` again. Successive commands with the
-   * same completion belong to one request: they share a batch, so nothing comes between them.
+   * Proposes a write. The command is copied, so the caller may reuse the object. Consecutive commands with the same
+   * completion form one request and share a batch, so no other command is applied between them.
    */
   propose(command: WriteCommand, completion: WriteCompletion): void;
   read(completion: ReadCompletion): void;
-  /** The item as of the last applied command; undefined if there is none or it has expired. */
+  /** Returns the item in the locally applied state, or undefined if it does not exist or has expired. */
   get(key: string): Item | undefined;
-  /** False while this operation has no place in the log: the level of the cluster is too low, or the disks are full. */
+  /** Whether `op` can be proposed now. False if the cluster level is too low for it or the cluster's disks are full. */
   mayPropose(op: Op): boolean;
-  /** False while too much waits to be applied: stop reading sockets until `onceAccepting` calls back. */
+  /**
+   * Backpressure: false while too many writes are pending. Stop reading from sockets until `onceAccepting` calls back.
+   */
   accepting(): boolean;
   onceAccepting(callback: () => void): void;
-  /** To be called for each accepted connection. It only saves time. */
+  /** Call for each accepted client connection. This is only a hint that improves batching and scheduling. */
   clientConnected(): void;
-  /** For all that takes long on this node. */
+  /** The scheduler that runs this node's background work in time slices. */
   readonly longWork: LongWork;
   status(): ReplicaStatus;
   readonly view: StoreView;
   /**
-   * Changes the members, if this node leads. Resolves once the change is committed. `members` shows the steps that the
-   * leader then takes by itself: catching up, promotion, leaving the joint configuration.
+   * Changes the cluster's membership; leader only. Resolves once the change is committed. The leader performs the
+   * remaining steps (catch-up, promotion, leaving the joint configuration) automatically, and `members` shows their
+   * progress.
+   *
    * @throws RaftkvError NOT_LEADER (a `NotLeaderError`, which names the leader), MEMBER_CHANGE_REFUSED
    */
   changeMembers(change: MemberChange): Promise<void>;
   /**
-   * Raises the level of the cluster (docs/versions.md) to what all members know.
+   * Raises the cluster level (docs/versions.md) to the highest level that all members support.
+   *
    * @throws RaftkvError NOT_LEADER (`NotLeaderError`), UPGRADE_REFUSED
    */
   raiseLevel(): Promise<void>;
-  /** The members as the leader sees them. @throws NotLeaderError if this node does not lead. */
+  /** Returns the members as seen by the leader. @throws NotLeaderError if this node is not the leader */
   members(): MembersView;
   /**
-   * Compares the states of all replicas as of a new entry, if this node leads. A replica that differs from a majority
-   * of the voters takes itself out of service.
+   * Compares the state of all replicas at a new checkpoint; leader only. A replica that differs from a majority of
+   * voters takes itself out of service.
+   *
    * @throws RaftkvError NOT_LEADER (a `NotLeaderError`), CHECK_REFUSED
    */
   check(): Promise<CheckOutcome>;
   /**
-   * A snapshot that holds everything acknowledged before the call, or if it may be stale, what this node has applied.
+   * Returns a snapshot that includes every write acknowledged before the call or, with `isStale`, whatever this node
+   * has applied.
+   *
    * @throws RaftkvError BACKUP_INVALID if no snapshot can be taken
    */
   backup(options?: BackupOptions): Promise<Backup>;
 }
 
 export interface BackupOptions {
-  /** The backup is abandoned once this returns false. */
+  /** The backup is canceled once this returns false. */
   readonly isWanted?: () => boolean;
-  /** Asks no quorum, so that a node can be backed up that has lost the others. The file says so. */
+  /** Skips the quorum check, so that a node cut off from the others can be backed up. The file is marked as stale. */
   readonly isStale?: boolean;
 }
 
-/** What the states of the replicas look like as of one entry. */
+/** The result of comparing the replicas' state digests at one log index. */
 export interface CheckOutcome {
   readonly index: number;
-  /** The digest that a majority of the voters has, 16 hexadecimal digits; empty if there is none. */
+  /** The digest shared by a majority of voters (16 hexadecimal digits), or empty if there is no majority. */
   readonly digest: string;
-  /** All members. `digest` is null if a node has not told one in time. */
+  /** One element per member. `digest` is null if the node did not report one in time. */
   readonly nodes: readonly { readonly id: NodeId; readonly digest: string | null; readonly differs: boolean }[];
 }
 
-/** A snapshot file, kept until it is released. */
+/** A snapshot file that is protected from deletion until `release` is called. */
 export interface Backup {
   readonly info: SnapshotInfo;
   read(offset: number, length: number): Promise<Buffer>;
@@ -112,44 +123,44 @@ export interface MembersView {
   readonly term: number;
   readonly lastIndex: number;
   readonly configuration: Configuration;
-  /** A change is not committed yet, or its joint configuration not left. */
+  /** Whether a membership change is uncommitted or still in its joint configuration. */
   readonly changing: boolean;
   readonly members: readonly MemberView[];
 }
 
 export interface MemberView {
   readonly id: NodeId;
-  /** `leaving`: votes only until the change that runs is through. */
+  /** A `leaving` member votes only until the current membership change completes. */
   readonly role: 'voter' | 'learner' | 'leaving';
   readonly address: NodeAddress | null;
-  /** The leader promotes the learner by itself, in the place of `replaces` (0: of no node). */
+  /** Whether the leader will promote this learner automatically. `replaces` is the voter that it will replace, or 0. */
   readonly joins: boolean;
   readonly replaces: NodeId;
-  /** Its log is known to equal the leader's up to this index. */
+  /** The highest index up to which the member's log is known to match the leader's. */
   readonly matchIndex: number;
   readonly state: 'leader' | 'probe' | 'replicate' | 'snapshot' | 'unreachable';
-  /** False while it is recovering: it has no vote then, whatever its role. */
+  /** Whether the member's data directory is eligible to vote. False while it is recovering, regardless of its role. */
   readonly hasRights: boolean;
-  /** Why the last attempt to link it with the leader failed; empty while the link is up. */
+  /** Why the last connection attempt between this member and the leader failed. Empty while they are connected. */
   readonly problem: string;
 }
 
-/** How the leader is to raise the level of the cluster (docs/versions.md). */
+/** The leader's plan for raising the cluster level (docs/versions.md). */
 export interface NextLevel {
-  /** The one that all members know. While a member runs an older program, that is the present one. */
+  /** The highest level that all members support. Equal to the current level while any member runs an older release. */
   readonly level: number;
-  /** Until the leader does so by itself, if nothing is in the way. */
+  /** Time until the leader raises the level automatically, provided that nothing blocks it. */
   readonly dueInMs: number;
-  /** Which members are in the way; empty if none is. */
+  /** Describes the members that block the upgrade. Empty if there are none. */
   readonly obstacle: string;
 }
 
-/** What `GET /status` shows as `replica`. */
+/** The `replica` object in the response to `GET /status`. */
 export interface ReplicaStatus {
   readonly nodeId: NodeId;
   readonly role: Role;
   readonly term: number;
-  /** 0 if unknown. */
+  /** The leader's node id, or 0 if unknown. */
   readonly leader: NodeId;
   readonly commitIndex: number;
   readonly appliedIndex: number;
@@ -157,41 +168,46 @@ export interface ReplicaStatus {
   readonly logBytes: number;
   readonly items: number;
   readonly storeBytes: number;
-  /** Items ever stored, as memcached's total_items. */
+  /** Number of items ever stored, like memcached's `total_items`. */
   readonly totalItems: number;
-  /** The level of the cluster as of the last applied entry (docs/versions.md). */
+  /** The cluster level (feature version) as of the last applied entry (docs/versions.md). */
   readonly level: number;
-  /** Null if this node does not lead, or no member knows a higher level. */
+  /** The upcoming cluster level. Null if this node is not the leader or no member supports a higher level. */
   readonly nextLevel: NextLevel | null;
   /** Cluster time of the last applied entry. */
   readonly clusterTimeMs: number;
   readonly pendingWrites: number;
   readonly pendingReads: number;
-  /** Members other than this node whose links stand. */
+  /** The other members that this node is connected to. */
   readonly peersConnected: readonly NodeId[];
-  /** The other members whose links do not, with the reason. */
+  /** The other members that this node is not connected to, each with the reason. */
   readonly peersMissing: readonly MissingPeer[];
-  /** The history that this node belongs to; empty while it belongs to none. */
+  /** The id of this node's cluster, or empty if it has not joined one. */
   readonly clusterId: ClusterId;
   readonly lifecycle: LifecycleStatus;
-  /** Without those that are leaving. */
+  /** The voting members, excluding those being removed. */
   readonly voters: readonly NodeId[];
   readonly learners: readonly NodeId[];
-  /** The change of members that is under way, in words; empty if there is none. */
+  /** A description of the membership change in progress, or empty if there is none. */
   readonly memberChange: string;
-  /** What this node still has to get before it does its part, in words: a snapshot, or its vote. Empty if nothing. */
+  /**
+   * A description of what this node needs before it can fully participate (a snapshot or voting eligibility), or empty.
+   */
   readonly catchingUp: string;
   /** Index of the newest snapshot; 0 if there is none. */
   readonly snapshotIndex: number;
   readonly snapshotBytes: number;
   /** Whether a snapshot is being written. */
   readonly snapshotting: boolean;
-  /** The oldest entry that the log still has. */
+  /** Index of the oldest entry still in the log. */
   readonly firstLogIndex: number;
-  /** The disks of too many nodes are full: every write is refused until there is space. */
+  /** Whether all writes are being rejected because too many nodes have full disks. */
   readonly refusesWrites: boolean;
-  /** Why this node is out of service, or the cluster can't serve or take writes, as this node sees it; else empty. */
+  /**
+   * Why this node is out of service, or why it believes the cluster cannot serve requests or accept writes. Empty if
+   * healthy.
+   */
   readonly healthProblem: string;
-  /** What an operator should correct although the cluster serves. Only the leader names clocks that are wrong. */
+  /** Problems that an operator should fix even though the cluster is serving. Only the leader reports clock skew. */
   readonly warnings: readonly string[];
 }

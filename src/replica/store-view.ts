@@ -1,17 +1,22 @@
+// Read access to the whole local store, for key listings and subscriptions.
+
 import type { ChangeObserver } from '../kv/changes.ts';
 import type { Store } from '../kv/items/store.ts';
 import type { Item } from '../kv/operations/operations.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { ComponentEvents } from './component.ts';
 
-/** To put a million keys in order takes about a second, and to keep them so costs each new item some microseconds. */
+/**
+ * How long an unused sorted key index is kept. Building it takes about a second per million keys, and maintaining it
+ * costs a few microseconds per new item.
+ */
 const SORTED_INDEX_TTL_MS = 600_000;
 
-/** All items of this node, as of the last applied command, for clients that list them or keep copies of them. */
+/** A view of all items in the locally applied state, for clients that list or mirror them. */
 export class StoreView implements Pick<ComponentEvents, 'onTimer' | 'entriesApplied'> {
   /**
-   * Set while clients follow the store. Called when entries were applied or a snapshot was installed, and must only
-   * record that.
+   * Set while there are subscribers. Called after entries are applied or a snapshot is installed. It must only note the
+   * event and defer any work.
    */
   onApplied: (() => void) | null = null;
   readonly #stateMachine: StateMachine;
@@ -21,17 +26,21 @@ export class StoreView implements Pick<ComponentEvents, 'onTimer' | 'entriesAppl
     this.#stateMachine = stateMachine;
   }
 
-  /** If so, this node asks the leader to tell it of each commit at once (`CommitNews`). */
+  /**
+   * Whether any client is subscribed. If so, this node asks the leader for immediate commit notices (`CommitNotifier`).
+   */
   get hasSubscribers(): boolean {
     return this.onApplied !== null;
   }
 
-  /** The last applied entry; null while the next one is applied in part, because then this is the state of no entry. */
+  /**
+   * The index of the last applied entry, or null while an entry is partially applied and the state matches no index.
+   */
   get index(): number | null {
     return this.#stateMachine.isWhole ? this.#stateMachine.appliedIndex : null;
   }
 
-  /** Must not be kept across turns, because an installed snapshot replaces it. */
+  /** The underlying store. Do not keep it across event loop iterations, because installing a snapshot replaces it. */
   get store(): Store {
     return this.#stateMachine.store;
   }
@@ -40,24 +49,27 @@ export class StoreView implements Pick<ComponentEvents, 'onTimer' | 'entriesAppl
     this.onApplied?.();
   }
 
-  /** Frees the sorted index of the keys if no listing has used it for `ORDER_KEPT_MS`. */
+  /** Frees the sorted key index if no listing has used it for `SORTED_INDEX_TTL_MS`. */
   onTimer(nowMs: number): void {
     if (nowMs - this.#sortedIndexCheckedAtMs < SORTED_INDEX_TTL_MS) return;
     this.#sortedIndexCheckedAtMs = nowMs;
     this.store.dropUnusedOrder();
   }
 
-  /** Cluster time. Items that expire at that time or before are gone, though the store may still have them. */
+  /**
+   * The current cluster time. Items that expire at or before this time count as deleted, even if the store still holds
+   * them.
+   */
   get timeMs(): number {
     return this.#stateMachine.timeMs;
   }
 
-  /** In no particular order. It may or may not see items that are written while it runs. */
+  /** Iterates over all items in no particular order. Items written during the iteration may or may not be included. */
   entries(): IterableIterator<[string, Item]> {
     return this.#stateMachine.entries();
   }
 
-  /** Sets the observer of every change that this node applies from now on; null for none, which costs nothing. */
+  /** Sets the observer for every change that this node applies from now on. Pass null to remove it and its overhead. */
   observe(observer: ChangeObserver | null): void {
     this.#stateMachine.observer = observer;
   }

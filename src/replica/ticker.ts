@@ -1,23 +1,28 @@
+// Converts elapsed time into Raft ticks and manages the replica loop's timer.
+
 import type { Clock } from '../base/clock.ts';
 
-/** If the loop reads the clock more ticks late than this, the process was paused. */
+/** If the loop runs more than this many ticks later than expected, the process is assumed to have been paused. */
 const TICKS_LATE_MAX = 2;
 
-/** The loop's one timer. It counts the ticks that have passed, so the node can sleep through those that do nothing. */
+/**
+ * The loop's only timer. It counts elapsed ticks, so that the node can sleep through ticks in which nothing would
+ * happen.
+ */
 export class Ticker {
   readonly #clock: Clock;
   readonly #tickMs: number;
   readonly #pauseTicksMax: number;
   readonly #onTimer: () => void;
   #lastTickMs: number;
-  /** When `takeDue` was called last. */
+  /** When `takeDueTicks` was last called. */
   #polledAtMs: number;
-  /** When the last timer that was set goes off, or should have. */
+  /** When the most recently set timer is or was due to fire. */
   #wakesAtMs = Number.POSITIVE_INFINITY;
-  /** Null if it has gone off. */
+  /** Cancels the pending timer. Null once the timer has fired. */
   #cancelTimer: (() => void) | null = null;
 
-  /** A pause of the process counts for at most `pauseTicksMax`. */
+  /** @param pauseTicksMax the maximum number of ticks counted for a process pause, however long it was */
   constructor(clock: Clock, tickMs: number, pauseTicksMax: number, onTimer: () => void) {
     this.#clock = clock;
     this.#tickMs = tickMs;
@@ -31,22 +36,23 @@ export class Ticker {
     this.schedule(1, Number.POSITIVE_INFINITY);
   }
 
-  /** Has the timer go off in `ticks` or at `deadlineMs`, whichever is first. To be called soon after `takeDue`. */
+  /** Sets the timer to fire after `ticks` or at `deadlineMs`, whichever is earlier. Call soon after `takeDueTicks`. */
   schedule(ticks: number, deadlineMs: number): void {
-    // At least 1 ms, as for all timers of Node.js.
+    // Node.js timers have a minimum delay of 1 ms.
     const delayMs = Math.max(1, Math.min(ticks * this.#tickMs, Math.ceil(deadlineMs - this.#polledAtMs)));
     if (this.#cancelTimer !== null && this.#wakesAtMs <= this.#polledAtMs + delayMs) return;
     this.stop();
-    // What was done since `takeDue` may have taken long. That is no pause.
+    // Read the clock again, so that slow work since `takeDueTicks` is not mistaken for a process pause.
     this.#wakesAtMs = this.#clock.monotonicMs() + delayMs;
     this.#cancelTimer = this.#clock.after(delayMs, this.#onTimer);
   }
 
-  /** Returns how many ticks are due since the last call. */
+  /** Returns the number of ticks that have elapsed since the previous call. */
   takeDueTicks(): number {
     const nowMs = this.#clock.monotonicMs();
     const due = Math.floor((nowMs - this.#lastTickMs) / this.#tickMs);
-    // On a busy node the timer waits for other events, and each of them comes here, too.
+    // On a busy node the timer fires late, but every other event also calls this method, so a recent call rules out a
+    // pause.
     const expectedMs = Math.max(this.#wakesAtMs, this.#polledAtMs);
     const wasPaused = nowMs > expectedMs + TICKS_LATE_MAX * this.#tickMs;
     this.#polledAtMs = nowMs;

@@ -1,3 +1,6 @@
+// The lifecycle of a single TCP or TLS socket to a peer. The long-lived connection that survives reconnects is in
+// `peer-connection.ts`.
+
 import type { Socket } from 'node:net';
 import type { Clock } from '../base/clock.ts';
 import { type ErrorCode, RaftkvError } from '../base/errors.ts';
@@ -21,19 +24,19 @@ import type { Sockets } from './sockets.ts';
 import type { TransportEvents, TransportLimits } from './types.ts';
 
 /**
- * The state of a connection. `opening`: the dialed socket is not open yet. `greeting`: waits for the hello of the other
- * end. `confirming`: has accepted the hello of the dialer and waits until the dialer has accepted the own one.
- * `parting`: sends nothing new, writes what was sent, and ignores what is received.
+ * The state of a peer socket:
+ *
+ * - `opening`: the outgoing socket is still connecting.
+ * - `greeting`: waiting for the remote hello.
+ * - `confirming`: the listener has accepted the dialer's hello and is waiting for the dialer to accept its own.
+ * - `parting`: flushing queued frames before closing. Nothing new is sent, and input is ignored.
  */
 type State = 'opening' | 'greeting' | 'confirming' | 'up' | 'parting' | 'closed';
 
 export interface PeerSocketOwner {
   onUp(connection: PeerSocket): void;
   onData(connection: PeerSocket, frame: Buffer): void;
-  /**
-   * Called once, from any state. `why` is null if the other end closed the connection without an error, or `close` got
-   * null.
-   */
+  /** Called once when the socket closes, in any state. `cause` is null after a clean close by either side. */
   onClosed(connection: PeerSocket, cause: Error | null): void;
 }
 
@@ -45,7 +48,7 @@ export interface PeerSocketContext {
   readonly events: Pick<TransportEvents, 'onUnknownPeer' | 'onForeignPeer'>;
 }
 
-/** Includes handshakes and keep-alives. */
+/** Byte and frame counters, including handshakes and keep-alives. */
 export interface Traffic {
   readonly bytesIn: number;
   readonly bytesOut: number;
@@ -53,11 +56,11 @@ export interface Traffic {
   readonly framesOut: number;
 }
 
-/** One TCP connection to a peer: handshake, frames, keep-alive and end. */
+/** One socket to a peer: handles the handshake, framing, keep-alives and closing. */
 export class PeerSocket {
   readonly #socket: Socket;
   readonly #context: PeerSocketContext;
-  /** Null if the connection was accepted. */
+  /** The peer and channel that were dialed, or null for an incoming socket. */
   readonly #dialed: DialTarget | null;
   readonly #outbox: Outbox;
   readonly #decoder: FrameDecoder;
@@ -66,25 +69,27 @@ export class PeerSocket {
 
   #peerId: number;
   #channel: Channel;
-  /** What the other end has said of itself, once it is accepted. */
+  /** The remote hello, once it has been accepted. */
   #hello: Hello | null = null;
   #remoteRefusal: Refusal | null = null;
   #localRefusal: Refusal | null = null;
   #closeError: Error | null = null;
 
   #framesIn = 0;
-  #framesInBefore = 0; // As of the last keep-alive.
+  #framesInBefore = 0; // The value of `#framesIn` at the last keep-alive check.
   #bytesIn = 0;
 
-  /** Whether anything was received since the last keep-alive, and after how many keep-alives in a row nothing was. */
+  /** Whether any data has arrived since the last keep-alive check, and how many consecutive checks have found none. */
   #hasReceivedData = false;
   #silentKeepAlives = 0;
-  /** Whether frames were sent since the last keep-alive. A bulk link that is not in use has rare keep-alives. */
+  /**
+   * Whether frames have been sent since the last keep-alive check. An unused snapshot connection is checked less often.
+   */
   #isInUse = false;
-  /** Cancels the present timer: the time limit of opening or of the handshake, or the next keep-alive. */
+  /** Cancels the active timer: the connect timeout, the handshake timeout or the next keep-alive check. */
   #cancelTimer: () => void;
 
-  /** @param dialed null if the connection was accepted */
+  /** @param dialed the dial target, or null for an incoming socket */
   constructor(socket: Socket, dialed: DialTarget | null, owner: PeerSocketOwner, context: PeerSocketContext) {
     const { limits } = context;
     this.#socket = socket;
@@ -108,27 +113,27 @@ export class PeerSocket {
   }
 
   /**
-   * The id of the other end: the dialed one or, if the connection was accepted, the one in the hello; 0 before the
-   * hello, and if the certificate does not prove it.
+   * The remote node's id: the dialed id or, for an incoming socket, the id in its hello. For an incoming socket it is 0
+   * until the hello arrives, and stays 0 if the certificate does not match the id.
    */
   get peerId(): number {
     return this.#peerId;
   }
 
-  /** The channel of the connection. Unknown before the hello if the connection was accepted; it is then `main`. */
+  /** The channel that this socket carries. An incoming socket reports `main` until its hello arrives. */
   get channel(): Channel {
     return this.#channel;
   }
 
   /**
-   * Why the other end refused this connection, if it did and this end had dialed it. Anyone can connect here as a peer
-   * and refuse; whether the peer itself does, its address tells.
+   * The peer's reason for refusing this socket, if any. Recorded only for outgoing sockets: anyone can connect to this
+   * node and send a refusal, so only a refusal from the peer's own address is trusted.
    */
   get remoteRefusal(): Refusal | null {
     return this.#remoteRefusal;
   }
 
-  /** Why this end refused the connection, if it did. */
+  /** This node's reason for refusing the socket, if any. */
   get localRefusal(): Refusal | null {
     return this.#localRefusal;
   }
@@ -137,22 +142,25 @@ export class PeerSocket {
     return this.#hello?.incarnation ?? 0;
   }
 
-  /** The cluster id in the peer's hello; empty if its directory has none. */
+  /** The cluster id in the peer's hello, or empty if the peer has none. */
   get peerClusterId(): string {
     return this.#hello?.clusterId ?? '';
   }
 
-  /** Why the hello of the other end would be refused by now: what it was checked against may have changed. */
+  /**
+   * Rechecks the peer's hello against the current membership, cluster id and level. Returns why it would now be
+   * refused, or null.
+   */
   get currentRefusal(): Refusal | null {
     return this.#hello && checkHello(this.#hello, this.#context.local, this.#dialed);
   }
 
-  /** The newest version that the peer speaks; 0 before its hello. */
+  /** The newest protocol version that the peer supports, or 0 before its hello arrives. */
   get newestSpoken(): number {
     return this.#hello?.newestSpoken ?? 0;
   }
 
-  /** What came and went so far. */
+  /** The traffic on this socket so far. */
   get traffic(): Traffic {
     const { bytesOut, framesOut } = this.#outbox;
     return { bytesIn: this.#bytesIn, bytesOut, framesIn: this.#framesIn, framesOut };
@@ -162,7 +170,7 @@ export class PeerSocket {
     return this.#outbox.bufferedBytes;
   }
 
-  /** Must be called when the socket of a dialed connection is open. Sends the hello. */
+  /** Sends the hello. Must be called when an outgoing socket has connected. */
   opened(): void {
     if (this.#state !== 'opening' || this.#dialed === null) return;
     const { local, limits } = this.#context;
@@ -173,7 +181,7 @@ export class PeerSocket {
     this.#outbox.flush();
   }
 
-  /** Returns false and drops the frame if the connection is not up or its buffer is full. */
+  /** Queues a data frame. Returns false and drops it if the socket is not up or its send buffer is full. */
   send(parts: readonly Buffer[]): boolean {
     if (this.#state !== 'up') return false;
     const wasIdle = this.#isIdle();
@@ -182,21 +190,21 @@ export class PeerSocket {
     return this.#outbox.send('data', parts);
   }
 
-  /** Gives the connection to another owner, which receives all later events. */
+  /** Transfers the socket to a new owner, which receives all later events. */
   setOwner(owner: PeerSocketOwner): void {
     this.#owner = owner;
   }
 
   /**
-   * Closes the connection after the sent frames, and `reason` if it is not null, were written. `onClosed` is called
-   * then, as after any other end.
+   * Closes the socket after flushing the queued frames, followed by a refusal if `reason` is not null. `onClosed` is
+   * called as usual.
    */
   closeGracefully(reason: Refusal | null): void {
     if (reason !== null) this.#outbox.send('refuse', [encodeRefusal(reason)]);
     this.#flushAndClose(null);
   }
 
-  /** Closes at once. */
+  /** Closes the socket immediately, discarding queued frames. */
   close(cause: Error | null): void {
     if (this.#state === 'closed') return;
     this.#state = 'closed';
@@ -320,12 +328,15 @@ export class PeerSocket {
     this.#owner.onUp(this);
   }
 
-  /** Whether nothing waits for this link: no snapshot is being transferred, and no ping is unanswered. */
+  /** Whether this is a snapshot connection with no transfer in progress and no unanswered ping. */
   #isIdle(): boolean {
     return this.#channel === 'bulk' && !this.#isInUse && this.#silentKeepAlives === 0;
   }
 
-  /** The timers of all links go off at the same moments, so that they wake an idle node only once. */
+  /**
+   * Schedules the next keep-alive check. The timers of all sockets are aligned, so that they wake an idle node only
+   * once.
+   */
   #scheduleKeepAlive(): void {
     const { clock, limits } = this.#context;
     const intervalMs = this.#isIdle() ? limits.snapshotKeepAliveMs : limits.keepAliveMs;
@@ -342,7 +353,8 @@ export class PeerSocket {
       this.close(new Error(`no answer to ${this.#silentKeepAlives - 1} pings`));
       return;
     }
-    // While a long frame arrives on a slow line, there is no other sign of life for the end that sends it.
+    // Ping if no complete frame has arrived. While a large frame trickles in over a slow network, this is the sender's
+    // only sign that we are alive.
     if (this.#framesIn === this.#framesInBefore) this.#outbox.send('ping', []);
     this.#framesInBefore = this.#framesIn;
     this.#hasReceivedData = false;
@@ -350,27 +362,27 @@ export class PeerSocket {
     this.#scheduleKeepAlive();
   };
 
-  /** Returns a function that cancels this. */
+  /** Closes the socket after a timeout. Returns a function that cancels the timer. */
   #closeAfter(ms: number, what: string): () => void {
     return this.#context.clock.after(ms, () => this.close(this.#closeError ?? new Error(`${what} within ${ms} ms`)));
   }
 
-  /** Closes the connection when everything queued was written, or when the present timer expires. */
+  /** Closes the socket once all queued frames are written or the active timer expires. */
   #flushAndClose(cause: Error | null): void {
     if (this.#state === 'closed' || this.#state === 'parting') return;
     this.#state = 'parting';
     this.#closeError = cause;
     this.#decoder.close();
     this.#outbox.flush();
-    // A refused peer may never close its end, so this end doesn't wait for it.
+    // A refused peer may never close its side, so do not wait for it.
     if (cause === null) this.#socket.end();
     else this.#socket.end(() => this.close(cause));
   }
 }
 
 /**
- * Whether the peer sent what this program can't take: invalid bytes, or what only a newer one understands. That closes
- * its connection. Any other error is a bug and ends the process.
+ * Whether the error was caused by the peer sending invalid bytes or a format that only a newer release understands.
+ * Such errors close the connection. Any other error is a bug and terminates the process.
  */
 export function isPeersFault(error: unknown): error is RaftkvError {
   return error instanceof RaftkvError && PEER_PROTOCOL_ERROR_CODES.includes(error.code);

@@ -2,7 +2,7 @@ import { checksumOfFinal, checksumOfShort } from '../base/checksum.ts';
 import { RaftkvError } from '../base/errors.ts';
 
 /**
- * A frame: the unit that peers send to each other (little-endian):
+ * Encodes and decodes frames, the unit of transmission between peers. All integers are little-endian:
  *
  * ```
  *  0  u8  version   FRAME_VERSION
@@ -13,15 +13,15 @@ import { RaftkvError } from '../base/errors.ts';
  * 12  payload
  * ```
  *
- * The checksum includes the fields of the header, so that a flipped bit can't change the type of a frame unnoticed.
+ * The checksum covers the header fields, so that a flipped bit cannot silently change a frame's type.
  */
 export const FRAME_VERSION = 1;
 export const FRAME_HEADER_BYTES = 12;
 const CHECKED_HEADER_BYTES = 8;
 
 /**
- * The longest payload. Entries (about 9 MiB at most) and pieces of snapshots (4 MiB) are much shorter. It bounds the
- * memory that a receiver allocates per link if the length is wrong.
+ * Maximum payload size, well above that of entries (about 9 MiB) and snapshot chunks (4 MiB). It bounds the memory that
+ * a receiver allocates per connection when a length field is corrupt.
  */
 export const FRAME_BYTES_MAX = 32 * 1024 * 1024;
 
@@ -33,7 +33,11 @@ const TYPES: readonly (FrameType | undefined)[] = [undefined, 'hello', 'refuse',
 const REMEDY =
   'Check that only raftkv nodes of one version connect to the peer ports. Faulty network hardware is another cause.';
 
-/** Writes the header of a frame at `offset`. @param payloadBytes the length of all `parts` together */
+/**
+ * Writes a frame header, including the checksum, at `offset`.
+ *
+ * @param payloadBytes the total length of `parts`
+ */
 export function writeFrameHeader(
   target: Buffer,
   offset: number,
@@ -49,24 +53,24 @@ export function writeFrameHeader(
 }
 
 /**
- * Splits a stream of bytes into frames. A payload that is within one chunk is passed on as a view of the chunk. For one
- * that spans chunks, a buffer of its length is allocated when the header was read. So the limit must be small until the
+ * Splits a byte stream into frames. A payload contained in one chunk is delivered without copying. For a payload that
+ * spans chunks, the full buffer is allocated as soon as the header is read, so the size limit must stay small until the
  * sender is authenticated.
  */
 export class FrameDecoder {
-  /** The length of the longest payload, for all frames whose header was not read yet. */
+  /** Maximum payload size. A change applies to all frames whose header has not been read yet. */
   payloadBytesMax: number;
   readonly #onFrame: (type: FrameType, payload: Buffer) => void;
   #isClosed = false;
 
-  /** A header that spans chunks, and the number of its bytes that were received. */
+  /** Buffer for a header that spans chunks, and how many of its bytes have arrived. */
   readonly #partialHeader = Buffer.alloc(FRAME_HEADER_BYTES);
   #partialHeaderBytes = 0;
-  /** A payload that spans chunks, and the number of its bytes that were received. Null if there is none. */
+  /** Buffer for a payload that spans chunks (null if there is none), and how many of its bytes have arrived. */
   #partial: Buffer | null = null;
   #partialBytes = 0;
 
-  /** The fields of the header that was read last. */
+  /** The fields of the most recently read header. */
   #type: FrameType = 'data';
   #length = 0;
   #checksum = 0;
@@ -78,8 +82,9 @@ export class FrameDecoder {
   }
 
   /**
-   * Decodes the next bytes of the stream and passes on every frame that they complete, in order.
-   * @throws RaftkvError FRAME_INVALID if the bytes are no valid frame. Later bytes are then ignored.
+   * Decodes the next chunk of the stream and delivers every completed frame in order.
+   *
+   * @throws RaftkvError FRAME_INVALID if a frame is invalid, after which all input is ignored
    */
   push(chunk: Buffer): void {
     if (this.#isClosed) return;
@@ -97,15 +102,15 @@ export class FrameDecoder {
     }
   }
 
-  /** Ignores all further bytes, including those of the present chunk. */
+  /** Ignores all further input, including the remainder of the current chunk. */
   close(): void {
     this.#isClosed = true;
     this.#partial = null;
   }
 
   /**
-   * Reads a header at `at`, or keeps the part that was received. Returns where the payload starts; -1 if it is
-   * incomplete.
+   * Reads the header at offset `at`, buffering it if it is incomplete. Returns the payload's offset, or -1 if more
+   * header bytes are needed.
    */
   #consumeHeader(chunk: Buffer, at: number): number {
     if (this.#partialHeaderBytes === 0 && chunk.length - at >= FRAME_HEADER_BYTES) {
@@ -136,7 +141,7 @@ export class FrameDecoder {
     this.#headerChecksum = checksumOfShort(source, at, at + CHECKED_HEADER_BYTES);
   }
 
-  /** Appends to the payload that spans chunks. Returns where the next frame starts. */
+  /** Continues filling a payload that spans chunks. Returns the offset of the next frame in `chunk`. */
   #fillPartial(payload: Buffer, chunk: Buffer): number {
     const copied = chunk.copy(payload, this.#partialBytes);
     this.#partialBytes += copied;

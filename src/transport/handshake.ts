@@ -5,49 +5,47 @@ import { readUint64, writeUint64 } from '../base/uint64.ts';
 import { thisProgram } from '../base/versions.ts';
 
 /**
- * The handshake: two nodes check each other before they exchange any data.
+ * The peer handshake, in which two nodes validate each other before exchanging data.
  *
  * ```
- *   dialer                         listener
- *     hello ──────────────────────────▶  checks it
- *     checks it  ◀────────────────────── hello      (or refuse, and the connection ends)
- *     up; ping ───────────────────────▶  up         (or refuse, and the connection ends)
+ *   dialer                             listener
+ *     hello ──────────────────────────▶  validates
+ *     validates  ◀────────────────────── hello      (or refuses and closes)
+ *     up; ping ───────────────────────▶  up         (or the dialer refuses and closes)
  * ```
  *
- * The ping tells the listener that its hello was accepted. So a link is up at an end only if both ends have accepted.
+ * The ping tells the listener that its hello was accepted, so a connection is up on either side only after both have
+ * accepted.
  *
- * Payload of a hello (little-endian). Magic and newest version have the same place in every version, so that two
- * versions can tell each other apart. A later version may append fields, which this one ignores. Both ends speak the
- * newest version that both know (docs/versions.md).
+ * The hello payload is little-endian. The magic number and `newestSpoken` have the same offsets in every protocol
+ * version, so that any two versions can recognize each other. Later versions may append fields, which this version
+ * ignores. Both sides use the newest version that they have in common (docs/versions.md).
  *
  * ```
  *  0  u32 magic            "RKVP"
- *  4  u16 newestSpoken     the newest version that the sender speaks
- *  6  u16 length           bytes of the cluster name
+ *  4  u16 newestSpoken     newest protocol version that the sender supports
+ *  6  u16 length           of the cluster name, in bytes
  *  8  u32 fromId
  * 12  u32 toId
- * 16  u64 incarnation      random number of the sender's process
+ * 16  u64 incarnation      random id of the sender's process
  * 24  16 bytes cluster id  of the sender's data directory; zeros if it has none
  * 40  cluster name         UTF-8
- *  …  u8  channel          0 main, 1 bulk
- *  …  u16 oldestSpoken     the oldest version that the sender speaks; absent in version 4, which speaks only that
+ *  …  u8  channel          0 main, 1 bulk (snapshots)
+ *  …  u16 oldestSpoken     oldest supported version; absent in version 4, which supports only itself
  * ```
  */
 const MAGIC = 0x50564b52;
 const CLUSTER_ID_OFFSET = 24;
 const HELLO_FIXED_BYTES = 40;
 const NO_CLUSTER_ID = '0'.repeat(32);
-/**
- * The bytes of the longest cluster name and of the longest text of a refusal: both fit into
- * `HANDSHAKE_PAYLOAD_BYTES_MAX`.
- */
+/** Maximum sizes of a cluster name and of a refusal text. Each must fit within `HANDSHAKE_PAYLOAD_BYTES_MAX`. */
 const CLUSTER_NAME_BYTES_MAX = 512;
 const REFUSAL_TEXT_BYTES_MAX = 512;
 
-/** The longest payload during the handshake. Bounds the memory that an unauthenticated connection can use. */
+/** Maximum payload size during the handshake. Bounds the memory that an unauthenticated connection can use. */
 export const HANDSHAKE_PAYLOAD_BYTES_MAX = 1024;
 
-/** The purpose of a connection between two nodes; see `TransportEvents`. */
+/** Which of the two connections to a peer this is: `main` carries Raft messages and `bulk` carries snapshots. */
 export type Channel = 'main' | 'bulk';
 
 const CHANNELS: readonly Channel[] = ['main', 'bulk'];
@@ -59,16 +57,19 @@ export interface Hello {
   readonly fromId: number;
   readonly toId: number;
   readonly incarnation: number;
-  /** 32 hexadecimal digits; empty if the sender's directory has none. */
+  /** 32 hexadecimal digits, or empty if the sender has not joined a cluster. */
   readonly clusterId: string;
-  /** Null for a channel that this version doesn't know. */
+  /** Null if the hello names a channel that this version does not recognize. */
   readonly channel: Channel | null;
 }
 
-/** Why a node refuses another, each with its remedy. The place in this list is the code in a frame: append only. */
+/**
+ * The reasons for refusing a peer, each with its remedy. A key's position determines its wire code, so only append to
+ * this list.
+ */
 const REMEDIES = {
   version:
-    'Upgrade the older of the two nodes. Versions that follow each other work together; to pass over one, stop all nodes first.',
+    'Upgrade the older of the two nodes. Consecutive versions are compatible; to skip a version, stop all nodes first.',
   cluster: 'Configure the same cluster name on every node, and check host and peerPort.',
   self: 'Two entries of the configuration point to the same node: check ids, hosts and peerPorts.',
   wrongAddressee: 'A host and peerPort in the configuration belong to another node: check them on both nodes.',
@@ -76,13 +77,13 @@ const REMEDIES = {
     'Add a new node to the cluster with `raftkv member add`. If there is no cluster yet, configure the same list of nodes on every node.',
   wrongDirection:
     'The node with the higher id dials the other: check that both nodes agree on the ids, and that it can reach the other.',
-  certificate: 'Give each node its own certificate, which names it.',
+  certificate: 'Give each node its own certificate that names that node.',
   removed: 'Stop that node, or add it to the cluster again.',
   channel: 'Run the same version of raftkv on both nodes.',
   history:
-    'The two data directories hold different histories, as after a restore. `raftkv log verify` shows the cluster id of each. "Two histories" in docs/operations.md says how to find the right one.',
+    'The two data directories belong to different clusters, for example after a restore. `raftkv log verify` shows the cluster id of each. "Two histories" in docs/operations.md explains how to choose the right one.',
   cloned:
-    'Stop one of the two. If it belongs to another cluster, give that a name of its own; if its machine was copied, give the copy a node id of its own, and move its copy of the data directory away.',
+    'Stop one of the two processes. If it belongs to another cluster, give that cluster a different name. If its machine was cloned, give the clone its own node id and move its copy of the data directory away.',
 };
 
 export type RefusalCode = keyof typeof REMEDIES;
@@ -97,22 +98,22 @@ export interface Refusal {
 interface Identity {
   readonly selfId: number;
   readonly clusterName: string;
-  /** Empty if the data directory has none. */
+  /** Empty if this node has not joined a cluster. */
   readonly clusterId: string;
   readonly incarnation: number;
 }
 
-/** The identity of this node, and its knowledge of the members. */
+/** This node's identity and its view of the membership, against which incoming hellos are checked. */
 export interface LocalIdentity extends Identity {
   isPeer(id: number): boolean;
   /** Whether the node was removed from the cluster. */
   isRemoved(id: number): boolean;
-  /** The level of the cluster as far as this node has applied the log; see docs/versions.md. */
+  /** The cluster level as of this node's last applied entry; see docs/versions.md. */
   readonly level: number;
   /**
-   * Whether another process than that of this incarnation is linked as node `id` (docs/why/members.md, "The second
-   * process under a number is refused"). The link of a process that has ended is lost at once; if its machine or the
-   * network has failed, after `silentKeepAlivesMax` intervals.
+   * Whether a process with a different incarnation is already connected as node `id` (docs/why/members.md, "The second
+   * process under a number is refused"). The id is freed immediately when that process exits, or after
+   * `silentKeepAlivesMax` intervals if its machine or the network fails.
    */
   isTaken(id: number, incarnation: number): boolean;
 }
@@ -142,7 +143,7 @@ export function encodeHello(local: Identity, toId: number, channel: Channel = 'm
   return payload;
 }
 
-/** @throws RaftkvError FRAME_INVALID if the bytes are no hello */
+/** @throws RaftkvError FRAME_INVALID if the payload is not a valid hello */
 export function decodeHello(payload: Buffer): Hello {
   if (payload.length < HELLO_FIXED_BYTES || payload.readUInt32LE(0) !== MAGIC) throw invalidHelloError();
   const nameEnd = HELLO_FIXED_BYTES + payload.readUInt16LE(6);
@@ -178,8 +179,9 @@ export interface DialTarget {
 }
 
 /**
- * Returns why the sender of `hello` must be refused, or null if it is accepted.
- * @param dialed null if the connection was accepted rather than dialed
+ * Returns the reason to refuse the sender of `hello`, or null to accept it.
+ *
+ * @param dialed the dial target, or null for an incoming connection
  */
 export function checkHello(hello: Hello, local: LocalIdentity, dialed: DialTarget | null): Refusal | null {
   const { selfId } = local;
@@ -188,9 +190,9 @@ export function checkHello(hello: Hello, local: LocalIdentity, dialed: DialTarge
   if (newestSpoken < thisProgram.oldestSpoken || oldestSpoken > thisProgram.newestSpoken)
     return refusal('version', `node ${selfId} speaks protocol ${formatVersionRange(thisProgram)}, but ${peerVersions}`);
   if (newestSpoken < local.level)
-    return refusal('version', `the cluster has risen to level ${local.level}, but ${peerVersions}`);
+    return refusal('version', `the cluster has been upgraded to level ${local.level}, but ${peerVersions}`);
   if (hello.clusterName !== local.clusterName) {
-    // The name is text from outside, and this text goes into logs and terminals.
+    // The name is untrusted input that ends up in logs and terminals.
     const name = printable(hello.clusterName);
     return refusal('cluster', `node ${selfId} belongs to cluster "${local.clusterName}", not "${name}"`);
   }
@@ -214,7 +216,7 @@ export function checkHello(hello: Hello, local: LocalIdentity, dialed: DialTarge
     return refusal('wrongDirection', `node ${selfId} dials node ${hello.fromId}, not the other way round`);
   }
   if (local.isTaken(hello.fromId, hello.incarnation))
-    return refusal('cloned', `another process runs as node ${hello.fromId}, and is linked with node ${selfId}`);
+    return refusal('cloned', `another process runs as node ${hello.fromId}, and is connected to node ${selfId}`);
   const expected = dialed?.channel ?? hello.channel;
   if (expected === null || hello.channel !== expected) {
     return refusal('channel', `node ${selfId} expects the ${expected ?? 'main or the bulk'} channel`);
@@ -226,7 +228,10 @@ function formatVersionRange({ oldestSpoken, newestSpoken }: Pick<Hello, 'oldestS
   return oldestSpoken === newestSpoken ? `version ${newestSpoken}` : `versions ${oldestSpoken} to ${newestSpoken}`;
 }
 
-/** Whether two data directories belong to different histories. One that has no cluster id yet belongs to none. */
+/**
+ * Whether two cluster ids conflict. An empty id, meaning that the node has not joined a cluster, conflicts with
+ * nothing.
+ */
 export function areDifferentClusters(clusterIdA: string, clusterIdB: string): boolean {
   return clusterIdA !== '' && clusterIdB !== '' && clusterIdA !== clusterIdB;
 }
@@ -240,7 +245,7 @@ function refusal(code: RefusalCode, text: string): Refusal {
 }
 
 /**
- * Returns the payload of a refusal: u8 code, then a text for the log of the refused node (UTF-8, truncated at
+ * Encodes a refusal: a u8 code followed by a message for the refused node's log (UTF-8, truncated to
  * `REFUSAL_TEXT_BYTES_MAX`).
  */
 export function encodeRefusal({ code, text }: Refusal): Buffer {
@@ -248,15 +253,15 @@ export function encodeRefusal({ code, text }: Refusal): Buffer {
   return Buffer.concat([Buffer.of(REFUSAL_CODES.indexOf(code) + 1), textBytes]);
 }
 
-/** @throws RaftkvError FRAME_INVALID if the bytes are no refusal */
+/** @throws RaftkvError FRAME_INVALID if the payload is not a valid refusal */
 export function decodeRefusal(payload: Buffer): Refusal {
   const code = REFUSAL_CODES[(payload[0] ?? 0) - 1];
   if (code === undefined) throw new RaftkvError('FRAME_INVALID', 'a peer refused the connection with an unknown code');
-  // The text goes into logs and terminals.
+  // The text is untrusted input that ends up in logs and terminals.
   return { code, text: printable(payload.toString('utf8', 1)) };
 }
 
-/** Returns the refusal as an error for the log of this node. */
+/** Converts a refusal into an error for this node's log. */
 export function refusalError({ code, text }: Refusal, refusedBy: 'us' | 'peer'): RaftkvError {
   const who = refusedBy === 'us' ? 'refused a peer' : 'refused by a peer';
   return new RaftkvError('PEER_REFUSED', `${who} (${code}): ${text}`, REMEDIES[code]);

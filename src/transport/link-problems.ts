@@ -1,17 +1,19 @@
+// Formats messages that explain which peers are not connected and why.
+
 import { listed } from '../base/node-names.ts';
 import type { ConnectionProblem } from './types.ts';
 
-/** A node to which there is no link, and why. */
+/** A peer that is not connected, with the reason. */
 export type MissingPeer = ConnectionProblem & { readonly id: number };
 
-/** Says that there is no link to these nodes, of which there is at least one. */
+/** Returns a message stating that `peers` are not connected. The list must not be empty. */
 export function notConnected(peers: readonly MissingPeer[]): string {
   return `${listed(peers.map(({ id }) => id))} ${peers.length > 1 ? 'are' : 'is'} not connected${reasonOf(peers)}`;
 }
 
 /**
- * The end of a sentence about links that are missing; may be empty. One reason is enough: that of a refusal if there is
- * one, because waiting does not help against it.
+ * Returns ": <reason>" for appending to a message about missing connections, or an empty string if no reason is known.
+ * A refusal takes priority over other reasons, because waiting will not resolve it.
  */
 export function reasonOf(problems: readonly ConnectionProblem[]): string {
   const known = problems.filter(({ problem }) => problem !== '');

@@ -1,32 +1,34 @@
+// The send buffer of a peer socket, which coalesces frames into few system calls.
+
 import type { Socket } from 'node:net';
 import { endOfCallback } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { FRAME_BYTES_MAX, FRAME_HEADER_BYTES, type FrameType, writeFrameHeader } from './frame.ts';
 
 /**
- * Parts up to this length are copied together; longer ones are passed to writev. Measured on loopback, copying saves up
- * to 1 µs per frame at 1 KiB and costs as much at 4 KiB.
+ * Buffers up to this size are copied into a shared slab. Larger buffers are passed to writev directly, which is cheaper
+ * than copying them.
  */
 const COPIED_PART_BYTES_MAX = 2048;
-/** The size of the buffer into which short parts are copied. It is replaced when it is full. */
+/** Size of the slab into which small buffers are copied. A full slab is replaced with a new one. */
 const SLAB_BYTES = 64 * 1024;
 const EMPTY = Buffer.alloc(0);
 
 /**
- * Collects the frames that one callback of the event loop sends, and writes them in one system call when the callback
- * has returned. At the end of the turn there would be more to write together. But batches are sent at the end of a
- * turn, and would then leave a whole turn later.
+ * Collects the frames sent during one event loop callback and writes them in a single system call after the callback
+ * returns. Flushing at the end of the iteration would coalesce more, but batches are themselves sent at that point and
+ * would be delayed by a whole iteration.
  */
 export class Outbox {
   framesOut = 0;
   bytesOut = 0;
 
-  /** The limit of the buffered bytes. */
+  /** Capacity of the send buffer. Frames that would exceed it are dropped. */
   bufferedBytesMax: number;
   readonly #socket: Socket;
 
   /**
-   * The bytes from `#slabStart` to `#slabEnd` wait for the next flush. Earlier ones belong to pieces or earlier writes.
+   * The bytes from `#slabStart` to `#slabEnd` await the next flush. Earlier bytes are already in `#chunks` or written.
    */
   #slab: Buffer = EMPTY;
   #slabStart = 0;
@@ -46,8 +48,9 @@ export class Outbox {
   }
 
   /**
-   * Queues a frame. Returns false and drops it if the buffered bytes would exceed the limit.
-   * @throws RaftkvError FRAME_INVALID if the payload is longer than `FRAME_BYTES_MAX`
+   * Queues a frame. Returns false and drops it if the send buffer would overflow.
+   *
+   * @throws RaftkvError FRAME_INVALID if the payload is larger than `FRAME_BYTES_MAX`
    */
   send(type: FrameType, parts: readonly Buffer[]): boolean {
     let payloadBytes = 0;
@@ -67,7 +70,7 @@ export class Outbox {
     return true;
   }
 
-  /** Passes everything that is queued to the socket now. */
+  /** Writes all queued frames to the socket immediately. */
   flush(): void {
     this.#queueSlabBytes();
     const ready = this.#chunks;
@@ -81,7 +84,7 @@ export class Outbox {
     socket.uncork();
   }
 
-  /** Adds the copied bytes that wait in the slab to the queue. */
+  /** Moves the slab's pending bytes to `#chunks`. */
   #queueSlabBytes(): void {
     if (this.#slabEnd > this.#slabStart) this.#chunks.push(this.#slab.subarray(this.#slabStart, this.#slabEnd));
     this.#slabStart = this.#slabEnd;

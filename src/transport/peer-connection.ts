@@ -1,3 +1,6 @@
+// A long-lived connection to one peer on one channel. It dials with backoff, replaces failed sockets and keeps
+// statistics.
+
 import { hostAndPort } from '../base/addresses.ts';
 import { RaftkvError } from '../base/errors.ts';
 import type { Logger, RateLimitedLog } from '../base/logger.ts';
@@ -5,16 +8,16 @@ import { isPeersFault, PeerSocket, type PeerSocketContext, type PeerSocketOwner,
 import type { Channel, Refusal, RefusalCode } from './handshake.ts';
 import { type ConnectionProblem, NO_PROBLEM, type PeerAddress } from './types.ts';
 
-/** Counters of one link, summed over all its connections. */
+/** Statistics of one peer connection, summed over all the sockets that it has used. */
 export interface ConnectionStats extends Traffic {
   readonly up: boolean;
-  /** The number of frames that `send` dropped, because the link was down or its buffer was full. */
+  /** Number of frames that `send` dropped because the connection was down or its send buffer was full. */
   readonly drops: number;
-  /** How often the link came up again after the first time. */
+  /** Number of times the connection was reestablished. */
   readonly reconnects: number;
-  /** How often one of the ends refused the link. */
+  /** Number of times either side refused the connection. */
   readonly refusals: number;
-  /** How often the link was closed because the peer sent a frame or a message that is invalid. */
+  /** Number of times the connection was closed because the peer sent an invalid frame or message. */
   readonly invalidFrames: number;
   readonly bufferedBytes: number;
 }
@@ -23,35 +26,38 @@ export interface PeerConnectionContext extends PeerSocketContext {
   readonly random: () => number;
   readonly logger: Logger;
   readonly rateLimitedLog: RateLimitedLog;
-  /** Reports released links at once, because a link is about to come up. It may release that link, too. */
+  /**
+   * Called just before a connection comes up, to deliver pending disconnect events first. Their handlers may release
+   * this connection too.
+   */
   readonly beforeUp: () => void;
 }
 
 export interface PeerConnectionOwner {
-  /** The address at which the peer is dialed next. */
+  /** Returns the address to use for the next dial. */
   address(): PeerAddress;
-  /** A dial has failed, before or in the handshake. */
+  /** Called when a dial fails before or during the handshake. */
   onDialFailed(): void;
   onUp(connection: PeerSocket): void;
   onLost(): void;
   onFrame(frame: Buffer): void;
-  /** The peer refused this node. The link continues to dial. */
+  /** Called when the peer refuses this node. Dialing continues. */
   onRefused(refusal: Refusal): void;
 }
 
 /**
- * The number of failed dials in a row from which on a warning is logged. They take up to a second; a peer that starts
- * at the same time may be unreachable for that long.
+ * Number of consecutive failed dials before a warning is logged. They take up to a second, which allows for a peer that
+ * is starting at the same time.
  */
 const DIAL_FAILURES_BEFORE_WARNING = 8;
-/** The limit of the exponent of the wait, so that the power stays finite. The wait is at `redialMsMax` long before. */
+/** Caps the backoff exponent so that the result stays finite. The delay reaches `redialMsMax` much earlier. */
 const BACKOFF_EXPONENT_MAX = 16;
 
 const NO_TRAFFIC: Traffic = { bytesIn: 0, bytesOut: 0, framesIn: 0, framesOut: 0 };
 
 /**
- * One link to a peer. If this node has the higher id, it dials the peer again and again; otherwise it waits for a
- * connection of the peer. Reports when the link comes up and when it is lost.
+ * A self-healing connection to one peer. The node with the higher id dials and redials, while the other waits for
+ * incoming sockets. The owner is notified whenever the connection comes up or is lost.
  */
 export class PeerConnection {
   readonly #peerId: number;
@@ -60,29 +66,30 @@ export class PeerConnection {
   readonly #context: PeerConnectionContext;
   readonly #socketOwner: PeerSocketOwner;
   /**
-   * Whether this node dials the peer. The node with the higher id does, so that a pair never makes two links at once.
+   * Whether this node is the one that dials. The higher id dials, so that two nodes never connect to each other
+   * simultaneously.
    */
   readonly #isDialer: boolean;
   readonly #counters = { drops: 0, refusals: 0, invalidFrames: 0, links: 0 };
-  /** Of all connections that have ended. */
+  /** Total traffic of the sockets that have already closed. */
   #traffic: Traffic = NO_TRAFFIC;
   #incarnation = 0;
-  /** `NO_PROBLEM` while the link is up. */
+  /** Why the last connection attempt failed, or `NO_PROBLEM` while the connection is up. */
   #problem = NO_PROBLEM;
 
-  /** The connection that is up, and the one that is being dialed. At most one of them is not null. */
+  /** The established socket and the socket being dialed. At most one of them is non-null. */
   #current: PeerSocket | null = null;
   #dialing: PeerSocket | null = null;
   #cancelRedial: (() => void) | null = null;
-  /** Whether the link is made again when it is lost. */
+  /** Whether the connection should be reestablished when it is lost. */
   #shouldReconnect = false;
 
   #upSinceMs = 0;
-  /** Whether the present link was made before both ends belonged to a cluster. It is made again then. */
+  /** Whether the current socket was established before both nodes had a cluster id. It is replaced once they do. */
   #isProvisional = false;
-  /** The number of links in a row that were shorter than `soundLinkMs`. */
+  /** Number of consecutive connections that lasted less than `stableConnectionMs`. */
   #shortLivedConnections = 0;
-  /** The same, with the failed dials since the last link. */
+  /** The backoff exponent: consecutive short-lived connections plus the failed dials since the last connection. */
   #failures = 0;
 
   constructor(peerId: number, channel: Channel, owner: PeerConnectionOwner, context: PeerConnectionContext) {
@@ -107,22 +114,22 @@ export class PeerConnection {
     return this.#problem;
   }
 
-  /** The peer's incarnation when the link came up last; 0 before the first time. */
+  /** The peer's incarnation when it last connected, or 0 if it never has. */
   get incarnation(): number {
     return this.#incarnation;
   }
 
-  /** See `Connection.objection`. */
+  /** Why the connected peer would be refused if it connected now, or null. */
   get currentRefusal(): Refusal | null {
     return this.#current?.currentRefusal ?? null;
   }
 
-  /** See `LocalIdentity`. */
+  /** Whether a process with a different incarnation is connected as this peer; see `LocalIdentity`. */
   isIdInUse(incarnation: number): boolean {
     return this.isUp && incarnation !== this.#incarnation;
   }
 
-  /** Makes the link, and makes it again whenever it is lost, until `drop` or `release`. */
+  /** Connects, and keeps reconnecting until `drop` or `release` is called. */
   open(): void {
     this.#shouldReconnect = true;
     this.#failures = 0;
@@ -131,20 +138,20 @@ export class PeerConnection {
     else this.#scheduleRedial(false);
   }
 
-  /** Makes an accepted connection the link, after its handshake. It replaces the present connection. */
+  /** Adopts an incoming socket that has completed its handshake, replacing the current socket. */
   adopt(connection: PeerSocket): void {
     connection.setOwner(this.#socketOwner);
-    // This reports the loss of the link before it is reported up again.
-    this.#current?.close(new Error('replaced by a newer connection of the peer'));
+    // Closing the old socket reports the disconnect before the new connection is reported.
+    this.#current?.close(new Error('replaced by a newer connection from the peer'));
     this.#context.beforeUp();
-    // These reports may have made the owner release the peer.
+    // The owner may have released the peer in response to those events.
     if (this.#shouldReconnect) this.#activate(connection);
     else connection.close(null);
   }
 
   /**
-   * The peer has asked for the link, and this node refused it. If both refuse, the answer of the peer is told, and not
-   * both in turn.
+   * Records that this node refused the peer's connection attempt. If both sides refuse, the peer's reason is kept, so
+   * that the reported problem does not alternate.
    */
   refused(cause: Error): void {
     if (!this.isUp && !this.#problem.refused) this.#problem = { refused: true, problem: cause.message };
@@ -156,14 +163,16 @@ export class PeerConnection {
     return false;
   }
 
-  /** Closes the present connection and makes the link again, if it is wanted. */
+  /** Closes the current socket and reconnects, unless the connection has been dropped or released. */
   reconnect(cause: Error): void {
     this.#abandonDial();
     if (this.#current !== null) this.#current.close(cause);
     else if (this.#shouldReconnect) this.open();
   }
 
-  /** Closes the link at once, and reports its loss if it was up. It stays down until `open`. */
+  /**
+   * Closes the connection immediately and reports the disconnect if it was up. It stays down until `open` is called.
+   */
   drop(cause: Error): void {
     this.#shouldReconnect = false;
     this.#abandonDial();
@@ -171,8 +180,8 @@ export class PeerConnection {
   }
 
   /**
-   * Closes the link without reporting its loss, after the sent frames and `reason` were written or `stopMsMax` has
-   * passed. Resolves when the connection is closed. The link can be opened again before that.
+   * Closes the connection gracefully, without reporting a disconnect. Queued frames and `reason` are flushed first, for
+   * at most `stopMsMax`. Resolves when the socket is closed; `open` may be called again before then.
    */
   release(reason: Refusal | null): Promise<void> {
     this.#shouldReconnect = false;
@@ -210,7 +219,7 @@ export class PeerConnection {
     const longest = refused ? limits.refusedRedialMs : Math.min(limits.redialMsMax, doubled);
     this.#failures += 1;
     if (this.#isDialer) this.#redialAfter(longest);
-    // A node that waits to be dialed sends a probe. If the node was removed, the refusal says so.
+    // The node that normally waits to be dialed sends a probe instead, so that a refusal can tell it if it was removed.
     else if (this.#channel === 'main') this.#redialAfter(limits.probeMs);
   }
 
@@ -241,8 +250,8 @@ export class PeerConnection {
     this.#current = connection;
     this.#problem = NO_PROBLEM;
     this.#upSinceMs = clock.monotonicMs();
-    // Dials fail until a peer listens. That says nothing about the
-    // link, which the peer may soon close to join a new cluster.
+    // Do not count dials that failed before the peer was listening. The peer may soon reconnect to join a new cluster,
+    // and that should not be delayed by backoff.
     this.#failures = this.#shortLivedConnections;
     this.#counters.links += 1;
     const { incarnation } = connection;
@@ -278,10 +287,10 @@ export class PeerConnection {
     const fields = { peer: this.#peerId, host: address.host, port: address.port };
     if (isRefusal(cause)) this.#counters.refusals += 1;
     if (isPeersFault(cause)) this.#counters.invalidFrames += 1;
-    // That it dialed in the wrong direction tells a probe only that the peer is there.
+    // A `wrongDirection` refusal of a probe only shows that the peer is running, so it is not recorded as a problem.
     const isInformative = !wasCurrent && cause !== null && remoteRefusalCode !== 'wrongDirection';
     if (isInformative) this.#problem = { refused: isRefusal(cause), problem: cause.message };
-    // A member refuses a probe because of its direction. That is expected, and so is a probe that fails.
+    // Do not log probes that fail or are refused for their direction, since both are expected.
     const wasProbe = !this.#isDialer && !wasCurrent && (!isRefusal(cause) || remoteRefusalCode === 'wrongDirection');
     if (wasProbe) return;
     if (cause instanceof RaftkvError) rateLimitedLog.warn(`peer ${this.#peerId} ${cause.code}`, cause, fields);
@@ -294,12 +303,13 @@ export class PeerConnection {
   }
 
   /**
-   * The main link tells whether the peer is there. The first start of a cluster of three would log 30 other changes.
+   * Logs a connect or disconnect. Snapshot connections and provisional connections use the debug level, because they
+   * would flood the log when a cluster first starts.
    */
   #logChange(fields: object, change: string): void {
     const { logger } = this.#context;
-    if (this.#channel === 'bulk') logger.debug(fields, `bulk link to peer ${change}`);
-    else logger[this.#isProvisional ? 'debug' : 'info'](fields, `link to peer ${change}`);
+    if (this.#channel === 'bulk') logger.debug(fields, `snapshot connection to peer ${change}`);
+    else logger[this.#isProvisional ? 'debug' : 'info'](fields, `connection to peer ${change}`);
   }
 }
 
@@ -316,7 +326,7 @@ function isRefusal(cause: Error | null): boolean {
   return cause instanceof RaftkvError && cause.code === 'PEER_REFUSED';
 }
 
-/** Closes a connection that is no link any more. Resolves when both ends have closed it or `stopMsMax` has passed. */
+/** Closes a released socket. Resolves when both sides have closed it or after `stopMsMax`. */
 function closeGracefully(
   connection: PeerSocket,
   reason: Refusal | null,

@@ -1,3 +1,5 @@
+// The set of current peers, each with its main connection and its snapshot connection.
+
 import type { PeerSocket } from './connection.ts';
 import { type Refusal, removedRefusal } from './handshake.ts';
 import {
@@ -8,10 +10,10 @@ import {
 } from './peer-connection.ts';
 import type { PeerAddress, TransportEvents } from './types.ts';
 
-/** The statistics of the main link and, in `bulk`, those of the bulk link. */
+/** Statistics of a peer's main connection, with those of its snapshot connection in `bulk`. */
 export interface PeerStats extends ConnectionStats {
   readonly peer: number;
-  /** The peer's incarnation on its last main link; 0 before the first. */
+  /** The peer's incarnation on its most recent main connection, or 0 if it has never connected. */
   readonly incarnation: number;
   readonly bulk: ConnectionStats;
 }
@@ -21,14 +23,14 @@ interface PeerContext extends PeerConnectionContext {
 }
 
 /**
- * A peer and its two links. The bulk link is only up while the main link is: the same end dials it when the main link
- * is up, and it is closed when the main link is lost.
+ * A peer with its main connection and its snapshot connection (`bulk`). The snapshot connection is dialed by the same
+ * side once the main connection is up, and is closed when the main connection is lost.
  */
 export class Peer {
   readonly main: PeerConnection;
   readonly bulk: PeerConnection;
   #address: PeerAddress;
-  /** The last dial at the first address has failed, so the other one is next. */
+  /** Whether the next dial uses the fallback address, because the last dial to the primary address failed. */
   #usesFallback = false;
 
   constructor(address: PeerAddress, context: PeerContext) {
@@ -45,7 +47,7 @@ export class Peer {
         if (this.main.isUp) this.bulk.open();
       },
       onLost: () => {
-        this.bulk.drop(new Error('the main link was lost'));
+        this.bulk.drop(new Error('the main connection was lost'));
         events.onLinkLost(id);
       },
       onFrame: (frame) => events.onFrame(id, frame),
@@ -56,7 +58,7 @@ export class Peer {
     };
     const bulkOwner: PeerConnectionOwner = {
       address: () => this.#dialAddress,
-      // The main link stands, so its address is right.
+      // The main connection is up, so the address is correct and there is no need to switch to the fallback.
       onDialFailed() {},
       onUp: () => events.onBulkUp(id),
       onLost() {},
@@ -72,33 +74,35 @@ export class Peer {
     return this.#usesFallback && fallback !== undefined ? { ...this.#address, ...fallback } : this.#address;
   }
 
-  /** Closes both links and makes them again. */
+  /** Closes both connections and reconnects. */
   reconnect(cause: Error): void {
     this.bulk.drop(cause);
     this.main.reconnect(cause);
   }
 
-  /** Makes an accepted connection of this peer one of its links. Returns false if it must be closed instead. */
+  /**
+   * Adopts an incoming socket as the main or snapshot connection. Returns false if the caller must close it instead.
+   */
   adopt(socket: PeerSocket): boolean {
     if (socket.channel === 'main') {
       this.main.adopt(socket);
       return true;
     }
-    // A bulk connection belongs to a main link, which may have been lost.
+    // A snapshot connection requires the main connection, which may have been lost in the meantime.
     if (!this.main.isUp) return false;
     this.bulk.adopt(socket);
     return true;
   }
 
-  /** From now on the peer is dialed at `address`. Links that stand lead to the same node, wherever it is, and stay. */
+  /** Sets the address for future dials. Established connections stay up, since they already reach the right node. */
   updateAddress(address: PeerAddress): void {
     if (addressKey(address) === addressKey(this.#address)) return;
     this.#address = address;
     this.#usesFallback = false;
-    if (!this.main.isUp) this.main.reconnect(new Error('the peer has another address'));
+    if (!this.main.isUp) this.main.reconnect(new Error('the address of the peer has changed'));
   }
 
-  /** Closes both links after the sent frames, and `reason` on the main link, were written. */
+  /** Closes both connections after flushing their queued frames, and sends `reason` on the main connection. */
   async release(reason: Refusal | null): Promise<void> {
     await Promise.all([this.bulk.release(null), this.main.release(reason)]);
   }
@@ -109,13 +113,13 @@ export class Peer {
   }
 }
 
-/** The present peers and their links. */
+/** The current peers and their connections. */
 export class PeerSet {
   readonly #context: PeerContext;
   readonly #peers = new Map<number, Peer>();
-  /** The released links whose last frames are still being written. */
+  /** One promise per released peer whose last frames are still being flushed. */
   readonly #closing = new Set<Promise<void>>();
-  /** The peers whose main link was released and not reported as lost yet, in this order. */
+  /** Peers whose main connection has been released but whose disconnect has not been reported yet, oldest first. */
   #released: number[] = [];
   #isStopped = false;
 
@@ -148,8 +152,9 @@ export class PeerSet {
   }
 
   /**
-   * Closes the links of the peers that would be refused by now, and tells them why. Otherwise a main link could outlive
-   * its bulk link, which is refused when it is made again, and the peer would wait for a snapshot for ever.
+   * Disconnects the peers that the handshake would now refuse, and tells them why. Otherwise a main connection could
+   * stay up while its snapshot connection is refused on every reconnect, leaving the peer waiting forever for a
+   * snapshot.
    */
   recheck(): void {
     for (const [id, peer] of this.#peers) {
@@ -160,12 +165,12 @@ export class PeerSet {
     }
   }
 
-  /** Closes all links at once and makes them again. */
+  /** Closes all connections immediately and reconnects. */
   reconnect(cause: Error): void {
     for (const peer of [...this.#peers.values()]) peer.reconnect(cause);
   }
 
-  /** Closes all links after the sent frames were written. Reports no further losses. */
+  /** Closes all connections after flushing their queued frames. No further disconnects are reported. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#released = [];
@@ -177,13 +182,13 @@ export class PeerSet {
     return [...this.#peers.values()].map((peer) => peer.stats());
   }
 
-  /** Takes the peers from the list one by one, because a report may release further links. */
+  /** Reports pending disconnects. Peers are dequeued one at a time, because a handler may release more peers. */
   #reportReleased(): void {
     for (let lost = this.#released.shift(); lost !== undefined; lost = this.#released.shift())
       this.#context.events.onLinkLost(lost);
   }
 
-  /** Closes both links of a peer. If it was up, its loss is reported, but only after this callback has returned. */
+  /** Closes both connections to a peer. If it was connected, the disconnect is reported asynchronously. */
   #releasePeer(id: number, peer: Peer, reason: Refusal | null): void {
     if (peer.main.isUp && !this.#isStopped) {
       if (this.#released.length === 0) this.#context.clock.endOfTurn(() => this.#reportReleased());

@@ -13,16 +13,16 @@ import {
 } from '../base/tls.ts';
 import type { PeerAddress } from './types.ts';
 
-/** Makes all sockets between nodes, plain or encrypted. The rest of the folder doesn't distinguish the two. */
+/** Creates plain or TLS sockets between nodes, so that the rest of the transport does not need to distinguish them. */
 export interface Sockets extends PortSecurity {
-  /** `onOpen` is called once bytes can be sent. */
+  /** Connects to a peer. `onOpen` is called once the socket is ready to send. */
   dial(peer: PeerAddress, onOpen: () => void): Socket;
   createListener(onSocket: (socket: Socket) => void): Server;
-  /** Whether the certificate of the other end names this node. Always true for plain sockets. */
+  /** Whether the remote certificate identifies node `nodeId`. Always true for plain sockets. */
   certifiesNode(socket: Socket, nodeId: number): boolean;
 }
 
-/** Both ends are raftkv nodes, so no older version is needed. */
+/** Both sides are raftkv nodes, so older TLS versions are not needed. */
 const TLS_VERSION_MIN = 'TLSv1.3';
 
 export const plainSockets: Sockets = {
@@ -32,7 +32,10 @@ export const plainSockets: Sockets = {
   certifiesNode: () => true,
 };
 
-/** Each end must have a certificate of the common authority that names its node. */
+/**
+ * Creates sockets with mutual TLS. Each side must present a certificate that is signed by the cluster's CA and names
+ * its node.
+ */
 export async function createTlsSockets(
   initial: TlsIdentity,
   clusterName: string,
@@ -68,7 +71,7 @@ export async function createTlsSockets(
       return isNodeCertificate(socket.getPeerCertificate().subjectaltname, clusterName, nodeId);
     },
     replaceIdentity(newIdentity) {
-      // The listener may not be there yet: a node that starts may read its log for minutes.
+      // Keep the identity for a listener that does not exist yet, since replaying the log at startup can take minutes.
       identity = newIdentity;
       secureContext = tls.createSecureContext(contextOptions(newIdentity, TLS_VERSION_MIN));
       listener.replaceIdentity(newIdentity);

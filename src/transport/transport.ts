@@ -20,60 +20,63 @@ import {
 } from './types.ts';
 
 /**
- * The links between the nodes of a cluster. What this folder promises:
+ * The TCP transport between the nodes of a cluster. It guarantees the following:
  *
- * - There is one main link (a TCP connection) per pair of nodes, which is made again when it is lost. Frames arrive
- *   complete, verified, once and in order, or the link is lost. If the process of a peer dies, its link is lost at
- *   once; if a peer is silent, within a few seconds.
- * - While the main link is up, there is a second one, the bulk link, so that long frames don't delay urgent ones. The
- *   loss of the bulk link doesn't affect the main link. When the main link is lost, the bulk link is closed.
- * - Peers and their addresses may change at any time. The links of unchanged peers stay up.
- * - Only the expected node of the same cluster gets a link, and only
- *   if both speak a common version. Otherwise both ends log why.
- * - A node of this cluster that is no peer gets no link, but is reported, because an uninitialized node must know of
- *   it.
- * - Unknown clients, invalid bytes and slow readers use a bounded number of sockets and bytes, and affect no other
- *   link.
+ * - Each pair of nodes has one main connection, which is reestablished when lost. Frames arrive complete, verified, in
+ *   order and exactly once, or the connection breaks. A peer whose process dies is detected immediately, and a silent
+ *   peer within a few seconds.
+ * - While the main connection is up, a separate snapshot connection keeps large frames from delaying urgent ones.
+ *   Losing the snapshot connection does not affect the main connection, but losing the main connection closes both.
+ * - Peers and their addresses may change at any time without affecting the connections to other peers.
+ * - Only the expected node of the same cluster can connect, and only with a common protocol version. Otherwise both
+ *   sides log the reason.
+ * - A node that has this cluster's name but is not a peer is refused and reported, because an uninitialized node must
+ *   know about it before bootstrapping.
+ * - Unknown clients, invalid input and slow readers use a bounded number of sockets and bytes, and do not affect other
+ *   connections.
  *
  * ```
- *   send ─▶ outbox ── one write per callback ─▶ socket ═══▶ peer      connection.ts: one socket, first byte to last
- *                                                                     peer-link.ts:  one channel to one peer
- *   onFrame ◀─ decoder ◀──────────────────────  socket ◀═══ peer      peers.ts: all peers, with both their links
- *   onLinkUp, onLinkLost ◀─ peer link ◀─ handshake ◀─ dialed (from the higher id) or accepted (by the lower)
+ *   send ─▶ outbox ── one write per callback ─▶ socket ═══▶ peer      peer-socket.ts:     one socket's lifecycle
+ *                                                                     peer-connection.ts: one channel to one peer
+ *   onFrame ◀─ decoder ◀──────────────────────  socket ◀═══ peer      peers.ts:           all peers, both channels
+ *   onPeerConnected ◀─ peer connection ◀─ handshake ◀─ dialed (by the higher id) or accepted (by the lower id)
  * ```
  *
- * With `tls`, links are encrypted and each end must have a certificate of its node. Without it, nothing proves the
- * identity of a peer, so such peer ports must be in a private network.
+ * With `tls`, connections are encrypted and each side must present its node's certificate. Without it, peers are not
+ * authenticated, so the peer ports must be on a private network.
  */
 export interface TcpTransportOptions {
   readonly selfId: number;
   readonly clusterName: string;
-  /** The cluster id of this node's data directory; empty if it has none. */
+  /** The cluster id of this node's data directory, or empty if it has none. */
   readonly clusterId: string;
-  /** The random number of this process (docs/why/raft.md, "A session begins with an entry of the log"). */
+  /** The random number that identifies this process (docs/why/raft.md, "A session begins with an entry of the log"). */
   readonly incarnation: number;
-  /** With port 0, the system chooses a free port; see `port`. */
+  /** The address to listen on. With port 0, the system chooses a free port; see `TcpTransport.port`. */
   readonly listen: { readonly host: string; readonly port: number };
-  /** The peers until `setPeers` is called. An entry for this node itself is ignored. */
+  /** The initial peers, used until `setPeers` is called. An entry for this node itself is ignored. */
   readonly peers: readonly PeerAddress[];
   readonly clock: Clock;
-  /** Returns random numbers, uniform in [0, 1). */
+  /** Returns a uniformly distributed random number in [0, 1). */
   readonly random: () => number;
   readonly logger: Logger;
   readonly limits?: Partial<TransportLimits>;
-  /** If it is null or absent, links are not encrypted. */
+  /** This node's TLS identity. If null or absent, connections are not encrypted. */
   readonly tls?: TlsIdentity | null;
-  /** See `ListenOptions`. */
+  /** Aborts waiting for the listening port; see `ListenOptions`. */
   readonly signal?: AbortSignal;
 }
 
 interface TransportStats {
   readonly peers: readonly PeerStats[];
-  /** The number of accepted connections with unfinished handshakes. */
+  /** Number of incoming connections whose handshake is in progress. */
   readonly pendingHandshakes: number;
-  /** The number of accepted connections that ended before their handshake was complete, for any reason. */
+  /** Number of incoming connections that closed before completing the handshake, for any reason. */
   readonly rejected: number;
-  /** How many of them were refused by one of the ends, and how many were closed because there were too many. */
+  /**
+   * How many of the `rejected` connections were refused by either side, and how many were evicted at the handshake
+   * limit.
+   */
   readonly refusals: number;
   readonly evictions: number;
 }
@@ -85,13 +88,13 @@ export class TcpTransport implements Transport {
   readonly #rateLimitedLog: RateLimitedLog;
   #initialPeers: readonly PeerAddress[];
   #removedIds: ReadonlySet<number> = new Set();
-  /** Null until `start`. */
+  /** Null until `start` is called. */
   #peers: PeerSet | null = null;
   #listener: Server | null = null;
   #sockets: Sockets = plainSockets;
   #isStopping = false;
 
-  /** The accepted connections with unfinished handshakes, oldest first. At most `pendingHandshakesMax`. */
+  /** Incoming sockets whose handshake is in progress, oldest first. Limited to `pendingHandshakesMax`. */
   readonly #pending = new Set<PeerSocket>();
   readonly #pendingOwner: PeerSocketOwner = {
     onUp: (connection) => this.#handleHandshakeSuccess(connection),
@@ -164,9 +167,7 @@ export class TcpTransport implements Transport {
   setClusterId(clusterId: string): void {
     this.#local.clusterId = clusterId;
     for (const connection of [...this.#pending]) connection.close(null);
-    this.#peers?.reconnect(
-      new Error('this node has become part of a cluster: its links are made again under the cluster id'),
-    );
+    this.#peers?.reconnect(new Error('this node has joined a cluster and is reconnecting with the cluster id'));
   }
 
   setLevel(level: number): void {
@@ -184,7 +185,7 @@ export class TcpTransport implements Transport {
     await closed;
   }
 
-  /** The port on which the transport listens; 0 if it doesn't. */
+  /** The listening port, or 0 if the transport is not listening. */
   get port(): number {
     const address = this.#listener?.address() as AddressInfo | null | undefined;
     return address?.port ?? 0;
@@ -194,7 +195,7 @@ export class TcpTransport implements Transport {
     return { peers: this.#peers?.stats() ?? [], pendingHandshakes: this.#pending.size, ...this.#counters };
   }
 
-  /** Uses this certificate for new links. Has no effect if links are not encrypted. */
+  /** Uses this certificate for new connections. Has no effect without TLS. */
   replaceIdentity(identity: TlsIdentity): void {
     this.#sockets.replaceIdentity(identity);
   }
@@ -220,9 +221,10 @@ export class TcpTransport implements Transport {
     this.#counters.rejected += 1;
     const code = cause instanceof RaftkvError ? cause.code : 'none';
     if (code === 'PEER_REFUSED') this.#counters.refusals += 1;
-    // To reset a connection is to close it: a probe of the port does so, and a peer that makes its links again.
+    // Treat a reset like a clean close. Port checks and reconnecting peers both cause resets.
     if (cause === null || 'syscall' in cause) return;
-    // A peer that waits to be dialed sends a probe, as when this node is about to be added.
+    // This is an expected probe from a peer that normally waits to be dialed, for example just before this node is
+    // added.
     if (connection.localRefusal?.code === 'wrongDirection') return;
     if (connection.localRefusal !== null) this.#peers?.get(connection.peerId)?.main.refused(cause);
     this.#rateLimitedLog.warn(`rejected connection ${code}`, cause, { claimedPeer: connection.peerId });

@@ -87,6 +87,6 @@ describe('a node without a cluster id', () => {
     for (const node of nodes) node.transport.setClusterId(OWN);
     const ofLinks = ({ logs }: TestNode) => logs.filter(({ level }) => level !== 'debug').map(({ message }) => message);
     await Promise.all(nodes.map((node) => node.until(() => ofLinks(node).length > 0)));
-    expect(nodes.map(ofLinks)).toEqual([['link to peer is up'], ['link to peer is up']]);
+    expect(nodes.map(ofLinks)).toEqual([['connection to peer is up'], ['connection to peer is up']]);
   });
 });

@@ -316,7 +316,7 @@ describe('a peer of which two processes run', () => {
     if (answer?.type !== 'refuse') throw new Error(`answered with ${answer?.type}`);
     expect(decodeRefusal(answer.payload)).toMatchObject({
       code: 'cloned',
-      text: 'another process runs as node 2, and is linked with node 1',
+      text: 'another process runs as node 2, and is connected to node 1',
     });
     expect(node.transport.isUp(2)).toBe(true);
     first.socket.destroy();
@@ -365,7 +365,8 @@ describe('a peer whose program does not speak the level of the cluster', () => {
       // The caller may be in the middle of its own work.
       expect(ahead.events).toEqual([`up ${older}`]);
       await Promise.all([has(behind, `lost ${other}`), has(ahead, `lost ${older}`)]);
-      const isTold = ({ message }: { message: string }) => message.includes(`the cluster has risen to level ${level}`);
+      const isTold = ({ message }: { message: string }) =>
+        message.includes(`the cluster has been upgraded to level ${level}`);
       await behind.until(() => behind.logs.some(isTold));
       await ahead.until(() => ahead.transport.problemOf(older).refused);
       expect(ahead.events).toEqual([`up ${older}`, `lost ${older}`]);

@@ -10,35 +10,39 @@ import type { OwnBatch, Proposer } from '../writes/proposer.ts';
 import { applyEntry } from './apply-entry.ts';
 
 /**
- * Applies committed entries to the state machine, in order, each once.
+ * Applies committed entries to the state machine, in order and exactly once.
  *
- *   `CommittedEntries` ──▶ apply-entry.ts ──▶ state machine ──▶ results to this node's own clients
+ *   `CommittedEntries` ──▶ apply-entry.ts ──▶ state machine ──▶ results for this node's clients
  *
- * The loop calls `applyCommitted` in each action, once the core has taken all inputs. That applies one *slice*: all
- * that is committed, or as much as fits into some milliseconds. In that case the applier rests until the turn is over,
- * so that heartbeats and other clients get through during a long catch-up.
+ * The loop calls `applyCommitted` in every action, after the core has processed all inputs. Each call applies the
+ * committed entries that fit into one time slice of a few milliseconds. If entries remain, the applier yields until the
+ * end of the event loop iteration, so that a long catch-up does not starve heartbeats and other clients.
  *
- * A slice may end between two commands of an entry, because a batch of a megabyte takes longer than heartbeats may
- * wait. Its commands are separate writes, so a read may see only some of them. `appliedIndex` counts whole entries.
- * Snapshots, digests and listings need the state of one index, and wait for `stateMachine.isWhole`.
+ * A slice may end between two commands of an entry, because applying a one-megabyte batch takes longer than heartbeats
+ * can wait. The commands are independent writes, so a read may observe only some of them. `appliedIndex` counts only
+ * fully applied entries. Snapshots, digests and listings need the state at an entry boundary, so they wait for
+ * `stateMachine.isWhole`.
  */
 
-/** The length of a slice, in `longWorkMs`. It gets more than other long work, because clients wait for it. */
+/**
+ * Length of an apply time slice, as a multiple of `longWorkMs`. Applying gets more time than background work because
+ * clients are waiting for it.
+ */
 export const APPLY_SLICE_MULTIPLIER = 10;
 
-/** Called when the checkpoint entry at `index` was applied, and nothing after it. */
+/** Notified after the checkpoint entry at `index` has been applied and before any later entry is. */
 interface CheckpointListener {
   checkpointApplied(index: number): void;
 }
 
 interface PartialEntry {
   readonly entry: Entry;
-  /** Its batch, if that is of this node's clients. */
+  /** The pending write batch that receives the entry's results, or null if this process did not propose the entry. */
   readonly ownBatch: OwnBatch | null;
 }
 
 export class Applier extends Component<ContextWithMutable<'stateMachine'>> implements Pace {
-  /** Bytes of the entries that were applied since the start. */
+  /** Total size of the entries applied since this process started. */
   bytesApplied = 0;
   readonly stepBytes = this.parts.limits.applyStepBytes;
   readonly #proposer: Proposer;
@@ -46,7 +50,7 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
   readonly #entries = new CommittedEntries(this.parts, this.loop);
   #sliceStartedAtMs = 0;
   #isYielding = false;
-  /** The entry that is partly applied. */
+  /** The entry whose application was paused at the end of a time slice, if any. */
   #partialEntry: PartialEntry | null = null;
 
   constructor(
@@ -76,7 +80,7 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
     this.#isYielding = false;
   }
 
-  /** Whether the time of this slice is up. The state machine asks between commands. */
+  /** Whether the current time slice has expired. The state machine checks this between commands. */
   isOver(): boolean {
     return (
       this.parts.clock.monotonicMs() - this.#sliceStartedAtMs >= APPLY_SLICE_MULTIPLIER * this.parts.limits.longWorkMs
@@ -84,15 +88,15 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
   }
 
   /**
-   * The rest of an entry has a slice to itself. Otherwise slices might always end within an entry, and a snapshot,
-   * which needs a moment between two entries, could never begin. Returns whether committed entries are left.
+   * Resumes a partially applied entry in a time slice of its own. Otherwise every slice might end in the middle of an
+   * entry, and a snapshot, which needs an entry boundary, could never start. Returns whether committed entries remain.
    */
   #resumePartialEntry({ entry, ownBatch }: PartialEntry): boolean {
     this.#pauseOrFinish(entry, ownBatch, this.parts.stateMachine.resume(this));
     return this.#appliedIndex() < this.core.log.commitIndex;
   }
 
-  /** Returns whether the time was up before all were applied. */
+  /** Applies committed entries. Returns true if the time slice expired before all of them were applied. */
   #applyNewEntries(): boolean {
     const { log } = this.core;
     this.parts.metrics.beginApplying();
@@ -105,7 +109,7 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
     return false;
   }
 
-  /** Replaces the state by that of a snapshot from the leader. */
+  /** Replaces the state machine's contents with a snapshot received from the leader. */
   install(state: StateMachine): void {
     this.parts.stateMachine.adopt(state);
     this.parts.observer?.installed(state.appliedIndex);
@@ -136,14 +140,14 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
   }
 }
 
-/** The size of one read from disk while a node catches up from there. */
+/** Maximum size of one WAL read when committed entries are no longer cached in memory. */
 const DISK_READ_BYTES = 4 * 1024 * 1024;
 
-/** Hands out the committed entries in order: from the log's memory, or if that has them no more, from the log file. */
+/** Yields committed entries in order, from the in-memory log cache or, if they have been evicted, from the WAL. */
 class CommittedEntries {
   readonly #parts: Parts;
   readonly #loop: Loop;
-  /** Entries that were read from disk and not handed out yet, the next one last. */
+  /** Entries read from disk but not yet returned, in reverse order so that `pop` yields the next entry. */
   #fromDisk: Buffer[] = [];
   #isReading = false;
 
@@ -152,7 +156,10 @@ class CommittedEntries {
     this.#loop = loop;
   }
 
-  /** The entry after the last applied one, which must be committed. Undefined while it is being read from disk. */
+  /**
+   * Returns the entry after the last applied one, which must be committed, or undefined while it is being read from
+   * disk.
+   */
   next(): Entry | undefined {
     if (this.#isReading) return undefined;
     const { appliedIndex } = this.#parts.stateMachine;
@@ -162,7 +169,7 @@ class CommittedEntries {
     return entry;
   }
 
-  /** A snapshot was installed in the place of the entries that were to come. */
+  /** Discards prefetched entries after an installed snapshot has superseded them. */
   reset(): void {
     this.#fromDisk = [];
     this.#isReading = false;
@@ -172,7 +179,7 @@ class CommittedEntries {
     const { wal, stateMachine } = this.#parts;
     const { log } = this.#loop.core;
     const last = Math.min(log.commitIndex, log.firstCachedIndex - 1);
-    // A snapshot may be installed in their place meanwhile. Then it does not matter whether the disk could read them.
+    // If a snapshot supersedes these entries during the read, both the result and any read error are irrelevant.
     const isSuperseded = () => stateMachine.appliedIndex !== appliedIndex;
     const read = wal.read(appliedIndex + 1, last, DISK_READ_BYTES).catch((error) => {
       if (!isSuperseded()) throw error;

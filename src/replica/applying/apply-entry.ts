@@ -4,10 +4,10 @@ import { ENTRY_HEADER_BYTES, levelIn } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
 
 /**
- * Applies a committed entry. Only this function knows what each kind of entry does to the state machine, because a node
- * must come to the same state whether it applies an entry while it runs, or reads it from its log at the next start.
+ * Applies one committed entry to the state machine. Live application and log replay at startup share this function,
+ * because both must produce the same state.
  *
- * For `sink`, `pace` and the outcome see `StateMachine.apply`. Only entries of the kind `data` have results or pause.
+ * See `StateMachine.apply` for `sink`, `pace` and the return value. Only `data` entries produce results or can pause.
  */
 export function applyEntry(
   stateMachine: StateMachine,

@@ -27,9 +27,10 @@ import { Proposer } from '../writes/proposer.ts';
 import { WritePath } from '../writes/write-path.ts';
 
 /**
- * All components of a replica. The arguments after `parts` and `loop` show which one calls which.
+ * Creates and wires all components of a replica. The constructor arguments after the context and the loop show the
+ * dependencies between components.
  *
- * @param bytesSinceSnapshot the length of the log after the newest snapshot
+ * @param bytesSinceSnapshot size of the log after the newest snapshot
  */
 export function createComponents(parts: MutableContext, loop: Loop, bytesSinceSnapshot: number) {
   const view = new StoreView(parts.stateMachine);
@@ -49,7 +50,7 @@ export function createComponents(parts: MutableContext, loop: Loop, bytesSinceSn
   const bootstrap = new Bootstrap(parts, loop.core, peers, connectedPeers);
   const metaWriter = new MetaWriter(parts, loop);
   return {
-    // What the Raft paper has: disk, network, writes, reads and snapshots.
+    // Standard Raft: persistence, messaging, writes, reads and snapshots.
     persister: new Persister(parts, loop, sender),
     sender,
     writes,
@@ -60,12 +61,12 @@ export function createComponents(parts: MutableContext, loop: Loop, bytesSinceSn
     snapshotter,
     snapshotServer: new SnapshotServer(parts, loop),
     fetcher: new SnapshotFetcher(parts, loop, applier),
-    // What the store needs beyond that: a time for items that expire, and listings.
+    // Store features beyond Raft: cluster time, item expiration and listings.
     clusterClock,
     expiry,
     readGate,
     view,
-    // What it takes to operate a cluster.
+    // Cluster administration and monitoring.
     connectedPeers,
     peers,
     metaWriter,
@@ -83,7 +84,7 @@ export function createComponents(parts: MutableContext, loop: Loop, bytesSinceSn
 
 export type Components = Readonly<ReturnType<typeof createComponents>>;
 
-/** The components, each as one that gets events. */
+/** Returns the components as a list, for broadcasting events to them. */
 export function listComponents(components: Components): readonly ComponentEvents[] {
   return Object.values(components);
 }

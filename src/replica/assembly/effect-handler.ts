@@ -5,24 +5,26 @@ import type { Parts } from '../parts.ts';
 import { type Components, listComponents } from './components.ts';
 
 /**
- * Carries out what the Raft core asks for: `Raft.step` itself writes, sends and applies nothing, but returns effects.
- * One rule orders them: write before you promise. A vote or a successful AppendEntries reply is sent only once the
- * term, the vote and the entries that it rests on are on disk: those of this step and of all steps before. The core
- * marks such messages as `sendAfterPersist`, and the persister holds them back. All others are `sendNow`: a leader
- * sends its entries while its own disk still writes them (§10.2.1), but nothing before its term is there.
+ * Executes the effects returned by `Raft.step`, which performs no I/O itself.
  *
- * `proposalRefused` and `changeRefused` are for the caller of `loop.step`. For `install`, see `SnapshotFetcher`.
+ * The ordering rule is to persist before acknowledging. A vote or a successful AppendEntries response is sent only
+ * after the term, vote and entries it depends on are durable, including those of all earlier steps. The core lists such
+ * messages in `sendAfterPersist`, and the persister holds them back. All other messages are in `sendNow`: a leader
+ * replicates entries in parallel with its own disk write (§10.2.1), but sends nothing until its term is durable.
+ *
+ * Rejections of proposals and membership changes are handled by the caller of `loop.step`, and `install` by
+ * `SnapshotFetcher`.
  */
 export class EffectHandler implements LoopHandler {
   readonly #parts: Parts;
   readonly #loop: Loop;
   readonly #components: Components;
   readonly #allComponents: readonly ComponentEvents[];
-  /** These three are frequent, so only the components that have these methods are visited. */
+  /** These three events are frequent, so they are dispatched only to the components that implement them. */
   readonly #withIterationEnd: readonly ComponentEvents[];
   readonly #withDeadline: readonly ComponentEvents[];
   readonly #withEntriesApplied: readonly ComponentEvents[];
-  /** What the components were told last. */
+  /** The leader, term and applied index that the components were last notified of. */
   #leader: NodeId = NO_NODE;
   #term = -1;
   #appliedIndex: number;
@@ -40,7 +42,7 @@ export class EffectHandler implements LoopHandler {
 
   sendAndPersist(effects: Effects): void {
     const { persister, sender } = this.#components;
-    // Messages leave first: an append has to travel, and then to wait for a disk, too.
+    // Send before writing to the local disk: an append needs both a network round trip and the follower's disk write.
     for (const message of effects.sendNow) sender.send(message);
     persister.persist(effects);
     for (const request of effects.readBacks) persister.readBack(request);
@@ -63,10 +65,10 @@ export class EffectHandler implements LoopHandler {
     const { appliedIndex } = this.#parts.stateMachine;
     if (appliedIndex === this.#appliedIndex) return;
     this.#appliedIndex = appliedIndex;
-    // The core only needs this to know which entries it may drop.
+    // The core uses the applied index only to decide which entries it can discard.
     this.#loop.step({ kind: 'applied', index: appliedIndex });
     for (const component of this.#withEntriesApplied) component.entriesApplied?.();
-    // Batches and reads may have waited for these entries.
+    // Write batches and reads may have been waiting for these entries.
     this.#loop.scheduleIterationEnd();
   }
 
@@ -83,12 +85,12 @@ export class EffectHandler implements LoopHandler {
 
   onIterationEnd(nowMs: number): void {
     const { writes, proposer, proposals, sender } = this.#components;
-    // Each hands on to the next, so a leader appends the writes of its own clients in the turn in which they came.
+    // Each stage feeds the next, so a leader appends its own clients' writes in the iteration in which they arrived.
     writes.closeBatchIfReady(nowMs);
     proposer.sendToLeader(nowMs);
     proposals.appendToLog();
     for (const component of this.#withIterationEnd) component.onIterationEnd?.(nowMs);
-    // Last, because an append says what is committed, which makes such a message needless.
+    // This goes last because appends carry the commit index and can make a separate `commit` message unnecessary.
     sender.sendCommits();
   }
 

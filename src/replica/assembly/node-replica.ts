@@ -27,42 +27,41 @@ import { PeerEvents } from './peer-events.ts';
 import { describeStatus } from './status.ts';
 
 /**
- * One node of the cluster: the loop in which the Raft core, the log file, the links to the peers and the state machine
- * meet. This folder promises that a write is answered only once it is durable on a majority and applied, and that it is
- * applied exactly once; and that a read sees every write that had been answered when it came.
+ * One node's replica: connects the Raft core, the WAL, the peer transport and the state machine through a single loop.
+ * This layer guarantees that a write is applied exactly once and is acknowledged only after it is durable on a majority
+ * and applied, and that a read observes every write acknowledged before the read arrived.
  *
- *   clients ─ write ─▶ write-path.ts ─┐                              ┌─▶ persister.ts ─▶ log file ─▶ "persisted"
+ *   clients ─ write ─▶ write-path.ts ─┐                              ┌─▶ persister.ts ─▶ WAL ─▶ "persisted"
  *   clients ─ read ──▶ read-path.ts ──┼─▶ node-loop.ts ─ Raft.step ─▶┼─▶ sender.ts ────▶ peers
  *   peers ─── frames ▶ peer-events.ts ┘                              └─▶ applier.ts ───▶ state machine ─▶ results
  *
- * These words are not in the Raft paper (for *action*, *turn* and *tick*, see `node-loop.ts`):
+ * Terms that are not in the Raft paper (see `node-loop.ts` for *action* and *tick*):
  *
- * - *batch*: the writes of one node's clients in one turn of the event loop. It becomes one entry.
- * - *incarnation*: one run of a node's process, named by a random number.
- * - *level*: the version of the features that the whole cluster uses. It rises once all nodes are upgraded.
- * - *rights*: a data directory has them if its votes and acknowledgements count. One that was wiped has none.
- * - *history*: one cluster from its beginning on, named by a random id. A restored backup begins another.
- * - *link*: the connection to one peer. It delivers messages in order, or breaks.
+ * - *write batch*: the writes that one node's clients submit in one event loop iteration. It becomes one log entry.
+ * - *incarnation*: a random number that identifies one run of a node's process.
+ * - *cluster level*: the feature version that the whole cluster uses. It is raised once all nodes are upgraded.
+ * - *voting eligibility*: whether a data directory's votes and acknowledgments count. A wiped directory is ineligible.
+ * - *cluster id*: a random id generated at bootstrap. Restoring a backup creates a cluster with a new id.
  *
- * In which order to read the folder: docs/architecture.md, "How to read `replica/`".
+ * For a suggested reading order, see docs/architecture.md, "How to read `replica/`".
  */
 export class NodeReplica implements Replica {
-  /** For tests and the simulator to look at. */
+  /** Read-only view of the Raft core, for tests and the simulator. */
   readonly core: CoreView;
   readonly stateMachine: StateMachine;
   readonly view: StoreView;
   readonly longWork: LongWork;
-  /** For those who watch the whole cluster. */
+  /** Collects status samples from peers for the live page. */
   readonly monitor: PeerMonitor;
-  /** The core's unit of time. */
+  /** Duration of one Raft tick. */
   readonly tickMs: number;
-  /** What the transport calls. */
+  /** The callbacks that the transport invokes. */
   readonly peerEvents: PeerEvents;
   readonly #parts: MutableContext;
   readonly #loop: NodeLoop;
   readonly #components: Components;
 
-  /** @param bytesSinceSnapshot the length of the log after the newest snapshot */
+  /** @param bytesSinceSnapshot size of the log after the newest snapshot */
   constructor(parts: MutableContext, raft: Raft, bytesSinceSnapshot: number) {
     const { stateMachine, observer, wal, incarnation } = parts;
     this.#parts = parts;
@@ -70,7 +69,8 @@ export class NodeReplica implements Replica {
     this.longWork = parts.longWork;
     this.tickMs = parts.timing.tickMs;
     this.core = raft.core;
-    // The one circle: the loop calls the handler, the handler calls the components, and they call `loop.step`.
+    // The only dependency cycle: the loop calls the handler, the handler calls the components, and they call
+    // `loop.step`.
     this.#loop = new NodeLoop(raft, parts, () => effectHandler);
     this.#components = createComponents(parts, this.#loop, bytesSinceSnapshot);
     const effectHandler = new EffectHandler(parts, this.#loop, this.#components);
@@ -83,7 +83,7 @@ export class NodeReplica implements Replica {
     observer.opened({ core: raft.core, stateMachine, wal, incarnation, batches: writes.batches });
   }
 
-  /** Opens the links. @throws as `Transport.start` does */
+  /** Starts the transport and connects to peers. @throws the errors of `Transport.start` */
   async start({ logReset, hardState }: Recovered): Promise<void> {
     const { persister, membership } = this.#components;
     if (logReset !== null) persister.writeHardState(hardState, logReset);
@@ -125,7 +125,7 @@ export class NodeReplica implements Replica {
     this.#components.writes.onceCapacity(callback);
   }
 
-  /** Whether a write is under way that this node has proposed or, if it leads, has in its log. */
+  /** Whether this node has proposed writes that are still pending or, as leader, has unapplied entries in its log. */
   isWriting(): boolean {
     const { log, leading } = this.core;
     return (
@@ -160,17 +160,17 @@ export class NodeReplica implements Replica {
     return isStale ? markStale(backup) : backup;
   }
 
-  /** The log file has, or no longer has, room to go on. */
+  /** Tells the Raft core that the WAL has run out of disk space, or has space again. */
   diskFull(full: boolean): void {
     this.#loop.run(() => this.#loop.step({ kind: 'diskFull', full }));
   }
 
-  /** The log file has failed, and has reported that. */
+  /** Stops the replica after a fatal WAL error, which has already been reported through `onFatal`. */
   logFailed(): void {
     this.#loop.stop({ kind: 'failed' });
   }
 
-  /** Transfers leadership before a shutdown. Resolves once another node leads, or if none can take over. */
+  /** Transfers leadership before shutdown. Resolves once another node is leader, or when no node can take over. */
   async handOver(): Promise<void> {
     const { core, pendingRequests } = this.#loop;
     if (core.leading === null || core.configurations.current.voters.length === 1) return;
@@ -182,12 +182,12 @@ export class NodeReplica implements Replica {
     });
   }
 
-  /** Ends the loop. Pending requests learn that their outcome is unknown. */
+  /** Stops the loop. Pending requests fail with an unknown outcome. */
   stop(): void {
     this.#loop.stop({ kind: 'stopping' });
   }
 
-  /** Stops, and closes the links and then the files. */
+  /** Stops the loop, then closes the peer connections and finally the files. */
   async close(): Promise<void> {
     const { transport, meta, wal, snapshots } = this.#parts;
     this.stop();

@@ -1,3 +1,6 @@
+// Replica startup: opens the data directory, restores the state from the snapshot and the WAL, and starts the
+// transport.
+
 import { join } from 'node:path';
 import { RaftkvError } from '../../base/errors.ts';
 import { LongWork } from '../../base/long-work.ts';
@@ -26,17 +29,17 @@ import { NodeReplica } from './node-replica.ts';
 
 export interface OpenReplicaOptions extends Omit<Parts, CreatedOnOpen | 'timing' | 'limits'> {
   readonly clusterName: string;
-  /** The node's own data directory. The caller has made sure that no other process uses it. */
+  /** The node's data directory. The caller must ensure that no other process is using it. */
   readonly directory: string;
   readonly disk: Disk;
-  /** `tickMs` is given only if time is simulated. */
+  /** Timeouts and intervals. Only simulations override `tickMs`. */
   readonly timing: Omit<ReplicaTiming, 'tickMs'> & Partial<ReplicaTiming>;
   readonly limits: LimitOptions & Partial<WalLimits>;
-  /** Called when the data directory is open, because the handshake of a link names both arguments. */
+  /** Called after the data directory has been opened, because the peer handshake needs both arguments. */
   readonly createTransport: (incarnation: number, clusterId: ClusterId) => Transport;
 }
 
-/** The parts that `openReplica` makes itself. */
+/** The context fields that `openReplica` creates itself instead of taking them as options. */
 type CreatedOnOpen =
   | 'incarnation'
   | 'longWork'
@@ -47,7 +50,9 @@ type CreatedOnOpen =
   | 'stateMachine'
   | 'metrics';
 
-/** Fine enough for an election within tens of milliseconds, coarse enough to cost nothing. */
+/**
+ * Duration of a Raft tick: short enough for elections within tens of milliseconds, long enough for negligible overhead.
+ */
 const TICK_MS = 10;
 
 export interface OpenedReplica {
@@ -58,15 +63,16 @@ export interface OpenedReplica {
 }
 
 /**
- * Brings a replica up from its data directory: who it is, its newest snapshot, what its log holds, then its links. The
- * program and the simulator start their nodes through here, on their own disk, clock and transport.
+ * Starts a replica from its data directory. Both the server and the simulator use this function, each with its own
+ * disk, clock and transport.
  *
- *   meta ─▶ newest snapshot that verifies ─▶ log after it ──▶ replica ─▶ links
- *     ▲                                           │ damaged, or does not reach back to the snapshot
- *     └── "recovering", durable, before ◀─────────┴── damaged files are moved aside; the good prefix stays
+ *   metadata ─▶ newest valid snapshot ─▶ replay the WAL ─▶ replica ─▶ peer connections
  *
- * @throws RaftkvError DIVERGED if the node took itself out of service; as `openMeta`, `openSnapshots`, `openWal` and
- * `Transport.start` do; what was opened is closed again.
+ * If the WAL is corrupt or leaves a gap after the snapshot, the node first durably marks itself as `recovering`, then
+ * moves the corrupt files aside and keeps the valid prefix.
+ *
+ * @throws RaftkvError DIVERGED if the node previously took itself out of service, and the errors of `openMeta`,
+ * `openSnapshots`, `openWal` and `Transport.start`. On failure, everything opened so far is closed.
  */
 export async function openReplica(options: OpenReplicaOptions): Promise<OpenedReplica> {
   const { clock, random } = options;
@@ -75,7 +81,8 @@ export async function openReplica(options: OpenReplicaOptions): Promise<OpenedRe
   const { meta, snapshots, wal, recovery } = await openDataDirectory(options, limits, () => replica);
   try {
     const recovered = recovery.finish();
-    // Only now, because a start that refuses the log promises that it has changed nothing.
+    // Update the metadata only after recovery has succeeded: a startup that rejects the log must leave the files
+    // unchanged.
     if (!meta.logCreated || meta.writer !== describeVersion()) await meta.persist({ logCreated: true });
     warnAboutNonMembers(options, recovered);
     const incarnation = newIncarnation(random);
@@ -97,8 +104,9 @@ export async function openReplica(options: OpenReplicaOptions): Promise<OpenedRe
 }
 
 /**
- * Opens the metadata, the snapshots and the log, and replays the log.
- * @param replica returns the replica that uses the log, or null until it exists
+ * Opens the metadata, the snapshots and the WAL, and replays the WAL.
+ *
+ * @param replica returns the replica that uses the WAL, or null until it has been created
  */
 async function openDataDirectory(
   options: OpenReplicaOptions,
@@ -122,7 +130,7 @@ async function openDataDirectory(
     clusterName,
     logger,
     directory: join(directory, SNAPSHOTS_DIRECTORY),
-    // To lose a snapshot breaks no promise: it only repeats committed entries.
+    // Losing a snapshot does not affect voting eligibility, because a snapshot only duplicates committed entries.
     onDamage: isOnlyVoter ? null : quarantine,
   });
   const hasLostEntries = () => meta.lifecycle === 'recovering';
@@ -143,14 +151,14 @@ async function openDataDirectory(
       replica()?.logFailed();
     },
     onFull: (full) => replica()?.diskFull(full),
-    // At the first level, every node may go back to an older program, which reads only version 1.
+    // At the first cluster level, a node may still be rolled back to an older release that reads only WAL format 1.
     version: () => ((replica()?.stateMachine.level ?? FIRST_LEVEL) > FIRST_LEVEL ? 2 : 1),
     limits,
   });
   return { meta, snapshots, wal, recovery };
 }
 
-/** The core as the data directory has it. */
+/** Creates the Raft core from the recovered state. */
 function createCore(
   { nodeId, meta, snapshots, timing, limits, random }: Parts,
   { configurations, log, hardState }: Recovered,
@@ -172,13 +180,13 @@ function createCore(
   });
 }
 
-/** The newest snapshot that verifies, loaded; or nothing. */
+/** Loads the newest valid snapshot, or returns an empty state if there is none. */
 async function loadBase(options: OpenReplicaOptions, meta: Meta, snapshots: Snapshots): Promise<RecoveryBase> {
   const { logger, clock } = options;
   for (let info = snapshots.newest; info !== null; info = snapshots.newest) {
     const startedMs = clock.monotonicMs();
     const loader = new StateLoader(meta.clusterId);
-    // If it is damaged, it was moved aside, and the one before it is the newest now.
+    // A corrupt snapshot has been moved aside, so the next iteration tries the previous snapshot.
     if (!(await tryLoadSnapshot(snapshots, loader))) continue;
     const { index, term, byteLength, logDigest } = info;
     const { configuration, stateMachine } = loader.loaded;
@@ -215,17 +223,17 @@ function warnAboutNonMembers({ initial, nodeId, logger }: OpenReplicaOptions, { 
 }
 
 /**
- * No other node could restore what a node without others lost, so it refuses to start on damage and changes nothing.
- * Who its others are, the configuration file says only if the node itself has not recorded it, or can't read that any
- * more.
+ * Whether the configuration file describes a single-node cluster. No peer could restore such a node's data, so on
+ * corruption it fails to start and leaves its files unchanged. The configuration file is only a fallback for when
+ * `meta.onlyVoter` is unset or unreadable.
  */
 function isOnlyNode({ initial }: OpenReplicaOptions): boolean {
   return initial.kind === 'bootstrap' && initial.nodes.length === 1;
 }
 
 /**
- * The directory has lost promises. It gets a new id, also if it is recovering already: the cluster may have given it
- * rights for the log that it had.
+ * Marks the data directory as having lost votes or acknowledged entries. It gets a new directory id even if it is
+ * already recovering, because the cluster may have made the old id eligible to vote based on the log it had then.
  */
 function revokeVotingEligibility(meta: Meta, random: () => number): Promise<void> {
   return meta.persist({ lifecycle: 'recovering', directoryId: newDirectoryId(random) });

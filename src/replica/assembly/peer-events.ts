@@ -7,7 +7,7 @@ import { PeerGuard } from '../peers/peer-guard.ts';
 import { decodeBulk } from '../snapshots/bulk-wire.ts';
 import { type Components, listComponents } from './components.ts';
 
-/** Gives what comes from the other nodes, messages and news of the links, to the components. */
+/** Dispatches transport events (peer messages, connects and disconnects) to the replica's components. */
 export class PeerEvents implements TransportEvents {
   readonly #loop: NodeLoop;
   readonly #components: Components;
@@ -20,7 +20,7 @@ export class PeerEvents implements TransportEvents {
   }
 
   onFrame(peer: NodeId, frame: Buffer): void {
-    // Only this may throw to the transport: a frame that is refused is the peer's fault.
+    // Only decoding may throw to the transport, which treats an exception as a protocol error by the peer.
     const message = this.#guard.decode(peer, frame);
     this.#loop.run(() => this.#receive(peer, message));
   }

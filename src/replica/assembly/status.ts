@@ -7,7 +7,7 @@ import type { Parts } from '../parts.ts';
 import type { ReplicaStatus } from '../replica.ts';
 import type { Components } from './components.ts';
 
-/** All that a replica says of itself. */
+/** Builds the replica's status report from its components. */
 export function describeStatus(
   { nodeId, initial, transport, meta, wal, snapshots, stateMachine }: Parts,
   { core, stopReason }: Loop,
@@ -22,7 +22,7 @@ export function describeStatus(
     nodeId,
     role: core.role,
     term: core.term,
-    // After its end, a node follows nobody.
+    // A stopped replica reports no leader.
     leader: stopReason === null ? core.leader : NO_NODE,
     commitIndex: log.commitIndex,
     appliedIndex: stateMachine.appliedIndex,
@@ -54,7 +54,10 @@ export function describeStatus(
   };
 }
 
-/** Whether this node is to vote and does not yet: its data directory has no rights, or it is a learner that joins. */
+/**
+ * Whether this node is meant to vote but cannot yet: it is a voter whose data directory is not eligible, or a learner
+ * awaiting promotion.
+ */
 function isAwaitingVotingEligibility({ id, rights, configurations }: CoreView): boolean {
   const { voters, learners } = configurations.current;
   if (voters.includes(id)) return rights.lifecycle !== 'normal';

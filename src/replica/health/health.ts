@@ -1,3 +1,6 @@
+// Detects conditions that need an operator, such as a lost quorum, a full disk or a configuration mismatch, and
+// describes them for the log and the status report.
+
 import { listed } from '../../base/node-names.ts';
 import { detailOf, isMember } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
@@ -9,29 +12,38 @@ import type { Loop } from '../node-loop.ts';
 import type { InitialCluster, Parts } from '../parts.ts';
 
 const QUORUM_LOST_REMEDY =
-  'Bring back the disks of these nodes, as they were when they last stopped; an older copy of one must not come back. ' +
-  '`raftkv recover --force-new-cluster` goes on with what is left, `raftkv snapshot restore` with a backup.';
+  'Restore these nodes with their disks exactly as they were when they last stopped; never use an older copy of a disk. ' +
+  '`raftkv recover --force-new-cluster` continues with the remaining data, and `raftkv snapshot restore` starts from a backup.';
 
 const NODE_LIST_MISMATCH_REMEDY =
-  'List all nodes of the cluster in the configuration file, on each node the same, and start this node again. The first ' +
+  'Use the same complete list of nodes in every configuration file, and restart this node. The first ' +
   'nodes of a new cluster start without --join.';
 
 const LOG_MISMATCH_REMEDY =
-  'Start all voters. If the others serve, a majority has another log than this node: restart it, because its disk may still hold the ' +
-  'right one. If it then says the same again, check its memory and disk, move its data directory away, for analysis, and start it: ' +
-  'the others fill it. If the others do not serve, keep this data directory: it may be right. See "Replicas that differ" in ' +
+  'Start all voters. If the others serve, this node has a different log from the majority: restart it, because its disk may still hold the ' +
+  'right one. If the error persists, check its memory and disk, move its data directory away, for analysis, and start it: ' +
+  'it will resync from the other nodes. If the others do not serve, keep this data directory: it may be right. See "Replicas that differ" in ' +
   'docs/operations.md.';
 
-/** A node of another history that still runs asks for a link every second. After this long without, it is gone. */
+/**
+ * How long to remember a node from a different cluster. A running node reconnects every second, so after this much
+ * silence it is assumed to be gone.
+ */
 const FOREIGN_PEER_TTL_MS = 10_000;
 
-/** Reports what keeps the cluster from serving, and warnings about this node: in the log, and to those who ask. */
+/**
+ * Logs problems that keep the cluster from serving and warnings about this node, and exposes them for the status
+ * report.
+ */
 export class HealthReporter extends Component {
   readonly #bootstrap: Bootstrap;
   readonly #connectedPeers: ConnectedPeers;
-  /** Which other nodes belong to another history, with the text that names both, and when they showed it last. */
+  /**
+   * Nodes that belong to a different cluster, with a message naming both cluster ids and the time of their last
+   * attempt.
+   */
   readonly #foreignPeers = new Map<NodeId, { readonly text: string; readonly atMs: number }>();
-  /** By remedy: the problem that was logged last. */
+  /** The most recently logged message for each kind of problem, keyed by the problem's remedy text. */
   readonly #lastLoggedByRemedy = new Map<string, string>();
 
   constructor(parts: Parts, loop: Loop, bootstrap: Bootstrap, connectedPeers: ConnectedPeers) {
@@ -48,7 +60,7 @@ export class HealthReporter extends Component {
     this.#foreignPeers.delete(peer);
   }
 
-  /** Why the cluster can't serve, or take writes; empty if it can. */
+  /** Why the cluster cannot serve requests or accept writes, or an empty string if it is healthy. */
   get problem(): string {
     const { nodeListConflict, waitingFor } = this.#bootstrap;
     const [foreign] = this.#foreignPeers.values();
@@ -58,7 +70,7 @@ export class HealthReporter extends Component {
     return problem || (this.core.leader === NO_NODE && this.#addressMismatch) || this.#logDifference;
   }
 
-  /** Where the log differs from a leader's, as the core has found; empty if it does not. */
+  /** Describes where the core found this node's log to diverge from a leader's, or is empty if it has not. */
   get #logDifference(): string {
     const { id, difference } = this.core;
     if (difference === null) return '';
@@ -66,13 +78,16 @@ export class HealthReporter extends Component {
     return `the log of node ${id} differs before entry ${index} from that of node ${leader}; if the others serve, node ${id} is wrong`;
   }
 
-  /** This node has moved, and the cluster was not told: nodes with a higher id dial it where it was. */
+  /**
+   * Describes a change of this node's address that the cluster does not know about, or is empty. Nodes with a higher id
+   * keep dialing the old address.
+   */
   get #addressMismatch(): string {
     return describeAddressMismatch(this.core, this.parts.initial);
   }
 
   override onTimer(nowMs: number): void {
-    // A member of another history is reported until it has a link, however long it is silent.
+    // If the foreign node's id is that of a member, keep reporting it until it connects, however long it stays silent.
     for (const [peer, { atMs }] of this.#foreignPeers) {
       const isGone = nowMs - atMs > FOREIGN_PEER_TTL_MS && !isMember(this.core.configurations.current, peer);
       if (isGone) this.#foreignPeers.delete(peer);
@@ -80,7 +95,7 @@ export class HealthReporter extends Component {
     this.report();
   }
 
-  /** Logs the problems that are new. */
+  /** Logs any problems that have not been logged yet. */
   report(): void {
     const core = this.core;
     const lost = core.leader === NO_NODE ? describeLostQuorum(core, this.#connectedPeers.nodesWithDataLoss()) : '';
@@ -90,13 +105,15 @@ export class HealthReporter extends Component {
       { code: 'CONFIG_INVALID', remedy: NODE_LIST_MISMATCH_REMEDY },
       this.#bootstrap.nodeListConflict,
     );
-    // Each new link shows the difference again, so it is not forgotten in between.
+    // Each reconnect detects the divergence again. Keep the logged state in between so that it is logged only once.
     const difference = this.#logDifference;
     if (difference !== '') this.#logOnce('error', { code: 'DIVERGED', remedy: LOG_MISMATCH_REMEDY }, difference);
     this.#logOnce('warn', { remedy: `raftkv member update ${core.id}` }, this.#addressMismatch);
   }
 
-  /** Logs a problem once for as long as it stays the same; an empty text is none. */
+  /**
+   * Logs a problem unless its text is unchanged since the last call. An empty text means that the problem has cleared.
+   */
   #logOnce(level: 'error' | 'warn', fields: { readonly code?: string; readonly remedy: string }, text: string): void {
     const isNew = text !== '' && text !== this.#lastLoggedByRemedy.get(fields.remedy);
     this.#lastLoggedByRemedy.set(fields.remedy, text);
@@ -105,9 +122,11 @@ export class HealthReporter extends Component {
 }
 
 /**
- * Why the cluster, as this node sees it, can't serve or can't take writes; empty if it can. `lost` are the nodes
- * that say of themselves that they have lost data and have no vote; `standsApart` says why this node takes no part in a
- * cluster, if it takes none.
+ * Describes why the cluster cannot serve requests or accept writes, from this node's point of view. Returns an empty
+ * string if it is healthy.
+ *
+ * @param lost nodes that report having lost their data and therefore cannot vote
+ * @param isolationReason why this node is not participating in a cluster, or an empty string if it is
  */
 export function describeHealthProblem(core: CoreView, lost: ReadonlySet<NodeId>, isolationReason: string): string {
   if (core.diskFull || core.clusterFull) return describeFullDisk(core);
@@ -115,7 +134,7 @@ export function describeHealthProblem(core: CoreView, lost: ReadonlySet<NodeId>,
   return core.leader === NO_NODE ? describeLostQuorum(core, lost) : '';
 }
 
-/** Says also whether writes are refused: the full disk of one node alone stops none. */
+/** Describes a full disk and whether writes are rejected. A full disk on a minority of nodes does not block writes. */
 function describeFullDisk({ id, diskFull, clusterFull, leader }: CoreView): string {
   const ownDisk = diskFull ? `the disk of node ${id} is full: its log cannot grow until space is freed` : '';
   const refusal = 'no quorum of nodes has free disk space: writes are refused, reads are served';
@@ -123,7 +142,7 @@ function describeFullDisk({ id, diskFull, clusterFull, leader }: CoreView): stri
   return leader === NO_NODE ? ownDisk : `${ownDisk}; the cluster accepts writes`;
 }
 
-/** Names the nodes that have lost data if the intact directories are no quorum; else empty. */
+/** Names the nodes that lost data if the remaining voters cannot form a quorum. Otherwise returns an empty string. */
 export function describeLostQuorum(core: CoreView, lost: ReadonlySet<NodeId>): string {
   const { voters, votersOutgoing } = core.configurations.current;
   for (const group of [voters, votersOutgoing]) {
@@ -131,20 +150,23 @@ export function describeLostQuorum(core: CoreView, lost: ReadonlySet<NodeId>): s
     if (group.length === 0 || (group.length - lostVoters.length) * 2 > group.length) continue;
     return (
       `${listed(lostVoters)} lost data, so no majority of intact directories is left among ${listed(group)}: ` +
-      'the cluster stops rather than lose what it acknowledged'
+      'the cluster has stopped to avoid losing acknowledged writes'
     );
   }
   return '';
 }
 
-/** Says where the members take this node to be, if its own configuration file says something else; else empty. */
+/**
+ * Describes a mismatch between this node's address in the cluster configuration and in its configuration file. Returns
+ * an empty string if they agree.
+ */
 export function describeAddressMismatch({ id, configurations }: CoreView, { nodes }: InitialCluster): string {
   const own = nodes.find((node) => node.id === id)?.address;
   const known = detailOf(configurations.current, id)?.address ?? null;
   if (own === undefined || known === null || formatAddress(own) === formatAddress(known)) return '';
   return (
     `the members know node ${id} at ${formatAddress(known)}, but its configuration file says ${formatAddress(own)}; ` +
-    `to tell them: raftkv member update ${id}`
+    `to update the address, run: raftkv member update ${id}`
   );
 }
 
@@ -152,7 +174,7 @@ function formatAddress({ host, clientPort, peerPort, adminPort }: NodeAddress): 
   return `${host} (ports ${clientPort}, ${peerPort}, ${adminPort})`;
 }
 
-/** The change of members that is under way, in words; empty if there is none. */
+/** Describes the membership change in progress, or returns an empty string if there is none. */
 export function memberChangeOf({ voters, votersOutgoing, learners, details }: Configuration): string {
   if (votersOutgoing.length > 0) return `the voters change from ${listed(votersOutgoing)} to ${listed(voters)}`;
   const joining = details.filter(({ id, joins }) => joins && learners.includes(id));

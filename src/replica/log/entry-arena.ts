@@ -1,31 +1,31 @@
+// A slab allocator for the log entries read during WAL replay.
+
 interface Slab {
   readonly bytes: Buffer;
-  /** Where the next entry is written. */
+  /** Offset at which the next entry is written. */
   end: number;
-  /** The highest index of an entry in it. */
+  /** The highest log index stored in this slab. */
   lastIndex: number;
 }
 
 /**
- * The memory of the entries that a starting node reads from its log. Most of them are applied soon and leave the log's
- * memory. Then the next entries are written over them. See docs/why/speed.md, "New memory costs more than a copy".
+ * Holds copies of the entries read from the WAL at startup. Most are applied right away and evicted from the log cache,
+ * so their slabs are reused for later entries. See docs/why/speed.md, "New memory costs more than a copy".
  */
 export class EntryArena {
-  /** Oldest first. */
+  /** The slabs in use, oldest first. */
   readonly #slabs: Slab[] = [];
   readonly #slabBytes: number;
 
-  /**
-   * @param slabBytes the memory that is used again at once. A longer entry gets memory of its own, which is not used
-   * again.
-   */
+  /** @param slabBytes size of a slab, the unit of reuse. A larger entry gets its own buffer, which is never reused. */
   constructor(slabBytes: number) {
     this.#slabBytes = slabBytes;
   }
 
   /**
    * Returns a copy of an entry.
-   * @param firstNeededIndex copies of entries with a lower index are not used any more
+   *
+   * @param firstNeededIndex copies of entries below this index are no longer referenced and may be overwritten
    */
   copy(entry: Buffer, index: number, firstNeededIndex: number): Buffer {
     if (entry.length > this.#slabBytes) return Buffer.from(entry);
@@ -40,7 +40,7 @@ export class EntryArena {
     return slab.bytes.subarray(start, slab.end);
   }
 
-  /** To be called when no more entries are read. Each piece then lasts as long as a copy in it is used. */
+  /** Call when replay is finished. Each slab can then be garbage collected once no entry references it. */
   release(): void {
     this.#slabs.length = 0;
   }

@@ -1,3 +1,5 @@
+// Writes the Raft core's entries and hard state to the WAL, and holds back the messages that depend on them.
+
 import { RaftkvError } from '../../base/errors.ts';
 import { readEntry } from '../../raft/state/entry.ts';
 import type { Effects, Entry, HardState, Message, ReadBack } from '../../raft/state/types.ts';
@@ -9,21 +11,22 @@ import type { Sender } from '../peers/sender.ts';
 import { encodeHardState } from './hard-state.ts';
 
 interface PendingWrite {
-  /** The term and index of the last entry of the write; both 0 if it had no entry. */
+  /** Term and index of the last entry in the write, or both 0 if it contains no entries. */
   readonly term: number;
   readonly index: number;
   readonly hardState: HardState | null;
-  /** What may be sent once it is durable. */
+  /** Messages to send once the write is durable. */
   readonly messages: readonly Message[];
 }
 
 /**
- * Between the core's effects and the log file: writes what must be durable. Once it is, sends the messages that promise
- * it, and tells the core. The log completes writes in order, so a promise never overtakes what it rests on.
+ * Writes the core's persistence effects to the WAL. When a write is durable, it sends the messages that depend on the
+ * write and notifies the core. The WAL completes writes in order, so a vote or acknowledgment is never sent before the
+ * data it depends on is durable.
  */
 export class Persister extends Component<ContextWithMutable<'wal'>> {
   readonly #sender: Pick<Sender, 'send'>;
-  /** Written or waiting to be, oldest first. */
+  /** WAL writes that are queued or in flight, oldest first. */
   readonly #pending: PendingWrite[] = [];
 
   constructor(parts: ContextWithMutable<'wal'>, loop: Loop, sender: Pick<Sender, 'send'>) {
@@ -31,17 +34,17 @@ export class Persister extends Component<ContextWithMutable<'wal'>> {
     this.#sender = sender;
   }
 
-  /** Takes over `hardState`, `append`, `install` and `sendAfterPersist` of one step. */
+  /** Handles the `hardState`, `append`, `install` and `sendAfterPersist` effects of one step. */
   persist({ install, hardState, append, sendAfterPersist }: Effects): void {
-    // The snapshot that the log is reset to is durable.
+    // Resetting the log is safe because the installed snapshot is already durable.
     const reset = install?.resetLog === true ? install : null;
     if (reset === null && hardState === null && append.length === 0) this.#sendAfterPendingWrites(sendAfterPersist);
     else this.#write(reset, hardState, append, sendAfterPersist);
   }
 
   /**
-   * Records a hard state by itself: before a planned stop, so that the next start knows what is committed. With
-   * `reset`, the log begins there.
+   * Writes a hard state without entries, for example at shutdown so that the next startup knows the commit index. If
+   * `reset` is given, the log is also reset to start at that position.
    */
   writeHardState(hardState: HardState, reset: LogBase | null = null): void {
     this.#write(reset, hardState, [], []);
@@ -59,14 +62,17 @@ export class Persister extends Component<ContextWithMutable<'wal'>> {
     this.parts.wal.append({
       reset,
       hardState: hardState === null ? null : encodeHardState(hardState),
-      // If this is not after the last index of the log file, the file is truncated there first.
+      // If the WAL already contains this index, it is first truncated from there.
       firstIndex: append[0]?.index ?? 0,
       entries: append.map((entry) => entry.bytes),
       done: () => this.loop.run(() => this.#complete()),
     });
   }
 
-  /** Sends messages that wait for earlier writes only: at once if none is pending, else after the last of them. */
+  /**
+   * Sends messages that depend only on earlier writes: immediately if no write is pending, otherwise after the last
+   * one.
+   */
   #sendAfterPendingWrites(messages: readonly Message[]): void {
     if (messages.length === 0) return;
     const last = this.#pending.pop();
@@ -81,17 +87,17 @@ export class Persister extends Component<ContextWithMutable<'wal'>> {
   #complete(): void {
     const write = this.#pending.shift();
     if (write === undefined)
-      throw new RaftkvError('INVARIANT_BROKEN', 'the log has completed a write that it never got');
+      throw new RaftkvError('INVARIANT_BROKEN', 'the WAL completed a write that was never submitted');
     const { term, index, hardState, messages } = write;
     for (const message of messages) this.#sender.send(message);
     this.loop.step({ kind: 'persisted', term, index, hardState });
   }
 
-  /** Reads entries for a lagging follower from the log file, because the core's cache does not hold them any more. */
+  /** Reads entries that are no longer in the core's cache from the WAL, for a lagging follower. */
   readBack({ peer, fromIndex, bytesMax }: ReadBack): void {
     const { log } = this.core;
     const read = this.parts.wal.read(fromIndex, log.firstCachedIndex - 1, bytesMax).catch((error) => {
-      // If they were compacted away meanwhile, nobody needs them: the follower gets a snapshot.
+      // Ignore the error if the entries were compacted in the meantime: the follower will get a snapshot instead.
       if (fromIndex > log.snapshotIndex) throw error;
       return [];
     });
@@ -102,8 +108,8 @@ export class Persister extends Component<ContextWithMutable<'wal'>> {
 }
 
 /**
- * Whether an answer to the leader says no more than a later one. A follower whose disk hangs still gets heartbeats and
- * empty appends. If it kept an answer to each, they would take more and more memory for as long as the disk hangs.
+ * Whether a later response to the leader makes an earlier one redundant. A follower with a stalled disk keeps receiving
+ * heartbeats and empty appends, and queuing a response to each would use unbounded memory.
  */
 function isSupersededBy(earlier: Message, later: Message): boolean {
   if (earlier.to !== later.to || earlier.term > later.term) return false;

@@ -1,3 +1,6 @@
+// WAL replay at startup: rebuilds the in-memory Raft log and the hard state, and applies the entries known to be
+// committed.
+
 import { RaftkvError } from '../../base/errors.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { decodeConfiguration } from '../../raft/state/configuration.ts';
@@ -10,42 +13,48 @@ import { applyEntry } from '../applying/apply-entry.ts';
 import { EntryArena } from './entry-arena.ts';
 import { decodeHardState } from './hard-state.ts';
 
-/** The start of a node before it reads its log: its newest snapshot, or an empty state at index 0. */
+/** The state on top of which the WAL is replayed: the newest snapshot, or an empty state at index 0. */
 export interface RecoveryBase extends SnapshotEnd {
   readonly stateMachine: StateMachine;
 }
 
-/** What a node has when it has read its log. */
+/** The result of replaying the WAL. */
 export interface Recovered {
   readonly log: RaftLog;
   readonly hardState: HardState;
-  /** Ascending; the first is the base's. */
+  /** Cluster configurations in index order, starting with that of the base snapshot. */
   readonly configurations: readonly IndexedConfiguration[];
   readonly stateMachine: StateMachine;
-  /** Bytes of the entries after the base that are applied already. */
+  /** Total size of the entries applied on top of the base snapshot. */
   readonly bytesAfterBase: number;
-  /** Where the log file must be reset to begin, before anything else is written to it; null if it need not. */
+  /** The position to which the WAL must be reset before any other write, or null if no reset is needed. */
   readonly logReset: LogBase | null;
 }
 
 /**
- * Reads the log file of a starting node. `LogRebuilder` makes the log of its entries; this class keeps the newest term
- * and vote, and applies the entries that the file proves to be committed. The leader tells the rest.
+ * Replays the WAL at startup. `LogRebuilder` rebuilds the log from the entries, while this class tracks the latest term
+ * and vote and applies the entries that the WAL shows to be committed. The node learns of later commits from the
+ * leader.
  *
- * Entries are applied while the file is read, because the log may be larger than its memory: to apply them afterwards
- * would read the file twice.
+ * Entries are applied during replay because the log may be larger than the cache, so applying them afterward would mean
+ * reading the WAL twice.
  */
 export class LogRecovery implements RecoverySink {
   readonly #base: RecoveryBase;
   readonly #rebuilder: LogRebuilder;
   readonly #hasLostEntries: () => boolean;
-  /** The newest one that was read so far. */
+  /** The most recent hard state replayed so far. */
   #hardState: HardState = { term: 0, vote: NO_NODE, commitIndex: 0 };
-  /** The highest commit index of a hard state. It may be ahead of the entries, if the log was reset or repaired. */
+  /**
+   * The highest commit index in any replayed hard state. It can exceed the last entry if the log was reset or repaired.
+   */
   #committedUpTo = 0;
   #bytesAfterBase = 0;
 
-  /** `hasLostEntries`: damage has been moved aside, so the log may end before what it says is committed. */
+  /**
+   * @param hasLostEntries whether corrupt files were moved aside, in which case the log may end before its recorded
+   * commit index
+   */
   constructor(base: RecoveryBase, cacheBytesMax: number, hasLostEntries: () => boolean) {
     this.#base = base;
     this.#rebuilder = new LogRebuilder(base, cacheBytesMax);
@@ -71,29 +80,29 @@ export class LogRecovery implements RecoverySink {
     this.#applyCommitted();
   }
 
-  /** Raises the commit index as far as the snapshot and the hard states prove, and applies the entries up to there. */
+  /** Advances the commit index as far as the snapshot and hard states justify, and applies the entries up to it. */
   #applyCommitted(): void {
     const { log, reachesSnapshot } = this.#rebuilder;
     const base = this.#base;
     if (reachesSnapshot) log.commitIndex = Math.max(log.commitIndex, base.index);
     log.commitIndex = Math.max(log.commitIndex, Math.min(this.#committedUpTo, log.lastIndex));
-    // The state of the snapshot contains the entries up to the base.
+    // The snapshot already includes the entries up to its index.
     log.appliedIndex = Math.max(log.appliedIndex, Math.min(base.index, log.commitIndex));
     while (log.appliedIndex < log.commitIndex) {
       const entry = log.cached(log.appliedIndex + 1);
-      // Entries that have left memory again are read back once the node runs.
+      // Entries already evicted from the cache are read from the WAL again once the node is running.
       if (entry === undefined) break;
       applyEntry(base.stateMachine, entry);
       log.appliedIndex = entry.index;
       this.#bytesAfterBase += entry.bytes.length;
     }
-    // No follower is linked yet. One that lags gets these entries from the log file.
+    // No follower is connected yet, so nothing needs to stay cached. A lagging follower is served from the WAL.
     log.heldByFollowersTo(log.appliedIndex);
   }
 
   /**
-   * To be called when the file has been read.
-   * @throws RaftkvError WAL_DAMAGED if entries are missing that it says were committed.
+   * Call after the whole WAL has been replayed. @throws RaftkvError WAL_DAMAGED if entries recorded as committed are
+   * missing
    */
   finish(): Recovered {
     this.#rebuilder.finish();
@@ -101,7 +110,8 @@ export class LogRecovery implements RecoverySink {
     const logReset = this.#rebuilder.reachesSnapshot ? null : this.#resetToBase();
     this.#applyCommitted();
     const { log, configurations } = this.#rebuilder;
-    // If a damaged log has lost the term, the snapshot still knows a term that was reached.
+    // If corruption destroyed the hard state, the term of the last entry or snapshot is a lower bound for the current
+    // term.
     const { lastTerm } = log;
     if (this.#hardState.term < lastTerm) this.#hardState = { ...this.#hardState, term: lastTerm, vote: NO_NODE };
     const { stateMachine } = this.#base;
@@ -121,12 +131,15 @@ export class LogRecovery implements RecoverySink {
     throw new RaftkvError(
       'WAL_DAMAGED',
       `the log ends at entry ${lastIndex}, but entries up to ${this.#committedUpTo} were committed`,
-      'Nothing was changed. If a majority of the other nodes is well, move the data directory away and start the node: they fill it. ' +
-        'Otherwise `raftkv recover` makes a cluster from what is there.',
+      'Nothing was changed. If a majority of the other nodes is healthy, move the data directory away and start the node: it will resync from them. ' +
+        'Otherwise `raftkv recover` creates a cluster from the remaining data.',
     );
   }
 
-  /** The last process has stored a snapshot from the leader, and died before it reset its log. That is done now. */
+  /**
+   * Completes an interrupted snapshot installation: the previous process stored the snapshot but crashed before
+   * resetting its log.
+   */
   #resetToBase(): LogBase {
     const { index, term } = this.#base;
     this.#rebuilder.reset(index, term);
@@ -135,30 +148,30 @@ export class LogRecovery implements RecoverySink {
   }
 }
 
-/** `EntryMemory` divides the log's memory into this many pieces, and uses each again once its entries are applied. */
+/** Slabs per log cache capacity. `EntryArena` reuses a slab once its entries have been applied and evicted. */
 const ARENA_SLABS = 32;
 
-/** The last entry that the newest snapshot contains; index 0 if there is no snapshot. */
+/** Describes the last entry included in the newest snapshot. The index is 0 if there is no snapshot. */
 interface SnapshotEnd {
   readonly index: number;
   readonly term: number;
-  /** The digest of the entry at `index`. */
+  /** The log digest at `index`. */
   readonly logDigest: number;
   readonly configuration: Configuration;
 }
 
 /**
- * Builds the log in memory from the records of the log file, in the order in which they were written. The file is never
- * changed in place: an entry with an index that was there before replaces that entry and all after it.
+ * Rebuilds the in-memory log from WAL records in write order. The WAL is append-only: an entry whose index has already
+ * appeared replaces the earlier entry and everything after it.
  *
- * The file may begin before the snapshot, because that tail is kept for slow followers. The log then uses the first
- * entry of the file as it would use a snapshot, for its index and term only. That entry could not be sent to a follower
- * anyway: an append names the term of the entry before, which is gone.
+ * The WAL may start before the snapshot, because a tail is retained for slow followers. The first entry in the WAL then
+ * serves only as the log's base, supplying an index and a term. It could not be sent to a follower anyway, since an
+ * append needs the term of the preceding entry, which is gone.
  */
 class LogRebuilder {
-  /** Until the first record, it is empty and begins after the snapshot. */
+  /** The rebuilt log. Before the first record, it is empty and starts after the snapshot. */
   log: RaftLog;
-  /** Ascending; the first is the snapshot's. */
+  /** Cluster configurations in index order, starting with that of the snapshot. */
   readonly configurations: IndexedConfiguration[];
   readonly #snapshot: SnapshotEnd;
   readonly #cacheBytesMax: number;
@@ -174,12 +187,15 @@ class LogRebuilder {
     this.log = new RaftLog({ snapshotIndex: index, snapshotTerm: term, snapshotDigest: logDigest, cacheBytesMax });
   }
 
-  /** Whether the log has the entry that the snapshot ends with, or begins right after it. */
+  /** Whether the log contains the snapshot's last entry or starts immediately after it. */
   get reachesSnapshot(): boolean {
     return this.log.termAt(this.#snapshot.index) === this.#snapshot.term;
   }
 
-  /** A snapshot up to this entry has replaced the whole log. It is the newest, or later entries lead to the newest. */
+  /**
+   * Handles a reset record: a snapshot ending at this index replaced the whole log. Either that snapshot is the newest,
+   * or later entries in the WAL lead up to the newest.
+   */
   reset(index: number, term: number): void {
     this.#startAfter(index, term, index === this.#snapshot.index ? this.#snapshot.logDigest : NO_DIGEST);
   }
@@ -189,21 +205,21 @@ class LogRebuilder {
     if (!this.#isLogStart(index)) this.#append(entry);
     else if (index > 1) this.#startAfter(index, entry.term, digestOf(entry));
     else {
-      // No entry comes before entry 1, so it can be kept.
+      // Entry 1 has no predecessor, so it is kept as a regular entry instead of becoming the log's base.
       this.#startAfter(0, 0, NO_DIGEST);
       this.#append(entry);
     }
   }
 
-  /** To be called after the last record. */
+  /** Call after the last WAL record. */
   finish(): void {
     this.#arena.release();
   }
 
   /**
-   * Whether the log begins at this entry of the tail: it is the first of the file, or it replaces the one at which the
-   * log began. For example, the snapshot ends at 20, and the oldest segment that is left holds 7 and 8 of term 2, then
-   * 5 of term 3, with which a later leader replaced them. So the log begins at 5.
+   * Whether the log starts at this entry of the retained tail, because it is the first entry in the WAL or overwrites
+   * the current start. For example, the snapshot ends at 20 and the oldest remaining segment holds entries 7 and 8 of
+   * term 2, followed by entry 5 of term 3 from a later leader. The log then starts at 5.
    */
   #isLogStart(index: number): boolean {
     return index <= this.#snapshot.index && (!this.#hasRecords || index <= this.log.snapshotIndex);

@@ -8,42 +8,48 @@ import { newClusterId } from './new-ids.ts';
 import type { ConnectedPeers, PeerSelection } from './peer-selection.ts';
 
 /**
- * How a cluster begins, and how a node with an empty data directory finds out whether to begin one
- * (docs/why/members.md, "One node begins the cluster").
+ * Decides whether a node with an empty data directory should bootstrap a new cluster (docs/why/members.md, "One node
+ * begins the cluster"). Connected nodes exchange their lifecycle status, directory id and list of known nodes. Then:
  *
- *   link up ─▶ lifecycle status, directory id and list of nodes to each other
- *     lowest id, once all of its list are linked, uninitialized and agree on it ─▶ draws the first configuration
- *     named by a first configuration that another node tells, with this directory's id ─▶ takes that one
- *     anything else ─▶ waits for a leader (see `Membership`)
+ * - The node with the lowest id creates the first configuration once all nodes on its list are connected, uninitialized
+ *   and report the same list.
+ * - A node that receives a first configuration containing its own directory id adopts that configuration.
+ * - Any other node waits for a leader (see `Membership`).
  *
- * The first configuration names directories, not only nodes. So a node that was wiped since cannot come in by it, and
- * begin again in a cluster in which it has forgotten its promises.
+ * The first configuration contains directory ids as well as node ids. This keeps a node that has since been wiped from
+ * rejoining through it as a voter that has forgotten its votes and acknowledgments.
  *
- * The configuration file of a wiped node may be older than its cluster and name too few nodes. Two things keep the node
- * from bootstrapping a second cluster. It listens for a while, because members that it does not know keep dialing it.
- * And initial members tell each other which nodes they know. While a node of this cluster's name that is on no list
- * asks for links, or the lists differ, no node bootstraps.
+ * A wiped node's configuration file may be outdated and list too few nodes. Two safeguards keep such a node from
+ * bootstrapping a second cluster. First, it listens for a while, because members it does not know about keep dialing
+ * it. Second, initial members exchange their node lists. No node bootstraps while the lists differ or an unlisted node
+ * with the same cluster name is trying to connect.
  */
 
 /**
- * For how long an uninitialized node listens before it tells anything. Members that know it dial it at least every
- * 250 ms while it is down; those that wait to be dialed by it, or that it has refused, ask within 800 ms.
+ * How long an uninitialized node only listens before announcing itself, in election timeouts. Existing members dial a
+ * node that is down at least every 250 ms. Members that normally wait to be dialed, or that were refused, try within
+ * 800 ms.
  */
 const LISTEN_ELECTION_TIMEOUTS = 1;
 /**
- * A node whose file lists no other one listens for longer, because no other initial member can tell it of a node that
- * its file lacks.
+ * The longer listening period for a node whose configuration file lists only itself, since no other initial member can
+ * tell it about missing nodes.
  */
 const SINGLE_NODE_LISTEN_ELECTION_TIMEOUTS = 3;
 
-/** Only decides. `Membership` tells the others, and makes the decision durable. */
+/**
+ * Makes the bootstrap decision without performing I/O. `Membership` persists the decision and announces it to peers.
+ */
 export class Bootstrap {
-  /** At first a node only listens. Otherwise another could bootstrap before this one has heard of all members. */
+  /**
+   * True during the initial listening period. Announcing earlier could let another node bootstrap before this node has
+   * heard from all existing members.
+   */
   isListening = true;
   readonly #parts: Parts;
   readonly #core: CoreView;
   readonly #peers: Pick<PeerSelection, 'isIsolated'>;
-  /** The nodes with which a new cluster begins. Null for a node that waits to be added to one. */
+  /** The founding members of a new cluster, or null if this node is waiting to join an existing cluster. */
   readonly #initialMembers: readonly InitialMember[] | null;
   readonly #listenMs: number;
   #listensUntilMs = Number.POSITIVE_INFINITY;
@@ -60,22 +66,22 @@ export class Bootstrap {
     this.#initialMembers = initial.kind === 'join' ? null : initial.nodes;
     const isAlone = this.#initialMembers?.length === 1;
     const electionTimeouts = isAlone ? SINGLE_NODE_LISTEN_ELECTION_TIMEOUTS : LISTEN_ELECTION_TIMEOUTS;
-    // If its addresses were never used, no member of an older cluster can dial it, so there is nothing to listen for.
+    // No member of an earlier cluster can dial addresses that have never been used, so listening is unnecessary.
     this.#listenMs = initial.isUnknown === true ? 0 : timing.electionTimeoutMs * electionTimeouts;
   }
 
-  /** From now on, other nodes can link with this one. */
+  /** Starts the listening period. Call once peers can connect to this node. */
   listen(): void {
     this.#listensUntilMs = this.#parts.clock.monotonicMs() + this.#listenMs;
   }
 
-  /** The nodes that this one would begin a cluster with, or that have asked it for a link; ascending. */
+  /** The initial members plus any unknown nodes that have tried to connect, sorted by id. */
   get knownNodes(): NodeId[] {
     const initial = this.#initialMembers?.map(({ id }) => id) ?? [];
     return [...new Set([...initial, ...this.#unknownPeers.ids])].sort((a, b) => a - b);
   }
 
-  /** Returns whether this node has news for the others. */
+  /** Expires unknown peers and ends the listening period when due. Returns whether there is a change to announce. */
   onTimer(nowMs: number): boolean {
     const hasExpired = this.#unknownPeers.expire(nowMs, this.#isInCluster());
     if (!this.isListening || nowMs < this.#listensUntilMs) return hasExpired;
@@ -84,14 +90,18 @@ export class Bootstrap {
   }
 
   /**
-   * A node of this cluster's name that is no peer asked for a link: a member that this node's file lacks, or a node
-   * whose file lists this one, but not the other way round. Returns whether that is news.
+   * Records a connection attempt by a node that has this cluster's name but is not a peer: either a member missing from
+   * this node's configuration file, or a node whose own file lists this node. Returns whether the node is newly
+   * recorded.
    */
   recordUnknownPeer(id: NodeId): boolean {
     return !this.#isInCluster() && this.#unknownPeers.add(id, this.#parts.clock.monotonicMs());
   }
 
-  /** The first configuration by which an uninitialized node is to begin a cluster, or to come in; null if none yet. */
+  /**
+   * Returns the first configuration for this uninitialized node, whether created here or received from a peer, or null
+   * if the node must keep waiting.
+   */
   chooseFirstConfiguration(): Configuration | null {
     const initialMembers = this.#initialMembers;
     for (const { first } of this.#connectedPeers.lifecycles.values())
@@ -115,7 +125,9 @@ export class Bootstrap {
     );
   }
 
-  /** The first configuration: all initial members are voters, from the directories that they have told. */
+  /**
+   * Creates the first configuration, in which every initial member is a voter with the directory id that it reported.
+   */
   #createFirstConfiguration(initialMembers: readonly InitialMember[]): Configuration {
     const details = initialMembers.map(({ id, address }) => {
       const directoryId = this.#connectedPeers.lifecycles.get(id)?.directoryId ?? this.#core.rights.directoryId;
@@ -125,7 +137,10 @@ export class Bootstrap {
     return configurationOf(ids, details, newClusterId(this.#parts.random));
   }
 
-  /** Why what this node's file lists can't be the whole cluster; empty if it can. No cluster begins then. */
+  /**
+   * Describes evidence that the configuration file does not list the whole cluster, which blocks bootstrapping. Returns
+   * an empty string if there is none.
+   */
   #findNodeListConflict(): string {
     const unknown = this.#unknownPeers.ids;
     if (unknown.length > 0)
@@ -134,18 +149,18 @@ export class Bootstrap {
     const own = this.knownNodes;
     for (const [peer, { lifecycle, nodes }] of this.#connectedPeers.lifecycles) {
       if (lifecycle !== 'uninitialized' || areSameNodes(nodes, own)) continue;
-      if (nodes.length === 0) return `node ${peer} was started with --join: it waits for a cluster that exists`;
+      if (nodes.length === 0) return `node ${peer} was started with --join: it is waiting to join an existing cluster`;
       return `the configuration files differ: node ${peer} knows of ${listed(nodes)}, this node of ${listed(own)}`;
     }
     return '';
   }
 
-  /** The contradiction to show to an operator: none once there is a leader. */
+  /** The node list conflict to show to an operator. Empty once this node is in a cluster or knows a leader. */
   get nodeListConflict(): string {
     return this.#isInCluster() || this.#core.leader !== NO_NODE ? '' : this.#findNodeListConflict();
   }
 
-  /** For what this node waits, in words; empty if it is not uninitialized. */
+  /** Describes what this uninitialized node is waiting for. Empty once the node is initialized. */
   get waitingFor(): string {
     const { id: self, rights } = this.#core;
     const { clusterIds, lifecycles } = this.#connectedPeers;
@@ -172,26 +187,28 @@ function areSameNodes(a: readonly NodeId[], b: readonly NodeId[]): boolean {
 }
 
 /**
- * An unknown node that has asked for a link keeps a cluster from being bootstrapped until it has not asked for this
- * long. A refused member asks again within 800 ms, so a single hello of an unknown node costs a moment.
+ * How long a connection attempt by an unknown node blocks bootstrapping. A refused member retries within 800 ms and so
+ * keeps blocking, while a single stray attempt causes only a short delay.
  */
 const UNKNOWN_PEER_TTL_MS = 1_200;
 /**
- * The same for a node that has asked several times, as a member does. Much longer than the network is usually cut,
- * because members that are only cut off would be forgotten.
+ * How long an unknown node blocks bootstrapping after repeated attempts, which suggest a real member. It is much longer
+ * than a typical network partition, so that partitioned members are not forgotten.
  */
 const PERSISTENT_PEER_TTL_ELECTION_TIMEOUTS = 100;
 const PERSISTENT_PEER_ATTEMPTS_MIN = 3;
-/** Bounds the memory. One unknown node blocks the bootstrap; the others are only named in the message. */
+/**
+ * Bounds memory use. One unknown node is enough to block bootstrapping; the others only appear in the error message.
+ */
 const UNKNOWN_PEERS_MAX = 16;
 
-/** How often an unknown node asked for a link, and when last. */
+/** The number of connection attempts by an unknown node, and the time of the latest. */
 interface ConnectionAttempts {
   readonly count: number;
   readonly lastMs: number;
 }
 
-/** The nodes of this cluster's name that this node does not know and that asked for a link lately. */
+/** Tracks recent connection attempts by nodes that have this cluster's name but are not known peers. */
 class UnknownPeers {
   readonly #persistentTtlMs: number;
   readonly #attempts = new Map<NodeId, ConnectionAttempts>();
@@ -200,12 +217,12 @@ class UnknownPeers {
     this.#persistentTtlMs = PERSISTENT_PEER_TTL_ELECTION_TIMEOUTS * electionTimeoutMs;
   }
 
-  /** Ascending. */
+  /** The ids of the unknown nodes, in ascending order. */
   get ids(): NodeId[] {
     return [...this.#attempts.keys()].sort((a, b) => a - b);
   }
 
-  /** Returns whether that is news. */
+  /** Records a connection attempt. Returns whether the node is newly recorded. */
   add(id: NodeId, nowMs: number): boolean {
     const known = this.#attempts.get(id);
     if (known === undefined && this.#attempts.size >= UNKNOWN_PEERS_MAX) return false;
@@ -213,7 +230,7 @@ class UnknownPeers {
     return known === undefined;
   }
 
-  /** Forgets those that have given up, or all. Returns whether there were any. */
+  /** Removes the nodes that have stopped trying to connect, or all nodes. Returns whether any were removed. */
   expire(nowMs: number, shouldExpireAll: boolean): boolean {
     const before = this.#attempts.size;
     for (const [id, { count, lastMs }] of this.#attempts) {

@@ -1,3 +1,6 @@
+// The membership lifecycle of this node: joining a cluster, becoming eligible to vote, persisting those transitions,
+// and detecting removal.
+
 import { createRateLimitedLog } from '../../base/logger.ts';
 import { comesFromLeader } from '../../raft/messages.ts';
 import { isJoint, isMember, leaveJoint } from '../../raft/state/configuration.ts';
@@ -29,20 +32,20 @@ interface Collaborators {
 }
 
 /**
- * How this data directory comes to belong to a cluster, and to have a vote in it (docs/why/members.md, "Rights belong
- * to a data directory"). Each transition is written to `meta` before the core hears of it:
+ * Manages how this data directory joins a cluster and becomes eligible to vote (docs/why/members.md, "Rights belong to
+ * a data directory"). Each transition is persisted in `meta` before the core is told about it:
  *
- *   uninitialized ── first configuration, drawn or told (`Bootstrap`) ──▶ normal
- *        └── heard the leader of an existing cluster ──▶ recovering ── named by a committed configuration ──▶ normal
+ *   uninitialized ── first configuration created or received (`Bootstrap`) ──▶ normal
+ *        └── message from an existing cluster's leader ──▶ recovering ── in a committed configuration ──▶ normal
  */
 export class Membership extends Component<ContextWithMutable<'transport'>> {
   readonly #connectedPeers: ConnectedPeers;
   readonly #peers: PeerSelection;
   readonly #bootstrap: Bootstrap;
   readonly #metaWriter: MetaWriter;
-  /** This directory has chosen its cluster, though `meta` may not say so yet. It never chooses another one. */
+  /** Whether this directory has chosen a cluster, even if `meta` is not durable yet. The choice is permanent. */
   #hasChosenCluster = false;
-  /** What `meta` says, or is about to say; null if it has never said. */
+  /** The value of `meta.onlyVoter`, including pending writes. Null if it has never been recorded. */
   #onlyVoter = this.parts.meta.onlyVoter;
   #announcedAtMs = 0;
 
@@ -58,7 +61,7 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
     this.#metaWriter = metaWriter;
   }
 
-  /** To be called once other nodes can link with this one. */
+  /** Call once peers can connect to this node. */
   listen(): void {
     this.#bootstrap.listen();
     this.configurationChanged();
@@ -68,7 +71,7 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
     this.#sendLifecycle([peer]);
   }
 
-  /** A node of this cluster's name that is no peer asked for a link. */
+  /** Handles a connection attempt by a node that has this cluster's name but is not a peer. */
   handleUnknownPeer(peer: NodeId): void {
     if (this.#bootstrap.recordUnknownPeer(peer)) this.#announce();
   }
@@ -80,7 +83,7 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   }
 
   override onTimer(nowMs: number): void {
-    // While no leader is known, the other nodes may know members that this node does not, and answer with them.
+    // Without a leader, announce periodically: peers respond with their member list, which may be newer than ours.
     const isDue = this.core.leader === NO_NODE && nowMs - this.#announcedAtMs >= this.parts.timing.electionTimeoutMs;
     if (this.#bootstrap.onTimer(nowMs) || isDue) this.#announce();
     this.#bootstrapIfReady();
@@ -92,11 +95,11 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   }
 
   /**
-   * Tells `peers` what this data directory is.
+   * Sends this data directory's lifecycle status to `peers`.
    *
-   * How the cluster began is told only by members in term 0. Once there is a term, a majority has come in by it, so the
-   * others can wait for a leader. And an old copy of a directory, from before it came in, must not come in a second
-   * time: it would have forgotten its promises.
+   * The first configuration is included only in term 0. Once a term has started, a majority has adopted that
+   * configuration, so the remaining nodes can wait for a leader. Sending it later would let an old copy of a directory,
+   * made before it joined, join a second time without remembering its votes and acknowledgments.
    */
   #sendLifecycle(peers: Iterable<NodeId>): void {
     const { term, log, rights } = this.core;
@@ -108,8 +111,8 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   }
 
   /**
-   * To be called with every message of another core. Returns whether the core may take it. A directory without a
-   * cluster id belongs to no history, so it takes none; it becomes part of the history whose leader it hears.
+   * Filters incoming Raft messages: returns whether the core may process `message`. A directory without a cluster id
+   * drops all messages, but joins the cluster of the first leader it hears from.
    */
   admit(message: Message): boolean {
     if (this.parts.meta.clusterId !== NO_CLUSTER) return true;
@@ -118,20 +121,20 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
     return false;
   }
 
-  /** A new cluster begins, with this directory among its first members. */
+  /** Initializes this directory as a founding member once `Bootstrap` has chosen a first configuration. */
   #bootstrapIfReady(): void {
     if (this.core.rights.lifecycle !== 'uninitialized' || this.#hasChosenCluster) return;
     const first = this.#bootstrap.chooseFirstConfiguration();
     if (first === null) return;
     const { clusterId } = first;
-    this.parts.logger.info({ clusterId, voters: first.voters }, 'beginning a new cluster');
+    this.parts.logger.info({ clusterId, voters: first.voters }, 'bootstrapping a new cluster');
     this.#hasChosenCluster = true;
     this.#persistTransition({ lifecycle: 'normal', clusterId, first }, { kind: 'begin', first });
   }
 
   /**
-   * The leader of an existing cluster has this node as a member. The directory gets a new id: an old copy of it, from
-   * before it belonged to the cluster, would otherwise pass for the directory that has made promises since.
+   * Joins an existing cluster whose leader has contacted this node. The directory gets a new id. Otherwise a copy made
+   * before joining could be mistaken for the directory that has since voted and acknowledged entries.
    */
   #joinCluster(clusterId: ClusterId): void {
     this.parts.logger.info({ clusterId }, 'joining an existing cluster, without a vote yet');
@@ -140,7 +143,7 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
     this.#persistTransition({ ...change, clusterId }, { kind: 'lifecycle', ...change });
   }
 
-  /** A committed configuration names this directory id, so the node becomes a member. */
+  /** Makes this node eligible to vote, now that a committed configuration contains its directory id. */
   recovered(): void {
     const change = { lifecycle: 'normal', directoryId: this.core.rights.directoryId } as const;
     this.parts.logger.info(
@@ -151,9 +154,9 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   }
 
   /**
-   * Makes a step of the lifecycle durable, and only then tells the core. Otherwise a node could vote, crash, and come
-   * back as one that has never had a vote. A directory belongs to one history in its life, and then has links only
-   * with nodes of that one.
+   * Persists a lifecycle transition and only then tells the core. Otherwise a node could vote, crash, and restart
+   * believing that it has never been able to vote. A directory joins only one cluster in its lifetime, and afterward
+   * connects only to nodes of that cluster.
    */
   #persistTransition(change: Partial<MetaState>, input: Input): void {
     this.#metaWriter.write(change, () => {
@@ -170,12 +173,12 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   }
 
   /**
-   * A member persists whether it is the only voter, also if on one side of a joint configuration only: then no other
-   * node could restore what it loses.
+   * Persists whether this node is the only voter, in either half of a joint configuration. If so, no other node could
+   * restore data that it loses.
    */
   #persistOnlyVoter(): void {
     const { core } = this;
-    // A node without rights may have a configuration that is long out of date.
+    // A node that is not eligible to vote may have a very outdated configuration.
     if (core.rights.lifecycle !== 'normal') return;
     const { voters, votersOutgoing } = core.configurations.current;
     const onlyVoter = [voters, votersOutgoing].some((group) => group.length === 1 && group[0] === core.id);
@@ -185,18 +188,16 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   }
 }
 
-const META_DISK_FULL_ERROR = new Error(
-  'disk full: this node cannot record its place in the cluster until space is freed',
-);
+const META_DISK_FULL_ERROR = new Error('disk full: this node cannot persist its membership state until space is freed');
 
-/** Writes changes of `meta`. One that finds the disk full is tried again, and later ones wait for it. */
+/** Writes metadata changes in order. If the disk is full, the write is retried and later changes wait for it. */
 export class MetaWriter extends Component<ContextWithMutable<'meta'>> {
   readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
-  /** Oldest first. That one is being written, or waits for `#retryAtMs`. */
+  /** Queued changes, oldest first. The first is being written or is waiting for `#retryAtMs`. */
   readonly #changes: { readonly change: Partial<MetaState>; readonly onDurable: () => void }[] = [];
   #retryAtMs = NEVER;
 
-  /** `onDurable` runs as an action. */
+  /** Queues a metadata change. `onDurable` runs in a loop action once the change is on disk. */
   write(change: Partial<MetaState>, onDurable = () => {}): void {
     this.#changes.push({ change, onDurable });
     if (this.#changes.length === 1) this.#writeOldest();
@@ -226,7 +227,7 @@ export class MetaWriter extends Component<ContextWithMutable<'meta'>> {
     });
   }
 
-  /** Resolves with false if the disk is full. Any other failure is final. */
+  /** Resolves to false if the disk is full. Any other error is fatal. */
   async #persist(change: Partial<MetaState>): Promise<boolean> {
     try {
       await this.parts.meta.persist(change);
@@ -239,16 +240,16 @@ export class MetaWriter extends Component<ContextWithMutable<'meta'>> {
 }
 
 /**
- * How a member notices that it is being removed, and that it was.
+ * Detects this node's removal from the cluster, in two stages:
  *
- *   a change without it is committed ─▶ `onLeaving`: its clients go elsewhere while it can still answer them
- *   a majority refuses its links     ─▶ `onRemoved`: its process ends
+ * 1. A change that removes the node is committed. `onLeaving` lets clients move elsewhere while the node can still
+ *    respond.
+ * 2. A majority refuses the node's connections. `onRemoved` makes the process exit.
  */
 export class RemovalDetector extends Component {
-  /** The committed configuration that was looked at last. */
   #lastCheckedConfiguration: Configuration | null = null;
   #isLeaving = false;
-  /** Members that say that this node was removed. */
+  /** The members that have reported this node as removed. */
   readonly #reportedBy = new Set<NodeId>();
   #isReported = false;
 
@@ -257,7 +258,7 @@ export class RemovalDetector extends Component {
     const { configuration } = configurations.committed;
     if (configuration === this.#lastCheckedConfiguration) return;
     this.#lastCheckedConfiguration = configuration;
-    // A committed joint configuration is left for its new half, whoever leads (§4.3).
+    // Any leader will move from a committed joint configuration to its new half (§4.3), so check that half.
     const next = isJoint(configuration) ? leaveJoint(configuration) : configuration;
     const isLeaving = !isMember(next, id) && (this.#isLeaving || isMember(configuration, id));
     if (isLeaving === this.#isLeaving) return;
@@ -265,20 +266,20 @@ export class RemovalDetector extends Component {
     this.parts.onLeaving(isLeaving);
   }
 
-  /** A peer that accepts a link does not take this node for removed any more. */
+  /** A peer that accepts a connection no longer considers this node removed. */
   override linkUp(peer: NodeId): void {
     this.#reportedBy.delete(peer);
   }
 
   /**
-   * A peer refused a link because its committed configuration says that this node was removed. This is the only way in
-   * which a node learns of its removal. It ends once a majority of the voters that it knows say so: a single one may
-   * have an older configuration than this node, from before this node was added again.
+   * Handles a peer's refusal on the grounds that its committed configuration lists this node as removed. This is the
+   * only way a node learns that its removal is complete. The node exits only when a majority of the other known voters
+   * agree, because a single peer may have an outdated configuration from before this node was added again.
    */
   handleRemovalNotice(peer: NodeId): void {
     const { id: self, rights, configurations } = this.core;
-    // A node without rights may be a new one under an id that was used before, and wait to be added. The addition may
-    // be in its own log already while the nodes that refuse it still lack that entry.
+    // A node that is not eligible to vote may be a new node that reuses a removed id and is waiting to be added. Its
+    // own log may already contain the addition while the refusing peers still lack that entry.
     if (rights.lifecycle !== 'normal') return;
     this.#reportedBy.add(peer);
     const others = configurations.current.voters.filter((id) => id !== self);

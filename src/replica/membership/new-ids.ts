@@ -1,22 +1,22 @@
 import { INCARNATIONS } from '../../kv/operations/batch.ts';
 import type { ClusterId } from '../../raft/state/types.ts';
 
-/** Ids that are drawn, because nobody can hand them out. */
+/** Generates the ids that must be random because no central authority exists to assign them. */
 
-/** Directories are told apart by a random number below this, never 0. */
+/** Exclusive upper bound for directory ids. An id is never 0. */
 const DIRECTORY_ID_LIMIT = 2 ** 48;
 
-/** The id of a data directory that is made now or has lost something. `random` is uniform in [0, 1). */
+/** Generates an id for a data directory that is new or has lost data. `random` must be uniform in [0, 1). */
 export function newDirectoryId(random: () => number): number {
   return 1 + Math.floor(random() * (DIRECTORY_ID_LIMIT - 2));
 }
 
-/** The incarnation of a node that starts now. */
+/** Generates the incarnation number that identifies this run of the process. */
 export function newIncarnation(random: () => number): number {
   return 1 + Math.floor(random() * (INCARNATIONS - 1));
 }
 
-/** The id of a history that begins now. */
+/** Generates the id of a new cluster: 32 hexadecimal digits. */
 export function newClusterId(random: () => number): ClusterId {
   const word = () =>
     Math.floor(random() * 2 ** 32)

@@ -1,3 +1,6 @@
+// Chooses which nodes the transport connects to and at which addresses, and tracks what connected peers report about
+// their data directories.
+
 import { isDeepStrictEqual } from 'node:util';
 import { configuredDirectoryOf } from '../../raft/rights.ts';
 import { detailOf, members } from '../../raft/state/configuration.ts';
@@ -16,32 +19,35 @@ import type { LifecycleMessage, MembersUpdate } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 
 /**
- * A member that has heard no leader for this long also asks the nodes of its configuration file. Longer than several
- * contested elections take, so that an election alone opens no links.
+ * After this many election timeouts without a leader, a member also dials the nodes in its configuration file. This is
+ * longer than several split votes take, so that an ordinary election opens no extra connections.
  */
 const ISOLATED_ELECTION_TIMEOUTS = 10;
 
 /**
- * With which nodes this node keeps links: the members of every configuration that can turn out to be in force, and
- * after it was away also those that other nodes say are members now. A node that has heard of no leader for long may
- * have been away while all members that it knew were replaced: then it also asks the nodes that its file lists.
+ * Chooses the nodes to stay connected to: the members of every configuration that could still take effect, plus any
+ * members that peers report after this node has been offline. A node that has had no leader for a long time also dials
+ * the nodes in its configuration file, since all members it knew may have been replaced.
  *
- * A removed member keeps its links until its removal is committed. Then they are closed with the reason, and each later
- * one is refused with the same reason; that is how it learns of its removal.
+ * A removed member stays connected until its removal is committed. Its connections are then closed, and new ones
+ * refused, with a reason that tells it about the removal.
  *
- * A node is dialed at the address that `cluster.json` lists and at the one in the log, in turn, until it answers there.
- * The file may be older than `raftkv member update`, or the log older than a file in which all addresses changed. A
- * node that answers under another id is refused by the handshake, so a wrong address costs nothing but time.
+ * Dialing alternates between a node's address in `cluster.json` and its address in the log until one works. Either can
+ * be outdated: the file after `raftkv member update`, or the log after all addresses were changed in the file. The
+ * handshake refuses a node with an unexpected id, so a wrong address only costs time.
  */
 export class PeerSelection extends Component<ContextWithMutable<'transport'>> {
-  /** This node has had no leader for `LOST_ELECTION_TIMEOUTS`, so the members may have changed without it. */
+  /**
+   * Whether this node has had no leader for `ISOLATED_ELECTION_TIMEOUTS`, so that it may have missed membership
+   * changes.
+   */
   isIsolated = false;
   #leaderlessSinceMs: number | null = null;
-  /** What the transport was told last. */
+  /** The arguments of the last `transport.setPeers` call. */
   #lastPeerList: { readonly wanted: PeerAddress[]; readonly gone: NodeId[] } | null = null;
   /**
-   * By sender: the newest committed configuration that it knew. Kept apart, so that a false one does not displace a
-   * true one.
+   * The newest committed configuration reported by each peer. Stored per peer so that a false report cannot displace a
+   * correct one.
    */
   readonly #updatesByPeer = new Map<NodeId, MembersUpdate>();
 
@@ -52,7 +58,7 @@ export class PeerSelection extends Component<ContextWithMutable<'transport'>> {
     this.updatePeers();
   }
 
-  /** Tells `peer`, which may have been away, who the members are. */
+  /** Sends the committed configuration to `peer`, which may have missed membership changes. */
   sendMembers(peer: NodeId): void {
     const { configurations } = this.core;
     const { index } = configurations.committed;
@@ -67,13 +73,12 @@ export class PeerSelection extends Component<ContextWithMutable<'transport'>> {
     this.updatePeers();
   }
 
-  /** To be called when the members in the core have changed. */
+  /** Updates the transport's peer list. Call whenever the core's configuration changes. */
   updatePeers(): void {
     const { configurations, rights } = this.core;
     const wanted = this.#wantedPeers();
-    // A node that is told of its removal ends its process, so only a committed removal
-    // may be told. And only by a node with rights: one that recovers reads the log
-    // from its beginning, and finds nodes removed there that were added again since.
+    // A node exits when told that it was removed, so report only committed removals. A recovering node reports none: it
+    // replays the log from the start and would see removals of nodes that have since been added again.
     const removed = rights.lifecycle === 'normal' ? configurations.committed.configuration.removed : [];
     const gone = removed.filter((id) => !wanted.some((peer) => peer.id === id));
     if (isDeepStrictEqual({ wanted, gone }, this.#lastPeerList)) return;
@@ -81,7 +86,7 @@ export class PeerSelection extends Component<ContextWithMutable<'transport'>> {
     this.parts.transport.setPeers(wanted, gone);
   }
 
-  /** The configurations that peers have told, while this node's own log does not reach so far; the newest first. */
+  /** Configurations reported by peers that are newer than this node's committed configuration, newest first. */
   get #newerConfigurations(): Configuration[] {
     const { index } = this.core.configurations.committed;
     const updates = [...this.#updatesByPeer.values()].filter((each) => each.index > index);
@@ -91,11 +96,12 @@ export class PeerSelection extends Component<ContextWithMutable<'transport'>> {
   #wantedPeers(): PeerAddress[] {
     const { configurations, id: self } = this.core;
     const ids = configurations.possibleMembers();
-    // A new node knows only the nodes that its file lists. The file may still list nodes that were removed.
+    // A new node knows only the nodes in its configuration file, which may still list removed nodes.
     const { removed } = configurations.committed.configuration;
     const isOutside = !ids.has(self) || this.isIsolated;
     if (isOutside) for (const { id } of this.parts.initial.nodes) if (!removed.includes(id)) ids.add(id);
-    // News from peers is unchecked. A node that has a leader learns the members from it, so it dials no one else.
+    // Reports from peers are unverified. A node with a leader learns the members from the log, so it adds only the
+    // leader.
     const { leader } = this.core;
     for (const id of this.#newerConfigurations.flatMap(members)) if (leader === NO_NODE || leader === id) ids.add(id);
     ids.delete(self);
@@ -130,11 +136,11 @@ function peerEndpointOf({ host, peerPort }: NodeAddress): { readonly host: strin
   return { host, port: peerPort };
 }
 
-/** The linked nodes, and what each has said of its data directory. */
+/** Tracks the connected peers and what each has reported about its data directory. */
 export class ConnectedPeers extends Component {
-  /** By linked node: the cluster id of the directory at the other end. */
+  /** The cluster id of each connected peer's data directory. */
   readonly clusterIds = new Map<NodeId, ClusterId>();
-  /** The last lifecycle message of each linked node. */
+  /** The latest lifecycle message from each connected peer. */
   readonly lifecycles = new Map<NodeId, LifecycleMessage>();
 
   override linkUp(peer: NodeId, { clusterId }: PeerHello): void {
@@ -150,14 +156,14 @@ export class ConnectedPeers extends Component {
     this.lifecycles.set(peer, message);
   }
 
-  /** The history to which the directory of a linked node belongs; `NO_CLUSTER` if none. */
+  /** Returns the cluster id of a connected peer, or `NO_CLUSTER` if it has none. */
   clusterIdOf(peer: NodeId): ClusterId {
     return this.clusterIds.get(peer) ?? NO_CLUSTER;
   }
 
-  /** Those that have lost data, as they say. */
+  /** Returns the connected peers whose lifecycle messages show that they have lost data. */
   nodesWithDataLoss(): ReadonlySet<NodeId> {
-    // An empty directory that the configuration does not name has lost what the node had.
+    // An empty directory whose id is not the configured one means that the node's original data is gone.
     const hasLostData = ([id, { lifecycle, directoryId }]: [NodeId, LifecycleMessage]) =>
       lifecycle === 'recovering' ||
       (lifecycle === 'uninitialized' && configuredDirectoryOf(this.core, id) !== directoryId);

@@ -6,18 +6,18 @@ import type { Loop } from '../node-loop.ts';
 import type { AbortReason, PendingRequest } from '../pending-requests.ts';
 
 /**
- * What operators ask, and only the leader answers: changes of members, checks of the states, and a higher level. Any
- * other node refuses with `NotLeaderError`, which says who leads and where.
+ * Shared handling of admin requests that only the leader can serve: membership changes, consistency checks and cluster
+ * level upgrades. Other nodes reject them with `NotLeaderError`, which carries the leader's id and address.
  */
 
-/** The leader, as a node that does not lead knows it. */
+/** The current leader as known to a non-leader, for redirecting a request. */
 export interface LeaderHint {
   readonly id: NodeId;
-  /** Its address in the newest configuration of this node's log; null if that has none. */
+  /** The leader's address in this node's newest configuration, or null if it is not listed there. */
   readonly address: NodeAddress | null;
 }
 
-/** This node does not lead, so it did nothing: the request belongs to `leader`. */
+/** The request was not executed because this node is not the leader. The caller should retry at `leader`. */
 export class NotLeaderError extends RaftkvError {
   /** Null if no leader is known. */
   readonly leader: LeaderHint | null;
@@ -31,15 +31,15 @@ export class NotLeaderError extends RaftkvError {
   }
 }
 
-/** @throws NotLeaderError if this node does not lead */
+/** @throws NotLeaderError if this node is not the leader */
 export function assertLeader({ core }: Loop): void {
   if (core.leading === null) throw new NotLeaderError(core);
 }
 
-/** `BUSY`: too many other requests wait, so this one was not begun. */
+/** Why an admin request failed. `BUSY` means that it was not started because too many requests are pending. */
 export type Refusal = MemberRefusal | AbortReason | 'BUSY';
 
-/** A request that was refused. Programs decide by `refusal`, whatever the message says. */
+/** A rejected admin request. Callers should branch on `refusal`, not on the message text. */
 export class RefusedError extends RaftkvError {
   readonly refusal: Refusal;
 
@@ -51,15 +51,16 @@ export class RefusedError extends RaftkvError {
 
 interface LeaderRequest<T> extends Pick<PendingRequest<T>, 'poll'> {
   readonly timeoutMs: number;
-  /** Gives the core its input. Runs within the loop. */
+  /** Starts the request by stepping the core. Runs inside a loop action. */
   readonly start: () => void;
-  /** Returns or throws what the operator is told then; `text` says why. */
+  /** Returns or throws the result of a request that is aborted before completing. `text` describes the reason. */
   readonly onAbort: (reason: AbortReason | 'BUSY', text: string) => T;
 }
 
 /**
- * Begins what an operator asks for, and resolves with its outcome.
- * @throws NotLeaderError if this node does not lead
+ * Starts an admin request on the leader and resolves with its result.
+ *
+ * @throws NotLeaderError if this node is not the leader
  */
 export async function runLeaderRequest<T>(
   loop: Loop,
@@ -72,6 +73,6 @@ export async function runLeaderRequest<T>(
   return loop.pendingRequests.wait({
     poll,
     timeoutMs,
-    onAbort: (reason) => onAbort(reason, `${reasons[reason]}; whether the change takes place is unknown`),
+    onAbort: (reason) => onAbort(reason, `${reasons[reason]}; the outcome of the change is unknown`),
   });
 }

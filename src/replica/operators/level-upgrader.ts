@@ -1,3 +1,5 @@
+// Raises the cluster level (the cluster's feature version) once all members run a release that supports the new level.
+
 import { RaftkvError } from '../../base/errors.ts';
 import { listed } from '../../base/node-names.ts';
 import { highestLevel, levelFor, thisProgram } from '../../base/versions.ts';
@@ -10,26 +12,26 @@ import type { ContextWithMutable } from '../parts.ts';
 import type { NextLevel } from '../replica.ts';
 import { assertLeader, runLeaderRequest } from './leader-requests.ts';
 
-/** What the last hello of a member has said. */
+/** The protocol version that a member reported in its latest handshake. */
 interface PeerVersion {
   readonly newestSpoken: number;
-  /** Since when each hello has said so. */
+  /** When the member first reported this version. */
   readonly sinceMs: number;
 }
 
 /**
- * Raises the level of the cluster, by whose rules all replicas apply the log (docs/versions.md). Each node remembers
- * what the others speak, so that a new leader need not begin to count.
+ * Raises the cluster level, which determines the rules by which all replicas apply the log (docs/versions.md). Every
+ * node tracks its peers' versions, so that the upgrade delay does not restart when the leader changes.
  */
 export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
   readonly #peerVersions = new Map<NodeId, PeerVersion>();
   readonly #startedAtMs = this.parts.clock.monotonicMs();
-  /** A member has come back with another program. */
+  /** Whether any member has reconnected with a different version. */
   #hasSeenUpgrade = false;
   #level = 0;
-  /** The entry with which this leader has last raised the level. */
+  /** Tracks the most recent level entry appended by this leader. */
   readonly #entry = new LeaderEntry(this.parts, this.loop);
-  /** Requests of operators that have neither been done nor failed. */
+  /** Number of operator requests to raise the level that are still pending. */
   #pendingRequests = 0;
 
   constructor(parts: ContextWithMutable<'transport'>, loop: Loop) {
@@ -48,7 +50,7 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
     this.#updateTransportLevel();
   }
 
-  /** New links are told which level the cluster has reached. */
+  /** Passes the current cluster level to the transport, which refuses peers that do not support it. */
   #updateTransportLevel(): void {
     const { level } = this.parts.stateMachine;
     if (level === this.#level) return;
@@ -64,7 +66,9 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
   }
 
   /**
-   * Raises the level now. Resolves once that is done, also if there is nothing to raise.
+   * Raises the cluster level without waiting for the delay. Resolves once the new level is applied, or immediately if
+   * no higher level is available.
+   *
    * @throws RaftkvError NOT_LEADER, UPGRADE_REFUSED
    */
   async raise(): Promise<void> {
@@ -83,18 +87,18 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
     }).finally(() => this.#pendingRequests--);
   }
 
-  /** See `ReplicaStatus`. */
+  /** Returns the value of `ReplicaStatus.nextLevel`. */
   nextLevel(): NextLevel | null {
     if (this.core.leading === null) return null;
     const { clock, limits } = this.parts;
     const { to, obstacle } = this.#planUpgrade();
     if (to > this.#level)
       return { level: to, dueInMs: Math.ceil(this.#dueInMs(clock.monotonicMs())), obstacle: obstacle ?? '' };
-    // The members in the way first have to run a newer program, and then for the whole time.
+    // The blocking members must be upgraded first, and the full delay starts after that.
     return obstacle === null ? null : { level: to, dueInMs: limits.levelDelayMs, obstacle };
   }
 
-  /** The other nodes that are members, or can turn out to be. */
+  /** The other nodes that are members, or may become members through an uncommitted configuration. */
   #otherMembers(): NodeId[] {
     return [...this.core.configurations.possibleMembers()].filter((id) => id !== this.core.id);
   }
@@ -111,9 +115,13 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
     return planUpgrade(this.#level, [self, ...others]);
   }
 
-  /** The time until all members have run their programs for `levelDelayMs`. Then the leader raises the level. */
+  /**
+   * Time remaining until all members have run their current version for `levelDelayMs` and the level is raised
+   * automatically.
+   */
   #dueInMs(nowMs: number): number {
-    // The delay lets operators go back to the older program. The first leader of a new cluster has none to go back to.
+    // The delay exists to allow a rollback. A new cluster under its first leader has no earlier version to roll back
+    // to.
     if (this.core.leading?.firstIndex === 1 && !this.#hasSeenUpgrade) return 0;
     const othersSinceMs = this.#otherMembers().map((id) => this.#peerVersions.get(id)?.sinceMs ?? nowMs);
     return Math.max(0, Math.max(this.#startedAtMs, ...othersSinceMs) + this.parts.limits.levelDelayMs - nowMs);
@@ -128,32 +136,34 @@ function upgradeRejectedError(text: string): RaftkvError {
   return new RaftkvError(
     'UPGRADE_REFUSED',
     text,
-    'Upgrade, start or remove the nodes that are in the way, and try again; `raftkv status` shows all nodes.',
+    'Upgrade, start or remove the nodes that block the upgrade, and try again; `raftkv status` shows all nodes.',
   );
 }
 
-/** The program of a member, as far as this node knows it. */
+/** A member's connection state and protocol version, as known to this node. */
 interface MemberVersion {
   readonly id: NodeId;
   readonly isConnected: boolean;
-  /** 0 if the member has never said. */
+  /** The newest protocol version that the member supports, or 0 if it has never connected. */
   readonly newestSpoken: number;
 }
 
-/** What can become of the level of a cluster. */
+/** The cluster level that can be reached, and what is blocking an upgrade. */
 interface UpgradePlan {
-  /** The highest level that all members know, or the present one if that is as high. */
+  /** The highest level that all members support, but never lower than the current level. */
   readonly to: number;
-  /** Why the level can't rise, although some member knows a higher one; null if nothing is in the way. */
+  /**
+   * Why the level cannot be raised even though some member supports a higher one, or null if nothing is blocking it.
+   */
   readonly obstacle: string | null;
 }
 
-/** @param members all of them, this node included */
+/** @param members all members, including this node */
 function planUpgrade(level: number, members: readonly MemberVersion[]): UpgradePlan {
   const versions = members.map(({ newestSpoken }) => newestSpoken);
   const to = Math.max(level, levelFor(Math.min(...versions)));
   const newest = Math.max(...versions);
-  // Which levels a newer program knows, this one can't tell.
+  // This node cannot know which levels a newer release supports.
   const isAnyNewer = newest > thisProgram.newestSpoken;
   if (level >= highestLevel() && !isAnyNewer) return { to, obstacle: null };
 
@@ -165,7 +175,7 @@ function planUpgrade(level: number, members: readonly MemberVersion[]): UpgradeP
     isAnyNewer ? newestSpoken < newest : levelFor(newestSpoken) < highestLevel();
   const older = idsOf(members.filter(isOlder));
   if (to > level || older.length === 0) return { to, obstacle: null };
-  return { to, obstacle: `${listed(older)} ${older.length > 1 ? 'run' : 'runs'} an older program` };
+  return { to, obstacle: `${listed(older)} ${older.length > 1 ? 'run' : 'runs'} an older version` };
 }
 
 function idsOf(members: readonly MemberVersion[]): NodeId[] {

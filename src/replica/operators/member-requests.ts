@@ -5,12 +5,11 @@ import type { MembersView, MemberView } from '../replica.ts';
 import { assertLeader, type Refusal, RefusedError, runLeaderRequest } from './leader-requests.ts';
 
 /**
- * What operators ask about the members.
- *
- *   change ─▶ core ─▶ in the log ─▶ committed ─▶ done
+ * Handles admin requests to list and change the cluster's members. A change is passed to the core, and the request
+ * completes when its configuration entry is committed.
  */
 
-/** What the core has said to a request: that it is refused, or where it is in this leader's log. */
+/** The core's response to a membership change: a rejection, or the position of the new entry in the leader's log. */
 type AppendResult = RefusedError | { readonly index: number; readonly term: number };
 
 export class MemberRequests extends Component {
@@ -39,9 +38,9 @@ export class MemberRequests extends Component {
     if (result instanceof RefusedError) throw result;
     const { log, leading, term } = this.core;
     if (log.commitIndex >= result.index && log.termAt(result.index) === result.term) return true;
-    // A node that stops says so instead; see `giveUp`.
+    // A node that is stopping reports STOPPING instead, through `onAbort`.
     if (this.loop.stopReason === null && (leading === null || term !== result.term))
-      throw changeRejectedError('NOT_LEADER', 'leadership has changed; whether the change takes place is unknown');
+      throw changeRejectedError('NOT_LEADER', 'leadership has changed; the outcome of the change is unknown');
     return false;
   }
 
@@ -90,7 +89,7 @@ export class MemberRequests extends Component {
 const DEFAULT_REMEDY = 'Try again in a moment.';
 const REMEDIES: Partial<Record<Refusal, string>> = {
   NOT_LEADER: 'Try again in a moment; `raftkv member list` shows whether a change took place.',
-  CHANGE_RUNNING: 'Wait until the running change is complete; `raftkv member list` shows it.',
+  CHANGE_RUNNING: 'Wait until the current change is complete; `raftkv member list` shows it.',
   MEMBER_UNKNOWN: '`raftkv member list` shows the members.',
   MEMBER_EXISTS:
     '`raftkv member list` shows the members. A new node needs an id that none of them has; `raftkv member update` changes the address of one.',

@@ -16,51 +16,46 @@ import type { CheckOutcome } from '../replica.ts';
 import { assertLeader, RefusedError, runLeaderRequest } from './leader-requests.ts';
 
 /**
- * Compares the states of the replicas (docs/why/storage.md, "Replicas compare their states"): each computes the digest
- * of its state as of a checkpoint entry and tells all members. One that differs from a majority of the voters takes
- * itself out of service. It believes only what each voter says of itself, so no single node can talk it into that.
- * The leader also reports the outcome.
- *
- *   checkpoint entry ─▶ every replica: digest, slice by slice ─▶ compare ─▶ who differs leaves service
+ * Detects diverged replicas (docs/why/storage.md, "Replicas compare their states"). At each checkpoint entry, every
+ * replica computes a digest of its state in time slices and sends it to all members. A replica whose digest differs
+ * from that of a majority of voters takes itself out of service. Digests are accepted only from the node that computed
+ * them, so no single node can force another out of service. The leader also reports the result.
  */
 
 /**
- * A replica that is busy with a snapshot misses a checkpoint. Then another one follows after this share of the
- * interval, or after `RETRY_MS` if an operator waits.
+ * A replica that is writing a snapshot skips the checkpoint. The leader then retries after this fraction of the
+ * checkpoint interval, or after `RETRY_MS` if an operator is waiting.
  */
 const RETRY_INTERVAL_FRACTION = 0.1;
 const RETRY_MS = 1_000;
-/**
- * How long a check waits for the replicas: a fixed time, and for each item ten times what its digest takes on an idle
- * machine.
- */
+/** The timeout of a check is this base plus a per-item allowance of ten times the digest cost on an idle machine. */
 const CHECK_MS_MAX = 60_000;
 const CHECK_MS_PER_ITEM = 0.01;
 
 export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
   readonly #takeOutOfService: (reason: string) => void;
-  /** This replica's own digest while it is computed. */
+  /** The digest computation in progress on this replica, if any. */
   #runningDigest: StateDigest | null = null;
-  /** The checkpoint that is compared: the newest that this replica has applied. And when it did. */
+  /** The index of the checkpoint being compared (the newest applied on this replica), and when it was applied. */
   #checkpointIndex = 0;
   #appliedAtMs = this.parts.clock.monotonicMs();
   readonly #digests = new ReportedDigests();
-  /** Operators who wait, each for a checkpoint from this entry on. */
+  /** Pending check requests, each waiting for a checkpoint at or after `sinceIndex`. */
   readonly #requests = new Set<{ readonly sinceIndex: number }>();
-  /** The checkpoint that this leader has appended last. */
+  /** Tracks the most recent checkpoint entry appended by this leader. */
   readonly #entry = new LeaderEntry(this.parts, this.loop);
-  /** The problem of the present checkpoint that was logged last. */
+  /** The mismatch last logged for the current checkpoint, to avoid duplicate log lines. */
   #lastLogged = '';
 
   constructor(parts: ContextWithMutable<'stateMachine'>, loop: Loop, takeOutOfService: (reason: string) => void) {
     super(parts, loop);
     this.#takeOutOfService = takeOutOfService;
-    // The start has applied the log, and with it perhaps a checkpoint.
+    // WAL replay may have applied a checkpoint without computing its digest.
     const index = parts.stateMachine.appliedIndex;
     if (index > 0) this.#digests.add(parts.nodeId, { kind: 'stateDigest', index, digest: NO_DIGEST });
   }
 
-  /** Names the replicas whose states differ, if it is not known which is right; else empty. */
+  /** Names the replicas whose states differ when no digest has a majority. Otherwise empty. */
   get problem(): string {
     if (this.core.leading === null) return '';
     const { digest, differing } = this.#comparison();
@@ -69,9 +64,10 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
   }
 
   /**
-   * Writes a checkpoint and resolves once all members that are linked have told their digests, or after a time limit.
-   * @throws RaftkvError NOT_LEADER (`NotLeaderError`), CHECK_REFUSED if too many checks wait, or the checkpoint is
-   * not applied in that time
+   * Appends a checkpoint and resolves once all connected members have reported their digests, or after a timeout.
+   *
+   * @throws RaftkvError NOT_LEADER (`NotLeaderError`), or CHECK_REFUSED if too many checks are pending or the
+   * checkpoint is not applied before the timeout
    */
   async check(): Promise<CheckOutcome> {
     const sinceIndex = this.core.log.lastIndex + 1;
@@ -82,7 +78,7 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
       poll: () => this.#outcomeSince(sinceIndex),
       timeoutMs: CHECK_MS_MAX + this.parts.stateMachine.items * CHECK_MS_PER_ITEM,
       onAbort: (reason, text) => {
-        // The digests of an earlier checkpoint would pass for those of the present state.
+        // Do not return the digests of an earlier checkpoint, which would be mistaken for the current state.
         if (this.#checkpointIndex >= sinceIndex) return this.#outcome();
         const what =
           reason === 'BUSY' ? text : 'no states were compared, because the checkpoint was not committed in time';
@@ -104,18 +100,20 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
     const { checkpointIntervalMs } = this.parts.limits;
     if (ageMs >= checkpointIntervalMs) return true;
     for (const { sinceIndex } of this.#requests) if (sinceIndex > this.#checkpointIndex) return true;
-    // Another checkpoint would end the digests that are being computed.
+    // A new checkpoint would cancel the digest computations in progress.
     if (this.#runningDigest !== null) return false;
     const retryMs = this.#requests.size > 0 ? RETRY_MS : RETRY_INTERVAL_FRACTION * checkpointIntervalMs;
     return ageMs >= retryMs && this.#digests.isMissedByAny(this.core.configurations.current, this.#checkpointIndex);
   }
 
-  /** The checkpoint entry at `index` was applied, and nothing after it yet. */
+  /**
+   * Starts computing the digest. Called after the checkpoint entry at `index` is applied and before any later entry is.
+   */
   checkpointApplied(index: number): void {
     this.#switchToCheckpoint(index);
     const digest = this.parts.stateMachine.beginDigest();
     if (digest === null) {
-      // A snapshot is being written.
+      // No digest can be computed while a snapshot is being written.
       this.#broadcastDigest(NO_DIGEST);
       return;
     }
@@ -127,7 +125,7 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
     });
   }
 
-  /** The snapshot may have overtaken a checkpoint. */
+  /** The installed snapshot may have skipped a checkpoint, so report that this replica has no digest. */
   override snapshotInstalled(): void {
     this.#switchToCheckpoint(this.parts.stateMachine.appliedIndex);
     this.#broadcastDigest(NO_DIGEST);
@@ -161,13 +159,15 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
     if (reported !== undefined) sendMessage(this.parts, peer, reported);
   }
 
-  /** A replica, perhaps this one, has a digest, or says that it has none. */
+  /**
+   * Records a replica's digest (possibly this node's own), or its report that it has none, and compares the digests.
+   */
   receive(from: NodeId, message: StateDigestMessage): void {
     this.#digests.add(from, message);
     this.#compare();
   }
 
-  /** What the members have told of the checkpoint that is compared. */
+  /** Compares the digests that members have reported for the current checkpoint. */
   #comparison(): Comparison & { readonly digests: ReadonlyMap<NodeId, string> } {
     const { current } = this.core.configurations;
     const digests = this.#digests.at(current, this.#checkpointIndex);
@@ -199,17 +199,17 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
     );
   }
 
-  /** The outcome of a checkpoint that is not older than entry `sinceIndex`; undefined while it is incomplete. */
+  /** Returns the result for a checkpoint at or after `sinceIndex`, or undefined while digests are still missing. */
   #outcomeSince(sinceIndex: number): CheckOutcome | undefined {
     const { core } = this;
     const outcome = this.#outcome();
-    // This node differs and leaves service, so no later outcome will come.
+    // This node has diverged and is going out of service, so this result is final.
     if (outcome.digest !== NO_DIGEST && outcome.nodes.some(({ id, differs }) => id === core.id && differs))
       return outcome;
-    // Also if this node stops: a check changes nothing, so the operator can ask the next leader.
+    // Throws even if this node is stopping: a check is read-only, so the operator can safely retry on the next leader.
     assertLeader(this.loop);
     if (this.#runningDigest !== null) return undefined;
-    // A node that is not linked can tell nothing, so the leader does not wait for it.
+    // Do not wait for disconnected nodes, which cannot report a digest.
     const isDisconnected = (id: NodeId) => id !== core.id && !this.parts.transport.isUp(id);
     const isComplete = outcome.nodes.every(({ id, digest }) => digest !== null || isDisconnected(id));
     return this.#checkpointIndex >= sinceIndex && isComplete ? outcome : undefined;
@@ -224,16 +224,16 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
   }
 }
 
-/** In the place of a digest: there is none. */
+/** Placeholder for a missing digest. */
 const NO_DIGEST = '';
 
-/** What each replica has said last of its state, this one included. Some may be at a later checkpoint than others. */
+/** The latest digest reported by each replica, including this one. Replicas may be at different checkpoints. */
 class ReportedDigests {
   readonly #latestByNode = new Map<NodeId, StateDigestMessage>();
 
   /**
-   * If a replica tells two digests in a row for one checkpoint, two processes run under its id, and neither counts.
-   * This guards against accidents; only TLS keeps a stranger out (docs/security.md).
+   * Records a digest. Two different digests in a row for the same checkpoint mean that two processes are running under
+   * one node id, so neither counts. This guards against accidents; only TLS keeps out attackers (docs/security.md).
    */
   add(from: NodeId, message: StateDigestMessage): void {
     const before = this.#latestByNode.get(from);
@@ -245,7 +245,9 @@ class ReportedDigests {
     return this.#latestByNode.get(id);
   }
 
-  /** Whether a member has passed the checkpoint at `index` without a digest, and so will never tell one. */
+  /**
+   * Whether any member has passed the checkpoint at `index` without computing a digest and so will never report one.
+   */
   isMissedByAny(configuration: Configuration, index: number): boolean {
     return members(configuration).some((id) => {
       const reported = this.#latestByNode.get(id);
@@ -253,7 +255,7 @@ class ReportedDigests {
     });
   }
 
-  /** The digests of the members that have told one for the checkpoint at `index`. */
+  /** Returns the digests that members have reported for the checkpoint at `index`. */
   at(configuration: Configuration, index: number): Map<NodeId, string> {
     const digests = new Map<NodeId, string>();
     for (const id of members(configuration)) {
@@ -264,17 +266,17 @@ class ReportedDigests {
   }
 }
 
-/** What the digests of one checkpoint say. */
+/** The result of comparing the digests of one checkpoint. */
 interface Comparison {
-  /** The digest that a majority of the voters has. `UNKNOWN` if there is none. */
+  /** The digest shared by a majority of voters, or `NO_DIGEST` if there is no majority. */
   readonly digest: string;
-  /** The nodes that have another digest; if no digest has a majority, all nodes, provided that their digests differ. */
+  /** The nodes that disagree with the majority. If the digests differ and none has a majority, all reporting nodes. */
   readonly differing: readonly NodeId[];
 }
 
 /**
- * Compares the digests of replicas at one entry. Only a majority of the voters can say which state is right: with two
- * digests of two voters, both are named and no one is right.
+ * Compares the replicas' digests at one checkpoint. Only a majority of voters can establish the correct state: if two
+ * voters of two disagree, both are listed as differing and neither is considered correct.
  */
 export function compareDigests(configuration: Configuration, digests: ReadonlyMap<NodeId, string>): Comparison {
   const distinct = new Set(digests.values());
@@ -291,12 +293,13 @@ function byId(a: NodeId, b: NodeId): number {
 }
 
 export const DIVERGED_REMEDY =
-  'A bug, other versions or faulty memory made this replica differ. Check its memory and disk, move its data directory away, for ' +
-  'analysis, and start it: the others fill it.';
+  'This replica diverged because of a bug, a version mismatch or faulty memory. Check its memory and disk, move its data directory away, for ' +
+  'analysis, and start it: it will resync from the other nodes.';
 
 /**
- * Takes this node out of service for good: its state is not that of the others. It takes no input any more, so it
- * neither votes, acknowledges nor serves, and closes its links, so that the others replace it at once if it leads.
+ * Permanently takes this node out of service because its state has diverged. It stops processing input, so it no longer
+ * votes, acknowledges entries or serves clients. It also closes its peer connections, so that if it was the leader the
+ * others replace it immediately.
  */
 export function takeOutOfService(
   { logger, transport, meta, onFatal }: MutableContext,
@@ -305,9 +308,10 @@ export function takeOutOfService(
 ): void {
   logger.error({ code: 'DIVERGED', remedy: DIVERGED_REMEDY }, reason);
   loop.stop({ kind: 'outOfService', reason });
-  // Not through `MetaWriter`, because that needs the loop.
+  // This bypasses `MetaWriter`, which needs a running loop.
   const persisted = meta.persist({ divergence: reason }).catch((error: unknown) => {
-    // The process goes on: after its end, the next one would serve, because it would not know.
+    // Keep running if the disk is full: a restarted process would not know about the divergence and would serve bad
+    // data.
     if (!isDiskFull(error)) throw error;
     logger.error(
       { err: error },

@@ -1,31 +1,36 @@
 import { RaftkvError } from '../../base/errors.ts';
 import type { Configuration, HeartbeatReply, LifecycleStatus, Message, NodeId } from '../../raft/state/types.ts';
 
-/** What peers say to each other. `wire.ts` has the bytes; who sends and who receives is known from the link. */
+/**
+ * The messages exchanged between peers; `wire.ts` defines their encoding. Sender and receiver are implied by the
+ * connection.
+ */
 
-/** A batch on its way from its proposer to the leader of `term`. */
+/** A write batch forwarded by its proposer to the leader of `term`. */
 export interface Proposal {
   readonly kind: 'proposal';
   readonly term: number;
-  /** The batch, with room for the entry's header in front. */
+  /** The encoded batch, preceded by space reserved for the log entry header. */
   readonly bytes: Buffer;
 }
 
-/** The lifecycle of the sender. Sent over each new link, when it changes, and now and then while no leader is known. */
+/**
+ * The sender's lifecycle status. Sent on every new connection, on every change, and periodically while no leader is
+ * known.
+ */
 export interface LifecycleMessage {
   readonly kind: 'lifecycle';
   readonly lifecycle: LifecycleStatus;
   readonly directoryId: number;
-  /** All nodes of the cluster that the sender knows of or would begin, ascending; see `Bootstrap`. */
+  /** The sender's initial members and the unknown nodes that have contacted it, sorted by id; see `Bootstrap`. */
   readonly nodes: readonly NodeId[];
-  /** The first configuration of the sender's cluster, while nothing else has happened in it. */
+  /** The first configuration of the sender's cluster. Included only while the sender is in term 0 with an empty log. */
   readonly first: Configuration | null;
 }
 
 /**
- * The newest configuration that the sender knows to be committed, and the entry it is from; in answer to a `lifecycle`
- * message. So a node that was away while members changed learns where the leader is, which it does not know and so
- * refuses.
+ * The sender's newest committed configuration and its log index, sent in response to a `lifecycle` message. It lets a
+ * node that missed membership changes connect to a leader that it would otherwise refuse as unknown.
  */
 export interface MembersUpdate {
   readonly kind: 'membersNews';
@@ -33,44 +38,41 @@ export interface MembersUpdate {
   readonly configuration: Configuration;
 }
 
-/**
- * To all members: the digest of the sender's state as of the checkpoint entry at `index`; empty if it could not compute
- * it.
- */
+/** The digest of the sender's state at the checkpoint entry `index`, broadcast to all members. */
 export interface StateDigestMessage {
   readonly kind: 'stateDigest';
   readonly index: number;
-  /** 16 hexadecimal digits. */
+  /** 16 hexadecimal digits, or empty if the sender could not compute a digest. */
   readonly digest: string;
 }
 
-/** The core's answer to a heartbeat, with what the core does not know. */
+/** The core's heartbeat response, extended with two fields that the replica layer adds. */
 export interface TimedHeartbeatReply extends HeartbeatReply {
-  /** What the sender's clock shows, since the Unix epoch; see `ClusterClock`. */
+  /** The sender's wall clock time in milliseconds since the Unix epoch; see `ClusterClock`. */
   readonly wallMs: number;
-  /** The sender asks to be told of each commit at once, because its clients watch for changes; see `CommitNews`. */
+  /** Whether the sender wants immediate notice of every commit because it has subscribers; see `CommitNotifier`. */
   readonly wantsCommits: boolean;
 }
 
 /**
- * Many times what a node says of itself, also as the leader of `MEMBERS_MAX` members. Reading it takes less than a
- * millisecond.
+ * Maximum size of a status sample. It is many times the size of a leader's sample with `MEMBERS_MAX` members, yet
+ * parses in under a millisecond.
  */
 export const SAMPLE_BYTES_MAX = 64 * 1024;
 
-/** Asks for the receiver's *sample*: its status and counters, for the live page. See `PeerMonitor`. */
+/** Requests the receiver's *sample*: its status and counters, for the live page. See `PeerMonitor`. */
 export interface SampleRequest {
   readonly kind: 'sampleRequest';
 }
 
-/** The answer to a `SampleRequest`. */
+/** The response to a `SampleRequest`. */
 export interface SampleReply {
   readonly kind: 'sampleReply';
-  /** At most `SAMPLE_BYTES_MAX`. */
+  /** The encoded sample, at most `SAMPLE_BYTES_MAX` long. */
   readonly bytes: Buffer;
 }
 
-/** The messages of Raft. */
+/** The messages that the Raft core handles. */
 export type CoreMessage = Exclude<Message, HeartbeatReply> | TimedHeartbeatReply;
 
 export type PeerMessage =
@@ -82,7 +84,9 @@ export type PeerMessage =
   | SampleRequest
   | SampleReply;
 
-/** What `from` has sent is no message, or none that this node may take. It closes the link, and does nothing else. */
+/**
+ * Creates the error for a malformed or unacceptable message from a peer. Its only effect is to close the connection.
+ */
 export function invalidMessageError(from: NodeId, what: string): RaftkvError {
   return new RaftkvError(
     'MESSAGE_INVALID',

@@ -18,28 +18,28 @@ import { invalidMessageError, type PeerMessage, type Proposal } from './messages
 import { decodeMessage } from './wire.ts';
 
 /**
- * Decides which frames of peers this node takes. A frame that passes can break no invariant of this node and leaves
- * nothing on its disk that a later start could not read. Any other frame throws MESSAGE_INVALID, which closes its link
- * and nothing else.
+ * Validates incoming peer frames. A frame that passes cannot violate this node's invariants or write anything to disk
+ * that a later startup could not read. Any other frame throws MESSAGE_INVALID, which only closes its connection.
  *
- *   frame ─▶ wire.ts: shape and absolute ranges ─▶ payloads of entries ─▶ what this node knows ─▶ core, or another part
+ *   frame ─▶ format and ranges (wire.ts) ─▶ entry payloads ─▶ consistency with local state ─▶ core or component
  *
- * These checks are against faults and accidents. Without TLS, a program that can reach the peer port can pass for a
- * peer, and is believed: it can write, and vote (docs/security.md).
+ * These checks protect against bugs and accidents. Without TLS, anyone who can reach the peer port can impersonate a
+ * peer, and can then write and vote (docs/security.md).
  */
 
-/** The longest entry: the longest that the log file takes (`WalLimits.walEntryBytesMax`). */
+/** Maximum size of a log entry, matching the WAL's limit (`WalLimits.walEntryBytesMax`). */
 export const ENTRY_BYTES_MAX = 16 * 1024 * 1024;
 
 /**
- * How far a peer may be ahead: more than a year of elections, at one each tick, or of entries, at half a million a
- * second. So no single frame takes a cluster to `COUNT_MAX`, where nothing could follow.
+ * How far a peer's term or log may be ahead of this node's: over a year's worth of elections at one per tick, or of
+ * entries at 500,000 per second. This keeps a single frame from pushing the cluster to `COUNT_MAX`, where it could no
+ * longer advance.
  */
 const TERMS_AHEAD_MAX = 2 ** 32;
 const ENTRIES_AHEAD_MAX = 2 ** 44;
 /**
- * Reads of one follower that wait at the leader. A follower asks for its next read once the last one is answered or
- * overdue.
+ * Maximum ReadIndex requests from one follower pending at the leader. A correct follower sends a new request only after
+ * the previous one has been answered or has timed out.
  */
 const PENDING_READS_MAX = 1024;
 
@@ -52,7 +52,9 @@ export class PeerGuard {
     this.#core = core;
   }
 
-  /** Decodes a frame that `from` has sent. @throws RaftkvError MESSAGE_INVALID if this node must not take it. */
+  /**
+   * Decodes and validates a frame from peer `from`. @throws RaftkvError MESSAGE_INVALID if the frame must be rejected
+   */
   decode(from: NodeId, frame: Buffer): PeerMessage {
     const message = decodeMessage(frame, from, this.#core.id);
     switch (message.kind) {
@@ -81,7 +83,7 @@ export class PeerGuard {
         message.from,
         `is of term ${message.term}, ${message.term - core.term} ahead of this node`,
       );
-    // The core refuses a message of an older term by itself, whatever it says.
+    // The core rejects messages from older terms regardless of their contents.
     if (message.term < core.term) return;
     if (comesFromLeader(message)) this.#checkLeader(message);
     switch (message.kind) {
@@ -90,12 +92,13 @@ export class PeerGuard {
         break;
       case 'snapshotOffer':
         if (message.snapshotTerm > message.term)
-          throw invalidMessageError(message.from, 'offers a snapshot of a later term');
+          throw invalidMessageError(message.from, 'offers a snapshot from a later term');
         if (message.snapshotIndex > core.log.lastIndex + ENTRIES_AHEAD_MAX)
           throw invalidMessageError(message.from, `offers a snapshot of ${message.snapshotIndex} entries`);
         break;
       case 'appendReply':
-        // This leader only appends, so it is the sender that is wrong. Taken, it would commit entries that don't exist.
+        // A leader never truncates its log, so the sender must be wrong. Accepting this would commit nonexistent
+        // entries.
         if (core.leading !== null && message.success && message.index > core.log.lastIndex)
           throw invalidMessageError(
             message.from,
@@ -103,13 +106,16 @@ export class PeerGuard {
           );
         break;
       case 'heartbeatReply':
-        // Taken, it would confirm reads of rounds that no follower has answered.
+        // Accepting this would confirm reads for heartbeat rounds that no follower has acknowledged.
         if (core.leading !== null && message.round > core.round)
           throw invalidMessageError(message.from, `answers round ${message.round}, but the newest is ${core.round}`);
         break;
       case 'readIndex':
         if (countPendingReads(core, message.from) >= PENDING_READS_MAX)
-          throw invalidMessageError(message.from, `asks for a read while ${PENDING_READS_MAX} of its reads wait`);
+          throw invalidMessageError(
+            message.from,
+            `requests a read while ${PENDING_READS_MAX} of its reads are pending`,
+          );
         break;
       default:
     }
@@ -124,13 +130,13 @@ export class PeerGuard {
 
   #checkClusterId(from: NodeId, { clusterId }: Configuration): void {
     if (areDifferentClusters(clusterId, this.#parts.meta.clusterId))
-      throw invalidMessageError(from, `has a configuration of another history, ${clusterId}`);
+      throw invalidMessageError(from, `has a configuration from a different cluster, ${clusterId}`);
   }
 
   /**
-   * A term has one leader. If two nodes claim to lead, at least one of them is broken or forged, and this node can't
-   * know which. It stays with the first. So of two leaders at most one is followed by a majority, and only that one
-   * commits.
+   * Rejects a second leader in the same term. If two nodes claim leadership, at least one is faulty or forged, and this
+   * node cannot tell which, so it keeps following the first. At most one of the two can then have a majority and
+   * commit.
    */
   #checkLeader({ from, term }: Message): void {
     const { leader } = this.#core;
@@ -139,8 +145,8 @@ export class PeerGuard {
   }
 
   /**
-   * Terms never fall along a log. Within the message `wire.ts` has checked that. Where the message begins in the
-   * committed part of this log, the core does not compare the term before it.
+   * Checks that terms never decrease along the log. `wire.ts` checks this within a message. This method covers an
+   * append that starts inside the committed prefix, where the core does not compare `prevTerm`.
    */
   #checkTermOrder({ from, prevIndex, entries }: Append): void {
     const { log } = this.#core;
@@ -153,13 +159,14 @@ export class PeerGuard {
 
 function countPendingReads({ leading }: CoreView, reader: NodeId): number {
   const reads = leading?.reads ?? [];
-  // Seldom more than one read of each follower waits, so they are not counted one by one.
+  // Each follower rarely has more than one pending read, so skip counting until the total reaches the limit.
   return reads.length < PENDING_READS_MAX ? 0 : reads.filter(({ from }) => from === reader).length;
 }
 
 /**
- * Checks what an entry contains before the log takes it. `wire.ts` has checked its place and term.
- * @returns what a configuration entry says; null for any other
+ * Validates an entry's payload before it is appended. `wire.ts` has already checked its index and term.
+ *
+ * @returns the decoded configuration for a configuration entry, otherwise null
  * @throws RaftkvError MESSAGE_INVALID if a replica could not apply the entry
  */
 function checkEntry({ kind, index, bytes }: Entry): Configuration | null {
@@ -169,7 +176,7 @@ function checkEntry({ kind, index, bytes }: Entry): Configuration | null {
   return kind === 'configuration' ? decodeConfiguration(bytes, ENTRY_HEADER_BYTES) : null;
 }
 
-/** @throws RaftkvError MESSAGE_INVALID if what `from` proposes is no batch, or not its own. */
+/** @throws RaftkvError MESSAGE_INVALID if the proposal is not a valid batch or names a proposer other than `from` */
 export function checkProposal(from: NodeId, { bytes }: Proposal): void {
   if (bytes.length > ENTRY_BYTES_MAX) throw invalidMessageError(from, `proposes a batch of ${bytes.length} bytes`);
   const { proposer } = validateBatch(bytes, ENTRY_HEADER_BYTES);

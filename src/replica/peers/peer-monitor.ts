@@ -1,39 +1,38 @@
+// Exchanges status samples between peers, so that the live page on one node can show the whole cluster.
+
 import type { Configuration, NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import { SAMPLE_BYTES_MAX, type SampleReply, type SampleRequest } from './messages.ts';
 import { sendMessage } from './wire.ts';
 
-/** Implemented by the server of the live page, which alone knows what a sample contains. */
+/** Produces and consumes status samples. Implemented by the live page's server, which defines the sample format. */
 export interface SampleHandler {
-  /** Returns this node's sample, for a peer that asks: at most `SAMPLE_BYTES_MAX`. */
+  /** Returns this node's sample for a requesting peer. It must not exceed `SAMPLE_BYTES_MAX`. */
   describe(): Buffer;
-  /** `peer` has answered `ask`. Its bytes are unchecked. */
+  /** Called with the sample that `peer` sent in response to a request. The bytes have not been validated. */
   receive(peer: NodeId, sample: Buffer): void;
-  /** The leader (0: none is known), the term or a link has changed. */
+  /** Called when the leader (0 if unknown), the term or the state of a peer connection has changed. */
   changed(leader: NodeId, term: number): void;
 }
 
-/** A peer gets one answer in this time. Those that a watched node asks for are at least twice as far apart. */
+/** Minimum interval between sample responses to one peer. Legitimate requests are at least twice as far apart. */
 const RESPONSE_INTERVAL_MS_MIN = 50;
 
 /**
- * For a node at which somebody watches the whole cluster: asks its peers what they say of themselves, and answers
- * theirs. Such a sample goes over the links that exist, so it needs neither an address nor a password of its own.
- *
- *   watched node ── sampleRequest ──▶ peer
- *                ◀── sampleReply ───
+ * Requests status samples from peers while someone is viewing this node's live page, and responds to their requests.
+ * Samples use the existing peer connections, so they need no separate address or credentials.
  */
 export class PeerMonitor extends Component {
-  /** Null until the ports above are assembled: then nothing is answered. */
+  /** Null until the server layer has started. Sample requests are ignored until then. */
   handler: SampleHandler | null = null;
   /**
-   * Peers that were asked and have not answered. Only they may answer, so that no peer can have this node read samples
-   * at will.
+   * Peers with an outstanding sample request. Unsolicited samples are dropped, so that a peer cannot make this node
+   * parse them at will.
    */
   readonly #awaitedPeers = new Set<NodeId>();
   readonly #respondedAtMs = new Map<NodeId, number>();
 
-  /** The members as this node knows them, with their addresses. */
+  /** The current cluster configuration as known to this node, including member addresses. */
   get configuration(): Configuration {
     return this.core.configurations.current;
   }
@@ -42,12 +41,15 @@ export class PeerMonitor extends Component {
     return this.parts.transport.isUp(peer);
   }
 
-  /** Why there is no link to `peer`; may be empty. */
+  /** Returns why `peer` is not connected, or an empty string if no reason is known. */
   problemOf(peer: NodeId): string {
     return this.parts.transport.problemOf(peer).problem;
   }
 
-  /** Asks for the samples of `peers`. Returns those that were asked: to the others there is no link, or it is full. */
+  /**
+   * Requests samples from `peers`. Returns those to which a request was sent; the others are disconnected or have a
+   * full send buffer.
+   */
   ask(peers: readonly NodeId[]): readonly NodeId[] {
     const requested: NodeId[] = [];
     this.loop.run(() => {
@@ -85,7 +87,7 @@ export class PeerMonitor extends Component {
     if (this.handler === null || nowMs - lastMs < RESPONSE_INTERVAL_MS_MIN) return;
     this.#respondedAtMs.set(peer, nowMs);
     const bytes = this.handler.describe();
-    // The peer would close the link if the sample were longer.
+    // An oversized sample would make the peer close the connection.
     if (bytes.length <= SAMPLE_BYTES_MAX) sendMessage(this.parts, peer, { kind: 'sampleReply', bytes });
   }
 }

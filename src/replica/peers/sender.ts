@@ -1,3 +1,5 @@
+// Sends the Raft core's outgoing messages, and decides which followers need immediate notice of a commit.
+
 import { readBatchHeader } from '../../kv/operations/batch.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import type { Append, Commit, Entry, Heartbeat, Message, NodeId } from '../../raft/state/types.ts';
@@ -7,21 +9,21 @@ import type { Parts } from '../parts.ts';
 import type { TimedHeartbeatReply } from './messages.ts';
 import { sendMessage } from './wire.ts';
 
-/** Told of each heartbeat that has left. */
+/** Notified of every heartbeat that is sent. */
 interface HeartbeatListener {
   heartbeatSent(heartbeat: Heartbeat): void;
 }
 
 /**
- * Sends the messages of the core. It holds `commit` messages back until the end of the turn (`CommitNews`), and adds to
- * replies to heartbeats the two fields that the core does not know (`ClockedReply`).
+ * Sends the core's messages. It defers `commit` messages to the end of the event loop iteration (`CommitNotifier`) and
+ * adds the fields of `TimedHeartbeatReply` to heartbeat responses.
  */
 export class Sender extends Component {
   readonly #wantsCommits: () => boolean;
   readonly #clusterClock: HeartbeatListener;
   readonly #commitNotifier = new CommitNotifier();
 
-  /** @param wantsCommits whether this node asks its leader to tell it of each commit at once */
+  /** @param wantsCommits returns whether this node wants its leader to notify it of every commit immediately */
   constructor(parts: Parts, loop: Loop, wantsCommits: () => boolean, clusterClock: HeartbeatListener) {
     super(parts, loop);
     this.#wantsCommits = wantsCommits;
@@ -38,7 +40,7 @@ export class Sender extends Component {
         if (sendMessage(parts, message.to, message)) this.#clusterClock.heartbeatSent(message);
         return;
       case 'heartbeatReply':
-        // The spread comes last, because Node.js 20 takes microseconds for properties after one.
+        // The spread goes last because properties after a spread cost microseconds on Node.js 20.
         sendMessage(parts, message.to, {
           wallMs: parts.clock.wallMs(),
           wantsCommits: this.#wantsCommits(),
@@ -49,7 +51,7 @@ export class Sender extends Component {
         this.#commitNotifier.appended(message);
         break;
       case 'readIndexReply':
-        // The reader can serve its clients only once it knows that the entry is committed.
+        // The follower can serve the read only once it knows that the read index is committed.
         this.#sendCommit(message.to);
         break;
     }
@@ -60,7 +62,10 @@ export class Sender extends Component {
     this.#commitNotifier.setWantsAll(from, wantsCommits);
   }
 
-  /** To be called after the appends of a turn were sent: they say what is committed, which may be enough. */
+  /**
+   * Sends the deferred `commit` messages. Call after the iteration's appends, which carry the commit index and may make
+   * them unnecessary.
+   */
   sendCommits(): void {
     for (const peer of this.#commitNotifier.waitingPeers) this.#sendCommit(peer);
   }
@@ -72,27 +77,33 @@ export class Sender extends Component {
 }
 
 /**
- * Which followers must hear at once how far the log is committed. The others learn it from the next append or heartbeat
- * (docs/why/raft.md, "A commit is told at once to those who wait"). A follower waits if it has proposed an entry,
- * because its clients wait for the result; for every entry that is no data, because it may change what the follower is
- * allowed to do; and for every entry at all if it asks for that, because its clients watch for changes.
+ * Tracks which followers need immediate notice when the commit index advances. The others learn it from the next append
+ * or heartbeat (docs/why/raft.md, "A commit is told at once to those who wait"). A follower is considered to be waiting
+ * for:
  *
- * Safety does not depend on this: a message that is dropped here only makes a follower wait longer.
+ * - entries that it proposed, because its clients are waiting for the results;
+ * - all entries other than `data`, because they may change what the follower is allowed to do;
+ * - every entry, if it has requested that because it has subscribers.
+ *
+ * Safety does not depend on this: dropping a message here only delays a follower.
  */
 class CommitNotifier {
-  /** By follower: the newest message that was not sent. A later append, which says as much, replaces it. */
+  /** The newest unsent `commit` message per follower. A later append carries the same information and discards it. */
   readonly #held = new Map<NodeId, Commit>();
-  /** By follower: the last entry that it waits for. Absent once it was told that this entry is committed. */
+  /**
+   * The index of the last entry that each follower is waiting for. Removed once the follower is told that it is
+   * committed.
+   */
   readonly #awaitedIndexes = new Map<NodeId, number>();
-  /** The followers that have asked to be told of each commit. */
+  /** The followers that have requested notice of every commit. */
   readonly #peersWantingAll = new Set<NodeId>();
 
-  /** Keeps a message until `take`. */
+  /** Defers a `commit` message until `takeHeld` is called. */
   hold(message: Commit): void {
     this.#held.set(message.to, message);
   }
 
-  /** An append is being sent, which says how far the log is committed. */
+  /** Records an outgoing append, which also tells the follower the commit index. */
   appended({ to, commitIndex, entries }: Append): void {
     this.#held.delete(to);
     this.#markNotified(to, commitIndex);
@@ -100,13 +111,13 @@ class CommitNotifier {
     for (const entry of entries) if (awaitsAll || isAwaited(entry, to)) this.#awaitedIndexes.set(to, entry.index);
   }
 
-  /** `peer` says in each reply to a heartbeat whether it wants to be told of each commit. */
+  /** Records whether `peer` wants notice of every commit, as stated in each of its heartbeat responses. */
   setWantsAll(peer: NodeId, wantsAll: boolean): void {
     if (wantsAll) this.#peersWantingAll.add(peer);
     else this.#peersWantingAll.delete(peer);
   }
 
-  /** Removes and returns the message for `peer`, if there is one that it does not know yet. */
+  /** Removes and returns the deferred `commit` message for `peer`, if any. */
   takeHeld(peer: NodeId): Commit | undefined {
     const message = this.#held.get(peer);
     if (message === undefined) return undefined;
@@ -115,7 +126,7 @@ class CommitNotifier {
     return message;
   }
 
-  /** The followers that wait for news. `take` may be called while they are visited. */
+  /** The followers waiting for a commit notice. It is safe to call `takeHeld` while iterating. */
   get waitingPeers(): IterableIterator<NodeId> {
     return this.#awaitedIndexes.keys();
   }

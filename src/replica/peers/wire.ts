@@ -20,30 +20,33 @@ import type { Parts } from '../parts.ts';
 import { invalidMessageError, type PeerMessage, SAMPLE_BYTES_MAX } from './messages.ts';
 
 /**
- * The messages of peers (`messages.ts`) as the payload of one frame of the transport. Little-endian; every message
- * begins with
+ * Encodes and decodes peer messages (`messages.ts`), one per transport frame. All integers are little-endian, and every
+ * message starts with:
  *
  * ```
- *  0  u8  code     of the kind, see FORMS
- *  1  u8  flags    see YES, WITHOUT_RIGHTS and FULL
+ *  0  u8  code     message kind, see CODECS
+ *  1  u8  flags    see the FLAG_ constants
  *  2  u16 zero
- *  4  u64 term     0 if the kind has none
- * 12  u64 × n      the numbers of the kind, in the order of its form
+ *  4  u64 term     0 for kinds without a term
+ * 12  u64 × n      numeric fields, in the order defined by the kind's codec
  * ```
  *
- * Some end with bytes of their own: entries as they are on disk (`raft/state/entry.ts`), a configuration or a sample.
+ * Some kinds end with a payload: entries in their on-disk format (`raft/state/entry.ts`), a configuration or a sample.
  */
 
-/** What the kind says with yes or no. Each has one such thing at most, which its form names. */
+/** Flag bit for a message's boolean field, such as `granted` or `success`. Each kind's codec defines its meaning. */
 const FLAG_BOOLEAN = 1;
-/** The sender knows that it has no rights. */
+/** Flag bit: the sender knows that it is not eligible to vote. */
 const FLAG_CANNOT_VOTE = 2;
-/** The disk of the sender is full, or those of too many nodes. */
+/** Flag bit: the sender's disk is full or, in a heartbeat, too many disks are full to accept writes. */
 const FLAG_DISK_FULL = 4;
 
 const LIFECYCLE_STATUSES: readonly LifecycleStatus[] = ['uninitialized', 'recovering', 'normal'];
 
-/** Nodes in a `lifecycle` message: the members, and unknown nodes that asked for a link (see `Bootstrap`). */
+/**
+ * Maximum number of node ids in a `lifecycle` message: the members plus unknown nodes that tried to connect (see
+ * `Bootstrap`).
+ */
 const LIFECYCLE_NODES_MAX = 2 * MEMBERS_MAX;
 
 const HEADER_BYTES = 12;
@@ -51,12 +54,12 @@ const NUMBER_BYTES = 8;
 
 type Kind = PeerMessage['kind'];
 
-/** How one kind of message is written and read. */
+/** The encoder and decoder for one kind of message. */
 interface Codec<M> {
   readonly code: number;
-  /** The parts of one frame. Entries are not copied. */
+  /** Returns the buffers that make up the frame. Entries are not copied. */
   encode(message: M): Buffer[];
-  /** Entries and batches are views of the frame. */
+  /** Decodes the message. Entries and batches in the result share memory with the frame. */
   decode(frame: MessageReader): M;
 }
 
@@ -174,7 +177,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   },
   readIndexReply: {
     code: 12,
-    // Indexes travel one higher, so that "not confirmed", -1, is 0.
+    // The index is sent plus one, so that -1 ("not confirmed") is encoded as 0.
     encode: ({ term, id, index }) => [head(0, term, [id, index + 1])],
     decode: (frame) => {
       const { from, to, term } = frame;
@@ -204,7 +207,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   },
   lifecycle: {
     code: 16,
-    /** Yes: the first configuration follows. */
+    /** `FLAG_BOOLEAN` indicates that the first configuration follows the numeric fields. */
     encode: ({ lifecycle, directoryId, nodes, first }) => {
       const numbers = [LIFECYCLE_STATUSES.indexOf(lifecycle), directoryId, nodes.length, ...nodes];
       const parts = [head(flagsOf({ yes: first !== null }), 0, numbers)];
@@ -229,7 +232,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   },
   stateDigest: {
     code: 18,
-    /** Yes: there is a digest. It travels in two halves. */
+    /** `FLAG_BOOLEAN` indicates that a digest is present. It is sent as two 32-bit halves. */
     encode: ({ index, digest }) => {
       const halves = [digest.slice(0, 8), digest.slice(8)].map((hex) => Number.parseInt(hex || '0', 16));
       return [head(flagsOf({ yes: digest !== '' }), 0, [index, ...halves])];
@@ -268,7 +271,7 @@ function voteReplyCodec<K extends 'preVoteReply' | 'voteReply'>(kind: K, code: n
   };
 }
 
-/** The first byte of each message. */
+/** The code of each message kind, which is the first byte of the message. */
 export const CODES = Object.fromEntries(Object.entries(CODECS).map(([kind, { code }]) => [kind, code])) as Readonly<
   Record<Kind, number>
 >;
@@ -276,25 +279,28 @@ export const CODES = Object.fromEntries(Object.entries(CODECS).map(([kind, { cod
 const CODECS_BY_CODE: (Codec<PeerMessage> | undefined)[] = [];
 for (const codec of Object.values(CODECS)) CODECS_BY_CODE[codec.code] = codec as Codec<PeerMessage>;
 
-/** Returns false if the message was dropped, because there is no link or it is full. */
+/**
+ * Encodes and sends a message. Returns false if it was dropped because the peer is disconnected or its send buffer is
+ * full.
+ */
 export function sendMessage({ transport }: Parts, to: NodeId, message: PeerMessage): boolean {
   return transport.send(to, encodeMessage(message));
 }
 
 export function encodeMessage(message: PeerMessage): Buffer[] {
-  // TypeScript does not see that the form is the one of this kind.
+  // TypeScript cannot infer that the codec matches this message's kind.
   const { code, encode } = CODECS[message.kind] as Codec<PeerMessage>;
   const parts = encode(message);
   parts[0]?.writeUInt8(code);
   return parts;
 }
 
-/** @throws RaftkvError MESSAGE_INVALID if the frame, which `from` has sent, is no message */
+/** @throws RaftkvError MESSAGE_INVALID if the frame is not a valid message */
 export function decodeMessage(bytes: Buffer, from: NodeId, to: NodeId): PeerMessage {
   const frame = new MessageReader(bytes, from, to);
   const code = bytes.readUInt8(0);
   const codec = CODECS_BY_CODE[code];
-  if (codec === undefined) throw invalidMessageError(from, `is of unknown kind ${code}`);
+  if (codec === undefined) throw invalidMessageError(from, `has unknown kind ${code}`);
   return codec.decode(frame);
 }
 
@@ -302,12 +308,15 @@ function flagsOf({ yes = false, withoutRights = false, full = false }): number {
   return (yes ? FLAG_BOOLEAN : 0) | (withoutRights ? FLAG_CANNOT_VOTE : 0) | (full ? FLAG_DISK_FULL : 0);
 }
 
-/** The head of a message, without its code. */
+/** Encodes a message header, leaving the code byte for `encodeMessage` to fill in. */
 function head(flags: number, term: number, numbers: readonly number[]): Buffer {
   return encodeNumbers(flags << 8, term, numbers);
 }
 
-/** How each message begins, also on the bulk link: u32 `word`, u64 `first`, u64 × n `numbers`. */
+/**
+ * Encodes the header layout shared by peer and snapshot messages: u32 `word`, u64 `first`, then each of `numbers` as
+ * u64.
+ */
 export function encodeNumbers(word: number, first: number, numbers: readonly number[]): Buffer {
   const buffer = Buffer.allocUnsafe(numberOffset(numbers.length));
   buffer.writeUInt32LE(word, 0);
@@ -324,7 +333,7 @@ function numberOffset(position: number): number {
   return HEADER_BYTES + position * NUMBER_BYTES;
 }
 
-/** A message that has come: the fields that all have, and its numbers. */
+/** A received message: parses the common header and gives bounds-checked access to the numeric fields. */
 class MessageReader {
   readonly bytes: Buffer;
   readonly from: NodeId;
@@ -356,7 +365,10 @@ class MessageReader {
   }
 }
 
-/** The entries of a frame, after its numbers. They follow `prevIndex` of `prevTerm`. */
+/**
+ * Reads the entries that follow an append's numeric fields, and checks that they continue from `prevIndex` and
+ * `prevTerm`.
+ */
 function readEntries(
   { bytes, from, term }: MessageReader,
   numbers: number,
@@ -370,7 +382,7 @@ function readEntries(
     if (entry.index !== prevIndex + entries.length + 1)
       throw invalidMessageError(from, 'has a gap between its entries');
     if (entry.term < lastTerm || entry.term > term)
-      throw invalidMessageError(from, 'has an entry of an impossible term');
+      throw invalidMessageError(from, 'has an entry with an invalid term');
     lastTerm = entry.term;
     entries.push(entry);
     at += entry.bytes.length;
@@ -386,21 +398,24 @@ function readDigest(frame: MessageReader): string {
   return halves.map((half) => half.toString(16).padStart(8, '0')).join('');
 }
 
-/** Receivers write it into configurations, which every node must be able to read. */
+/**
+ * Reads a directory id and checks its range, because it may be stored in a configuration that every node must be able
+ * to decode.
+ */
 function readDirectoryId(frame: MessageReader, position: number): number {
   const directoryId = frame.number(position);
   if (directoryId >= DIRECTORY_UNKNOWN) throw invalidMessageError(frame.from, 'has a directory id out of range');
   return directoryId;
 }
 
-/** The number at `position` says how many of those after it are ids of nodes. */
+/** Reads a list of node ids, prefixed by its length in the numeric field at `position`. */
 function readNodeIds(frame: MessageReader, position: number): NodeId[] {
   const nodes: NodeId[] = [];
   const length = frame.number(position);
   if (length > LIFECYCLE_NODES_MAX) throw invalidMessageError(frame.from, `names ${length} nodes`);
   while (nodes.length < length) {
     const id = frame.number(position + 1 + nodes.length);
-    if (id === NO_NODE || id > NODE_ID_MAX) throw invalidMessageError(frame.from, 'names a node by an impossible id');
+    if (id === NO_NODE || id > NODE_ID_MAX) throw invalidMessageError(frame.from, 'has an invalid node id');
     nodes.push(id);
   }
   return nodes;

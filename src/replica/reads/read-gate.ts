@@ -5,16 +5,19 @@ import type { Parts } from '../parts.ts';
 import type { Expiry } from '../time/expiry.ts';
 
 /**
- * Every request for a ReadIndex passes here on its way into the core, from this node's `ReadPath` or from a follower.
- * Raft needs no such stage, but items that expire do: an item is gone only once an entry says that its time has come.
+ * Expires due items before a ReadIndex request, local or from a follower, reaches the core. An item expires only when a
+ * log entry advances cluster time past its deadline, so that entry must precede the read.
  *
- * Nearly always the gate is open: if an item is due, the leader appends that entry, and the read follows it. A leader
- * that is new, or hands over, can't append the entry yet, and reads wait here until it can, or leads no more. Otherwise
- * the first read after an hour without a leader would show what has expired in that hour.
+ * Normally the leader appends the clock entry if needed and the read proceeds at once. A leader that is new or is
+ * transferring leadership cannot append yet, so reads are held until it can or until it steps down. Otherwise the first
+ * read after an hour without a leader would return items that expired during that hour.
  */
 export class ReadGate extends Component {
   readonly #expiry: Pick<Expiry, 'expireDue'>;
-  /** By the node that asks: the input of its read. A node counts only the answer to its newest one. */
+  /**
+   * The held read request of each node. A node accepts only the response to its newest request, so older ones are
+   * replaced.
+   */
   readonly #heldReads = new Map<NodeId, Input>();
 
   constructor(parts: Parts, loop: Loop, expiry: Pick<Expiry, 'expireDue'>) {
@@ -22,15 +25,18 @@ export class ReadGate extends Component {
     this.#expiry = expiry;
   }
 
-  /** Has the leader append an entry for the items that are due, and lets the read into the core after it. */
+  /**
+   * Appends a clock entry if items are due to expire and then passes the read to the core, or holds the read if that is
+   * not possible yet.
+   */
   expireThenRead(reader: NodeId, input: Input): void {
-    // Until a leader has applied its first entry, it may not know all items.
+    // Until a leader has applied the first entry of its term, its state machine may be missing items.
     const knowsAllItems = this.parts.stateMachine.appliedIndex >= (this.core.leading?.firstIndex ?? 0);
     if (knowsAllItems && this.#expiry.expireDue() === 'done') this.loop.step(input);
     else this.#heldReads.set(reader, input);
   }
 
-  /** The reads that wait try again. */
+  /** Retries the held reads. */
   override onIterationEnd(): void {
     if (this.#heldReads.size === 0) return;
     const held = [...this.#heldReads];
@@ -38,7 +44,7 @@ export class ReadGate extends Component {
     for (const [reader, input] of held) this.expireThenRead(reader, input);
   }
 
-  /** Another data directory may be at the end of the next link. */
+  /** Drops the peer's held read, because the peer may reconnect with a different data directory. */
   override peerDisconnected(peer: NodeId): void {
     this.#heldReads.delete(peer);
   }

@@ -1,3 +1,6 @@
+// Linearizable reads: batches local reads, obtains a ReadIndex for each batch, and releases the batch once that index
+// is applied.
+
 import { type Effects, NO_NODE } from '../../raft/state/types.ts';
 import { BatchDelay } from '../batch-delay.ts';
 import { Component, NEVER } from '../component.ts';
@@ -7,17 +10,17 @@ import type { Parts } from '../parts.ts';
 import type { ReadCompletion } from '../replica.ts';
 import type { ReadGate } from './read-gate.ts';
 
-/** The reads of one turn. */
+/** Reads that arrived in the same event loop iteration. */
 interface ReadGroup {
   readonly completions: ReadCompletion[];
   readonly arrivedAtMs: number;
 }
-/** The batch that is being confirmed. */
+/** The batch of reads whose ReadIndex request is in flight. */
 interface InflightBatch {
   readonly groups: ReadGroup[];
-  /** Only an answer to this id counts. */
+  /** The id of the current request. Responses with any other id are ignored. */
   readonly id: number;
-  /** When it is asked for again if there is no answer. */
+  /** When to resend the request if no response has arrived. */
   retryAtMs: number;
 }
 interface ConfirmedBatch {
@@ -25,28 +28,31 @@ interface ConfirmedBatch {
   readonly index: number;
 }
 
-/** The number of different upper parts of ids. Each leaves room for 2^32 batches. */
+/** Number of distinct random prefixes for request ids. Each prefix leaves space for 2^32 batches. */
 const ID_PREFIXES = 2 ** 20;
 
 /**
- * The path of a linearizable read (§6.4): a batch of reads asks the core for a ReadIndex, directly or through the
- * leader, and is served once the entry of that index is applied here. All reads of this node's clients that gather
- * while one batch is being confirmed form the next one, so the cost of confirming does not grow with their number.
+ * Serves linearizable reads (§6.4). A batch of reads requests a ReadIndex from the core, which forwards it to the
+ * leader if necessary, and is served once that index is applied locally. Reads that arrive while a request is in flight
+ * form the next batch, so the cost of confirming leadership does not grow with the number of reads.
  *
- *   read ─▶ open ─(end of turn)─▶ gathered ─(no batch asked)─▶ asked(id) ─▶ confirmed(index) ─(applied)─▶ readable
- *                                                             │             ▲
- *                                       at the leader: read-gate.ts ─▶ raft/reads.ts
+ *   read ─▶ open group ─(iteration ends)─▶ queued ─▶ in flight(id) ─▶ confirmed(index) ─(applied)─▶ readable
+ *                                                         │             ▲
+ *                                   on the leader: read-gate.ts ─▶ raft/reads.ts
  */
 export class ReadPath extends Component {
   readonly #gate: Pick<ReadGate, 'expireThenRead'>;
-  /** The reads of the present turn. */
+  /** The reads that have arrived in the current event loop iteration. */
   #openGroup: ReadCompletion[] = [];
-  /** Oldest first, as in every list of turns here. */
+  /** Read groups waiting for the next ReadIndex request. Like every list of groups in this file, oldest first. */
   readonly #queued: ReadGroup[] = [];
   #inflight: InflightBatch | null = null;
   readonly #delay = new BatchDelay(this.loop);
   readonly #confirmed: ConfirmedBatch[] = [];
-  /** Its upper part is random, so that an answer to an earlier process of this node fits no read of this one. */
+  /**
+   * The next request id. Its random prefix keeps a response meant for an earlier process of this node from matching a
+   * read.
+   */
   #nextId = Math.floor(this.parts.random() * ID_PREFIXES) * 2 ** 32 + 1;
 
   constructor(parts: Parts, loop: Loop, gate: Pick<ReadGate, 'expireThenRead'>) {
@@ -70,7 +76,7 @@ export class ReadPath extends Component {
     this.#openGroup = [];
   }
 
-  /** Asks for the next batch if reads wait, none is on its way, and a leader is known. */
+  /** Requests a ReadIndex for the queued reads if no request is in flight and a leader is known. */
   override onIterationEnd(nowMs: number): void {
     this.closeGroup(nowMs);
     const [oldest] = this.#queued;
@@ -85,7 +91,7 @@ export class ReadPath extends Component {
     this.#gate.expireThenRead(this.parts.nodeId, { kind: 'read', id });
   }
 
-  /** The core has confirmed or rejected these reads. */
+  /** Handles the ReadIndex requests that the core confirmed or rejected in one step. */
   handleReadResults({ reads, readsRejected }: Effects): void {
     for (const { id, index } of reads) this.#confirm(id, index);
     for (const id of readsRejected) if (id === this.#inflight?.id) this.#scheduleRetry();
@@ -96,14 +102,15 @@ export class ReadPath extends Component {
     if (this.core.leader !== NO_NODE) this.#scheduleRetry();
   }
 
-  /** The batch `id` may be served once `index` is applied. */
+  /** Marks batch `id` as ready to be served once `index` is applied. */
   #confirm(id: number, index: number): void {
     if (this.#inflight?.id !== id) return;
     const { groups } = this.#inflight;
     this.#confirmed.push({ groups, index });
     this.#delay.expectedRequests = countReads(groups) + countReads(this.#queued) + this.#openGroup.length;
     this.#inflight = null;
-    // A single voter confirms a batch within `endTurn`.
+    // A single voter confirms a batch inside `onIterationEnd`, so the next batch needs another iteration to be
+    // scheduled.
     if (this.#queued.length > 0) this.loop.scheduleIterationEnd();
   }
 
@@ -111,13 +118,13 @@ export class ReadPath extends Component {
     this.#serve();
   }
 
-  /** Serves the batches that are confirmed and whose index is applied. */
+  /** Serves the confirmed batches whose read index has been applied. */
   #serve(): void {
     const { appliedIndex } = this.parts.stateMachine;
-    // Indexes never fall from one batch to the next, so what comes first is served first.
+    // Read indexes never decrease from one batch to the next, so the batches that are ready form a prefix.
     const waiting = this.#confirmed.findIndex(({ index }) => index > appliedIndex);
     if (waiting === 0 || this.#confirmed.length === 0) return;
-    // They leave the list first, so that no read is told twice if a completion ends the replica.
+    // Remove the batches first, so that no read is completed twice if a callback stops the replica.
     const batches = this.#confirmed.splice(0, waiting < 0 ? this.#confirmed.length : waiting);
     for (const { groups } of batches)
       for (const { completions } of groups) for (const completion of completions) completion.readable();
@@ -125,8 +132,8 @@ export class ReadPath extends Component {
   }
 
   /**
-   * No leader will answer the batch that is on its way. It is asked for again after a tick: to ask at once would be a
-   * busy loop with a node that has stopped to lead.
+   * Schedules a retry of the in-flight request, which no leader will answer. The retry waits one tick, because retrying
+   * immediately against a node that has stepped down would be a busy loop.
    */
   #scheduleRetry(): void {
     const { clock, timing } = this.parts;
@@ -140,7 +147,7 @@ export class ReadPath extends Component {
     return Math.min(oldest.arrivedAtMs + this.parts.timing.requestTimeoutMs, this.#retryAtMs());
   }
 
-  /** Without a leader there is nobody to ask. */
+  /** When to retry the in-flight request, or `NEVER` if there is no request or no leader to send it to. */
   #retryAtMs(): number {
     return this.#inflight === null || this.core.leader === NO_NODE ? NEVER : this.#inflight.retryAtMs;
   }
@@ -155,7 +162,7 @@ export class ReadPath extends Component {
     this.#failOlderThan(Number.POSITIVE_INFINITY, failure);
   }
 
-  /** Gives up on the reads that came before `cameBeforeMs`. */
+  /** Fails the reads that arrived at or before `arrivedBeforeMs`. */
   #failOlderThan(arrivedBeforeMs: number, failure: Failure): void {
     for (const { groups } of this.#confirmed) failGroups(groups, arrivedBeforeMs, failure);
     while (this.#confirmed[0]?.groups.length === 0) this.#confirmed.shift();

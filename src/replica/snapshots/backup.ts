@@ -1,3 +1,5 @@
+// Online backups: provides a sufficiently recent snapshot file and keeps it from being deleted while it is read.
+
 import { RaftkvError } from '../../base/errors.ts';
 import { encodeSnapshotTrailer, readSnapshotTrailer, SNAPSHOT_TRAILER_BYTES } from '../../storage/snapshots/format.ts';
 import { snapshotCorruptError } from '../../storage/snapshots/reader.ts';
@@ -8,15 +10,15 @@ import type { ContextWithMutable } from '../parts.ts';
 import type { Backup, Replica } from '../replica.ts';
 import type { Snapshotter } from './snapshotter.ts';
 
-/** An operator waits for a snapshot that holds the entry at `index`. */
+/** A pending backup request, waiting for a snapshot that includes the entry at `index`. */
 interface BackupRequest {
   readonly index: number;
   readonly isWanted: () => boolean;
-  /** A snapshot that was begun for it is over, with or without success. */
+  /** Whether a snapshot started for this request has finished, successfully or not. */
   wasTried: boolean;
 }
 
-/** Backups: snapshot files of this node, read by others. If the newest one is too old, it has another one taken. */
+/** Serves backups from this node's snapshot files, triggering a new snapshot if the newest is too old. */
 export class Backups extends Component<ContextWithMutable<'snapshots'>> {
   readonly #snapshotter: Pick<Snapshotter, 'canStart' | 'start'>;
   readonly #requests = new Set<BackupRequest>();
@@ -31,8 +33,10 @@ export class Backups extends Component<ContextWithMutable<'snapshots'>> {
   }
 
   /**
-   * Resolves with a snapshot that holds all that is applied now.
-   * @throws RaftkvError BACKUP_INVALID if the disk is full, the node is empty or has ended, or `isWanted` says no
+   * Resolves with a snapshot that includes every entry applied so far.
+   *
+   * @throws RaftkvError BACKUP_INVALID if the disk is full, the node is empty or has stopped, or `isWanted` returns
+   * false
    */
   async create(isWanted = () => true): Promise<Backup> {
     const { stateMachine, snapshots } = this.parts;
@@ -42,14 +46,14 @@ export class Backups extends Component<ContextWithMutable<'snapshots'>> {
     const poll = () => !this.#isPending(request) || undefined;
     await this.loop.pendingRequests.wait({ poll, timeoutMs: null, onAbort: () => true });
     this.#requests.delete(request);
-    // The state of a node that is out of service may be wrong.
+    // Fail if the replica has stopped, because the state of an out-of-service node may be wrong.
     return pinSnapshot(
       snapshots,
       this.loop.stopReason === null && isWanted() && this.#isSatisfied(request) ? snapshots.newest : null,
     );
   }
 
-  /** Under load, a turn may always end within an entry. */
+  /** Also tries to start the snapshot here, because under load every iteration may end in the middle of an entry. */
   override entriesApplied(): void {
     this.#startIfRequested();
   }
@@ -67,7 +71,10 @@ export class Backups extends Component<ContextWithMutable<'snapshots'>> {
     if (pending.length > 0) this.#snapshotter.start(() => pending.some(({ isWanted }) => isWanted()), onEnd);
   }
 
-  /** Also by a snapshot that was taken for another reason, or received from the leader. */
+  /**
+   * Whether the newest snapshot covers the request, even if it was taken for another reason or received from the
+   * leader.
+   */
   #isSatisfied({ index }: BackupRequest): boolean {
     return (this.parts.snapshots.newest?.index ?? -1) >= index;
   }
@@ -78,13 +85,14 @@ export class Backups extends Component<ContextWithMutable<'snapshots'>> {
 }
 
 /**
- * Resolves when `replica` has applied all that had been acknowledged before the call.
- * @throws RaftkvError BACKUP_INVALID if no quorum confirms what that is, or the replica ends
+ * Resolves once `replica` has applied every write that was acknowledged before the call.
+ *
+ * @throws RaftkvError BACKUP_INVALID if no quorum confirms the read index, or the replica stops
  */
 export function awaitReadBarrier(replica: Pick<Replica, 'read'>): Promise<void> {
   const error = new RaftkvError(
     'BACKUP_INVALID',
-    'no majority of the nodes answered, so it is unknown what has been acknowledged',
+    'a majority of the nodes did not respond, so the backup might miss acknowledged writes',
     'Try again in a moment; `raftkv status` shows what is missing. A stale backup needs no majority.',
   );
   return new Promise((resolve, reject) =>
@@ -96,8 +104,8 @@ export function awaitReadBarrier(replica: Pick<Replica, 'read'>): Promise<void> 
 }
 
 /**
- * Keeps a snapshot until the backup is released.
- * @throws RaftkvError BACKUP_INVALID if there is none
+ * Protects a snapshot from deletion until the backup is released. @throws RaftkvError BACKUP_INVALID if there is no
+ * snapshot
  */
 function pinSnapshot(snapshots: Snapshots, info: SnapshotInfo | null): Backup {
   const release = info && snapshots.hold(info.index, info.term);
@@ -113,7 +121,10 @@ function pinSnapshot(snapshots: Snapshots, info: SnapshotInfo | null): Backup {
   };
 }
 
-/** Marks what the reader of the backup gets. The file on the disk does not change, because the node itself uses it. */
+/**
+ * Wraps a backup so that its trailer is marked as stale when read. The file on disk is unchanged, because the node
+ * still uses it.
+ */
 export async function markStale(backup: Backup): Promise<Backup> {
   const { path, byteLength } = backup.info;
   const trailerAt = byteLength - SNAPSHOT_TRAILER_BYTES;
@@ -123,7 +134,7 @@ export async function markStale(backup: Backup): Promise<Backup> {
     const trailer = encodeSnapshotTrailer({ ...found, isStale: true });
     const read: Backup['read'] = async (offset, length) => {
       const bytes = await backup.read(offset, length);
-      // A piece may begin or end within the trailer.
+      // A chunk may start or end inside the trailer.
       const at = trailerAt - offset;
       if (at < bytes.length) trailer.copy(bytes, Math.max(0, at), Math.max(0, -at));
       return bytes;
@@ -135,7 +146,6 @@ export async function markStale(backup: Backup): Promise<Backup> {
   }
 }
 
-/** The error of a backup for which no snapshot could be taken. */
 function noSnapshotError(): RaftkvError {
   return new RaftkvError(
     'BACKUP_INVALID',

@@ -4,15 +4,15 @@ import { invalidMessageError } from '../peers/messages.ts';
 import { encodeNumbers } from '../peers/wire.ts';
 
 /**
- * What peers say on the bulk link, as the payload of one frame. Little-endian; every message begins with
+ * Encodes and decodes the messages on the snapshot connection, one per frame. All integers are little-endian:
  *
  * ```
- *  0  u8  kind           1 read, 2 piece, 3 gone
- *  1  u8  × 3            zero
- *  4  u64 index, u64 term  which snapshot
- * 20  u64 offset         in its file
- * 28  u64                read: how many bytes; piece: the length of the whole file; gone: 0
- * 36  the bytes          of a piece
+ *  0  u8  kind             1 read (request), 2 piece (a chunk of the file), 3 gone
+ *  1  u8  × 3              zero
+ *  4  u64 index, u64 term  identify the snapshot
+ * 20  u64 offset           position in the snapshot file
+ * 28  u64                  read: bytes requested; piece: total file size; gone: 0
+ * 36  data                 piece only
  * ```
  */
 export interface SnapshotRead extends SnapshotMark {
@@ -26,7 +26,7 @@ export interface SnapshotChunkMessage extends SnapshotMark {
   readonly byteLength: number;
   readonly bytes: Buffer;
 }
-/** The sender no longer has that snapshot. */
+/** The response when the sender no longer has the requested snapshot. */
 export interface SnapshotGone extends SnapshotMark {
   readonly kind: 'gone';
 }
@@ -47,7 +47,11 @@ export function encodeBulk(message: BulkMessage): Buffer[] {
   }
 }
 
-/** The bytes of a piece are a view of the frame. @throws RaftkvError MESSAGE_INVALID if the frame is no message. */
+/**
+ * Decodes a snapshot message. A chunk's bytes share memory with the frame.
+ *
+ * @throws RaftkvError MESSAGE_INVALID if the frame is not a valid message
+ */
 export function decodeBulk(frame: Buffer, from: NodeId): BulkMessage {
   if (frame.length < HEADER_BYTES) throw invalidMessageError(from, 'is truncated');
   const [index, term, offset, length] = [4, 12, 20, 28].map((at) => readUint64(frame, at)) as Numbers;
@@ -62,7 +66,7 @@ export function decodeBulk(frame: Buffer, from: NodeId): BulkMessage {
     case KIND.gone:
       return { kind: 'gone', index, term };
     default:
-      throw invalidMessageError(from, 'is of unknown kind');
+      throw invalidMessageError(from, 'has unknown kind');
   }
 }
 

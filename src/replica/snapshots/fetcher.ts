@@ -1,3 +1,5 @@
+// The follower's side of a snapshot transfer: downloads the leader's snapshot in chunks and installs it.
+
 import { RaftkvError } from '../../base/errors.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { type Input, NO_NODE, type NodeId, type WantSnapshot } from '../../raft/state/types.ts';
@@ -10,10 +12,10 @@ import type { ContextWithMutable, Parts } from '../parts.ts';
 import { encodeBulk, type SnapshotChunkMessage, type SnapshotGone } from './bulk-wire.ts';
 import { StateLoader } from './state-loader.ts';
 
-/** The pause after a transfer that found the disk full, or whose file did not verify. */
+/** Delay before retrying a transfer that failed because the disk was full or the file did not pass verification. */
 const RETRY_DELAY_MS = 1_000;
 
-/** A snapshot that is verified and durable: the input that tells the core of it, and the state in it. */
+/** A verified, durable snapshot: the input that announces it to the core, and the state loaded from it. */
 interface FetchedSnapshot {
   readonly input: Input;
   readonly state: StateMachine;
@@ -22,16 +24,18 @@ interface FetchedSnapshot {
 type Outcome = FetchedSnapshot | 'abandoned' | 'failed';
 
 /**
- * The follower's side of InstallSnapshot (§5.1): fetches the file that the leader offers, verifies it, loads the state
- * from it, and installs that. `#fetch` has these steps in their order. What has arrived survives a lost link.
+ * The follower's side of InstallSnapshot (§5.1): downloads the file that the leader offers, verifies it, loads its
+ * state and installs it. See `#fetch` for the sequence. A download resumes after a lost connection.
  */
 export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> {
   readonly #applier: Pick<Applier, 'install'>;
-  /** The newest transfer. It may be over. */
+  /** The most recent transfer, which may have finished. */
   #transfer: SnapshotTransfer | null = null;
-  /** Resolves when all transfers are done. They run one after the other, because they may write the same file. */
+  /** Resolves when all transfers have finished. Transfers run sequentially because they may write to the same file. */
   #work: Promise<void> = Promise.resolve();
-  /** The node whose file has partly arrived. Another node's snapshot of the same entry is a different file. */
+  /**
+   * The node that sent the partially downloaded file. Another node's snapshot at the same index has different bytes.
+   */
   #partialFileSender: NodeId = NO_NODE;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
 
@@ -40,17 +44,17 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
     this.#applier = applier;
   }
 
-  /** How much of a snapshot has arrived, in words; empty if this node fetches none. */
+  /** A description of the download's progress, or empty if no snapshot is being fetched. */
   get progress(): string {
     return this.#transfer?.progress ?? '';
   }
 
-  /** The transfer that waits for pieces, if there is one. */
+  /** The transfer that is currently waiting for chunks, if any. */
   get #fetching(): SnapshotTransfer | null {
     return this.#transfer?.phase === 'fetching' ? this.#transfer : null;
   }
 
-  /** The leader offers a snapshot. It repeats the offer until this node has the snapshot. */
+  /** Handles a snapshot offer. The leader repeats the offer until this node has the snapshot. */
   handleOffer(wanted: WantSnapshot): void {
     if (this.#fetching !== null && !isSameOffer(this.#fetching.wanted, wanted)) this.#fetching.close();
     const isBusy = this.#transfer !== null && this.#transfer.phase !== 'over';
@@ -66,11 +70,11 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
   }
 
   /**
-   * One action installs a snapshot, so no entry is applied in between:
+   * Installs a snapshot within a single loop action, so that no entry is applied between these steps:
    *
-   *   1. The core decides whether it still needs it. If its log disagrees, the step resets the log file (`Persister`).
-   *   2. The state machine takes the new state.
-   *   3. The loop notifies the components: `snapshotInstalled`, then `entriesApplied`.
+   * 1. The core decides whether it still needs the snapshot. If its log conflicts, `Persister` resets the WAL.
+   * 2. The state machine adopts the new state.
+   * 3. The loop calls `snapshotInstalled` and then `entriesApplied` on the components.
    */
   #install({ input, state }: FetchedSnapshot): void {
     if (this.loop.step(input).install !== null) this.#applier.install(state);
@@ -91,7 +95,7 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
       }
       return transfer.phase === 'complete' ? await this.#load(file, transfer.wanted) : 'abandoned';
     } catch (error) {
-      // A full disk, and a file that this node can't use, end only this transfer.
+      // A full disk or an unusable file fails only this transfer, not the node.
       const isBadFile = error instanceof RaftkvError && error.code !== 'INVARIANT_BROKEN';
       if (!isDiskFull(error) && !isBadFile) throw error;
       logger.warn({ err: error }, 'fetching the snapshot failed; retrying');
@@ -100,7 +104,7 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
     }
   }
 
-  /** Opens the file that receives the snapshot, with the pieces that the same node has sent before. */
+  /** Opens the file that receives the snapshot, keeping any chunks previously received from the same node. */
   async #openFile({ from, index, term }: WantSnapshot): Promise<SnapshotReceiver> {
     const { snapshots } = this.parts;
     let file = await snapshots.receive(index, term);
@@ -123,13 +127,16 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
         return this.loop.waitForTimeSlice();
       },
       end: (head) => {
-        // A leader has all that is committed. If its log disagrees with the snapshot, the snapshot is forged.
+        // A leader already has every committed entry, so a snapshot that conflicts with its log must be forged.
         if (this.core.leading !== null || this.loop.stopReason !== null)
-          throw new RaftkvError('MESSAGE_INVALID', 'this node leads by now, or has ended, so it needs no snapshot');
+          throw new RaftkvError(
+            'MESSAGE_INVALID',
+            'this node has become leader or has stopped, so it no longer needs the snapshot',
+          );
         loader.end(head);
       },
     });
-    // This node has meanwhile written a newer snapshot itself. The leader learns that with its next offer.
+    // This node has written a newer snapshot in the meantime. The leader finds out when it repeats its offer.
     if (index !== wanted.index) return 'abandoned';
     const tookMs = Math.round(clock.monotonicMs() - startedMs);
     logger.info({ index, bytes: byteLength, tookMs }, 'verified and loaded a snapshot');
@@ -140,17 +147,20 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
   receive(from: NodeId, message: SnapshotChunkMessage | SnapshotGone): void {
     const transfer = this.#fetching;
     if (transfer === null || !isSameOffer(transfer.wanted, { from, index: message.index, term: message.term })) return;
-    // If the leader has dropped this snapshot, it will offer another one.
+    // If the leader has deleted this snapshot, it will offer another.
     if (message.kind === 'gone') transfer.close();
     else transfer.receive(message);
   }
 
-  /** There is a new bulk link to `peer`. */
+  /** Resends outstanding chunk requests after the snapshot connection to `peer` has been reestablished. */
   snapshotConnectionUp(peer: NodeId): void {
     if (this.#fetching?.wanted.from === peer) this.#fetching.resendRequests();
   }
 
-  /** Without a leader a transfer goes on, because heartbeats come late on a line that is full with it. */
+  /**
+   * Cancels the transfer if another node has become leader. It continues while no leader is known, because the transfer
+   * itself can saturate the network and delay heartbeats.
+   */
   override onTimer(nowMs: number): void {
     const { leader } = this.core;
     if (leader !== NO_NODE && leader !== this.#fetching?.wanted.from) this.#fetching?.close();
@@ -169,28 +179,30 @@ function isSameOffer(a: WantSnapshot, b: WantSnapshot): boolean {
 const MB = 1_000_000;
 
 /**
- * Asks the leader for the pieces of one snapshot file, a few ahead of those that are written, and hands them out in
- * order.
+ * Requests the chunks of one snapshot file from the leader, a few ahead of the disk writer, and yields them in order.
  *
- * No time limit can tell a lost piece from a slow line, and to ask for a piece twice makes a slow line slower. So when
- * nothing has come for an election timeout, the follower asks for zero bytes. Answers keep their order: a piece that is
- * missing when that answer comes was lost, and is asked for again.
+ * A timeout cannot distinguish a lost chunk from a slow network, and duplicate requests would slow the network further.
+ * So after an election timeout without progress, the follower sends a zero-length request as a probe. Responses arrive
+ * in order, so any chunk still missing when the probe is answered was lost and is requested again.
  */
 class SnapshotTransfer {
   readonly wanted: WantSnapshot;
-  /** `opening`: waits for `begin`. `complete`: all pieces have come. Any phase may lead to `over`. */
+  /**
+   * `opening` lasts until `start` is called, and `complete` means that all chunks have arrived. Any phase can change to
+   * `over`.
+   */
   phase: 'opening' | 'fetching' | 'complete' | 'over' = 'opening';
   readonly #parts: Parts;
-  /** Offsets in the file: `#writtenTo ≤ #receivedTo ≤ #askedTo`. */
+  /** Offsets in the file: `#writtenTo ≤ #receivedTo ≤ #requestedTo`. */
   #writtenTo = 0;
   #receivedTo = 0;
   #requestedTo = 0;
-  /** The length of the whole file; null until the first piece tells it. */
+  /** The total file size, or null until the first chunk reports it. */
   #fileBytes: number | null = null;
-  /** The pieces that have come, and were not given to the writer yet. */
+  /** Chunks received but not yet passed to the disk writer. */
   readonly #chunks: Buffer[] = [];
   #wakeWriter = (): void => {};
-  /** When something last came or was written, or the leader was asked whether it is there. */
+  /** When a chunk was last received or written, or a probe was last sent. */
   #lastActivityMs = 0;
 
   constructor(parts: Parts, wanted: WantSnapshot) {
@@ -198,14 +210,14 @@ class SnapshotTransfer {
     this.wanted = wanted;
   }
 
-  /** How much has come, in words; empty unless the transfer is under way. */
+  /** A description of the download's progress, or empty unless the transfer is active. */
   get progress(): string {
     if (this.phase === 'opening' || this.phase === 'over') return '';
     const [received, all] = [this.#receivedTo, this.#fileBytes ?? 0].map((bytes) => (bytes / MB).toFixed(1));
     return `it has received ${received} of ${all} MB of a snapshot`;
   }
 
-  /** Asks for the file from `offset` on. An earlier transfer has brought what is before that. */
+  /** Starts requesting the file at `offset`. Any preceding bytes were downloaded by an earlier transfer. */
   start(offset: number): void {
     this.phase = 'fetching';
     this.#writtenTo = offset;
@@ -219,7 +231,7 @@ class SnapshotTransfer {
     this.#wakeWriter();
   }
 
-  /** Resolves with the next piece to write, or with undefined if no more will come. */
+  /** Resolves with the next chunk to write, or with undefined if there will be no more. */
   async nextChunk(): Promise<Buffer | undefined> {
     if (this.phase === 'fetching' && this.#chunks.length === 0) {
       await new Promise<void>((resolve) => {
@@ -229,7 +241,7 @@ class SnapshotTransfer {
     return this.#chunks.shift();
   }
 
-  /** The piece that `nextPiece` has given is written. */
+  /** Records that the chunk returned by `nextChunk` has been written, and requests more. */
   markWritten(bytes: number): void {
     this.#writtenTo += bytes;
     this.#fillRequestWindow();
@@ -237,15 +249,15 @@ class SnapshotTransfer {
 
   receive({ offset, bytes, byteLength }: SnapshotChunkMessage): void {
     const { clock, limits } = this.#parts;
-    // Even a piece that came before shows that answers are on their way. Asking again would only bring more of them.
+    // Even a duplicate chunk shows that responses are flowing, so resending requests would only cause more duplicates.
     this.#lastActivityMs = clock.monotonicMs();
     if (bytes.length === 0) {
       if (offset > this.#receivedTo) this.resendRequests();
       return;
     }
-    // A piece from another place in the file answers a question that was asked before a link was lost.
+    // A chunk at any other offset is the response to a request sent before a connection was lost.
     if (offset !== this.#receivedTo) return;
-    // A sender that does not wait for questions could fill the memory.
+    // Drop oversized or excess chunks, so that a sender that ignores flow control cannot exhaust memory.
     if (bytes.length > limits.transferPieceBytes || this.#chunks.length >= limits.transferPiecesMax) return;
     this.#chunks.push(bytes);
     this.#fileBytes = byteLength;
@@ -255,7 +267,7 @@ class SnapshotTransfer {
     this.#wakeWriter();
   }
 
-  /** The questions that have no answer yet are lost. */
+  /** Treats all outstanding requests as lost and sends them again. */
   resendRequests(): void {
     this.#requestedTo = this.#receivedTo;
     this.#fillRequestWindow();
@@ -264,7 +276,7 @@ class SnapshotTransfer {
   #fillRequestWindow(): void {
     const { clock, limits } = this.#parts;
     this.#lastActivityMs = clock.monotonicMs();
-    // Until the first piece tells how long the file is, one is enough.
+    // Request only one chunk until the first response reveals the file size.
     const fileEnd = this.#fileBytes ?? this.#writtenTo + 1;
     const close = Math.min(fileEnd, this.#writtenTo + limits.transferPiecesMax * limits.transferPieceBytes);
     while (this.phase === 'fetching' && this.#requestedTo < close) {
@@ -274,8 +286,8 @@ class SnapshotTransfer {
   }
 
   /**
-   * Asks for zero bytes if nothing has moved. That also shows the leader that this follower is still there: a slow
-   * line, a slow disk and the verification of a large file can all take longer than a leader waits for a silent one.
+   * Sends a zero-length probe if the transfer has stalled. The probe also acts as a keep-alive: a slow network, a slow
+   * disk or verifying a large file can each outlast the leader's timeout for a silent follower.
    */
   onTimer(nowMs: number): void {
     if (this.phase === 'opening' || this.phase === 'over') return;

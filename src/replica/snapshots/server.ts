@@ -5,42 +5,48 @@ import type { ContextWithMutable } from '../parts.ts';
 import { encodeBulk, type SnapshotRead } from './bulk-wire.ts';
 
 /**
- * The leader's side of a transfer: answers each request for a piece of a snapshot file, and keeps the file for as long
- * as a follower reads it. The reader sets the pace.
+ * The leader's side of a snapshot transfer: serves requests for chunks of a snapshot file, and keeps the file from
+ * being deleted while a follower is reading it. The follower controls the pace.
  */
 
-/** A transfer is restarted if the follower has asked for nothing for this many election timeouts. */
+/** A transfer is restarted after this many election timeouts without a request from the follower. */
 const STALLED_ELECTION_TIMEOUTS = 10;
 
 const IDLE_READER = { index: 0, term: 0, release: null, wasLastChunkSent: false, work: Promise.resolve() };
 
 interface Reader {
-  /** The snapshot that the follower reads; `NONE_YET` if it was offered one and has not asked for a piece. */
+  /**
+   * The snapshot that the follower is reading. Both fields are 0 if it has been offered one but has not requested a
+   * chunk.
+   */
   readonly index: number;
   readonly term: number;
-  /** Lets go of its file; null if that is not held. */
+  /** Allows the snapshot file to be deleted again. Null if no file is pinned. */
   readonly release: (() => void) | null;
   lastRequestMs: number;
-  /** Whether the last piece was sent to it. */
+  /** Whether the file's last chunk has been sent to this follower. */
   wasLastChunkSent: boolean;
-  /** Resolves when all its requests are answered. They take turns, because a piece that overtakes another is lost. */
+  /**
+   * Resolves when all of this follower's requests have been served. They are served sequentially, because the follower
+   * drops out-of-order chunks.
+   */
   work: Promise<void>;
 }
 
 /**
- * Far more than all followers of a cluster ask for ahead. Bounds the memory of requests that come faster than the disk
- * answers.
+ * Bounds memory use when requests arrive faster than the disk can serve them. Far above what all followers request
+ * ahead.
  */
 const QUEUED_REQUESTS_MAX = 1024;
 
 export class SnapshotServer extends Component<ContextWithMutable<'snapshots'>> {
   readonly #stalledMs = STALLED_ELECTION_TIMEOUTS * this.parts.timing.electionTimeoutMs;
   readonly #readers = new Map<NodeId, Reader>();
-  /** Requests that are not being answered yet. */
+  /** Number of requests whose disk read has not started yet. */
   #queuedRequests = 0;
 
   receive(from: NodeId, request: SnapshotRead): void {
-    // The follower asks again for what it does not get.
+    // Dropping the request is safe, because the follower requests missing chunks again.
     if (this.#queuedRequests >= QUEUED_REQUESTS_MAX) return;
     this.#queuedRequests++;
     const reader = this.#pinSnapshotFor(from, request.index, request.term, this.parts.clock.monotonicMs());
@@ -50,13 +56,13 @@ export class SnapshotServer extends Component<ContextWithMutable<'snapshots'>> {
     reader.work = this.loop.runInBackground(chunk, (read) => this.#send(from, request, reader, read));
   }
 
-  /** Null if the snapshot is gone. */
+  /** Reads the requested chunk. Resolves to null if the snapshot no longer exists. */
   async #read({ index, term, offset, length }: SnapshotRead, isRestart: boolean): Promise<SnapshotRange | null> {
     const { snapshots, limits } = this.parts;
     this.#queuedRequests--;
     if (this.loop.stopReason !== null) return null;
-    // The follower has all pieces and begins again, so they did not verify. If the file is damaged, `verify` moves it
-    // aside, and the snapshotter takes another snapshot.
+    // A follower that restarts after receiving every chunk must have failed to verify the file. If our copy is corrupt,
+    // `verify` moves it aside and the snapshotter takes a new snapshot.
     if (isRestart) await snapshots.verify(index, term);
     return snapshots.read(index, term, offset, Math.min(length, limits.transferPieceBytes));
   }
@@ -65,7 +71,7 @@ export class SnapshotServer extends Component<ContextWithMutable<'snapshots'>> {
     const { transport } = this.parts;
     if (chunk === null) {
       transport.sendBulk(to, encodeBulk({ kind: 'gone', index, term }));
-      // Otherwise the leader would offer the missing snapshot again and again.
+      // Otherwise the leader would keep offering the missing snapshot.
       this.#reportStalled(to);
       return;
     }
@@ -74,7 +80,7 @@ export class SnapshotServer extends Component<ContextWithMutable<'snapshots'>> {
     transport.sendBulk(to, encodeBulk({ kind: 'piece', index, term, offset, byteLength, bytes }));
   }
 
-  /** A follower that has not asked for long, or for what is gone, is probed again. */
+  /** Makes the core probe a follower again after it has gone silent or requested a deleted snapshot. */
   #reportStalled(peer: NodeId): void {
     this.loop.step({ kind: 'snapshotStalled', peer });
   }
@@ -99,7 +105,7 @@ export class SnapshotServer extends Component<ContextWithMutable<'snapshots'>> {
     return reader;
   }
 
-  /** Releases snapshots that no follower reads any more, and reports followers that have fallen silent. */
+  /** Unpins snapshots that no follower is reading, and reports stalled transfers to the core. */
   override onTimer(nowMs: number): void {
     const { leading } = this.core;
     for (const [peer, progress] of leading?.progress ?? []) {

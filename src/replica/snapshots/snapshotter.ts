@@ -7,36 +7,36 @@ import type { Loop } from '../node-loop.ts';
 import type { ContextWithMutable } from '../parts.ts';
 
 /**
- * This folder takes, sends and receives snapshots. The state of a received one is installed by `fetcher.ts`.
+ * Decides when this node takes a snapshot, writes it, and then compacts the log, keeping a tail and any entries that a
+ * snapshot transfer still needs. The other files in this module send, receive and load snapshots:
  *
- *   own state ─▶ snapshotter.ts ─▶ file ─▶ server.ts ═ bulk link ═▶ fetcher.ts ─▶ file ─▶ state-loader.ts ─▶ state
- *                                   └───▶ backup.ts
- *
- * Here it is decided when this node takes a snapshot, and which part of the log goes then.
- *
- *   enough log since the last ─▶ `writeState` ─▶ durable ─▶ compact: all but a tail, and what a transfer needs
+ *   state ─▶ snapshotter.ts ─▶ file ─▶ server.ts ═ network ═▶ fetcher.ts ─▶ file ─▶ state-loader.ts ─▶ state
+ *                               └───▶ backup.ts
  */
 
-/** After a snapshot that found the disk full: long enough not to fill it again at once. */
+/** Delay before retrying a snapshot that failed on a full disk, so that the disk is not immediately filled again. */
 const RETRY_MS = 10_000;
 /**
- * Staggers the snapshots of the nodes, which apply the same log at the same time: the first voter takes its snapshot at
- * this share of the limit, the last one at the limit.
+ * Staggers snapshots across nodes, which would otherwise all reach the size threshold together. The first voter takes
+ * its snapshot at this fraction of the threshold, and the last voter at the full threshold.
  */
 const EARLIEST_THRESHOLD_FRACTION = 0.75;
 
-/** How often the log is compacted. Not at each entry, because finding the tail visits thousands of entries. */
+/**
+ * How often the log is compacted. Doing it after every entry would be too costly, since finding the tail scans
+ * thousands of entries.
+ */
 const COMPACTION_INTERVAL_MS = 1000;
 
 export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'stateMachine' | 'wal'>> {
   readonly #applier: Pick<Applier, 'bytesApplied'>;
   #isWriting = false;
-  /** `Applier.bytesApplied` as of the newest snapshot. Negative if the snapshot is older than this process. */
+  /** The value of `Applier.bytesApplied` at the newest snapshot. Negative if that snapshot predates this process. */
   #bytesAtSnapshot: number;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
   #compactedAtMs = Number.NEGATIVE_INFINITY;
 
-  /** @param bytesSince the length of the log after the newest snapshot */
+  /** @param bytesSince size of the log after the newest snapshot */
   constructor(
     parts: ContextWithMutable<'snapshots' | 'stateMachine' | 'wal'>,
     loop: Loop,
@@ -52,7 +52,7 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
     return this.#isWriting && this.loop.stopReason === null;
   }
 
-  /** One snapshot is written at a time, and it needs the state between two entries. */
+  /** Whether a snapshot can start now: no other is being written, and no entry is partially applied. */
   get canStart(): boolean {
     return !this.#isWriting && this.parts.stateMachine.isWhole;
   }
@@ -68,13 +68,13 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
     if (isNeeded && this.parts.clock.monotonicMs() >= this.#notBeforeMs) this.start(() => true);
   }
 
-  /** Compacts again, because a follower may need less of the log by now, and a log file that lagged has caught up. */
+  /** Compacts periodically, because followers may need less of the log by now or a lagging WAL may have caught up. */
   override onTimer(nowMs: number): void {
     this.#startIfDue();
     if (nowMs - this.#compactedAtMs >= COMPACTION_INTERVAL_MS) this.#compact();
   }
 
-  /** Asks the core to drop its log up to the newest snapshot, but for a tail. The log file drops what the core has. */
+  /** Has the core discard its log up to the newest snapshot, except for a tail, and then compacts the WAL to match. */
   #compact(): void {
     const { wal, limits, clock, snapshots } = this.parts;
     this.#compactedAtMs = clock.monotonicMs();
@@ -86,8 +86,8 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
   }
 
   /**
-   * Whether the newest snapshot was found damaged. The log may lack entries before it, so another is needed even
-   * without new entries.
+   * Whether the newest snapshot turned out to be corrupt. The log before it may be gone, so a replacement is needed
+   * even without new entries.
    */
   #isNewestMissing(): boolean {
     return (this.parts.snapshots.newest?.index ?? 0) < (this.core.snapshot?.index ?? 0);
@@ -100,7 +100,7 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
     const position = Math.max(0, voters.indexOf(core.id));
     const fraction =
       EARLIEST_THRESHOLD_FRACTION + ((1 - EARLIEST_THRESHOLD_FRACTION) * position) / Math.max(1, voters.length - 1);
-    // Writing a large state again for every little log would cost more than the log.
+    // Let the log grow to the size of the snapshot, since rewriting a large state more often costs more than it saves.
     return fraction * Math.max(limits.snapshotLogBytes, snapshots.newest?.byteLength ?? 0);
   }
 
@@ -108,7 +108,7 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
     this.#bytesAtSnapshot = this.#applier.bytesApplied;
   }
 
-  /** Only if `mayBegin`. The snapshot is abandoned once `isWanted` returns false. `onEnd` is called in any case. */
+  /** Starts a snapshot; requires `canStart`. It is canceled once `isWanted` returns false. `onEnd` is always called. */
   start(isWanted: () => boolean, onEnd = () => {}): void {
     const index = this.parts.stateMachine.appliedIndex;
     const bytesAtStart = this.#applier.bytesApplied;
@@ -118,7 +118,7 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
       this.#isWriting = false;
       onEnd();
       if (outcome === 'diskFull') this.#postpone();
-      // A snapshot that was fetched meanwhile may reach further. The core hears of that once its state is installed.
+      // A newer snapshot may have been fetched in the meantime. The core learns of that one when it is installed.
       else if (outcome !== 'abandoned' && outcome.index === index)
         this.#finishSnapshot(outcome, bytesAtStart, startedMs);
     });
@@ -140,12 +140,12 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
   }
 }
 
-/** Nothing was promised of a snapshot that is not finished, so a full disk does not end the node. */
+/** The result of writing a snapshot. A full disk is not fatal, because nothing depends on an unfinished snapshot. */
 type WriteOutcome = SnapshotInfo | 'abandoned' | 'diskFull';
 
 /**
- * Writes a snapshot of the state as it is at this call, one chunk in each turn. No entry may be applied in part now.
- * All that it needs of the core, it takes before it waits for the first time.
+ * Writes a snapshot of the state as of this call, one chunk per event loop iteration. No entry may be partially
+ * applied. Everything needed from the core is captured before the first `await`.
  */
 async function writeState(
   parts: ContextWithMutable<'snapshots' | 'stateMachine'>,
@@ -157,18 +157,18 @@ async function writeState(
   const index = stateMachine.appliedIndex;
   const term = log.termAt(index);
   const members = configurations.asOf(index);
-  // A new node has not received an entry with a configuration yet.
+  // A new node may not have received a configuration entry yet.
   if (members.voters.length === 0) return 'abandoned';
   const head = { index, term, configuration: encodeConfiguration(members, 0), logDigest: log.digestAt(index) };
   observer?.snapshotBegins(index);
-  // This ends a digest that `StateCheck` is computing: the state has one iterator at a time.
+  // This cancels any digest that `StateCheck` is computing, because the state supports only one iterator at a time.
   const iterator = stateMachine.beginSnapshot();
   let writer: SnapshotWriter | null = null;
   try {
     writer = await snapshots.write(head);
     for (;;) {
       await loop.waitForTimeSlice();
-      // A received snapshot that replaces the state closes the iterator.
+      // Installing a snapshot from the leader closes the iterator.
       if (!iterator.isOpen || !isWanted()) break;
       const chunk = iterator.next(limits.snapshotChunkBytes);
       if (chunk === null) return await writer.finish();

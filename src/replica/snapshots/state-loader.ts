@@ -8,15 +8,15 @@ import type { SnapshotHead, SnapshotReader } from '../../storage/snapshots/types
 import { areDifferentClusters } from '../../transport/handshake.ts';
 
 /**
- * Loads the state from a snapshot file while the file is verified. So a received file gets its name only if this node
- * can begin with it, and at a start a file that can't be loaded is damage like any other.
+ * Loads the state from a snapshot file while the file is being verified. A received file is therefore renamed into
+ * place only if this node could start from it, and at startup an unloadable file is treated like any other corruption.
  */
 export class StateLoader implements SnapshotReader {
   readonly #clusterId: ClusterId;
   readonly #loader = new SnapshotLoader();
   #loaded: { readonly configuration: Configuration; readonly stateMachine: StateMachine } | null = null;
 
-  /** @param clusterId the cluster id of this node's directory; empty if it has none */
+  /** @param clusterId the cluster id of this node's data directory, or empty if it has none */
   constructor(clusterId: ClusterId) {
     this.#clusterId = clusterId;
   }
@@ -28,14 +28,14 @@ export class StateLoader implements SnapshotReader {
   /** @throws RaftkvError SNAPSHOT_DAMAGED */
   end({ index, term, configuration: bytes }: SnapshotHead): void {
     if (index > COUNT_MAX || term > COUNT_MAX)
-      throw corruptSnapshotError(index, `is of term ${term}, and no later one could follow`);
+      throw corruptSnapshotError(index, `has an index or term (${term}) out of range`);
     const configuration = readConfiguration(index, bytes);
     if (areDifferentClusters(configuration.clusterId, this.#clusterId))
-      throw corruptSnapshotError(index, `belongs to another history, ${configuration.clusterId}`);
+      throw corruptSnapshotError(index, `belongs to a different cluster, ${configuration.clusterId}`);
     this.#loaded = { configuration, stateMachine: this.#loader.finish(index) };
   }
 
-  /** What the snapshot contains. To be asked for once the file is verified. */
+  /** The snapshot's contents. Available only after the file has been verified. */
   get loaded(): { readonly configuration: Configuration; readonly stateMachine: StateMachine } {
     if (this.#loaded === null) throw new RaftkvError('INVARIANT_BROKEN', 'a snapshot was used before it was verified');
     return this.#loaded;
@@ -55,6 +55,6 @@ function corruptSnapshotError(index: number, what: string): RaftkvError {
   return new RaftkvError(
     'SNAPSHOT_DAMAGED',
     `the snapshot of entry ${index} ${what}`,
-    'A member of a cluster gets another one from its leader; for a backup, use another copy.',
+    'A cluster member fetches a new snapshot from its leader. If this is a backup, use another copy.',
   );
 }

@@ -6,45 +6,53 @@ import type { Parts } from '../parts.ts';
 import type { TimedHeartbeatReply } from '../peers/messages.ts';
 
 /**
- * The time that a leader writes into its entries: that of its own clock, unless a majority of the voters' clocks shows
- * another. So one clock that is wrong changes nothing while the others are a majority (docs/why/time.md, "The time is
- * that of a majority of the clocks"). If they are not, a slow clock makes items live longer; none expires early.
+ * Computes the cluster time that a leader stamps on its entries. It is the leader's own clock unless a majority of the
+ * voters' clocks disagree, so one wrong clock has no effect while the others form a majority (docs/why/time.md, "The
+ * time is that of a majority of the clocks"). Without such a majority, a slow clock makes items live longer, but none
+ * expires early.
  *
- *   heartbeat ─▶ reply, with the voter's time ─▶ `PeerClocks` ─▶ the latest time that a majority has reached
+ *   heartbeat ─▶ response with the voter's time ─▶ `PeerClocks` ─▶ latest time that a majority has reached
  *
- * A leader that does not know the clocks of a majority has no time, and its writes wait. That is so at the start of its
- * term, and when it wakes from a long pause: its own clock may be wrong by then, and what waits in its sockets may be
- * as old as the pause (docs/why/time.md, "A leader waits until it knows a majority of the clocks").
+ * Writes wait until the leader has clock samples from a majority. This happens at the start of a term and after a long
+ * process pause, when the leader's own clock may be wrong and the responses in its sockets may be as old as the pause
+ * (docs/why/time.md, "A leader waits until it knows a majority of the clocks").
  */
 
-/** How often the leader checks for wrong clocks. */
+/** How often the leader checks for clock skew. */
 const SKEW_CHECK_INTERVAL_MS = 1_000;
 /**
- * While the time of the log is ahead of the clocks, it passes at half the speed: items then live up to twice as long.
+ * The rate at which cluster time advances while it is ahead of the clocks. Items live up to twice as long in the
+ * meantime.
  */
 const CATCH_UP_SPEED = 0.5;
 
 /** A comparison of the voters' clocks. An *offset* is a wall time minus this node's monotonic time. */
 interface Comparison {
-  /** Those that are known, this node's included. */
+  /** The valid clock samples by voter, including this node's own. */
   readonly samples: ReadonlyMap<NodeId, ClockSample>;
   readonly ownOffsetMs: number;
-  /** The largest offset that a majority meets or exceeds, valid while a majority is known. Null if none is. */
+  /**
+   * The largest offset that a majority meets or exceeds, valid until too few samples remain. Null without samples from
+   * a majority.
+   */
   readonly majority: ClockSample | null;
 }
 
 export class ClusterClock extends Component {
   readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
   readonly #peers = new PeerClocks(this.parts);
-  /** The newest one. */
+  /** The most recent comparison of the voters' clocks. */
   #comparison: Comparison = { samples: new Map(), ownOffsetMs: 0, majority: null };
-  /** When this leader last checked for wrong clocks, by the monotonic clock. */
+  /** The monotonic time of this leader's last clock skew check. */
   #checkedAtMs = Number.NEGATIVE_INFINITY;
   #skewWarnings: readonly string[] = [];
-  /** The last time that was given, and when. The time is 0 until the log has one. */
+  /**
+   * The cluster time last returned by `advance`, and the monotonic time of that call. `timeMs` is 0 until the log has a
+   * timestamp.
+   */
   #last = { timeMs: 0, atMs: 0 };
 
-  /** Says of each clock that is wrong by how much. Empty if this node does not lead. */
+  /** One message per skewed clock, stating how far off it is. Empty unless this node is the leader. */
   get skewWarnings(): readonly string[] {
     return this.core.leading === null ? [] : this.#skewWarnings;
   }
@@ -56,12 +64,14 @@ export class ClusterClock extends Component {
   handleHeartbeatReply(reply: Pick<TimedHeartbeatReply, 'from' | 'round' | 'wallMs'>): void {
     const nowMs = this.parts.clock.monotonicMs();
     this.#detectClockJump(nowMs);
-    // The first sample of a clock may reveal that this node's is slow. Items stored meanwhile would expire too early.
+    // A peer's first sample may reveal that this node's clock is slow. Compare now, or items stored until the next
+    // comparison would expire early.
     if (this.#peers.handleHeartbeatReply(reply, nowMs)) this.#compare(nowMs);
   }
 
   override onTimer(nowMs: number): void {
-    // Also while it follows: a jump that is noticed only after an election would void the first replies.
+    // Followers check too: detecting a jump only after winning an election would invalidate the first heartbeat
+    // responses.
     this.#detectClockJump(nowMs);
     if (this.core.leading === null || nowMs < this.#checkedAtMs + SKEW_CHECK_INTERVAL_MS) return;
     const { samples, majority } = this.#compare(nowMs);
@@ -72,7 +82,7 @@ export class ClusterClock extends Component {
     this.#skewWarnings = skewed.map(({ error }) => error.message);
   }
 
-  /** The time goes on from that of the state. */
+  /** Resumes cluster time from the state machine's time. */
   override leaderChanged(): void {
     const nowMs = this.parts.clock.monotonicMs();
     this.#skewWarnings = [];
@@ -82,8 +92,8 @@ export class ClusterClock extends Component {
   }
 
   /**
-   * Advances the time of this leader's entries to the present and returns it, in milliseconds since the Unix epoch.
-   * Null while the leader does not know the clocks of a majority. The time never goes back.
+   * Advances the cluster time for new entries and returns it, in milliseconds since the Unix epoch. The time never
+   * decreases. Returns null while the leader lacks clock samples from a majority.
    */
   advance(): number | null {
     const atMs = this.parts.clock.monotonicMs();
@@ -92,7 +102,7 @@ export class ClusterClock extends Component {
     const { ownOffsetMs, majority } =
       known !== null && atMs <= known.validUntilMs ? this.#comparison : this.#compare(atMs);
     if (majority === null) return null;
-    // The own clock is exact, and a reply is late by the time that it was on its way.
+    // Prefer the local clock if it is close to the majority's, because peer samples lag by the network delay.
     const isOwnClockAccurate = Math.abs(ownOffsetMs - majority.offsetMs) <= SKEW_MS_MAX;
     const clockMs = atMs + (isOwnClockAccurate ? ownOffsetMs : majority.offsetMs);
     const timeMs = Math.max(clockMs, this.#last.timeMs + (atMs - this.#last.atMs) * CATCH_UP_SPEED);
@@ -101,8 +111,8 @@ export class ClusterClock extends Component {
   }
 
   /**
-   * While a machine is suspended, its monotonic clock stands still and the other one goes on. So replies from before
-   * look new, both those that were taken and those that are still in the sockets.
+   * Discards all samples if the wall clock has jumped relative to the monotonic clock. While a machine is suspended,
+   * only its wall clock advances, so old responses (already processed or still in the sockets) would look fresh.
    */
   #detectClockJump(nowMs: number): void {
     if (Math.abs(this.parts.clock.wallMs() - nowMs - this.#comparison.ownOffsetMs) <= SKEW_MS_MAX) return;
@@ -135,39 +145,41 @@ function majorityOf(samples: readonly ClockSample[], voters: number): ClockSampl
   return offsetMs === undefined || validUntilMs === undefined ? null : { offsetMs, validUntilMs };
 }
 
-/** An older sample no longer counts: clocks run at different speeds. */
+/** Maximum age of a clock sample. Older samples are ignored because clocks drift. */
 const SAMPLE_AGE_MS_MAX = 10_000;
 /**
- * A clock that differs by more from that of the majority is wrong. NTP keeps clocks much closer, and a reply is seldom
- * on its way for this long.
+ * A clock that differs from the majority's by more than this is considered wrong. NTP keeps clocks much closer, and
+ * responses rarely take this long.
  */
 const SKEW_MS_MAX = 1_000;
 
-/** What is known of one clock. */
+/** One measurement of a node's clock. */
 interface ClockSample {
-  /** Its wall time minus this node's monotonic time. */
+  /** The node's wall time minus this node's monotonic time. */
   readonly offsetMs: number;
-  /** By the monotonic clock. */
+  /** The monotonic time at which the sample expires. */
   readonly validUntilMs: number;
 }
 
 /**
- * What a leader knows of the clocks of its peers. Replies to heartbeats bring their time, so samples come as often as
- * heartbeats leave (`heartbeatIntervalMs`), but from each peer one at a time.
+ * The leader's samples of its peers' clocks, taken from heartbeat responses. Samples arrive at most once per
+ * `heartbeatIntervalMs`, and only one heartbeat per peer is timed at once.
  */
 class PeerClocks {
   readonly #parts: Parts;
-  /** With a long election timeout, heartbeats are rare, and so are samples. */
+  /**
+   * Maximum sample age. It grows with the election timeout, because heartbeats and thus samples are then less frequent.
+   */
   readonly #sampleAgeMsMax: number;
-  /** A reply that takes longer does not count. It must be longer than the round trip of a slow link. */
+  /** Responses slower than this are not used as samples. Must exceed the round-trip time of a slow network. */
   readonly #roundTripMsMax: number;
-  /** By peer: the heartbeat whose reply is the next sample. */
+  /** For each peer, the heartbeat whose response will provide the next sample. */
   readonly #timedHeartbeats = new Map<
     NodeId,
     { readonly term: number; readonly round: number; readonly sentAtMs: number }
   >();
   readonly #samples = new Map<NodeId, ClockSample>();
-  /** What was asked before does not count. */
+  /** When `reset` was last called. Responses to heartbeats sent before then are ignored. */
   #resetAtMs = 0;
 
   constructor(parts: Parts) {
@@ -176,7 +188,7 @@ class PeerClocks {
     this.#roundTripMsMax = Math.max(SKEW_MS_MAX, parts.timing.electionTimeoutMs);
   }
 
-  /** Undefined if there is none that counts. */
+  /** Returns the peer's clock sample, or undefined if it is missing or has expired. */
   sampleOf(peer: NodeId, nowMs: number): ClockSample | undefined {
     const sample = this.#samples.get(peer);
     return sample !== undefined && nowMs <= sample.validUntilMs ? sample : undefined;
@@ -187,7 +199,10 @@ class PeerClocks {
     this.#timedHeartbeats.set(to, { term, round, sentAtMs: this.#parts.clock.monotonicMs() });
   }
 
-  /** Returns whether a clock is known now that was not. */
+  /**
+   * Records a clock sample from a heartbeat response. Returns true if the peer had no valid sample before and has one
+   * now.
+   */
   handleHeartbeatReply(
     { from, round, wallMs }: Pick<TimedHeartbeatReply, 'from' | 'round' | 'wallMs'>,
     nowMs: number,
@@ -195,11 +210,11 @@ class PeerClocks {
     const timed = this.#timedHeartbeats.get(from);
     if (timed === undefined || round < timed.round) return false;
     this.#timedHeartbeats.delete(from);
-    // Replies come in order, so a reply to a later heartbeat shows that the timed one is lost.
+    // Responses arrive in order, so a response to a later heartbeat means that the timed heartbeat was lost.
     if (round > timed.round) return false;
     const roundTripMs = nowMs - timed.sentAtMs;
     this.#parts.metrics.recordRoundTrip(from, roundTripMs);
-    // A late reply shows an old time. It may have waited in the socket while this process was paused.
+    // A late response carries a stale time. It may have been waiting in the socket while this process was paused.
     if (roundTripMs > this.#roundTripMsMax) return false;
     if (timed.sentAtMs < this.#resetAtMs) return false;
     const wasKnown = this.sampleOf(from, nowMs) !== undefined;
@@ -207,7 +222,7 @@ class PeerClocks {
     return !wasKnown;
   }
 
-  /** Forgets all samples, also those that are still on their way. */
+  /** Discards all samples, including those of heartbeats still in flight. */
   reset(nowMs: number): void {
     this.#resetAtMs = nowMs;
     this.#samples.clear();
@@ -221,8 +236,8 @@ interface SkewedClock {
 }
 
 /**
- * The clocks that differ from the one that the cluster goes by, `used`. If no majority of the voters agrees with that
- * one, it may be the wrong one itself, so the message names both nodes.
+ * Returns the clocks that deviate from `reference`, the clock that determines cluster time. If no majority of voters
+ * agrees with the reference, it may itself be wrong, so the message names both nodes.
  */
 function findSkewedClocks(
   samples: ReadonlyMap<NodeId, ClockSample>,
@@ -243,7 +258,7 @@ function findSkewedClocks(
     const error = new RaftkvError(
       'CLOCK_WRONG',
       `the clock of node ${peer} is ${seconds} s ${aheadMs > 0 ? 'ahead of' : 'behind'} ${others}`,
-      'Synchronize the clocks, for example with NTP. The times at which items expire do not depend on this clock alone.',
+      'Synchronize the clocks, for example with NTP. Item expiration does not depend on this clock alone.',
     );
     return { peer, aheadMs, error };
   });

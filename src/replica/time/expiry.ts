@@ -1,3 +1,5 @@
+// Makes items expire on time when there are no writes to advance cluster time.
+
 import { clockBatch, stampBatchTime } from '../../kv/operations/batch.ts';
 import { acceptsProposals } from '../../raft/own-log.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
@@ -7,18 +9,20 @@ import type { Loop } from '../node-loop.ts';
 import type { Parts } from '../parts.ts';
 import type { ClusterClock } from './cluster-clock.ts';
 
-/** The least time between two clock entries. Otherwise a store whose items expire all the time would always write. */
+/**
+ * Minimum interval between clock entries. Without it, a store with constantly expiring items would write continuously.
+ */
 const CLOCK_ENTRY_INTERVAL_MS = 10;
 
 /**
- * Items expire by the time in the log. If one is due and nobody writes, the leader appends a *clock entry*, which only
- * advances that time. Later reads wait until it is committed (`ReadGate`). So no node shows an item for more than
- * `INTERVAL_MS`, or one commit, after its time.
+ * Items expire according to the timestamps in the log. If an item is due and there are no writes, the leader appends a
+ * *clock entry*, which only advances cluster time. Later reads wait for it to commit (`ReadGate`). No node therefore
+ * returns an item for longer than `CLOCK_ENTRY_INTERVAL_MS`, or one commit, past its expiration.
  */
 export class Expiry extends Component {
   readonly #clusterClock: Pick<ClusterClock, 'advance'>;
   readonly #entry = new LeaderEntry(this.parts, this.loop);
-  /** When the last clock entry was appended, and when the next one is due; by the monotonic clock. */
+  /** The monotonic times at which the last clock entry was appended and the next is due. */
   #appendedAtMs = Number.NEGATIVE_INFINITY;
   #dueAtMs = NEVER;
 
@@ -40,14 +44,14 @@ export class Expiry extends Component {
   }
 
   /**
-   * On a leader: appends a clock entry if an item is due. `blocked`: one is due, and the leader can't append it,
-   * because it hands leadership over, or does not know the cluster's time yet.
+   * On the leader, appends a clock entry if an item is due to expire. Returns `blocked` if the entry is needed but
+   * cannot be appended, because leadership is being transferred or cluster time is not known yet.
    */
   expireDue(): 'done' | 'blocked' {
     const { core } = this;
     const { clock, stateMachine } = this.parts;
     this.#dueAtMs = NEVER;
-    // While disks are full, time stands still: clock entries would use up the last room.
+    // Cluster time stops while the disks are full, because clock entries would use up the remaining space.
     if (core.leading === null || core.clusterFull || this.#entry.isPending) return 'done';
     const expiresAtMs = stateMachine.nextEventMs();
     if (expiresAtMs === NEVER) return 'done';

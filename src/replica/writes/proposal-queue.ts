@@ -11,26 +11,26 @@ import type { Proposal } from '../peers/messages.ts';
 import type { ClusterClock } from '../time/cluster-clock.ts';
 
 /**
- * The batches that a leader has received, from its own proposer and those of the others, until it appends them to its
- * log at the end of the turn. It writes the cluster's time into each, so they also wait while a new leader does not
- * know the clocks of a majority yet (`ClusterClock`).
+ * The leader's queue of write batches from all proposers, including its own. At the end of each event loop iteration,
+ * the batches are stamped with the cluster time and appended to the log. They stay queued while a new leader lacks
+ * clock samples from a majority (`ClusterClock`).
  *
- * Proposers send batches again to a new leader and over a new link (`Proposer`), so a batch may be in the log
- * already. The session table of the state machine skips each copy, but copies must not fill the log. Suppose that the
- * disks of both followers hang, so that nothing is committed, and the link of node 2 breaks again and again. With each
- * new link the leader would append all that waits at node 2 once more.
+ * Proposers resend batches to a new leader and after a reconnect (`Proposer`), so a batch may already be in the log.
+ * The state machine's session table skips duplicates, but they must not fill the log either. Suppose that both
+ * followers' disks stall, so that nothing commits, while node 2 keeps reconnecting. Each reconnect would make the
+ * leader append all of node 2's pending batches again.
  *
- * So when its term begins, and when batches come over a new link, a leader first applies what its log had at that
- * moment. Then the session table shows which of the batches that wait are copies, and these are dropped.
+ * So at the start of its term, and when batches arrive on a new connection, the leader first applies everything that
+ * was in its log at that moment. The session table then identifies the queued duplicates, which are dropped.
  */
 export class ProposalQueue extends Component {
   readonly #clusterClock: Pick<ClusterClock, 'advance'>;
   readonly #placement: Pick<LeaderPlacement, 'countBatch'>;
-  /** Oldest first. */
+  /** The queued batches, oldest first. */
   #batches: Buffer[] = [];
-  /** Entries of this leader's log up to here may hold copies of what is sent again. */
+  /** Log entries up to this index may duplicate resent batches, so they must be applied before anything is appended. */
   #duplicatesUpTo = 0;
-  /** By peer that has proposed nothing over its new link yet: the end of the log when that link began. */
+  /** For each peer that has not proposed since reconnecting, the last log index at the time it connected. */
   readonly #lastIndexAtConnect = new Map<NodeId, number>();
 
   constructor(
@@ -51,24 +51,24 @@ export class ProposalQueue extends Component {
       return;
     }
     this.#duplicatesUpTo = log.lastIndex;
-    // These indexes are of the log as it was. It may have been truncated since.
+    // The recorded indexes may be invalid, because the log may have been truncated since.
     this.#lastIndexAtConnect.clear();
   }
 
-  /** `peer` sends again, over its new link, what it had sent over the last one. */
+  /** Drops the peer's queued batches, because it will resend them on the new connection. */
   override linkUp(peer: NodeId): void {
     this.#batches = this.#batches.filter((bytes) => readBatchHeader(bytes, ENTRY_HEADER_BYTES).proposer !== peer);
     this.#lastIndexAtConnect.set(peer, this.core.log.lastIndex);
   }
 
   /**
-   * Adds a batch that node `from` has proposed. It is dropped if this node does not lead in its term: the proposer will
-   * hear of another term, and send the batch to the leader of that. The time and the header of the entry are written
-   * into the bytes of the proposal, so nothing else may use them.
+   * Queues a batch proposed by node `from`. The batch is dropped unless this node is the leader of the proposal's term;
+   * the proposer will learn of the new term and resend it. Takes ownership of the proposal's bytes, into which the
+   * timestamp and entry header are written.
    */
   add(from: NodeId, { term, bytes }: Proposal): void {
     if (this.core.leading === null || this.core.term !== term) return;
-    // This is not done in `linkUp`, because a link that comes and goes would then hold up the writes of all nodes.
+    // Doing this on connect instead would let one flapping connection stall the writes of all nodes.
     this.#duplicatesUpTo = Math.max(this.#duplicatesUpTo, this.#lastIndexAtConnect.get(from) ?? 0);
     this.#lastIndexAtConnect.delete(from);
     this.#batches.push(bytes);
@@ -76,12 +76,12 @@ export class ProposalQueue extends Component {
   }
 
   /**
-   * Appends batches to the log, as many as it has room for. Those that are left take up room at their
-   * proposers, which push back on their clients.
+   * Appends as many queued batches as the log's backlog limit allows. The remainder still counts as pending at the
+   * proposers, which apply backpressure to their clients.
    */
   appendToLog(): void {
     const { core } = this;
-    // While leadership is being handed over, all batches wait.
+    // All batches wait during a leadership transfer.
     if (this.#batches.length === 0 || !acceptsProposals(core)) return;
     if (this.parts.stateMachine.appliedIndex < this.#duplicatesUpTo) return;
     const capacityBytes = proposalRoomBytes(core);
@@ -92,7 +92,7 @@ export class ProposalQueue extends Component {
     if (batches.length > 0) this.loop.step({ kind: 'propose', batches });
   }
 
-  /** Removes the oldest batches until they fill `roomBytes`; the last one may exceed it. */
+  /** Dequeues and timestamps the oldest batches until they reach `capacityBytes`. The last batch may exceed it. */
   #dequeue(timeMs: number, capacityBytes: number): Buffer[] {
     const batches: Buffer[] = [];
     let count = 0;
@@ -109,7 +109,7 @@ export class ProposalQueue extends Component {
     return batches;
   }
 
-  /** Whether the batch was applied, or never will be because its session has ended. */
+  /** Whether the batch has already been applied, or never will be because its session has ended. */
   #isObsolete(bytes: Buffer): boolean {
     const { proposer, sessionId, sequence } = readBatchHeader(bytes, ENTRY_HEADER_BYTES);
     const session = this.parts.stateMachine.session(proposer);

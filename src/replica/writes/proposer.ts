@@ -15,17 +15,18 @@ import type { WriteCompletion } from '../replica.ts';
 import type { ProposalQueue } from './proposal-queue.ts';
 
 /**
- * Sends the batches of a `SessionQueue` to the leader, and tells the queue what the log shows of them.
+ * Sends this node's write batches from its `SessionQueue` to the leader, and updates the queue as entries are applied.
  *
- * All are sent again to the leader of a new term, and over a new link to the leader. Nothing else can lose one: a link
- * delivers everything in order or breaks, and a leader that drops what it has received never leads in that term again.
+ * All pending batches are resent when the term changes or the connection to the leader is reestablished. A batch cannot
+ * be lost in any other way: a connection either delivers everything in order or breaks, and a leader that drops
+ * received batches never leads again in that term.
  */
 export class Proposer extends Component {
   readonly #batches: SessionQueue;
-  /** Gets the batches while this node leads. */
+  /** Receives the batches directly while this node is the leader. */
   readonly #proposals: Pick<ProposalQueue, 'add'>;
   readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
-  /** To whom batches were sent last, and in which term. */
+  /** The leader and term to which batches were last sent. */
   #leader: NodeId = NO_NODE;
   #term = 0;
 
@@ -35,18 +36,21 @@ export class Proposer extends Component {
     this.#proposals = proposals;
   }
 
-  /** The end of the pause before it registers again. After that, `sendToLeader` tries in each turn. */
+  /**
+   * Returns the end of the delay before registering a new session. After that, `sendToLeader` retries in every
+   * iteration.
+   */
   override deadlineMs(): number {
     const { registerAtMs } = this.#batches;
     return registerAtMs !== null && registerAtMs > this.parts.clock.monotonicMs() ? registerAtMs : NEVER;
   }
 
-  /** Sends the leader what it lacks, as far as the link takes it. The rest follows in a later turn. */
+  /** Sends unsent batches to the leader until the send buffer is full. The remainder is sent in a later iteration. */
   sendToLeader(nowMs: number): void {
     const { leader, term, rights } = this.core;
-    // Only a member with rights registers a session, and proposes in it.
+    // Only a node that is eligible to vote may register a session and propose batches.
     if (leader === NO_NODE || rights.lifecycle !== 'normal') return;
-    // The same leader may be lost and found again within a term. It still has what it was sent.
+    // Losing and rediscovering the same leader within a term needs no resend, because the leader still has the batches.
     if (leader !== this.#leader || term !== this.#term) this.#batches.rewind();
     this.#leader = leader;
     this.#term = term;
@@ -61,7 +65,7 @@ export class Proposer extends Component {
   readonly #sendRegistration = (): boolean =>
     this.#send(registrationBatch(ENTRY_HEADER_BYTES, this.parts.nodeId, this.parts.incarnation));
 
-  /** Returns false if the link takes no more now. */
+  /** Sends one batch to the leader. Returns false if the connection is down or its send buffer is full. */
   readonly #send = (bytes: Buffer): boolean => {
     const proposal = { kind: 'proposal', term: this.#term, bytes } as const;
     if (this.#leader !== this.parts.nodeId) return sendMessage(this.parts, this.#leader, proposal);
@@ -69,20 +73,24 @@ export class Proposer extends Component {
     return true;
   };
 
-  /** `entry` is about to be applied. Returns the batch that gets its results, if this process has proposed it. */
+  /**
+   * Call before applying `entry`. Returns the batch that receives its results, or null if this process did not propose
+   * it.
+   */
   beginApplying(entry: Entry): OwnBatch | null {
     if (entry.kind !== 'data') return null;
     const { proposer, sessionId, sequence } = readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES);
     return proposer === this.parts.nodeId ? this.#batches.beginApplying(sessionId, sequence) : null;
   }
 
-  /** `entry` is applied. `own` is what `beginApplying` has returned for it. */
+  /** Call after applying `entry`, with the batch that `beginApplying` returned. */
   endApplying(entry: Entry, ownBatch: OwnBatch | null, outcome: ApplyOutcome): void {
     const { nodeId, metrics } = this.parts;
     if (outcome === 'registered' && readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES).proposer === nodeId)
       this.#adoptSession();
     if (ownBatch === null) return;
-    // `aboveLevel` is no fault of this node: without TLS, another process can write such a batch under its id.
+    // `aboveLevel` does not indicate a bug here: without TLS, another process can write such a batch under this node's
+    // id.
     if (outcome !== 'applied' && outcome !== 'aboveLevel') {
       const batch = `the batch of this node in entry ${entry.index}, session ${this.#batches.sessionId},`;
       throw new RaftkvError('INVARIANT_BROKEN', `${batch} was not applied: ${outcome}`);
@@ -99,9 +107,9 @@ export class Proposer extends Component {
   }
 
   /**
-   * This node's row in the session table names the incarnation that has registered last. If that is another one, two
-   * processes may run as this node. Then this one registers again after a pause, so that each has the session for a
-   * while, and the log does not fill with registrations.
+   * Adopts this node's session from the session table, which records the incarnation that registered last. If that is a
+   * different incarnation, two processes may be running under this node id. This process then waits before registering
+   * again, so that each holds the session for a while and registrations do not flood the log.
    */
   #adoptSession(): void {
     const { stateMachine, nodeId, incarnation, clock, timing } = this.parts;
@@ -117,46 +125,47 @@ function supersededSessionError(nodeId: number): RaftkvError {
   return new RaftkvError(
     'PEER_CLONED',
     `another process registered a session as node ${nodeId}; this one registers again`,
-    'A process that has just ended may have left this behind. If it repeats, two processes run under this node id: stop one of them.',
+    'This can happen once after a restart. If it recurs, two processes are running under this node id: stop one of them.',
   );
 }
 
 type Session =
   | { readonly kind: 'none'; readonly registerAtMs: number }
-  /** The leader was sent the registration. */
+  /** The registration has been sent to the leader but not applied yet. */
   | { readonly kind: 'registering' }
   | OpenSession;
 
 interface OpenSession {
   readonly kind: 'open';
   readonly id: number;
-  /** The sequence of the oldest batch. The others follow without gaps. */
+  /** The sequence number of the oldest pending batch. Later batches are numbered consecutively. */
   oldestSequence: number;
-  /** The present leader was sent every batch up to this sequence. */
+  /** The highest sequence number sent to the current leader. */
   sentUpTo: number;
-  /** No batch after this one has reached a log. */
+  /** The highest sequence number ever sent. No later batch can be in any log. */
   everSentUpTo: number;
 }
 
 /**
- * The batches of this node that are not applied, with their session and their numbers: all that a node remembers to
- * have each batch applied exactly once, as long as its process runs (§6.3; docs/why/raft.md, "Why a write takes effect
- * once"). Pure: `WritePath` adds batches, and `Proposer` sends them and reports what the log shows.
+ * This node's unapplied write batches, with their session and sequence numbers. This is all the state needed to apply
+ * each batch exactly once for the lifetime of the process (§6.3; docs/why/raft.md, "Why a write takes effect once").
+ * The class performs no I/O: `WritePath` adds batches, and `Proposer` sends them and reports applied entries.
  *
- *   none ─ register ─▶ registering ─ adopt ─▶ open ─ adopt: another process has registered ─▶ none
+ *   none ─ register ─▶ registering ─ adopt ─▶ open ─ adopt (another process has registered) ─▶ none
  *
- * - *At most once:* the state machine applies a batch only if it has the next number of a session that has not ended
- *   (`kv/sessions.ts`), so copies have no effect. A batch gets a new number only if the old one can't take effect.
- * - *At least once:* a batch stays here until it is applied, also if its clients were told of a timeout. After
- *   `sendAllAgain`, and in a new session, all are sent again, in order.
+ * - *At most once:* the state machine applies a batch only if it has the next sequence number of a live session
+ *   (`kv/sessions.ts`), so duplicates have no effect. A batch is renumbered only if its old number can no longer take
+ *   effect.
+ * - *At least once:* a batch stays queued until it is applied, even if its clients have timed out. After `rewind`, and
+ *   in a new session, all batches are resent in order.
  */
 export class SessionQueue {
   bytes = 0;
-  /** Commands that are neither applied nor failed. */
+  /** Number of commands that have neither been applied nor failed. */
   pendingCommands = 0;
-  /** Oldest first. */
+  /** The pending batches, oldest first. */
   readonly #batches = new Queue<OwnBatch>();
-  /** The number of batches, from the oldest on, whose clients were told of a failure. */
+  /** Number of batches at the front of the queue whose clients have already been sent a failure. */
   #failedBatches = 0;
   #session: Session = { kind: 'none', registerAtMs: 0 };
 
@@ -164,17 +173,17 @@ export class SessionQueue {
     return this.#batches.length;
   }
 
-  /** 0 is the oldest. */
+  /** Returns the batch at `position`, where 0 is the oldest. */
   at(position: number): OwnBatch | undefined {
     return this.#batches.at(position);
   }
 
-  /** The oldest batch whose clients still wait. */
+  /** The oldest batch whose clients are still waiting for results. */
   get oldestAwaited(): OwnBatch | undefined {
     return this.#batches.at(this.#failedBatches);
   }
 
-  /** Null while there is no session. */
+  /** The id of the open session, or null if there is none. */
   get sessionId(): number | null {
     return this.#session.kind === 'open' ? this.#session.id : null;
   }
@@ -185,18 +194,18 @@ export class SessionQueue {
     this.pendingCommands += batch.completions.length;
   }
 
-  /** When a session is to be registered; null if there is one, or its registration was sent. */
+  /** When to register a session, or null if one is open or its registration has been sent. */
   get registerAtMs(): number | null {
     return this.#session.kind === 'none' ? this.#session.registerAtMs : null;
   }
 
-  /** Registers a session if that is due. `send` returns false if the link takes nothing now. */
+  /** Registers a session if one is due. `send` returns false if the registration could not be sent. */
   register(nowMs: number, send: () => boolean): void {
     if (this.#session.kind === 'none' && nowMs >= this.#session.registerAtMs && send())
       this.#session = { kind: 'registering' };
   }
 
-  /** Gives `send` the batches that the leader lacks, until it returns false. */
+  /** Passes each batch not yet sent to the current leader to `send`, stopping when `send` returns false. */
   sendNew(send: (bytes: Buffer) => boolean): void {
     const session = this.#session;
     if (session.kind !== 'open') return;
@@ -206,33 +215,38 @@ export class SessionQueue {
     session.everSentUpTo = Math.max(session.everSentUpTo, session.sentUpTo);
   }
 
-  /** What was sent may be lost. */
+  /** Marks all batches, or the pending registration, as unsent because they may have been lost. */
   rewind(): void {
     if (this.#session.kind === 'open') this.#session.sentUpTo = 0;
     else if (this.#session.kind === 'registering') this.#session = { kind: 'none', registerAtMs: 0 };
   }
 
-  /** An entry with these numbers is about to be applied. Returns its batch; null for a copy, or another session. */
+  /**
+   * Call before applying an entry proposed under this node's id. Returns the matching batch, or null if the entry is a
+   * duplicate or belongs to another session.
+   */
   beginApplying(sessionId: number, sequence: number): OwnBatch | null {
     const session = this.#session;
     if (session.kind !== 'open' || sessionId !== session.id || sequence !== session.oldestSequence) return null;
-    // Without TLS, another process can write under the id of this node, and use up a number of its session.
+    // Without TLS, another process can write under this node's id and consume a sequence number of this session.
     session.everSentUpTo = Math.max(session.everSentUpTo, sequence);
     const batch = this.#batches.at(0) ?? null;
     if (batch === null) this.#removeThrough(session, sequence);
     return batch;
   }
 
-  /** The batch that `beginApplying` has returned is applied. */
+  /** Removes the batch returned by `beginApplying`, which has now been applied. */
   endApplying(): void {
     if (this.#session.kind === 'open') this.#removeThrough(this.#session, this.#session.oldestSequence);
   }
 
   /**
-   * A snapshot was installed, whose session table has `row` for this node. If that is still this session, the batches
-   * up to its last sequence took effect, but their results are lost. Otherwise the session ended in entries that this
-   * node has not seen, and any batch that was sent may have taken effect before. Neither may be proposed again.
-   * @returns how many commands get no result
+   * Drops the batches covered by an installed snapshot, whose session table has `record` for this node. If that is
+   * still the current session, the batches up to its last sequence number took effect, but their results are lost.
+   * Otherwise the session ended in entries that this node never saw, and any batch ever sent may have taken effect. In
+   * both cases the batches must not be proposed again.
+   *
+   * @returns the number of commands that get no result
    */
   dropCoveredBySnapshot(record: SessionProgress): number {
     const session = this.#session;
@@ -241,8 +255,9 @@ export class SessionQueue {
   }
 
   /**
-   * `row` is another session than before (docs/why/raft.md, "A session begins with an entry of the log"). If this
-   * process has registered it, the batches get its numbers. Otherwise this one registers again at `registerAtMs`.
+   * Handles a new session for this node in the session table (docs/why/raft.md, "A session begins with an entry of the
+   * log"). If this process registered it, the pending batches are renumbered into it. Otherwise this process registers
+   * again at `registerAtMs`.
    */
   adopt(record: SessionProgress, isOwn: boolean, registerAtMs: number): void {
     const oldestSequence = record.lastSequence + 1;
@@ -250,7 +265,10 @@ export class SessionQueue {
     else if (this.#session.kind !== 'none') this.#session = { kind: 'none', registerAtMs };
   }
 
-  /** Tells the clients of old batches that they have failed. The batches stay, because a leader may have them. */
+  /**
+   * Fails the commands of batches accepted at or before `acceptedBeforeMs`. The batches stay queued, because a leader
+   * may already have them.
+   */
   failOlderThan(acceptedBeforeMs: number, failure: Failure): void {
     for (;;) {
       const batch = this.oldestAwaited;
@@ -261,13 +279,13 @@ export class SessionQueue {
     }
   }
 
-  /** The replica has ended. */
+  /** Fails and removes all batches because the replica has stopped. */
   failAll(failure: Failure): void {
     this.failOlderThan(Number.POSITIVE_INFINITY, failure);
     while (this.length > 0) this.#removeOldest();
   }
 
-  /** Removes the batches up to `sequence`. Returns how many of their commands have no result, and never will. */
+  /** Removes the batches up to and including `sequence`. Returns how many of their commands will never get a result. */
   #removeThrough(session: OpenSession, sequence: number): number {
     let unresolved = 0;
     for (let remaining = Math.min(sequence + 1 - session.oldestSequence, this.length); remaining > 0; remaining--)
@@ -288,16 +306,22 @@ export class SessionQueue {
 
 const NO_COMPLETIONS: readonly WriteCompletion[] = [];
 
-/** A batch of this node's clients. While it is applied, it gives each result to the completion of its command. */
+/**
+ * A write batch from this node's own clients. As it is applied, it passes each command's result to that command's
+ * completion.
+ */
 export class OwnBatch implements ResultSink {
   readonly byteLength: number;
   readonly acceptedAtMs: number;
-  /** One for each command; none once they were told of a failure. */
+  /** One completion per command. Emptied once the commands have been failed. */
   completions: readonly WriteCompletion[];
-  /** The number of commands that have their results. */
+  /** Number of commands that have received their results. */
   resultCount = 0;
   #bytes: Buffer;
-  /** A link or the log has taken `#bytes`. It keeps them, and a leader writes into them, so they must not change. */
+  /**
+   * Whether `#bytes` has been handed to the transport or the log. They keep the buffer and a leader writes into it, so
+   * it must be copied before reuse.
+   */
   #isShared = false;
 
   constructor(bytes: Buffer, acceptedAtMs: number, completions: WriteCompletion[]) {
@@ -307,7 +331,10 @@ export class OwnBatch implements ResultSink {
     this.#bytes = bytes;
   }
 
-  /** Gives the batch under these numbers to `take`, which returns false if it has no room for it. Returns the same. */
+  /**
+   * Stamps the batch with a session id and sequence number and passes it to `trySend`. Returns whether `trySend`
+   * accepted it.
+   */
   send(sessionId: number, sequence: number, trySend: (bytes: Buffer) => boolean): boolean {
     if (this.#isShared) this.#bytes = Buffer.from(this.#bytes);
     setBatchSession(this.#bytes, ENTRY_HEADER_BYTES, sessionId, sequence);
@@ -320,7 +347,7 @@ export class OwnBatch implements ResultSink {
     this.completions[position]?.written(code, item, text, detail);
   }
 
-  /** Returns their number. Nobody is told anything afterwards. */
+  /** Fails the commands that have no result yet and returns their count. No completion is called afterward. */
   failRemaining(failure: Failure): number {
     const { completions, resultCount } = this;
     this.completions = NO_COMPLETIONS;

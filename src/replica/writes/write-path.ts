@@ -8,27 +8,28 @@ import type { WriteCompletion } from '../replica.ts';
 import { OwnBatch, SessionQueue } from './proposer.ts';
 
 /**
- * Gathers the writes of this node's clients in batches, fails those that take too long, and pushes back if too many
- * wait.
+ * Collects local client writes into batches, times out slow writes, and applies backpressure when too many are pending.
  *
  *   client ─▶ write-path.ts ─▶ proposer.ts ─▶ leader: proposal-queue.ts ─▶ log ─▶ applier.ts
  *     ▲                                                                              │
  *     └───────────────────────── results, through `OwnBatch` ◀───────────────────────┘
  */
 export class WritePath extends Component {
-  /** The closed batches that are not applied. */
+  /** The batches that are closed but not yet applied. */
   readonly batches = new SessionQueue();
-  /** The open batch: its commands, and one completion for each. */
+  /** The commands of the open batch, and one completion per command. */
   readonly #builder = new BatchBuilder(ENTRY_HEADER_BYTES);
   #completions: WriteCompletion[] = [];
-  /** The end of the turn in which it was begun; `NEVER` before that. */
+  /** When the iteration that opened the current batch ended, or `NEVER` until then. */
   #openSinceMs = NEVER;
   readonly #delay = new BatchDelay(this.loop);
-  /** Writes that were refused in this turn. They are told at its end, because `propose` must not call back. */
+  /**
+   * Writes rejected in this iteration. They are failed at its end, because `propose` must not call back synchronously.
+   */
   readonly #rejected: WriteCompletion[] = [];
   readonly #capacityCallbacks: (() => void)[] = [];
 
-  /** Adds a command to the open batch, or if that is full to a new one. */
+  /** Adds a command to the open batch, first starting a new batch if the open one is full. */
   propose(command: WriteCommand, completion: WriteCompletion): void {
     this.loop.scheduleIterationEnd();
     if (this.core.clusterFull) {
@@ -36,7 +37,7 @@ export class WritePath extends Component {
       return;
     }
     const isFull = this.#builder.length >= this.parts.limits.batchBytesMax;
-    // The commands of one request stay in one batch, so that nothing comes between them.
+    // Keep the commands of one request in the same batch, so that no other command is applied between them.
     if (isFull && this.#completions.at(-1) !== completion) this.#closeBatch(this.parts.clock.monotonicMs());
     this.#delay.requestAdded(completion.owner, this.#builder.count === 0);
     this.#builder.add(command);
@@ -47,7 +48,7 @@ export class WritePath extends Component {
     this.#delay.clientConnected();
   }
 
-  /** Makes a batch of the writes that have come, unless more are about to. */
+  /** Closes the open batch at the end of an event loop iteration, unless more writes are expected soon. */
   closeBatchIfReady(nowMs: number): void {
     this.#failRejected();
     if (this.#builder.count === 0) {
@@ -66,14 +67,14 @@ export class WritePath extends Component {
   #closeBatch(nowMs: number): void {
     if (this.#builder.count === 0) return;
     const { nodeId, limits } = this.parts;
-    // It gets its session and its sequence when it is sent.
+    // The session id and sequence number are filled in when the batch is sent.
     const bytes = this.#builder.seal(nodeId, 0, 0, limits.itemBytesMax, limits.storeBytesMax);
     this.batches.add(new OwnBatch(bytes, Math.min(this.#openSinceMs, nowMs), this.#completions));
     this.#openSinceMs = NEVER;
     this.#completions = [];
   }
 
-  /** Commands that were accepted, and are neither applied nor failed. */
+  /** Number of accepted commands that have neither been applied nor failed. */
   get pendingCommands(): number {
     return this.#completions.length + this.batches.pendingCommands;
   }
@@ -82,7 +83,7 @@ export class WritePath extends Component {
     return this.batches.bytes + this.#builder.length < this.parts.limits.pendingWriteBytesMax;
   }
 
-  /** Calls back once there is room again, or the replica has ended. */
+  /** Calls `callback` once more writes can be accepted or the replica has stopped. */
   onceCapacity(callback: () => void): void {
     this.#capacityCallbacks.push(callback);
   }

@@ -11,7 +11,7 @@ const DELAY_MS = 20_000;
 const levelsOf = (cluster: Cluster) => cluster.ids.map((id) => cluster.replica(id).stateMachine.level);
 const nextOf = (cluster: Cluster) => cluster.replica(cluster.leader()).status().nextLevel;
 
-/** A cluster in which node 3 runs an older program. */
+/** A cluster in which node 3 runs an older version. */
 async function startMixed(): Promise<Cluster> {
   const cluster = Cluster.empty({ limits: { levelDelayMs: DELAY_MS } });
   cluster.network.newestSpoken.set(3, 5);
@@ -37,11 +37,11 @@ describe('the level of a cluster', () => {
     expect(nextOf(cluster)).toBeNull();
   });
 
-  it('stays while a member runs an older program, and rises some time after its upgrade', async () => {
+  it('stays while a member runs an older version, and rises some time after its upgrade', async () => {
     const cluster = await startMixed();
     await cluster.run(2 * DELAY_MS);
     expect(levelsOf(cluster)).toEqual([4, 4, 4]);
-    expect(nextOf(cluster)).toEqual({ level: 4, dueInMs: DELAY_MS, obstacle: 'node 3 runs an older program' });
+    expect(nextOf(cluster)).toEqual({ level: 4, dueInMs: DELAY_MS, obstacle: 'node 3 runs an older version' });
     await upgrade(cluster, 3);
     expect(nextOf(cluster)).toMatchObject({ level: 6, obstacle: '' });
     await cluster.run(DELAY_MS / 2);
@@ -64,7 +64,7 @@ describe('the level of a cluster', () => {
     expect(levelsOf(cluster)).toEqual([6, 6, 6]);
   });
 
-  it('stays while a member is away, which may come back with an older program', async () => {
+  it('stays while a member is away, which may come back with an older version', async () => {
     const cluster = await startMixed();
     await upgrade(cluster, 3);
     const away = cluster.ids.find((id) => id !== cluster.leader()) ?? 0;
@@ -100,7 +100,7 @@ describe('the level of a cluster', () => {
     for (const id of cluster.ids) cluster.network.held.add(`${id}>${leader}`);
     const cutOff = expect(replica.raiseLevel()).rejects.toMatchObject({
       code: 'UPGRADE_REFUSED',
-      message: 'this node is stopping; whether the change takes place is unknown',
+      message: 'this node is stopping; the outcome of the change is unknown',
     });
     const checks = Promise.allSettled(Array.from({ length: 63 }, () => replica.check()));
     await expect(replica.raiseLevel()).rejects.toMatchObject({
@@ -112,7 +112,7 @@ describe('the level of a cluster', () => {
     await checks;
   });
 
-  it('can not be raised by a leader that runs an older program than the others', async () => {
+  it('can not be raised by a leader that runs an older version than the others', async () => {
     playProgram({ oldestSpoken: 5, newestSpoken: 5, logLevels: [4] });
     const cluster = Cluster.empty({ limits: { levelDelayMs: DELAY_MS } });
     for (const id of cluster.ids) await cluster.startEmpty(id);
@@ -130,10 +130,10 @@ describe('the level of a cluster', () => {
     expect(cluster.leader()).toBe(leader);
     const [first] = cluster.ids.filter((id) => id !== leader);
     const others = cluster.ids.filter((id) => id !== first).join(' and ');
-    expect(obstacles).toEqual([`nodes ${others} run an older program`, `node ${leader} runs an older program`]);
+    expect(obstacles).toEqual([`nodes ${others} run an older version`, `node ${leader} runs an older version`]);
     await expect(cluster.replica(leader).raiseLevel()).rejects.toMatchObject({
       code: 'UPGRADE_REFUSED',
-      message: `the level of the cluster stays 4: node ${leader} runs an older program`,
+      message: `the level of the cluster stays 4: node ${leader} runs an older version`,
     });
   });
 

@@ -358,7 +358,7 @@ describe('a member that was away while all whom it knew were replaced', () => {
     await cluster.run(ELECTION_MS);
     expect(cluster.replica(3).status()).toMatchObject({ leader: 0, voters: [1, 2, 3] });
     expect(cluster.replica(3).status().healthProblem).toMatch(
-      /^nodes 4 and 5 of this cluster are not in the configuration file\. List all/,
+      /^nodes 4 and 5 of this cluster are not in the configuration file\. Use the same/,
     );
     cluster.kill(3);
     cluster.list(3, [3, 4, 5]);

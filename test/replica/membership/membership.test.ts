@@ -382,7 +382,7 @@ describe('the membership of a node', () => {
       listen();
       linkAll(3, 4);
       expect(persisted).toEqual([]);
-      expect(health.problem).toMatch(/^nodes 5 and 7 of this cluster are not in the configuration file\. List all/);
+      expect(health.problem).toMatch(/^nodes 5 and 7 of this cluster are not in the configuration file\. Use the same/);
       expect(nodesSent.at(-1)).toEqual([SELF, 3, 4, 5, 7]);
       // It is forgotten once it has not asked for long; each time that it asks counts.
       for (let timeouts = 2; timeouts <= 100; timeouts++) {
@@ -418,8 +418,8 @@ describe('the membership of a node', () => {
         expect(persisted).toEqual([]);
         expect(health.problem).toMatch(
           nodes.length === 0
-            ? /^node 4 was started with --join: it waits for a cluster that exists\. .*start without --join\.$/
-            : /^the configuration files differ: node 4 knows of nodes?.*, this node of nodes 2, 3 and 4\. List all/,
+            ? /^node 4 was started with --join: it is waiting to join an existing cluster\. .*start without --join\.$/
+            : /^the configuration files differ: node 4 knows of nodes?.*, this node of nodes 2, 3 and 4\. Use the same/,
         );
         linkAll(4);
         expect(persisted).toHaveLength(1);

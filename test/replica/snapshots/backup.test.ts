@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { awaitReadBarrier } from '../../../src/replica/snapshots/backup.ts';
 
 it.each([
-  ['timeout', /^no majority of the nodes answered/],
+  ['timeout', /^a majority of the nodes did not respond/],
   ['stopping', /stopping or out of service$/],
   ['outOfService', /stopping or out of service$/],
 ] as const)('a backup whose read fails with %s says so', async (failure, message) => {
