@@ -386,7 +386,7 @@ describe('the loop of a node', () => {
     loop.stop({ kind: 'outOfService', reason: 'another state' });
     loop.stop({ kind: 'stopping' });
     expect(events.splice(0)).toEqual(['before end', 'refuse all: outOfService']);
-    await expect(loop.waitForTimeSlice()).rejects.toThrow('ended');
+    await expect(loop.waitForTimeSlice()).rejects.toThrow('stopped');
     loop.run(() => events.push('run after the end'));
     clock.moveTo(clock.nowMs + 10 * TICK_MS);
     loop.scheduleIterationEnd();

@@ -248,9 +248,9 @@ describe('a peer that moves', () => {
     const unknown = await startNode({ id: 7, peers: {} });
     const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const places = [
-      { ...at(1, NO_PORT), otherwise: { host: HOST, port: one.transport.port } },
-      { ...nodeAt(1, one), otherwise: { host: HOST, port: NO_PORT } },
-      { ...at(1, unknown.transport.port), otherwise: { host: HOST, port: one.transport.port } },
+      { ...at(1, NO_PORT), fallback: { host: HOST, port: one.transport.port } },
+      { ...nodeAt(1, one), fallback: { host: HOST, port: NO_PORT } },
+      { ...at(1, unknown.transport.port), fallback: { host: HOST, port: one.transport.port } },
     ];
     for (const place of places) {
       const two = await startNode({ id: 2, peers: {}, limits: { refusedRedialMs: 20 } });

@@ -20,7 +20,7 @@ describe('the effects of a step', () => {
     const says = (event: string) => () => void events.push(event);
     const components = {
       persister: { persist: says('persist') },
-      reads: { answered: says('answer reads') },
+      reads: { handleReadResults: says('answer reads') },
       applier: { applyCommitted: says('apply') },
       transfers: { afterStep() {} },
       early: { deadlineMs: () => 5 },

@@ -56,7 +56,7 @@ describe('whom a node keeps links with', () => {
     expect(told).toEqual([
       {
         peers: [
-          { id: 1, host: 'listed', port: 1, otherwise: { host: '127.0.0.1', port: addressOf(1).peerPort } },
+          { id: 1, host: 'listed', port: 1, fallback: { host: '127.0.0.1', port: addressOf(1).peerPort } },
           { id: 3, host: '127.0.0.1', port: addressOf(3).peerPort },
         ],
         removed: [],

@@ -70,7 +70,7 @@ describe('serving a snapshot', () => {
       },
       fail(error) {
         fatal.push(error);
-        Object.assign(loop, { ended: { kind: 'failed' } });
+        Object.assign(loop, { stopReason: { kind: 'failed' } });
       },
     });
     server = new SnapshotServer(parts, loop);
