@@ -18,12 +18,12 @@ import { LIMITS, ManualClock, microtasks, Request, TIMING } from './support.ts';
 export { TIMING };
 
 /**
- * Whole replicas in one process, moved by hand: nothing happens until a test lets time pass or asks for what is ready
- * to happen. Time is the same on all nodes; links deliver in order and
- * can be partitioned; each node has the real log on a disk in memory.
+ * A deterministic cluster of complete replicas in one process. Nothing happens until a test advances time or drains
+ * ready work. All nodes share one clock, connections deliver in order and can be partitioned, and each node runs the
+ * real WAL on an in-memory disk.
  */
 
-/** Small enough that a test log has several segments, and cheap to fill with zeros. */
+/** Small enough that a test log spans several segments and is cheap to zero-fill. */
 const SMALL_WAL: Partial<WalLimits> = {
   walSegmentBytes: 256 * 1024,
   walBlockBytesMax: 64 * 1024,
@@ -33,7 +33,7 @@ const SMALL_WAL: Partial<WalLimits> = {
   walFillStepBytes: 16 * 1024,
 };
 
-/** Longer than any election among nodes of `TIMING` takes, whichever node is partitioned. */
+/** Longer than any election takes with `TIMING`, whichever node is partitioned. */
 export const ELECTION_MS = 1500;
 
 const DIRECTORY = '/data/node';
@@ -42,7 +42,7 @@ export function addressOf(id: number): NodeAddress {
   return { host: '127.0.0.1', clientPort: 11_000 + id, peerPort: 12_000 + id, adminPort: 13_000 + id };
 }
 
-/** The first bytes of frames. */
+/** The first byte of each kind of frame. */
 export const FRAME_KIND = CODES;
 
 interface Frame {
@@ -50,48 +50,52 @@ interface Frame {
   readonly bytes: Buffer;
 }
 
-/** Whom a node keeps links with, and whom it knows to be removed. */
+/** The peers that a node wants to connect to, and the nodes that it knows to be removed. */
 interface Wanted {
   readonly ids: ReadonlySet<number>;
   readonly removed: ReadonlySet<number>;
 }
 
-/** How often a node whose link was refused asks again. */
+/** How often a refused node retries its connection. */
 const ASK_AGAIN_MS = 500;
 
 /**
- * Links that deliver whole frames in order. A partition loses what is on its way; both ends hear of it. Beside each
- * stands a bulk link, which is lost with it and can be partitioned by itself; its frames come one at a time, when no
- * others are to come. A pair is linked while both run and hold each other for peers. What `setPeers` changes happens
- * when nothing is on its way any more.
+ * An in-memory network that delivers whole frames in order. A partition drops the frames in flight and notifies both
+ * sides. Each main connection has a snapshot connection, which is lost with it and can also be partitioned separately.
+ * Snapshot frames are delivered one at a time, when no other frames are pending.
+ *
+ * Two nodes are connected while both are running and list each other as peers. Changes made by `setPeers` take effect
+ * once no frames are in flight.
  */
 class MemoryNetwork {
   readonly handlers = new Map<number, TransportEvents>();
-  /** Frames of these directions, as "1>2", wait until they are released. */
+  /** Frames in these directions, written as "1>2", are held until released. */
   readonly held = new Set<string>();
   readonly heldBulk = new Set<string>();
-  /** Sees every frame as it is sent; if it returns false, the frame is refused as by a full buffer. */
+  /** Called for every frame sent. Returning false drops the frame, as a full send buffer would. */
   admits: (from: number, to: number, bytes: Buffer) => boolean = () => true;
   admitsBulk: (from: number, to: number, bytes: Buffer) => boolean = () => true;
   private readonly queues = new Map<string, Frame[]>();
   private readonly bulkQueues = new Map<string, Frame[]>();
   private readonly links = new Set<string>();
   private readonly bulkLinks = new Set<string>();
-  /** Links that stay down until they are healed. */
+  /** Connections that stay down until they are healed. */
   private readonly partitions = new Set<string>();
   private readonly bulkPartitions = new Set<string>();
-  /** By node that runs. */
+  /** The peer list of each running node. */
   private readonly wanted = new Map<number, Wanted>();
-  /** Who has told whom that it was removed, or that it is not known, as "teller>told". */
+  /** The "removed" and "unknown peer" refusals already delivered, as "sender>receiver". */
   private readonly told = new Set<string>();
   private peersChanged = false;
   private readonly clusterIds = new Map<number, string>();
-  /** The newest version that a node speaks, where its program is an older one; and the level that each was told. */
+  /**
+   * The newest protocol version of each node that runs an older release, and the cluster level that each node has set.
+   */
   readonly newestSpoken = new Map<number, number>();
   readonly levels = new Map<number, number>();
-  /** Why links are missing, as every node says. */
+  /** The reason that every node reports for a missing connection. */
   problem = NO_PROBLEM;
-  /** Nodes that got a cluster id, so that their links are to be made again. */
+  /** Nodes that have received a cluster id and must reconnect. */
   private readonly remade = new Set<number>();
 
   isUp(a: number, b: number): boolean {
@@ -102,7 +106,7 @@ class MemoryNetwork {
     return this.bulkLinks.has(linkName(a, b));
   }
 
-  /** The node runs, on this transport. */
+  /** Attaches a running node to the network. */
   attach(id: number, handler: TransportEvents, peers: readonly { readonly id: number }[], clusterId: string): void {
     this.handlers.set(id, handler);
     this.clusterIds.set(id, clusterId);
@@ -128,7 +132,7 @@ class MemoryNetwork {
     this.peersChanged = true;
   }
 
-  /** A node whose link the other end refused asks again. */
+  /** Makes refused nodes retry their connections. */
   askAgain(): void {
     this.told.clear();
     this.joinAll();
@@ -168,7 +172,7 @@ class MemoryNetwork {
     return true;
   }
 
-  /** Delivers what is on its way now. True if anything was. */
+  /** Delivers the frames in flight. Returns whether there were any. */
   deliver(): boolean {
     return this.deliverMain() || this.deliverBulk() || this.applyPeers();
   }
@@ -217,8 +221,8 @@ class MemoryNetwork {
   }
 
   /**
-   * Links two nodes, unless something is in the way: where `b` was
-   * removed, it hears so; where `a` never knew it, `a` hears of it.
+   * Connects two nodes if both accept. Otherwise notifies `b` that it was removed, or `a` that an unknown node tried to
+   * connect.
    */
   private join(a: number, b: number): void {
     const handlerA = this.handlers.get(a);
@@ -279,7 +283,7 @@ function enqueue(queues: Map<string, Frame[]>, from: number, to: number, frame: 
 }
 
 function arrived(direction: string, { parts, bytes }: Frame): Buffer {
-  // A real link may still be reading the sender's memory at this moment.
+  // A real connection may still be reading the sender's buffers at this point.
   if (!Buffer.concat(parts).equals(bytes)) throw new Error(`a frame ${direction} changed on its way`);
   return bytes;
 }
@@ -288,7 +292,7 @@ function linkName(a: number, b: number): string {
   return `${Math.min(a, b)}-${Math.max(a, b)}`;
 }
 
-/** Of a direction, or of a link. */
+/** Returns the two node ids in the name of a direction or a connection. */
 function endsOf(name: string): [number, number] {
   return name.split(/[>-]/).map(Number) as [number, number];
 }
@@ -303,7 +307,7 @@ function proposer(propose: Replica['propose']): Proposer {
       const request = new Request();
       const command = commandOf(op, key, value, { exptimeSeconds, low: arg });
       propose(command, request);
-      // As a connection does: its input is used again.
+      // Overwrite the input, as a client connection does when it reuses its buffer.
       command.source.fill(0xff);
       return request;
     },
@@ -314,11 +318,11 @@ export interface ClusterOptions {
   readonly nodes?: number;
   readonly isUnknown?: boolean;
   readonly limits?: Partial<ReplicaLimits>;
-  /** For all nodes. */
+  /** The logger shared by all nodes. */
   readonly logger?: Logger;
 }
 
-/** A disk that can be made to finish nothing for a while. */
+/** A disk whose operations can be stalled. */
 class StallingDisk extends MemoryDisk {
   private readonly valve: { stalled: boolean; waiting: (() => void)[] };
 
@@ -343,7 +347,7 @@ class StallingDisk extends MemoryDisk {
   }
 }
 
-/** What stays of a node when its process ends. */
+/** The parts of a node that survive when its process exits. */
 interface Machine {
   readonly id: number;
   readonly disk: StallingDisk;
@@ -361,15 +365,15 @@ export interface ClusterNode extends Machine {
 }
 
 /**
- * Node 1 has the shortest election timeout and the last node the longest, so node 1 leads at first, and of two
- * followers that lose it the lower campaigns first.
+ * A test cluster. Election timeouts increase with the node id, so node 1 is the first leader and, when a leader is
+ * lost, the follower with the lowest id campaigns first.
  */
 export class Cluster {
   readonly clock = new ManualClock();
   readonly network = new MemoryNetwork();
   private readonly nodes = new Map<number, ClusterNode>();
   private readonly newcomers: number[] = [];
-  /** What the configuration file of a node lists, where that is not the initial members. */
+  /** The nodes listed in each node's configuration file, where that differs from the initial members. */
   private readonly files = new Map<number, readonly number[]>();
   private boots = 0;
   private readonly options: Required<ClusterOptions>;
@@ -378,7 +382,7 @@ export class Cluster {
     this.options = { nodes: 3, isUnknown: false, limits: {}, logger: silentLogger, ...options };
   }
 
-  /** No node is started yet. */
+  /** Creates a cluster without starting any node. */
   static empty(options: ClusterOptions = {}): Cluster {
     return new Cluster(options);
   }
@@ -387,7 +391,7 @@ export class Cluster {
   static async start(options: ClusterOptions = {}): Promise<Cluster> {
     const cluster = new Cluster(options);
     for (const id of cluster.ids) {
-      // The last listens longest: when it has, the next election timeout to pass is that of node 1.
+      // Start the last node late, so that node 1's election timeout is the first to expire after the listening period.
       if (id > 1 && id === cluster.ids.length) await cluster.run(200);
       await cluster.startEmpty(id);
     }
@@ -418,7 +422,7 @@ export class Cluster {
     return this.node(id).metrics;
   }
 
-  /** The leader of the newest term among the nodes that run; 0 if there is none. */
+  /** Returns the leader with the highest term among the running nodes, or 0 if there is none. */
   leader(): number {
     const leaders = this.ids
       .filter((id) => this.nodes.get(id)?.alive === true && this.replica(id).status().role === 'leader')
@@ -438,7 +442,7 @@ export class Cluster {
     return this.proposer(id).proposeOn(Op.append, key, value, 0, 0);
   }
 
-  /** A linearizable read of `key` through node `id`: its outcome is the value, or `none`. */
+  /** Starts a linearizable read of `key` on node `id`. Its outcome is the value, or `none`. */
   read(id: number, key: string): Request {
     const { replica } = this.node(id);
     const request = new Request(() => replica.get(key)?.value ?? 'none');
@@ -446,7 +450,7 @@ export class Cluster {
     return request;
   }
 
-  /** What node `id` holds under `key` now, linearizable or not. */
+  /** Returns the value of `key` in node `id`'s local state, without a linearizability check. */
   value(id: number, key: string): string | undefined {
     return this.replica(id).get(key)?.value;
   }
@@ -456,7 +460,7 @@ export class Cluster {
     return proposer((...args) => replica.propose(...args));
   }
 
-  /** Lets `durationMs` pass, and all that can happen in it. */
+  /** Advances time by `durationMs` and runs everything that becomes due. */
   async run(durationMs: number): Promise<void> {
     const endMs = this.clock.nowMs + durationMs;
     let lastRequestMs = this.clock.nowMs;
@@ -474,7 +478,7 @@ export class Cluster {
     await this.waitUntilIdle();
   }
 
-  /** Lets all happen that needs no time. */
+  /** Runs all work that is ready, without advancing time. */
   async waitUntilIdle(): Promise<void> {
     do await microtasks();
     while (this.clock.endTurns() || this.network.deliver());
@@ -496,7 +500,7 @@ export class Cluster {
     for (const other of this.ids) if (other !== id) this.heal(id, other);
   }
 
-  /** Ends a node as `kill -9` does. */
+  /** Terminates a node as `kill -9` does. */
   kill(id: number): void {
     const node = this.node(id);
     node.alive = false;
@@ -504,7 +508,7 @@ export class Cluster {
     this.network.detach(id);
   }
 
-  /** Ends a node in good order. */
+  /** Stops a node gracefully. */
   async stop(id: number): Promise<void> {
     const node = this.node(id);
     await node.close();
@@ -512,18 +516,18 @@ export class Cluster {
     this.network.detach(id);
   }
 
-  /** Starts a node on the disk that it left. */
+  /** Restarts a node on its existing disk. */
   async restart(id: number): Promise<void> {
     await this.boot(this.node(id));
   }
 
-  /** Starts a node on an empty disk under an id that it may have had before, or a newcomer. */
+  /** Starts a node on an empty disk, under a new or previously used id. */
   async startEmpty(id: number): Promise<void> {
     if (!this.ids.includes(id)) this.newcomers.push(id);
     await this.boot({ id, disk: new StallingDisk(), incarnations: 0, alive: false, fatal: [], removed: false });
   }
 
-  /** From its next start on, the configuration file of node `id` lists these nodes. */
+  /** Sets the nodes that node `id`'s configuration file lists from its next start. */
   list(id: number, ids: readonly number[]): void {
     this.files.set(id, ids);
   }
@@ -534,9 +538,9 @@ export class Cluster {
     const clock = this.clock.forProcess(() => machine.alive && machine.incarnations === incarnation);
     const { nodes } = this.options;
     const isInitialMember = id <= nodes;
-    // Newcomers wait longest.
+    // Nodes added later get the longest election timeouts.
     const place = isInitialMember ? (id - 1) / nodes : 1 - 0.5 / nodes + (id - nodes) / 100;
-    // Directories are told apart by what they draw.
+    // Vary the random value per boot, so that each directory gets a different id.
     const share = place + ++this.boots / 1e6;
     machine.alive = true;
     const { replica, metrics, close } = await openReplica({

@@ -4,7 +4,7 @@ import type { Core } from '../../src/raft/state/core.ts';
 import { RaftLog } from '../../src/raft/state/log.ts';
 import { type Configuration, type LifecycleStatus, NO_NODE } from '../../src/raft/state/types.ts';
 
-/** The core of a node that has just started, for a test to put by hand where it wants it. */
+/** Creates the core of a freshly started node, whose state a test can then set directly. */
 export function coreOf(id: number, start: Partial<CoreStart> = {}): Core {
   return raftOf(id, start).core;
 }

@@ -4,7 +4,7 @@ import { LeaderEntry } from '../../src/replica/leader-entry.ts';
 import { coreOf } from './cores.ts';
 import { loopOf, partsOf } from './support.ts';
 
-/** An entry that the core has appended at index 7, or refused. */
+/** Sets up an entry that the core either appended at index 7 or rejected. */
 function appended(proposalRefused = false) {
   const core = coreOf(1, { term: 3 });
   const parts = partsOf();
@@ -25,7 +25,7 @@ it('is pending until it is applied', () => {
   expect(entry.isPending).toBe(false);
 });
 
-it('is not pending if the core has refused it', () => {
+it('is not pending if the core rejected it', () => {
   expect(appended(true).entry.isPending).toBe(false);
 });
 

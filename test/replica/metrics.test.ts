@@ -1,13 +1,13 @@
 import { expect, it } from 'vitest';
 import { newMetrics } from './support.ts';
 
-it('counts a leader once, however often it is forgotten and heard again', () => {
+it('counts a leader once, however often it is lost and rediscovered', () => {
   const metrics = newMetrics();
   for (const leader of [0, 2, 0, 2, 3, 0, 2]) metrics.leaderChanged({ role: 'follower', leader });
   expect([metrics.leaderChanges, metrics.elections]).toEqual([3, 0]);
 });
 
-it('counts a campaign, not the question whether one would succeed', () => {
+it('counts elections but not pre-votes', () => {
   const metrics = newMetrics();
   metrics.leaderChanged({ role: 'preCandidate', leader: 0 });
   metrics.leaderChanged({ role: 'candidate', leader: 0 });
@@ -15,7 +15,7 @@ it('counts a campaign, not the question whether one would succeed', () => {
   expect([metrics.leaderChanges, metrics.elections]).toEqual([1, 1]);
 });
 
-it('measures each read from the turn in which it came, but not the first, with which the node starts to serve', () => {
+it('measures each read from the iteration in which it arrived, except for the initial readiness read', () => {
   const metrics = newMetrics({ monotonicMs: () => 1000 });
   const turns = [
     { arrivedAtMs: 0, completions: { length: 2 } },

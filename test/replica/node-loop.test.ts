@@ -7,32 +7,32 @@ import { ManualClock, microtasks, partsOf } from './support.ts';
 
 const TICK_MS = 10;
 
-describe('the loop of a node', () => {
+describe('the node loop', () => {
   let clock: ManualClock;
   let events: string[];
   let fatal: unknown[];
   let loop: NodeLoop;
   let failure: Error | null;
-  /** What the effects of each input lead to. */
+  /** Called when the handler is notified of an input's effects. */
   let effectOf: (input: Input) => void;
-  /** The inputs that the handler was not notified of yet, and the number of steps that it has sent. */
+  /** The inputs that the handler has not been notified of yet, and the number of steps whose messages it has sent. */
   let stepped: Input[];
   let sent: number;
   let onApply: () => void;
   let deadlineMs: () => number;
-  /** After the first. */
+  /** How many iterations to request after the first. */
   let turnsWanted: number;
   let mayAct: boolean;
-  /** So long it takes to look after things. */
+  /** How long the timer handler takes. */
   let tickTakesMs: number;
 
-  /** Node 2 follows node 1, whose heartbeats come every 3 ticks. */
+  /** Node 2 follows node 1, which sends a heartbeat every 3 ticks. */
   const heartbeat = { kind: 'heartbeat', term: 4, round: 1, commitIndex: 0 } as const;
   const hearLeader = () => {
     const message = { ...heartbeat, from: 1, to: 2, directoryId: 0, clusterFull: false };
     loop.run(() => loop.step({ kind: 'receive', message }));
   };
-  /** How many ticks the core was given since the last call. */
+  /** The number of ticks delivered to the core, as of the last call to `ticks`. */
   let counted: number;
   const ticks = () => {
     const count = loop.core.now - counted;
@@ -85,13 +85,13 @@ describe('the loop of a node', () => {
     loop.observers.push({ stepped: (input) => stepped.push(input) });
   });
 
-  it('steps the core and has the effects carried out', () => {
+  it('steps the core and executes the effects', () => {
     loop.run(() => loop.step({ kind: 'linkUp', peer: 3 }));
     loop.run(() => loop.step({ kind: 'diskFull', full: true }));
     expect([events, loop.core.diskFull, loop.core.leader]).toEqual([['linkUp', 'diskFull'], true, NO_NODE]);
   });
 
-  it('notifies of no step before the action and the notice of the step in front are done, and of all in their order', () => {
+  it('notifies of steps in order, after the action and the previous notification have finished', () => {
     const log: string[] = [];
     const followers = new Map([
       [1, [2, 3]],
@@ -110,7 +110,7 @@ describe('the loop of a node', () => {
     expect(log).toEqual(['action done', ...[1, 2, 3, 4].flatMap((id) => [`begin ${id}`, `end ${id}`])]);
   });
 
-  it('has entries applied after all notices, and notifies of the steps that come of that', () => {
+  it('applies entries after all notifications, and notifies of the resulting steps', () => {
     onApply = () => {
       if (!events.includes('apply')) loop.step({ kind: 'linkLost', peer: 3 });
       events.push('apply');
@@ -122,14 +122,14 @@ describe('the loop of a node', () => {
     expect(events).toEqual(['linkUp', 'diskFull', 'apply', 'linkLost', 'apply']);
   });
 
-  it('lets nobody wait beyond the time limit while it may not act', async () => {
+  it('times out pending requests even while it may not act', async () => {
     const outcome = loop.pendingRequests.wait({ poll: () => undefined, timeoutMs: 100, onAbort: (why) => why });
     mayAct = false;
     clock.moveTo(clock.nowMs + 100);
     expect(await Promise.race([outcome, microtasks()])).toBe('TIMEOUT');
   });
 
-  it('tells at once who begins to wait for an outcome after its end', async () => {
+  it('immediately aborts a request made after it has stopped', async () => {
     loop.stop({ kind: 'stopping' });
     expect(await loop.pendingRequests.wait({ poll: () => undefined, timeoutMs: 60_000, onAbort: (why) => why })).toBe(
       'STOPPING',
@@ -137,7 +137,7 @@ describe('the loop of a node', () => {
     expect(clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);
   });
 
-  it('notifies of nothing and steps no more once a component has ended it', () => {
+  it('stops notifying and stepping once a component has stopped it', () => {
     effectOf = () => {
       loop.step({ kind: 'linkUp', peer: 3 });
       loop.stop({ kind: 'stopping' });
@@ -147,14 +147,14 @@ describe('the loop of a node', () => {
     expect([events, loop.core.diskFull]).toEqual([['diskFull', 'before end', 'refuse all: stopping'], true]);
   });
 
-  it('runs no action once a tick before it has ended the loop', () => {
+  it('skips an action if a preceding tick has stopped the loop', () => {
     effectOf = () => loop.stop({ kind: 'failed' });
     clock.nowMs += TICK_MS;
     loop.run(() => events.push('not reached'));
     expect(events).toEqual(['tick', 'refuse all: failed']);
   });
 
-  it('runs no further action within the one that has ended it', () => {
+  it('runs no nested action inside the action that stopped it', () => {
     loop.run(() => {
       loop.stop({ kind: 'failed' });
       loop.run(() => events.push('not reached'));
@@ -167,18 +167,18 @@ describe('the loop of a node', () => {
     expect(events).toEqual(['refused: true', 'raiseLevel']);
   });
 
-  it('brings the result of work back as an action', async () => {
+  it('delivers the result of background work in an action', async () => {
     await loop.runInBackground(Promise.resolve(true), (full) => loop.step({ kind: 'diskFull', full }));
     expect(loop.core.diskFull).toBe(true);
   });
 
-  it('ends if work in the background fails', async () => {
+  it('stops if background work fails', async () => {
     await loop.runInBackground(Promise.reject(new Error('no disk')), () => events.push('not reached'));
     expect(loop.stopReason).toEqual({ kind: 'failed' });
     expect(events).not.toContain('not reached');
   });
 
-  it('says after its end when the work in the background is done, whose result nobody gets any more', async () => {
+  it('reports when background work has finished after a stop, and discards the results', async () => {
     let finish = () => {};
     void loop.runInBackground(
       new Promise<void>((resolve) => {
@@ -195,7 +195,7 @@ describe('the loop of a node', () => {
     expect(events).toEqual(['refuse all: failed', 'finishes', 'done']);
   });
 
-  it('has changed the core, sent and begun to write when a step returns, and has notified no component', () => {
+  it('has updated the core, sent messages and started writes when a step returns, but has notified no component', () => {
     loop.run(() => {
       loop.step({ kind: 'diskFull', full: true });
       events.push(`full: ${loop.core.diskFull}, sent: ${sent}`);
@@ -203,26 +203,26 @@ describe('the loop of a node', () => {
     expect(events).toEqual(['full: true, sent: 1', 'diskFull']);
   });
 
-  it('leaves no timer behind when it fails, also of those who wait for an outcome', async () => {
+  it('leaves no timers behind after a failure, including those of pending requests', async () => {
     const outcome = loop.pendingRequests.wait({ poll: () => undefined, timeoutMs: 60_000, onAbort: () => 'unknown' });
     loop.fail(new Error('a fault'));
     expect([await outcome, clock.nextTimerMs()]).toEqual(['unknown', Number.POSITIVE_INFINITY]);
   });
 
-  it('gives ticks as time passes', () => {
+  it('delivers ticks as time passes', () => {
     clock.moveTo(clock.nowMs + TICK_MS);
     clock.moveTo(clock.nowMs + 2 * TICK_MS);
     expect(events).toEqual(['tick', 'looked after', 'tick', 'tick', 'looked after']);
   });
 
-  it('takes a pause of the process for a few ticks only', () => {
+  it('counts a process pause as only a few ticks', () => {
     clock.moveTo(clock.nowMs + 1000 * TICK_MS);
     expect(ticks()).toBe(5);
     clock.moveTo(clock.nowMs + TICK_MS);
     expect(ticks()).toBe(1);
   });
 
-  it('counts all time in which it is busy, also while its timer has to wait for other events', () => {
+  it('counts all busy time, even when other events delay its timer', () => {
     ticks();
     const beganMs = clock.nowMs;
     while (clock.nowMs < beganMs + 100 * TICK_MS) {
@@ -232,7 +232,7 @@ describe('the loop of a node', () => {
     expect(ticks()).toBe(100);
   });
 
-  it('sleeps while it is idle, until the leader may have been silent for too long', () => {
+  it('sleeps while idle until the election timeout could have expired', () => {
     clock.moveTo(clock.nowMs + TICK_MS);
     expect(clock.nextTimerMs()).toBe(clock.nowMs + TICK_MS);
     hearLeader();
@@ -246,7 +246,7 @@ describe('the loop of a node', () => {
     expect(loop.core.role).toBe('follower');
   });
 
-  it('does not take a pause in its sleep for silence of the leader', () => {
+  it('does not mistake a process pause during its sleep for a silent leader', () => {
     hearLeader();
     clock.moveTo(clock.nowMs + TICK_MS);
     ticks();
@@ -262,7 +262,7 @@ describe('the loop of a node', () => {
     expect(clock.nowMs - heardMs).toBe(electionTimeout * TICK_MS);
   });
 
-  it('does not take its own work before it fell asleep for a pause', () => {
+  it('does not mistake its own work before sleeping for a process pause', () => {
     hearLeader();
     tickTakesMs = 4 * TICK_MS;
     clock.moveTo(clock.nowMs + TICK_MS);
@@ -272,7 +272,7 @@ describe('the loop of a node', () => {
     expect(clock.nowMs - heardMs).toBeLessThanOrEqual((loop.core.electionTimeout + 5) * TICK_MS);
   });
 
-  it('gives the core the ticks that it has slept through before anything else', () => {
+  it('delivers the ticks that it slept through before any other input', () => {
     hearLeader();
     clock.moveTo(clock.nowMs + TICK_MS);
     ticks();
@@ -283,19 +283,19 @@ describe('the loop of a node', () => {
     expect(loop.core.timerStartedAt).toBe(loop.core.now);
   });
 
-  it('wakes at the deadline of a component, or when the core needs a tick before that', () => {
+  it('wakes at a component deadline, or earlier if the core needs a tick', () => {
     hearLeader();
     clock.moveTo(clock.nowMs + TICK_MS);
     const atMs = clock.nowMs + 33;
     deadlineMs = () => atMs;
     loop.run(() => {});
     expect(clock.nextTimerMs()).toBe(atMs);
-    // The leader is gone: the next election is near.
+    // Losing the leader brings the next election forward.
     loop.run(() => loop.step({ kind: 'linkLost', peer: 1 }));
     expect(clock.nextTimerMs()).toBe(clock.nowMs + TICK_MS);
   });
 
-  it('does not put its timer off from action to action when a deadline has passed', () => {
+  it('does not keep postponing its timer once a deadline has passed', () => {
     deadlineMs = () => 0;
     const atMs = clock.nowMs + 1;
     for (let i = 0; i < 8; i++) {
@@ -305,7 +305,7 @@ describe('the loop of a node', () => {
     expect(clock.nextTimerMs()).toBe(atMs);
   });
 
-  it('ends each turn in which something has happened, and more of them while another is wanted', () => {
+  it('signals the end of every active iteration, and of further ones on request', () => {
     turnsWanted = 2;
     loop.run(() => {});
     loop.run(() => {});
@@ -313,7 +313,7 @@ describe('the loop of a node', () => {
     expect(events).toEqual(['end of turn', 'end of turn', 'end of turn']);
   });
 
-  it('ends a turn once, however often that is asked for', () => {
+  it('signals the end of an iteration once, however often it is requested', () => {
     loop.scheduleIterationEnd();
     loop.scheduleIterationEnd();
     expect(events).toEqual([]);
@@ -323,7 +323,7 @@ describe('the loop of a node', () => {
     expect(events).toEqual(['end of turn', 'end of turn']);
   });
 
-  it('does nothing more after an error, which it reports once, but refuse all requests', () => {
+  it('reports an error once and then only rejects requests', () => {
     failure = new Error('broken');
     loop.scheduleIterationEnd();
     loop.run(() => {
@@ -339,7 +339,7 @@ describe('the loop of a node', () => {
     expect([fatal, loop.stopReason?.kind]).toEqual([[failure], 'failed']);
   });
 
-  it('looks for outcomes once an action is complete, with all that it has run', () => {
+  it('polls pending requests after an action and its nested actions have finished', () => {
     const seen: string[][] = [];
     const find = () => {
       seen.push([...events]);
@@ -353,7 +353,7 @@ describe('the loop of a node', () => {
     expect(seen).toEqual([[], ['inner', 'outer']]);
   });
 
-  it('ends a step at an error of an action within it', () => {
+  it('aborts a step if a nested action throws', () => {
     const error = new Error('broken');
     loop.run(() => {
       loop.run(() => {
@@ -364,7 +364,7 @@ describe('the loop of a node', () => {
     expect([events, fatal]).toEqual([['refuse all: failed'], [error]]);
   });
 
-  it('takes inputs only from the actions that it runs', () => {
+  it('accepts inputs only inside an action', () => {
     const enqueue = () => loop.step({ kind: 'linkUp', peer: 3 });
     expect(enqueue).toThrow(expect.objectContaining({ code: 'INVARIANT_BROKEN' }));
     loop.run(enqueue);
@@ -372,7 +372,7 @@ describe('the loop of a node', () => {
     expect([events, fatal, loop.stopReason]).toEqual([['linkUp'], [], null]);
   });
 
-  it('does nothing more once another process may act in its place', () => {
+  it('does nothing once another process may have taken over', () => {
     loop.scheduleIterationEnd();
     mayAct = false;
     loop.run(() => events.push('a frame'));
@@ -381,7 +381,7 @@ describe('the loop of a node', () => {
     expect([events, fatal]).toEqual([[], []]);
   });
 
-  it('refuses all requests once it has ended, also those that come later, and breaks off long work', async () => {
+  it('rejects all current and later requests after stopping, and aborts background work', async () => {
     await loop.waitForTimeSlice();
     loop.stop({ kind: 'outOfService', reason: 'another state' });
     loop.stop({ kind: 'stopping' });

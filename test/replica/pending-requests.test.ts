@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { PendingRequests } from '../../src/replica/pending-requests.ts';
 import { ManualClock, microtasks } from './support.ts';
 
-describe('the outcome of a request', () => {
+describe('a pending request', () => {
   let clock: ManualClock;
   let outcomes: PendingRequests;
   let found: string | undefined;
@@ -23,7 +23,7 @@ describe('the outcome of a request', () => {
     await microtasks();
   }
 
-  it('is known at once, or when the loop looks again', async () => {
+  it('resolves immediately or on a later poll', async () => {
     await ask();
     outcomes.settle();
     await microtasks();
@@ -38,7 +38,7 @@ describe('the outcome of a request', () => {
     expect(clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);
   });
 
-  it('is a failure if that is what the request finds', async () => {
+  it('is rejected if polling throws', async () => {
     await ask(() => {
       throw new Error('refused');
     });
@@ -46,7 +46,7 @@ describe('the outcome of a request', () => {
     expect(clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);
   });
 
-  it('is left open after a time, and when the node stops, but not if it is known by then', async () => {
+  it('is aborted on timeout or when the node stops, unless it has a result by then', async () => {
     await ask();
     clock.moveTo(clock.nowMs + 100);
     await ask();

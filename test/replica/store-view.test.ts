@@ -3,7 +3,7 @@ import type { StateMachine } from '../../src/kv/state-machine.ts';
 import { StoreView } from '../../src/replica/store-view.ts';
 import { StoreWriter } from '../kv/items/store-writer.ts';
 
-it('the order of the keys is kept for as long as somebody lists them every ten minutes', () => {
+it('the sorted key index is kept as long as the keys are listed every ten minutes', () => {
   const writer = new StoreWriter();
   const { store } = writer;
   writer.set('key', 'value');

@@ -23,7 +23,7 @@ import type { Wal, WalWrite } from '../../src/storage/wal/types.ts';
 import { NO_PROBLEM, type Transport } from '../../src/transport/types.ts';
 import { commandOf } from '../support/write-command.ts';
 
-/** What the tests of the replica's parts share; whole replicas are in cluster.ts. */
+/** Shared helpers for testing the replica's components. For complete replicas, see cluster.ts. */
 
 export const TIMING = { heartbeatIntervalMs: 50, electionTimeoutMs: 300, requestTimeoutMs: 2000 };
 
@@ -43,7 +43,7 @@ type Fakes = {
     : Partial<MutableContext[Name]>;
 };
 
-/** The parts of a replica. Those that a test does not give stand still and say nothing. */
+/** Creates a replica context. Dependencies that the test does not supply are inert stubs. */
 export function partsOf({ limits, timing, ...fakes }: Fakes = {}): MutableContext {
   const clock = { wallMs: () => 0, monotonicMs: () => 0, after: () => () => {}, endOfTurn() {} };
   const parts: Fakes = {
@@ -70,7 +70,7 @@ export function partsOf({ limits, timing, ...fakes }: Fakes = {}): MutableContex
   return parts as MutableContext;
 }
 
-/** A loop that only runs what it is given. `onStep` sees each input, whose effects are none. */
+/** Creates a fake loop that only runs the actions passed to it. `onStep` sees each input, and steps have no effects. */
 export function loopOf(
   core: CoreView,
   { onStep, ...fakes }: Partial<Loop> & { onStep?: (input: Input) => unknown } = {},
@@ -114,15 +114,15 @@ interface Timer {
   readonly callback: () => void;
 }
 
-/** Time that stands still until it is moved. A turn of the event loop ends when `endTurns` is called. */
+/** A clock that advances only manually. An event loop iteration ends when `endTurns` is called. */
 export class ManualClock {
   nowMs = 1000;
-  /** The wall's time is this much ahead of the monotonic one. */
+  /** The offset of wall time from monotonic time. */
   wallOffsetMs = 1_700_000_000_000;
   private readonly timers = new Set<Timer>();
   private turns: (() => void)[] = [];
 
-  /** A clock of one process. When `isAlive` says no, nothing of it calls back any more. */
+  /** Returns a clock for one process. Its callbacks stop firing once `isAlive` returns false. */
   forProcess(isAlive: () => boolean): Clock {
     const alive = (callback: () => void) => () => {
       if (isAlive()) callback();
@@ -151,7 +151,7 @@ export class ManualClock {
     for (const timer of due) if (this.timers.delete(timer)) timer.callback();
   }
 
-  /** True if anything waited for the end of its turn. */
+  /** Runs the end-of-iteration callbacks. Returns whether there were any. */
   endTurns(): boolean {
     const { turns } = this;
     this.turns = [];
@@ -160,7 +160,7 @@ export class ManualClock {
   }
 }
 
-/** A write or a read of a client, with all that it was told: exactly one outcome in the end. */
+/** A client's write or read that records its outcomes, of which there should be exactly one. */
 export class Request implements WriteCompletion, ReadCompletion {
   readonly outcomes: string[] = [];
   private readonly onReadable: () => string;
@@ -186,7 +186,7 @@ export class Request implements WriteCompletion, ReadCompletion {
   }
 }
 
-/** One command as the only one of a batch, with room for the entry's header in front. */
+/** Encodes a batch of one command, with space reserved for the entry header. */
 export function batchOf(
   key: string,
   value: string,
@@ -197,7 +197,7 @@ export function batchOf(
   return builder.seal(proposer, sessionId, sequence, LIMITS.itemBytesMax, LIMITS.storeBytesMax);
 }
 
-/** Begins a session of a node, as if the entry at index `sessionId` had done so long ago. */
+/** Starts a session for a node, as if it had been registered by the entry at index `sessionId`. */
 export function beginSession(
   machine: StateMachine,
   proposer: number,
@@ -209,20 +209,20 @@ export function beginSession(
   machine.appliedIndex = appliedIndex;
 }
 
-/** The incarnation of `partsOf`. */
+/** The incarnation used by `partsOf`. */
 export const INCARNATION = 77;
 
-/** A transport's `send` that gives `take` each message. */
+/** Creates a fake transport `send` that passes each decoded message to `take`. */
 export function sendTo(take: (to: number, message: PeerMessage) => boolean): Transport['send'] {
   return (to, parts) => take(to, decodeMessage(Buffer.concat(parts), 1, to));
 }
 
-/** Metrics that measure by `clock`. */
+/** Creates metrics that use `clock`. */
 export function newMetrics(clock: Pick<Clock, 'monotonicMs'> = { monotonicMs: () => 0 }): ReplicaMetrics {
   return new ReplicaMetrics(clock, new DurationHistogram());
 }
 
-/** A log whose writes are done, and whose reads come back, when the test says so. */
+/** A WAL whose writes and reads complete only when the test allows. */
 export class FakeWal implements Wal {
   readonly firstIndex = 1;
   readonly byteLength = 0;
@@ -230,7 +230,7 @@ export class FakeWal implements Wal {
   lastIndex = 0;
   readonly writes: WalWrite[] = [];
   readonly entries = new Map<number, Buffer>();
-  /** The error that every further `append` throws. */
+  /** If set, every further `append` throws this error. */
   failure: Error | null = null;
   private readonly waiting: WalWrite[] = [];
   private readonly reads: (() => void)[] = [];
@@ -255,7 +255,7 @@ export class FakeWal implements Wal {
     if (write.entries.length > 0) this.lastIndex = write.firstIndex + write.entries.length - 1;
   }
 
-  /** The oldest writes are durable now. */
+  /** Completes the oldest `count` writes. */
   complete(count = this.waiting.length): void {
     for (const write of this.waiting.splice(0, count)) write.done();
   }
@@ -281,7 +281,7 @@ export class FakeWal implements Wal {
     return this.reads.length;
   }
 
-  /** Answers the reads that wait, and lets the readers go on. */
+  /** Completes the pending reads and lets their callers resume. */
   async answerReads(): Promise<void> {
     for (const answer of this.reads.splice(0)) answer();
     await microtasks();
@@ -292,7 +292,7 @@ export class FakeWal implements Wal {
   }
 }
 
-/** Lets all that waits for promises have run. */
+/** Resolves after all pending microtasks have run. */
 export function microtasks(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

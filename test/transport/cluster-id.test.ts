@@ -2,8 +2,8 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { cleanUp, NO_PORT, startNode, type TestNode } from './support.ts';
 
 /**
- * Links between data directories of one history, of two, and of none yet (docs/why/members.md, "A history has a random
- * id").
+ * Tests connections between nodes with the same, different or no cluster ids (docs/why/members.md, "A history has a
+ * random id").
  */
 
 afterEach(cleanUp);
@@ -17,8 +17,8 @@ async function startTwo(clusterIds: readonly [string, string]): Promise<[TestNod
   return [one, two];
 }
 
-describe('nodes of two histories', () => {
-  it('get no link; both hear of it, and both log both cluster ids', async () => {
+describe('nodes of different clusters', () => {
+  it('cannot connect, and both report it and log both cluster ids', async () => {
     const nodes = await startTwo([OWN, OTHER]);
     await Promise.all(nodes.map((node) => node.until(() => node.events.length > 0)));
     expect(nodes.map(({ events }) => events[0])).toEqual(['foreign peer 2', 'foreign peer 1']);
@@ -34,7 +34,7 @@ describe('nodes of two histories', () => {
 });
 
 describe('a node without a cluster id', () => {
-  it('is linked with a node that has one, whose id it is told', async () => {
+  it('connects to a node that has one, and learns that id', async () => {
     const nodes = await startTwo(['', OWN]);
     await Promise.all(nodes.map((node) => node.until(() => node.events.length > 0)));
     expect(nodes.map(({ events, clusterIds }) => [events, clusterIds])).toEqual([
@@ -43,7 +43,7 @@ describe('a node without a cluster id', () => {
     ]);
   });
 
-  it('that gets one has its links made again, so that both ends know of it', async () => {
+  it('reconnects when it gets one, so that both sides know it', async () => {
     const [one, two] = await startTwo(['', OWN]);
     await Promise.all([one, two].map((node) => node.until(() => node.events.length === 1)));
     one.transport.setClusterId(OWN);
@@ -58,19 +58,19 @@ describe('a node without a cluster id', () => {
     ]);
   });
 
-  it('that gets another one than its peer loses the link', async () => {
+  it('is disconnected if it gets a different id from that of its peer', async () => {
     const [one, two] = await startTwo(['', OWN]);
     await Promise.all([one, two].map((node) => node.until(() => node.events.length === 1)));
     one.transport.setClusterId(OTHER);
     await Promise.all([one, two].map((node) => node.until(() => node.events.length === 3)));
-    // It goes on asking, so there may be more.
+    // It keeps retrying, so there may be more events.
     expect([one.events.slice(0, 3), two.events.slice(0, 3)]).toEqual([
       ['up 2', 'lost 2', 'foreign peer 2'],
       ['up 1', 'lost 1', 'foreign peer 1'],
     ]);
   });
 
-  it('is linked with another that has none either, until one of them gets one', async () => {
+  it('connects to another node without one, until one of them gets an id', async () => {
     const [one, two] = await startTwo(['', '']);
     await Promise.all([one, two].map((node) => node.until(() => node.events.length === 1)));
     two.transport.setClusterId(OWN);
@@ -78,7 +78,7 @@ describe('a node without a cluster id', () => {
     expect(one.clusterIds).toEqual(['', OWN]);
   });
 
-  it('logs only the links that last: those made after both ends belong to the cluster', async () => {
+  it('logs only the connections made after both sides have joined the cluster', async () => {
     const [one, two] = await startTwo(['', '']);
     const nodes = [one, two];
     await Promise.all(

@@ -32,7 +32,7 @@ const warnings = (node: TestNode) => node.logs.filter(({ level }) => level === '
 
 function otherVersion(): Buffer {
   const payload = encodeHello({ selfId: 3, clusterName: 'test', incarnation: 1, clusterId: '' }, 2);
-  // Version 4 speaks only itself, and says no more than that.
+  // Version 4 supports only itself and sends no version range.
   payload.writeUInt16LE(4, 4);
   return frameOf('hello', payload.subarray(0, -2));
 }
@@ -46,7 +46,7 @@ describe('a listening node', () => {
     ['unknownPeer', helloFrom(9, 2)],
   ];
   for (const [code, hello] of refused) {
-    it(`refuses for ${code}, tells the other end why, closes and logs what to do`, async () => {
+    it(`refuses for ${code}, sends the reason, closes and logs a remedy`, async () => {
       const node = await startNode({ id: 2, peers: { 1: NO_PORT, 3: NO_PORT } });
       const peer = dialRaw(node.transport.port);
       peer.write(hello, frameOf('ping'), frameOf('data', Buffer.from('not to be heard')));
@@ -57,12 +57,12 @@ describe('a listening node', () => {
       const record = warnings(node).find(({ fields }) => fields['code'] === 'PEER_REFUSED');
       expect(record?.message).toContain(code);
       expect(record?.fields['remedy']).toMatch(/\w/);
-      // Of this very cluster, and yet no peer: that is worth hearing of, and nothing else is.
+      // Only a non-peer of this same cluster is reported.
       expect([node.events, node.frames]).toEqual([code === 'unknownPeer' ? ['unknown peer 9'] : [], []]);
     });
   }
 
-  it('refuses the probe of a peer that it dials, and logs nothing, because that is expected', async () => {
+  it('refuses the probe of a peer that it dials without logging, because that is expected', async () => {
     const node = await startNode({ id: 2, peers: { 1: NO_PORT } });
     const probe = dialRaw(node.transport.port);
     probe.write(helloFrom(1, 2));
@@ -72,7 +72,7 @@ describe('a listening node', () => {
     expect(warnings(node)).toEqual([]);
   });
 
-  it('holds no link for up before the dialer has accepted its hello', async () => {
+  it('does not consider a connection up until the dialer has accepted its hello', async () => {
     const node = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const peer = dialRaw(node.transport.port);
     peer.write(helloFrom(2, 1));
@@ -83,11 +83,11 @@ describe('a listening node', () => {
     expect(node.events).toEqual([]);
   });
 
-  it('closes a connection that says nothing when its time is over', async () => {
+  it('closes a silent connection after the handshake timeout', async () => {
     const manual = createManualClock();
     const node = await startNode({ id: 1, peers: { 2: NO_PORT }, clock: manual.clock });
     const silent = dialRaw(node.transport.port);
-    // One timer is that of the link, which waits for its peer.
+    // One timer belongs to the peer connection, which is waiting for its peer.
     await manual.until(() => manual.pending() === 2);
     manual.advance(DEFAULT_LIMITS.handshakeMsMax - 1);
     expect(node.transport.stats().pendingHandshakes).toBe(1);
@@ -96,7 +96,7 @@ describe('a listening node', () => {
     expect(node.transport.stats()).toMatchObject({ pendingHandshakes: 0, rejected: 1 });
   });
 
-  it('says nothing of a connection that is reset, as probes of a port do', async () => {
+  it('does not log a connection reset, which port checks cause', async () => {
     const node = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const probe = dialRaw(node.transport.port);
     probe.write(helloFrom(2, 1));
@@ -106,7 +106,7 @@ describe('a listening node', () => {
     expect(node.logs).toEqual([]);
   });
 
-  it('takes no frame longer than a hello from one that has not shown who it is', async () => {
+  it('accepts no frame larger than a hello from an unidentified peer', async () => {
     const node = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const peer = dialRaw(node.transport.port);
     peer.write(frameOf('hello', Buffer.alloc(1025)).subarray(0, 12));
@@ -116,7 +116,7 @@ describe('a listening node', () => {
 });
 
 describe('a dialing node', () => {
-  it('and its peer both log a refusal and what to do; it goes on trying, at ease', async () => {
+  it('and its peer both log a refusal with a remedy, and it keeps retrying slowly', async () => {
     const manual = createManualClock();
     const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const two = await startNode({ id: 2, peers: { 1: one.transport.port }, clusterName: 'other', clock: manual.clock });
@@ -133,11 +133,11 @@ describe('a dialing node', () => {
     manual.advance(wait);
     await manual.until(() => waits() === 2);
     expect(two.transport.stats().peers[0]?.refusals).toBe(2);
-    // The same again is not logged again.
+    // Repeated warnings are not logged again.
     expect([warnings(one).length, warnings(two).length]).toEqual([1, 1]);
   });
 
-  it('refuses an answer by another node than the one it dialed', async () => {
+  it('refuses a response from a node other than the one it dialed', async () => {
     const peers: RawPeer[] = [];
     const { port } = await listenRaw((peer) => {
       peers.push(peer);
@@ -150,7 +150,7 @@ describe('a dialing node', () => {
     expect(peers[0]?.received.map(({ type }) => type)).toEqual(['hello', 'refuse']);
   });
 
-  /** A node 2 whose waits between dials are collected, each of them ended early, while `behave` plays its peer. */
+  /** Starts node 2 and collects its redial delays, skipping each, while `behave` acts as its peer. */
   async function redialsOf(behave: (peer: RawPeer) => void, count: number): Promise<number[]> {
     const manual = createManualClock();
     const { port } = await listenRaw(behave);
@@ -165,11 +165,11 @@ describe('a dialing node', () => {
   }
   const BACK_OFF = [10, 20, 40, 80, 160, 250, 250];
 
-  it('waits longer after each failure, up to a limit', async () => {
+  it('backs off after each failure, up to a limit', async () => {
     expect(await redialsOf((peer) => peer.socket.destroy(), 7)).toEqual(BACK_OFF);
   });
 
-  it('waits longer too if the link comes up and breaks on a bad frame each time', async () => {
+  it('also backs off if each connection comes up and then breaks on an invalid frame', async () => {
     let links = 0;
     const waits = await redialsOf((peer) => {
       peer.write(helloFrom(1, 2));
@@ -183,7 +183,7 @@ describe('a dialing node', () => {
     expect([waits, links]).toEqual([BACK_OFF, 7]);
   });
 
-  it('does not wait longer after a short link because dials before it have failed', async () => {
+  it('does not count earlier failed dials toward the backoff after a short connection', async () => {
     let dials = 0;
     const waits = await redialsOf((peer) => {
       dials += 1;
@@ -197,7 +197,7 @@ describe('a dialing node', () => {
     expect(waits).toEqual([10, 20, 40, 80, 10, 20, 40]);
   });
 
-  it('is back at the shortest wait once a link has stood for a while', async () => {
+  it('resets the backoff once a connection has been stable', async () => {
     const manual = createManualClock();
     let dials = 0;
     let last: RawPeer | null = null;
@@ -221,10 +221,10 @@ describe('a dialing node', () => {
     expect(waits()).toEqual([5, 10, 20, 5]);
   });
 
-  it('gives up a connection that does not open in time and dials again', async () => {
+  it('redials after a connect timeout', async () => {
     const manual = createManualClock();
     const { port, server } = await listenRaw(() => {});
-    // Nothing is accepted while the process does not return to its event loop, and the clock moves before it does.
+    // No connection is accepted until the process returns to its event loop, and the clock advances before that.
     const node = await startNode({ id: 2, peers: { 1: port }, clock: manual.clock, random: () => 0 });
     manual.advance(DEFAULT_LIMITS.connectMsMax);
     expect(manual.scheduled.at(-1)).toBe(DEFAULT_LIMITS.redialMsMin / 2);
@@ -232,7 +232,7 @@ describe('a dialing node', () => {
     server.close();
   });
 
-  it('warns that a peer cannot be reached, and where, but not in the first moments', async () => {
+  it('warns about an unreachable peer and its address, but not immediately', async () => {
     const { port, server } = await listenRaw(() => {});
     await new Promise<void>((resolve) => server.close(() => resolve()));
     const node = await startNode({ id: 2, peers: { 1: port }, limits: { redialMsMin: 1, redialMsMax: 1 } });
@@ -254,7 +254,7 @@ describe('keep-alive', () => {
     return { node, peer, pings, tick };
   }
 
-  it('pings a silent peer each second and takes the link for lost after five', async () => {
+  it('pings a silent peer every second and disconnects after five', async () => {
     const { node, peer, pings, tick } = await idleLink();
     for (let silent = 1; silent <= 4; silent++) {
       tick();
@@ -266,7 +266,7 @@ describe('keep-alive', () => {
     await peer.until(() => peer.closed);
   });
 
-  it('keeps the link of a peer that answers', async () => {
+  it('stays connected to a peer that responds', async () => {
     const { node, peer, pings, tick } = await idleLink();
     for (let round = 1; round <= 8; round++) {
       const before = node.transport.stats().peers[0]?.framesIn ?? 0;
@@ -275,14 +275,14 @@ describe('keep-alive', () => {
       peer.write(frameOf('pong'));
       await dialAndClose(node);
       expect(node.transport.stats().peers[0]?.framesIn).toBe(before + 1);
-      // The tick that follows an answer finds the peer alive and says nothing.
+      // The keep-alive check after a response finds the peer alive and sends no ping.
       tick();
       expect(pings()).toBe(round);
     }
     expect(node.events).toEqual(['up 2']);
   });
 
-  it('gives a sign of life while a long frame arrives, which takes a slow line longer than the other end waits', async () => {
+  it('sends pings while a large frame arrives more slowly than the timeout of the sender', async () => {
     const { node, peer, pings, tick } = await idleLink();
     const frame = frameOf('data', Buffer.alloc(100_000));
     for (let round = 1; round <= 8; round++) {
@@ -295,7 +295,7 @@ describe('keep-alive', () => {
     expect(node.events).toEqual(['up 2']);
   });
 
-  it('answers a ping', async () => {
+  it('responds to a ping', async () => {
     const { peer } = await idleLink();
     const pongs = () => peer.received.filter(({ type }) => type === 'pong').length;
     const before = pongs();
@@ -304,15 +304,15 @@ describe('keep-alive', () => {
   });
 });
 
-/** A connection that came and went: what was written to the node before has been read by then. */
+/** Opens and closes a connection, by which time the node has read everything written to it earlier. */
 async function dialAndClose(node: TestNode): Promise<void> {
   const probe = dialRaw(node.transport.port);
   probe.write(Buffer.alloc(12, 0xff));
   await probe.until(() => probe.closed);
 }
 
-describe('a bad message', () => {
-  it('closes its link only, is logged, and the others go on', async () => {
+describe('an invalid message', () => {
+  it('is logged and closes only its own connection', async () => {
     const node = await startNode({
       id: 1,
       peers: { 2: NO_PORT, 3: NO_PORT },
@@ -335,7 +335,7 @@ describe('a bad message', () => {
     });
   });
 
-  it('is told from a defect of this node, which is not swallowed', () => {
+  it('is distinguished from a bug in this node, which is not swallowed', () => {
     for (const defect of [new TypeError('a defect'), new RaftkvError('INVARIANT_BROKEN', 'a defect')]) {
       const socket = new Duplex({ read() {}, write: (_chunk, _encoding, done) => done() }) as Socket;
       const owner = {
@@ -369,7 +369,7 @@ describe('a bad message', () => {
 });
 
 describe('unknown peers', () => {
-  /** One node with a true link, over which a round trip can be made at any time. */
+  /** Starts a node with a real peer connection on which a round trip can be made at any time. */
   async function besieged() {
     const one = await startNode({
       id: 1,
@@ -402,7 +402,7 @@ describe('unknown peers', () => {
     });
   }
 
-  it('that send garbage of any kind get nothing but the door, and the true link goes on', async () => {
+  it('that send garbage are disconnected without affecting the real connection', async () => {
     const { one, two, port, roundTrip } = await besieged();
     const hello = helloFrom(2, 1);
     const longFrame = frameOf('data', Buffer.alloc(16));
@@ -423,11 +423,11 @@ describe('unknown peers', () => {
     );
     expect([one.events, two.events]).toEqual([['up 2'], ['up 1']]);
     expect(one.transport.stats().rejected).toBeGreaterThan(100);
-    // Hundreds of failures, a handful of lines.
+    // Hundreds of failures produce only a few log lines.
     expect(warnings(one).length).toBeLessThan(6);
   });
 
-  it('that say nothing, by the hundred, are held to a few, the oldest going first, and a true peer still gets in', async () => {
+  it('that stay silent are limited in number, evicted oldest first, and do not lock out a real peer', async () => {
     const { one, port, roundTrip } = await besieged();
     const before = process.memoryUsage().rss;
     const silent: RawPeer[] = [];
@@ -435,8 +435,7 @@ describe('unknown peers', () => {
     for (let wave = 0; wave < 5; wave++) {
       const crowd = Array.from({ length: 200 }, () => dialRaw(port));
       silent.push(...crowd);
-      // One connection is accepted per turn of the event loop; a crowd
-      // beyond the backlog would be kept out for a second.
+      // One connection is accepted per event loop iteration, and any beyond the backlog would be delayed by a second.
       while (accepted() < silent.length) {
         await roundTrip();
         expect(one.transport.stats().pendingHandshakes).toBeLessThanOrEqual(DEFAULT_LIMITS.pendingHandshakesMax);
@@ -455,7 +454,7 @@ describe('unknown peers', () => {
     expect(process.memoryUsage().rss - before).toBeLessThan(128 * 1024 * 1024);
   });
 
-  it('that know the cluster but announce the longest frame and never send it cost no more than that', async () => {
+  it('that know the cluster name and announce a maximum-size frame without sending it use no more memory than that', async () => {
     const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const header = frameOf('data', Buffer.alloc(FRAME_BYTES_MAX)).subarray(0, 12);
     const bytesMax = (await bufferBytesBefore()) + 1.5 * FRAME_BYTES_MAX;

@@ -14,7 +14,7 @@ import { frameOf, pattern } from './support.ts';
 const anyType = fc.constantFrom<FrameType>('hello', 'refuse', 'ping', 'pong', 'data');
 const anyFrame = fc.record({ type: anyType, payload: fc.uint8Array({ maxLength: 300 }).map((b) => Buffer.from(b)) });
 const anyFrames = fc.array(anyFrame, { minLength: 1, maxLength: 8 });
-/** Lengths of chunks, used in turn until the bytes are used up. */
+/** Chunk lengths, used cyclically until the input is consumed. */
 const anyLengths = fc.array(fc.integer({ min: 1, max: 80 }), { minLength: 1, maxLength: 12 });
 
 function encode(frames: readonly { type: FrameType; payload: Buffer }[]): Buffer {
@@ -57,7 +57,7 @@ describe('the frame codec', () => {
     );
   });
 
-  it('returns every frame when bytes come one by one, and when all come at once', () => {
+  it('returns every frame whether bytes arrive one at a time or all at once', () => {
     fc.assert(
       fc.property(anyFrames, (frames) => {
         const bytes = encode(frames);
@@ -68,7 +68,7 @@ describe('the frame codec', () => {
     );
   });
 
-  it('never makes a wrong frame of damaged bytes', () => {
+  it('never decodes corrupt bytes into a wrong frame', () => {
     const anyDamage = fc.array(fc.record({ at: fc.nat(), flip: fc.integer({ min: 1, max: 255 }) }), {
       minLength: 1,
       maxLength: 4,
@@ -79,24 +79,24 @@ describe('the frame codec', () => {
         for (const { at, flip } of damage) bytes[at % bytes.length] = (bytes[at % bytes.length] ?? 0) ^ flip;
         const decoded = decode(chunksOf(bytes, lengths));
         if (decoded.error !== null) expect(isFrameInvalid(decoded.error)).toBe(true);
-        // Two flips may undo each other; apart from that only what lies before the damage comes out.
+        // Two flips may cancel out. Otherwise only the frames before the corruption are decoded.
         expect(decoded.frames).toEqual(frames.slice(0, decoded.frames.length));
       }),
       { numRuns: sampleOf(500) },
     );
   });
 
-  it('notices every single flipped bit of a frame, its header included', () => {
+  it('detects every single-bit flip in a frame, including its header', () => {
     const frame = frameOf('data', pattern(40, 1));
     for (let bit = 0; bit < frame.length * 8; bit++) {
       const damaged = Buffer.from(frame);
       damaged[bit >> 3] = (damaged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-      // A frame that now claims to be longer leaves the decoder waiting; what follows shows it up.
+      // A corrupt length that is too large leaves the decoder waiting; only later bytes reveal the error.
       expect(decode([damaged]).frames).toEqual([]);
     }
   });
 
-  it('throws nothing but FRAME_INVALID at random bytes', () => {
+  it('throws only FRAME_INVALID on random bytes', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 400 }), anyLengths, (bytes, lengths) => {
         const { error } = decode(chunksOf(Buffer.from(bytes), lengths));
@@ -105,7 +105,7 @@ describe('the frame codec', () => {
     );
   });
 
-  it('hands over a view of the chunk if a frame lies in one, and a buffer of its own if not', () => {
+  it('returns a view of the chunk for a frame within one chunk, and a new buffer otherwise', () => {
     const payload = pattern(200, 2);
     const bytes = frameOf('data', payload);
     const chunk = Buffer.from(new ArrayBuffer(bytes.length));
@@ -117,7 +117,7 @@ describe('the frame codec', () => {
     expect(spanning?.payload.buffer).not.toBe(chunk.buffer);
   });
 
-  it('refuses a frame longer than its limit by the header alone, and obeys a new limit', () => {
+  it('rejects an oversized frame from its header alone, and respects a changed limit', () => {
     const frame = frameOf('data', pattern(101, 3));
     const header = frame.subarray(0, FRAME_HEADER_BYTES);
     expect(isFrameInvalid(decode([header], 100).error)).toBe(true);
@@ -131,7 +131,7 @@ describe('the frame codec', () => {
     expect(seen).toEqual([0, 101]);
   });
 
-  it('refuses another version, an unknown type and a set reserved bit', () => {
+  it('rejects a different version, an unknown type and a set reserved bit', () => {
     for (const [at, value] of [
       [0, FRAME_VERSION + 1],
       [1, 0],
@@ -145,7 +145,7 @@ describe('the frame codec', () => {
     }
   });
 
-  it('says no more once it has failed or was closed', () => {
+  it('delivers nothing after it has failed or been closed', () => {
     const seen: FrameType[] = [];
     const failed = new FrameDecoder(10, (type) => seen.push(type));
     expect(() => failed.push(Buffer.alloc(FRAME_HEADER_BYTES, 0xff))).toThrow(RaftkvError);
@@ -160,7 +160,7 @@ describe('the frame codec', () => {
     expect(seen).toEqual(['ping']);
   });
 
-  it('takes a frame of the greatest length in small chunks without copying it over and over', () => {
+  it('decodes a maximum-size frame from small chunks without repeated copying', () => {
     const payload = Buffer.alloc(FRAME_BYTES_MAX, 7);
     const { frames, error } = decode(chunksOf(frameOf('data', payload), [16 * 1024]));
     expect(error).toBeNull();

@@ -18,7 +18,7 @@ import {
   refusalError,
 } from '../../src/transport/handshake.ts';
 
-/** The incarnation of a second process of a linked node. */
+/** The incarnation of a second process of a connected node. */
 const SECOND = 99;
 const node2: LocalIdentity = {
   selfId: 2,
@@ -26,7 +26,7 @@ const node2: LocalIdentity = {
   clusterId: '',
   incarnation: 7,
   isPeer: (id) => id === 1 || id === 3,
-  // 3 was added again.
+  // Node 3 was added again.
   isRemoved: (id) => id === 3 || id === 4 || id === 0,
   isTaken: (_, incarnation) => incarnation === SECOND,
   level: FIRST_LEVEL,
@@ -50,7 +50,7 @@ const node1: DialTarget = { id: 1, channel: 'main' };
 const fromNode1: Hello = { ...fromNode3, fromId: 1 };
 
 describe('hello', () => {
-  it('tells all that was put into it', () => {
+  it('survives a round trip', () => {
     const anyId = fc.integer({ min: 1, max: NODE_ID_MAX });
     fc.assert(
       fc.property(
@@ -74,24 +74,24 @@ describe('hello', () => {
             incarnation,
             channel,
           };
-          // What a later version appends does not matter.
+          // Fields appended by a later version are ignored.
           expect(decodeHello(Buffer.concat([payload, Buffer.of(1, 2, 3)]))).toEqual(hello);
         },
       ),
     );
   });
 
-  it('of the longest cluster name fits into the frame allowed before the handshake, and a longer name is no configuration', () => {
+  it('with the longest cluster name fits the handshake frame limit, and a longer name is a configuration error', () => {
     const named = (length: number) => encodeHello({ ...node2, clusterName: 'c'.repeat(length) }, 1);
     expect(named(512).length).toBeLessThanOrEqual(HANDSHAKE_PAYLOAD_BYTES_MAX);
     expect(() => named(513)).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID' }));
   });
 
-  it('made of anything else is FRAME_INVALID', () => {
+  it('with invalid bytes throws FRAME_INVALID', () => {
     const whole = encodeHello(node2, 1);
     for (const selfId of [0, NODE_ID_MAX + 1])
       expect(() => decodeHello(encodeHello({ ...node2, selfId }, 1))).toThrow(RaftkvError);
-    // Version 4 ends with the channel, and speaks only itself.
+    // A version 4 hello ends with the channel and supports only that version.
     const ofVersion4 = decodeHello(whole.subarray(0, -2));
     expect([ofVersion4.channel, ofVersion4.oldestSpoken]).toEqual(['main', thisProgram.newestSpoken]);
     for (let length = 0; length < whole.length - 3; length++) {
@@ -106,32 +106,32 @@ describe('hello', () => {
 });
 
 describe('checking a hello', () => {
-  it('says which cluster a peer names, in one line without control characters', () => {
+  it('reports the cluster name of a peer on one line, without control characters', () => {
     const refusal = checkHello({ ...fromNode3, clusterName: 'x\n{"level":"error"}\x1b[2J' }, node2, null);
     expect(refusal?.text).toMatch(/not "x\\u000a\{"level":"error"\}\\u001b\[2J"$/);
   });
 
-  it('accepts the peer that was dialed, and one of a higher id that dials', () => {
+  it('accepts the dialed peer, and a dialing peer with a higher id', () => {
     expect(checkHello(fromNode1, node2, node1)).toBeNull();
     expect(checkHello(fromNode3, node2, null)).toBeNull();
     expect(checkHello({ ...fromNode3, channel: 'bulk' }, node2, null)).toBeNull();
     expect(checkHello({ ...fromNode1, channel: 'bulk' }, node2, { id: 1, channel: 'bulk' })).toBeNull();
   });
 
-  it('of a channel that only a later version knows refuses for channel', () => {
+  it('refuses a channel that only a later version knows', () => {
     const payload = encodeHello(node2, 1);
     payload[payload.length - 3] = 2;
     expect(checkHello({ ...fromNode3, channel: decodeHello(payload).channel }, node2, null)?.code).toBe('channel');
   });
 
-  it('accepts a peer without a cluster id, and any if it has none itself', () => {
+  it('accepts a peer without a cluster id, and any peer if this node has none', () => {
     const [own, other] = ['a'.repeat(32), 'b'.repeat(32)];
     expect(checkHello({ ...fromNode3, clusterId: '' }, { ...node2, clusterId: own }, null)).toBeNull();
     expect(checkHello({ ...fromNode3, clusterId: own }, { ...node2, clusterId: own }, null)).toBeNull();
     expect(checkHello({ ...fromNode3, clusterId: other }, { ...node2, clusterId: '' }, null)).toBeNull();
   });
 
-  it('of another history refuses with both cluster ids, whether the peer is known or not', () => {
+  it('refuses a different cluster with both cluster ids, whether or not the peer is known', () => {
     const [own, other] = ['a'.repeat(32), 'b'.repeat(32)];
     for (const fromId of [3, 4, 9]) {
       const refusal = checkHello({ ...fromNode3, fromId, clusterId: other }, { ...node2, clusterId: own }, null);
@@ -152,7 +152,7 @@ describe('checking a hello', () => {
     ['unknownPeer', { ...fromNode3, fromId: 9 }, null],
     ['wrongDirection', fromNode1, null],
     ['removed', { ...fromNode3, fromId: 4 }, null],
-    // One that this node would have to dial hears of it too.
+    // A node that this node would normally dial is told too.
     ['removed', { ...fromNode3, fromId: 0 }, null],
     ['cloned', { ...fromNode3, incarnation: SECOND }, null],
     ['version', { ...tooNew, channel: null }, null],
@@ -160,7 +160,7 @@ describe('checking a hello', () => {
     ['channel', fromNode1, { id: 1, channel: 'bulk' }],
   ];
   for (const [code, hello, dialed] of refused) {
-    it(`refuses for ${code}${dialed === null ? '' : ' if another was dialed'}, and says what to do`, () => {
+    it(`refuses for ${code}${dialed === null ? '' : ' if another was dialed'}, with a remedy`, () => {
       const refusal = checkHello(hello, node2, dialed);
       expect(refusal?.code).toBe(code);
       if (refusal === null) return;
@@ -171,13 +171,13 @@ describe('checking a hello', () => {
 });
 
 describe('a refusal', () => {
-  it('reaches the log without control characters, and truncated to what may be sent', () => {
+  it('is logged without control characters and truncated to the size limit', () => {
     expect(decodeRefusal(Buffer.from('\x02a\x1b[31mb\nc')).text).toBe('a\\u001b[31mb\\u000ac');
     const long = encodeRefusal({ code: 'cluster', text: 'x'.repeat(5000) });
     expect(long.length).toBeLessThanOrEqual(HANDSHAKE_PAYLOAD_BYTES_MAX);
   });
 
-  it('for a reason unknown here is FRAME_INVALID', () => {
+  it('with an unknown code throws FRAME_INVALID', () => {
     for (const payload of [Buffer.alloc(0), Buffer.of(0), Buffer.of(200, 65)]) {
       expect(() => decodeRefusal(payload)).toThrow(expect.objectContaining({ code: 'FRAME_INVALID' }));
     }

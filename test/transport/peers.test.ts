@@ -25,14 +25,14 @@ const nodeAt = (id: number, node: TestNode) => at(id, node.transport.port);
 const has = (node: TestNode, ...events: string[]) => node.until(() => events.every((e) => node.allEvents.includes(e)));
 const count = (node: TestNode, event: string) => node.allEvents.filter((each) => each === event).length;
 
-/** Every refusal is logged, so that it can be awaited. */
+/** Log every refusal, so that tests can wait for it. */
 const TALKATIVE = { repeatedWarningMs: 0 };
 
-/** Only what never comes takes so long. */
+/** Long enough that only an event that never happens times out. */
 const UNTIL_MS_MAX = 60_000;
 
 async function startPair() {
-  // What was sent is written however busy the machine is.
+  // Allow enough time to flush queued frames even on a busy machine.
   const limits = { ...TALKATIVE, stopMsMax: 60_000 };
   const one = await startNode({ id: 1, peers: { 2: NO_PORT }, limits });
   const two = await startNode({ id: 2, peers: { 1: one.transport.port }, limits });
@@ -40,13 +40,13 @@ async function startPair() {
   return { one, two };
 }
 
-/** What the system still holds open; a closed socket is released at the end of the turn after. */
+/** Counts the open sockets. A closed socket is released at the end of the next event loop iteration. */
 async function openSockets(): Promise<number> {
   for (let turn = 0; turn < 3; turn++) await new Promise(setImmediate);
   return process.getActiveResourcesInfo().filter((name) => name.startsWith('TCP')).length;
 }
 
-describe('a peer that is added', () => {
+describe('an added peer', () => {
   it('is dialed by the higher id and accepted by the lower', async () => {
     const one = await startNode({ id: 1, peers: {} });
     const two = await startNode({ id: 2, peers: {} });
@@ -59,7 +59,7 @@ describe('a peer that is added', () => {
     await one.until(() => one.frames.length === 1);
   });
 
-  it('is let in if it came too early, and the node itself is no peer of its own', async () => {
+  it('is accepted after connecting too early, and a node is never its own peer', async () => {
     const one = await startNode({ id: 1, peers: {}, limits: { refusedRedialMs: 20 } });
     const two = await startNode({ id: 2, peers: { 1: one.transport.port }, limits: { refusedRedialMs: 20 } });
     await two.until(() => (two.transport.stats().peers[0]?.refusals ?? 0) > 0);
@@ -69,7 +69,7 @@ describe('a peer that is added', () => {
     expect(two.events).toEqual(['up 1']);
   });
 
-  it('before the start counts as one from the start', async () => {
+  it('is treated as an initial peer if it was added before the start', async () => {
     const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const two = await startNode({
       id: 2,
@@ -81,8 +81,8 @@ describe('a peer that is added', () => {
   });
 });
 
-describe('a peer that stays', () => {
-  it('keeps its links and loses nothing, however often the others change', async () => {
+describe('an unchanged peer', () => {
+  it('keeps its connections and loses no frames, however often other peers change', async () => {
     const { one, two } = await startPair();
     let sent = 0;
     for (let round = 0; round < 200; round++) {
@@ -105,8 +105,8 @@ describe('a peer that stays', () => {
   });
 });
 
-describe('a peer that leaves', () => {
-  it('gets what was sent to it, and each end hears of the loss once, but not within the call', async () => {
+describe('a released peer', () => {
+  it('receives the queued frames, and each side is notified of the disconnect once, asynchronously', async () => {
     const { one, two } = await startPair();
     const big = pattern(8 * 1024 * 1024, 1);
     for (let i = 0; i < 3; i++) expect(one.transport.send(2, [big])).toBe(true);
@@ -125,7 +125,7 @@ describe('a peer that leaves', () => {
     expect(two.events).toEqual(['up 1', 'lost 1']);
   });
 
-  it('and comes back is lost before it is up, though it comes back at once', async () => {
+  it('is reported as disconnected before it reconnects, even if it returns immediately', async () => {
     const { one, two } = await startPair();
     for (let round = 1; round <= 20; round++) {
       const [node, other, id] = round % 2 ? [one, two, 2] : [two, one, 1];
@@ -141,7 +141,7 @@ describe('a peer that leaves', () => {
     }
   });
 
-  it('and comes back before the end of the turn is still lost first', async () => {
+  it('is reported as disconnected first even if it returns within the same iteration', async () => {
     const { clock } = createManualClock();
     const endless = { ...clock, endOfTurn: () => {} };
     const one = await startNode({ id: 1, peers: { 2: NO_PORT }, clock: endless });
@@ -157,7 +157,7 @@ describe('a peer that leaves', () => {
     ]);
   });
 
-  it('by decision of the listener that hears that its link is replaced gets no other', async () => {
+  it('gets no new connection if it is released by the handler for its replaced connection', async () => {
     const one = await startNode({
       id: 1,
       peers: { 2: NO_PORT },
@@ -170,10 +170,10 @@ describe('a peer that leaves', () => {
     expect(one.allEvents).toEqual(['up 2', 'lost 2']);
   });
 
-  it('while it is dialed is not dialed to the end', async () => {
+  it('has its dial in progress canceled', async () => {
     const dialed: RawPeer[] = [];
     const { port } = await listenRaw((peer) => dialed.push(peer));
-    // Time stands still, so that nothing is closed for being late.
+    // Freeze time so that no timeout closes anything.
     const two = await startNode({ id: 2, peers: { 1: port }, clock: createManualClock().clock });
     const probe = dialRaw(port);
     await new Promise((done) => probe.socket.once('connect', done));
@@ -182,7 +182,7 @@ describe('a peer that leaves', () => {
     await dialed[0]?.until(() => dialed[0]?.closed === true);
   });
 
-  it('and never reads is disconnected when its time is over', async () => {
+  it('that never reads is disconnected after the timeout', async () => {
     const manual = createManualClock();
     const one = await startNode({ id: 1, peers: { 2: NO_PORT }, clock: manual.clock, limits: { stopMsMax: 777 } });
     const peer = await dialAs(2, 1, one.transport.port);
@@ -198,7 +198,7 @@ describe('a peer that leaves', () => {
     await peer.until(() => peer.closed);
   });
 
-  it('during its handshake gets no link', async () => {
+  it('gets no connection if it is released during its handshake', async () => {
     const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const peer = dialRaw(one.transport.port);
     peer.write(helloFrom(2, 1));
@@ -209,7 +209,7 @@ describe('a peer that leaves', () => {
     expect(one.allEvents).toEqual([]);
   });
 
-  it('may be released by any listener of a link event, at any moment', async () => {
+  it('can be released by any connection event handler, at any time', async () => {
     for (const moment of ['up 1', 'bulk up 1', 'lost 1']) {
       const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
       const two = await startNode({
@@ -229,8 +229,8 @@ describe('a peer that leaves', () => {
   });
 });
 
-describe('a peer that moves', () => {
-  it('keeps the link that stands, and is dialed at its new address once that is lost', async () => {
+describe('a peer whose address changes', () => {
+  it('keeps its established connection, and is dialed at the new address once that is lost', async () => {
     const { one, two } = await startPair();
     const elsewhere = await startNode({ id: 1, peers: { 2: NO_PORT } });
     two.transport.setPeers([nodeAt(1, elsewhere)], []);
@@ -244,7 +244,7 @@ describe('a peer that moves', () => {
     expect(two.transport.stats().peers[0]).toMatchObject({ up: true, reconnects: 1 });
   });
 
-  it('is dialed at either of two addresses, in turn, until it answers under its id', async () => {
+  it('is dialed alternately at two addresses until it responds with its id', async () => {
     const unknown = await startNode({ id: 7, peers: {} });
     const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const places = [
@@ -261,7 +261,7 @@ describe('a peer that moves', () => {
     }
   });
 
-  it('is said to be out of reach for the reason of the last dial', async () => {
+  it('is reported as unreachable with the reason for the last failed dial', async () => {
     const unknown = await startNode({ id: 7, peers: {} });
     const two = await startNode({ id: 2, peers: { 1: unknown.transport.port }, limits: TALKATIVE });
     await two.until(() => (two.transport.stats().peers[0]?.refusals ?? 0) > 0);
@@ -269,7 +269,7 @@ describe('a peer that moves', () => {
     expect(two.transport.problemOf(5)).toBe(NO_PROBLEM);
   });
 
-  it('is said to be refused at both ends, whichever of them refuses and dials, until it is gone', async () => {
+  it('is reported as refused on both sides, whichever refuses or dials, until it is gone', async () => {
     const limits = { ...TALKATIVE, probeMs: 20, refusedRedialMs: 20 };
     const one = await startNode({ id: 1, peers: { 2: NO_PORT }, limits });
     one.transport.setLevel(thisProgram.newestSpoken + 1);
@@ -285,7 +285,7 @@ describe('a peer that moves', () => {
     await vi.waitFor(() => expect(one.transport.problemOf(2).problem).toMatch(/ECONNREFUSED/), UNTIL_MS_MAX);
   });
 
-  it('is dialed there at once, though the dial before had not come to its end', async () => {
+  it('is dialed at the new address immediately, even if a dial is in progress', async () => {
     const manual = createManualClock();
     const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const two = await startNode({ id: 2, peers: { 1: NO_PORT }, clock: manual.clock });
@@ -296,8 +296,8 @@ describe('a peer that moves', () => {
   });
 });
 
-describe('a peer of which two processes run', () => {
-  it('keeps the link of the first; the second is told why, and has a link once the first is gone', async () => {
+describe('a peer that runs as two processes', () => {
+  it('stays connected through the first, while the second is refused with a reason until the first is gone', async () => {
     const node = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const { port } = node.transport;
     const linked = async (incarnation: number) => {
@@ -307,7 +307,7 @@ describe('a peer of which two processes run', () => {
       return peer;
     };
     await linked(11);
-    // The same process again, whose old connection was cut off.
+    // The same process reconnects after its old connection was cut off.
     const first = await linked(11);
     const second = dialRaw(port);
     second.write(helloFrom(2, 1, 'test', 12));
@@ -324,7 +324,7 @@ describe('a peer of which two processes run', () => {
     await linked(12);
   });
 
-  it('keeps the link of the first if both had said hello before', async () => {
+  it('stays connected through the first if both have already sent a hello', async () => {
     const node = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const [first, second] = [11, 12].map((incarnation) => {
       const peer = dialRaw(node.transport.port);
@@ -340,7 +340,7 @@ describe('a peer of which two processes run', () => {
     expect(node.events).toEqual(['up 2']);
   });
 
-  it('says to the one that is refused why it has no link', async () => {
+  it('reports the reason on the process that is refused', async () => {
     const node = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const peers = { 1: node.transport.port };
     await has(await startNode({ id: 2, incarnation: 11, peers }), 'up 1');
@@ -348,21 +348,21 @@ describe('a peer of which two processes run', () => {
   });
 });
 
-describe('a peer whose program does not speak the level of the cluster', () => {
+describe('a peer that does not support the cluster level', () => {
   const level = thisProgram.newestSpoken + 1;
 
   for (const [older, other] of [
     [1, 2],
     [2, 1],
   ] as const) {
-    it(`loses its link when the level rises, and is told why, as node ${older} of two`, async () => {
+    it(`is disconnected with a reason when the level is raised, as node ${older} of two`, async () => {
       const { one, two } = await startPair();
       const [behind, ahead] = older === 1 ? [one, two] : [two, one];
       ahead.transport.setLevel(thisProgram.newestSpoken);
       expect(ahead.transport.isUp(older)).toBe(true);
       ahead.transport.setLevel(level);
       expect(ahead.transport.isUp(older)).toBe(false);
-      // The caller may be in the middle of its own work.
+      // The event is deferred because the caller may be in the middle of its own work.
       expect(ahead.events).toEqual([`up ${older}`]);
       await Promise.all([has(behind, `lost ${other}`), has(ahead, `lost ${older}`)]);
       const isTold = ({ message }: { message: string }) =>
@@ -373,7 +373,7 @@ describe('a peer whose program does not speak the level of the cluster', () => {
     });
   }
 
-  it('gets no link if the level rises during the handshake', async () => {
+  it('cannot connect if the level is raised during the handshake', async () => {
     const node = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const peer = dialRaw(node.transport.port);
     peer.write(helloFrom(2, 1));
@@ -386,15 +386,15 @@ describe('a peer whose program does not speak the level of the cluster', () => {
   });
 });
 
-describe('a node that was removed', () => {
+describe('a removed node', () => {
   for (const [removed, left] of [
     [1, 2],
     [2, 1],
   ] as const) {
-    it(`hears so when its link is closed, as node ${removed} of two`, async () => {
+    it(`is notified when its connection is closed, as node ${removed} of two`, async () => {
       const { one, two } = await startPair();
       const [gone, other] = removed === 1 ? [one, two] : [two, one];
-      // Node 1 did not dial the link that is closed, so it asks.
+      // Node 1 did not dial the closed connection, so it sends a probe.
       gone.transport.setPeers([nodeAt(left, other)], []);
       expect(other.transport.send(removed, [Buffer.from('farewell')])).toBe(true);
       other.transport.setPeers([], [removed]);
@@ -406,7 +406,7 @@ describe('a node that was removed', () => {
       expect(warning?.message).toContain(`node ${removed} was removed from the cluster`);
     });
 
-    it(`and comes later hears so, as node ${removed} of two`, async () => {
+    it(`is notified when it connects later, as node ${removed} of two`, async () => {
       const limits = { probeMs: 20 };
       const other = await startNode({ id: left, peers: {}, limits });
       other.transport.setPeers([], [removed]);
@@ -416,7 +416,7 @@ describe('a node that was removed', () => {
     });
   }
 
-  it('believes it only of a peer that it has dialed itself', async () => {
+  it('trusts a removal notice only from a peer that it dialed itself', async () => {
     const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const forged = await dialAs(2, 1, one.transport.port);
     forged.write(frameOf('refuse', encodeRefusal(removedRefusal(1))));
@@ -424,14 +424,14 @@ describe('a node that was removed', () => {
     expect(one.events).toEqual(['up 2', 'lost 2']);
   });
 
-  it('and added again is a peer', async () => {
+  it('becomes a peer again when it is added back', async () => {
     const one = await startNode({ id: 1, peers: {} });
     one.transport.setPeers([at(2, NO_PORT)], [2]);
     await dialAs(2, 1, one.transport.port);
     await has(one, 'up 2');
   });
 
-  it('is told from one that was never known', async () => {
+  it('is distinguished from a node that was never known', async () => {
     const one = await startNode({ id: 1, peers: {} });
     one.transport.setPeers([], [2]);
     for (const [id, code] of [
@@ -448,7 +448,7 @@ describe('a node that was removed', () => {
 });
 
 describe('a node that waits to be dialed', () => {
-  it('probes after a while, is told that it is a peer and goes on waiting, without alarm', async () => {
+  it('sends a probe after a delay, learns that it is a peer, and keeps waiting without a warning', async () => {
     const manual = createManualClock();
     const two = await startNode({ id: 2, peers: { 1: NO_PORT }, limits: { redialMsMin: 1000, redialMsMax: 1000 } });
     const one = await startNode({ id: 1, peers: { 2: two.transport.port }, clock: manual.clock });
@@ -464,13 +464,13 @@ describe('a node that waits to be dialed', () => {
     expect(one.logs.filter(({ level }) => level === 'warn')).toEqual([]);
     two.transport.setPeers([nodeAt(1, one)], []);
     await has(one, 'up 2', 'bulk up 2');
-    // A node that has a link sends no probe: one timer for each of the two connections is all.
+    // A connected node sends no probe, so there is only one timer for each of the two connections.
     expect(manual.pending()).toBe(2);
   });
 });
 
-describe('many changes of peers', () => {
-  it('leave no socket and no timer behind', async () => {
+describe('frequent peer changes', () => {
+  it('leave no sockets or timers behind', async () => {
     const before = await openSockets();
     const manual = createManualClock();
     const { clock } = manual;
@@ -497,7 +497,7 @@ describe('many changes of peers', () => {
     expect([manual.pending(), await openSockets()]).toEqual([0, before]);
   });
 
-  it('do nothing once the node stops', async () => {
+  it('have no effect once the node stops', async () => {
     const { one, two } = await startPair();
     const stopped = two.transport.stop();
     two.transport.setPeers([nodeAt(1, one), at(7, NO_PORT)], []);

@@ -33,7 +33,7 @@ async function startPair(one: Partial<Parameters<typeof startNode>[0]> = {}) {
   return { one: first, two: second };
 }
 
-/** Node 1 with a peer made by hand at the other end of both links. */
+/** Starts node 1 with a scripted peer on both connections. */
 async function withRawPeer(options: Partial<Parameters<typeof startNode>[0]> = {}) {
   const node = await startNode({ id: 1, peers: { 2: NO_PORT }, ...options });
   const main = await dialAs(2, 1, node.transport.port);
@@ -42,8 +42,8 @@ async function withRawPeer(options: Partial<Parameters<typeof startNode>[0]> = {
   return { node, main, bulk, port: node.transport.port };
 }
 
-describe('a bulk link', () => {
-  it('comes up behind the main link on both ends, and carries frames of its own both ways in order', async () => {
+describe('a snapshot connection', () => {
+  it('comes up after the main connection on both sides, and carries its own frames in order in both directions', async () => {
     const { one, two } = await startPair();
     expect([one.allEvents, two.allEvents]).toEqual([UP(2), UP(1)]);
     const frame = (i: number) => pattern((i * 7919) % 200_000, i);
@@ -60,7 +60,7 @@ describe('a bulk link', () => {
     expect(one.transport.stats().peers[0]?.bulk).toMatchObject({ up: true, framesIn: 102, framesOut: 102 });
   });
 
-  it('that breaks, by itself or on a bad frame, leaves the main link alone and is made again', async () => {
+  it('is reestablished after a failure or an invalid frame without affecting the main connection', async () => {
     const { one, two } = await startPair({
       onBulkFrame() {
         throw new RaftkvError('MESSAGE_INVALID', 'not today');
@@ -76,7 +76,7 @@ describe('a bulk link', () => {
     await one.until(() => one.frames.length === 1);
   });
 
-  it('is lost with the main link, and is back behind it', async () => {
+  it('is lost with the main connection and returns after it', async () => {
     const { node, main, bulk, port } = await withRawPeer();
     main.socket.destroy();
     await bulk.until(() => bulk.closed);
@@ -87,7 +87,7 @@ describe('a bulk link', () => {
     expect(node.allEvents.slice(3)).toEqual(UP(2));
   });
 
-  it('is lost with a main link that is replaced, and replaced itself without it', async () => {
+  it('is lost when the main connection is replaced, but can itself be replaced independently', async () => {
     const { node, bulk, port } = await withRawPeer();
     const newerBulk = await dialAs(2, 1, port, 'bulk');
     await bulk.until(() => bulk.closed);
@@ -97,7 +97,7 @@ describe('a bulk link', () => {
     expect(node.allEvents.slice(3)).toEqual(['lost 2', 'up 2']);
   });
 
-  it('does not stand without a main link, nor beside that of another incarnation of the peer', async () => {
+  it('requires a main connection to the same incarnation of the peer', async () => {
     const node = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const port = node.transport.port;
     for (const incarnation of [1, 2]) {
@@ -109,7 +109,7 @@ describe('a bulk link', () => {
     }
   });
 
-  it('has a buffer of its own: full, it takes no more, while the main link does', async () => {
+  it('has its own send buffer, which can fill up without blocking the main connection', async () => {
     const { node, main, bulk } = await withRawPeer({ limits: { snapshotBufferBytesMax: 1024 * 1024 } });
     bulk.socket.pause();
     const piece = pattern(256 * 1024, 1);
@@ -129,7 +129,7 @@ describe('a bulk link', () => {
     expect(node.transport.sendBulk(2, [piece])).toBe(true);
   });
 
-  it('has a keep-alive of its own', async () => {
+  it('has its own keep-alive', async () => {
     const manual = createManualClock();
     const bulkKeepAliveMs = 2 * DEFAULT_LIMITS.keepAliveMs;
     const { node, main, bulk } = await withRawPeer({
@@ -149,12 +149,12 @@ describe('a bulk link', () => {
     expect(node.transport.stats().peers[0]).toMatchObject({ up: true, bulk: { up: false } });
   });
 
-  it('is closed as soon as the main link would be if the peer falls silent during a transfer', async () => {
+  it('times out as quickly as the main connection if the peer goes silent during a transfer', async () => {
     const manual = createManualClock();
     const { node, main, bulk } = await withRawPeer({ clock: manual.clock });
     const { keepAliveMs, silentKeepAlivesMax } = DEFAULT_LIMITS;
     for (let silent = 0; silent < silentKeepAlivesMax; silent++) {
-      // The receiver of a snapshot asks for the next piece again and again.
+      // The receiver of a snapshot keeps requesting the next chunk.
       expect(node.transport.sendBulk(2, [Buffer.from('read')])).toBe(true);
       manual.advance(keepAliveMs);
       const before = node.transport.stats().peers[0]?.framesIn ?? 0;
@@ -168,21 +168,21 @@ describe('a bulk link', () => {
     expect(node.transport.stats().peers[0]).toMatchObject({ up: true, bulk: { up: false } });
   });
 
-  it('under a flood lets main frames through between two of its own', async () => {
+  it('under heavy load does not block frames on the main connection', async () => {
     const { one, two } = await startPair({ onFrame: (peer, frame) => one.transport.send(peer, [frame]) });
     const flood = pattern(30 * 1024 * 1024, 1);
     expect(two.transport.sendBulk(1, [flood])).toBe(true);
     expect(two.transport.send(1, [Buffer.from('quick')])).toBe(true);
     await two.until(() => two.frames.length === 1);
-    // Sent later, there and back again while the flood was still on its way.
+    // This frame was sent later, yet completed its round trip while the snapshot data was still in flight.
     expect(one.bulkFrames.length).toBe(0);
     await one.until(() => one.bulkFrames.length === 1);
     expect(one.bulkFrames[0]?.frame.equals(flood)).toBe(true);
   });
 });
 
-describe('unknown peers on the bulk channel', () => {
-  it('are refused as on the main one', async () => {
+describe('unknown peers on the snapshot channel', () => {
+  it('are refused as on the main channel', async () => {
     const { node, port } = await withRawPeer();
     const hellos = [
       helloFrom(3, 1, 'test', 1, 'bulk'),
@@ -202,7 +202,7 @@ describe('unknown peers on the bulk channel', () => {
     expect(node.allEvents).toEqual([...UP(2), 'unknown peer 3']);
   });
 
-  it('that send garbage of any kind never touch a link', async () => {
+  it('that send garbage never affect an established connection', async () => {
     const { one, two } = await startPair();
     const garbage = fc.oneof(
       fc.uint8Array({ minLength: 1, maxLength: 2000 }).map((bytes) => Buffer.concat([bulkHello, Buffer.from(bytes)])),
@@ -234,8 +234,8 @@ describe('unknown peers on the bulk channel', () => {
   });
 });
 
-describe('a bulk link with TLS', () => {
-  it('carries frames both ways beside a main link with TLS', async () => {
+describe('a snapshot connection with TLS', () => {
+  it('carries frames in both directions alongside a main connection with TLS', async () => {
     const authority = await newAuthority();
     const one = await startNode({ id: 1, peers: { 2: NO_PORT }, tls: await authority.node(1) });
     const two = await startNode({ id: 2, peers: { 1: one.transport.port }, tls: await authority.node(2) });
@@ -247,7 +247,7 @@ describe('a bulk link with TLS', () => {
     expect([one, two].map(({ bulkFrames }) => bulkFrames[0]?.frame.equals(large))).toEqual([true, true]);
   });
 
-  it('is refused without the certificate of the node, though that node has a main link', async () => {
+  it('is refused without the certificate of the node, even if that node has a main connection', async () => {
     const authority = await newAuthority();
     const one = await startNode({ id: 1, peers: { 2: NO_PORT }, tls: await authority.node(1) });
     const two = await startNode({ id: 2, peers: { 1: one.transport.port }, tls: await authority.node(2) });

@@ -16,7 +16,7 @@ import type { TransportLimits } from '../../src/transport/types.ts';
 import { createSignal } from '../support/manual-clock.ts';
 
 export const HOST = '127.0.0.1';
-/** For peers that this node never dials. */
+/** A placeholder port for peers that this node never dials. */
 export const NO_PORT = 1;
 
 export function frameOf(type: FrameType, ...parts: Buffer[]): Buffer {
@@ -26,7 +26,7 @@ export function frameOf(type: FrameType, ...parts: Buffer[]): Buffer {
   return Buffer.concat([header, payload]);
 }
 
-/** Bytes that differ from one seed and place to the next, so that a lost or swapped piece shows. */
+/** Generates bytes that vary by seed and position, so that a lost or reordered chunk is detected. */
 export function pattern(length: number, seed: number): Buffer {
   const bytes = Buffer.alloc(length);
   for (let i = 0; i < length; i++) bytes[i] = (i * 31 + (i >>> 8) * 7 + seed) & 0xff;
@@ -41,7 +41,7 @@ interface LogRecord {
 
 export interface NodeOptions {
   readonly id: number;
-  /** Port by id of the other nodes. */
+  /** The ports of the other nodes, by id. */
   readonly peers: Readonly<Record<number, number>>;
   readonly clusterName?: string;
   readonly incarnation?: number;
@@ -60,11 +60,11 @@ export interface NodeOptions {
 
 export interface TestNode {
   readonly transport: TcpTransport;
-  /** 'up 2', 'lost 2', 'removed 2', in order. */
+  /** The events in order, such as 'up 2', 'lost 2' and 'removed 2'. */
   readonly events: string[];
-  /** What each link that came up said of the other end's cluster id. */
+  /** The peer's cluster id as reported by each new connection. */
   readonly clusterIds: string[];
-  /** Those, and 'bulk up 2' among them. */
+  /** Like `events`, but including snapshot connection events such as 'bulk up 2'. */
   readonly allEvents: string[];
   readonly frames: { readonly peer: number; readonly frame: Buffer }[];
   readonly bulkFrames: { readonly peer: number; readonly frame: Buffer }[];
@@ -74,7 +74,7 @@ export interface TestNode {
 
 const cleanups: (() => Promise<void> | void)[] = [];
 
-/** For afterEach: ends all that the helpers of this file have started. */
+/** Stops everything that this file's helpers have started. Call from `afterEach`. */
 export async function cleanUp(): Promise<void> {
   for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
 }
@@ -146,14 +146,14 @@ export async function startNode(options: NodeOptions): Promise<TestNode> {
 export interface RawPeer {
   readonly socket: Socket;
   readonly received: { readonly type: FrameType; readonly payload: Buffer }[];
-  /** Sizes of the chunks in which bytes came. */
+  /** The sizes of the received chunks. */
   readonly chunks: number[];
   closed: boolean;
   write(...frames: Buffer[]): void;
   until(condition: () => boolean): Promise<void>;
 }
 
-/** A peer made by hand, to say what a well-behaved one never would. It answers nothing by itself. */
+/** A scripted peer that can send what a correct peer never would. It sends no responses by itself. */
 function rawPeer(socket: Socket): RawPeer {
   const signal = createSignal();
   const received: { type: FrameType; payload: Buffer }[] = [];
@@ -204,7 +204,7 @@ export function dialTls(port: number, identity: Partial<TlsIdentity>): RawPeer {
   return rawPeer(connectTls({ host: HOST, port, ...identity, rejectUnauthorized: false }));
 }
 
-/** Dials as node `fromId` would and passes the handshake; resolves when the other end has answered the ping. */
+/** Dials as node `fromId` and completes the handshake. Resolves when the other side has responded to the ping. */
 export async function dialAs(
   fromId: number,
   toId: number,
@@ -220,11 +220,11 @@ export async function dialAs(
   return peer;
 }
 
-/** A listener made by hand. */
+/** Starts a listener for scripted peers. */
 export async function listenRaw(onPeer: (peer: RawPeer) => void): Promise<{ port: number; server: Server }> {
   const server = createServer((socket) => onPeer(rawPeer(socket)));
   await new Promise<void>((resolve) => server.listen({ host: HOST, port: 0 }, resolve));
-  // Not awaited: it closes once its connections have, which are cleaned up by themselves.
+  // Not awaited: the server closes once its connections do, and they have their own cleanup.
   cleanups.push(() => {
     server.close();
   });

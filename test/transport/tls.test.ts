@@ -21,14 +21,14 @@ afterEach(cleanUp);
 /** The lower id listens, the higher dials. */
 const listening = () => startNode({ id: 1, peers: { 2: NO_PORT }, tls: node1 });
 
-/** Greets as node 2 would. */
+/** Sends the hello of node 2. */
 async function greet(peer: RawPeer): Promise<void> {
   peer.write(helloFrom(2, 1));
   await peer.until(() => peer.closed || peer.received.length > 0);
 }
 
-describe('links with TLS', () => {
-  it('stand between two nodes that show their own certificates, and carry frames both ways', async () => {
+describe('TLS connections', () => {
+  it('are established between nodes with their own certificates, and carry frames in both directions', async () => {
     const one = await listening();
     const two = await startNode({ id: 2, peers: { 1: one.transport.port }, tls: node2 });
     await Promise.all([one.until(() => one.events.length > 0), two.until(() => two.events.length > 0)]);
@@ -51,7 +51,7 @@ describe('links with TLS', () => {
       /CERT_HAS_EXPIRED/,
     ],
   ];
-  it.each(untrusted)('are refused to one with %s before it can say a word', async (_, identity, logged) => {
+  it.each(untrusted)('from a client with %s are refused before it can send anything', async (_, identity, logged) => {
     const one = await listening();
     const unknown = dialTls(one.transport.port, await identity());
     await greet(unknown);
@@ -76,7 +76,7 @@ describe('links with TLS', () => {
     ],
     ['one whose URI begins like it', () => authority.issue({ commonName: 'x', uris: [`${nodeUri('test', 2)}2`] })],
   ];
-  it.each(impostors)('are refused to %s that claims to be node 2', async (_, identity) => {
+  it.each(impostors)('are refused for %s that claims to be node 2', async (_, identity) => {
     const one = await listening();
     const impostor = dialTls(one.transport.port, await identity());
     await greet(impostor);
@@ -88,7 +88,7 @@ describe('links with TLS', () => {
     expect(one.events).toEqual([]);
   });
 
-  it('are refused to a node that is no peer; it is heard of only if its certificate names it', async () => {
+  it('from a non-peer are refused, and reported only if its certificate names it', async () => {
     const one = await startNode({ id: 1, peers: {}, tls: node1 });
     for (const [identity, heard] of [
       [await authority.node(3), []],
@@ -102,7 +102,7 @@ describe('links with TLS', () => {
     }
   });
 
-  it('are granted to the certificate of the node itself', async () => {
+  it('are accepted with the certificate of the node itself', async () => {
     const one = await listening();
     const peer = dialTls(one.transport.port, node2);
     await greet(peer);
@@ -111,7 +111,7 @@ describe('links with TLS', () => {
     await one.until(() => one.events.includes('up 2'));
   });
 
-  it('are refused to plain text', async () => {
+  it('are refused for plaintext clients', async () => {
     const one = await listening();
     const plain = dialRaw(one.transport.port);
     await greet(plain);
@@ -119,7 +119,7 @@ describe('links with TLS', () => {
     await one.until(() => one.logs.some(({ message }) => /it does not use TLS/.test(message)));
   });
 
-  it('are not made to a node that cannot show that it is the one dialed', async () => {
+  it('are not made to a node that cannot prove that it is the one dialed', async () => {
     const impostor = await startNode({ id: 1, peers: { 2: NO_PORT }, tls: await authority.node(3) });
     const two = await startNode({ id: 2, peers: { 1: impostor.transport.port }, tls: node2 });
     await two.until(() => two.logs.some(({ fields }) => fields['code'] === 'PEER_REFUSED'));
@@ -127,7 +127,7 @@ describe('links with TLS', () => {
     expect([two.events, impostor.events]).toEqual([[], []]);
   });
 
-  it('are not made to a plain port, nor by a plain node', async () => {
+  it('are not made to a plaintext port or by a plaintext node', async () => {
     const plain = await startNode({ id: 1, peers: { 2: NO_PORT, 3: NO_PORT } });
     const two = await startNode({ id: 2, peers: { 1: plain.transport.port }, tls: node2 });
     await two.until(() => two.logs.length > 0);
@@ -138,14 +138,14 @@ describe('links with TLS', () => {
     expect([secure.events, three.events]).toEqual([[], []]);
   });
 
-  it('end a handshake that takes too long', async () => {
+  it('time out a slow handshake', async () => {
     const one = await startNode({ id: 1, peers: { 2: NO_PORT }, tls: node1, limits: { handshakeMsMax: 50 } });
     const silent = dialRaw(one.transport.port);
     await silent.until(() => silent.closed);
     expect(one.logs[0]?.message).toMatch(/no handshake within 50 ms/);
   });
 
-  it('let the oldest unfinished handshake make room', async () => {
+  it('evict the oldest pending handshake at the limit', async () => {
     const one = await listening();
     const first = dialRaw(one.transport.port);
     await new Promise((resolve) => first.socket.once('connect', resolve));
@@ -157,7 +157,7 @@ describe('links with TLS', () => {
     for (const socket of crowd) socket.destroy();
   });
 
-  it('show another certificate from when it is replaced', async () => {
+  it('use the new certificate once it is replaced', async () => {
     const one = await listening();
     const other = await newAuthority();
     one.transport.replaceIdentity(await other.node(1));
@@ -168,7 +168,7 @@ describe('links with TLS', () => {
     await one.until(() => one.events.includes('up 2'));
   });
 
-  it('show another certificate also if it was replaced before there was a listener', async () => {
+  it('use the new certificate even if it was replaced before the listener existed', async () => {
     const guard = { clock: systemClock, rateLimitedLog: { warn() {} }, portName: 'the peer port' };
     const other = await newAuthority();
     const one = await createTlsSockets(node1, 'test', guard);
@@ -183,7 +183,7 @@ describe('links with TLS', () => {
     server.close();
   });
 
-  it('do not hold up a stop while a handshake is unfinished', async () => {
+  it('do not delay a stop while a handshake is pending', async () => {
     const manual = createManualClock();
     const one = await startNode({ id: 1, peers: { 2: NO_PORT }, tls: node1, clock: manual.clock });
     const before = manual.pending();

@@ -27,14 +27,14 @@ async function startPair(clock = systemClock) {
   return { one, two };
 }
 
-/** What the system still holds open; a closed socket is released at the end of the turn after. */
+/** Lists the open sockets. A closed socket is released at the end of the next event loop iteration. */
 async function openSockets(): Promise<string[]> {
   for (let turn = 0; turn < 3; turn++) await new Promise(setImmediate);
   return process.getActiveResourcesInfo().filter((name) => name.startsWith('TCP'));
 }
 
-describe('a link', () => {
-  it('holds no short frame back until the one before is acknowledged, at either end', async () => {
+describe('a peer connection', () => {
+  it('does not delay small frames until earlier ones are acknowledged, on either side', async () => {
     const setNoDelay = vi.spyOn(Socket.prototype, 'setNoDelay');
     onTestFinished(() => setNoDelay.mockRestore());
     const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
@@ -44,7 +44,7 @@ describe('a link', () => {
     expect([...new Set(ends)].sort()).toEqual([false, true]);
   });
 
-  it('comes up on both ends and carries frames both ways in the order sent', async () => {
+  it('comes up on both sides and carries frames in order in both directions', async () => {
     const { one, two } = await startPair();
     expect([one.events, two.events]).toEqual([['up 2'], ['up 1']]);
     expect([one.transport.isUp(2), two.transport.isUp(1)]).toEqual([true, true]);
@@ -64,7 +64,7 @@ describe('a link', () => {
     expect(one.frames[0]?.peer).toBe(2);
   });
 
-  it('carries 8 MiB frames whole', async () => {
+  it('carries 8 MiB frames intact', async () => {
     const { one, two } = await startPair();
     const parts = [pattern(20, 1), pattern(3 * 1024 * 1024, 2), pattern(100, 3), pattern(5 * 1024 * 1024, 4)];
     for (let i = 0; i < 3; i++) expect(two.transport.send(1, parts)).toBe(true);
@@ -73,7 +73,7 @@ describe('a link', () => {
     for (const { frame } of one.frames) expect(frame.equals(whole)).toBe(true);
   });
 
-  it('sends what one callback sent in one write', async () => {
+  it('sends the frames of one callback in a single write', async () => {
     const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const peer = await dialAs(2, 1, one.transport.port);
     await one.until(() => one.events.length === 1);
@@ -83,7 +83,7 @@ describe('a link', () => {
     expect(peer.chunks).toEqual([50 * (FRAME_HEADER_BYTES + 150)]);
   });
 
-  it('stands once between each pair of three nodes', async () => {
+  it('exists once between each pair of three nodes', async () => {
     const one = await startNode({ id: 1, peers: { 2: NO_PORT, 3: NO_PORT } });
     const two = await startNode({ id: 2, peers: { 1: one.transport.port, 3: NO_PORT } });
     const three = await startNode({ id: 3, peers: { 1: one.transport.port, 2: two.transport.port } });
@@ -125,7 +125,7 @@ describe('a link', () => {
     expect(two.transport.stats().peers[0]).toMatchObject({ peer: 1, up: true, incarnation: 2, reconnects: 1 });
   });
 
-  it('is replaced by a newer one of the same peer: lost, then up', async () => {
+  it('is replaced by a newer connection from the same peer, reporting a disconnect and then a connect', async () => {
     const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
     const older = await dialAs(2, 1, one.transport.port);
     const newer = await dialAs(2, 1, one.transport.port);
@@ -138,7 +138,7 @@ describe('a link', () => {
 });
 
 describe('send', () => {
-  it('returns false and drops beyond the limit of the buffer, and takes frames again when the peer has read', async () => {
+  it('returns false and drops frames when the buffer is full, and accepts them again once the peer has read', async () => {
     const linkBufferBytesMax = 1024 * 1024;
     const one = await startNode({ id: 1, peers: { 2: NO_PORT }, limits: { sendBufferBytesMax: linkBufferBytesMax } });
     const peer = await dialAs(2, 1, one.transport.port);
@@ -146,7 +146,7 @@ describe('send', () => {
     peer.socket.pause();
     let taken = 0;
     const frame = (i: number) => pattern(64 * 1024, i);
-    // The system takes some MiB itself before bytes stay with us; each turn hands over what was sent.
+    // The kernel buffers a few MiB before our own buffer fills, and each iteration flushes what was sent.
     let full = false;
     while (!full) {
       full = !one.transport.send(2, [frame(taken)]);
@@ -164,7 +164,7 @@ describe('send', () => {
     expect(one.transport.send(2, [frame(0)])).toBe(true);
   });
 
-  it('counts what waits within one callback against the limit too', async () => {
+  it('counts frames queued within one callback against the limit', async () => {
     const one = await startNode({ id: 1, peers: { 2: NO_PORT }, limits: { sendBufferBytesMax: 10_000 } });
     await dialAs(2, 1, one.transport.port);
     await one.until(() => one.events.length === 1);
@@ -172,7 +172,7 @@ describe('send', () => {
     expect(taken.filter(Boolean).length).toBe(10);
   });
 
-  it('refuses a frame longer than any may be, and to an unknown peer returns false', async () => {
+  it('rejects an oversized frame, and returns false for an unknown peer', async () => {
     const { one } = await startPair();
     const half = Buffer.alloc(FRAME_BYTES_MAX / 2);
     expect(() => one.transport.send(2, [half, half, Buffer.alloc(1)])).toThrow(
@@ -184,7 +184,7 @@ describe('send', () => {
 });
 
 describe('counters', () => {
-  it('tell bytes and frames of both directions, over all links of a peer', async () => {
+  it('track bytes and frames in both directions across all connections to a peer', async () => {
     const one = await startNode({ id: 1, peers: { 2: NO_PORT } });
     for (let round = 0; round < 2; round++) {
       const peer = await dialAs(2, 1, one.transport.port);
@@ -224,8 +224,8 @@ describe('start and stop', () => {
     await expect(second).rejects.toMatchObject({ code: 'PORT_UNAVAILABLE', remedy: expect.stringMatching(/peerPort/) });
   });
 
-  it('flushes what was sent before it stops', async () => {
-    // Time stands still, so that however slow the machine, nothing is closed for being late.
+  it('flushes queued frames before it stops', async () => {
+    // Freeze time so that no timeout closes anything, however slow the machine is.
     const { one, two } = await startPair(createManualClock().clock);
     const big = pattern(8 * 1024 * 1024, 1);
     for (let i = 0; i < 4; i++) expect(one.transport.send(2, [big])).toBe(true);
@@ -235,7 +235,7 @@ describe('start and stop', () => {
     expect(one.events).toEqual(['up 2']);
   });
 
-  it('gives up on a peer that does not read once its time is over', async () => {
+  it('gives up on a peer that does not read after the timeout', async () => {
     const manual = createManualClock();
     const one = await startNode({ id: 1, peers: { 2: NO_PORT }, clock: manual.clock, limits: { stopMsMax: 777 } });
     const peer = await dialAs(2, 1, one.transport.port);
@@ -249,7 +249,7 @@ describe('start and stop', () => {
     expect(manual.pending()).toBe(0);
   });
 
-  it('closes what is still shaking hands, on either side', async () => {
+  it('closes pending handshakes on either side', async () => {
     const manual = createManualClock();
     const silent: RawPeer[] = [];
     const signal = createSignal();
@@ -274,7 +274,7 @@ describe('start and stop', () => {
     const one = await startNode({ id: 1, peers: { 2: NO_PORT, 3: NO_PORT }, clock });
     const port = one.transport.port;
     const two = await startNode({ id: 2, peers: { 1: port, 3: NO_PORT }, clock });
-    // Node 3 knows a node 4 nowhere to be found, so it is waiting to dial when it is stopped.
+    // This node has an unreachable peer 4, so a redial is pending when it is stopped.
     const three = await startNode({ id: 5, peers: { 4: NO_PORT }, clock });
     await Promise.all([one.until(() => one.events.length === 1), two.until(() => two.events.length === 1)]);
     await manual.until(() => manual.scheduled.some((delay) => delay < 20));

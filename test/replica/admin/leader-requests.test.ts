@@ -3,15 +3,15 @@ import { Cluster } from '../cluster.ts';
 
 const NO_LEADER = { code: 'NOT_LEADER', message: 'no leader is known', leader: null };
 
-/** Node 1 leads, and gets no answers any more. */
+/** Starts a cluster whose leader, node 1, no longer receives responses. */
 async function startCutOff(): Promise<Cluster> {
   const cluster = await Cluster.start();
   for (const id of [2, 3]) cluster.network.held.add(`${id}>1`);
   return cluster;
 }
 
-describe('a leader that has stopped', () => {
-  it('takes itself for the leader no more, and refuses at once what only a leader does', async () => {
+describe('a stopped leader', () => {
+  it('no longer reports itself as leader and immediately rejects leader-only requests', async () => {
     const cluster = await Cluster.start();
     const replica = cluster.replica(1);
     expect(replica.members().leader).toBe(1);
@@ -22,7 +22,7 @@ describe('a leader that has stopped', () => {
       await expect(refused).rejects.toMatchObject(NO_LEADER);
   });
 
-  it('answers the requests that it cuts off', async () => {
+  it('settles the requests that were pending when it stopped', async () => {
     const cluster = await startCutOff();
     const replica = cluster.replica(1);
     const answers = Promise.allSettled([replica.changeMembers({ op: 'remove', id: 3 }), replica.check()]);
@@ -35,7 +35,7 @@ describe('a leader that has stopped', () => {
   });
 });
 
-it('a follower that has stopped follows nobody, and still says whom to ask', async () => {
+it('a stopped follower reports no leader in its status but still redirects requests', async () => {
   const cluster = await Cluster.start();
   const replica = cluster.replica(2);
   await cluster.stop(2);

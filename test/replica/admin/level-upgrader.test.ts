@@ -3,7 +3,7 @@ import { NotLeaderError } from '../../../src/replica/operators/leader-requests.t
 import { playProgram } from '../../support/program.ts';
 import { Cluster, ELECTION_MS } from '../cluster.ts';
 
-// A program whose newest version brought a new rule for the log.
+// Simulate a release whose newest version introduced a new rule for applying the log.
 beforeEach(() => playProgram({ oldestSpoken: 5, newestSpoken: 6, logLevels: [4, 6] }));
 
 const DELAY_MS = 20_000;
@@ -28,8 +28,8 @@ async function upgrade(cluster: Cluster, id: number): Promise<void> {
   await cluster.run(2 * ELECTION_MS);
 }
 
-describe('the level of a cluster', () => {
-  it('is at once the highest that all members of a new cluster know', async () => {
+describe('the cluster level', () => {
+  it('starts at the highest level that all members of a new cluster support', async () => {
     const cluster = await Cluster.start({ limits: { levelDelayMs: DELAY_MS } });
     await cluster.run(ELECTION_MS);
     expect(levelsOf(cluster)).toEqual([6, 6, 6]);
@@ -37,7 +37,7 @@ describe('the level of a cluster', () => {
     expect(nextOf(cluster)).toBeNull();
   });
 
-  it('stays while a member runs an older version, and rises some time after its upgrade', async () => {
+  it('stays unchanged while a member runs an older version, and is raised a delay after its upgrade', async () => {
     const cluster = await startMixed();
     await cluster.run(2 * DELAY_MS);
     expect(levelsOf(cluster)).toEqual([4, 4, 4]);
@@ -51,7 +51,7 @@ describe('the level of a cluster', () => {
     expect(levelsOf(cluster)).toEqual([6, 6, 6]);
   });
 
-  it('does not wait anew for another leader', async () => {
+  it('does not restart its delay when the leader changes', async () => {
     const cluster = await startMixed();
     await upgrade(cluster, 3);
     await cluster.run(DELAY_MS * 0.7);
@@ -64,7 +64,7 @@ describe('the level of a cluster', () => {
     expect(levelsOf(cluster)).toEqual([6, 6, 6]);
   });
 
-  it('stays while a member is away, which may come back with an older version', async () => {
+  it('stays unchanged while a member is offline, since it may return with an older version', async () => {
     const cluster = await startMixed();
     await upgrade(cluster, 3);
     const away = cluster.ids.find((id) => id !== cluster.leader()) ?? 0;
@@ -74,7 +74,7 @@ describe('the level of a cluster', () => {
     expect(cluster.replica(cluster.leader()).stateMachine.level).toBe(4);
   });
 
-  it('rises at once if an operator says so, unless a member is in the way', async () => {
+  it('is raised immediately on request, unless a member blocks it', async () => {
     const cluster = await startMixed();
     const raising = cluster.replica(cluster.leader()).raiseLevel();
     await expect(raising).rejects.toMatchObject({
@@ -88,11 +88,11 @@ describe('the level of a cluster', () => {
     await cluster.run(ELECTION_MS);
     await raised;
     expect(levelsOf(cluster)).toEqual([6, 6, 6]);
-    // There is nothing to raise any more.
+    // The level is already at its maximum.
     await cluster.replica(cluster.leader()).raiseLevel();
   });
 
-  it('is not raised for an operator whose leader stops, or has too many other requests', async () => {
+  it('is not raised on request if the leader stops or has too many pending requests', async () => {
     const cluster = await startMixed();
     await upgrade(cluster, 3);
     const leader = cluster.leader();
@@ -112,7 +112,7 @@ describe('the level of a cluster', () => {
     await checks;
   });
 
-  it('can not be raised by a leader that runs an older version than the others', async () => {
+  it('cannot be raised by a leader that runs an older version than the others', async () => {
     playProgram({ oldestSpoken: 5, newestSpoken: 5, logLevels: [4] });
     const cluster = Cluster.empty({ limits: { levelDelayMs: DELAY_MS } });
     for (const id of cluster.ids) await cluster.startEmpty(id);
@@ -137,13 +137,13 @@ describe('the level of a cluster', () => {
     });
   });
 
-  it('does not rise later because an operator had asked for it in vain', async () => {
+  it('is not raised later as a result of a failed request', async () => {
     const cluster = await startMixed();
     await upgrade(cluster, 3);
     const asked = cluster.leader();
     const raising = expect(cluster.replica(asked).raiseLevel()).rejects.toMatchObject({ code: 'UPGRADE_REFUSED' });
     cluster.isolate(asked);
-    // The others replace the entry that nobody else has.
+    // The other nodes overwrite the unreplicated entry.
     await cluster.run(2 * ELECTION_MS);
     await raising;
     cluster.rejoin(asked);
@@ -157,7 +157,7 @@ describe('the level of a cluster', () => {
     expect(levelsOf(cluster)).toEqual([4, 4, 4]);
   });
 
-  it('is kept by a restart, and by a snapshot that a wiped node gets', async () => {
+  it('survives a restart and reaches a wiped node through a snapshot', async () => {
     const cluster = await Cluster.start({
       limits: { snapshotLogBytes: 2000, logTailBytes: 0, snapshotChunkBytes: 300 },
     });

@@ -14,7 +14,7 @@ const SELF = 2;
 const TIMEOUT_MS = 2000;
 const REMOVAL: MemberChange = { op: 'remove', id: 3 };
 
-describe('questions about members', () => {
+describe('membership requests', () => {
   let clock: ManualClock;
   let core: Core;
   let stepped: Input[];
@@ -54,7 +54,7 @@ describe('questions about members', () => {
     return outcomes.splice(0);
   }
 
-  /** The core puts the change into the log, or refuses it. */
+  /** A fake core that appends the change to the log or rejects it. */
   function step(input: Input) {
     stepped.push(input);
     if (changeRefused !== null) return { ...emptyEffects(), changeRefused };
@@ -64,7 +64,7 @@ describe('questions about members', () => {
     return emptyEffects();
   }
 
-  it('are done once the change is committed', async () => {
+  it('resolve once the change is committed', async () => {
     lead();
     await ask();
     expect(await told()).toEqual([]);
@@ -73,7 +73,7 @@ describe('questions about members', () => {
     expect(clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);
   });
 
-  it('are given up in time, once', async () => {
+  it('time out exactly once', async () => {
     lead();
     await ask();
     await ask();
@@ -85,7 +85,7 @@ describe('questions about members', () => {
     expect(await told()).toEqual([]);
   });
 
-  it('have an unknown outcome if this node stops to lead, or leads again, before they are committed', async () => {
+  it('have an unknown outcome if the leader steps down or is reelected before they commit', async () => {
     lead();
     await ask();
     core.leading = null;
@@ -96,7 +96,7 @@ describe('questions about members', () => {
     expect(await told()).toEqual(['NOT_LEADER']);
   });
 
-  it('are done also if they were committed just before this node stopped to lead', async () => {
+  it('resolve if they were committed just before the leader stepped down', async () => {
     lead();
     await ask();
     core.log.commitIndex = 1;
@@ -104,14 +104,14 @@ describe('questions about members', () => {
     expect(await told()).toEqual(['done']);
   });
 
-  it('are refused as the core says', async () => {
+  it('are rejected with the reason that the core gives', async () => {
     lead();
     changeRefused = { code: 'CHANGE_RUNNING', text: 'one runs' };
     await ask();
     expect(await told()).toEqual(['CHANGE_RUNNING']);
   });
 
-  it('are refused by a node that does not lead, which names the leader and its address', async () => {
+  it('are rejected by a non-leader, which names the leader and its address', async () => {
     const address = { host: '10.0.0.1', clientPort: 1, peerPort: 2, adminPort: 3 };
     const details = [{ id: 1, address, directoryId: 0, joins: false, replaces: NO_NODE }];
     core.configurations.append(1, configurationOf([1, 2, 3], details));
@@ -130,7 +130,7 @@ describe('questions about members', () => {
     expect(clock.nextTimerMs()).toBe(Number.POSITIVE_INFINITY);
   });
 
-  it('are refused if too many wait, and when the node stops', async () => {
+  it('are rejected if too many are pending or the node is stopping', async () => {
     lead();
     for (let i = 0; i < 64; i++) await ask();
     expect(await told()).toEqual([]);

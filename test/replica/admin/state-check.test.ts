@@ -8,7 +8,7 @@ import type { CheckOutcome } from '../../../src/replica/replica.ts';
 import { flipBitOfValue } from '../../support/corrupted-item.ts';
 import { Cluster, type ClusterOptions, ELECTION_MS, FRAME_KIND } from '../cluster.ts';
 
-/** Checks of the states of whole replicas. */
+/** Consistency checks in clusters of complete replicas. */
 
 const INTERVAL_MS = 20_000;
 
@@ -29,7 +29,7 @@ async function checked(cluster: Cluster, forMs = 1000): Promise<CheckOutcome> {
   return checking;
 }
 
-/** Unlike `checked`, it lets a test see that there is no outcome yet. */
+/** Starts a check without awaiting it, unlike `checked`, so that a test can assert that it has no result yet. */
 function beginCheck(cluster: Cluster): { outcome?: CheckOutcome } {
   const check: { outcome?: CheckOutcome } = {};
   const checking = cluster.replica(cluster.leader()).check();
@@ -48,8 +48,8 @@ async function expectServing(cluster: Cluster, id: number): Promise<void> {
   expect(requests.map(({ outcomes }) => outcomes)).toEqual([['stored'], ['value 3']]);
 }
 
-describe('a check of the states', () => {
-  it('finds that all are equal, as of one entry', async () => {
+describe('a consistency check', () => {
+  it('finds all states equal at the same index', async () => {
     const cluster = await start();
     const { index, digest, nodes } = await checked(cluster);
     expect(index).toBeGreaterThan(5);
@@ -58,7 +58,7 @@ describe('a check of the states', () => {
     await expectServing(cluster, 2);
   });
 
-  it('takes a follower whose memory has changed out of service, and the others go on', async () => {
+  it('takes a follower with corrupt memory out of service while the others continue', async () => {
     const cluster = await start();
     const victim = follower(cluster);
     flip(cluster, victim);
@@ -76,12 +76,12 @@ describe('a check of the states', () => {
     const backup = cluster.replica(victim).backup({ isStale: true });
     await expect(backup).rejects.toMatchObject({ code: 'BACKUP_INVALID' });
     await expectServing(cluster, cluster.leader());
-    // It stays so over a restart, and says why.
+    // The node stays out of service after a restart and reports why.
     await cluster.stop(victim);
     await expect(cluster.restart(victim)).rejects.toMatchObject({ code: 'DIVERGED' });
   });
 
-  it('keeps a node out of service that can not write that down, because its disk is full', async () => {
+  it('keeps a node out of service even if a full disk prevents persisting that', async () => {
     const cluster = await start();
     const victim = follower(cluster);
     flip(cluster, victim);
@@ -93,7 +93,7 @@ describe('a check of the states', () => {
     expect([refused.outcomes, cluster.node(victim).fatal]).toEqual([['failed: outOfService'], []]);
   });
 
-  it('takes a leader whose memory has changed out of service, and another one leads', async () => {
+  it('takes a leader with corrupt memory out of service, and another node takes over', async () => {
     const cluster = await start();
     const victim = cluster.leader();
     flip(cluster, victim);
@@ -104,7 +104,7 @@ describe('a check of the states', () => {
     expect(problemOf(cluster, victim)).toContain(`the state of node ${victim} as of entry`);
     expect(cluster.replica(victim).status()).toMatchObject({ role: 'follower', leader: 0 });
     expect(() => cluster.replica(victim).members()).toThrow(NotLeaderError);
-    // It has nothing to hand over, so its stop need not wait.
+    // It is not the leader, so there is no leadership transfer to wait for.
     await cluster.replica(victim).handOver();
     const others = cluster.ids.filter((id) => id !== victim);
     const [one = 0] = others;
@@ -112,7 +112,7 @@ describe('a check of the states', () => {
     await expectServing(cluster, one);
   });
 
-  it('keeps a node that leaves service from closing before its disk knows that', async () => {
+  it('keeps a diverged node from closing until the divergence is persisted', async () => {
     const cluster = await start();
     const victim = follower(cluster);
     const { disk } = cluster.node(victim);
@@ -133,7 +133,7 @@ describe('a check of the states', () => {
     await expect(cluster.restart(victim)).rejects.toMatchObject({ code: 'DIVERGED' });
   });
 
-  it('comes by itself when its time has come, also to a cluster without writes', async () => {
+  it('runs periodically, even in a cluster without writes', async () => {
     const cluster = await start();
     const victim = follower(cluster);
     flip(cluster, victim);
@@ -143,7 +143,7 @@ describe('a check of the states', () => {
     expect(problemOf(cluster, victim)).toContain('has digest');
   });
 
-  it('names both of two voters that differ, and takes none out of service', async () => {
+  it('names both of two disagreeing voters and takes neither out of service', async () => {
     const cluster = await start({ nodes: 2 });
     flip(cluster, follower(cluster));
     const { digest, nodes } = await checked(cluster);
@@ -155,7 +155,7 @@ describe('a check of the states', () => {
     expect(write.outcomes).toEqual(['stored']);
   });
 
-  it('does not wait for a node that is not linked', async () => {
+  it('does not wait for a disconnected node', async () => {
     const cluster = await start();
     const away = follower(cluster);
     cluster.kill(away);
@@ -167,7 +167,7 @@ describe('a check of the states', () => {
   it.each([
     ['a minute', 0, 60_000],
     ['two minutes, if there are six million items,', 6_000_000, 120_000],
-  ])('ends after %s without a node that is linked and does not answer', async (_, items, waitedMs) => {
+  ])('finishes after %s if a connected node does not respond', async (_, items, waitedMs) => {
     const cluster = await start();
     const away = follower(cluster);
     vi.spyOn(cluster.replica(cluster.leader()).stateMachine, 'items', 'get').mockReturnValue(items);
@@ -186,7 +186,7 @@ describe('a check of the states', () => {
     expect(nodes.find(({ id }) => id === away)).toEqual({ id: away, digest: null, differs: false });
   });
 
-  it('writes another checkpoint if a replica was busy with a snapshot', async () => {
+  it('appends another checkpoint if a replica was busy with a snapshot', async () => {
     const cluster = await start();
     const busy = follower(cluster);
     const snapshot = cluster.replica(busy).stateMachine.beginSnapshot();
@@ -198,7 +198,7 @@ describe('a check of the states', () => {
     expect(nodes.map((node) => node.digest)).toEqual([digest, digest, digest]);
   });
 
-  it('comes again by itself, long before its time, if a replica was busy with a snapshot', async () => {
+  it('is retried early if a replica was busy with a snapshot', async () => {
     const cluster = await start();
     const victim = follower(cluster);
     flip(cluster, victim);
@@ -210,11 +210,11 @@ describe('a check of the states', () => {
     expect(problemOf(cluster, victim)).toMatch(/but a majority/);
   });
 
-  it('does not come again while the digest of the leader is being computed', async () => {
+  it('is not retried while the leader is computing its digest', async () => {
     const cluster = await start();
     const leader = cluster.replica(cluster.leader());
     cluster.replica(follower(cluster)).stateMachine.beginSnapshot();
-    // The long work of the leader gets no turn.
+    // Starve the leader's background work.
     vi.spyOn(leader.longWork, 'turn').mockReturnValue(new Promise(() => {}));
     await cluster.run(INTERVAL_MS);
     const { lastIndex } = leader.core.log;
@@ -222,7 +222,7 @@ describe('a check of the states', () => {
     expect(leader.core.log.lastIndex).toBe(lastIndex);
   });
 
-  it('writes another checkpoint if a replica has restarted behind the first', async () => {
+  it('appends another checkpoint if a replica restarted after the first', async () => {
     const cluster = await start();
     const leader = cluster.leader();
     const [restarts = 0, slow = 0] = cluster.ids.filter((id) => id !== leader);
@@ -238,7 +238,7 @@ describe('a check of the states', () => {
     expect(check.outcome?.nodes.map(({ digest }) => digest)).toEqual(cluster.ids.map(() => check.outcome?.digest));
   });
 
-  it('gets a digest that was lost with a link over the next one', async () => {
+  it('receives a lost digest after a reconnect', async () => {
     const cluster = await start();
     const leader = cluster.leader();
     const [first = 0, second = 0] = cluster.ids.filter((id) => id !== leader);
@@ -254,7 +254,7 @@ describe('a check of the states', () => {
     expect(check.outcome?.nodes.map(({ digest }) => digest)).toEqual(cluster.ids.map(() => check.outcome?.digest));
   });
 
-  it('writes another checkpoint if a snapshot has taken a replica past the first', async () => {
+  it('appends another checkpoint if a replica skipped the first by installing a snapshot', async () => {
     const limits = { checkpointIntervalMs: INTERVAL_MS, snapshotLogBytes: 2000, logTailBytes: 0, logCacheBytesMax: 0 };
     const cluster = await start({ limits });
     const leader = cluster.leader();
@@ -273,7 +273,7 @@ describe('a check of the states', () => {
     expect(check.outcome?.nodes.map(({ digest }) => digest)).toEqual(cluster.ids.map(() => check.outcome?.digest));
   });
 
-  it('is not put off by leadership that was about to be handed over', async () => {
+  it('is not postponed by an aborted leadership transfer', async () => {
     const cluster = await start();
     const { network } = cluster;
     network.admits = (from, to, bytes) => decodeMessage(bytes, from, to).kind !== 'timeoutNow';
@@ -282,7 +282,7 @@ describe('a check of the states', () => {
     expect(nodes.map((node) => node.digest)).toEqual([digest, digest, digest]);
   });
 
-  it('leaves a node in service if one sender passes for all others, one after the other', async () => {
+  it('keeps a node in service if one sender impersonates all the others in turn', async () => {
     const cluster = await start();
     const victim = follower(cluster);
     const { index } = await checked(cluster);
@@ -295,7 +295,7 @@ describe('a check of the states', () => {
     await expectServing(cluster, victim);
   });
 
-  it('is refused by a node that does not lead, which names the leader', async () => {
+  it('is rejected by a non-leader, which names the leader', async () => {
     const cluster = await start();
     await expect(cluster.replica(follower(cluster)).check()).rejects.toBeInstanceOf(NotLeaderError);
   });
@@ -307,27 +307,27 @@ const of = (voters: number[], digests: Record<number, string>, changes = {}) =>
     new Map(Object.entries(digests).map(([id, d]) => [Number(id), d])),
   );
 
-describe('the comparison of the digests of a checkpoint', () => {
-  it('finds no difference if all have one digest, whatever is missing', () => {
+describe('comparing the digests of a checkpoint', () => {
+  it('finds no difference if all reported digests are equal', () => {
     expect(of([1, 2, 3], { 1: 'a', 2: 'a', 3: 'a' })).toEqual({ digest: 'a', differing: [] });
     expect(of([1, 2, 3], { 1: 'a', 3: 'a' })).toEqual({ digest: 'a', differing: [] });
     expect(of([1, 2, 3], { 2: 'a' })).toEqual({ digest: '', differing: [] });
     expect(of([1, 2, 3], {})).toEqual({ digest: '', differing: [] });
   });
 
-  it('names those that differ from a majority of the voters, learners too', () => {
+  it('names the nodes that differ from a majority of voters, including learners', () => {
     expect(of([1, 2, 3], { 1: 'a', 2: 'b', 3: 'a', 7: 'c' })).toEqual({ digest: 'a', differing: [2, 7] });
     expect(of([1, 2, 3, 4, 5], { 5: 'a', 4: 'a', 3: 'a', 2: 'b' })).toEqual({ digest: 'a', differing: [2] });
   });
 
-  it('names all if no digest has a majority', () => {
+  it('names all nodes if no digest has a majority', () => {
     expect(of([1, 2], { 1: 'a', 2: 'b' })).toEqual({ digest: '', differing: [1, 2] });
     expect(of([1, 2, 3], { 3: 'a', 1: 'b' })).toEqual({ digest: '', differing: [1, 3] });
-    // Learners do not decide who is right.
+    // Learners do not count toward the majority.
     expect(of([1, 2], { 1: 'a', 2: 'b', 3: 'a', 4: 'a' })).toEqual({ digest: '', differing: [1, 2, 3, 4] });
   });
 
-  it('needs a majority of both groups of a joint configuration', () => {
+  it('requires a majority in both halves of a joint configuration', () => {
     const changes = { votersOutgoing: [1, 4, 5] };
     expect(of([1, 2, 3], { 1: 'a', 2: 'a', 4: 'b', 5: 'b' }, changes).digest).toBe('');
     expect(of([1, 2, 3], { 1: 'a', 2: 'a', 4: 'a', 5: 'b' }, changes)).toEqual({ digest: 'a', differing: [5] });
@@ -347,7 +347,7 @@ describe('the comparison of the digests of a checkpoint', () => {
   });
 });
 
-/** A bit flips in the last entry of the log in memory. */
+/** Flips a bit in the last entry of the in-memory log. */
 function flipEntry(cluster: Cluster, id: number): void {
   const { log } = cluster.replica(id).core;
   const entry = log.cached(log.lastIndex);
@@ -357,8 +357,8 @@ function flipEntry(cluster: Cluster, id: number): void {
   Object.assign(entry, { bytes });
 }
 
-describe('a log that differs from the others', () => {
-  it.each(['follower', 'leader'] as const)('keeps a %s from following, and the others go on', async (role) => {
+describe('a diverged log', () => {
+  it.each(['follower', 'leader'] as const)('keeps a %s from following while the others continue', async (role) => {
     const cluster = await start();
     const victim = role === 'leader' ? cluster.leader() : follower(cluster);
     const others = cluster.ids.filter((id) => id !== victim);
@@ -382,16 +382,16 @@ describe('a log that differs from the others', () => {
     await cluster.restart(victim);
     await cluster.run(ELECTION_MS);
     if (role === 'follower') {
-      // Its disk has the entry as it should be.
+      // The copy of the entry on its disk is intact.
       expect(problemOf(cluster, victim)).toBe('');
       await expectServing(cluster, victim);
     } else {
-      // Its disk has an entry that it wrote behind the one that had changed.
+      // Its disk contains an entry that was written after the corrupt one.
       expect(problemOf(cluster, victim)).toContain('differs before entry');
     }
   });
 
-  it('stops two voters, and the one that differs says so', async () => {
+  it('halts a cluster of two voters, and the diverged node reports it', async () => {
     const cluster = await start({ nodes: 2 });
     const victim = follower(cluster);
     flipEntry(cluster, victim);
@@ -402,12 +402,12 @@ describe('a log that differs from the others', () => {
     await cluster.stop(victim);
     await cluster.restart(victim);
     await cluster.run(10 * ELECTION_MS);
-    // The disk of the node has the entry as it should be.
+    // The copy of the entry on the node's disk is intact.
     expect(problemOf(cluster, victim)).toBe('');
   });
 });
 
-it('a check whose checkpoint is never committed fails, and does not answer with the digests of the last one', async () => {
+it('a check whose checkpoint never commits fails instead of returning the previous digests', async () => {
   const cluster = await start({ limits: { checkpointIntervalMs: 600_000 } });
   expect((await checked(cluster)).digest).not.toBe('');
   cluster.network.admits = (_from, _to, bytes) => bytes[0] !== FRAME_KIND.append;

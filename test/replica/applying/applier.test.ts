@@ -34,17 +34,17 @@ describe('the applier', () => {
   let stateMachine: StateMachine;
   let writes: WritePath;
   let proposer: Proposer;
-  /** The bytes of this node's batches, as the leader has got them. */
+  /** This node's encoded batches, as received by the leader. */
   let proposed: Buffer[];
   let fatal: unknown[];
   let checkpoints: number[];
-  /** One later each time that the applier looks. */
+  /** The fake time, which advances each time the applier reads the clock. */
   let nowMs: number;
   let metrics: ReplicaMetrics;
-  /** How often the applier has asked for another turn, or a write for its own. */
+  /** How many event loop iterations the applier or the write path has requested. */
   let turns: number;
   let applier: Applier;
-  /** How much time passes each time that the applier looks whether its slice is over. */
+  /** How much time passes each time the applier checks whether its time slice has expired. */
   let lookMs: number;
 
   beforeEach(() => setUp(1024 * 1024));
@@ -85,7 +85,7 @@ describe('the applier', () => {
     });
   }
 
-  /** Returns how many entries it has applied. */
+  /** Applies committed entries and returns how many were applied. */
   function apply(): number {
     const before = stateMachine.appliedIndex;
     applier.applyCommitted();
@@ -97,7 +97,7 @@ describe('the applier', () => {
     return apply();
   }
 
-  /** Puts a batch into the log, and what the log's memory does not hold on the disk. */
+  /** Appends a batch to the log, and to the fake WAL for entries that the cache does not hold. */
   function append(batch: Buffer, kind: 'data' | 'noop' = 'data'): void {
     const entry = sealEntry(batch, kind, 1, log.lastIndex + 1);
     log.append(entry);
@@ -128,10 +128,10 @@ describe('the applier', () => {
     proposer.sendToLeader(nowMs);
   }
 
-  /** A copy of one of this node's batches; 1 is the first that it has proposed. */
+  /** Returns a copy of one of this node's batches, numbered from 1 in proposal order. */
   const bytesOf = (number: number) => Buffer.from(proposed[number - 1] ?? []);
 
-  it('applies what is committed and nothing more, once', () => {
+  it('applies each committed entry once, and no uncommitted entries', () => {
     appendSets(3);
     expect(apply()).toBe(0);
     commit(2);
@@ -144,14 +144,14 @@ describe('the applier', () => {
     expect([stateMachine.items, stateMachine.totalItems]).toEqual([3, 3]);
   });
 
-  it('passes over entries that hold no batch', () => {
+  it('skips entries that contain no batch', () => {
     append(Buffer.alloc(ENTRY_HEADER_BYTES), 'noop');
     commit();
     expect(apply()).toBe(1);
     expect(stateMachine.appliedIndex).toBe(1);
   });
 
-  it("gives the results of this node's own batches to their completions, and of no other node's", () => {
+  it('delivers results only for batches that this node proposed', () => {
     const own = propose('a');
     append(batchOf('b', 'v', { proposer: 9 }));
     append(bytesOf(1));
@@ -161,21 +161,21 @@ describe('the applier', () => {
     expect(stateMachine.items).toBe(2);
   });
 
-  it('measures its work on every entry, and the whole way of the writes that came in at this node', () => {
+  it('records the apply time of every entry and the total latency of local writes', () => {
     nowMs = 10;
     propose('a', 4);
     append(batchOf('other', 'v', { proposer: 9 }));
     append(bytesOf(1));
     commit();
     applier.applyCommitted();
-    // Began at 10; the first entry was applied at 11 and the second at 12.
+    // Applying started at time 10; the first entry finished at 11 and the second at 12.
     expect([metrics.applies.count, metrics.applies.sum]).toEqual([2, 0.002]);
     expect([metrics.commits.count, metrics.commits.sum]).toEqual([1, 0.007]);
     expect([metrics.writes.count, metrics.writes.sum]).toEqual([1, 0.008]);
     expect([metrics.batchWrites.sum, metrics.batchBytes.sum]).toEqual([1, log.cached(2)?.bytes.length]);
   });
 
-  it('applies a batch that is in the log twice once', () => {
+  it('applies a duplicated batch only once', () => {
     const own = propose('a');
     const bytes = bytesOf(1);
     const later = propose('b');
@@ -189,7 +189,7 @@ describe('the applier', () => {
     expect(fatal).toEqual([]);
   });
 
-  it('calls no completion whose request has timed out, and applies their batch all the same', () => {
+  it('applies a timed-out batch without calling its completions', () => {
     const own = propose('a', 5);
     append(bytesOf(1));
     writes.onTimer(5 + TIMING.requestTimeoutMs);
@@ -199,7 +199,7 @@ describe('the applier', () => {
     expect(stateMachine.items).toBe(1);
   });
 
-  it('gives an earlier session of this node no effect, and its batch to no completion', () => {
+  it('ignores a batch from an earlier session of this node', () => {
     const own = propose('a');
     append(batchOf('old', 'v', { proposer: SELF, sessionId: SESSION - 1 }));
     commit();
@@ -208,7 +208,7 @@ describe('the applier', () => {
     expect(stateMachine.get('old')).toBeUndefined();
   });
 
-  it('has the proposer follow a registration of this node that begins a session, and no other one', () => {
+  it('makes the proposer adopt only registrations of this node that start a session', () => {
     append(registrationBatch(ENTRY_HEADER_BYTES, SELF, INCARNATION));
     append(registrationBatch(ENTRY_HEADER_BYTES, 9, INCARNATION + 1));
     commit();
@@ -221,7 +221,7 @@ describe('the applier', () => {
     expect(stateMachine.session(SELF)).toEqual({ sessionId: 3, incarnation: INCARNATION + 1, lastSequence: 0 });
   });
 
-  it('says where a checkpoint was applied, and nothing behind it', () => {
+  it('reports a checkpoint before applying any later entry', () => {
     append(clockBatch(ENTRY_HEADER_BYTES));
     append(checkpointBatch(ENTRY_HEADER_BYTES));
     commit();
@@ -229,7 +229,7 @@ describe('the applier', () => {
     expect(checkpoints).toEqual([2]);
   });
 
-  it('goes on behind a batch that another process has written in its session', () => {
+  it('continues after a batch that another process wrote in its session', () => {
     append(batchOf('forged', 'v', { proposer: SELF, sessionId: SESSION, sequence: 1 }));
     commit();
     applier.applyCommitted();
@@ -240,7 +240,7 @@ describe('the applier', () => {
     expect(requests.map(({ outcomes }) => outcomes)).toEqual([['stored'], ['stored']]);
   });
 
-  it('answers each command once if another process has written a shorter batch in the place of its own', () => {
+  it('completes each command once if another process replaced its batch with a shorter one', () => {
     const requests = [new Request(), new Request()];
     for (const request of requests) writes.propose(commandOf(Op.set, 'a'), request);
     onIterationEnd();
@@ -250,16 +250,16 @@ describe('the applier', () => {
     expect(requests.map(({ outcomes }) => outcomes)).toEqual([['stored'], ['failed: overtaken']]);
   });
 
-  it('ends if a batch of its own session has no effect', () => {
+  it('fails fatally if a batch of its own session has no effect', () => {
     propose('a');
-    // The state machine has begun another session, of which the proposer was not told.
+    // The state machine has started another session that the proposer does not know about.
     beginSession(stateMachine, SELF, SESSION + 1, INCARNATION + 1);
     append(bytesOf(1));
     commit();
     expect(() => applier.applyCommitted()).toThrow(expect.objectContaining({ code: 'INVARIANT_BROKEN' }));
   });
 
-  it('lets time pass if an entry says no more than that', () => {
+  it('advances cluster time on a clock entry', () => {
     const batch = clockBatch(ENTRY_HEADER_BYTES);
     stampBatchTime(batch, ENTRY_HEADER_BYTES, 777);
     append(batch);
@@ -268,7 +268,7 @@ describe('the applier', () => {
     expect(stateMachine.timeMs).toBe(777);
   });
 
-  it('leaves the loop its turn when the time of a slice is over, whatever is committed in the same turn', () => {
+  it('yields when its time slice expires, even if more entries commit in the same iteration', () => {
     appendSets(5);
     commit(4);
     lookMs = SLICE_MS / 2;
@@ -282,8 +282,8 @@ describe('the applier', () => {
     expect(apply()).toBe(1);
   });
 
-  describe('with a batch that takes longer than a slice', () => {
-    /** Three steps of a slice, and then some. */
+  describe('with a batch that takes longer than a time slice', () => {
+    /** Enough commands for slightly more than three time slice checks. */
     const COMMANDS = 3 * Math.ceil(LIMITS.applyStepBytes / 40) + 5;
     let requests: Request[];
 
@@ -301,7 +301,7 @@ describe('the applier', () => {
     const completed = () => requests.filter(({ outcomes }) => outcomes.length > 0).length;
     const outcomes = () => requests.map((request) => request.outcomes.join());
 
-    it('applies it in several turns, in order, and is between entries after it', () => {
+    it('applies it in order over several iterations and ends at an entry boundary', () => {
       expect([stateMachine.appliedIndex, stateMachine.isWhole]).toEqual([0, false]);
       let before = completed();
       expect(before).toBeGreaterThan(0);
@@ -320,7 +320,7 @@ describe('the applier', () => {
       expect(stateMachine.appliedIndex).toBe(2);
     });
 
-    it('tells the rest that they were overtaken when a snapshot takes the place of the state', () => {
+    it('fails the remaining commands as overtaken when a snapshot is installed', () => {
       const done = completed();
       const other = new StateMachine();
       beginSession(other, SELF, SESSION);
@@ -335,14 +335,14 @@ describe('the applier', () => {
       expect([stateMachine.appliedIndex, fatal]).toEqual([2, []]);
     });
 
-    it('fails the rest when the node stops', () => {
+    it('fails the remaining commands when the node stops', () => {
       const done = completed();
       writes.replicaStopped('stopping');
       expect(outcomes()).toEqual(requests.map((_, i) => (i < done ? 'stored' : 'failed: stopping')));
     });
   });
 
-  it('reads back from the disk what memory no longer holds, one read at a time', async () => {
+  it('reads evicted entries from disk, one read at a time', async () => {
     setUp(4000);
     appendSets(100);
     commit();
@@ -359,7 +359,7 @@ describe('the applier', () => {
     expect(fatal).toEqual([]);
   });
 
-  it('goes on from memory if entries come in while it reads from the disk', async () => {
+  it('continues from memory with entries that arrive during a disk read', async () => {
     setUp(4000);
     appendSets(50);
     commit();
@@ -374,7 +374,7 @@ describe('the applier', () => {
     expect(stateMachine.items).toBe(100);
   });
 
-  it('ends if the disk cannot give an entry back, or gives another', async () => {
+  it('fails fatally if a disk read fails or returns the wrong entry', async () => {
     setUp(1000);
     appendSets(20);
     commit();

@@ -5,7 +5,7 @@ import { ENTRY_HEADER_BYTES, levelPayload, sealEntry } from '../../../src/raft/s
 import { applyEntry } from '../../../src/replica/applying/apply-entry.ts';
 import { batchOf, beginSession } from '../support.ts';
 
-describe('an entry that is applied', () => {
+describe('applying an entry', () => {
   let machine: StateMachine;
 
   beforeEach(() => {
@@ -13,7 +13,7 @@ describe('an entry that is applied', () => {
     beginSession(machine, 1, 1);
   });
 
-  it('gives the results of its commands, if somebody waits for them', () => {
+  it('passes the results of its commands to the sink, if there is one', () => {
     const codes: string[] = [];
     const sink = { result: (_: number, code: string) => void codes.push(code) };
     expect(applyEntry(machine, sealEntry(batchOf('a', 'x'), 'data', 1, 2), sink)).toBe('applied');
@@ -21,12 +21,12 @@ describe('an entry that is applied', () => {
     expect([codes, machine.get('a')?.value, machine.get('b')?.value]).toEqual([['stored'], 'x', 'x']);
   });
 
-  it('says what else it was', () => {
+  it('returns the outcome of other kinds of entries', () => {
     expect(applyEntry(machine, sealEntry(batchOf('a', 'x', { sequence: 5 }), 'data', 1, 2))).toBe('gap');
     expect(applyEntry(machine, sealEntry(checkpointBatch(ENTRY_HEADER_BYTES), 'data', 1, 3))).toBe('checkpoint');
   });
 
-  it('may raise the level', () => {
+  it('can raise the cluster level', () => {
     const level = machine.level + 1;
     expect(applyEntry(machine, sealEntry(levelPayload(level), 'level', 1, 2))).toBe('applied');
     expect(machine.level).toBe(level);

@@ -10,7 +10,7 @@ type Components = ConstructorParameters<typeof EffectHandler>[2];
 const INSTALL = { index: 9, term: 2, resetLog: true };
 
 describe('the effects of a step', () => {
-  /** What the components were told, in this order. */
+  /** The events that the components received, in order. */
   let events: string[];
   let handler: EffectHandler;
   let stateMachine: StateMachine;
@@ -37,30 +37,30 @@ describe('the effects of a step', () => {
     events = [];
   });
 
-  it('tell the components of nothing that is as it was', () => {
+  it('do not notify the components if nothing has changed', () => {
     handler.notify(emptyEffects());
     handler.applyCommitted();
     expect(events).toEqual(['answer reads', 'apply']);
   });
 
-  it('reach the disk without a word to the other components', () => {
+  it('are persisted without notifying other components', () => {
     handler.sendAndPersist({ ...emptyEffects(), install: INSTALL, reads: [{ id: 1, index: 9 }] });
     expect(events).toEqual(['persist']);
   });
 
-  it('tell of an installed snapshot, and answer reads after that', () => {
+  it('report an installed snapshot before resolving reads', () => {
     handler.notify({ ...emptyEffects(), install: INSTALL, reads: [{ id: 1, index: 9 }] });
     expect(events).toEqual(['installed', 'answer reads']);
   });
 
-  it('tell the core and the components of applied entries, once', () => {
+  it('report applied entries once to the core and the components', () => {
     stateMachine.appliedIndex = 9;
     handler.applyCommitted();
     handler.applyCommitted();
     expect(events).toEqual(['apply', 'input applied', 'applied', 'turn', 'apply']);
   });
 
-  it('are followed by the earliest deadline of the components', () => {
+  it('are followed by the earliest component deadline', () => {
     expect(handler.deadlineMs()).toBe(5);
   });
 });

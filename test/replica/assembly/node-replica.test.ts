@@ -6,7 +6,7 @@ import { Cluster, ELECTION_MS, FRAME_KIND, TIMING } from '../cluster.ts';
 import { LIMITS, type Request } from '../support.ts';
 
 describe('writes', () => {
-  it('are applied by every node, whichever they came through, and answered by that one', async () => {
+  it('are applied by every node and acknowledged by the node that received them', async () => {
     const cluster = await Cluster.start();
     const writes = cluster.ids.map((id) => cluster.set(id, `from${id}`, `${id}`));
     expect(writes.map(({ outcomes }) => outcomes)).toEqual([[], [], []]);
@@ -20,7 +20,7 @@ describe('writes', () => {
     }
   });
 
-  it('of one turn share one log entry, and take effect in the order they came', async () => {
+  it('in one iteration share a log entry and take effect in arrival order', async () => {
     const cluster = await Cluster.start();
     const { lastLogIndex } = cluster.replica(2).status();
     const writes = [
@@ -35,7 +35,7 @@ describe('writes', () => {
     expect(cluster.replica(2).status().lastLogIndex).toBe(lastLogIndex + 1);
   });
 
-  it('are split into several entries if a turn brings more than one may hold', async () => {
+  it('are split into several entries if they exceed the batch size', async () => {
     const cluster = await Cluster.start();
     const { lastLogIndex } = cluster.replica(1).status();
     const writes = Array.from({ length: 10 }, (_, i) => cluster.set(1, `k${i}`, 'v'.repeat(LIMITS.batchBytesMax / 2)));
@@ -44,7 +44,7 @@ describe('writes', () => {
     expect(cluster.replica(1).status().lastLogIndex).toBe(lastLogIndex + 5);
   });
 
-  it('are answered only when a majority has them on disk', async () => {
+  it('are acknowledged only when a majority has them on disk', async () => {
     const cluster = await Cluster.start();
     for (const id of [2, 3]) cluster.node(id).disk.stall();
     const write = cluster.set(1, 'a', 'x');
@@ -56,7 +56,7 @@ describe('writes', () => {
     cluster.node(2).disk.resume();
   });
 
-  it('of a lone node are answered only when its own disk has them', async () => {
+  it('in a single-node cluster are acknowledged only when they are on disk', async () => {
     const cluster = await Cluster.start({ nodes: 1 });
     cluster.node(1).disk.stall();
     const write = cluster.set(1, 'a', 'x');
@@ -67,7 +67,7 @@ describe('writes', () => {
     expect(write.outcomes).toEqual(['stored']);
   });
 
-  it('go round a leader whose disk hangs: it keeps committing through the others, and steps aside', async () => {
+  it('keep committing through the followers if the disk of the leader stalls, and the leader steps down', async () => {
     const warnings: object[] = [];
     const logger = { ...silentLogger, warn: (fields: object) => void warnings.push(fields) };
     const cluster = await Cluster.start({ logger });
@@ -77,7 +77,7 @@ describe('writes', () => {
     expect(first.outcomes).toEqual(['stored']);
     await cluster.run(ELECTION_MS);
     expect(cluster.leader()).not.toBe(1);
-    // As docs/operations.md names them.
+    // These fields are documented in docs/operations.md.
     const fields = { code: 'DISK_SLOW', to: cluster.leader(), waitingBytes: expect.any(Number) };
     expect(warnings).toContainEqual(expect.objectContaining(fields));
     const second = cluster.set(3, 'a', 'y');
@@ -88,11 +88,11 @@ describe('writes', () => {
     expect(cluster.value(1, 'a')).toBe('y');
   });
 
-  it('in flight when their leader is partitioned are applied exactly once by the next, in order', async () => {
+  it('in flight when the leader is partitioned are applied exactly once and in order by the next leader', async () => {
     const cluster = await Cluster.start();
     for (const id of cluster.ids) cluster.set(id, `n${id}`, '0');
     await cluster.waitUntilIdle();
-    // The leader takes and spreads some; of others it never hears; of none does it learn that a quorum has them.
+    // The leader replicates some writes and never receives others, but never learns that any of them committed.
     cluster.network.held.add('2>1').add('1>3');
     const writes = new Map(cluster.ids.map((id) => [id, [cluster.incr(id, `n${id}`)]]));
     await cluster.waitUntilIdle();
@@ -113,7 +113,7 @@ describe('writes', () => {
     for (const id of cluster.ids) expect(cluster.ids.map((of) => cluster.value(id, `n${of}`))).toEqual(['4', '4', '4']);
   });
 
-  it('count once under any number of changes of leader', async () => {
+  it('take effect once across any number of leader changes', async () => {
     const cluster = await Cluster.start();
     cluster.set(3, 'n', '0');
     await cluster.waitUntilIdle();
@@ -134,7 +134,7 @@ describe('writes', () => {
     for (const id of cluster.ids) expect(cluster.value(id, 'n')).toBe(`${writes.length}`);
   });
 
-  it('wait out a time without a quorum, and are answered when it is back', async () => {
+  it('wait while there is no quorum and complete when it returns', async () => {
     const cluster = await Cluster.start();
     cluster.kill(2);
     cluster.kill(3);
@@ -146,7 +146,7 @@ describe('writes', () => {
     expect(write.outcomes).toEqual(['stored']);
   });
 
-  it('that took too long are failed once, and applied once all the same when a quorum is back', async () => {
+  it('that time out fail once, and are still applied once when the quorum returns', async () => {
     const cluster = await Cluster.start();
     cluster.set(1, 'n', '0');
     await cluster.waitUntilIdle();
@@ -165,7 +165,7 @@ describe('writes', () => {
     expect(cluster.value(3, 'n')).toBe('2');
   });
 
-  it('are pushed back while too much waits, and taken again when it has been applied', async () => {
+  it('are subject to backpressure until the backlog has been applied', async () => {
     const cluster = await Cluster.start({ limits: { pendingWriteBytesMax: 10_000 } });
     const { replica } = cluster.node(3);
     cluster.isolate(3);
@@ -178,7 +178,7 @@ describe('writes', () => {
     expect(writes.length).toBeLessThanOrEqual(10);
     let calls = 0;
     replica.onceAccepting(() => calls++);
-    // What is applied of others makes no room.
+    // Applying other nodes' writes frees no capacity.
     cluster.network.admits = (_from, _to, bytes) => bytes[0] !== FRAME_KIND.proposal;
     cluster.rejoin(3);
     await cluster.run(200);
@@ -196,11 +196,11 @@ describe('writes', () => {
   });
 });
 
-describe('what waits for the disk of a leader', () => {
+describe('the unsynced backlog of a leader', () => {
   const inflightBytesMax = 20_000;
   const options = { limits: { appendBytesMax: 10_000, flow: { inflightMessagesMax: 100, inflightBytesMax } } };
 
-  it('is bounded, though the followers commit without it, and every write takes effect once', async () => {
+  it('is bounded even though the followers commit without the leader, and every write takes effect once', async () => {
     const cluster = await Cluster.start(options);
     const { disk, replica } = cluster.node(1);
     const { log } = replica.core;
@@ -225,7 +225,7 @@ describe('what waits for the disk of a leader', () => {
     expect(numbers?.sort((a, b) => a - b)).toEqual(writes.map((_, i) => i));
   });
 
-  it('is bounded in a cluster of one node', async () => {
+  it('is bounded in a single-node cluster', async () => {
     const cluster = await Cluster.start({ ...options, nodes: 1 });
     const { disk, replica } = cluster.node(1);
     disk.stall();
@@ -242,7 +242,7 @@ describe('what waits for the disk of a leader', () => {
 });
 
 describe('reads', () => {
-  it('see every write answered before they came, through any node', async () => {
+  it('on any node observe every write acknowledged before they arrived', async () => {
     const cluster = await Cluster.start();
     for (const writer of cluster.ids) {
       const write = cluster.set(writer, 'a', `by ${writer}`);
@@ -254,7 +254,7 @@ describe('reads', () => {
     }
   });
 
-  it('wait on a node that lags until it has applied what was answered elsewhere', async () => {
+  it('on a lagging node wait until it has applied the writes acknowledged elsewhere', async () => {
     const cluster = await Cluster.start();
     const news: number[] = [FRAME_KIND.append, FRAME_KIND.commit];
     cluster.network.admits = (_, to, bytes) => to !== 3 || !news.includes(bytes[0] ?? 0);
@@ -269,11 +269,11 @@ describe('reads', () => {
     expect(read.outcomes).toEqual(['new']);
   });
 
-  it('are not served by a leader that others have replaced without its knowing', async () => {
+  it('are not served by a leader that has been deposed without knowing it', async () => {
     const cluster = await Cluster.start();
     cluster.set(1, 'a', 'old');
     await cluster.waitUntilIdle();
-    // Nothing gets through, and no link breaks.
+    // Hold all messages without breaking any connection.
     for (const direction of ['1>2', '1>3', '2>1', '3>1']) cluster.network.held.add(direction);
     await cluster.run(TIMING.electionTimeoutMs);
     expect(cluster.replica(1).status().role).toBe('leader');
@@ -288,7 +288,7 @@ describe('reads', () => {
     expect(read.outcomes).toEqual(['new']);
   });
 
-  it('that come while others are being confirmed are asked for as soon as those are', async () => {
+  it('that arrive during a ReadIndex request are sent as soon as it completes', async () => {
     const cluster = await Cluster.start();
     cluster.network.held.add('1>3');
     const reads = [cluster.read(3, 'a')];
@@ -300,7 +300,7 @@ describe('reads', () => {
     expect(reads.map(({ outcomes }) => outcomes)).toEqual([['none'], ['none']]);
   });
 
-  it('and writes go on within a hundred milliseconds of the death of the leader', async () => {
+  it('and writes resume within 100 ms of a leader crash', async () => {
     const cluster = await Cluster.start();
     cluster.set(3, 'n', '0');
     await cluster.waitUntilIdle();
@@ -314,7 +314,7 @@ describe('reads', () => {
     expect(outcomes).toEqual([1, 1, 1, 1]);
   });
 
-  it('are asked again of the next leader', async () => {
+  it('are retried with the next leader', async () => {
     const cluster = await Cluster.start();
     cluster.set(1, 'a', 'x');
     await cluster.waitUntilIdle();
@@ -331,7 +331,7 @@ describe('reads', () => {
     expect(reads[0]?.outcomes).toEqual(['x']);
   });
 
-  it('fail when no quorum was there for too long', async () => {
+  it('time out if there is no quorum', async () => {
     const cluster = await Cluster.start();
     cluster.isolate(3);
     await cluster.run(ELECTION_MS);
@@ -346,7 +346,7 @@ describe('reads', () => {
     expect([early.outcomes, late.outcomes]).toEqual([['failed: timeout'], ['none']]);
   });
 
-  it('of a five-node cluster wait for a quorum, not for one answer', async () => {
+  it('in a five-node cluster wait for a quorum, not just one response', async () => {
     const cluster = await Cluster.start({ nodes: 5 });
     cluster.set(1, 'a', 'x');
     await cluster.waitUntilIdle();
@@ -361,7 +361,7 @@ describe('reads', () => {
 });
 
 describe('the core', () => {
-  it('may be stepped while an entry is applied, which is still applied once', async () => {
+  it('can be stepped while an entry is being applied, without applying it twice', async () => {
     const cluster = await Cluster.start();
     const replica = cluster.replica(1);
     const { core, stateMachine } = replica;

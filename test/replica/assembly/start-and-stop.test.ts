@@ -4,8 +4,8 @@ import { encodeMessage } from '../../../src/replica/peers/wire.ts';
 import { Cluster, ELECTION_MS, FRAME_KIND, TIMING } from '../cluster.ts';
 import { batchOf, type Request } from '../support.ts';
 
-describe('handing over', () => {
-  it('moves leadership, and loses or doubles no write that comes meanwhile', async () => {
+describe('a leadership transfer', () => {
+  it('moves leadership without losing or duplicating concurrent writes', async () => {
     const cluster = await Cluster.start();
     cluster.set(1, 'n', '0');
     await cluster.waitUntilIdle();
@@ -25,7 +25,7 @@ describe('handing over', () => {
     expect(numbers.sort()).toEqual(['1', '2', '3', '4']);
   });
 
-  it('that comes to nothing holds writes for an election timeout at most', async () => {
+  it('that fails blocks writes for at most an election timeout', async () => {
     const cluster = await Cluster.start();
     cluster.network.admits = (_from, _to, bytes) => bytes[0] !== FRAME_KIND.timeoutNow;
     let over = false;
@@ -44,7 +44,7 @@ describe('handing over', () => {
     expect(writes.flatMap(({ outcomes }) => outcomes)).toEqual(['stored', 'stored']);
   });
 
-  it('is over at once if this node does not lead, or is alone', async () => {
+  it('finishes immediately on a non-leader or the only node', async () => {
     const cluster = await Cluster.start();
     await cluster.replica(2).handOver();
     const alone = await Cluster.start({ nodes: 1 });
@@ -53,8 +53,8 @@ describe('handing over', () => {
   });
 });
 
-describe('time', () => {
-  it('passes for items when there are no writes: they are gone on every node, at the cost of one entry', async () => {
+describe('cluster time', () => {
+  it('advances without writes, so that items expire on every node at the cost of one entry', async () => {
     const cluster = await Cluster.start();
     for (let i = 0; i < 5; i++) cluster.set(2, `k${i}`, 'v', 1);
     cluster.set(2, 'keep', 'v');
@@ -69,7 +69,7 @@ describe('time', () => {
     expect(cluster.replica(1).status().lastLogIndex).toBe(lastLogIndex + 1);
   });
 
-  it('that waits for a quorum fills no log', async () => {
+  it('does not fill the log with clock entries while there is no quorum', async () => {
     const cluster = await Cluster.start();
     cluster.set(1, 'a', 'v', 1);
     await cluster.waitUntilIdle();
@@ -85,7 +85,7 @@ describe('time', () => {
     cluster.node(3).disk.resume();
   });
 
-  it('passes under a new leader too', async () => {
+  it('keeps advancing under a new leader', async () => {
     const cluster = await Cluster.start();
     cluster.set(1, 'a', 'v', 1);
     await cluster.waitUntilIdle();
@@ -95,7 +95,7 @@ describe('time', () => {
     expect([cluster.value(1, 'a'), cluster.value(2, 'a'), cluster.value(3, 'a')]).toEqual(['v', undefined, undefined]);
   });
 
-  it('does not go back if the next leader has a slower clock', async () => {
+  it('does not go backward if the next leader has a slower clock', async () => {
     const cluster = await Cluster.start();
     cluster.set(1, 'a', 'v');
     await cluster.run(TIMING.heartbeatIntervalMs);
@@ -106,7 +106,7 @@ describe('time', () => {
     expect(cluster.replica(3).status().clusterTimeMs).toBe(before);
   });
 
-  it('that a paused process missed is no proof that its leader is gone', async () => {
+  it('that passes during a process pause does not trigger an election', async () => {
     const cluster = await Cluster.start();
     const { term } = cluster.replica(3).status();
     cluster.clock.moveTo(cluster.clock.nowMs + 60_000);
@@ -117,7 +117,7 @@ describe('time', () => {
 });
 
 describe('a restart', () => {
-  it('of all nodes at once brings back every write that was answered', async () => {
+  it('of all nodes at once preserves every acknowledged write', async () => {
     const cluster = await Cluster.start();
     const writes: Request[] = [];
     for (let i = 0; i < 300; i++) {
@@ -134,7 +134,7 @@ describe('a restart', () => {
     expect(reads.map(({ outcomes }) => outcomes[0])).toEqual(answered.map((i) => `${i}`.repeat(200)));
   });
 
-  it('begins a new session: what the process before it left unsent is gone, and new writes count from one', async () => {
+  it('starts a new session, which drops unsent writes and numbers new ones from 1', async () => {
     const cluster = await Cluster.start();
     cluster.set(2, 'n', '0');
     await cluster.waitUntilIdle();
@@ -150,7 +150,7 @@ describe('a restart', () => {
     expect([lost.outcomes, write.outcomes]).toEqual([[], ['1']]);
   });
 
-  it('catches up from the disks of the others, if their memory no longer has what is missing', async () => {
+  it('catches up from the disks of the other nodes if the entries are no longer cached', async () => {
     const cluster = await Cluster.start({ limits: { logCacheBytesMax: 8 * 1024 } });
     cluster.kill(3);
     for (let i = 0; i < 200; i++) {
@@ -166,7 +166,7 @@ describe('a restart', () => {
     expect(write.outcomes).toEqual(['stored']);
   });
 
-  it('rebuilds a store that is larger than the memory kept for the log', async () => {
+  it('rebuilds a store that is larger than the log cache', async () => {
     const cluster = await Cluster.start({ nodes: 1, limits: { logCacheBytesMax: 8 * 1024 } });
     for (let i = 0; i < 200; i++) {
       cluster.set(1, `k${i}`, 'v'.repeat(500));
@@ -180,7 +180,7 @@ describe('a restart', () => {
 });
 
 describe('a replica', () => {
-  it('starts again after it rejoined a cluster that had replaced its unfinished entries', async () => {
+  it('can restart after rejoining a cluster that overwrote its uncommitted entries', async () => {
     const cluster = await Cluster.start();
     cluster.isolate(1);
     const lost = [cluster.set(1, 'a', 'old'), cluster.set(1, 'b', 'old')];
@@ -200,11 +200,11 @@ describe('a replica', () => {
     expect(cluster.ids.map((id) => cluster.value(id, 'a'))).toEqual(['old', 'old', 'old']);
   });
 
-  it('goes on where a new leader lost the second of two batches that an earlier leader had put into the log', async () => {
+  it('continues when a new leader has lost the second of two batches appended by an earlier leader', async () => {
     const cluster = await Cluster.start();
     cluster.set(3, 'n', '0');
     await cluster.waitUntilIdle();
-    // Leader 1 gets both batches into the logs of itself and of node 2, and learns of no quorum.
+    // Leader 1 appends both batches and replicates them to node 2, but never receives the acknowledgments.
     cluster.network.held.add('2>1').add('1>3');
     const first = [cluster.incr(3, 'n')];
     await cluster.waitUntilIdle();
@@ -225,7 +225,7 @@ describe('a replica', () => {
     expect([...first, later].map(({ outcomes }) => outcomes)).toEqual([['1'], ['2'], ['3']]);
   });
 
-  it("throws back at the link what is no message, and proposals that are not their sender's, and runs on", async () => {
+  it('rejects invalid frames and proposals made in the name of another node, and keeps running', async () => {
     const cluster = await Cluster.start();
     const { replica, fatal } = cluster.node(1);
     const { term } = replica.status();
@@ -244,7 +244,7 @@ describe('a replica', () => {
     expect(fatal).toEqual([]);
   });
 
-  it('asks for the reads behind a round that was given up', async () => {
+  it('sends the reads queued after a request that timed out', async () => {
     const cluster = await Cluster.start();
     cluster.network.admits = (from, _, bytes) => from !== 3 || bytes[0] !== FRAME_KIND.readIndex;
     const first = cluster.read(3, 'a');
@@ -256,7 +256,7 @@ describe('a replica', () => {
     expect([first.outcomes, second.outcomes]).toEqual([['failed: timeout'], ['none']]);
   });
 
-  it('sends on what a full link did not take soon after it takes more', async () => {
+  it('sends the remaining batches soon after a full send buffer drains', async () => {
     const cluster = await Cluster.start();
     cluster.network.admits = (from, _, bytes) => from !== 3 || bytes[0] !== FRAME_KIND.proposal;
     const write = cluster.set(3, 'a', 'x');
@@ -268,8 +268,8 @@ describe('a replica', () => {
   });
 });
 
-describe('a replica that stops', () => {
-  it('tells all that wait, and all that still ask, that it is stopping, each once', async () => {
+describe('a stopping replica', () => {
+  it('fails each pending and later request exactly once', async () => {
     const cluster = await Cluster.start();
     cluster.isolate(2);
     await cluster.run(ELECTION_MS);
@@ -285,7 +285,7 @@ describe('a replica that stops', () => {
     expect(cluster.node(2).fatal).toEqual([]);
   });
 
-  it('lets those go on who wait for room, and refuses what they ask', async () => {
+  it('resumes callers waiting for capacity and rejects their requests', async () => {
     const cluster = await Cluster.start({ limits: { pendingWriteBytesMax: 1000 } });
     cluster.isolate(2);
     cluster.set(2, 'a', 'x'.repeat(1000));
@@ -303,7 +303,7 @@ describe('a replica that stops', () => {
     expect(late.outcomes).toEqual(['failed: stopping']);
   });
 
-  it('tells the next start how far it knew the log to be committed', async () => {
+  it('persists the commit index for the next startup', async () => {
     const cluster = await Cluster.start();
     for (let i = 0; i < 3; i++) {
       cluster.set(1, `k${i}`, 'v');
@@ -319,8 +319,8 @@ describe('a replica that stops', () => {
   });
 });
 
-describe('a replica whose log fails', () => {
-  it('reports it once, tells all who wait, and sends nothing to the others after that', async () => {
+describe('a replica whose WAL fails', () => {
+  it('reports the error once, fails all pending requests and sends no more messages', async () => {
     const cluster = await Cluster.start();
     const { replica, disk, fatal } = cluster.node(1);
     disk.failOnce('EIO', ({ kind }) => kind === 'write');
@@ -337,7 +337,7 @@ describe('a replica whose log fails', () => {
     expect([write, ...later].map(({ outcomes }) => outcomes)).toEqual(Array(3).fill(['failed: stopping']));
   });
 
-  it('can be closed, and opened again on the same disk', async () => {
+  it('can be closed and reopened on the same disk', async () => {
     const cluster = await Cluster.start();
     cluster.set(1, 'a', 'x');
     await cluster.waitUntilIdle();

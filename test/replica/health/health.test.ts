@@ -5,15 +5,15 @@ import { coreOf } from '../cores.ts';
 
 const none = new Set<number>();
 
-describe('what keeps a cluster from serving', () => {
-  it('is nothing while somebody leads, or is only about to', () => {
+describe('the health problem', () => {
+  it('is empty while there is a leader or an election is in progress', () => {
     const core = coreOf(1);
     expect(describeHealthProblem(core, none, '')).toBe('');
     core.leader = 2;
     expect(describeHealthProblem(core, new Set([2, 3]), '')).toBe('');
   });
 
-  it('is a full disk, of this node or of too many, and it says whether writes are refused', () => {
+  it('reports a full disk on this node or on too many nodes, and whether writes are rejected', () => {
     const core = coreOf(1);
     core.leader = 2;
     core.clusterFull = true;
@@ -28,7 +28,7 @@ describe('what keeps a cluster from serving', () => {
     expect(describeHealthProblem(core, none, '')).toBe(ownDisk);
   });
 
-  it('is that this node takes no part in a cluster, whatever else the others miss', () => {
+  it('reports that this node is not part of a cluster before problems of other nodes', () => {
     const core = coreOf(1);
     expect(describeHealthProblem(core, new Set([2, 3]), 'another history')).toBe('another history');
     core.diskFull = true;
@@ -45,7 +45,7 @@ describe('what keeps a cluster from serving', () => {
     [[1, 2, 3, 4], [3, 4], 'nodes 3 and 4 lost data'],
     [[1, 2, 3], [7, 8, 9], ''],
     [[], [1], ''],
-  ])('of the voters %j, %j lost data: %s', (voters, lost, said) => {
+  ])('with voters %j, of which %j lost data: %s', (voters, lost, said) => {
     const core = coreOf(1, { configuration: configurationOf(voters) });
     expect(describeLostQuorum(core, new Set(lost)).slice(0, said.length || undefined)).toBe(said);
   });

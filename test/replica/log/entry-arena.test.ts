@@ -6,8 +6,8 @@ const PIECE_BYTES = 1_000_000;
 const ENTRY_BYTES = 100_000;
 const entry = (index: number, bytes = ENTRY_BYTES) => Buffer.alloc(bytes, index);
 
-describe('the memory of entries', () => {
-  it('keeps the copies that are needed, whatever their lengths', () => {
+describe('the entry arena', () => {
+  it('preserves the copies that are still needed, whatever their size', () => {
     const memory = new EntryArena(PIECE_BYTES);
     const pairs: { readonly bytes: Buffer; readonly copy: Buffer }[] = [];
     for (let index = 1; index <= 200; index++) {
@@ -18,14 +18,14 @@ describe('the memory of entries', () => {
     }
   });
 
-  it('keeps a copy that is needed if a later entry has a lower index', () => {
+  it('preserves a needed copy if a later entry has a lower index', () => {
     const memory = new EntryArena(PIECE_BYTES);
     const needed = memory.copy(entry(200), 200, 1);
     for (let index = 100; index < 200; index++) memory.copy(entry(index), index, index);
     expect(needed.equals(entry(200))).toBe(true);
   });
 
-  it('keeps a copy that is the last in its piece and the first that is needed', () => {
+  it('preserves the first needed copy if it is the last in its slab', () => {
     const memory = new EntryArena(PIECE_BYTES);
     const lastOfPiece = PIECE_BYTES / ENTRY_BYTES;
     const copies = Array.from({ length: lastOfPiece }, (_, i) => memory.copy(entry(i + 1), i + 1, 1));
@@ -33,14 +33,14 @@ describe('the memory of entries', () => {
     expect(copies.at(-1)?.equals(entry(lastOfPiece))).toBe(true);
   });
 
-  it('is used again for entries that come later', () => {
+  it('reuses slabs for later entries', () => {
     const memory = new EntryArena(PIECE_BYTES);
     const pieces = new Set<ArrayBufferLike>();
     for (let index = 1; index <= 1000; index++) pieces.add(memory.copy(entry(index), index, index - 20).buffer);
     expect(pieces.size).toBeLessThan(6);
   });
 
-  it('does not grow with long entries that are needed no more', async () => {
+  it('does not retain large entries that are no longer needed', async () => {
     const memory = new EntryArena(PIECE_BYTES);
     for (let index = 1; index <= 100; index++) memory.copy(entry(index), index, 1);
     const long = entry(101, 5 * PIECE_BYTES);

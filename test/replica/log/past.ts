@@ -17,11 +17,11 @@ import { batchOf, beginSession, loopOf, ManualClock, partsOf } from '../support.
 const FIRST_VOTERS = [1, 2, 3];
 
 /**
- * A follower with a real log, and what it should know: it appends, learns what is committed, replaces entries of
- * deposed leaders, takes and receives snapshots, and lets old segments go, all at random.
+ * A follower with a real WAL, plus a model of what it should recover. At random it appends entries, advances the commit
+ * index, overwrites entries from deposed leaders, takes and receives snapshots, and deletes old segments.
  */
 export class Past {
-  /** From the first on, as if nothing had been compacted. */
+  /** All entries from index 1, as if nothing had been compacted. */
   readonly entries: Entry[] = [];
   commitIndex = 0;
   term = 1;
@@ -36,7 +36,7 @@ export class Past {
     this.#random = seededRandom(seed);
   }
 
-  /** Starts a process, which reads the log, and lets it write `steps` times. Returns what it has read. */
+  /** Simulates one run of the process: replays the WAL and then performs `steps` writes. Returns the recovery. */
   async live(steps: number, cacheBytesMax: number): Promise<LogRecovery> {
     const { index } = this.base;
     const stateMachine = this.stateAt(index);
@@ -89,7 +89,7 @@ export class Past {
     await wal.compact(Math.max(0, index - this.#below(20)));
   }
 
-  /** The others have gone on meanwhile. */
+  /** Simulates receiving a snapshot after the other nodes have moved ahead. */
   #receiveSnapshot(persister: Persister): void {
     this.term++;
     this.entries.length = this.commitIndex;

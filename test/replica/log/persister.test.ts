@@ -24,7 +24,7 @@ function effects(parts: Partial<Effects>): Effects {
 
 function setUp() {
   const wal = new FakeWal();
-  /** What was sent, and what the core was told, in this order. */
+  /** The messages sent and the inputs passed to the core, in order. */
   const events: (Message | Input)[] = [];
   const loop = loopOf(coreOf(1), { onStep: (input) => events.push(input) });
   const persister = new Persister(partsOf({ wal }), loop, { send: (message) => events.push(message) });
@@ -36,7 +36,7 @@ function sentIn(events: readonly (Message | Input)[]): (Message | Input)[] {
 }
 
 describe('the persister', () => {
-  it('keeps a promise back until what it rests on is durable', () => {
+  it('holds back a message until the data that it depends on is durable', () => {
     const { wal, events, persister } = setUp();
     persister.persist(effects({ append: [entry(1), entry(2)], sendAfterPersist: [ack(2)] }));
     expect(wal.writes[0]).toMatchObject({ hardState: null, firstIndex: 1 });
@@ -45,7 +45,7 @@ describe('the persister', () => {
     expect(events).toEqual([ack(2), { kind: 'persisted', term: 3, index: 2, hardState: null }]);
   });
 
-  it('lets a promise that needs no write wait for the writes before it, and for none if there is none', () => {
+  it('delays a message without a write of its own only until earlier writes complete', () => {
     const { wal, events, persister } = setUp();
     persister.persist(effects({ append: [entry(1)] }));
     persister.persist(effects({ append: [entry(2)], sendAfterPersist: [ack(2)] }));
@@ -58,7 +58,7 @@ describe('the persister', () => {
     expect(events.at(-1)).toEqual(ack(2));
   });
 
-  it('keeps one answer of a kind for the leader, however long a write takes', () => {
+  it('queues only one response of each kind for the leader, however long a write takes', () => {
     const { wal, events, persister } = setUp();
     const answer = (round: number): Message => {
       return {
@@ -81,7 +81,7 @@ describe('the persister', () => {
     expect(sentIn(events)).toEqual([refusal, ack(1), answer(100)]);
   });
 
-  it('resets the log to a snapshot, and promises nothing before that is durable', () => {
+  it('resets the log to a snapshot and sends nothing until the reset is durable', () => {
     const { wal, events, persister } = setUp();
     const install = { index: 9, term: 2, resetLog: true };
     persister.persist(effects({ install, hardState: HARD_STATE, sendAfterPersist: [ack(9)] }));
@@ -91,14 +91,14 @@ describe('the persister', () => {
     expect(sentIn(events)).toEqual([ack(9)]);
   });
 
-  it('keeps the entries of the step that resets the log, behind the snapshot', () => {
+  it('writes the entries of the step that resets the log after the snapshot', () => {
     const { wal, persister } = setUp();
     const install = { index: 9, term: 2, resetLog: true };
     persister.persist(effects({ install, hardState: HARD_STATE, append: [entry(10)] }));
     expect(wal.writes).toMatchObject([{ reset: { index: 9, term: 2 }, firstIndex: 10, entries: [entry(10).bytes] }]);
   });
 
-  it('leaves the log as it is if the snapshot agrees with it', () => {
+  it('leaves the log unchanged if it matches the snapshot', () => {
     const { wal, events, persister } = setUp();
     const install = { index: 9, term: 2, resetLog: false };
     persister.persist(effects({ install, sendAfterPersist: [ack(9)] }));
@@ -106,14 +106,14 @@ describe('the persister', () => {
     expect(sentIn(events)).toEqual([ack(9)]);
   });
 
-  it('writes nothing for a step that asks for nothing', () => {
+  it('writes nothing for a step without persistence effects', () => {
     const { wal, events, persister } = setUp();
     persister.persist(effects({}));
     expect(wal.writes).toEqual([]);
     expect(events).toEqual([]);
   });
 
-  it('reports term and index of the last entry of each write, in order, and the hard state that went with it', () => {
+  it('reports the last term, last index and hard state of each write, in order', () => {
     const { wal, events, persister } = setUp();
     persister.persist(effects({ hardState: HARD_STATE }));
     persister.persist(effects({ append: [entry(1, 2), entry(2)] }));
@@ -124,7 +124,7 @@ describe('the persister', () => {
     ]);
   });
 
-  it('reads a hard state as it was written, and calls anything else damage', () => {
+  it('decodes an encoded hard state and treats anything else as corruption', () => {
     expect(decodeHardState(encodeHardState(HARD_STATE))).toEqual(HARD_STATE);
     expect(() => decodeHardState(Buffer.alloc(8))).toThrow(expect.objectContaining({ code: 'WAL_DAMAGED' }));
   });

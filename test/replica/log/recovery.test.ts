@@ -49,7 +49,7 @@ function configurationEntry(index: number, term: number, voters: number[]): Entr
 }
 
 describe('recovery', () => {
-  it('applies what the file knows to be committed, and keeps the rest for the leader to decide', () => {
+  it('applies the entries known to be committed and keeps the rest in the log', () => {
     const recovery = feed(recoveryFrom(BLANK), dataEntry(1, 1), dataEntry(2, 1), hardState(3, 1), dataEntry(3, 3));
     const recovered = recovery.finish();
     const { log, stateMachine } = recovered;
@@ -60,7 +60,7 @@ describe('recovery', () => {
     expect(stateMachine.get('k2')).toBeUndefined();
   });
 
-  it('goes by the last hard state, and never takes a commit back', () => {
+  it('uses the last hard state but never lowers the commit index', () => {
     const records = [dataEntry(1, 1), dataEntry(2, 1), hardState(1, 2), hardState(5, 0)];
     const recovery = feed(recoveryFrom(BLANK), ...records);
     const recovered = recovery.finish();
@@ -69,7 +69,7 @@ describe('recovery', () => {
     expect(recovered.stateMachine.get('k2')?.value).toBe('2@1');
   });
 
-  it('lets a later entry of an index replace the earlier one and all behind it', () => {
+  it('lets a later entry with the same index replace the earlier entry and its successors', () => {
     const old = [dataEntry(1, 1), dataEntry(2, 1), dataEntry(3, 1), dataEntry(4, 1), hardState(1, 1)];
     const recovery = feed(recoveryFrom(BLANK), ...old, dataEntry(2, 2), dataEntry(3, 2), hardState(2, 3));
     const recovered = recovery.finish();
@@ -78,7 +78,7 @@ describe('recovery', () => {
     expect([1, 2, 3, 4].map((i) => stateMachine.get(`k${i}`)?.value)).toEqual(['1@1', '2@2', '3@2', undefined]);
   });
 
-  it('keeps no view of the bytes that it was shown', () => {
+  it('keeps no reference to the buffers passed to it', () => {
     const entry = dataEntry(1, 1);
     const recovery = feed(recoveryFrom(BLANK), entry);
     entry.bytes.fill(0);
@@ -87,7 +87,7 @@ describe('recovery', () => {
     expect(recovered.stateMachine.get('k1')?.value).toBe('1@1');
   });
 
-  it('holds no more of the log in memory than the cache may, and leaves what has gone to be read back', () => {
+  it('keeps the log within the cache limit and leaves evicted entries to be read from disk', () => {
     const cacheBytesMax = 8 * 1024;
     const recovery = recoveryFrom(BLANK, cacheBytesMax);
     for (let index = 1; index <= 1000; index++) feed(recovery, dataEntry(index, 1, 'x'.repeat(200)));
@@ -98,7 +98,7 @@ describe('recovery', () => {
     expect([log.lastIndex, log.commitIndex, log.appliedIndex]).toEqual([1000, 900, 0]);
   });
 
-  it('applies along the way what the hints allow, so that a log larger than the cache needs no second reading', () => {
+  it('applies committed entries during replay, so that a log larger than the cache is read only once', () => {
     const recovery = recoveryFrom(BLANK, 8 * 1024);
     for (let index = 1; index <= 1000; index++) {
       feed(recovery, dataEntry(index, 1, 'x'.repeat(200)));
@@ -109,10 +109,10 @@ describe('recovery', () => {
     expect(recovered.stateMachine.items).toBe(1000);
   });
 
-  it('keeps no memory for entries that have left the log when it has been read', async () => {
+  it('releases the memory of evicted entries after replay', async () => {
     const recovery = recoveryFrom(BLANK);
     const bytesMax = (await bufferBytesBefore()) + 4 * MiB;
-    // Without a value that the store would keep.
+    // Use commands that leave no value in the store.
     for (let index = 1; index <= 100; index++) {
       feed(recovery, sealEntry(Buffer.alloc(MiB / 10), 'noop', 1, index));
     }
@@ -122,19 +122,19 @@ describe('recovery', () => {
     expect(recovered.log.appliedIndex).toBe(100);
   });
 
-  it('calls it damage if committed entries are missing', () => {
+  it('reports corruption if committed entries are missing', () => {
     const recovery = feed(recoveryFrom(BLANK), dataEntry(1, 1), hardState(1, 2));
     expect(() => recovery.finish()).toThrow(expect.objectContaining({ code: 'WAL_DAMAGED' }));
   });
 
-  it('waits for committed entries that come behind what speaks of them, if the log once was repaired', () => {
+  it('accepts a commit index that precedes its entries in a repaired log', () => {
     const recovery = feed(recoveryFrom(BLANK), hardState(5, 2), dataEntry(1, 1), dataEntry(2, 1), dataEntry(3, 5));
     const recovered = recovery.finish();
     expect(recovered.logReset).toBeNull();
     expect([recovered.log.commitIndex, recovered.log.appliedIndex]).toEqual([2, 2]);
   });
 
-  it('rebuilds all from a real log, whatever was replaced, compacted or reset in between', async () => {
+  it('rebuilds the state from a real WAL after any truncations, compactions and resets', async () => {
     for (let seed = 1; seed <= sampleOf(25); seed++) {
       const past = new Past(seed);
       for (let life = 0; life < 6; life++) {
@@ -157,8 +157,8 @@ describe('recovery', () => {
   });
 });
 
-describe('a damaged log that is repaired', () => {
-  it('is read again from its beginning, into another state', async () => {
+describe('a repaired log', () => {
+  it('is replayed from the start into a fresh state', async () => {
     const disk = new MemoryDisk();
     const read: LogRecovery[] = [];
     const openLog = () =>
@@ -199,12 +199,12 @@ describe('a damaged log that is repaired', () => {
   });
 });
 
-describe('recovery behind a snapshot', () => {
+describe('recovery from a snapshot', () => {
   const S = { index: 5, term: 1 };
   const entries = (from: number, to: number, term = 1) =>
     Array.from({ length: to - from + 1 }, (_, i) => dataEntry(from + i, term));
 
-  it('begins where the snapshot ends when the log holds nothing', () => {
+  it('starts at the end of the snapshot if the log is empty', () => {
     const recovery = recoveryFrom(S);
     const recovered = recovery.finish();
     expect(recovered.logReset).toBeNull();
@@ -212,18 +212,18 @@ describe('recovery behind a snapshot', () => {
     expect([log.snapshotIndex, log.lastIndex, log.commitIndex, log.appliedIndex]).toEqual([5, 5, 5, 5]);
   });
 
-  it('has reached the term of the snapshot, if a damaged log has lost its own', () => {
+  it('uses the term of the snapshot if a corrupt log has lost its hard state', () => {
     const recovery = recoveryFrom({ index: 5, term: 3 });
     const recovered = recovery.finish();
     expect(recovered.hardState).toMatchObject({ term: 3, vote: 0 });
   });
 
-  it('keeps a log that begins before the snapshot, and applies only what comes after', () => {
+  it('keeps a log that starts before the snapshot and applies only the later entries', () => {
     const recovery = feed(recoveryFrom(S), ...entries(3, 8), hardState(1, 7));
     const recovered = recovery.finish();
     expect(recovered.logReset).toBeNull();
     const { log, stateMachine } = recovered;
-    // The first entry stands for all before it: its own predecessor's term is not known.
+    // The first entry becomes the log's base, because the term of its predecessor is unknown.
     expect([log.snapshotIndex, log.snapshotTerm, log.lastIndex, log.commitIndex, log.appliedIndex]).toEqual([
       3, 1, 8, 7, 7,
     ]);
@@ -237,7 +237,7 @@ describe('recovery behind a snapshot', () => {
     expect(recovered.bytesAfterBase).toBe(entries(6, 7).reduce((sum, { bytes }) => sum + bytes.length, 0));
   });
 
-  it('keeps a whole log from its first entry on', () => {
+  it('keeps a complete log starting at entry 1', () => {
     const recovery = feed(recoveryFrom(S), ...entries(1, 8));
     const recovered = recovery.finish();
     expect(recovered.logReset).toBeNull();
@@ -245,7 +245,7 @@ describe('recovery behind a snapshot', () => {
     expect([log.snapshotIndex, log.lastIndex, log.commitIndex, log.appliedIndex]).toEqual([0, 8, 5, 5]);
   });
 
-  it('resets the log if it does not hold what the snapshot ends with', () => {
+  it('resets the log if it lacks the last entry of the snapshot', () => {
     for (const held of [entries(1, 4), entries(1, 8, 3), [...entries(1, 8, 3), ...entries(4, 4, 4)]]) {
       const recovery = feed(recoveryFrom(S), ...held, hardState(4, 3));
       const recovered = recovery.finish();
@@ -257,7 +257,7 @@ describe('recovery behind a snapshot', () => {
     }
   });
 
-  it('follows a log that was reset, be it before the snapshot or just where it ends', () => {
+  it('handles a log that was reset at or before the end of the snapshot', () => {
     for (const index of [2, 5]) {
       const recovery = feed(recoveryFrom(S), ...entries(1, 9, 2));
       recovery.onLogReset(index, 1);
@@ -270,7 +270,7 @@ describe('recovery behind a snapshot', () => {
     }
   });
 
-  it('begins again if entries before its first are written again', () => {
+  it('restarts the log if entries before its first entry are rewritten', () => {
     const recovery = feed(recoveryFrom(S), ...entries(4, 6), ...entries(3, 3, 1), ...entries(4, 7));
     const recovered = recovery.finish();
     expect(recovered.logReset).toBeNull();
@@ -278,7 +278,7 @@ describe('recovery behind a snapshot', () => {
     expect([log.snapshotIndex, log.lastIndex, log.commitIndex]).toEqual([3, 7, 5]);
   });
 
-  it('has the configuration of the snapshot, and those that the log has behind it', () => {
+  it('restores the configuration of the snapshot and the later ones in the log', () => {
     const log = [...entries(4, 4), configurationEntry(5, 1, [9]), configurationEntry(6, 1, [1, 2]), dataEntry(7, 1)];
     const recovery = feed(recoveryFrom(S), ...log, configurationEntry(8, 1, [1]), dataEntry(8, 2));
     const recovered = recovery.finish();
@@ -289,7 +289,7 @@ describe('recovery behind a snapshot', () => {
     ]);
   });
 
-  it('forgets a configuration that was replaced together with the first entry of the log', () => {
+  it('drops a configuration that was overwritten together with the first entry of the log', () => {
     for (const first of [1, 3]) {
       const replaced = [...entries(4, 5, 2), configurationEntry(6, 2, [9])];
       const recovery = feed(recoveryFrom(S), ...replaced, ...entries(first, 8), hardState(3, 7));
@@ -299,7 +299,7 @@ describe('recovery behind a snapshot', () => {
     }
   });
 
-  it('forgets the configurations of a log that has to be reset', () => {
+  it('drops the configurations of a log that must be reset', () => {
     const recovery = feed(recoveryFrom(S), ...entries(1, 5, 2), configurationEntry(6, 2, [1]));
     const recovered = recovery.finish();
     expect(recovered.logReset).toEqual(S);

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { addressOf, Cluster, ELECTION_MS, TIMING } from '../cluster.ts';
 
-/** Nodes with empty directories: which of them begin a cluster, and which find that there is one. */
+/** Tests when nodes with empty data directories bootstrap a cluster and when they discover an existing one. */
 
-/** For how long an uninitialized node hears others out before it bootstraps a cluster with them. */
+/** How long an uninitialized node listens before bootstrapping a cluster. */
 const LISTEN_MS = TIMING.electionTimeoutMs;
 
 const withoutRights = (cluster: Cluster) =>
@@ -39,7 +39,7 @@ describe('a new cluster', () => {
     expect(cluster.replica(1).status()).toMatchObject({ peersConnected: [2], peersMissing: [{ id: 3, ...problem }] });
   });
 
-  it('is begun at once if no other cluster can know its nodes', async () => {
+  it('is bootstrapped immediately if its addresses have never been used', async () => {
     for (const isUnknown of [true, false]) {
       const cluster = Cluster.empty({ isUnknown });
       for (const id of cluster.ids) await cluster.startEmpty(id);
@@ -48,12 +48,12 @@ describe('a new cluster', () => {
     }
   });
 
-  it('is begun by a node alone if it is the only one', async () => {
+  it('is bootstrapped by a single node if it is the only member', async () => {
     const cluster = await Cluster.start({ nodes: 1 });
     await succeeds(cluster, 1, 'a');
   });
 
-  it('has all its votes if the lowest id connects late to one, and so can lose the leader at once', async () => {
+  it('has all its voters if the lowest id connects late to one of them, and so survives losing the leader right away', async () => {
     const cluster = Cluster.empty({ nodes: 5 });
     cluster.partition(1, 4);
     for (const id of cluster.ids) await cluster.startEmpty(id);
@@ -71,7 +71,7 @@ describe('a new cluster', () => {
     await succeeds(cluster, cluster.leader(), 'a');
   });
 
-  it('is begun although two nodes without the lowest id never connect', async () => {
+  it('is bootstrapped even if two nodes other than the lowest id never connect to each other', async () => {
     const cluster = Cluster.empty({ nodes: 5 });
     cluster.partition(3, 4);
     for (const id of cluster.ids) await cluster.startEmpty(id);
@@ -81,7 +81,7 @@ describe('a new cluster', () => {
     await succeeds(cluster, 4, 'b');
   });
 
-  it('has one cluster id, which every node keeps', async () => {
+  it('has one cluster id, which every node persists', async () => {
     const cluster = await Cluster.start();
     const idsOf = () => cluster.ids.map((id) => cluster.replica(id).status().clusterId);
     const before = idsOf();
@@ -97,7 +97,7 @@ describe('a new cluster', () => {
     expect(idsOf()).toEqual(before);
   });
 
-  it('is begun by the node with the lowest id, and goes on if that is lost once another has heard of it', async () => {
+  it('is bootstrapped by the lowest id and survives its loss once another node has the first configuration', async () => {
     const cluster = Cluster.empty();
     for (const id of cluster.ids) await cluster.startEmpty(id);
     cluster.node(3).disk.stall();
@@ -110,7 +110,7 @@ describe('a new cluster', () => {
     cluster.kill(1);
     cluster.kill(3);
     cluster.node(3).disk.resume();
-    // Its directory is named by the first configuration, which node 2 tells it.
+    // Node 2 sends it the first configuration, which names its directory.
     await cluster.restart(3);
     await cluster.run(2 * ELECTION_MS);
     await succeeds(cluster, 3, 'a');
@@ -120,7 +120,7 @@ describe('a new cluster', () => {
     expect(cluster.value(1, 'a')).toBe('v');
   });
 
-  it('takes in a first member that comes late through the leader, by a change of members', async () => {
+  it('admits a late initial member through a membership change by the leader', async () => {
     const cluster = Cluster.empty();
     for (const id of cluster.ids) await cluster.startEmpty(id);
     cluster.node(3).disk.stall();
@@ -136,7 +136,7 @@ describe('a new cluster', () => {
     expect(cluster.value(3, 'a')).toBe('v');
   });
 
-  it('is bootstrapped by no wiped nodes while another of the list is down', async () => {
+  it('is not bootstrapped by wiped nodes while another listed node is down', async () => {
     const cluster = await Cluster.start();
     await succeeds(cluster, 1, 'a');
     for (const id of cluster.ids) cluster.kill(id);
@@ -146,7 +146,7 @@ describe('a new cluster', () => {
       expect(cluster.replica(id).status()).toMatchObject({ lifecycle: 'uninitialized', term: 0 });
   });
 
-  it('is bootstrapped although a node dies before it could persist that', async () => {
+  it('is bootstrapped even if a node crashes before persisting the first configuration', async () => {
     const cluster = Cluster.empty();
     for (const id of [1, 2, 3]) await cluster.startEmpty(id);
     cluster.node(3).disk.stall();
@@ -164,7 +164,7 @@ describe('a new cluster', () => {
 });
 
 describe('a node whose disk was wiped', () => {
-  it('gets its vote back by itself, and everything else with it', async () => {
+  it('regains its data and its vote automatically', async () => {
     const cluster = await Cluster.start();
     await succeeds(cluster, 2, 'a');
     cluster.kill(2);
@@ -182,7 +182,7 @@ describe('a node whose disk was wiped', () => {
     await succeeds(cluster, 2, 'c');
   });
 
-  it('counts each write once, in this incarnation as in the one before', async () => {
+  it('applies each write once, in both the new and the previous incarnation', async () => {
     const cluster = await Cluster.start();
     cluster.set(2, 'n', '0');
     await cluster.run(100);
@@ -197,16 +197,16 @@ describe('a node whose disk was wiped', () => {
     expect(cluster.value(1, 'n')).toBe('3');
   });
 
-  it('continues above the session ids of earlier incarnations that it cannot know of', async () => {
+  it('uses session ids above those of earlier incarnations that it does not remember', async () => {
     const cluster = await Cluster.start();
     await succeeds(cluster, 2, 'a');
     cluster.set(1, 'n', '0');
     await cluster.run(100);
     cluster.kill(2);
-    // Its clock went back, so it would begin to count below what it had reached.
+    // Set the clock back, so that a time-based session id would be lower than an earlier one.
     cluster.clock.wallOffsetMs -= 86_400_000;
     await cluster.startEmpty(2);
-    // Accepted under the session that turns out to be used.
+    // This write is accepted under a session that turns out to be in use.
     const early = cluster.incr(2, 'n');
     await cluster.run(ELECTION_MS);
     expect(cluster.node(2).fatal).toEqual([]);
@@ -220,7 +220,7 @@ describe('a node whose disk was wiped', () => {
     expect(cluster.value(1, 'n')).toBe('1');
   });
 
-  it('waits for the node that is away if the others are no majority without it', async () => {
+  it('waits for an offline node if the others have no majority without it', async () => {
     const cluster = await Cluster.start();
     await succeeds(cluster, 1, 'a');
     for (const id of [1, 2, 3]) cluster.kill(id);
@@ -236,7 +236,7 @@ describe('a node whose disk was wiped', () => {
     await succeeds(cluster, 2, 'b');
   });
 
-  it('begins no second cluster with another that was wiped; and the cluster says what is lost', async () => {
+  it('does not bootstrap a second cluster with another wiped node, and the cluster reports the data loss', async () => {
     const cluster = await Cluster.start();
     await succeeds(cluster, 1, 'a');
     for (const id of [1, 2, 3]) cluster.kill(id);
@@ -252,7 +252,7 @@ describe('a node whose disk was wiped', () => {
   });
 });
 
-/** A cluster that `initialCount` nodes began, and that has grown. */
+/** Creates a cluster that was bootstrapped by `initialCount` nodes and has since grown. */
 async function grown(initialCount: number, newcomers: readonly number[]): Promise<Cluster> {
   const cluster = await Cluster.start({ nodes: initialCount });
   for (const id of newcomers) {
@@ -267,8 +267,8 @@ async function grown(initialCount: number, newcomers: readonly number[]): Promis
   return cluster;
 }
 
-describe('an initial member of a cluster that has grown, whose disk was wiped and whose file was never brought up to date', () => {
-  it('begins no second cluster alone, but says who is missing in its file; with all in it, it heals', async () => {
+describe('a wiped initial member of a grown cluster, with an outdated configuration file', () => {
+  it('does not bootstrap a second cluster alone, names the nodes missing from its file, and recovers once they are added', async () => {
     const cluster = await grown(1, [2, 3]);
     cluster.kill(1);
     await cluster.startEmpty(1);
@@ -287,7 +287,7 @@ describe('an initial member of a cluster that has grown, whose disk was wiped an
     expect(cluster.value(1, 'a')).toBe('v');
   });
 
-  it('begins none with the other initial members either', async () => {
+  it('does not bootstrap a second cluster with the other initial members', async () => {
     const cluster = await grown(2, [3, 4, 5]);
     for (const id of [1, 2]) cluster.kill(id);
     for (const id of [1, 2]) await cluster.startEmpty(id);
@@ -298,7 +298,7 @@ describe('an initial member of a cluster that has grown, whose disk was wiped an
     await succeeds(cluster, 3, 'b');
   });
 
-  it('begins none with another that no member can reach: one that hears of an unknown node tells all', async () => {
+  it('does not bootstrap with a node that no member can reach, because unknown nodes are reported to all', async () => {
     const cluster = await grown(2, [3, 4, 5]);
     for (const id of [1, 2]) cluster.kill(id);
     for (const id of [3, 4, 5]) cluster.partition(2, id);
@@ -311,7 +311,7 @@ describe('an initial member of a cluster that has grown, whose disk was wiped an
     );
   });
 
-  it('refuses no repair because its file lists no other node', async () => {
+  it('repairs corruption even if its file lists no other node', async () => {
     const cluster = await grown(1, [2, 3]);
     await cluster.stop(1);
     const { disk } = cluster.node(1);
@@ -320,7 +320,7 @@ describe('an initial member of a cluster that has grown, whose disk was wiped an
     await cluster.restart(1);
     expect(cluster.replica(1).status().lifecycle).toBe('recovering');
     await cluster.run(2 * ELECTION_MS);
-    // Who the others are it has lost with its log.
+    // It lost the member list together with its log.
     expect(cluster.replica(1).status().healthProblem).toMatch(
       /^nodes 2 and 3 of this cluster are not in the configuration/,
     );
@@ -333,8 +333,8 @@ describe('an initial member of a cluster that has grown, whose disk was wiped an
   });
 });
 
-describe('a member that was away while all whom it knew were replaced', () => {
-  it('says who asks for it, and finds them once its file lists them', async () => {
+describe('a member that was offline while all members it knew were replaced', () => {
+  it('names the nodes that try to connect, and finds them once its file lists them', async () => {
     const cluster = await Cluster.start();
     await succeeds(cluster, 1, 'a');
     cluster.kill(3);
@@ -372,8 +372,8 @@ describe('a member that was away while all whom it knew were replaced', () => {
   });
 });
 
-describe('a member that was away while one that it does not know became the leader', () => {
-  it('hears of that one from another member', async () => {
+describe('a member that was offline while an unknown node became leader', () => {
+  it('learns of the leader from another member', async () => {
     const cluster = await Cluster.start();
     await succeeds(cluster, 1, 'a');
     cluster.kill(3);
@@ -396,7 +396,7 @@ describe('a member that was away while one that it does not know became the lead
   });
 });
 
-describe('the last voter of a cluster that has shrunk, with a file that lists more', () => {
+describe('the last voter of a shrunken cluster whose file lists more nodes', () => {
   async function shrunk(): Promise<Cluster> {
     const cluster = await Cluster.start();
     await succeeds(cluster, 1, 'a');
@@ -409,7 +409,7 @@ describe('the last voter of a cluster that has shrunk, with a file that lists mo
     return cluster;
   }
 
-  it('refuses to start on damage in its log, and changes nothing', async () => {
+  it('fails to start with a corrupt log and leaves its files unchanged', async () => {
     const cluster = await shrunk();
     const { disk } = cluster.node(1);
     const paths = disk.paths();
@@ -418,7 +418,7 @@ describe('the last voter of a cluster that has shrunk, with a file that lists mo
     expect(disk.paths()).toEqual(paths);
   });
 
-  it('keeps all of its data aside on damage in meta, which said that it is the last, and begins no other cluster', async () => {
+  it('moves all its data aside if its metadata is corrupt, and does not bootstrap another cluster', async () => {
     const cluster = await shrunk();
     const { disk } = cluster.node(1);
     const content = new Map(disk.paths().map((path) => [path, disk.contentOf(path)]));
@@ -438,8 +438,8 @@ describe('the last voter of a cluster that has shrunk, with a file that lists mo
   });
 });
 
-describe('initial members with different files', () => {
-  it('bootstrap no cluster, name the difference, and go on when it is gone', async () => {
+describe('initial members with different configuration files', () => {
+  it('do not bootstrap, report the difference, and continue once it is fixed', async () => {
     const cluster = Cluster.empty();
     cluster.list(3, [1, 2, 3, 4]);
     for (const id of [1, 2, 3]) await cluster.startEmpty(id);

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { MemberChange } from '../../../src/raft/state/types.ts';
 import { addressOf, Cluster, ELECTION_MS, TIMING } from '../cluster.ts';
 
-/** Members that come, go and take each other's place while the cluster works. */
+/** Tests adding, removing and replacing members while the cluster is serving. */
 
 const add = (id: number, { joins = true, replaces = 0 } = {}): MemberChange => ({
   op: 'add',
@@ -16,7 +16,7 @@ const remove = (id: number): MemberChange => ({ op: 'remove', id });
 const voters = (cluster: Cluster, id = cluster.leader()) => [...cluster.replica(id).status().voters].sort();
 const fatal = (cluster: Cluster) => cluster.ids.flatMap((id) => cluster.node(id).fatal);
 
-/** What becomes of a request within `withinMs`: `done`, the error, or `open`. */
+/** Returns the outcome of a request after `withinMs`: `done`, the error, or `open`. */
 async function outcomeOf(cluster: Cluster, asked: Promise<unknown>, withinMs = 500): Promise<unknown> {
   let outcome: unknown = 'open';
   asked.then(
@@ -31,7 +31,7 @@ async function outcomeOf(cluster: Cluster, asked: Promise<unknown>, withinMs = 5
   return outcome;
 }
 
-/** Asked of the leader. */
+/** Sends a membership change to the leader. */
 const change = (cluster: Cluster, wanted: MemberChange, withinMs?: number) =>
   outcomeOf(cluster, cluster.replica(cluster.leader()).changeMembers(wanted), withinMs);
 const refusedFor = (reason: string) => ({
@@ -46,8 +46,8 @@ async function succeeds(cluster: Cluster, id: number, key: string): Promise<void
   expect(request.outcomes).toEqual(['stored']);
 }
 
-describe('a newcomer', () => {
-  it('joins by a snapshot, is promoted, and leads alone once all others are removed, who are told', async () => {
+describe('a new node', () => {
+  it('joins through a snapshot, is promoted, and leads alone once all others are removed and notified', async () => {
     const cluster = await Cluster.start({
       limits: { snapshotLogBytes: 2000, logTailBytes: 0, snapshotChunkBytes: 512 },
     });
@@ -82,7 +82,7 @@ describe('a newcomer', () => {
     expect(fatal(cluster)).toEqual([]);
   });
 
-  it('takes the place of a member, who is told', async () => {
+  it('replaces a member, which is notified', async () => {
     const cluster = await Cluster.start();
     await cluster.startEmpty(4);
     await cluster.run(ELECTION_MS);
@@ -98,7 +98,7 @@ describe('a newcomer', () => {
     expect(fatal(cluster)).toEqual([]);
   });
 
-  it('takes the place of a member that is dead, who is told when it comes back', async () => {
+  it('replaces a dead member, which is notified when it returns', async () => {
     const cluster = await Cluster.start();
     cluster.kill(3);
     await cluster.startEmpty(4);
@@ -112,7 +112,7 @@ describe('a newcomer', () => {
     expect(cluster.leader()).toBe(1);
   });
 
-  it('that does not join stays a learner until it is promoted, and writes all the same', async () => {
+  it('added as a learner stays one until it is promoted, and can still write', async () => {
     const cluster = await Cluster.start();
     await cluster.startEmpty(4);
     expect(await change(cluster, add(4, { joins: false }))).toBe('done');
@@ -124,7 +124,7 @@ describe('a newcomer', () => {
     expect(voters(cluster)).toEqual([1, 2, 3, 4]);
   });
 
-  it('under an id that was removed is added as another directory', async () => {
+  it('that reuses a removed id is added with a different directory id', async () => {
     const cluster = await Cluster.start();
     expect(await change(cluster, remove(3))).toBe('done');
     await cluster.run(ELECTION_MS);
@@ -139,8 +139,8 @@ describe('a newcomer', () => {
   });
 });
 
-describe('a member that is removed', () => {
-  it('learns of it when a majority of the members refuse its links', async () => {
+describe('a removed member', () => {
+  it('learns of its removal when a majority of the members refuse its connections', async () => {
     const cluster = await Cluster.start();
     expect(await change(cluster, remove(3))).toBe('done');
     await cluster.run(ELECTION_MS);
@@ -151,7 +151,7 @@ describe('a member that is removed', () => {
 });
 
 describe('the leader', () => {
-  it('that is removed hands over first, so that no write fails, and is told', async () => {
+  it('transfers leadership before it is removed, so that no write fails, and is then notified', async () => {
     const cluster = await Cluster.start();
     const removal = change(cluster, remove(1), 2 * ELECTION_MS);
     const writes = [cluster.set(1, 'a', 'v'), cluster.set(2, 'b', 'v'), cluster.set(3, 'c', 'v')];
@@ -165,8 +165,8 @@ describe('the leader', () => {
   });
 });
 
-describe('a question about members', () => {
-  it('is answered by the leader alone; every other node names it and its address', async () => {
+describe('a membership request', () => {
+  it('is served only by the leader, and every other node names the leader and its address', async () => {
     const cluster = await Cluster.start();
     cluster.isolate(3);
     await cluster.waitUntilIdle();
@@ -185,7 +185,7 @@ describe('a question about members', () => {
     expect(voters(cluster)).toEqual([1, 2, 3]);
   });
 
-  it('is refused with a reason, and what to do', async () => {
+  it('is rejected with a reason and a remedy', async () => {
     const cluster = await Cluster.start();
     expect(await change(cluster, remove(9))).toMatchObject(refusedFor('MEMBER_UNKNOWN'));
     expect(await change(cluster, add(2))).toMatchObject(refusedFor('MEMBER_EXISTS'));
@@ -194,7 +194,7 @@ describe('a question about members', () => {
     expect(voters(cluster)).toEqual([1, 2, 3]);
   });
 
-  it('is refused while no leader is known', async () => {
+  it('is rejected while no leader is known', async () => {
     const cluster = await Cluster.start();
     cluster.isolate(2);
     await cluster.run(ELECTION_MS);
@@ -203,7 +203,7 @@ describe('a question about members', () => {
     expect(await outcomeOf(cluster, cluster.replica(2).changeMembers(remove(3)), 0)).toEqual(leaderless);
   });
 
-  it('is given up in time if the change does not get through', async () => {
+  it('times out if the change is not committed', async () => {
     const cluster = await Cluster.start();
     await cluster.startEmpty(4);
     await cluster.run(ELECTION_MS);
@@ -217,11 +217,11 @@ describe('a question about members', () => {
     expect(cluster.replica(1).status().learners).toEqual([4]);
   });
 
-  it('has an unknown outcome if leadership moves in between', async () => {
+  it('has an unknown outcome if the leader changes in the meantime', async () => {
     const cluster = await Cluster.start();
     await cluster.startEmpty(4);
     await cluster.run(ELECTION_MS);
-    // Its appends are lost, its word that it leads is not wanted any more.
+    // Hold the leader's appends and heartbeats, so that it is deposed.
     for (const to of [2, 3]) cluster.network.held.add(`1>${to}`);
     const asked = cluster.replica(1).changeMembers(add(4, { joins: false }));
     await cluster.waitUntilIdle();
@@ -234,7 +234,7 @@ describe('a question about members', () => {
     expect(cluster.leader()).not.toBe(1);
   });
 
-  it('is answered by a node that stops', async () => {
+  it('is settled when the node stops', async () => {
     const cluster = await Cluster.start();
     for (const id of [2, 3]) cluster.node(id).disk.stall();
     const asked = cluster.replica(1).changeMembers(add(4, { joins: false }));

@@ -18,14 +18,14 @@ import { loopOf, ManualClock, microtasks, partsOf, sendTo } from '../support.ts'
 
 const SELF = 2;
 const ELECTION_MS = 300;
-/** Listed in the configuration file, but no member. */
+/** A node that is listed in the configuration file but is not a member. */
 const NOT_A_MEMBER = 8;
 
 const CLUSTER = '0123456789abcdef0123456789abcdef';
 const OTHER_CLUSTER = 'f'.repeat(32);
-/** What `random` draws. */
+/** The directory id that the fake `random` generates. */
 const NEW_DIRECTORY = newDirectoryId(() => 0.5);
-/** This node's directory, and those of the other nodes unless told otherwise. */
+/** The default directory id of a node. */
 const directoryOf = (id: number) => 40 + id;
 
 const news = (
@@ -41,7 +41,7 @@ const news = (
   ...changes,
 });
 
-/** A first configuration with the directories of these nodes. */
+/** Creates a first configuration with these nodes' directory ids. */
 const firstOf = (...ids: number[]): Configuration => {
   const details = ids.map((id) => ({ id, address: null, directoryId: directoryOf(id), joins: false, replaces: 0 }));
   return configurationOf(ids, details, CLUSTER);
@@ -61,8 +61,8 @@ function fromLeader(kind: 'append' | 'heartbeat' | 'commit' | 'snapshotOffer'): 
   }
 }
 
-/** What node 2 makes of its own data and of what the others say. */
-describe('the membership of a node', () => {
+/** Tests how node 2 reacts to its own metadata and to its peers' reports. */
+describe('a node', () => {
   let core: Core;
   let sent: string[];
   let nodesSent: (readonly number[])[];
@@ -76,7 +76,7 @@ describe('the membership of a node', () => {
   let fatal: unknown[];
   let removals: number;
   let leavings: boolean[];
-  /** What is to become durable waits here. */
+  /** The pending metadata writes. */
   let disk: { resolve: () => void; reject: (error: Error) => void }[];
   let connectedPeers: ConnectedPeers;
   let peers: PeerSelection;
@@ -84,7 +84,7 @@ describe('the membership of a node', () => {
   let metaWriter: MetaWriter;
   let removal: RemovalDetector;
   let health: HealthReporter;
-  /** The nodes with which links are kept. */
+  /** The node ids last passed to `setPeers`. */
   let linked: number[];
 
   beforeEach(() => {
@@ -202,12 +202,12 @@ describe('the membership of a node', () => {
     membership.linkUp(peer);
   }
 
-  /** Lets so many election timeouts pass. */
+  /** Advances time by this many election timeouts. */
   function listen(electionTimeouts = 1): void {
     for (let ms = 0; ms <= electionTimeouts * ELECTION_MS; ms += 10) tick(ms);
   }
 
-  /** A node that is lost also keeps links with nodes that only its configuration file lists. */
+  /** An isolated node also connects to nodes that only its configuration file lists. */
   const isIsolated = () => linked.includes(NOT_A_MEMBER);
 
   async function written(): Promise<void> {
@@ -216,7 +216,7 @@ describe('the membership of a node', () => {
   }
 
   describe('that is uninitialized', () => {
-    /** Of a list in which this node has the lowest id. */
+    /** A node list in which this node has the lowest id. */
     const LIST = [SELF, 3, 4];
 
     function linkAll(...ids: number[]): void {
@@ -226,7 +226,7 @@ describe('the membership of a node', () => {
       }
     }
 
-    it('with the lowest id begins a cluster with the directories of all, once all are linked and uninitialized', async () => {
+    it('and has the lowest id bootstraps a cluster with all directory ids once all nodes are connected and uninitialized', async () => {
       begin('uninitialized', { initialMembers: LIST });
       listen();
       linkAll(3);
@@ -244,12 +244,12 @@ describe('the membership of a node', () => {
       expect(input.first.details.map(({ address }) => address)).toEqual(LIST.map(addressOf));
       expect(clusterIds).toEqual([input.first.clusterId]);
       expect(core.rights.lifecycle).toBe('normal');
-      // From now on it tells how the cluster began, over each new link.
+      // From now on it sends the first configuration on each new connection.
       linkUp(3, '');
       expect([sent.at(-1), firstsSent.at(-1)]).toEqual(['3 normal', input.first]);
     });
 
-    it('with another id begins no cluster by itself', () => {
+    it('and does not have the lowest id never bootstraps a cluster', () => {
       begin('uninitialized', { initialMembers: [1, SELF, 3] });
       listen();
       for (const id of [1, 3]) {
@@ -260,7 +260,7 @@ describe('the membership of a node', () => {
       expect(persisted).toEqual([]);
     });
 
-    it('is a first member if a first configuration names its directory, also if it still listens', async () => {
+    it('adopts a first configuration that names its directory, even while still listening', async () => {
       begin('uninitialized');
       linkUp(1, CLUSTER);
       const first = firstOf(1, SELF, 3);
@@ -277,7 +277,7 @@ describe('the membership of a node', () => {
         { ...firstOf(1, SELF, 3), details: firstOf(1, SELF, 3).details.map((each) => ({ ...each, directoryId: 7 })) },
       ],
       ['other nodes', firstOf(1, 3, 4)],
-    ])('is no first member where the first configuration names %s', (_, first) => {
+    ])('does not adopt a first configuration that names %s', (_, first) => {
       begin('uninitialized');
       linkUp(1, CLUSTER);
       membership.receive(1, news('normal', [1, SELF, 3], { first }));
@@ -285,7 +285,7 @@ describe('the membership of a node', () => {
       expect(persisted).toEqual([]);
     });
 
-    it.each(['normal', 'recovering'] as const)('begins no cluster while another is %s', (lifecycle) => {
+    it.each(['normal', 'recovering'] as const)('does not bootstrap while another node is %s', (lifecycle) => {
       begin('uninitialized', { initialMembers: LIST });
       listen();
       linkAll(3);
@@ -297,7 +297,7 @@ describe('the membership of a node', () => {
     });
 
     it.each(['append', 'heartbeat', 'commit', 'snapshotOffer'] as const)(
-      'joins the history of the leader that it hears, as a directory without a vote: by %s',
+      'joins the cluster of a leader without voting eligibility on receiving %s',
       async (kind) => {
         begin('uninitialized');
         linkUp(1, CLUSTER);
@@ -312,7 +312,7 @@ describe('the membership of a node', () => {
       },
     );
 
-    it('takes no first configuration once it has heard a leader, and is not uninitialized for the others any more', async () => {
+    it('adopts no first configuration and stops announcing itself as uninitialized once it has heard from a leader', async () => {
       begin('uninitialized');
       listen();
       linkUp(1, CLUSTER);
@@ -325,7 +325,7 @@ describe('the membership of a node', () => {
       expect(stepped.map(({ kind }) => kind)).toEqual(['lifecycle']);
     });
 
-    it('tells how its cluster began in term 0 only', () => {
+    it('sends the first configuration only in term 0', () => {
       const first = firstOf(1, SELF, 3);
       begin('normal', { term: 0, first });
       linkUp(1, CLUSTER);
@@ -335,7 +335,7 @@ describe('the membership of a node', () => {
       expect(firstsSent).toEqual([first, null]);
     });
 
-    it('takes no message, and joins no history of a node that has none or does not lead', () => {
+    it('drops Raft messages and does not join through a non-leader or a node without a cluster id', () => {
       begin('uninitialized');
       linkUp(1, '');
       expect(membership.admit(fromLeader('heartbeat'))).toBe(false);
@@ -348,7 +348,7 @@ describe('the membership of a node', () => {
       expect(persisted).toEqual([]);
     });
 
-    it('becomes part of one history only, whichever it hears of first', async () => {
+    it('joins only the first cluster that it hears from', async () => {
       begin('uninitialized');
       linkUp(1, OTHER_CLUSTER);
       linkUp(3, CLUSTER);
@@ -358,7 +358,7 @@ describe('the membership of a node', () => {
       expect([persisted, clusterIds]).toEqual([[`recovering ${OTHER_CLUSTER} ${NEW_DIRECTORY}`], [OTHER_CLUSTER]]);
     });
 
-    it('listens for a while before it begins a cluster, and longest if it is alone', () => {
+    it('listens before bootstrapping, and for longer if it is the only listed node', () => {
       begin('uninitialized', { initialMembers: LIST });
       linkAll(3, 4);
       for (let ms = 0; ms < ELECTION_MS; ms += 10) tick(ms);
@@ -376,7 +376,7 @@ describe('the membership of a node', () => {
       expect(persisted).toHaveLength(1);
     });
 
-    it('begins no cluster while an unknown member of one asks for links, says why, and tells the others', () => {
+    it('does not bootstrap while an unknown member tries to connect, and reports that to the operator and its peers', () => {
       begin('uninitialized', { initialMembers: LIST });
       for (const id of [7, 5, 7, 5, 7, 5]) membership.handleUnknownPeer(id);
       listen();
@@ -384,7 +384,7 @@ describe('the membership of a node', () => {
       expect(persisted).toEqual([]);
       expect(health.problem).toMatch(/^nodes 5 and 7 of this cluster are not in the configuration file\. Use the same/);
       expect(nodesSent.at(-1)).toEqual([SELF, 3, 4, 5, 7]);
-      // It is forgotten once it has not asked for long; each time that it asks counts.
+      // The unknown node expires only after a long silence, and each attempt restarts the timer.
       for (let timeouts = 2; timeouts <= 100; timeouts++) {
         tick(timeouts * ELECTION_MS);
         if (timeouts === 50) membership.handleUnknownPeer(5);
@@ -395,7 +395,7 @@ describe('the membership of a node', () => {
       expect(persisted).toHaveLength(1);
     });
 
-    it('waits only for a moment for an unknown node that does not ask again, and names some of many', () => {
+    it('waits only briefly for an unknown node that does not retry, and names only some of many', () => {
       begin('uninitialized', { initialMembers: LIST });
       for (let id = 100; id < 200; id++) membership.handleUnknownPeer(id);
       listen();
@@ -408,7 +408,7 @@ describe('the membership of a node', () => {
     });
 
     it.each([[[SELF, 3, 4, 5]], [[SELF, 3]], [[SELF, 3, 5]], [[]]])(
-      'begins no cluster with one that knows of %j',
+      'does not bootstrap with a peer that knows of %j',
       (nodes) => {
         begin('uninitialized', { initialMembers: LIST });
         listen();
@@ -426,7 +426,7 @@ describe('the membership of a node', () => {
       },
     );
 
-    it('forgets what those have said who are no longer linked', () => {
+    it('forgets the reports of disconnected peers', () => {
       begin('uninitialized', { initialMembers: LIST });
       listen();
       linkAll(3);
@@ -435,13 +435,13 @@ describe('the membership of a node', () => {
       expect(persisted).toEqual([]);
     });
 
-    it('waits for a leader where it was configured to join', () => {
+    it('waits for a leader if it is configured to join', () => {
       begin('uninitialized', { initialMembers: null });
       listen(100);
       expect([persisted, health.problem]).toEqual([[], expect.stringContaining('raftkv member add 2')]);
     });
 
-    it('says what it is again and again, until it has found a leader', () => {
+    it('announces its status periodically until it has found a leader', () => {
       begin('uninitialized');
       linkUp(1, '');
       for (let ms = 0; ms < ELECTION_MS; ms += 10) tick(ms);
@@ -457,7 +457,7 @@ describe('the membership of a node', () => {
       expect(sent).toEqual([]);
     });
 
-    it('ends with its process if that cannot be persisted', async () => {
+    it('fails fatally if its transition cannot be persisted', async () => {
       begin('uninitialized', { initialMembers: [SELF] });
       listen(3);
       disk[0]?.reject(new Error('EIO'));
@@ -466,7 +466,7 @@ describe('the membership of a node', () => {
     });
   });
 
-  it('forgets a node of another history that has stopped asking for a link, unless it is a member', () => {
+  it('forgets a node of a different cluster that has stopped connecting, unless it is a member', () => {
     begin('normal', { term: 3 });
     core.leader = 3;
     health.recordForeignPeer(NOT_A_MEMBER, 'cluster id a here, b there');
@@ -479,18 +479,18 @@ describe('the membership of a node', () => {
     expect(health.problem).toBe('a member');
   });
 
-  it('names the histories if its directory belongs to another one than a peer, until that is mended', () => {
+  it('reports both cluster ids while a peer belongs to a different cluster', () => {
     begin('normal', { term: 3 });
     health.recordForeignPeer(1, 'cluster id a here, b there');
     expect(health.problem).toBe('cluster id a here, b there');
-    // Also where it has a leader, so that somebody looks after the other one.
+    // Report it even with a leader, so that an operator deals with the other node.
     core.leader = 3;
     expect(health.problem).toBe('cluster id a here, b there');
     linkUp(1, CLUSTER);
     expect(health.problem).toBe('');
   });
 
-  it('says that the members know it at another place than its file, and serves all the same', () => {
+  it('reports an address that differs from its configuration file, and keeps serving', () => {
     const known = addressOf(SELF);
     const details = [{ id: SELF, address: known, directoryId: 0, joins: false, replaces: 0 }];
     begin('normal', { term: 3, ownAddress: { ...known, host: 'moved.example' } });
@@ -507,8 +507,8 @@ describe('the membership of a node', () => {
     expect(health.problem).toBe('');
   });
 
-  describe('that recovers', () => {
-    it('is a member that may propose once a committed configuration names its directory, and that is durable', async () => {
+  describe('that is recovering', () => {
+    it('may propose once a committed configuration names its directory and that is persisted', async () => {
       begin('recovering');
       membership.recovered();
       expect([persisted, stepped]).toEqual([['normal 0'], []]);
@@ -518,12 +518,12 @@ describe('the membership of a node', () => {
   });
 
   describe('that is a member', () => {
-    it('may propose at once', () => {
+    it('may propose immediately', () => {
       begin('normal', { term: 3 });
       expect([core.rights.lifecycle, persisted]).toEqual(['normal', []]);
     });
 
-    it('ends when most of the others say that it was removed; one alone may be behind', () => {
+    it('exits only when a majority of the others report its removal, since a single node may be out of date', () => {
       begin('normal', { term: 3 });
       removal.handleRemovalNotice(1);
       removal.handleRemovalNotice(1);
@@ -535,7 +535,7 @@ describe('the membership of a node', () => {
     });
   });
 
-  it('does not end because of what a node said that has accepted its link since', () => {
+  it('ignores a removal notice from a node that has since accepted its connection', () => {
     begin('normal', { term: 3 });
     removal.handleRemovalNotice(1);
     linkUp(1, CLUSTER);
@@ -545,7 +545,7 @@ describe('the membership of a node', () => {
     expect(removals).toBe(1);
   });
 
-  it('sends its clients away once a change is committed that removes it, and takes them if it was added again', () => {
+  it('drains its clients once its removal is committed, and accepts clients again if it is added back', () => {
     begin('normal', { term: 3 });
     const { configurations } = core;
     const commit = (configuration: Configuration) => {
@@ -567,7 +567,7 @@ describe('the membership of a node', () => {
     expect(leavings).toEqual([true, false]);
   });
 
-  it('tells where an unknown node of the cluster has asked in vain, until it has found a leader or is a member', () => {
+  it('reports unknown nodes that tried to connect until it has found a leader or is a member', () => {
     begin('recovering', { initialMembers: [SELF] });
     membership.handleUnknownPeer(1);
     expect(health.problem).toMatch(/^node 1 of this cluster is not in the configuration file/);
@@ -578,7 +578,7 @@ describe('the membership of a node', () => {
     expect(health.problem).toBe('');
   });
 
-  it('remembers whether it is the only voter, on either side of a joint configuration, once that changes', async () => {
+  it('persists changes to whether it is the only voter in either half of a joint configuration', async () => {
     begin('normal', { term: 3 });
     const become = (voters: number[], votersOutgoing: number[] = []) => {
       core.configurations.append(core.configurations.newest.index + 1, { ...configurationOf(voters), votersOutgoing });
@@ -597,7 +597,7 @@ describe('the membership of a node', () => {
     expect(onlyVoterNotes.splice(0)).toEqual([false]);
   });
 
-  it('is lost when it has heard of no leader for long; from then on unknown nodes are news', () => {
+  it('becomes isolated after a long time without a leader, and then reports unknown nodes', () => {
     begin('normal', { term: 3 });
     listen(9);
     membership.handleUnknownPeer(9);
@@ -609,7 +609,7 @@ describe('the membership of a node', () => {
     core.leader = 1;
     tick(11 * ELECTION_MS);
     expect([isIsolated(), health.problem]).toEqual([false, '']);
-    // Another time counts from its own beginning, and by its own unknown nodes.
+    // A second period of isolation has its own timer and its own unknown nodes.
     core.leader = 0;
     tick(12 * ELECTION_MS);
     tick(21 * ELECTION_MS);
@@ -618,14 +618,14 @@ describe('the membership of a node', () => {
     expect([isIsolated(), health.problem]).toEqual([true, '']);
   });
 
-  it('writes nothing at a start that finds it as it was remembered', () => {
+  it('writes no metadata at startup if nothing has changed', () => {
     begin('normal', { term: 3, remembered: false });
     expect(onlyVoterNotes).toEqual([]);
     begin('normal', { term: 3, remembered: true });
     expect(onlyVoterNotes).toEqual([false]);
   });
 
-  it('tries again to remember it while the disk is full', async () => {
+  it('retries the metadata write while the disk is full', async () => {
     noRoom = true;
     begin('normal', { term: 3 });
     await microtasks();
@@ -656,19 +656,19 @@ describe('the membership of a node', () => {
     },
   );
 
-  it('remembers nothing of the kind while it recovers: what it takes for the members may be out of date', () => {
+  it('does not persist whether it is the only voter while recovering, since its configuration may be outdated', () => {
     begin('recovering', { initialMembers: [SELF] });
     membership.configurationChanged();
     expect(onlyVoterNotes).toEqual([]);
   });
 
-  it('does not end as removed while it waits to be added again', () => {
+  it('does not exit as removed while it is waiting to be added again', () => {
     begin('recovering');
     for (const peer of [1, 3]) removal.handleRemovalNotice(peer);
     expect(removals).toBe(0);
   });
 
-  it('names who has lost data, for as long as they say so', () => {
+  it('names the peers that have lost data for as long as they report it', () => {
     begin('normal', { term: 3 });
     membership.receive(1, news('recovering', [1, SELF, 3]));
     expect(health.problem).toBe('');

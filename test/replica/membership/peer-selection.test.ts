@@ -18,7 +18,7 @@ const of = (ids: number[], changes: Partial<Configuration> = {}): Configuration 
 const addressesOf = (...ids: number[]): InitialMember[] =>
   ids.map((id) => ({ id, address: { ...addressOf(id), host: 'listed', peerPort: id } }));
 
-describe('whom a node keeps links with', () => {
+describe('the selected peers', () => {
   let told: { peers: readonly PeerAddress[]; removed: readonly number[] }[];
 
   let said: { to: number; news: PeerMessage }[];
@@ -38,7 +38,7 @@ describe('whom a node keeps links with', () => {
     return peers;
   }
 
-  /** A configuration comes into force, committed or not. */
+  /** Makes a configuration take effect, committed or not. */
   function adopt(core: Core, configuration: Configuration, { committed = true } = {}): void {
     const index = core.configurations.newest.index + 1;
     core.configurations.append(index, configuration);
@@ -51,7 +51,7 @@ describe('whom a node keeps links with', () => {
       ?.peers.map(({ id }) => id)
       .sort();
 
-  it('are the other members, where the file says, or else the log, or at one of the two', () => {
+  it('are the other members, at their addresses from the file, the log or both', () => {
     peersOf(coreOf(2, { configuration: of([1, 2, 3]) }), addressesOf(1));
     expect(told).toEqual([
       {
@@ -64,7 +64,7 @@ describe('whom a node keeps links with', () => {
     ]);
   });
 
-  it('are told to the transport only when they change', () => {
+  it('are passed to the transport only when they change', () => {
     const core = coreOf(2, { configuration: of([1, 2, 3]) });
     const peers = peersOf(core, addressesOf(1, 3));
     peers.updatePeers();
@@ -79,7 +79,7 @@ describe('whom a node keeps links with', () => {
   it.each([
     ['does not list it', []],
     ['lists it', addressesOf(1, 2, 3)],
-  ])('include a member that is being removed, and tell it only once that is committed, if the file %s', (_, listed) => {
+  ])('include a member being removed, which is notified only after the commit, if the file %s', (_, listed) => {
     const core = coreOf(1, { configuration: of([1, 2, 3]) });
     const peers = peersOf(core, listed);
     adopt(core, of([1, 2], { removed: [3] }), { committed: false });
@@ -90,17 +90,17 @@ describe('whom a node keeps links with', () => {
     expect([ids(), told.at(-1)?.removed]).toEqual([[2], [3]]);
   });
 
-  it('are for a newcomer those that its file names', () => {
+  it('of a new node are those in its configuration file', () => {
     peersOf(coreOf(4, { configuration: configurationOf([]), lifecycle: 'recovering' }), addressesOf(1, 2, 4));
     expect(ids()).toEqual([1, 2]);
   });
 
-  it('are no longer those of the file once the node is a member: what the log says counts', () => {
+  it('come from the log instead of the file once the node is a member', () => {
     peersOf(coreOf(1, { configuration: of([1, 2]) }), addressesOf(1, 2, 3));
     expect(ids()).toEqual([2]);
   });
 
-  it('are those of the file, too, while no leader is heard of for long: the others may have been replaced', () => {
+  it('include the nodes in the file after a long time without a leader', () => {
     const core = coreOf(1, { configuration: of([1, 2], { removed: [3] }) });
     const peers = peersOf(core, addressesOf(1, 2, 3, 4));
     const timeoutsPass = (count: number) => peers.onTimer(count * TIMING.electionTimeoutMs);
@@ -114,12 +114,12 @@ describe('whom a node keeps links with', () => {
     expect(ids()).toEqual([2]);
   });
 
-  it('are not who was removed, also if the file of a newcomer still lists it', () => {
+  it('exclude removed nodes, even if the file of a new node still lists them', () => {
     peersOf(coreOf(4, { configuration: of([1, 2], { removed: [3] }), lifecycle: 'recovering' }), addressesOf(1, 2, 3));
     expect(ids()).toEqual([1, 2]);
   });
 
-  it('are told of their removal only by a node with rights, which has read the log to its end', () => {
+  it('are notified of their removal only by a node that is eligible to vote', () => {
     const core = coreOf(4, { configuration: of([1, 2, 4], { removed: [3] }), lifecycle: 'recovering' });
     const peers = peersOf(core, addressesOf(1, 2));
     expect(told.at(-1)?.removed).toEqual([]);
@@ -128,7 +128,7 @@ describe('whom a node keeps links with', () => {
     expect(told.at(-1)?.removed).toEqual([3]);
   });
 
-  it('include a removed node again as soon as an entry adds it, committed or not', () => {
+  it('include a removed node as soon as an entry adds it again, even if uncommitted', () => {
     const core = coreOf(1, { configuration: of([1, 2], { removed: [3] }) });
     const peers = peersOf(core, addressesOf(1, 2, 3));
     expect([ids(), told.at(-1)?.removed]).toEqual([[2], [3]]);
@@ -144,13 +144,13 @@ describe('whom a node keeps links with', () => {
     expect(told.at(-1)?.peers).toContainEqual({ id: 3, host: '127.0.0.1', port: addressOf(3).peerPort });
   });
 
-  it('are also those that another node says are members now, until this one knows better', () => {
+  it('include the members that a peer reports, until this node has a newer configuration', () => {
     const core = coreOf(1, { configuration: of([1, 2, 3]) });
     const peers = peersOf(core, addressesOf(1, 2, 3));
     peers.receive(3, { kind: 'membersNews', index: 5, configuration: of([1, 4, 5]) });
     expect(ids()).toEqual([2, 3, 4, 5]);
     expect(told.at(-1)?.peers).toContainEqual({ id: 4, host: '127.0.0.1', port: addressOf(4).peerPort });
-    // Older news, and the same again, change nothing.
+    // Older and repeated updates change nothing.
     const changes = told.length;
     peers.receive(3, { kind: 'membersNews', index: 4, configuration: of([1, 9]) });
     peers.receive(3, { kind: 'membersNews', index: 5, configuration: of([1, 4, 5]) });
@@ -163,13 +163,13 @@ describe('whom a node keeps links with', () => {
     expect(ids()).toEqual([4]);
   });
 
-  it('are no others that a node names, while a leader is known: only the leader itself', () => {
+  it('include only the leader from the reported members while a leader is known', () => {
     const core = coreOf(1, { configuration: of([1, 2, 3]) });
     const peers = peersOf(core, addressesOf(1, 2, 3));
     core.leader = 2;
     peers.receive(3, { kind: 'membersNews', index: 2 ** 50, configuration: of([1, 2, 9]) });
     expect(ids()).toEqual([2, 3]);
-    // A node that was away is found by the leader of members that it does not know.
+    // A node that was offline is contacted by a leader that it does not know.
     core.leader = 0;
     peers.updatePeers();
     peers.receive(2, { kind: 'membersNews', index: 7, configuration: of([1, 4, 5]) });
@@ -179,7 +179,7 @@ describe('whom a node keeps links with', () => {
     expect(ids()).toEqual([2, 3, 5]);
   });
 
-  it('hear who the members are, as far as that is certain and not what all began with', () => {
+  it('are sent the committed configuration, unless it is the first one', () => {
     const core = coreOf(1, { configuration: of([1, 2, 3]) });
     const peers = peersOf(core, addressesOf());
     peers.sendMembers(2);

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { addressOf, Cluster, FRAME_KIND, TIMING } from '../cluster.ts';
 
-/** A cluster of which node 1 leads, and the followers to which `commit` messages are sent from now on. */
+/** Starts a cluster led by node 1, and records which followers are sent `commit` messages from then on. */
 async function start(): Promise<{ cluster: Cluster; told: number[] }> {
   const cluster = await Cluster.start();
   const told: number[] = [];
@@ -12,8 +12,8 @@ async function start(): Promise<{ cluster: Cluster; told: number[] }> {
   return { cluster, told };
 }
 
-describe('news of a commit', () => {
-  it('go at once only to the follower whose clients wait for the write', async () => {
+describe('commit notices', () => {
+  it('are sent immediately only to the follower whose clients are waiting for the write', async () => {
     const { cluster, told } = await start();
     const writes = [cluster.set(1, 'a', 'x')];
     await cluster.waitUntilIdle();
@@ -24,7 +24,7 @@ describe('news of a commit', () => {
     expect(writes.flatMap(({ outcomes }) => outcomes)).toEqual(['stored', 'stored']);
   });
 
-  it('reach a follower that reads before the answer to its question', async () => {
+  it('reach a reading follower before its ReadIndex response', async () => {
     const { cluster, told } = await start();
     cluster.set(1, 'a', 'x');
     await cluster.waitUntilIdle();
@@ -38,7 +38,7 @@ describe('news of a commit', () => {
     expect(told).toEqual([2]);
   });
 
-  it('go at once to a follower whose store clients follow, which costs no other message', async () => {
+  it('are sent immediately to a follower with subscribers, without extra messages', async () => {
     const { cluster, told } = await start();
     const write = async (value: string) => {
       cluster.set(1, 'a', value);
@@ -65,7 +65,7 @@ describe('news of a commit', () => {
     expect(told).toEqual([2, 2]);
   });
 
-  it('reach the others with the next heartbeat', async () => {
+  it('reach the other followers with the next heartbeat', async () => {
     const { cluster, told } = await start();
     cluster.set(1, 'a', 'x');
     await cluster.run(TIMING.heartbeatIntervalMs);
@@ -73,7 +73,7 @@ describe('news of a commit', () => {
     expect(told).toEqual([]);
   });
 
-  it('of a change of members go to all at once', async () => {
+  it('for a membership change are sent to all followers immediately', async () => {
     const { cluster, told } = await start();
     const change = cluster.replica(1).changeMembers({ op: 'update', id: 3, address: addressOf(9) });
     await cluster.waitUntilIdle();

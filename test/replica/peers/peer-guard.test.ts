@@ -13,7 +13,7 @@ import { batchOf, partsOf } from '../support.ts';
 const INVALID = expect.objectContaining({ code: 'MESSAGE_INVALID' });
 const FOREIGN_CLUSTER_ID = 'f'.repeat(32);
 
-/** What a hostile sender knows of the node that it talks to. */
+/** What a hostile sender knows about its target. */
 interface Target {
   readonly term: number;
   readonly lastIndex: number;
@@ -26,7 +26,7 @@ function entryOf(kind: EntryKind, payload: Buffer, term: number, index: number) 
   return sealEntry(Buffer.concat([Buffer.alloc(ENTRY_HEADER_BYTES), payload]), kind, term, index);
 }
 
-/** An append of one entry, which it says is committed. */
+/** Creates an append with one entry that it claims is committed. */
 function appendOf(to: number, kind: EntryKind, payload: Buffer): Forgery {
   return ({ term, lastIndex: prevIndex }) => {
     const entries = [entryOf(kind, payload, term, prevIndex + 1)];
@@ -113,7 +113,7 @@ async function expectRefused(forgeries: Readonly<Record<string, Forgery>>, from:
   await write(cluster, 'after');
 }
 
-/** Every node writes, and every node reads it. */
+/** Writes through every node and reads the value back from every node. */
 async function write(cluster: Cluster, value: string): Promise<void> {
   const writes = cluster.ids.map((id) => cluster.set(id, `${id}`, value));
   await cluster.run(1000);
@@ -122,10 +122,10 @@ async function write(cluster: Cluster, value: string): Promise<void> {
     expect(cluster.ids.map((key) => cluster.value(id, `${key}`))).toEqual(writes.map(() => value));
 }
 
-describe('a message of a peer', () => {
-  it('costs the peer its link, and the leader nothing, if it can not be true', () => expectRefused(TO_LEADER, 3, 1));
+describe('a peer message', () => {
+  it('that is impossible closes the connection without affecting the leader', () => expectRefused(TO_LEADER, 3, 1));
 
-  it('costs the peer its link, and a follower nothing, if it can not be true', () => expectRefused(TO_FOLLOWER, 1, 3));
+  it('that is impossible closes the connection without affecting a follower', () => expectRefused(TO_FOLLOWER, 1, 3));
 
   it('does not make a follower change its leader within a term', async () => {
     const cluster = await Cluster.start();
@@ -135,7 +135,7 @@ describe('a message of a peer', () => {
     expect(replica.status().leader).toBe(1);
   });
 
-  it('may be as many terms ahead as a node misses in years, and no more', () => {
+  it('may be ahead by as many terms as a node could miss in years, but no more', () => {
     const core = coreOf(1, { term: 7 });
     const guard = new PeerGuard(partsOf({ meta: { clusterId: '' } }), core);
     const hear = (term: number) => guard.decode(2, Buffer.concat(encodeMessage({ ...heartbeat, term })));
@@ -143,7 +143,7 @@ describe('a message of a peer', () => {
     expect(() => hear(8 + 2 ** 32)).toThrow(INVALID);
   });
 
-  it('lets a follower wait for some reads at a time', () => {
+  it('is rejected if its sender has too many pending reads', () => {
     const raft = raftOf(1, { configuration: configurationOf([1]) });
     const { core } = raft;
     while (core.role !== 'candidate') raft.step({ kind: 'tick' });
@@ -165,7 +165,7 @@ describe('a message of a peer', () => {
 });
 
 describe('a proposal', () => {
-  it('must be a batch of its sender', () => {
+  it('must be a batch proposed by its sender', () => {
     const bytes = batchOf('k', 'v', { proposer: 3, sessionId: 2, sequence: 9 });
     const proposal: Proposal = { kind: 'proposal', term: 4, bytes };
     expect(() => checkProposal(3, proposal)).not.toThrow();

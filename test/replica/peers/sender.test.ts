@@ -6,7 +6,7 @@ import { loopOf, partsOf } from '../support.ts';
 
 let linkTakes: boolean;
 let sent: Buffer[];
-/** The rounds of the heartbeats that the clock of the cluster was told of. */
+/** The heartbeat rounds reported to the cluster clock. */
 let told: number[];
 let sender: Sender;
 
@@ -19,14 +19,14 @@ beforeEach(() => {
   sender = new Sender(parts, loopOf(coreOf(1)), () => true, { heartbeatSent: ({ round }) => told.push(round) });
 });
 
-it('an answer to a heartbeat leaves with the time of the clock, and says whether this node wants to be told of each commit', () => {
+it('a heartbeat response carries the wall time and whether this node wants every commit notice', () => {
   const rights = { directoryId: 0, withoutRights: false, diskFull: false };
   const reply = { kind: 'heartbeatReply', from: 1, to: 2, term: 3, round: 4, ...rights } as const;
   sender.send(reply);
   expect(sent.map((frame) => decodeMessage(frame, 1, 2))).toEqual([{ ...reply, wallMs: 5100, wantsCommits: true }]);
 });
 
-it('a heartbeat is timed only if the link takes it', () => {
+it('a heartbeat is timed only if it was actually sent', () => {
   for (const round of [1, 2]) {
     linkTakes = round === 2;
     const numbers = { commitIndex: 0, directoryId: 0, round };

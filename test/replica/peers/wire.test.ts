@@ -19,7 +19,7 @@ const number = fc.oneof(
 const directoryId = fc.integer({ min: 0, max: DIRECTORY_UNKNOWN - 1 });
 const envelope = { from: fc.constant(FROM), to: fc.constant(TO), term: number };
 
-/** Entries that follow `prevIndex` in terms from `prevTerm` to `term`. */
+/** Generates entries that follow `prevIndex`, with terms between `prevTerm` and `term`. */
 function entriesAfter(prevIndex: number, prevTerm: number, term: number): fc.Arbitrary<Entry[]> {
   const kind = fc.constantFrom<EntryKind>('noop', 'data', 'configuration');
   const one = fc.record({ kind, payload: fc.uint8Array({ maxLength: 40 }), rise: fc.nat({ max: 3 }) });
@@ -161,7 +161,7 @@ function frameOf(message: PeerMessage): Buffer {
   return Buffer.concat(encodeMessage(message));
 }
 
-/** Decodes, and fails where anything is thrown that does not just close the link. */
+/** Decodes a frame, and fails the test on any error other than those that only close the connection. */
 function decodesOrRefuses(frame: Buffer): void {
   try {
     decodeMessage(frame, FROM, TO);
@@ -174,8 +174,8 @@ function refused(frame: Buffer): void {
   expect(() => decodeMessage(frame, FROM, TO)).toThrow(expect.objectContaining({ code: 'MESSAGE_INVALID' }));
 }
 
-describe('messages between peers', () => {
-  it.each(Object.entries(MESSAGES))('come out as they went in: %s', (_, message) => {
+describe('peer messages', () => {
+  it.each(Object.entries(MESSAGES))('survive a round trip: %s', (_, message) => {
     fc.assert(
       fc.property(message as fc.Arbitrary<PeerMessage>, (original) => {
         expect(decodeMessage(frameOf(original), FROM, TO)).toEqual(original);
@@ -183,7 +183,7 @@ describe('messages between peers', () => {
     );
   });
 
-  it('carry entries and batches without a copy, out and in', () => {
+  it('carry entries and batches without copying, in both directions', () => {
     const entry = sealEntry(Buffer.alloc(ENTRY_HEADER_BYTES + 8), 'data', 1, 1);
     const place = { from: FROM, to: TO, term: 1, prevIndex: 0, prevTerm: 0, commitIndex: 0 };
     expect(encodeMessage({ kind: 'append', ...place, entries: [entry] })[1]).toBe(entry.bytes);
@@ -194,11 +194,11 @@ describe('messages between peers', () => {
     expect(decoded.entries[0]?.bytes.buffer).toBe(frame.buffer);
   });
 
-  it('are refused if the bytes are anything else', () => {
+  it('are rejected if the bytes are not a message', () => {
     fc.assert(fc.property(fc.uint8Array({ maxLength: 120 }), (bytes) => decodesOrRefuses(Buffer.from(bytes))));
   });
 
-  it('are refused, or are another message, if bytes of one were changed', () => {
+  it('are rejected or decode to another message if bytes are modified', () => {
     const change = fc.record({ at: fc.nat(), byte: fc.nat({ max: 255 }) });
     fc.assert(
       fc.property(anyMessage, fc.array(change, { minLength: 1, maxLength: 4 }), (message, changes) => {
@@ -210,7 +210,7 @@ describe('messages between peers', () => {
     );
   });
 
-  it('are refused if they are truncated, but for what is judged by itself', () => {
+  it('are rejected if truncated, except in payloads that are validated separately', () => {
     fc.assert(
       fc.property(anyMessage, fc.nat(), (message, length) => {
         const frame = frameOf(message);
@@ -221,7 +221,7 @@ describe('messages between peers', () => {
     );
   });
 
-  it('are refused if a number leaves no room for a next one', () => {
+  it('are rejected if a number is too large to be incremented', () => {
     const frame = frameOf({ kind: 'vote', from: FROM, to: TO, term: 1, lastIndex: 1, lastTerm: 1, transfer: false });
     for (const at of [4, 12, 20]) {
       for (const number of [COUNT_MAX + 1, Number.MAX_SAFE_INTEGER, 2 ** 64 - 2 ** 11]) {
@@ -232,7 +232,7 @@ describe('messages between peers', () => {
     }
   });
 
-  it('are refused if they would lead to a configuration that no node can read', () => {
+  it('are rejected if they would produce a configuration that no node can decode', () => {
     const lifecycle = { kind: 'lifecycle', lifecycle: 'uninitialized', nodes: [1], first: null } as const;
     for (const directoryId of [DIRECTORY_UNKNOWN, 2 ** 49]) {
       refused(frameOf({ kind: 'recovering', from: FROM, to: TO, term: 1, directoryId }));
@@ -244,7 +244,7 @@ describe('messages between peers', () => {
     refused(frameOf({ kind: 'membersNews', index: 1, configuration: tooHigh }));
   });
 
-  it('are refused if entries leave a gap, or are of a term that cannot be', () => {
+  it('are rejected if their entries have a gap or an invalid term', () => {
     const entry = (index: number, term: number) => sealEntry(Buffer.alloc(ENTRY_HEADER_BYTES), 'noop', term, index);
     const place = { kind: 'append', from: FROM, to: TO, term: 5, prevIndex: 7, prevTerm: 3, commitIndex: 0 } as const;
     const good = frameOf({ ...place, entries: [entry(8, 3), entry(9, 5)] });

@@ -4,7 +4,10 @@ import { ReadGate } from '../../../src/replica/reads/read-gate.ts';
 import { Expiry } from '../../../src/replica/time/expiry.ts';
 import { loopOf, partsOf } from '../support.ts';
 
-/** A leader at which a read has come while an item is due. `transfer` is not null while it hands over. */
+/**
+ * Sets up a leader that receives a read while an item is due to expire. `transfer` is non-null during a leadership
+ * transfer.
+ */
 function readAtDueItem(transfer: object | null) {
   const leading = { firstIndex: 1, transfer };
   const parts = partsOf({ stateMachine: { nextEventMs: () => 1000, appliedIndex: 1 } });
@@ -15,7 +18,7 @@ function readAtDueItem(transfer: object | null) {
   return { leading, gate, inputs };
 }
 
-it('lets a read pass after the entry for an item that is due', () => {
+it('passes a read to the core after the clock entry for an expired item', () => {
   expect(readAtDueItem(null).inputs).toEqual(['propose', 'read']);
 });
 

@@ -6,10 +6,10 @@ import { loopOf, partsOf, Request } from '../support.ts';
 
 const ELECTION_TIMEOUT_MS = 100;
 
-describe('batches of reads', () => {
+describe('read batches', () => {
   let reads: ReadPath;
   let stateMachine: { appliedIndex: number };
-  /** The ids under which the core was asked. */
+  /** The ids of the ReadIndex requests passed to the core. */
   let asked: number[];
   let turnsAskedFor = 0;
 
@@ -32,7 +32,7 @@ describe('batches of reads', () => {
     start();
   });
 
-  /** One read, in a turn of its own. */
+  /** Adds one read in an iteration of its own. */
   function add(nowMs = 0): Request {
     const request = new Request();
     reads.read(request);
@@ -40,21 +40,21 @@ describe('batches of reads', () => {
     return request;
   }
 
-  /** The id that is asked for at the end of a turn; 0 for none. */
+  /** Ends the iteration and returns the id of the resulting ReadIndex request, or 0 if there is none. */
   function begin(nowMs = 0): number {
     asked = [];
     reads.onIterationEnd(nowMs);
     return asked[0] ?? 0;
   }
 
-  /** The same for a tick. */
+  /** Fires the timer and returns the id of the resulting ReadIndex request, or 0 if there is none. */
   function tick(nowMs: number): number {
     asked = [];
     reads.onTimer(nowMs);
     return asked[0] ?? 0;
   }
 
-  /** Entries up to `appliedIndex` are applied. */
+  /** Marks the entries up to `appliedIndex` as applied. */
   function serve(appliedIndex: number): void {
     stateMachine.appliedIndex = appliedIndex;
     reads.entriesApplied();
@@ -63,7 +63,7 @@ describe('batches of reads', () => {
   const confirm = (id: number, index = 1) => reads.handleReadResults({ ...emptyEffects(), reads: [{ id, index }] });
   const reject = (id: number) => reads.handleReadResults({ ...emptyEffects(), readsRejected: [id] });
 
-  it('confirm all that gathered with one question', () => {
+  it('confirm all queued reads with one ReadIndex request', () => {
     const requests = [new Request(), new Request()];
     for (const request of requests) reads.read(request);
     reads.closeGroup(0);
@@ -78,7 +78,7 @@ describe('batches of reads', () => {
     expect(requests.map(({ outcomes }) => outcomes)).toEqual([['readable'], ['readable'], ['readable']]);
   });
 
-  it('have a deadline while a read waits: to ask again, or to give up', () => {
+  it('have a retry or timeout deadline while a read is pending', () => {
     const deadlines = [reads.deadlineMs()];
     const note = () => deadlines.push(reads.deadlineMs());
     add(5);
@@ -98,19 +98,19 @@ describe('batches of reads', () => {
     expect(deadlines).toEqual([never, 1005, 5 + ELECTION_TIMEOUT_MS, 10, 1005, 1020, never]);
   });
 
-  it('are told once, also if the replica ends while they are served', () => {
+  it('complete each read once, even if the replica stops while they are being served', () => {
     const first = add();
     reads.read({ readable: () => reads.replicaStopped('stopping'), readFailed() {} });
     reads.handleReadResults({ ...emptyEffects(), reads: [{ id: begin(), index: 0 }] });
     expect(first.outcomes).toHaveLength(1);
   });
 
-  it('ask nothing if no read waits', () => {
+  it('send no request if no read is pending', () => {
     reads.closeGroup(0);
     expect(begin()).toBe(0);
   });
 
-  it('let a read that comes while a batch is on its way wait for the next: that one asked before it came', () => {
+  it('defer a read that arrives during a request to the next batch, because that request predates it', () => {
     const early = add();
     const id = begin();
     const late = add();
@@ -125,7 +125,7 @@ describe('batches of reads', () => {
     expect(late.outcomes).toEqual(['readable']);
   });
 
-  it('ask for another turn when a batch is confirmed and the next one waits', () => {
+  it('schedule another iteration when a batch is confirmed and the next is queued', () => {
     add();
     const id = begin();
     add();
@@ -142,25 +142,25 @@ describe('batches of reads', () => {
       serve(1);
     });
 
-    it('wait three turns for a second read, but not longer', () => {
+    it('wait at most three iterations for a second read', () => {
       add();
       expect([1, 2, 3, 4].map(() => begin() > 0)).toEqual([false, false, false, true]);
     });
 
-    it('wait no longer when it has come', () => {
+    it('stop waiting once the second read arrives', () => {
       add();
       expect(begin()).toBe(0);
       add();
       expect(begin()).toBeGreaterThan(0);
     });
 
-    it('do not wait after a long turn', () => {
+    it('do not wait after a long iteration', () => {
       add(10);
       expect(begin(10.5)).toBe(0);
       expect(begin(11)).toBeGreaterThan(0);
     });
 
-    it('wait for one read if the batch after it had one', () => {
+    it('expect only one read after a later batch of one', () => {
       add();
       while (begin() === 0);
       confirm(asked[0] ?? 0);
@@ -168,7 +168,7 @@ describe('batches of reads', () => {
       expect(begin()).toBeGreaterThan(0);
     });
 
-    it('wait also for as many as came while it was on its way', () => {
+    it('also wait for as many reads as arrived during the request', () => {
       add();
       while (begin() === 0);
       add();
@@ -180,7 +180,7 @@ describe('batches of reads', () => {
     });
   });
 
-  it('go by no answer to an earlier question once they have asked again', () => {
+  it('ignore the response to an earlier request after a retry', () => {
     const read = add();
     const id = begin();
     const again = tick(ELECTION_TIMEOUT_MS);
@@ -195,7 +195,7 @@ describe('batches of reads', () => {
     expect(tick(10 * ELECTION_TIMEOUT_MS)).toBe(0);
   });
 
-  it('ask again when no answer came in time, and after a tick when they were rejected or the leader changed', () => {
+  it('retry after a timeout, or one tick after a rejection or leader change', () => {
     add();
     const id = begin();
     expect(tick(ELECTION_TIMEOUT_MS - 1)).toBe(0);
@@ -209,12 +209,12 @@ describe('batches of reads', () => {
     expect(tick(ELECTION_TIMEOUT_MS)).toBeGreaterThan(0);
   });
 
-  it('ask for nothing again if none is on its way', () => {
+  it('do not retry if no request is in flight', () => {
     reads.leaderChanged();
     expect(tick(ELECTION_TIMEOUT_MS)).toBe(0);
   });
 
-  it('use no id twice, not even after a restart', () => {
+  it('never reuse an id, even after a restart', () => {
     const ids = new Set<number>();
     for (const random of [0, 0.5, 0.999_999_999]) {
       start(random);
@@ -228,7 +228,7 @@ describe('batches of reads', () => {
     for (const id of ids) expect(Number.isSafeInteger(id)).toBe(true);
   });
 
-  it('give up on each read by its own age, wherever it waits', () => {
+  it('time out each read by its own age, at any stage', () => {
     const requests = [add(10), add(20)];
     confirm(begin(20), 99);
     requests.push(add(30), add(40));
@@ -246,7 +246,7 @@ describe('batches of reads', () => {
     expect(requests.every(({ outcomes }) => outcomes.length === 1)).toBe(true);
   });
 
-  it('serve what is left of a batch when some of its reads have been given up', () => {
+  it('serve the rest of a batch after some of its reads have timed out', () => {
     const [old, young] = [add(10), add(20)];
     begin(20);
     confirm(tick(1010));
@@ -254,7 +254,7 @@ describe('batches of reads', () => {
     expect([old.outcomes, young.outcomes]).toEqual([['failed: timeout'], ['readable']]);
   });
 
-  it('ignore the answer to a batch that is no longer waited for', () => {
+  it('ignore the response for an abandoned batch', () => {
     add(10);
     const id = begin(10);
     reads.onTimer(1010);
@@ -265,7 +265,7 @@ describe('batches of reads', () => {
     expect(begin(1020)).toBeGreaterThan(id);
   });
 
-  it('take a read that is asked for again from inside its failure', () => {
+  it('accept a read that is retried from its own failure callback', () => {
     const failures: string[] = [];
     const again = {
       readable: () => {},

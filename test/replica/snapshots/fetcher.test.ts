@@ -25,7 +25,7 @@ const MEMBERS = encodeConfiguration(configurationOf([1, 2], [], CLUSTER_ID), 0);
 const stores = (disk: MemoryDisk, clusterName = 'test') =>
   openSnapshots({ disk, directory: '/s', clusterName, logger: silentLogger, onDamage: async () => '/damaged' });
 
-/** A state, and a snapshot file that holds it. */
+/** Creates a state and a snapshot file that contains it. */
 async function sourceFile(
   salt = '',
   { clusterName = 'test', configuration = MEMBERS, chunkBytesSkipped = 0 } = {},
@@ -51,7 +51,7 @@ describe('fetching a snapshot', () => {
   let clock: ManualClock;
   let disk: MemoryDisk;
   let asked: (SnapshotRead & { to: number })[];
-  /** Whether the core installs a snapshot that it is given. */
+  /** Whether the fake core installs the snapshot that it is given. */
   let isNeeded: boolean;
   let loaded: string[];
   let fatal: unknown[];
@@ -60,7 +60,7 @@ describe('fetching a snapshot', () => {
   let fetcher: SnapshotFetcher;
   let file: Buffer;
   let hash: string;
-  /** Writes of the file that is being received wait here while this is an array. */
+  /** While this is an array, writes to the file being received are held in it. */
   let heldWrites: (() => void)[] | null;
 
   beforeEach(async () => {
@@ -81,7 +81,7 @@ describe('fetching a snapshot', () => {
     core = coreOf(2);
     core.leader = LEADER;
     const parts = partsOf({
-      // A turn ends at once, so that `microtasks` waits for a whole file.
+      // End iterations immediately, so that `microtasks` waits for a whole file.
       clock: { ...clock.forProcess(() => true), endOfTurn: queueMicrotask },
       snapshots: await stores(disk),
       meta: { clusterId: CLUSTER_ID },
@@ -120,7 +120,7 @@ describe('fetching a snapshot', () => {
   const gone = (from: number, index = WANTED.index) =>
     fetcher.receive(from, { kind: 'gone', index, term: WANTED.term });
 
-  /** Answers all that is asked, one after the other. */
+  /** Serves all chunk requests in order. */
   async function serve(source = file): Promise<void> {
     for (let next = asked.shift(); next !== undefined; next = asked.shift()) {
       answer(next.offset, next.to, source, next.length);
@@ -141,7 +141,7 @@ describe('fetching a snapshot', () => {
     }
   }
 
-  it('asks for one piece until the length is known, then for a few ahead, and ends with the state', async () => {
+  it('requests one chunk until the size is known, then several ahead, and finally installs the state', async () => {
     await want();
     expect(offsets()).toEqual([0]);
     answer(0);
@@ -160,14 +160,14 @@ describe('fetching a snapshot', () => {
     expect(asked).toEqual([]);
   });
 
-  it('installs no state that the core does not need any more', async () => {
+  it('does not install a state that the core no longer needs', async () => {
     isNeeded = false;
     await want();
     await serve();
     expect([loaded, fetcher.progress, fatal]).toEqual([[], '', []]);
   });
 
-  it('keeps pieces in line that come between a lost link and the end of a slow write', async () => {
+  it('keeps chunks in order if they arrive between a disconnect and the end of a slow write', async () => {
     await want();
     heldWrites = [];
     answer(0);
@@ -186,7 +186,7 @@ describe('fetching a snapshot', () => {
     expect([loaded, fatal]).toEqual([[`9@3 ${hash}`], []]);
   });
 
-  it('waits for its own disk without asking for anything again, and stays in touch', async () => {
+  it('waits for its own disk without repeating requests, and keeps probing the leader', async () => {
     await want();
     answer(0);
     await microtasks();
@@ -202,7 +202,7 @@ describe('fetching a snapshot', () => {
     expect(offsets()).toEqual([4 * PIECE_BYTES]);
   });
 
-  it('asks for no piece twice on a line that needs longer for one than any time limit', async () => {
+  it('requests no chunk twice, even if each takes longer than any timeout', async () => {
     const pieces = Math.ceil(file.length / PIECE_BYTES);
     const sent: number[] = [];
     await want();
@@ -218,7 +218,7 @@ describe('fetching a snapshot', () => {
     expect(loaded).toEqual([`9@3 ${hash}`]);
   });
 
-  it('asks again for what was lost: for what is missing when a later question is answered', async () => {
+  it('requests a chunk again if it is still missing when a later request is answered', async () => {
     await want();
     answer(0);
     await microtasks();
@@ -234,7 +234,7 @@ describe('fetching a snapshot', () => {
     expect(loaded).toEqual([`9@3 ${hash}`]);
   });
 
-  it('asks again at once when the link to the leader is up again, and only then', async () => {
+  it('resends its requests immediately after reconnecting to the leader, and only then', async () => {
     await want();
     answer(0);
     await microtasks();
@@ -245,7 +245,7 @@ describe('fetching a snapshot', () => {
     expect(offsets()).toEqual([1, 2, 3].map((piece) => piece * PIECE_BYTES));
   });
 
-  it('takes no piece that does not follow, comes from another, or is of another snapshot', async () => {
+  it('ignores chunks that are out of order, from another node or of another snapshot', async () => {
     await want();
     answer(0);
     await microtasks();
@@ -260,7 +260,7 @@ describe('fetching a snapshot', () => {
     expect(loaded).toEqual([`9@3 ${hash}`]);
   });
 
-  it('goes on while it hears of no leader, and where it was under one that it finds again after another', async () => {
+  it('continues without a leader, and resumes if the same leader returns after another', async () => {
     await want();
     for (const offset of [0, PIECE_BYTES]) answer(offset);
     await microtasks();
@@ -278,7 +278,7 @@ describe('fetching a snapshot', () => {
     expect(loaded).toEqual([`9@3 ${hash}`]);
   });
 
-  it('begins again if another node offers a snapshot of the same entry: it is another file', async () => {
+  it('restarts if another node offers a snapshot at the same index, since the files differ', async () => {
     const other = await sourceFile('other');
     await want();
     answer(0);
@@ -290,7 +290,7 @@ describe('fetching a snapshot', () => {
     expect(loaded).toEqual([`9@3 ${other.hash}`]);
   });
 
-  it('is over if the leader no longer has the file, until it offers another', async () => {
+  it('stops if the leader no longer has the file, until it offers another', async () => {
     await want();
     gone(3);
     gone(LEADER, 8);
@@ -303,7 +303,7 @@ describe('fetching a snapshot', () => {
     ['a file that does not verify', 'damage'],
     ['a full disk', 'ENOSPC'],
     ['an exceeded quota', 'EDQUOT'],
-  ])('pauses after %s, then fetches all of it again', async (_, what) => {
+  ])('pauses after %s, then fetches the whole file again', async (_, what) => {
     const damaged = Buffer.from(file);
     damaged[1000] = (damaged[1000] ?? 0) ^ 1;
     if (what !== 'damage') disk.failOnce(what, ({ kind, position }) => kind === 'write' && position > 500);
@@ -326,7 +326,7 @@ describe('fetching a snapshot', () => {
     ['is of another history', { configuration: encodeConfiguration(configurationOf([1], [], 'b'.repeat(32)), 0) }],
     ['is of another cluster', { clusterName: 'other' }],
     ['contains no state', { chunkBytesSkipped: 1 }],
-  ])('keeps nothing of a file that %s, and runs on', async (_, forgery) => {
+  ])('discards a file that %s, and keeps running', async (_, forgery) => {
     await want();
     await serve((await sourceFile('', forgery)).file);
     expect([loaded, fetcher.progress, fatal, disk.paths()]).toEqual([[], '', [], []]);
@@ -336,14 +336,14 @@ describe('fetching a snapshot', () => {
     expect([loaded, fatal]).toEqual([[`9@3 ${hash}`], []]);
   });
 
-  it('keeps nothing of a file that comes after this node has been elected', async () => {
+  it('discards a file that arrives after this node has been elected', async () => {
     await want();
     core.leading = {} as Leadership;
     await serve();
     expect([loaded, fetcher.progress, fatal, disk.paths()]).toEqual([[], '', [], []]);
   });
 
-  it('keeps only as many pieces for a slow disk as it asks for ahead, however many come', async () => {
+  it('buffers no more chunks for a slow disk than it requests ahead, however many arrive', async () => {
     const bytes = Buffer.alloc(PIECE_BYTES);
     const { index, term } = WANTED;
     await want();
@@ -359,7 +359,7 @@ describe('fetching a snapshot', () => {
   });
 
   it.each(['write', 'sync', 'rename', 'syncDirectory'])(
-    'ends the node, once, where the disk fails at a %s',
+    'reports one fatal error if the disk fails on a %s',
     async (kind) => {
       await want();
       disk.fault = (operation) => (operation.kind === kind ? 'EIO' : null);
@@ -369,7 +369,7 @@ describe('fetching a snapshot', () => {
     },
   );
 
-  it('asks for nothing, now and then, while it verifies and loads, lest the leader take it for gone', async () => {
+  it('sends periodic probes while verifying and loading, so that the leader does not time out', async () => {
     await want();
     const pieces = Math.ceil(file.length / PIECE_BYTES);
     for (let piece = 0; piece < pieces - 1; piece++) {

@@ -9,7 +9,7 @@ const STALLED_MS = 3000;
 const PIECE_BYTES_MAX = 100;
 const FILE = Buffer.from(Array.from({ length: 250 }, (_, i) => i));
 
-/** One file under each of a few indexes; reads come back when the test says so. */
+/** A snapshot store with a few files, whose reads complete only when the test allows. */
 class FakeSnapshots implements Pick<Snapshots, 'read' | 'hold' | 'verify'> {
   readonly indexes = new Set<number>();
   readonly holds = new Map<number, number>();
@@ -94,7 +94,7 @@ describe('serving a snapshot', () => {
       return `${to} ${message.offset}+${message.bytes.length} of ${message.byteLength}`;
     });
 
-  it('answers each follower in the order asked, one read at a time, with pieces no longer than allowed', async () => {
+  it('serves each follower in request order, one read at a time, within the chunk size limit', async () => {
     ask(2, 0, 9, 1e9);
     ask(3, 100);
     ask(2, 200);
@@ -105,7 +105,7 @@ describe('serving a snapshot', () => {
     expect([stalled, fatal]).toEqual([[], []]);
   });
 
-  it('says what is gone, and has the follower probed again', async () => {
+  it('reports a deleted snapshot and has the follower probed again', async () => {
     ask(2, 0, 8);
     await answerReads();
     expect(described()).toEqual(['2 gone 8']);
@@ -113,7 +113,7 @@ describe('serving a snapshot', () => {
     expect(snapshots.holds.size).toBe(0);
   });
 
-  it('keeps a file for each of its readers until they ask for another, or for nothing for long', async () => {
+  it('pins a file for each reader until it requests another or goes silent', async () => {
     snapshots.indexes.add(20);
     for (const offset of [0, 100]) for (const from of [2, 3]) ask(from, offset);
     expect(snapshots.holds).toEqual(new Map([[9, 2]]));
@@ -138,7 +138,7 @@ describe('serving a snapshot', () => {
     expect(stalled).toEqual([]);
   });
 
-  it('probes a follower again that was offered a snapshot and asks for nothing, once in a while', () => {
+  it('periodically probes a follower that was offered a snapshot but sends no requests', () => {
     progress.set(2, { state: 'snapshot' });
     progress.set(3, { state: 'replicate' });
     for (let ms = 0; ms < 2.5 * STALLED_MS; ms += 100) {
@@ -148,7 +148,7 @@ describe('serving a snapshot', () => {
     expect(stalled).toEqual([2, 2]);
   });
 
-  it('keeps the file of a follower that is silent for as long as it is in need of it', async () => {
+  it('keeps the file of a silent follower pinned for as long as the follower needs it', async () => {
     progress.set(2, { state: 'snapshot' });
     ask(2, 0);
     await answerReads();
@@ -161,7 +161,7 @@ describe('serving a snapshot', () => {
     expect(snapshots.holds.get(9)).toBe(0);
   });
 
-  it('verifies the file of a reader that had all of it and begins again, whichever is the newest', async () => {
+  it('verifies the file that a reader restarts after receiving all of it, even if it is not the newest', async () => {
     snapshots.indexes.add(20);
     for (const offset of [0, 100, 200]) ask(2, offset);
     await answerReads();
@@ -174,7 +174,7 @@ describe('serving a snapshot', () => {
     expect(described()).toHaveLength(5);
   });
 
-  it('verifies nothing for a reader that has only asked whether the leader is there', async () => {
+  it('does not verify the file for a reader that has only sent a probe', async () => {
     ask(2, FILE.length, 9, 0);
     await answerReads();
     ask(2, 0);
@@ -182,7 +182,7 @@ describe('serving a snapshot', () => {
     expect(snapshots.verified).toEqual([]);
   });
 
-  it('answers other followers while it verifies the file for one', async () => {
+  it('serves other followers while verifying the file for one', async () => {
     for (const offset of [0, 100, 200]) ask(2, offset);
     await answerReads();
     sent = [];
@@ -193,7 +193,7 @@ describe('serving a snapshot', () => {
     expect(described()).toEqual(['3 0+100 of 250']);
   });
 
-  it('ends the node if the disk fails, and answers nothing from then on', async () => {
+  it('reports a fatal error if the disk fails, and serves no more requests', async () => {
     snapshots.readFailure = Object.assign(new Error('EIO'), { code: 'EIO' });
     ask(2, 0);
     await answerReads();
@@ -205,7 +205,7 @@ describe('serving a snapshot', () => {
     await loop.whenBackgroundDone();
   });
 
-  it('is stopped only once nothing is being read any more', async () => {
+  it('finishes stopping only when no read is in flight', async () => {
     ask(2, 0);
     await microtasks();
     let stopped = false;

@@ -19,8 +19,8 @@ const MESSAGES: { [Kind in BulkMessage['kind']]: fc.Arbitrary<Extract<BulkMessag
 };
 const anyMessage = fc.oneof(...Object.values(MESSAGES)) as fc.Arbitrary<BulkMessage>;
 
-describe('messages on the bulk link', () => {
-  it.each(Object.entries(MESSAGES))('come out as they went in: %s', (_, arbitrary) => {
+describe('snapshot messages', () => {
+  it.each(Object.entries(MESSAGES))('survive a round trip: %s', (_, arbitrary) => {
     fc.assert(
       fc.property(arbitrary as fc.Arbitrary<BulkMessage>, (message) => {
         expect(decodeBulk(Buffer.concat(encodeBulk(message)), FROM)).toEqual(message);
@@ -28,7 +28,7 @@ describe('messages on the bulk link', () => {
     );
   });
 
-  it('come out as a message or not at all, whatever arrives', () => {
+  it('are either decoded or rejected, whatever the input', () => {
     const garbled = fc
       .record({ message: anyMessage, at: fc.nat(), to: fc.nat({ max: 255 }), end: fc.nat() })
       .map(({ message, at, to, end }) => {
@@ -51,7 +51,7 @@ describe('messages on the bulk link', () => {
     );
   });
 
-  it('are not read past their end, nor of a kind that is not known', () => {
+  it('are rejected if truncated or of an unknown kind', () => {
     const [whole = Buffer.alloc(0)] = encodeBulk({ kind: 'read', index: 1, term: 1, offset: 0, length: 9 });
     for (let end = 0; end < whole.length; end++) {
       expect(() => decodeBulk(whole.subarray(0, end), FROM)).toThrow('is truncated');

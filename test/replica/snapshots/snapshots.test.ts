@@ -12,15 +12,15 @@ import { SWEEP_STRIDE, sampleOf } from '../../support/sweep.ts';
 import { addressOf, Cluster, ELECTION_MS, TIMING } from '../cluster.ts';
 import { microtasks, type Request } from '../support.ts';
 
-/** Snapshots taken, carried and put in place by whole replicas. */
+/** Tests taking, transferring and installing snapshots with complete replicas. */
 
-/** A snapshot every thirty writes or so, in several chunks, and carried in several pieces. */
+/** Limits that cause a snapshot about every thirty writes, written and transferred in several chunks. */
 const SMALL: Partial<ReplicaLimits> = {
   ...{ snapshotLogBytes: 4000, logTailBytes: 0, snapshotChunkBytes: 512 },
   ...{ transferPieceBytes: 512, transferPiecesMax: 2 },
 };
 const BULK_KIND = { read: 1, piece: 2 };
-/** What a message has before the bytes of a piece. */
+/** Size of the header that precedes a chunk's bytes. */
 const BULK_HEAD_BYTES = 36;
 const SNAPSHOTS = '/data/node/snapshots';
 
@@ -38,7 +38,7 @@ const running = (cluster: Cluster) => cluster.ids.filter((id) => cluster.node(id
 
 let written = 0;
 
-/** So many writes, each an entry of its own. */
+/** Performs `count` writes, each in its own entry. */
 async function write(cluster: Cluster, id: number, count: number, bytes = 100): Promise<Request[]> {
   const requests: Request[] = [];
   for (let i = 0; i < count; i++) {
@@ -48,7 +48,7 @@ async function write(cluster: Cluster, id: number, count: number, bytes = 100): 
   return requests;
 }
 
-/** Node 3 is away until it can only be helped by a snapshot. */
+/** Keeps node 3 offline until it can catch up only through a snapshot. */
 async function leaveBehind(cluster: Cluster, bytes = 100): Promise<void> {
   const { lastLogIndex } = cluster.replica(3).status();
   cluster.isolate(3);
@@ -62,7 +62,7 @@ function expectSame(cluster: Cluster): void {
   expect(cluster.ids.flatMap((id) => cluster.node(id).fatal)).toEqual([]);
 }
 
-/** Lets one frame of the bulk link in `direction` arrive, and what comes of it but for further such frames. */
+/** Delivers one snapshot frame in `direction` and runs its effects, holding any further snapshot frames. */
 async function passOne(cluster: Cluster, direction: string): Promise<void> {
   const { network } = cluster;
   network.heldBulk.delete(direction);
@@ -71,7 +71,7 @@ async function passOne(cluster: Cluster, direction: string): Promise<void> {
   await cluster.waitUntilIdle();
 }
 
-/** Pieces that are sent from now on, as offsets. */
+/** Records the offsets of the chunks sent from now on. */
 function piecesSent(cluster: Cluster): number[] {
   const offsets: number[] = [];
   cluster.network.admitsBulk = (_from, _to, bytes) => {
@@ -81,7 +81,7 @@ function piecesSent(cluster: Cluster): number[] {
   return offsets;
 }
 
-/** The operation of a node's disk with this number, counted from now, never completes: the process ends with it. */
+/** Crashes the node at its nth disk operation from now, which never completes. */
 function killAt(cluster: Cluster, id: number, operation: number, matches = (_: DiskOperation) => true): () => boolean {
   const { disk } = cluster.node(id);
   const { schedule } = disk;
@@ -103,7 +103,7 @@ interface Hold {
   readonly release: () => void;
 }
 
-/** Operations of a node's disk that match do not complete before they are released. */
+/** Holds the node's matching disk operations until they are released. */
 function holdBack(cluster: Cluster, id: number, matches: (operation: DiskOperation) => boolean): Hold {
   const { disk } = cluster.node(id);
   const waiting: (() => void)[] = [];
@@ -122,8 +122,8 @@ function holdBack(cluster: Cluster, id: number, matches: (operation: DiskOperati
   };
 }
 
-describe('a follower that was away for too long', () => {
-  it('gets a snapshot, goes on with the log behind it, and holds what the leader holds', async () => {
+describe('a follower that was offline for too long', () => {
+  it('receives a snapshot, continues with the later entries, and matches the leader', async () => {
     const cluster = await start();
     await leaveBehind(cluster);
     const before = firstIndexOf(cluster, 1);
@@ -142,7 +142,7 @@ describe('a follower that was away for too long', () => {
     expectSame(cluster);
   });
 
-  it('goes on where it was, whatever piece was under way when the bulk link was lost', async () => {
+  it('resumes the transfer whichever chunk was in flight when the snapshot connection was lost', async () => {
     const cluster = await start();
     await leaveBehind(cluster);
     const size = cluster.replica(1).status().snapshotBytes;
@@ -158,13 +158,13 @@ describe('a follower that was away for too long', () => {
       await cluster.waitUntilIdle();
     }
     expectSame(cluster);
-    // Each piece arrived once, and at most two more had been sent ahead each time.
+    // Each chunk arrived once, and at most two more had been sent ahead each time.
     expect(pieces).toBeGreaterThan(4);
     expect(offsets.length).toBeLessThanOrEqual(3 * pieces);
     expect(firstIndexOf(cluster, 3)).toBeGreaterThan(1);
   });
 
-  it('goes on where it was after it lost the leader altogether', async () => {
+  it('resumes the transfer after losing all contact with the leader', async () => {
     const cluster = await start();
     await leaveBehind(cluster);
     cluster.network.heldBulk.add('1>3');
@@ -181,7 +181,7 @@ describe('a follower that was away for too long', () => {
     expectSame(cluster);
   });
 
-  it('asks again for pieces that were dropped on the way, and only for these, however slow its own disk is', async () => {
+  it('requests only the dropped chunks again, however slow its disk is', async () => {
     const cluster = await start();
     await leaveBehind(cluster);
     const offsets: number[] = [];
@@ -210,7 +210,7 @@ describe('a follower that was away for too long', () => {
     expect(firstIndexOf(cluster, 3)).toBeGreaterThan(1);
   });
 
-  it('fetches from the next leader what the one before had begun to send', async () => {
+  it('fetches from the next leader if the leader changes during the transfer', async () => {
     const cluster = await start();
     await leaveBehind(cluster);
     cluster.network.heldBulk.add('1>3');
@@ -227,7 +227,7 @@ describe('a follower that was away for too long', () => {
     expectSame(cluster);
   });
 
-  it('keeps the leader from letting go of that snapshot and the log behind it, for as long as it reads', async () => {
+  it('keeps the leader from deleting the snapshot and the later entries while it is reading', async () => {
     const cluster = await start();
     await leaveBehind(cluster);
     const { snapshotIndex } = cluster.replica(1).status();
@@ -245,13 +245,13 @@ describe('a follower that was away for too long', () => {
     await cluster.run(200);
     expect(offsets).not.toContain(0);
     expectSame(cluster);
-    // It is not read any more.
+    // The snapshot is no longer being read.
     await cluster.run(10 * ELECTION_MS);
     expect(filesOf(cluster, 1)).toHaveLength(1);
     expect(firstIndexOf(cluster, 1)).toBeGreaterThan(snapshotIndex + 1);
   });
 
-  it('needs none if the log that is kept behind snapshots is enough', async () => {
+  it('needs no snapshot if the retained log tail is enough', async () => {
     const cluster = await start({ logTailBytes: 2000 });
     await write(cluster, 1, 60);
     cluster.isolate(3);
@@ -269,7 +269,7 @@ describe('a follower that was away for too long', () => {
     expectSame(cluster);
   });
 
-  it('answers its own writes that the snapshot contains as overtaken, counts them once, and goes on writing', async () => {
+  it('fails its own writes that the snapshot contains as overtaken, counts them once, and continues writing', async () => {
     const cluster = await start();
     cluster.set(1, 'n', '0');
     await cluster.waitUntilIdle();
@@ -290,10 +290,10 @@ describe('a follower that was away for too long', () => {
     expectSame(cluster);
   });
 
-  it('applies nothing that it was still reading from its log when the snapshot overtook it', async () => {
+  it('discards entries that it was reading from its log when the snapshot superseded them', async () => {
     const cluster = await start({ logCacheBytesMax: 300 });
     await write(cluster, 1, 40);
-    // There must be entries behind its newest snapshot, and more of them than its memory holds.
+    // It needs more entries after its newest snapshot than its cache holds.
     const behindSnapshot = () => cluster.replica(3).status().lastLogIndex - cluster.replica(3).status().snapshotIndex;
     while (behindSnapshot() < 6) await write(cluster, 1, 1);
     cluster.kill(3);
@@ -314,9 +314,9 @@ describe('a follower that was away for too long', () => {
     expectSame(cluster);
   });
 
-  it('gives up a snapshot of its own that it was writing meanwhile', async () => {
+  it('cancels a snapshot of its own that was being written', async () => {
     const cluster = await start({ transferPieceBytes: 256 * 1024, transferPiecesMax: 4 });
-    // So much that it takes more than one write to the file.
+    // Write enough that the snapshot needs more than one file write.
     await write(cluster, 1, 30, 15_000);
     const own = holdBack(cluster, 3, ({ kind, path }) => kind === 'write' && isSnapshotBegun(path));
     while (own.waiting.length === 0) await write(cluster, 1, 1, 15_000);
@@ -338,7 +338,7 @@ describe('a follower that was away for too long', () => {
     expectSame(cluster);
   });
 
-  it('makes the snapshot its backup if it replaces the state that was to be one', async () => {
+  it('uses the received snapshot for a backup whose state it replaced', async () => {
     const cluster = await start({ transferPieceBytes: 256 * 1024, transferPiecesMax: 4 });
     await write(cluster, 1, 30, 15_000);
     const own = holdBack(cluster, 3, ({ kind, path }) => kind === 'write' && isSnapshotBegun(path));
@@ -354,7 +354,7 @@ describe('a follower that was away for too long', () => {
     backup.release();
   });
 
-  it('takes its time to load the snapshot: the leader waits with a newer one, and with its log', async () => {
+  it('can load the snapshot slowly, because the leader holds back newer snapshots and log compaction', async () => {
     const cluster = await start();
     await leaveBehind(cluster);
     const { snapshotIndex } = cluster.replica(1).status();
@@ -372,16 +372,16 @@ describe('a follower that was away for too long', () => {
     loads.release();
     await cluster.run(ELECTION_MS);
     expectSame(cluster);
-    // Only the one snapshot was ever sent.
+    // Only one snapshot was ever sent.
     expect(offsets).not.toContain(0);
   });
 
-  it('does not take the snapshot that it is still loading for one of its own', async () => {
+  it('does not mistake the snapshot that it is loading for one of its own', async () => {
     const cluster = await start();
     const own = holdBack(cluster, 3, ({ kind, path }) => kind === 'write' && isSnapshotBegun(path));
     while (own.waiting.length === 0) await write(cluster, 1, 1);
     await leaveBehind(cluster);
-    // The state is loaded while the file is verified, before it gets its name.
+    // The state is loaded during verification, before the file is renamed into place.
     const loads = holdBack(cluster, 3, ({ kind, path }) => kind === 'read' && path.endsWith('.part'));
     cluster.rejoin(3);
     await cluster.run(200);
@@ -396,7 +396,7 @@ describe('a follower that was away for too long', () => {
     expect(firstIndexOf(cluster, 3)).toBeGreaterThan(1);
   });
 
-  it('that dies at any moment of taking over a snapshot takes it over in its next incarnation', async () => {
+  it('installs the snapshot after restarting from a crash at any point of the installation', async () => {
     const cluster = await start();
     let installs = 0;
     let deaths = 0;
@@ -418,7 +418,7 @@ describe('a follower that was away for too long', () => {
     expect(deaths).toBeLessThan(installs);
   });
 
-  it('waits until its disk has room for the snapshot', async () => {
+  it('waits until its disk has space for the snapshot', async () => {
     const cluster = await start();
     await leaveBehind(cluster);
     let full = 0;
@@ -438,7 +438,7 @@ describe('a follower that was away for too long', () => {
     expect(firstIndexOf(cluster, 3)).toBeGreaterThan(1);
   });
 
-  it('is helped although the file at the leader has rotted', async () => {
+  it('catches up even if the snapshot file on the leader is corrupt', async () => {
     const cluster = await start();
     await leaveBehind(cluster);
     const path = filesOf(cluster, 1)[0] ?? '';
@@ -454,7 +454,7 @@ describe('a follower that was away for too long', () => {
     expect(moved).toHaveLength(1);
   });
 
-  it('is helped although the file at the leader has rotted and its disk is full when it takes another', async () => {
+  it('catches up even if the file on the leader is corrupt and its disk is full when it takes another', async () => {
     const cluster = await start();
     await leaveBehind(cluster);
     cluster.node(1).disk.flipBit(filesOf(cluster, 1)[0] ?? '', 8 * 1000);
@@ -466,8 +466,8 @@ describe('a follower that was away for too long', () => {
   });
 });
 
-describe('a node that joins', () => {
-  it('is helped although the file at the only voter has rotted, which may move nothing aside', async () => {
+describe('a joining node', () => {
+  it('catches up even if the file is corrupt on the only voter, which must not move files aside', async () => {
     const cluster = await start({ nodes: 1 });
     await write(cluster, 1, 50);
     cluster.node(1).disk.flipBit(filesOf(cluster, 1)[0] ?? '', 8 * 1000);
@@ -486,7 +486,7 @@ describe('a node that joins', () => {
 });
 
 describe('a node that stops', () => {
-  it('in the middle of fetching leaves nothing half done', async () => {
+  it('while fetching a snapshot leaves no partial state', async () => {
     const cluster = await start();
     await leaveBehind(cluster);
     cluster.network.heldBulk.add('1>3');
@@ -501,7 +501,7 @@ describe('a node that stops', () => {
     expectSame(cluster);
   });
 
-  it('in the middle of a snapshot leaves nothing half done', async () => {
+  it('while writing a snapshot leaves no partial state', async () => {
     const cluster = await start({ nodes: 1 });
     const { disk } = cluster.node(1);
     const { schedule } = disk;
@@ -533,7 +533,7 @@ describe('a node that stops', () => {
 });
 
 describe('taking snapshots', () => {
-  it('begins again later if the disk was full, and nothing else suffers', async () => {
+  it('is retried later if the disk was full, without other effects', async () => {
     const cluster = await start({ nodes: 1 });
     let full = 0;
     cluster.node(1).disk.fault = ({ kind, path }) => {
@@ -552,7 +552,7 @@ describe('taking snapshots', () => {
     expectSame(cluster);
   });
 
-  it('ends the node, once, if the disk fails in another way', async () => {
+  it('reports one fatal error on any other disk failure', async () => {
     const cluster = await start({ nodes: 1 });
     cluster.node(1).disk.failOnce('EIO', ({ kind, path }) => kind === 'sync' && isSnapshotBegun(path));
     await write(cluster, 1, 60);
@@ -560,7 +560,7 @@ describe('taking snapshots', () => {
     expect(cluster.node(1).fatal).toEqual([expect.objectContaining({ code: 'EIO' })]);
   });
 
-  it('goes on in the next incarnation from snapshot and log, whenever the power went away', async () => {
+  it('recovers from the snapshot and the log after a power failure at any point', async () => {
     const random = seededRandom(8);
     const cluster = await start({ nodes: 1 });
     cluster.set(1, 'n', '0');
@@ -592,7 +592,7 @@ describe('taking snapshots', () => {
     expectSame(cluster);
   });
 
-  it('lets no node of three fall out of step, whichever dies at whatever moment', async () => {
+  it('keeps three nodes consistent whichever of them crashes, at any point', async () => {
     const rounds = sampleOf(12);
     const random = seededRandom(5);
     const cluster = await start();
@@ -620,8 +620,8 @@ describe('taking snapshots', () => {
   });
 });
 
-describe('a snapshot that rots', () => {
-  it('costs nothing if the log file still holds what it stood for', async () => {
+describe('a corrupt snapshot', () => {
+  it('is harmless if the WAL still contains its entries', async () => {
     const cluster = await start();
     await write(cluster, 1, 60);
     cluster.kill(3);
@@ -632,7 +632,7 @@ describe('a snapshot that rots', () => {
     expectSame(cluster);
   });
 
-  it('is moved aside at a start, and the node gets everything from the others', async () => {
+  it('is moved aside at startup, and the node resyncs from the others', async () => {
     const cluster = await start();
     await write(cluster, 1, 100, 8000);
     cluster.kill(3);
@@ -669,7 +669,7 @@ async function loaded(bytes: Buffer): Promise<StateMachine> {
 }
 
 describe('a backup', () => {
-  it('taken while writes go on holds all that was acknowledged before, and is the state at its index', async () => {
+  it('taken during writes includes all earlier acknowledged writes and matches the state at its index', async () => {
     const cluster = await start({ snapshotLogBytes: 1 << 20 });
     await write(cluster, 1, 30);
     const acknowledged = cluster.replica(1).status().commitIndex;
@@ -704,7 +704,7 @@ describe('a backup', () => {
     taken.release();
   });
 
-  it('stays readable while newer snapshots come, until it is released', async () => {
+  it('stays readable until it is released, even as newer snapshots are taken', async () => {
     const cluster = await start();
     await write(cluster, 1, 30);
     const taking = cluster.replica(2).backup();
@@ -720,7 +720,7 @@ describe('a backup', () => {
     expect(filesOf(cluster, 2)).not.toContain(backup.info.path);
   });
 
-  it('that is released twice takes nothing from another of the same snapshot', async () => {
+  it('that is released twice does not affect another backup of the same snapshot', async () => {
     const cluster = await start();
     await write(cluster, 1, 30);
     const taking = [cluster.replica(2).backup(), cluster.replica(2).backup()];
@@ -736,7 +736,7 @@ describe('a backup', () => {
     expect(filesOf(cluster, 2)).toHaveLength(1);
   });
 
-  it('that is not wanted any more leaves no file', async () => {
+  it('that is canceled leaves no file', async () => {
     const cluster = await start({ snapshotLogBytes: 1 << 20 });
     await write(cluster, 1, 30);
     let hasBegun = false;
@@ -751,7 +751,7 @@ describe('a backup', () => {
     expect([hasBegun, filesOf(cluster, 2)]).toEqual([true, []]);
   });
 
-  it('is refused if it is unknown what has been acknowledged', async () => {
+  it('is rejected if no quorum confirms the acknowledged writes', async () => {
     const cluster = await start();
     cluster.isolate(2);
     await cluster.run(ELECTION_MS);
@@ -763,7 +763,7 @@ describe('a backup', () => {
     expect(await refused).toMatchObject({ code: 'BACKUP_INVALID', message: expect.stringContaining('majority') });
   });
 
-  it('that may be stale asks no other node, and says so wherever its pieces end', async () => {
+  it('that may be stale contacts no other node, and is marked as stale at any chunk boundary', async () => {
     const cluster = await start();
     await write(cluster, 1, 30);
     const { appliedIndex } = cluster.replica(2).status();
@@ -784,10 +784,10 @@ describe('a backup', () => {
     backup.release();
   });
 
-  it('of a node that is out of service is refused, also if it may be stale', async () => {
+  it('of an out-of-service node is rejected, even if it may be stale', async () => {
     const cluster = await start();
     await write(cluster, 1, 30);
-    // It has a snapshot of all that it has applied.
+    // Give it a snapshot of everything that it has applied.
     (await cluster.replica(2).backup({ isStale: true })).release();
     cluster.replica(2).stop();
     await expect(cluster.replica(2).backup({ isStale: true })).rejects.toMatchObject({ code: 'BACKUP_INVALID' });

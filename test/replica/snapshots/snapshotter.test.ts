@@ -12,8 +12,8 @@ import { loopOf, ManualClock, microtasks, newMetrics, partsOf } from '../support
 
 const LAST_INDEX = 10;
 
-/** A log file that is behind the state has a short tail, so the first compaction leaves more than is wanted. */
-it('compacts further once the log file has caught up, though no other snapshot is taken', async () => {
+/** A WAL that lags the state machine has a short tail, so the first compaction retains more than intended. */
+it('compacts further once the WAL has caught up, without taking another snapshot', async () => {
   const core = coreOf(1, { configuration: configurationOf([1]) });
   for (let index = 1; index <= LAST_INDEX; index++)
     core.log.append(sealEntry(Buffer.alloc(ENTRY_HEADER_BYTES), 'noop', 4, index));

@@ -11,7 +11,7 @@ const START_MS = 1_000_000_000;
 const HOUR_MS = 3_600_000;
 
 let monotonicMs: number;
-/** What the clock of each node is ahead of the true time. */
+/** How far each node's clock is ahead of the true time. */
 let ahead: Map<number, number>;
 let warnings: (readonly [fields: object, message: string])[];
 let core: Core;
@@ -47,7 +47,7 @@ function beat(peers: readonly number[], round = 1, term = 1): void {
 
 const reply = (from: number, wallMs: number, round = 1) => clusterClock.handleHeartbeatReply({ from, round, wallMs });
 
-/** A heartbeat goes to the peers, who answer. The replies arrive after `lateMs`. */
+/** Sends a heartbeat to the peers, whose responses arrive after `lateMs`. */
 function answer(peers: readonly number[] = [2, 3], lateMs = 0): void {
   const replies = peers.map((peer) => [peer, wallOf(peer)] as const);
   beat(peers);
@@ -55,27 +55,27 @@ function answer(peers: readonly number[] = [2, 3], lateMs = 0): void {
   for (const [peer, wallMs] of replies) reply(peer, wallMs);
 }
 
-/** What the leader writes, less the true time. */
+/** Returns the leader's cluster time minus the true time. */
 function offMs(): number {
   const nowMs = clusterClock.advance();
   if (nowMs === null) throw new Error('the time is unknown');
   return nowMs - trueMs();
 }
 
-/** A second passes, and then a heartbeat. The replies arrive after `lateMs`. */
+/** Advances one second and then sends a heartbeat, whose responses arrive after `lateMs`. */
 function passSecond(peers?: readonly number[], lateMs?: number): void {
   monotonicMs += 1000;
   clusterClock.onTimer(monotonicMs);
   answer(peers, lateMs);
 }
 
-/** The machines sleep for an hour, in which their monotonic clocks stand still. */
+/** Suspends all machines for an hour, during which their monotonic clocks stop. */
 function suspendAll(): void {
   for (const id of [1, 2, 3]) ahead.set(id, HOUR_MS);
   monotonicMs += 100;
 }
 
-/** So many seconds pass, with a heartbeat and an entry in each. */
+/** Advances by `seconds`, with a heartbeat and an entry every second. */
 function pass(seconds: number, peers?: readonly number[]): number {
   let off = 0;
   for (let i = 0; i < seconds; i++) {
@@ -85,10 +85,10 @@ function pass(seconds: number, peers?: readonly number[]): number {
   return off;
 }
 
-describe('the round trip of a heartbeat', () => {
+describe('the heartbeat round-trip time', () => {
   beforeEach(() => create([1, 2, 3]));
 
-  /** Node 2 answers at this time. Returns the last round trip that was measured. */
+  /** Delivers node 2's response at `atMs` and returns the last measured round-trip time. */
   function answered(round: number, atMs: number): number | undefined {
     monotonicMs = atMs;
     reply(2, trueMs(), round);
@@ -104,7 +104,7 @@ describe('the round trip of a heartbeat', () => {
     expect([answered(2, 81), answered(3, 85)]).toEqual([70, 5]);
   });
 
-  it('is not measured if that was lost, and the next one is again', () => {
+  it('is not measured for a lost heartbeat, but is for the next', () => {
     beat([2], 1);
     beat([2], 2);
     expect(answered(2, 10)).toBeUndefined();
@@ -112,7 +112,7 @@ describe('the round trip of a heartbeat', () => {
     expect(answered(3, 15)).toBe(5);
   });
 
-  it('is awaited anew in each term', () => {
+  it('is measured afresh in each term', () => {
     beat([2], 1);
     monotonicMs = 100;
     beat([2], 2, 2);
@@ -120,10 +120,10 @@ describe('the round trip of a heartbeat', () => {
   });
 });
 
-describe('the time of a leader', () => {
+describe('the cluster time of a leader', () => {
   beforeEach(() => create([1, 2, 3]));
 
-  it('is that of the clocks, also if its own one is far off, or that of one follower', () => {
+  it('follows the majority even if its own clock or that of one follower is far off', () => {
     expect(pass(3)).toBe(0);
     for (const [id, byMs] of [
       [SELF, 24 * HOUR_MS],
@@ -136,7 +136,7 @@ describe('the time of a leader', () => {
     }
   });
 
-  it('is that of the majority with the very answer that shows it, so that nothing expires early', () => {
+  it('switches to the majority on the first response that shows skew, so that nothing expires early', () => {
     ahead.set(SELF, -HOUR_MS);
     answer([2]);
     offMs();
@@ -144,12 +144,12 @@ describe('the time of a leader', () => {
     expect(offMs()).toBe(0);
   });
 
-  it('is not ahead of every clock but one while a node is away', () => {
+  it('is not ahead of all clocks but one while a node is offline', () => {
     ahead.set(SELF, HOUR_MS);
     expect(pass(3, [2])).toBe(0);
   });
 
-  it('is not confirmed by a node that has been silent for long', () => {
+  it('ignores the sample of a node that has been silent for a long time', () => {
     answer();
     // The clock of the leader gains 10 %, and node 3 is suspended.
     const gainPerSecondMs = 100;
@@ -159,17 +159,17 @@ describe('the time of a leader', () => {
       for (const peer of [2, 3]) ahead.set(peer, (ahead.get(peer) ?? 0) - gainPerSecondMs);
       aheadMs = pass(1, [2]) - (ahead.get(2) ?? 0);
     }
-    // They part by twice as much, and are compared every second.
+    // The clocks drift apart at twice that rate and are compared every second.
     expect(Math.abs(aheadMs)).toBeLessThanOrEqual(2 * gainPerSecondMs);
   });
 
-  it('passes at half the speed while that of the log is ahead of the clocks', () => {
+  it('advances at half speed while the log is ahead of the clocks', () => {
     create([1, 2, 3], START_MS + HOUR_MS);
     answer();
     expect(pass(60)).toBe(HOUR_MS - 30_000);
   });
 
-  it('is that of its own clock at once if it is the only voter', () => {
+  it('comes from its own clock immediately if it is the only voter', () => {
     for (const timeMs of [0, START_MS]) {
       create([SELF], timeMs);
       monotonicMs += 2000;
@@ -179,7 +179,7 @@ describe('the time of a leader', () => {
     }
   });
 
-  it('is unknown until a majority of the clocks is known', () => {
+  it('is unknown until it has samples from a majority', () => {
     for (const timeMs of [0, START_MS - 5000]) {
       create([1, 2, 3], timeMs);
       ahead.set(SELF, HOUR_MS);
@@ -190,7 +190,7 @@ describe('the time of a leader', () => {
     }
   });
 
-  it('is known with the first replies after an election, though its clock was set while it followed', () => {
+  it('is known from the first responses after an election, even if its clock was set while it was a follower', () => {
     create([1, 2, 3], 0, false);
     for (; monotonicMs < 3000; monotonicMs += 10) {
       ahead.set(SELF, monotonicMs * 2);
@@ -204,14 +204,14 @@ describe('the time of a leader', () => {
     expect(offMs()).toBe(0);
   });
 
-  it('is known from replies that took a second, and no longer', () => {
+  it('is known from responses that take up to a second, but no longer', () => {
     answer([2], 1001);
     expect(clusterClock.advance()).toBeNull();
     answer([2], 1000);
     expect(offMs()).toBe(0);
   });
 
-  it('does not depend on how long the replies were on their way', () => {
+  it('does not depend on the network delay of the responses', () => {
     for (const lateMs of [0, 400, 5, 900]) {
       passSecond([2, 3], lateMs);
       expect(offMs()).toBe(0);
@@ -225,7 +225,7 @@ describe('a leader that wakes from a long pause', () => {
     pass(3);
   });
 
-  it('has no time until a majority has told it again, because its own clock may have drifted', () => {
+  it('has no cluster time until a majority responds again, because its own clock may have drifted', () => {
     monotonicMs += HOUR_MS;
     ahead.set(SELF, 60_000);
     expect(clusterClock.advance()).toBeNull();
@@ -233,32 +233,32 @@ describe('a leader that wakes from a long pause', () => {
     expect(offMs()).toBe(0);
   });
 
-  it('does not believe what had been on its way before', () => {
+  it('ignores responses that were in flight before the pause', () => {
     passSecond([2, 3], HOUR_MS);
     expect(clusterClock.advance()).toBeNull();
     answer([3]);
     expect(offMs()).toBe(0);
   });
 
-  it('does not take for the present time what had waited for some seconds', () => {
+  it('does not treat a response delayed by several seconds as current', () => {
     passSecond([2, 3], 5000);
     clusterClock.onTimer(monotonicMs);
     monotonicMs += 1000;
     expect(offMs()).toBe(0);
   });
 
-  it('notices it by its other clock if the monotonic clock stood still with the machine', () => {
+  it('detects the pause from its wall clock if the monotonic clock stopped with the machine', () => {
     suspendAll();
     expect(clusterClock.advance()).toBeNull();
     answer();
     expect(offMs()).toBe(HOUR_MS);
   });
 
-  it('does not believe what was on its way while the monotonic clock stood still', () => {
+  it('ignores responses that were in flight while the monotonic clock was stopped', () => {
     const beforeMs = trueMs();
     beat([2, 3]);
     suspendAll();
-    // One reply is read before anything else happens, the other one when the jump was noticed.
+    // One response is read immediately, and the other after the jump has been detected.
     reply(2, beforeMs);
     expect(clusterClock.advance()).toBeNull();
     reply(3, beforeMs);
@@ -267,7 +267,7 @@ describe('a leader that wakes from a long pause', () => {
     expect(offMs()).toBe(HOUR_MS);
   });
 
-  it('does not go by what it knew before if it is elected then', () => {
+  it('does not use its old samples if it is elected afterward', () => {
     suspendAll();
     clusterClock.leaderChanged();
     expect(clusterClock.advance()).toBeNull();
@@ -276,8 +276,8 @@ describe('a leader that wakes from a long pause', () => {
   });
 });
 
-describe('a clock that is off', () => {
-  it('is warned of once, by the name of its node', () => {
+describe('a skewed clock', () => {
+  it('causes one warning, which names its node', () => {
     create([1, 2, 3]);
     ahead.set(3, -90_000);
     pass(10);
@@ -285,7 +285,7 @@ describe('a clock that is off', () => {
     expect(warnings).toEqual([[fields, 'the clock of node 3 is 90.0 s behind those of a majority']]);
   });
 
-  it('is not told from the right one while only these two are known', () => {
+  it('cannot be distinguished from the correct clock while only those two are known', () => {
     create([1, 2, 3]);
     ahead.set(2, -90_000);
     pass(2, [2]);
@@ -294,7 +294,7 @@ describe('a clock that is off', () => {
     ]);
   });
 
-  it('is in the status until it is right', () => {
+  it('appears in the status until it is corrected', () => {
     create([1, 2, 3]);
     ahead.set(3, -90_000);
     pass(2);

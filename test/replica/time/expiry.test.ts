@@ -4,7 +4,7 @@ import { Expiry } from '../../../src/replica/time/expiry.ts';
 import { Cluster, ELECTION_MS, FRAME_KIND } from '../cluster.ts';
 import { loopOf, partsOf } from '../support.ts';
 
-it('no node shows an item whose time has passed, although nobody writes', async () => {
+it('no node returns an expired item, even without writes', async () => {
   const cluster = await Cluster.start();
   for (const id of [...cluster.ids, ...cluster.ids]) {
     const write = cluster.set(id, 'a', 'x', 2);
@@ -12,7 +12,7 @@ it('no node shows an item whose time has passed, although nobody writes', async 
     await cluster.run(1990);
     const early = cluster.read(id, 'a');
     while (early.outcomes.length === 0) await cluster.run(0.1);
-    // The time of the item began before its write was answered.
+    // The item's TTL started before its write was acknowledged.
     await cluster.run(10);
     const late = cluster.read(id, 'a');
     while (late.outcomes.length === 0) await cluster.run(0.1);
@@ -20,7 +20,7 @@ it('no node shows an item whose time has passed, although nobody writes', async 
   }
 });
 
-it('a busy node shows no such item either, though the timer for it is late', async () => {
+it('a busy node returns no expired item even if its timer is late', async () => {
   for (const nodes of [1, 3]) {
     const cluster = await Cluster.start({ nodes });
     for (const id of cluster.ids) {
@@ -37,7 +37,7 @@ it('a busy node shows no such item either, though the timer for it is late', asy
 it.each([
   ['the time', FRAME_KIND.heartbeatReply],
   ['what is committed', FRAME_KIND.appendReply],
-])('a new leader that does not know %s yet shows no item that has expired without a leader', async (_, late) => {
+])('a new leader that does not know %s yet returns no item that expired while there was no leader', async (_, late) => {
   const cluster = await Cluster.start();
   cluster.set(1, 'a', 'x', 5);
   await cluster.run(10);
@@ -53,7 +53,7 @@ it.each([
   expect(reads.map(({ outcomes }) => outcomes)).toEqual(reads.map(() => ['none']));
 });
 
-it('a leader that hands over shows no item that expires meanwhile', async () => {
+it('a leader returns no item that expires during a leadership transfer', async () => {
   const cluster = await Cluster.start();
   cluster.set(1, 'a', 'x', 1);
   await cluster.run(950);
@@ -66,14 +66,14 @@ it('a leader that hands over shows no item that expires meanwhile', async () => 
   expect(reads.map(({ outcomes }) => outcomes)).toEqual(reads.map(() => ['none']));
 });
 
-it('a leader that hands over goes by the clocks of the majority, also if its own is slow', () => {
+it('a leader uses the clocks of the majority during a transfer, even if its own is slow', () => {
   const parts = partsOf({ clock: { wallMs: () => 1000 }, stateMachine: { nextEventMs: () => 5000, appliedIndex: 0 } });
   const loop = loopOf({ leading: { transfer: {} } } as Core);
   const outcomeAt = (timeMs: number | null) => new Expiry(parts, loop, { advance: () => timeMs }).expireDue();
   expect([4999, 5000, null].map(outcomeAt)).toEqual(['done', 'blocked', 'done']);
 });
 
-it('a node that stops leaves no timer behind for an item that is due soon', async () => {
+it('a stopped node leaves no timer behind for an item that is about to expire', async () => {
   const cluster = await Cluster.start({ nodes: 1 });
   cluster.set(1, 'a', 'x', 1);
   await cluster.run(100);
@@ -102,7 +102,7 @@ it('reads are served while all disks are full, however many items are due', asyn
   expect(items()).toBe(1);
 });
 
-it('has a deadline at the next item, but not within 10 ms of its last entry, and none once it leads no more', () => {
+it('has a deadline at the next expiration, at least 10 ms after its last entry, and none after stepping down', () => {
   let nowMs = 100;
   let eventMs = 5300;
   const stateMachine = { nextEventMs: () => eventMs, appliedIndex: 0 };
@@ -115,7 +115,7 @@ it('has a deadline at the next item, but not within 10 ms of its last entry, and
     expiry.onTimer();
     return [core.log.lastIndex, expiry.deadlineMs()];
   };
-  // Timers of Node.js go off up to a millisecond early.
+  // Node.js timers can fire up to a millisecond early.
   expect([100, 299.5, 300].map(at)).toEqual([
     [0, 300],
     [0, 300],

@@ -19,12 +19,14 @@ const NODE = 1;
 const LEADER = 9;
 const PAUSE_MS = 300;
 
-/** The leaders of one history after the other: a log of which only the committed part is sure to stay. */
+/**
+ * A model of a cluster's log across successive leaders, in which only the committed prefix is guaranteed to survive.
+ */
 class History {
   term = 1;
   commitIndex = 0;
   readonly entries: Buffer[] = [];
-  /** What every replica holds after the committed entries, and how often each key was written. */
+  /** The state after the committed entries, and how often each key was written. */
   readonly state = new StateMachine();
   readonly writes = new Map<string, number>();
 
@@ -34,7 +36,7 @@ class History {
     };
   }
 
-  /** Copies enter the log, too: the session table alone must skip them. */
+  /** Appends duplicates too, so that the session table alone must skip them. */
   offer({ term, bytes }: Proposal): void {
     if (term === this.term) this.entries.push(Buffer.from(bytes));
   }
@@ -46,14 +48,14 @@ class History {
     this.state.apply(bytes, ENTRY_HEADER_BYTES, this.commitIndex, null);
   }
 
-  /** A leader that may lack what is not committed. */
+  /** Elects a leader that may lack uncommitted entries. */
   elect(kept: number): void {
     this.term++;
     this.entries.length = this.commitIndex + Math.floor(kept * (this.entries.length - this.commitIndex + 1));
   }
 }
 
-/** One process of the node: its proposer and its replica of the state. */
+/** One process of the node, with its proposer and its state machine. */
 class Process {
   readonly requests = new Map<string, Request>();
   readonly writes: WritePath;
@@ -83,7 +85,7 @@ class Process {
     this.follow();
   }
 
-  /** Follows the present leader, over a new link. */
+  /** Connects to the current leader. */
   follow(): void {
     this.#core.term = this.#history.term;
     this.proposer.linkUp(LEADER);
@@ -139,7 +141,7 @@ interface Counts {
 
 interface Linked {
   readonly process: Process;
-  /** What is on its way to the leader, oldest first. */
+  /** The proposals in flight to the leader, oldest first. */
   readonly link: Proposal[];
 }
 
@@ -149,7 +151,10 @@ function linked(history: History, incarnation: number): Linked {
   return { process: new Process(history, incarnation, send), link };
 }
 
-/** Two processes of one node write at once, through leaders that lose entries, over links that repeat and delay. */
+/**
+ * Runs two processes of one node that write concurrently, through leaders that lose entries and connections that
+ * duplicate and delay messages.
+ */
 function run(seed: number, counts: Counts): void {
   const random = seededRandom(seed);
   const history = new History();
@@ -177,14 +182,14 @@ function run(seed: number, counts: Counts): void {
     sent.push(proposal);
     history.offer(proposal);
   };
-  /** Something old arrives once more, as if from the present term. */
+  /** Redelivers an old proposal as if it were from the current term. */
   const again = () => {
     const proposal = sent[Math.floor(random() * sent.length)];
     if (proposal !== undefined) history.offer({ ...proposal, term: history.term });
   };
   for (let i = 0; i < 600; i++) step(random() < 0.6 ? first : second);
 
-  // One process goes on alone, and everything arrives.
+  // One process continues alone, and all messages are delivered.
   const { process, link } = first;
   process.follow();
   for (let round = 0; round < 20 && process.writes.batches.length > 0; round++) {
@@ -209,8 +214,8 @@ function run(seed: number, counts: Counts): void {
   }
 }
 
-describe('writes of a node of which two processes run', () => {
-  it('take effect at most once, and exactly once if they were answered', () => {
+describe('writes from two processes running as the same node', () => {
+  it('take effect at most once, and exactly once if they were acknowledged', () => {
     const counts: Counts = { superseded: 0, overtaken: 0, stored: 0 };
     for (let seed = 1; seed <= sampleOf(150); seed++) run(seed, counts);
     expect(counts.superseded).toBeGreaterThan(sampleOf(100));

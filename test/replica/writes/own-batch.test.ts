@@ -12,7 +12,7 @@ beforeEach(() => {
   batch = new OwnBatch(bytes, 0, []);
 });
 
-/** Returns the bytes that a link was offered. */
+/** Returns the bytes that were passed to the transport. */
 function send(sessionId = 7, sequence = 3, hasRoom = true): Buffer {
   let offered: Buffer = Buffer.alloc(0);
   const isTaken = batch.send(sessionId, sequence, (its) => {
@@ -23,24 +23,24 @@ function send(sessionId = 7, sequence = 3, hasRoom = true): Buffer {
   return offered;
 }
 
-it('a batch is sent without a copy', () => {
+it('a batch is sent without being copied', () => {
   expect(send()).toBe(bytes);
 });
 
-it('a leader that is sent a batch writes into no bytes that were sent before', () => {
+it('a leader that receives a resent batch does not modify the bytes sent earlier', () => {
   const sent = [1, 2, 3].map((entry) => send().fill(entry, 0, ENTRY_HEADER_BYTES));
   expect(sent.map((each) => each[0])).toEqual([1, 2, 3]);
   for (const each of sent) expect(each.subarray(ENTRY_HEADER_BYTES)).toEqual(bytes.subarray(ENTRY_HEADER_BYTES));
 });
 
-it('a batch that nobody had room for is not copied again and again', () => {
+it('a batch that could not be sent is not copied on every retry', () => {
   send();
   const offered = send(7, 3, false);
   expect(offered).not.toBe(bytes);
   expect(send(7, 3, false)).toBe(offered);
 });
 
-it('a batch that goes to another session changes no bytes that were sent', () => {
+it('moving a batch to another session does not modify the bytes already sent', () => {
   const headers = [send(7, 3), send(9, 1)].map((sent) => readBatchHeader(sent, ENTRY_HEADER_BYTES));
   expect(headers).toMatchObject([
     { sessionId: 7, sequence: 3 },

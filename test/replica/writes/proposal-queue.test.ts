@@ -15,7 +15,7 @@ const SESSION = 7;
 
 describe('proposals to a leader', () => {
   let core: Core;
-  /** The session table, as far as this node has applied the log. */
+  /** The session table as of the last applied entry. */
   let rows: Map<number, SessionProgress>;
   let timeMs: number | null;
   let appended: Buffer[];
@@ -56,7 +56,7 @@ describe('proposals to a leader', () => {
     Object.assign(core.options, { flow: { ...core.options.flow, inflightBytesMax } });
   }
 
-  /** `from` proposes these batches of its session. */
+  /** Proposes batches with these sequence numbers from node `from`. */
   function add(sequences: readonly number[], { from = PEER, sessionId = SESSION } = {}): Buffer[] {
     return sequences.map((sequence) => {
       const bytes = batchOf('k', 'v', { proposer: from, sessionId, sequence });
@@ -65,13 +65,13 @@ describe('proposals to a leader', () => {
     });
   }
 
-  /** The sequences of the batches that go into the log now. */
+  /** Appends the queued batches and returns their sequence numbers. */
   function append(): number[] {
     queue.appendToLog();
     return appended.splice(0).map((bytes) => readBatchHeader(bytes, ENTRY_HEADER_BYTES).sequence);
   }
 
-  it('wait in their order while it hands over', () => {
+  it('stay queued in order during a leadership transfer', () => {
     lead();
     add([1, 2]);
     core.leading = { transfer: {} } as Leadership;
@@ -81,7 +81,7 @@ describe('proposals to a leader', () => {
     expect(append()).toEqual([1, 2, 3]);
   });
 
-  it('enter its log in order, under its time', () => {
+  it('are appended in order, with the cluster time', () => {
     lead();
     add([1], { from: SELF });
     add([4, 5]);
@@ -95,7 +95,7 @@ describe('proposals to a leader', () => {
     expect(append()).toEqual([]);
   });
 
-  it('wait until it knows the time', () => {
+  it('wait until the leader knows the cluster time', () => {
     lead();
     add([1]);
     timeMs = null;
@@ -104,7 +104,7 @@ describe('proposals to a leader', () => {
     expect(append()).toEqual([1]);
   });
 
-  it('enter its log no more at once than there is room for', () => {
+  it('are appended only up to the available capacity', () => {
     lead();
     const [, second = Buffer.alloc(0)] = add([1, 2, 3]);
     setRoom(0);
@@ -118,7 +118,7 @@ describe('proposals to a leader', () => {
     expect(append()).toEqual([]);
   });
 
-  it('of a peer that comes back over a new link wait once, however often that happens', () => {
+  it('are queued only once, however often their proposer reconnects', () => {
     lead();
     add([1], { from: SELF });
     for (let links = 0; links < 3; links++) {
@@ -128,9 +128,9 @@ describe('proposals to a leader', () => {
     expect(append()).toEqual([1, 1, 2]);
   });
 
-  describe('that may be in its log already', () => {
+  describe('that may already be in its log', () => {
     it.each(['its term', 'a new link to their proposer'])(
-      'wait until it has applied what was there when %s began',
+      'wait until it has applied the entries that existed when %s began',
       (what) => {
         lead();
         core.log.lastIndex = 5;
@@ -147,7 +147,7 @@ describe('proposals to a leader', () => {
       },
     );
 
-    it('hold up no others, if a link comes and goes over which nothing is proposed', () => {
+    it('do not delay others if a peer that proposes nothing keeps reconnecting', () => {
       lead();
       core.log.lastIndex = 5;
       queue.linkUp(PEER);
@@ -155,7 +155,7 @@ describe('proposals to a leader', () => {
       expect(append()).toEqual([1]);
     });
 
-    it('wait for nothing that a leader has lost before its term', () => {
+    it('do not wait for entries that were truncated before its term', () => {
       core.log.lastIndex = 5;
       queue.linkUp(PEER);
       core.log.lastIndex = 2;
@@ -165,7 +165,7 @@ describe('proposals to a leader', () => {
       expect(append()).toEqual([1]);
     });
 
-    it('are dropped with their session, but not before the leader knows of the next one', () => {
+    it('are dropped with their session, but only once the leader knows of the next session', () => {
       lead();
       add([4], { sessionId: SESSION - 1 });
       add([1], { sessionId: SESSION + 1 });
@@ -174,7 +174,7 @@ describe('proposals to a leader', () => {
     });
   });
 
-  it('are forgotten with the leadership', () => {
+  it('are dropped when it steps down', () => {
     lead();
     add([1]);
     follow(1, 5);
@@ -182,7 +182,7 @@ describe('proposals to a leader', () => {
     expect(append()).toEqual([]);
   });
 
-  it('of another term are refused, and so are all at a node that does not lead', () => {
+  it('are rejected if they are for another term or the node is not the leader', () => {
     const bytes = batchOf('k', 'v', { proposer: PEER });
     follow(1);
     queue.add(PEER, { kind: 'proposal', term: core.term, bytes });

@@ -21,10 +21,10 @@ const PAUSE_MS = TIMING.electionTimeoutMs;
 let core: Core;
 let writes: WritePath;
 let proposer: Proposer;
-/** What the session table says of this node. */
+/** This node's record in the session table. */
 let row: SessionProgress | undefined;
 let sent: { to: number; message: Proposal }[];
-/** In each turn. */
+/** How many messages the connection accepts per iteration. */
 let linkTakes: number;
 let nowMs: number;
 
@@ -55,7 +55,7 @@ function follow(leader: number, term = core.term): void {
   Object.assign(core, { leader, term });
 }
 
-/** So many batches of one write each. */
+/** Accepts `count` batches of one write each. */
 function accept(count = 1): Request[] {
   return Array.from({ length: count }, () => {
     const request = new Request();
@@ -65,7 +65,7 @@ function accept(count = 1): Request[] {
   });
 }
 
-/** What is sent at the end of a turn, as `session:sequence`. */
+/** Ends the iteration and returns what was sent, as `session:sequence`. */
 function onIterationEnd(): string[] {
   sent = [];
   proposer.sendToLeader(nowMs);
@@ -73,7 +73,7 @@ function onIterationEnd(): string[] {
   return headers.map(({ sessionId, sequence }) => `${sessionId}:${sequence}`);
 }
 
-/** Applies a batch with these numbers. Returns whether it was taken for one of this process. */
+/** Applies a batch with these numbers. Returns whether the proposer recognized it as its own. */
 function apply(sessionId: number, sequence: number, nodeId = SELF): boolean {
   const entry = sealEntry(batchOf('k', 'v', { proposer: nodeId, sessionId, sequence }), 'data', 1, 1);
   const own = proposer.beginApplying(entry);
@@ -82,7 +82,7 @@ function apply(sessionId: number, sequence: number, nodeId = SELF): boolean {
   return own !== null;
 }
 
-/** Applies the entry with which an incarnation of this node begins a session. */
+/** Applies the entry that registers a session for an incarnation of this node. */
 function register(sessionId: number, incarnation = INCARNATION): void {
   const entry = sealEntry(registrationBatch(ENTRY_HEADER_BYTES, SELF, incarnation), 'data', 1, sessionId);
   const own = proposer.beginApplying(entry);
@@ -108,14 +108,14 @@ describe('a proposer without a session', () => {
     expect(onIterationEnd()).toEqual([]);
   });
 
-  it('tries again if the link takes no registration', () => {
+  it('retries if the registration could not be sent', () => {
     linkTakes = 0;
     expect(onIterationEnd()).toEqual([]);
     linkTakes = 1;
     expect(onIterationEnd()).toEqual([REGISTRATION]);
   });
 
-  it('sends its registration to each new leader, and over each new link', () => {
+  it('resends its registration to each new leader and after each reconnect', () => {
     onIterationEnd();
     follow(3, core.term + 1);
     expect([onIterationEnd(), sent[0]?.to]).toEqual([[REGISTRATION], 3]);
@@ -123,7 +123,7 @@ describe('a proposer without a session', () => {
     expect(onIterationEnd()).toEqual([REGISTRATION]);
   });
 
-  it('has none until its own registration is applied, and then sends its batches from the first', () => {
+  it('waits until its own registration is applied, and then sends its batches from the first', () => {
     const requests = accept();
     register(5, OTHER);
     expect([writes.batches.sessionId, apply(5, 1)]).toEqual([null, false]);
@@ -134,12 +134,12 @@ describe('a proposer without a session', () => {
     expect(outcomesOf(requests)).toEqual(['stored']);
   });
 
-  it('registers at once though the log still has to say which incarnation was there before', () => {
+  it('registers immediately, without waiting to learn the previous incarnation from the log', () => {
     register(5, OTHER);
     expect(onIterationEnd()).toEqual([REGISTRATION]);
   });
 
-  it('registers again if a snapshot shows another one, which may have ended a session that began in it', () => {
+  it('registers again if a snapshot shows another incarnation, which may have ended its session', () => {
     onIterationEnd();
     install(9, OTHER);
     nowMs += PAUSE_MS - 1;
@@ -149,7 +149,7 @@ describe('a proposer without a session', () => {
   });
 });
 
-describe('a proposer in its session', () => {
+describe('a proposer with an open session', () => {
   beforeEach(() => register(SESSION));
 
   it('sends its batches to the leader in order, each once', () => {
@@ -168,7 +168,7 @@ describe('a proposer in its session', () => {
     expect([onIterationEnd(), sent[0]?.to]).toEqual([['7:1'], 3]);
   });
 
-  it('sends them to a new leader from the oldest that is not applied, and changes no bytes that it has sent', () => {
+  it('resends unapplied batches to a new leader without modifying the bytes already sent', () => {
     accept(3);
     onIterationEnd();
     follow(SELF, 5);
@@ -181,7 +181,7 @@ describe('a proposer in its session', () => {
     expect(sent[0]?.message.bytes).not.toBe(before);
   });
 
-  it('sends them again over a new link to the leader, but not if that was only silent for a while', () => {
+  it('resends its batches after reconnecting to the leader, but not after a period of silence', () => {
     accept(2);
     onIterationEnd();
     follow(0);
@@ -195,7 +195,7 @@ describe('a proposer in its session', () => {
     expect(onIterationEnd()).toEqual(['7:1', '7:2']);
   });
 
-  it('keeps their order if a link takes no more', () => {
+  it('preserves the order of its batches if the send buffer is full', () => {
     accept(3);
     linkTakes = 1;
     expect(onIterationEnd()).toEqual(['7:1']);
@@ -204,13 +204,13 @@ describe('a proposer in its session', () => {
     expect(onIterationEnd()).toEqual(['7:2', '7:3', '7:4']);
   });
 
-  it('has only its own batches answered, in their order', () => {
+  it('receives results only for its own batches, in order', () => {
     accept(2);
     expect([apply(SESSION, 2), apply(SESSION - 1, 1), apply(SESSION, 1, SELF + 1)]).toEqual([false, false, false]);
     expect([1, 1, 2, 3].map((sequence) => apply(SESSION, sequence))).toEqual([true, false, true, false]);
   });
 
-  it('registers again only after a while if another one has ended it: two that run would fill the log', () => {
+  it('waits before registering again if another process ended its session, so that the two do not flood the log', () => {
     proposer.linkUp(1);
     onIterationEnd();
     register(9, OTHER);
@@ -220,7 +220,7 @@ describe('a proposer in its session', () => {
     expect([onIterationEnd(), onIterationEnd()]).toEqual([[REGISTRATION], []]);
   });
 
-  it('has a deadline at the end of that while, and none before or after it', () => {
+  it('has a deadline only during that wait', () => {
     const deadlines = [proposer.deadlineMs()];
     register(9, OTHER);
     deadlines.push(proposer.deadlineMs());
@@ -229,7 +229,7 @@ describe('a proposer in its session', () => {
     expect(deadlines).toEqual([Number.POSITIVE_INFINITY, nowMs, Number.POSITIVE_INFINITY]);
   });
 
-  it('expects no batch of a session that has ended, and gives the rest to the next one, from 1', () => {
+  it('expects no batches from an ended session, and renumbers the rest from 1 in the next', () => {
     const requests = accept(3);
     onIterationEnd();
     apply(SESSION, 1);
@@ -242,7 +242,7 @@ describe('a proposer in its session', () => {
     expect(outcomesOf(requests)).toEqual(Array(4).fill('stored'));
   });
 
-  it('gives up the batches that a snapshot has applied', () => {
+  it('drops the batches that a snapshot includes', () => {
     const requests = accept(3);
     install(SESSION, INCARNATION, 2);
     expect([outcomesOf(requests), onIterationEnd()]).toEqual([['failed: overtaken', 'failed: overtaken', ''], ['7:3']]);
@@ -251,18 +251,21 @@ describe('a proposer in its session', () => {
   it.each([
     ['another incarnation', OTHER, null],
     ['its own incarnation', INCARNATION, 40],
-  ])('cannot know of what it has sent if a snapshot has a later session of %s', (_, incarnation, sessionId) => {
-    const requests = accept();
-    onIterationEnd();
-    proposer.linkUp(1);
-    requests.push(...accept());
-    install(40, incarnation);
-    expect([outcomesOf(requests), writes.batches.sessionId]).toEqual([['failed: overtaken', ''], sessionId]);
-    register(50);
-    expect(onIterationEnd()).toEqual(['50:1']);
-  });
+  ])(
+    'treats sent batches as having an unknown outcome if a snapshot has a later session of %s',
+    (_, incarnation, sessionId) => {
+      const requests = accept();
+      onIterationEnd();
+      proposer.linkUp(1);
+      requests.push(...accept());
+      install(40, incarnation);
+      expect([outcomesOf(requests), writes.batches.sessionId]).toEqual([['failed: overtaken', ''], sessionId]);
+      register(50);
+      expect(onIterationEnd()).toEqual(['50:1']);
+    },
+  );
 
-  it('goes on behind what another process has written in its session, as a snapshot shows', () => {
+  it('continues after the batches that a snapshot shows another process wrote in its session', () => {
     install(SESSION, INCARNATION, 4);
     accept();
     expect(onIterationEnd()).toEqual(['7:5']);
@@ -271,7 +274,7 @@ describe('a proposer in its session', () => {
     expect(onIterationEnd()).toEqual(['40:3']);
   });
 
-  it('keeps everything over a snapshot if the log has shown before that the session ended', () => {
+  it('keeps all batches across a snapshot if the log had already shown that the session ended', () => {
     const requests = accept();
     onIterationEnd();
     register(20, OTHER);

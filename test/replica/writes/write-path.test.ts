@@ -50,10 +50,10 @@ describe('the writes of a node', () => {
     writes.batches.endApplying();
   }
 
-  /** The time of what was accepted up to `acceptedAtMs` is up. */
+  /** Times out the writes accepted up to `acceptedAtMs`. */
   const timeOut = (acceptedAtMs: number) => writes.onTimer(acceptedAtMs + TIMING.requestTimeoutMs);
 
-  it('become one batch in each turn, under the limits of the node', () => {
+  it('form one batch per iteration, carrying the limits of the node', () => {
     add();
     add();
     writes.closeBatchIfReady(5);
@@ -69,7 +69,7 @@ describe('the writes of a node', () => {
     expect([writes.batches.length, writes.deadlineMs()]).toEqual([2, 5 + TIMING.requestTimeoutMs]);
   });
 
-  it('share a batch while a client connects in each turn, and its time counts from the first of them', () => {
+  it('share a batch while clients keep connecting, timed from the first write', () => {
     for (const nowMs of [5, 5.1, 5.2]) {
       writes.clientConnected();
       add();
@@ -82,7 +82,7 @@ describe('the writes of a node', () => {
     expect(writes.deadlineMs()).toBe(5 + TIMING.requestTimeoutMs);
   });
 
-  it('wait only for a short time, however many clients connect', () => {
+  it('wait only briefly, however many clients connect', () => {
     const lengths = [0, 0.5, 1, 1.25, 2, 2.25].map((share) => {
       writes.clientConnected();
       addBatch(share * CONNECTING_MS_MAX);
@@ -91,7 +91,7 @@ describe('the writes of a node', () => {
     expect(lengths).toEqual([0, 0, 1, 1, 1, 2]);
   });
 
-  it('do not wait if their client has connected in an earlier turn', () => {
+  it('do not wait if their client connected in an earlier iteration', () => {
     turnsScheduled = 0;
     writes.clientConnected();
     expect(turnsScheduled).toBe(1);
@@ -100,7 +100,7 @@ describe('the writes of a node', () => {
     expect(writes.batches.length).toBe(1);
   });
 
-  it('fail with the replica, also in a turn in which a client has connected', () => {
+  it('fail when the replica stops, even in an iteration in which a client connected', () => {
     writes.clientConnected();
     const request = add();
     writes.replicaStopped('stopping');
@@ -121,7 +121,7 @@ describe('the writes of a node', () => {
       writes.closeBatchIfReady(0);
     });
 
-    it('wait until three are under way again', () => {
+    it('wait until three are pending again', () => {
       writes.batches.endApplying();
       const batches = ['a', 'b', 'c'].map((owner) => {
         addOf(owner);
@@ -130,12 +130,12 @@ describe('the writes of a node', () => {
       expect(batches).toEqual([0, 0, 1]);
     });
 
-    it('do not wait for those that are still under way', () => {
+    it('do not wait for writes that are still in flight', () => {
       addOf('d');
       expect(batchesAfterTurn()).toBe(2);
     });
 
-    it('do not wait if the client that wrote last goes on alone', () => {
+    it('do not wait if the last client continues alone', () => {
       writes.batches.endApplying();
       addOf('c', 'c');
       expect(batchesAfterTurn()).toBe(1);
@@ -149,12 +149,12 @@ describe('the writes of a node', () => {
     });
   });
 
-  it('make no batch of a turn without any', () => {
+  it('form no batch in an iteration without writes', () => {
     writes.closeBatchIfReady(0);
     expect([writes.batches.length, writes.deadlineMs()]).toEqual([0, Number.POSITIVE_INFINITY]);
   });
 
-  it('begin another batch within a turn when one is full, but for the same request', () => {
+  it('start a new batch when one is full, except within a request', () => {
     start({ batchBytesMax: 1000 });
     const request = new Request();
     for (let i = 0; i < 5; i++) writes.propose(commandOf(Op.set, `k${i}`, 'v'.repeat(500)), request);
@@ -166,7 +166,7 @@ describe('the writes of a node', () => {
     expect(writes.batches.length).toBe(2);
   });
 
-  it('are refused at the end of the turn while the disks are full', () => {
+  it('are rejected at the end of the iteration while the disks are full', () => {
     core.clusterFull = true;
     const request = add();
     expect(request.outcomes).toEqual([]);
@@ -174,7 +174,7 @@ describe('the writes of a node', () => {
     expect([request.outcomes, writes.batches.length, writes.pendingCommands]).toEqual([['failed: diskFull'], 0, 0]);
   });
 
-  it('get each its own result, once', () => {
+  it('each receive their own result, once', () => {
     const requests = [add(), add()];
     writes.closeBatchIfReady(0);
     const later = addBatch();
@@ -187,7 +187,7 @@ describe('the writes of a node', () => {
     expect([later.outcomes, writes.batches.length]).toEqual([['stored'], 0]);
   });
 
-  it('are not kept if they come after the end of their node', () => {
+  it('are not retained if they arrive after the node has stopped', () => {
     start({ pendingWriteBytesMax: 1000 });
     addBatch();
     writes.replicaStopped('stopping');
@@ -199,7 +199,7 @@ describe('the writes of a node', () => {
     }
   });
 
-  it('fail once when their time is up, keep their place, and hear nothing when they are applied', () => {
+  it('fail once on timeout, stay queued, and get no result when they are applied', () => {
     const [early, late] = [addBatch(100), addBatch(200)];
     timeOut(99);
     expect(early.outcomes).toEqual([]);
@@ -212,7 +212,7 @@ describe('the writes of a node', () => {
     expect([early.outcomes, late.outcomes]).toEqual([['failed: timeout'], ['failed: timeout']]);
   });
 
-  it('have room until what is not applied reaches its limit, and again when enough is', () => {
+  it('are accepted until the unapplied backlog reaches its limit, and again once it shrinks', () => {
     start({ pendingWriteBytesMax: 4000 });
     add(1000);
     writes.closeBatchIfReady(0);
@@ -226,7 +226,7 @@ describe('the writes of a node', () => {
     expect(writes.hasCapacity).toBe(true);
   });
 
-  it('count against that limit after a timeout, too: the memory is still in use', () => {
+  it('count against that limit even after a timeout, because their memory is still in use', () => {
     start({ pendingWriteBytesMax: 1000 });
     add(1000);
     writes.closeBatchIfReady(0);
@@ -234,7 +234,7 @@ describe('the writes of a node', () => {
     expect(writes.hasCapacity).toBe(false);
   });
 
-  it('are pending until they are answered', () => {
+  it('are pending until they complete', () => {
     addBatch(1);
     addBatch(2);
     add();
@@ -247,7 +247,7 @@ describe('the writes of a node', () => {
     expect(writes.pendingCommands).toBe(1);
   });
 
-  it('are taken while others get their results', () => {
+  it('are accepted while others are receiving their results', () => {
     const again: Request[] = [];
     writes.propose(commandOf(Op.delete, 'k'), { written: () => again.push(addBatch()), writeFailed() {} });
     writes.closeBatchIfReady(0);
@@ -255,8 +255,8 @@ describe('the writes of a node', () => {
     expect([again.map(({ outcomes }) => outcomes), writes.batches.length]).toEqual([[[]], 1]);
   });
 
-  it('of a long outage go without stopping the node', () => {
-    // So many that the whole sweep would run into its time limit if the cost of a batch grew with their number.
+  it('from a long outage are removed without stalling the node', () => {
+    // Enough batches that the test would time out if the cost per batch grew with their number.
     const batches = sampleOf(300_000);
     for (let i = 0; i < batches; i++) addBatch(i);
     for (let tick = 0; tick < 1000; tick++) timeOut(batches);
@@ -265,7 +265,7 @@ describe('the writes of a node', () => {
   });
 });
 
-it('the first write of a cluster waits until a majority of the clocks is known', async () => {
+it('the first write of a cluster waits for clock samples from a majority', async () => {
   const cluster = Cluster.empty();
   cluster.network.admits = (_from, _to, bytes) => bytes[0] !== FRAME_KIND.heartbeatReply;
   for (const id of cluster.ids) await cluster.startEmpty(id);
@@ -278,7 +278,7 @@ it('the first write of a cluster waits until a majority of the clocks is known',
   expect(write.outcomes).toEqual(['stored']);
 });
 
-it('the commands of one request share an entry, so that nothing comes between them', async () => {
+it('the commands of one request share an entry, so that no other command is applied between them', async () => {
   const cluster = await Cluster.start();
   const replica = cluster.replica(1);
   const { lastLogIndex } = replica.status();

@@ -1,12 +1,12 @@
 import type { Mutant } from './mutant.ts';
 
-/** The copies of clients that follow items (`kv/items/copy.ts`): how one could differ from the store. */
+/** Planted bugs that make a subscriber's mirror (`kv/items/copy.ts`) differ from the store. */
 const test = 'test/kv/items/copy.test.ts';
 
 export const followerMutants: readonly Mutant[] = [
   {
     name: 'removal-without-trace',
-    fault: 'does not tell copies that an item has expired, was deleted or was lost to a set that was refused',
+    fault: 'does not notify mirrors that an item expired, was deleted or was removed by a rejected set',
     file: 'kv/items/store.ts',
     within: 'remove',
     find: 'this.changes.add(segment, at);',
@@ -14,7 +14,7 @@ export const followerMutants: readonly Mutant[] = [
   },
   {
     name: 'flush-without-trace',
-    fault: 'does not tell copies that the store was emptied',
+    fault: 'does not notify mirrors that the store was flushed',
     file: 'kv/items/store.ts',
     within: 'clear',
     find: 'this.changes.forget();',
@@ -23,7 +23,7 @@ export const followerMutants: readonly Mutant[] = [
   },
   {
     name: 'changes-survive-snapshot',
-    fault: 'takes the changes that it has seen for all, though it has installed a snapshot since',
+    fault: 'assumes that it has seen all changes even though it has since installed a snapshot',
     file: 'kv/state-machine.ts',
     within: 'adopt',
     find: 'changes.forget();',
@@ -32,7 +32,7 @@ export const followerMutants: readonly Mutant[] = [
   },
   {
     name: 'copy-ends-within-entry',
-    fault: 'says that a copy is complete while an entry is applied in part',
+    fault: 'reports a mirror as complete while an entry is partially applied',
     file: 'replica/store-view.ts',
     within: 'index',
     find: 'this.#stateMachine.isWhole ? this.#stateMachine.appliedIndex : null',
@@ -40,7 +40,7 @@ export const followerMutants: readonly Mutant[] = [
   },
   {
     name: 'forgotten-change-known',
-    fault: 'goes on from an entry whose first changes were overwritten',
+    fault: 'resumes from an entry whose first changes were overwritten',
     file: 'kv/items/recent-changes.ts',
     within: '#nextBlock',
     find: 'this.#blockOf(this.#oldest).entryAt(0)',
@@ -49,7 +49,7 @@ export const followerMutants: readonly Mutant[] = [
   },
   {
     name: 'copied-item-changes',
-    fault: 'does not tell of changes of items that were sent earlier, while the copy is not complete',
+    fault: 'omits changes to items already sent while the mirror is incomplete',
     file: 'kv/items/copy.ts',
     within: '#isCopied',
     find: 'return this.#next === null || this.#next.compare(block, start, end) > 0;',

@@ -1,11 +1,11 @@
 import { NEXT_VERSION } from '../../releases/next.ts';
 import type { Mutant } from './mutant.ts';
 
-/** Faults of the level of the cluster, and of what two programs say to each other (docs/versions.md). */
+/** Planted bugs in the cluster level and in communication between different versions (docs/versions.md). */
 export const levelMutants: readonly Mutant[] = [
   {
     name: 'rule-before-level',
-    fault: 'applies entries by its newest rule before the cluster has risen to its level',
+    fault: 'applies entries under its newest rule before the cluster has reached that level',
     mixed: 'newer',
     file: 'kv/machine-state.ts',
     find: `state.level >= ${NEXT_VERSION} ? 2 : 1`,
@@ -13,7 +13,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'operation-before-level',
-    fault: 'proposes an operation before the cluster has risen to its level',
+    fault: 'proposes an operation before the cluster has reached its level',
     mixed: 'newer',
     file: 'replica/writes/write-path.ts',
     within: 'propose',
@@ -31,7 +31,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'digest-before-level',
-    fault: 'digests a state of the first level in another way than the older program',
+    fault: 'computes the digest of a first-level state differently from the older version',
     mixed: 'newer',
     file: 'kv/state-digest.ts',
     within: 'addRest',
@@ -40,7 +40,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'message-before-version',
-    fault: 'sends a new message to a node that does not speak its version',
+    fault: 'sends a new message to a node that does not support it',
     mixed: 'newer',
     file: 'replica/assembly/peer-events.ts',
     within: 'onLinkUp',
@@ -49,7 +49,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'snapshot-without-level',
-    fault: 'forgets in a snapshot by which rules the log behind it is applied',
+    fault: 'omits the cluster level from a snapshot',
     mixed: 'both',
     file: 'kv/snapshot-iterator.ts',
     within: 'headerOf',
@@ -58,7 +58,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'restart-without-level',
-    fault: 'forgets the level at a restart',
+    fault: 'forgets the cluster level on restart',
     mixed: 'both',
     file: 'replica/log/recovery.ts',
     within: '#applyCommitted',
@@ -67,7 +67,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'level-falls',
-    fault: 'goes back to the lower one of two levels that two leaders proposed',
+    fault: 'reverts to the lower of two levels proposed by two leaders',
     test: 'test/kv/level.test.ts',
     file: 'kv/state-machine.ts',
     within: 'raiseLevel',
@@ -76,7 +76,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'learner-not-asked',
-    fault: 'raises the level though a learner runs an older program, or is away',
+    fault: 'raises the level even though a learner runs an older version or is offline',
     mixed: 'both',
     file: 'replica/operators/level-upgrader.ts',
     within: '#otherMembers',
@@ -85,7 +85,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'absent-not-asked',
-    fault: 'raises the level though a member is away, which may come back with an older program',
+    fault: 'raises the level while a member is offline and may return with an older version',
     mixed: 'both',
     file: 'replica/operators/level-upgrader.ts',
     within: '#planUpgrade',
@@ -94,7 +94,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'raised-at-once',
-    fault: 'raises the level as soon as all members know it, so that nobody can go back',
+    fault: 'raises the level as soon as all members support it, leaving no time to roll back',
     mixed: 'both',
     file: 'replica/operators/level-upgrader.ts',
     within: '#dueInMs',
@@ -103,7 +103,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'never-raised',
-    fault: 'leaves the level as it is',
+    fault: 'never raises the level',
     mixed: 'both',
     file: 'replica/operators/level-upgrader.ts',
     within: 'onTimer',
@@ -112,7 +112,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'level-not-told',
-    fault: 'does not tell new links to which level the cluster has risen',
+    fault: 'does not pass the new cluster level to the transport',
     mixed: 'both',
     file: 'replica/operators/level-upgrader.ts',
     within: '#updateTransportLevel',
@@ -121,7 +121,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'older-linked',
-    fault: 'accepts the link of a program that does not speak the level of the cluster',
+    fault: 'accepts a peer that does not support the cluster level',
     mixed: 'both',
     file: 'transport/handshake.ts',
     within: 'checkHello',
@@ -130,7 +130,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'older-stays-linked',
-    fault: 'keeps the link with a program that does not speak the level to which the cluster rises',
+    fault: 'stays connected to a peer that does not support the new cluster level',
     test: 'test/transport/peers.test.ts',
     file: 'transport/transport.ts',
     within: 'setLevel',
@@ -139,7 +139,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'unknown-level-followed',
-    fault: 'takes an entry that raises the level to one that it does not know',
+    fault: 'accepts an entry that raises the cluster to an unsupported level',
     mixed: 'both',
     file: 'raft/state/entry.ts',
     within: 'readEntry',
@@ -148,7 +148,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'unknown-level-loaded',
-    fault: 'takes a snapshot of a level that it does not know',
+    fault: 'accepts a snapshot from an unsupported level',
     mixed: 'both',
     file: 'kv/snapshot-iterator.ts',
     within: 'levelOf',
@@ -157,7 +157,7 @@ export const levelMutants: readonly Mutant[] = [
   },
   {
     name: 'unknown-level-is-damage',
-    fault: 'takes a snapshot of a newer program for a damaged one, and moves it aside',
+    fault: 'treats a snapshot from a newer version as corrupt and moves it aside',
     mixed: 'both',
     file: 'base/versions.ts',
     within: 'checkLevel',
