@@ -22,34 +22,34 @@ describe('an address', () => {
 });
 
 describe('listening', () => {
-  const options = (lookup: LookupFunction, clock = createManualClock(), said: string[] = []) => ({
+  const options = (lookup: LookupFunction, clock = createManualClock(), warnings: string[] = []) => ({
     host: 'node-1.example',
     port: 0,
     portName: 'peer port',
     setting: 'peerPort',
     clock: clock.clock,
-    logger: { warn: (_fields: object, message: unknown) => void said.push(String(message)) },
+    logger: { warn: (_fields: object, message: unknown) => void warnings.push(String(message)) },
     lookup,
   });
   const failure = (code: string) => Object.assign(new Error(`it is ${code}`), { code });
 
   it('waits for a name that cannot be resolved yet, and says so once', async () => {
     const clock = createManualClock();
-    const said: string[] = [];
+    const warnings: string[] = [];
     const failures = ['ENOTFOUND', 'ETIMEOUT'];
     const server = createServer();
     const lookup: LookupFunction = (_name, _options, callback) => {
       const code = failures.shift();
       callback(code === undefined ? null : failure(code), '127.0.0.1', 4);
     };
-    const listening = listen(server, options(lookup, clock, said));
+    const listening = listen(server, options(lookup, clock, warnings));
     for (const tries of [1, 2]) {
       await clock.until(() => clock.scheduled.length === tries);
       clock.advance(1_000);
     }
     await listening;
     expect(server.listening).toBe(true);
-    expect(said).toEqual(['waiting for the name node-1.example to be resolved']);
+    expect(warnings).toEqual(['waiting for the name node-1.example to be resolved']);
     await new Promise((resolve) => server.close(resolve));
   });
 

@@ -3,18 +3,18 @@ import { LongWork } from '../../src/base/long-work.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { turn } from '../support/text-client.ts';
 
-const TURN_MS_MAX = 5;
+const SLICE_MS_MAX = 5;
 
 /** Connections that each have so many pieces to do, of 2 ms; `order` tells who did one, and `|` where a turn began. */
-function createWorkers(pieces: Readonly<Record<string, number>>, isWriting = () => false) {
+function createWorkers(stepCounts: Readonly<Record<string, number>>, isWriting = () => false) {
   const time = createManualClock();
-  const longWork = new LongWork(time.clock, TURN_MS_MAX, isWriting);
+  const scheduler = new LongWork(time.clock, SLICE_MS_MAX, isWriting);
   const order: string[] = [];
-  const workers = Object.entries(pieces).map(([name, count]) => {
+  const workers = Object.entries(stepCounts).map(([name, count]) => {
     let left = count;
     const worker = {
       serve() {
-        while (left > 0 && longWork.mayGoOn(worker)) {
+        while (left > 0 && scheduler.mayGoOn(worker)) {
           order.push(name);
           left--;
           time.advance(2);
@@ -23,7 +23,7 @@ function createWorkers(pieces: Readonly<Record<string, number>>, isWriting = () 
     };
     return worker;
   });
-  return { time, longWork, order, workers };
+  return { time, longWork: scheduler, order, workers };
 }
 
 describe('long work', () => {
@@ -31,38 +31,38 @@ describe('long work', () => {
     const { order, workers } = createWorkers({ a: 8, b: 4, c: 1 });
     for (const worker of workers) worker.serve();
     expect(order.join('')).toBe('aaa');
-    const turns: string[] = [];
+    const iterations: string[] = [];
     for (let done = 3; order.length < 13; done = order.length) {
       await turn();
-      if (order.length > done) turns.push(order.slice(done).join(''));
+      if (order.length > done) iterations.push(order.slice(done).join(''));
     }
-    expect(turns).toEqual(['aaa', 'bbb', 'caa', 'b']);
+    expect(iterations).toEqual(['aaa', 'bbb', 'caa', 'b']);
   });
 
   it('is not begun by a connection whose turn has not come', () => {
-    const { longWork, workers } = createWorkers({ a: 8, b: 1 });
+    const { longWork: scheduler, workers } = createWorkers({ a: 8, b: 1 });
     for (const worker of workers) worker.serve();
-    expect(workers.map((worker) => longWork.isPostponed(worker))).toEqual([true, true]);
+    expect(workers.map((worker) => scheduler.isPostponed(worker))).toEqual([true, true]);
   });
 
   it('rests for a millisecond after each turn while clients connect, also where nothing is left over', async () => {
-    const { time, longWork, order, workers } = createWorkers({ a: 3, b: 1 });
-    longWork.accepted();
+    const { time, longWork: scheduler, order, workers } = createWorkers({ a: 3, b: 1 });
+    scheduler.accepted();
     for (const worker of workers) worker.serve();
     for (let i = 0; i < 3; i++) await turn();
     expect(order.join('')).toBe('aaa');
     time.advance(1);
     expect(order.join('')).toBe('aaab');
-    longWork.accepted();
+    scheduler.accepted();
     await turn();
-    expect(longWork.mayGoOn({ serve() {} })).toBe(false);
+    expect(scheduler.mayGoOn({ serve() {} })).toBe(false);
   });
 
   it('is done in steps by those that wait for its turn', async () => {
-    const { time, longWork, order } = createWorkers({});
+    const { time, longWork: scheduler, order } = createWorkers({});
     const work = async (name: string) => {
       for (let i = 0; i < 5; i++) {
-        await longWork.turn();
+        await scheduler.turn();
         order.push(name);
         time.advance(2);
       }
@@ -76,12 +76,12 @@ describe('long work', () => {
 
   it('of the node itself goes on in each turn, however many connections wait', async () => {
     const names = Object.fromEntries(Array.from({ length: 100 }, (_, i) => [`${i}`, 100]));
-    const { time, longWork, order, workers } = createWorkers(names);
+    const { time, longWork: scheduler, order, workers } = createWorkers(names);
     for (const worker of workers) worker.serve();
     let steps = 0;
     const work = async () => {
       for (; steps < 10; steps++) {
-        await longWork.turn();
+        await scheduler.turn();
         time.advance(2);
       }
     };
@@ -106,33 +106,33 @@ describe('long work', () => {
   });
 
   it('goes on for four connections in a turn, because reading on takes its time only later', async () => {
-    const { longWork, order, workers } = createWorkers({ a: 3 });
+    const { longWork: scheduler, order, workers } = createWorkers({ a: 3 });
     for (const worker of workers) worker.serve();
     for (let i = 0; i < 40; i++) {
-      const reader = { serve: () => void (longWork.mayGoOn(reader) && order.push('r')) };
-      expect(longWork.mayGoOn(reader)).toBe(false);
+      const reader = { serve: () => void (scheduler.mayGoOn(reader) && order.push('r')) };
+      expect(scheduler.mayGoOn(reader)).toBe(false);
     }
-    const turns: number[] = [];
+    const iterations: number[] = [];
     for (let done = order.length; order.length < 43; done = order.length) {
       await turn();
-      if (order.length > done) turns.push(order.length - done);
+      if (order.length > done) iterations.push(order.length - done);
     }
-    expect(turns).toEqual(Array(10).fill(4));
+    expect(iterations).toEqual(Array(10).fill(4));
   });
 
   it('closes connections that end for as long as there is time in a turn', async () => {
-    const { time, longWork, order, workers } = createWorkers({ a: 3 });
+    const { time, longWork: scheduler, order, workers } = createWorkers({ a: 3 });
     for (const worker of workers) worker.serve();
     const close = () => {
       order.push('c');
       time.advance(0.5);
     };
-    for (let i = 0; i < 30; i++) expect(longWork.mayGoOn({ serve: close })).toBe(false);
-    const turns: number[] = [];
+    for (let i = 0; i < 30; i++) expect(scheduler.mayGoOn({ serve: close })).toBe(false);
+    const iterations: number[] = [];
     for (let done = order.length; order.length < 33; done = order.length) {
       await turn();
-      if (order.length > done) turns.push(order.length - done);
+      if (order.length > done) iterations.push(order.length - done);
     }
-    expect(turns).toEqual([10, 10, 10]);
+    expect(iterations).toEqual([10, 10, 10]);
   });
 });

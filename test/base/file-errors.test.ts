@@ -5,17 +5,17 @@ import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vites
 import { RaftkvError } from '../../src/base/errors.ts';
 import { explainFileError } from '../../src/base/file-errors.ts';
 
-const folder = fs.mkdtempSync(join(tmpdir(), 'raftkv-file-errors-'));
-const at = (name: string) => join(folder, name);
+const directory = fs.mkdtempSync(join(tmpdir(), 'raftkv-file-errors-'));
+const at = (name: string) => join(directory, name);
 beforeEach(() => {
   fs.writeFileSync(at('file'), 'x');
   fs.mkdirSync(at('full/inner'), { recursive: true });
   fs.symlinkSync(at('nowhere'), at('dangling'));
 });
 afterEach(() => {
-  for (const name of fs.readdirSync(folder)) fs.rmSync(at(name), { recursive: true });
+  for (const name of fs.readdirSync(directory)) fs.rmSync(at(name), { recursive: true });
 });
-afterAll(() => fs.rmdirSync(folder));
+afterAll(() => fs.rmdirSync(directory));
 
 function errorOf(operation: () => unknown): unknown {
   try {
@@ -132,7 +132,7 @@ describe('an error of the file system', () => {
 
   it('names the folder that denies access, its owner and the user of this process', () => {
     asUser(OTHER_USER);
-    const { uid } = fs.statSync(folder);
+    const { uid } = fs.statSync(directory);
     fs.chmodSync(at('full'), 0o750);
     const explained = explainFileError(systemError('EACCES', 'mkdir', at('full/a/b')));
     expect(explained).toMatchObject({
@@ -156,7 +156,7 @@ describe('an error of the file system', () => {
   });
 
   it('blames no owner if the files belong to the user of this process', () => {
-    asUser(fs.statSync(folder).uid);
+    asUser(fs.statSync(directory).uid);
     expect(explainFileError(systemError('EPERM', 'open', at('file')))?.remedy).toMatch(/lsattr/);
   });
 

@@ -32,11 +32,11 @@ class Store {
     builder.add(command);
     const bytes = builder.seal(1, 1, ++this.#sequence, 1024, 1e9);
     stampBatchTime(bytes, 0, this.timeMs);
-    let said = '';
+    let outcome = '';
     this.machine.apply(bytes, 0, this.#sequence, {
-      result: (_, code, __, text, detail) => (said = `${code} ${describeResult(text, detail)}`.trim()),
+      result: (_, code, __, text, detail) => (outcome = `${code} ${describeResult(text, detail)}`.trim()),
     });
-    return said;
+    return outcome;
   }
 
   begin(): SessionPlace {

@@ -95,7 +95,7 @@ export function registrationOf(proposer: number, incarnation: number, timeMs: nu
 export function applyTo(
   machine: StateMachine,
   bytes: Buffer,
-  pace: Pace | null = null,
+  timeSlice: Pace | null = null,
   onPause: () => void = () => {},
 ): { outcome: ApplyOutcome; results: Result[] } {
   const { proposer, sessionId, sequence } = readBatchHeader(bytes, HEADROOM_BYTES);
@@ -109,10 +109,10 @@ export function applyTo(
       results.push({ code, item: item && plain(item), text: describeResult(text, detail) });
     },
   };
-  let outcome = machine.apply(bytes, HEADROOM_BYTES, sessionId + sequence, sink, pace);
-  while (outcome === 'paused' && pace !== null) {
+  let outcome = machine.apply(bytes, HEADROOM_BYTES, sessionId + sequence, sink, timeSlice);
+  while (outcome === 'paused' && timeSlice !== null) {
     onPause();
-    outcome = machine.resume(pace);
+    outcome = machine.resume(timeSlice);
   }
   return { outcome, results };
 }
@@ -150,12 +150,12 @@ export class Driver {
   }
 
   /** The result in short: its code, or the number. */
-  say(command: Command): string {
+  outcomeOf(command: Command): string {
     const { code, text } = this.run(command);
     return code === 'number' ? text : code;
   }
 
-  pass(ms: number): void {
+  advanceTime(ms: number): void {
     this.timeMs += ms;
     applyTo(this.machine, clockBatchAt(this.timeMs));
   }

@@ -32,7 +32,7 @@ function filled(): Driver {
 describe('tokens', () => {
   it('go to one reader of a stale item, and end with the next value', () => {
     const driver = filled();
-    expect(driver.say(invalidate('k', 30))).toBe('deleted');
+    expect(driver.outcomeOf(invalidate('k', 30))).toBe('deleted');
     expect(driver.machine.get('k')).toMatchObject({ tokens: STALE, cas: 2, expiresAtMs: START_MS + 30_000 });
     expect(driver.run(get('k')).text).toBe(`,W,${START_MS + 30_000},${START_MS + 30_000}`);
     expect(driver.run(get('k')).text).toBe(`,,${START_MS + 30_000},${START_MS + 30_000}`);
@@ -77,9 +77,9 @@ describe('a cas unique of 64 bits', () => {
     expect(BigInt(stored.item?.cas ?? 0)).toBe(cas);
     expect(typeof stored.item?.cas).toBe(cas < 2n ** 53n ? 'number' : 'bigint');
     const compare = { asked: MetaFlag.cas };
-    expect(driver.say(set('k', 'w', compare, cas - 1n))).toBe('exists');
-    expect(driver.say({ op: Op.cas, key: 'k', value: 'x', arg: cas - 1n })).toBe('exists');
-    expect(driver.say({ op: Op.cas, key: 'k', value: 'x', arg: cas })).toBe('stored');
+    expect(driver.outcomeOf(set('k', 'w', compare, cas - 1n))).toBe('exists');
+    expect(driver.outcomeOf({ op: Op.cas, key: 'k', value: 'x', arg: cas - 1n })).toBe('exists');
+    expect(driver.outcomeOf({ op: Op.cas, key: 'k', value: 'x', arg: cas })).toBe('stored');
     expect(driver.item('k').cas).toBe(1);
   });
 
@@ -98,30 +98,30 @@ describe('metaSet', () => {
     const driver = filled();
     const late = { asked: MetaFlag.cas | MetaFlag.invalidate };
     driver.run({ op: Op.set, key: 'k', value: 'new', exptime: 100 });
-    expect(driver.say(set('k', 'late', late, 0n))).toBe('exists');
-    expect(driver.say(set('k', 'late', late, 1n))).toBe('stored');
+    expect(driver.outcomeOf(set('k', 'late', late, 0n))).toBe('exists');
+    expect(driver.outcomeOf(set('k', 'late', late, 1n))).toBe('stored');
     const expected = { value: 'late', tokens: STALE, cas: 3, expiresAtMs: START_MS + 100_000 };
     expect(driver.machine.get('k')).toMatchObject(expected);
-    expect(driver.say(set('k', 'later', late, 9n))).toBe('exists');
+    expect(driver.outcomeOf(set('k', 'later', late, 9n))).toBe('exists');
   });
 
   it('makes what is to be appended to, where N asks for it', () => {
     const driver = new Driver();
     const { append } = MetaMode;
-    expect(driver.say(set('k', 'a', { mode: append }))).toBe('notStored');
-    expect(driver.say(set('k', 'a', { mode: append, asked: MetaFlag.vivify, vivifySeconds: 5 }))).toBe('stored');
-    expect(driver.say(set('k', 'b', { mode: append, asked: MetaFlag.vivify, vivifySeconds: 9 }))).toBe('stored');
+    expect(driver.outcomeOf(set('k', 'a', { mode: append }))).toBe('notStored');
+    expect(driver.outcomeOf(set('k', 'a', { mode: append, asked: MetaFlag.vivify, vivifySeconds: 5 }))).toBe('stored');
+    expect(driver.outcomeOf(set('k', 'b', { mode: append, asked: MetaFlag.vivify, vivifySeconds: 9 }))).toBe('stored');
     expect(driver.item('k')).toMatchObject({ value: 'ab', expiresAtMs: START_MS + 5000 });
   });
 
   it('that fails for its size takes the old item with it only where it was unconditional', () => {
     const driver = filled();
     driver.itemBytesMax = 64;
-    expect(driver.say(set('k', 'x'.repeat(5), { mode: MetaMode.replace }))).toBe('tooLarge');
-    expect(driver.say(set('k', 'x'.repeat(5), { asked: MetaFlag.cas }, 1n))).toBe('tooLarge');
+    expect(driver.outcomeOf(set('k', 'x'.repeat(5), { mode: MetaMode.replace }))).toBe('tooLarge');
+    expect(driver.outcomeOf(set('k', 'x'.repeat(5), { asked: MetaFlag.cas }, 1n))).toBe('tooLarge');
     expect(driver.value('k')).toBe('old');
-    expect(driver.say(set('k', 'x'.repeat(4)))).toBe('stored');
-    expect(driver.say(set('k', 'x'.repeat(5)))).toBe('tooLarge');
+    expect(driver.outcomeOf(set('k', 'x'.repeat(4)))).toBe('stored');
+    expect(driver.outcomeOf(set('k', 'x'.repeat(5)))).toBe('tooLarge');
     expect(driver.value('k')).toBeUndefined();
   });
 });
@@ -129,7 +129,7 @@ describe('metaSet', () => {
 describe('metaDelete', () => {
   it('leaves an empty item where only the value is to go', () => {
     const driver = filled();
-    expect(driver.say({ op: Op.metaDelete, key: 'k', value: metaValue({ asked: MetaFlag.removeValue }) })).toBe(
+    expect(driver.outcomeOf({ op: Op.metaDelete, key: 'k', value: metaValue({ asked: MetaFlag.removeValue }) })).toBe(
       'deleted',
     );
     expect(driver.machine.get('k')).toMatchObject({ value: '', flags: 0, tokens: 0, cas: 2 });
@@ -153,8 +153,8 @@ describe('metaArithmetic', () => {
     const driver = new Driver();
     driver.run({ op: Op.set, key: 'k', value: 'x'.repeat(100) });
     const compared = count('k', { asked: MetaFlag.cas });
-    expect(driver.say({ ...compared, arg: 9n })).toBe('exists');
-    expect(driver.say({ ...compared, arg: 1n })).toBe('nonNumeric');
+    expect(driver.outcomeOf({ ...compared, arg: 9n })).toBe('exists');
+    expect(driver.outcomeOf({ ...compared, arg: 1n })).toBe('nonNumeric');
   });
 });
 

@@ -86,7 +86,7 @@ describe('the state machine', () => {
     expect(heapBytes() - before).toBeLessThan(2e6);
     expect(driver.machine).toMatchObject({ items: 1, casCounter: 1 });
     expect(driver.machine.nextEventMs()).toBe(START_MS + 40_000);
-    driver.pass(40_000);
+    driver.advanceTime(40_000);
     expect(driver.machine.nextEventMs()).toBe(Number.POSITIVE_INFINITY);
     expect(driver.machine.items).toBe(0);
   });

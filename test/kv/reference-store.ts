@@ -42,9 +42,9 @@ export class ReferenceStore {
     this.#sweep();
     return commands.map((command) => {
       const before = this.items.get(command.key ?? '');
-      const said = this.#run(command, itemBytesMax, storeBytesMax);
+      const outcome = this.#run(command, itemBytesMax, storeBytesMax);
       this.#sweep();
-      const [code, text = ''] = said.split(' ') as [ResultCode, string?];
+      const [code, text = ''] = outcome.split(' ') as [ResultCode, string?];
       if (code === 'stored' || code === 'number') {
         return { code, item: this.items.get(command.key ?? '') ?? null, text };
       }
@@ -63,7 +63,7 @@ export class ReferenceStore {
     after.lastCas = this.lastCas + 1;
     const answers = [];
     const written = new Set<string>();
-    let fills = 0;
+    let lastGrowingPosition = 0;
     for (const [i, command] of commands.entries()) {
       const { op, key = '', arg = 0n } = command;
       const refuse = (code: string): Result => ({ code: 'notCommitted', item: null, text: `${i + 1} ${code}` });
@@ -84,10 +84,10 @@ export class ReferenceStore {
       if (item === undefined) after.items.delete(key);
       else after.items.set(key, op === Op.touch ? item : { ...item, cas: after.lastCas });
       after.totalItems += trial.totalItems - this.totalItems;
-      if (trial.bytes > this.bytes) fills = i + 1;
+      if (trial.bytes > this.bytes) lastGrowingPosition = i + 1;
     }
     if (after.bytes > this.bytes && after.bytes > storeBytesMax)
-      return { code: 'notCommitted', item: null, text: `${fills} outOfMemory` };
+      return { code: 'notCommitted', item: null, text: `${lastGrowingPosition} outOfMemory` };
     Object.assign(this, { items: after.items, lastCas: after.lastCas, totalItems: after.totalItems });
     return { code: 'committed', item: null, text: [after.lastCas, ...answers].join(' ') };
   }
@@ -146,7 +146,7 @@ export class ReferenceStore {
     const item = changes ? { ...old, value: after } : { value, flags, expiresAtMs };
     const refusal = tooLarge(after.length)
       ? 'tooLarge'
-      : this.#lacksRoom(key, item, storeBytesMax)
+      : this.#lacksCapacity(key, item, storeBytesMax)
         ? 'outOfMemory'
         : null;
     if (refusal !== null) {
@@ -158,7 +158,7 @@ export class ReferenceStore {
     return code;
   }
 
-  #lacksRoom(key: string, item: Omit<Item, 'cas'>, storeBytesMax: number): boolean {
+  #lacksCapacity(key: string, item: Omit<Item, 'cas'>, storeBytesMax: number): boolean {
     if (item.expiresAtMs <= this.timeMs) return false;
     const trial = new ReferenceStore();
     trial.items = new Map(this.items).set(key, { ...item, cas: 0 });

@@ -6,18 +6,27 @@ import { SnapshotLoader } from '../../src/kv/snapshot.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { sampleOf } from '../support/sweep.ts';
 import { Driver, START_MS } from './harness.ts';
-import { applyAll, CHUNK_BYTES_MIN, drain, FILLING, LogWriter, load, portrait, turn } from './snapshot-harness.ts';
+import {
+  applyAll,
+  batchSpec,
+  CHUNK_BYTES_MIN,
+  describeState,
+  drain,
+  INITIAL_BATCH,
+  LogWriter,
+  load,
+} from './snapshot-harness.ts';
 
-const DAMAGED = expect.objectContaining({ code: 'SNAPSHOT_DAMAGED' });
+const CORRUPT = expect.objectContaining({ code: 'SNAPSHOT_DAMAGED' });
 /** Any other bytes in the place of the header may also pass for another version. */
-const REFUSED = expect.objectContaining({ code: expect.stringMatching(/^(SNAPSHOT_DAMAGED|FORMAT_UNSUPPORTED)$/) });
+const REJECTED = expect.objectContaining({ code: expect.stringMatching(/^(SNAPSHOT_DAMAGED|FORMAT_UNSUPPORTED)$/) });
 
-function chunksOf(turns: Parameters<LogWriter['batch']>[0][], bytesMax: number): Buffer[] {
+function chunksOf(specs: Parameters<LogWriter['batch']>[0][], bytesMax: number): Buffer[] {
   const log = new LogWriter();
   const machine = new StateMachine();
   applyAll(
     machine,
-    [FILLING, ...turns].map((one) => log.batch(one)),
+    [INITIAL_BATCH, ...specs].map((one) => log.batch(one)),
   );
   return drain(machine.beginSnapshot(), bytesMax);
 }
@@ -30,18 +39,18 @@ describe('a damaged snapshot', () => {
   it('is refused where a chunk is missing, there twice or truncated', () => {
     expect(SAMPLE.length).toBeGreaterThan(5);
     for (const [at, chunk] of SAMPLE.entries()) {
-      expect(() => load(SAMPLE.toSpliced(at, 1))).toThrow(REFUSED);
-      expect(() => load(SAMPLE.toSpliced(at, 0, chunk))).toThrow(DAMAGED);
-      expect(() => load(SAMPLE.with(at, chunk.subarray(0, -1)))).toThrow(DAMAGED);
-      expect(() => load(SAMPLE.with(at, chunk.subarray(0, 3)))).toThrow(DAMAGED);
-      expect(() => load(SAMPLE.slice(0, at))).toThrow(DAMAGED);
+      expect(() => load(SAMPLE.toSpliced(at, 1))).toThrow(REJECTED);
+      expect(() => load(SAMPLE.toSpliced(at, 0, chunk))).toThrow(CORRUPT);
+      expect(() => load(SAMPLE.with(at, chunk.subarray(0, -1)))).toThrow(CORRUPT);
+      expect(() => load(SAMPLE.with(at, chunk.subarray(0, 3)))).toThrow(CORRUPT);
+      expect(() => load(SAMPLE.slice(0, at))).toThrow(CORRUPT);
     }
     expect(load(SAMPLE).items).toBe(40);
   });
 
   it('is refused, or is a state like any other', () => {
-    let refused = 0;
-    let taken = 0;
+    let rejected = 0;
+    let accepted = 0;
     const change = fc.record({ at: fc.nat(), offset: fc.nat(80), byte: fc.nat(255), drop: fc.nat(12) });
     const mangled = (chunks: Buffer[], changes: { at: number; offset: number; byte: number; drop: number }[]) => {
       for (const { at, offset, byte, drop } of changes) {
@@ -56,26 +65,26 @@ describe('a damaged snapshot', () => {
     };
     fc.assert(
       fc.property(
-        fc.array(turn, { maxLength: 4 }),
+        fc.array(batchSpec, { maxLength: 4 }),
         fc.integer({ min: CHUNK_BYTES_MIN, max: 900 }),
         fc.array(change, { minLength: 1, maxLength: 2 }),
-        (turns, bytesMax, changes) => {
+        (specs, bytesMax, changes) => {
           try {
-            const machine = load(mangled(chunksOf(turns, bytesMax), changes));
-            taken++;
-            expect(portrait(load(drain(machine.beginSnapshot())))).toEqual(portrait(machine));
+            const machine = load(mangled(chunksOf(specs, bytesMax), changes));
+            accepted++;
+            expect(describeState(load(drain(machine.beginSnapshot())))).toEqual(describeState(machine));
             expect(machine.nextEventMs()).toBeGreaterThan(0);
           } catch (error) {
             if (!(error instanceof RaftkvError)) throw error;
-            refused++;
+            rejected++;
             expect(['SNAPSHOT_DAMAGED', 'FORMAT_UNSUPPORTED']).toContain(error.code);
           }
         },
       ),
       { numRuns: sampleOf(500) },
     );
-    expect(refused).toBeGreaterThan(sampleOf(50));
-    expect(taken).toBeGreaterThan(sampleOf(10));
+    expect(rejected).toBeGreaterThan(sampleOf(50));
+    expect(accepted).toBeGreaterThan(sampleOf(10));
   });
 
   it('is refused for whatever no state can hold', () => {
@@ -87,7 +96,7 @@ describe('a damaged snapshot', () => {
       write(copy);
       return [copy, ...rest];
     };
-    const wrong: Buffer[][] = [
+    const invalid: Buffer[][] = [
       header((bytes) => bytes.writeDoubleLE(Number.NaN, 8)),
       header((bytes) => bytes.writeDoubleLE(-1, 8)),
       header((bytes) => bytes.writeDoubleLE(START_MS, 16)),
@@ -111,16 +120,16 @@ describe('a damaged snapshot', () => {
       item((bytes) => bytes.writeDoubleLE(Number.NaN, 24)),
       item((bytes) => bytes.writeDoubleLE(Number.POSITIVE_INFINITY, 32)),
     ];
-    for (const chunks of wrong) expect(() => load(chunks)).toThrow(DAMAGED);
+    for (const chunks of invalid) expect(() => load(chunks)).toThrow(CORRUPT);
 
     const withoutItems = header((bytes) => bytes.fill(0, 40, 56)).slice(0, 1);
     const brokenOff = item((bytes) => bytes.writeUInt32LE(1000, 12)).slice(1, 2);
     expect(load(withoutItems).items).toBe(0);
-    expect(() => load([...withoutItems, ...brokenOff])).toThrow(DAMAGED);
+    expect(() => load([...withoutItems, ...brokenOff])).toThrow(CORRUPT);
 
     const twice = Buffer.concat([HEADER, HEADER.subarray(64)]);
     twice.writeUInt32LE(2, 56);
-    expect(() => load([twice, ...SAMPLE.slice(1)])).toThrow(DAMAGED);
+    expect(() => load([twice, ...SAMPLE.slice(1)])).toThrow(CORRUPT);
     twice.writeUInt32LE(8, 64);
     expect(load([twice, ...SAMPLE.slice(1)]).items).toBe(40);
 
@@ -134,15 +143,15 @@ describe('a damaged snapshot', () => {
     const [header = HEADER, items = HEADER] = drain(driver.machine.beginSnapshot());
     const keyAt = items.indexOf('b', 4, 'latin1');
     items.write('a', keyAt);
-    expect(() => load([header, items])).toThrow(DAMAGED);
+    expect(() => load([header, items])).toThrow(CORRUPT);
   });
 
   it('that is empty or has not begun is refused', () => {
-    expect(() => new SnapshotLoader().finish()).toThrow(DAMAGED);
-    expect(() => load(SAMPLE.slice(0, 1))).toThrow(DAMAGED);
+    expect(() => new SnapshotLoader().finish()).toThrow(CORRUPT);
+    expect(() => load(SAMPLE.slice(0, 1))).toThrow(CORRUPT);
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
-        expect(() => load([Buffer.from(bytes)])).toThrow(REFUSED);
+        expect(() => load([Buffer.from(bytes)])).toThrow(REJECTED);
       }),
     );
   });
@@ -150,20 +159,20 @@ describe('a damaged snapshot', () => {
   it('costs nothing: neither memory for what it only claims to have, nor the state that there is', () => {
     const driver = new Driver();
     driver.run({ op: Op.set, key: 'mine', value: 'x' });
-    const before = portrait(driver.machine);
+    const before = describeState(driver.machine);
     const claims = Buffer.from(SAMPLE[1] ?? HEADER);
     claims.writeUInt32LE(255 * 1024 * 1024, 12);
     const loader = new SnapshotLoader();
     const bytesBefore = process.memoryUsage.rss();
     for (const chunk of [HEADER, claims]) loader.push(chunk);
     expect(loader.items).toBe(0);
-    expect(() => loader.finish()).toThrow(DAMAGED);
+    expect(() => loader.finish()).toThrow(CORRUPT);
     claims.writeUInt32LE(0xffff_ffff, 12);
     const another = new SnapshotLoader();
     another.push(HEADER);
-    expect(() => another.push(claims)).toThrow(DAMAGED);
+    expect(() => another.push(claims)).toThrow(CORRUPT);
     expect(process.memoryUsage.rss() - bytesBefore).toBeLessThan(50e6);
-    expect(portrait(driver.machine)).toEqual(before);
+    expect(describeState(driver.machine)).toEqual(before);
   });
 
   it('tells how far the loading has come', () => {

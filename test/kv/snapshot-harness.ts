@@ -22,7 +22,7 @@ export function load(chunks: readonly Buffer[]): StateMachine {
 }
 
 /** Everything that there is to know of a state machine, node's own records included. */
-export function portrait(machine: StateMachine): object {
+export function describeState(machine: StateMachine): object {
   const { items, storeBytes, totalItems, timeMs, flushAtMs, casCounter } = machine;
   const entries = [...machine.entries()].map(([key, item]): [string, object] => {
     const { value, flags, expiresAtMs, cas, tokens, accessedAtSeconds } = item;
@@ -38,11 +38,11 @@ export function portrait(machine: StateMachine): object {
 }
 
 /** A batch before it has its place in the log. Without commands and proposer: a clock batch. */
-export interface Turn {
+export interface BatchSpec {
   readonly proposer: number;
   readonly passMs: number;
-  readonly boots: boolean;
-  readonly repeats: boolean;
+  readonly restarts: boolean;
+  readonly isDuplicate: boolean;
   readonly commands: readonly Command[];
 }
 
@@ -51,12 +51,12 @@ export class LogWriter {
   timeMs = START_MS;
   readonly #sessions = new Map<number, { sessionId: number; sequence: number }>();
 
-  batch({ proposer, passMs, boots, repeats, commands }: Turn): Buffer {
+  batch({ proposer, passMs, restarts, isDuplicate, commands }: BatchSpec): Buffer {
     this.timeMs += passMs;
     if (proposer === 0) return clockBatchAt(this.timeMs);
     const before = this.#sessions.get(proposer) ?? { sessionId: 1, sequence: 0 };
-    const sessionId = before.sessionId + (boots ? 1 : 0);
-    const sequence = boots ? 1 : before.sequence + (repeats && before.sequence > 0 ? 0 : 1);
+    const sessionId = before.sessionId + (restarts ? 1 : 0);
+    const sequence = restarts ? 1 : before.sequence + (isDuplicate && before.sequence > 0 ? 0 : 1);
     this.#sessions.set(proposer, { sessionId, sequence });
     const limits = { itemBytesMax: 2000, storeBytesMax: 20_000 };
     return batchOf(commands, { timeMs: this.timeMs, proposer, sessionId, sequence, ...limits });
@@ -113,7 +113,7 @@ const command: fc.Arbitrary<Command> = fc.oneof(
   { arbitrary: flush, weight: 1 },
 );
 
-export const turn: fc.Arbitrary<Turn> = fc.record({
+export const batchSpec: fc.Arbitrary<BatchSpec> = fc.record({
   proposer: fc.constantFrom(0, 1, 1, 2, 2, 700_000),
   passMs: fc.constantFrom(0, 0, 0, 300, 1000, 2500),
   boots: fc.constantFrom(false, false, false, true),
@@ -122,11 +122,11 @@ export const turn: fc.Arbitrary<Turn> = fc.record({
 });
 
 /** Forty items, so that a snapshot has something to do. */
-export const FILLING: Turn = {
+export const INITIAL_BATCH: BatchSpec = {
   proposer: 1,
   passMs: 0,
-  boots: false,
-  repeats: false,
+  restarts: false,
+  isDuplicate: false,
   commands: Array.from({ length: 40 }, (_, i) => ({
     op: Op.set,
     key: `key ${i}`,

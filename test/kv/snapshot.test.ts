@@ -5,10 +5,19 @@ import { Op } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { sampleOf } from '../support/sweep.ts';
 import { type Command, Driver, metaValue, START_MS } from './harness.ts';
-import { applyAll, CHUNK_BYTES_MIN, drain, FILLING, LogWriter, load, portrait, turn } from './snapshot-harness.ts';
+import {
+  applyAll,
+  batchSpec,
+  CHUNK_BYTES_MIN,
+  describeState,
+  drain,
+  INITIAL_BATCH,
+  LogWriter,
+  load,
+} from './snapshot-harness.ts';
 
 const bytesMax = fc.integer({ min: CHUNK_BYTES_MIN, max: 2500 });
-const between = fc.record({ turns: fc.array(turn, { maxLength: 2 }), bytesMax });
+const between = fc.record({ turns: fc.array(batchSpec, { maxLength: 2 }), bytesMax });
 
 const set = (key: string, value: string, exptime = 0): Command => ({ op: Op.set, key, value, exptime });
 const filled = (items: number, value = 'old', exptime = 0): Driver => {
@@ -21,18 +30,18 @@ describe('a snapshot iterator', () => {
   it('holds the state as it was when it began, whatever is applied between its slices', () => {
     fc.assert(
       fc.property(
-        fc.array(turn, { maxLength: 10 }),
+        fc.array(batchSpec, { maxLength: 10 }),
         fc.array(between, { maxLength: 12 }),
-        fc.array(turn, { maxLength: 10 }),
+        fc.array(batchSpec, { maxLength: 10 }),
         bytesMax,
         (before, during, after, lastBytesMax) => {
           const log = new LogWriter();
           const machine = new StateMachine();
           applyAll(
             machine,
-            [FILLING, ...before].map((one) => log.batch(one)),
+            [INITIAL_BATCH, ...before].map((one) => log.batch(one)),
           );
-          const asItWas = portrait(machine);
+          const originalState = describeState(machine);
 
           const iterator = machine.beginSnapshot();
           const chunks: Buffer[] = [];
@@ -49,11 +58,11 @@ describe('a snapshot iterator', () => {
           expect(iterator.isOpen).toBe(false);
 
           const loaded = load(chunks);
-          expect(portrait(loaded)).toEqual(asItWas);
+          expect(describeState(loaded)).toEqual(originalState);
           expect(applyAll(loaded, since)).toEqual(results);
           const further = after.map((one) => log.batch(one));
           expect(applyAll(loaded, further)).toEqual(applyAll(machine, further));
-          expect(portrait(loaded)).toEqual(portrait(machine));
+          expect(describeState(loaded)).toEqual(describeState(machine));
         },
       ),
       { numRuns: sampleOf(400) },
@@ -61,13 +70,13 @@ describe('a snapshot iterator', () => {
   });
 
   it('can be taken again and again, of what was loaded and of what was given up', () => {
-    const round = fc.record({ turns: fc.array(turn, { maxLength: 3 }), slices: fc.nat(12), adopts: fc.boolean() });
+    const round = fc.record({ turns: fc.array(batchSpec, { maxLength: 3 }), slices: fc.nat(12), adopts: fc.boolean() });
     fc.assert(
       fc.property(fc.array(round, { minLength: 2, maxLength: 6 }), (rounds) => {
         const log = new LogWriter();
         const machine = new StateMachine();
         const witness = new StateMachine();
-        let batches = [log.batch(FILLING)];
+        let batches = [log.batch(INITIAL_BATCH)];
         for (const { turns, slices, adopts } of rounds) {
           const iterator = machine.beginSnapshot();
           batches.push(...turns.map((one) => log.batch(one)));
@@ -77,9 +86,9 @@ describe('a snapshot iterator', () => {
           for (let i = 0; i < slices; i++) iterator.next(CHUNK_BYTES_MIN);
           iterator.close();
           const again = drain(machine.beginSnapshot(), 1000);
-          expect(portrait(load(again))).toEqual(portrait(witness));
+          expect(describeState(load(again))).toEqual(describeState(witness));
           if (adopts) machine.adopt(load(again));
-          expect(portrait(machine)).toEqual(portrait(witness));
+          expect(describeState(machine)).toEqual(describeState(witness));
         }
       }),
       { numRuns: sampleOf(150) },
@@ -89,37 +98,37 @@ describe('a snapshot iterator', () => {
   it('of nothing is one chunk', () => {
     const chunks = drain(new StateMachine().beginSnapshot());
     expect(chunks.map(({ length }) => length)).toEqual([64]);
-    expect(portrait(load(chunks))).toEqual(portrait(new StateMachine()));
+    expect(describeState(load(chunks))).toEqual(describeState(new StateMachine()));
   });
 
   it('has what was flushed meanwhile, and nothing of what came after', () => {
     for (const flushes of [
       (driver: Driver) => driver.run({ op: Op.flushAll }),
-      (driver: Driver) => driver.pass(10_000),
-      (driver: Driver) => driver.run({ op: Op.flushAll, arg: 5n }) && driver.pass(5000),
+      (driver: Driver) => driver.advanceTime(10_000),
+      (driver: Driver) => driver.run({ op: Op.flushAll, arg: 5n }) && driver.advanceTime(5000),
     ]) {
       const driver = filled(100, 'old', 10);
-      const asItWas = portrait(driver.machine);
+      const originalState = describeState(driver.machine);
       const iterator = driver.machine.beginSnapshot();
       const chunks = [1, 2].map(() => Buffer.from(iterator.next(1000) ?? ''));
       flushes(driver);
       expect(driver.machine.items).toBe(0);
       driver.runAll([set('key 7', 'new'), set('key 99', 'new'), set('other', 'new')]);
-      expect(portrait(load([...chunks, ...drain(iterator)]))).toEqual(asItWas);
+      expect(describeState(load([...chunks, ...drain(iterator)]))).toEqual(originalState);
       expect(driver.machine.items).toBe(3);
-      expect(portrait(load(drain(driver.machine.beginSnapshot())))).toEqual(portrait(driver.machine));
+      expect(describeState(load(drain(driver.machine.beginSnapshot())))).toEqual(describeState(driver.machine));
     }
   });
 
   it('has what expired meanwhile, many items at once', () => {
     const driver = filled(200, 'short', 5);
     driver.runAll(Array.from({ length: 100 }, (_, i) => set(`lasting ${i}`, 'x', i % 2 === 0 ? 0 : 100)));
-    const asItWas = portrait(driver.machine);
+    const originalState = describeState(driver.machine);
     const iterator = driver.machine.beginSnapshot();
     const chunks = [1, 2, 3].map(() => Buffer.from(iterator.next(2000) ?? ''));
-    driver.pass(5000);
+    driver.advanceTime(5000);
     expect(driver.machine.items).toBe(100);
-    expect(portrait(load([...chunks, ...drain(iterator)]))).toEqual(asItWas);
+    expect(describeState(load([...chunks, ...drain(iterator)]))).toEqual(originalState);
   });
 
   it('has an item as it was, though it is deleted and made again, touched or marked', () => {
@@ -137,12 +146,12 @@ describe('a snapshot iterator', () => {
     ];
     for (const commands of changes) {
       const driver = filled(10, '8', 50);
-      const asItWas = portrait(driver.machine);
+      const originalState = describeState(driver.machine);
       const iterator = driver.machine.beginSnapshot();
       driver.runAll(commands);
-      expect(portrait(driver.machine)).not.toEqual(asItWas);
+      expect(describeState(driver.machine)).not.toEqual(originalState);
       const chunks = drain(iterator);
-      expect(portrait(load(chunks))).toEqual(asItWas);
+      expect(describeState(load(chunks))).toEqual(originalState);
     }
   });
 
@@ -155,7 +164,7 @@ describe('a snapshot iterator', () => {
     expect(Math.max(...chunks.map(({ length }) => length))).toBe(CHUNK_BYTES_MIN);
     const loaded = load(chunks);
     expect(loaded.get('long')?.value).toBe(long);
-    expect(portrait(loaded)).toEqual(portrait(driver.machine));
+    expect(describeState(loaded)).toEqual(describeState(driver.machine));
   });
 
   it('has long values as they were, though values of the same length replace them', () => {
@@ -163,7 +172,7 @@ describe('a snapshot iterator', () => {
     const text = (i: number) => `${i % 10}`.repeat(20_000);
     const driver = filled(3);
     driver.runAll(keys.map((key, i) => set(key, text(i))));
-    const asItWas = portrait(driver.machine);
+    const originalState = describeState(driver.machine);
     const iterator = driver.machine.beginSnapshot();
     const chunks: Buffer[] = [];
     for (let i = 0; iterator.isOpen; i++) {
@@ -175,8 +184,8 @@ describe('a snapshot iterator', () => {
       const key = keys[i % keys.length] ?? '';
       driver.runAll([...keys.map((one) => set(one, text(i))), { op, key, value: 'joined' }]);
     }
-    expect(portrait(load(chunks))).toEqual(asItWas);
-    expect(portrait(load(drain(driver.machine.beginSnapshot())))).toEqual(portrait(driver.machine));
+    expect(describeState(load(chunks))).toEqual(originalState);
+    expect(describeState(load(drain(driver.machine.beginSnapshot())))).toEqual(describeState(driver.machine));
   });
 
   it('leaves the memory of long values that it has read to their next values, unless a reply has them', () => {
@@ -204,7 +213,7 @@ describe('a snapshot iterator', () => {
       memories.add(driver.machine.store.get(key)?.bytes.buffer);
     };
     for (const key of keys) write(key, 'o');
-    const asItWas = portrait(driver.machine);
+    const originalState = describeState(driver.machine);
     const iterator = driver.machine.beginSnapshot();
     const chunks: Buffer[] = [];
     // The snapshot comes to these keys last.
@@ -213,7 +222,7 @@ describe('a snapshot iterator', () => {
       const chunk = iterator.next(30_000);
       if (chunk !== null) chunks.push(Buffer.from(chunk));
     }
-    expect(portrait(load([...chunks, ...drain(iterator)]))).toEqual(asItWas);
+    expect(describeState(load([...chunks, ...drain(iterator)]))).toEqual(originalState);
     expect(memories.size).toBeLessThan(keys.length + 8);
   });
 
@@ -238,7 +247,7 @@ describe('a snapshot iterator', () => {
         const [driver, undisturbed] = [new Driver(), new Driver()];
         const run = (command: Command) => [driver, undisturbed].map((each) => each.run(command));
         for (const key of KEYS) run(set(key, key.repeat(17_000)));
-        const begin = () => ({ asItWas: portrait(driver.machine), iterator: driver.machine.beginSnapshot() });
+        const begin = () => ({ asItWas: describeState(driver.machine), iterator: driver.machine.beginSnapshot() });
         let snapshot = begin();
         const chunks: Buffer[] = [];
         const replies: [lasting: unknown, text: string][] = [];
@@ -252,12 +261,12 @@ describe('a snapshot iterator', () => {
             const chunk = snapshot.iterator.next(25_000);
             if (chunk !== null) chunks.push(Buffer.from(chunk));
             else {
-              expect(portrait(load(chunks.splice(0)))).toEqual(snapshot.asItWas);
+              expect(describeState(load(chunks.splice(0)))).toEqual(snapshot.asItWas);
               snapshot = begin();
             }
           }
         }
-        expect(portrait(driver.machine)).toEqual(portrait(undisturbed.machine));
+        expect(describeState(driver.machine)).toEqual(describeState(undisturbed.machine));
         expect(replies.every(([lasting, text]) => String(lasting) === text)).toBe(true);
       }),
       { numRuns: 40, endOnFailure: true },
@@ -266,14 +275,14 @@ describe('a snapshot iterator', () => {
 
   it('looks at a bounded number of items in a slice, though most were taken before', () => {
     const driver = filled(20_000);
-    const asItWas = portrait(driver.machine);
+    const originalState = describeState(driver.machine);
     const iterator = driver.machine.beginSnapshot();
     driver.runAll(Array.from({ length: 19_999 }, (_, i) => set(`key ${i}`, 'new')));
     const chunks = drain(iterator, 1_000_000);
     // The one item that was not written is found after a search through all of them.
     expect(chunks.filter(({ length }) => length === 4).length).toBeGreaterThanOrEqual(1);
     expect(chunks.length).toBeLessThan(20);
-    expect(portrait(load(chunks))).toEqual(asItWas);
+    expect(describeState(load(chunks))).toEqual(originalState);
   });
 
   it('keeps when items were fetched', () => {
@@ -316,27 +325,32 @@ describe('adopting', () => {
     const chunks = drain(source.machine.beginSnapshot());
 
     const driver = filled(30, 'of the target', 10);
-    const heard: string[] = [];
-    driver.machine.observer = { changed: ({ key, code }) => heard.push(`${key} ${code}`) };
+    const observed: string[] = [];
+    driver.machine.observer = { changed: ({ key, code }) => observed.push(`${key} ${code}`) };
     const iterator = driver.machine.beginSnapshot();
     iterator.next(1000);
     iterator.next(1000);
     driver.machine.adopt(load(chunks));
     expect(iterator.isOpen).toBe(false);
     expect(() => iterator.next(1000)).toThrow(expect.objectContaining({ code: 'INVARIANT_BROKEN' }));
-    expect(portrait(driver.machine)).toEqual(portrait(source.machine));
+    expect(describeState(driver.machine)).toEqual(describeState(source.machine));
 
     const log = new LogWriter();
     const batches = [
-      { ...FILLING, proposer: 9 },
-      { ...FILLING, proposer: 9, passMs: 2000, commands: [{ op: Op.metaDelete, key: 'later', value: metaValue() }] },
+      { ...INITIAL_BATCH, proposer: 9 },
+      {
+        ...INITIAL_BATCH,
+        proposer: 9,
+        passMs: 2000,
+        commands: [{ op: Op.metaDelete, key: 'later', value: metaValue() }],
+      },
     ].map((one) => log.batch(one));
-    const since = portrait(driver.machine);
+    const since = describeState(driver.machine);
     const next = driver.machine.beginSnapshot();
     expect(applyAll(driver.machine, batches)).toEqual(applyAll(source.machine, batches));
-    expect(portrait(driver.machine)).toEqual(portrait(source.machine));
-    expect(heard.at(-1)).toBe('later deleted');
-    expect(portrait(load(drain(next)))).toEqual(since);
+    expect(describeState(driver.machine)).toEqual(describeState(source.machine));
+    expect(observed.at(-1)).toBe('later deleted');
+    expect(describeState(load(drain(next)))).toEqual(since);
     const other = load(chunks);
     other.beginSnapshot();
     driver.machine.adopt(other);

@@ -19,7 +19,7 @@ class Driver {
   }
 }
 
-function rest(digest: StateDigest | null): string {
+function finishDigest(digest: StateDigest | null): string {
   for (let slices = 0; slices < 10_000; slices++) {
     const result = digest?.next() ?? null;
     if (result !== null) return result;
@@ -45,8 +45,8 @@ describe('the digest of the state, taken in slices', () => {
       const expected = driver.machine.hash();
       const digest = driver.machine.beginDigest();
       driver.run(...meanwhile);
-      expect(rest(digest)).toBe(expected);
-      expect(rest(digest)).toBe(expected);
+      expect(finishDigest(digest)).toBe(expected);
+      expect(finishDigest(digest)).toBe(expected);
     };
     fc.assert(fc.property(fc.array(command, { maxLength: 12 }), fc.array(command, { maxLength: 12 }), run));
   });
@@ -73,7 +73,7 @@ describe('the digest of the state, taken in slices', () => {
     const digest = driver.machine.beginDigest();
     expect(digest?.next()).toBeNull();
     driver.run(set('long', 'y'.repeat(1_000_000)));
-    expect(rest(digest)).toBe(expected);
+    expect(finishDigest(digest)).toBe(expected);
   });
 
   it('finds a change that memory made to any field of an item', () => {
@@ -88,14 +88,14 @@ describe('the digest of the state, taken in slices', () => {
       const driver = new Driver();
       driver.run(set('a', '1'), set('b', 'value'));
       change(driver.machine.get('b'));
-      return rest(driver.machine.beginDigest());
+      return finishDigest(driver.machine.beginDigest());
     });
     const untouched = new Driver();
     untouched.run(set('a', '1'), set('b', 'value'));
     // The time of the last fetch is not the same on all replicas.
     Object.assign(untouched.machine.get('b') ?? {}, { accessedAtSeconds: 5 });
-    expect(new Set([...digests, rest(untouched.machine.beginDigest())]).size).toBe(changes.length + 1);
-    expect(rest(untouched.machine.beginDigest())).toBe(untouched.machine.hash());
+    expect(new Set([...digests, finishDigest(untouched.machine.beginDigest())]).size).toBe(changes.length + 1);
+    expect(finishDigest(untouched.machine.beginDigest())).toBe(untouched.machine.hash());
   });
 
   it('is not begun beside a snapshot, and is closed by one', () => {
@@ -109,7 +109,7 @@ describe('the digest of the state, taken in slices', () => {
     driver.machine.beginSnapshot().close();
     expect(digest?.isClosed).toBe(true);
     const ended = driver.machine.beginDigest();
-    rest(ended);
+    finishDigest(ended);
     driver.machine.beginSnapshot().close();
     expect(ended?.isClosed).toBe(false);
   });

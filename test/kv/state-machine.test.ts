@@ -5,7 +5,7 @@ import { Op } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { sampleOf } from '../support/sweep.ts';
 import { applyTo, type Command, clockBatchAt, Driver, START_MS } from './harness.ts';
-import { drain, FILLING, LogWriter, load, portrait, type Turn, turn } from './snapshot-harness.ts';
+import { type BatchSpec, batchSpec, describeState, drain, INITIAL_BATCH, LogWriter, load } from './snapshot-harness.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 const MONTH_SECONDS = 2_592_000;
@@ -20,7 +20,7 @@ describe('storing', () => {
   it('set stores, whether or not there is an item', () => {
     const driver = driverWith();
     expect(driver.item('k')).toEqual({ value: 'old', flags: 7, expiresAtMs: NEVER, cas: 1 });
-    expect(driver.say({ op: Op.set, key: 'k', value: 'new', flags: 0xffff_ffff, exptime: 9 })).toBe('stored');
+    expect(driver.outcomeOf({ op: Op.set, key: 'k', value: 'new', flags: 0xffff_ffff, exptime: 9 })).toBe('stored');
     const expiresAtMs = START_MS + 9000;
     expect(driver.item('k')).toEqual({ value: 'new', flags: 0xffff_ffff, expiresAtMs, cas: 2 });
   });
@@ -36,21 +36,21 @@ describe('storing', () => {
 
   it('add stores only where there is no item, replace only where there is one', () => {
     const driver = driverWith();
-    expect(driver.say({ op: Op.add, key: 'k', value: 'x' })).toBe('notStored');
-    expect(driver.say({ op: Op.replace, key: 'other', value: 'x' })).toBe('notStored');
+    expect(driver.outcomeOf({ op: Op.add, key: 'k', value: 'x' })).toBe('notStored');
+    expect(driver.outcomeOf({ op: Op.replace, key: 'other', value: 'x' })).toBe('notStored');
     expect([driver.value('k'), driver.value('other')]).toEqual(['old', undefined]);
-    expect(driver.say({ op: Op.add, key: 'other', value: 'x' })).toBe('stored');
-    expect(driver.say({ op: Op.replace, key: 'k', value: 'y' })).toBe('stored');
+    expect(driver.outcomeOf({ op: Op.add, key: 'other', value: 'x' })).toBe('stored');
+    expect(driver.outcomeOf({ op: Op.replace, key: 'k', value: 'y' })).toBe('stored');
     expect([driver.value('k'), driver.value('other')]).toEqual(['y', 'x']);
   });
 
   it('append and prepend join, and keep flags and expiry', () => {
     const driver = driverWith('old', 50);
-    expect(driver.say({ op: Op.append, key: 'k', value: '>', flags: 1, exptime: 1 })).toBe('stored');
-    expect(driver.say({ op: Op.prepend, key: 'k', value: '<', flags: 1, exptime: -1 })).toBe('stored');
+    expect(driver.outcomeOf({ op: Op.append, key: 'k', value: '>', flags: 1, exptime: 1 })).toBe('stored');
+    expect(driver.outcomeOf({ op: Op.prepend, key: 'k', value: '<', flags: 1, exptime: -1 })).toBe('stored');
     expect(driver.item('k')).toEqual({ value: '<old>', flags: 7, expiresAtMs: START_MS + 50_000, cas: 3 });
-    expect(driver.say({ op: Op.append, key: 'none', value: 'x' })).toBe('notStored');
-    expect(driver.say({ op: Op.prepend, key: 'none', value: 'x' })).toBe('notStored');
+    expect(driver.outcomeOf({ op: Op.append, key: 'none', value: 'x' })).toBe('notStored');
+    expect(driver.outcomeOf({ op: Op.prepend, key: 'none', value: 'x' })).toBe('notStored');
     expect(driver.value('none')).toBeUndefined();
   });
 
@@ -63,9 +63,9 @@ describe('storing', () => {
 
   it('delete removes', () => {
     const driver = driverWith();
-    expect(driver.say({ op: Op.delete, key: 'k' })).toBe('deleted');
+    expect(driver.outcomeOf({ op: Op.delete, key: 'k' })).toBe('deleted');
     expect(driver.value('k')).toBeUndefined();
-    expect(driver.say({ op: Op.delete, key: 'k' })).toBe('notFound');
+    expect(driver.outcomeOf({ op: Op.delete, key: 'k' })).toBe('notFound');
   });
 
   it('the commands of a batch take effect in their order', () => {
@@ -99,19 +99,19 @@ describe('cas unique', () => {
   it('stores only where the unique is that of the item', () => {
     const driver = driverWith();
     const { cas } = driver.item('k');
-    expect(driver.say({ op: Op.cas, key: 'none', value: 'x', arg: 1n })).toBe('notFound');
-    expect(driver.say({ op: Op.cas, key: 'k', value: 'x', arg: 0n })).toBe('exists');
-    expect(driver.say({ op: Op.cas, key: 'k', value: 'x', arg: BigInt(cas) + 1n })).toBe('exists');
+    expect(driver.outcomeOf({ op: Op.cas, key: 'none', value: 'x', arg: 1n })).toBe('notFound');
+    expect(driver.outcomeOf({ op: Op.cas, key: 'k', value: 'x', arg: 0n })).toBe('exists');
+    expect(driver.outcomeOf({ op: Op.cas, key: 'k', value: 'x', arg: BigInt(cas) + 1n })).toBe('exists');
     expect(driver.value('k')).toBe('old');
-    expect(driver.say({ op: Op.cas, key: 'k', value: 'x', arg: BigInt(cas) })).toBe('stored');
-    expect(driver.say({ op: Op.cas, key: 'k', value: 'y', arg: BigInt(cas) })).toBe('exists');
+    expect(driver.outcomeOf({ op: Op.cas, key: 'k', value: 'x', arg: BigInt(cas) })).toBe('stored');
+    expect(driver.outcomeOf({ op: Op.cas, key: 'k', value: 'y', arg: BigInt(cas) })).toBe('exists');
     expect(driver.value('k')).toBe('x');
   });
 
   it('is compared in all its 64 bits', () => {
     const driver = driverWith();
     for (const high of [1n << 32n, 1n << 53n, 1n << 63n]) {
-      expect(driver.say({ op: Op.cas, key: 'k', value: 'x', arg: high + 1n })).toBe('exists');
+      expect(driver.outcomeOf({ op: Op.cas, key: 'k', value: 'x', arg: high + 1n })).toBe('exists');
     }
   });
 
@@ -138,38 +138,38 @@ describe('cas unique', () => {
 describe('incr and decr', () => {
   it('count, keep flags and expiry, and answer the number', () => {
     const driver = driverWith('10', 50);
-    expect(driver.say({ op: Op.incr, key: 'k', arg: 5n })).toBe('15');
-    expect(driver.say({ op: Op.decr, key: 'k', arg: 3n, exptime: -1 })).toBe('12');
+    expect(driver.outcomeOf({ op: Op.incr, key: 'k', arg: 5n })).toBe('15');
+    expect(driver.outcomeOf({ op: Op.decr, key: 'k', arg: 3n, exptime: -1 })).toBe('12');
     expect(driver.item('k')).toEqual({ value: '12', flags: 7, expiresAtMs: START_MS + 50_000, cas: 3 });
-    expect(driver.say({ op: Op.incr, key: 'none', arg: 5n })).toBe('notFound');
+    expect(driver.outcomeOf({ op: Op.incr, key: 'none', arg: 5n })).toBe('notFound');
   });
 
   it('a shorter result is padded with spaces to the length of the value', () => {
     const driver = driverWith('10');
-    expect(driver.say({ op: Op.decr, key: 'k', arg: 1n })).toBe('9');
+    expect(driver.outcomeOf({ op: Op.decr, key: 'k', arg: 1n })).toBe('9');
     expect(driver.value('k')).toBe('9 ');
-    expect(driver.say({ op: Op.incr, key: 'k', arg: 1n })).toBe('10');
+    expect(driver.outcomeOf({ op: Op.incr, key: 'k', arg: 1n })).toBe('10');
     expect(driver.value('k')).toBe('10');
   });
 
   it('a longer result replaces the value', () => {
     const driver = driverWith('99');
-    expect(driver.say({ op: Op.incr, key: 'k', arg: 1n })).toBe('100');
+    expect(driver.outcomeOf({ op: Op.incr, key: 'k', arg: 1n })).toBe('100');
     expect(driver.value('k')).toBe('100');
     expect(driver.machine.storeBytes).toBe(4 + STORE_OVERHEAD_BYTES);
   });
 
   it('incr wraps at 2^64 and decr stops at 0', () => {
     const driver = driverWith('18446744073709551615');
-    expect(driver.say({ op: Op.incr, key: 'k', arg: 1n })).toBe('0');
+    expect(driver.outcomeOf({ op: Op.incr, key: 'k', arg: 1n })).toBe('0');
     expect(driver.value('k')).toBe('0'.padEnd(20));
-    expect(driver.say({ op: Op.decr, key: 'k', arg: 2n ** 64n - 1n })).toBe('0');
+    expect(driver.outcomeOf({ op: Op.decr, key: 'k', arg: 2n ** 64n - 1n })).toBe('0');
   });
 
   it('a value that is not a number stays as it is', () => {
     for (const value of ['', 'x', '-1', '18446744073709551616']) {
       const driver = driverWith(value);
-      expect(driver.say({ op: Op.incr, key: 'k', arg: 1n })).toBe('nonNumeric');
+      expect(driver.outcomeOf({ op: Op.incr, key: 'k', arg: 1n })).toBe('nonNumeric');
       expect(driver.item('k')).toMatchObject({ value, cas: 1 });
     }
   });
@@ -178,7 +178,7 @@ describe('incr and decr', () => {
 describe('expiry', () => {
   it('exptime 0 is never', () => {
     const driver = driverWith('old', 0);
-    driver.pass(1e12);
+    driver.advanceTime(1e12);
     expect(driver.value('k')).toBe('old');
     expect(driver.machine.nextEventMs()).toBe(NEVER);
   });
@@ -186,9 +186,9 @@ describe('expiry', () => {
   it('up to thirty days exptime counts from the time of the batch', () => {
     const driver = driverWith('old', MONTH_SECONDS);
     expect(driver.machine.nextEventMs()).toBe(START_MS + MONTH_SECONDS * 1000);
-    driver.pass(MONTH_SECONDS * 1000 - 1);
+    driver.advanceTime(MONTH_SECONDS * 1000 - 1);
     expect(driver.value('k')).toBe('old');
-    driver.pass(1);
+    driver.advanceTime(1);
     expect(driver.value('k')).toBeUndefined();
     expect(driver.machine.items).toBe(0);
     expect(driver.machine.storeBytes).toBe(0);
@@ -207,9 +207,9 @@ describe('expiry', () => {
   for (const exptime of [-1, Number.MIN_SAFE_INTEGER, START_MS / 1000]) {
     it(`with exptime ${exptime} an item is stored and gone at once, and so is what it replaced`, () => {
       const driver = driverWith();
-      expect(driver.say({ op: Op.set, key: 'k', value: 'x', exptime })).toBe('stored');
+      expect(driver.outcomeOf({ op: Op.set, key: 'k', value: 'x', exptime })).toBe('stored');
       expect(driver.value('k')).toBeUndefined();
-      expect(driver.say({ op: Op.add, key: 'k', value: 'x', exptime })).toBe('stored');
+      expect(driver.outcomeOf({ op: Op.add, key: 'k', value: 'x', exptime })).toBe('stored');
       expect(driver.value('k')).toBeUndefined();
       expect(driver.machine).toMatchObject({ items: 0, storeBytes: 0, casCounter: 3, totalItems: 3 });
     });
@@ -228,7 +228,7 @@ describe('expiry', () => {
 
   it('time never goes back', () => {
     const driver = driverWith('old', 10);
-    driver.pass(5000);
+    driver.advanceTime(5000);
     driver.timeMs = START_MS;
     driver.run({ op: Op.set, key: 'later', value: 'x', exptime: 10 });
     expect(driver.machine.timeMs).toBe(START_MS + 5000);
@@ -237,14 +237,14 @@ describe('expiry', () => {
 
   it('touch and getAndTouch give a new time', () => {
     const driver = driverWith('old', 10);
-    expect(driver.say({ op: Op.touch, key: 'k', exptime: 20 })).toBe('touched');
+    expect(driver.outcomeOf({ op: Op.touch, key: 'k', exptime: 20 })).toBe('touched');
     expect(driver.machine.nextEventMs()).toBe(START_MS + 20_000);
     const { code, item } = driver.run({ op: Op.getAndTouch, key: 'k', exptime: 0 });
     expect(code).toBe('value');
     expect(item).toEqual({ value: 'old', flags: 7, expiresAtMs: NEVER, cas: 1 });
     expect(driver.machine.nextEventMs()).toBe(NEVER);
-    expect(driver.say({ op: Op.touch, key: 'none', exptime: 20 })).toBe('notFound');
-    expect(driver.say({ op: Op.getAndTouch, key: 'none', exptime: 20 })).toBe('notFound');
+    expect(driver.outcomeOf({ op: Op.touch, key: 'none', exptime: 20 })).toBe('notFound');
+    expect(driver.outcomeOf({ op: Op.getAndTouch, key: 'none', exptime: 20 })).toBe('notFound');
   });
 
   it('touched into the past an item is gone, but getAndTouch still answers it', () => {
@@ -252,7 +252,7 @@ describe('expiry', () => {
     expect(driver.run({ op: Op.getAndTouch, key: 'k', exptime: -1 }).item?.value).toBe('old');
     expect(driver.value('k')).toBeUndefined();
     driver.run({ op: Op.set, key: 'k', value: 'x' });
-    expect(driver.say({ op: Op.touch, key: 'k', exptime: -1 })).toBe('touched');
+    expect(driver.outcomeOf({ op: Op.touch, key: 'k', exptime: -1 })).toBe('touched');
     expect(driver.value('k')).toBeUndefined();
   });
 
@@ -260,9 +260,9 @@ describe('expiry', () => {
     const driver = driverWith('old', 10);
     driver.run({ op: Op.delete, key: 'k' });
     driver.run({ op: Op.set, key: 'k', value: 'new', exptime: 20 });
-    driver.pass(10_000);
+    driver.advanceTime(10_000);
     expect(driver.value('k')).toBe('new');
-    driver.pass(10_000);
+    driver.advanceTime(10_000);
     expect(driver.value('k')).toBeUndefined();
   });
 });
@@ -278,7 +278,7 @@ describe('flush_all', () => {
 
   it('with a delay empties when that is over, also what was written meanwhile, and before the commands of that batch', () => {
     const driver = driverWith();
-    expect(driver.say({ op: Op.flushAll, arg: 10n })).toBe('ok');
+    expect(driver.outcomeOf({ op: Op.flushAll, arg: 10n })).toBe('ok');
     expect(driver.machine.nextEventMs()).toBe(START_MS + 10_000);
     driver.timeMs += 9999;
     driver.run({ op: Op.set, key: 'meanwhile', value: 'x' });
@@ -286,7 +286,7 @@ describe('flush_all', () => {
     driver.timeMs += 1;
     driver.run({ op: Op.set, key: 'after', value: 'x' });
     expect([...driver.machine.entries()].map(([key]) => key)).toEqual(['after']);
-    driver.pass(1e6);
+    driver.advanceTime(1e6);
     expect(driver.value('after')).toBe('x');
   });
 
@@ -294,11 +294,11 @@ describe('flush_all', () => {
     const driver = driverWith();
     driver.run({ op: Op.flushAll, arg: 10n });
     driver.run({ op: Op.flushAll, arg: 100n });
-    driver.pass(50_000);
+    driver.advanceTime(50_000);
     expect(driver.value('k')).toBe('old');
     driver.runAll([{ op: Op.flushAll }, { op: Op.set, key: 'k', value: 'new' }]);
     expect(driver.machine.flushAtMs).toBe(NEVER);
-    driver.pass(100_000);
+    driver.advanceTime(100_000);
     expect(driver.value('k')).toBe('new');
   });
 
@@ -315,52 +315,52 @@ describe('limits', () => {
   it('a value of 1 MiB is too large for an item limit of 1 MiB', () => {
     const driver = new Driver();
     const largest = 1024 * 1024 - ITEM_OVERHEAD_BYTES - 1;
-    expect(driver.say({ op: Op.set, key: 'k', value: 'x'.repeat(largest) })).toBe('stored');
-    expect(driver.say({ op: Op.set, key: 'k', value: 'x'.repeat(largest + 1) })).toBe('tooLarge');
-    expect(driver.say({ op: Op.set, key: 'k', value: 'x'.repeat(1024 * 1024) })).toBe('tooLarge');
+    expect(driver.outcomeOf({ op: Op.set, key: 'k', value: 'x'.repeat(largest) })).toBe('stored');
+    expect(driver.outcomeOf({ op: Op.set, key: 'k', value: 'x'.repeat(largest + 1) })).toBe('tooLarge');
+    expect(driver.outcomeOf({ op: Op.set, key: 'k', value: 'x'.repeat(1024 * 1024) })).toBe('tooLarge');
   });
 
   it('a set that is too large takes the old item with it; the other commands keep it', () => {
     const driver = driverWith();
     const value = 'x'.repeat(1024 * 1024);
     for (const op of [Op.add, Op.replace, Op.append, Op.prepend, Op.cas]) {
-      expect(driver.say({ op, key: 'k', value, arg: 1n })).toBe('tooLarge');
+      expect(driver.outcomeOf({ op, key: 'k', value, arg: 1n })).toBe('tooLarge');
       expect(driver.item('k')).toMatchObject({ value: 'old', cas: 1 });
     }
-    expect(driver.say({ op: Op.set, key: 'k', value })).toBe('tooLarge');
+    expect(driver.outcomeOf({ op: Op.set, key: 'k', value })).toBe('tooLarge');
     expect(driver.value('k')).toBeUndefined();
   });
 
   it('an item cannot grow beyond the limit', () => {
     const driver = driverWith('99');
     driver.itemBytesMax = 3 + ITEM_OVERHEAD_BYTES;
-    expect(driver.say({ op: Op.append, key: 'k', value: 'x' })).toBe('tooLarge');
-    expect(driver.say({ op: Op.prepend, key: 'k', value: 'x' })).toBe('tooLarge');
-    expect(driver.say({ op: Op.incr, key: 'k', arg: 1n })).toBe('tooLarge');
-    expect(driver.say({ op: Op.decr, key: 'k', arg: 1n })).toBe('98');
+    expect(driver.outcomeOf({ op: Op.append, key: 'k', value: 'x' })).toBe('tooLarge');
+    expect(driver.outcomeOf({ op: Op.prepend, key: 'k', value: 'x' })).toBe('tooLarge');
+    expect(driver.outcomeOf({ op: Op.incr, key: 'k', arg: 1n })).toBe('tooLarge');
+    expect(driver.outcomeOf({ op: Op.decr, key: 'k', arg: 1n })).toBe('98');
   });
 
   it('a full store refuses what would grow it and evicts nothing', () => {
     const driver = driverWith('99');
     driver.storeBytesMax = driver.machine.storeBytes;
-    expect(driver.say({ op: Op.set, key: 'n', value: 'x' })).toBe('outOfMemory');
-    expect(driver.say({ op: Op.add, key: 'n', value: 'x' })).toBe('outOfMemory');
-    expect(driver.say({ op: Op.replace, key: 'k', value: 'xxx' })).toBe('outOfMemory');
-    expect(driver.say({ op: Op.cas, key: 'k', value: 'xxx', arg: 1n })).toBe('outOfMemory');
-    expect(driver.say({ op: Op.append, key: 'k', value: 'x' })).toBe('outOfMemory');
-    expect(driver.say({ op: Op.incr, key: 'k', arg: 1n })).toBe('outOfMemory');
+    expect(driver.outcomeOf({ op: Op.set, key: 'n', value: 'x' })).toBe('outOfMemory');
+    expect(driver.outcomeOf({ op: Op.add, key: 'n', value: 'x' })).toBe('outOfMemory');
+    expect(driver.outcomeOf({ op: Op.replace, key: 'k', value: 'xxx' })).toBe('outOfMemory');
+    expect(driver.outcomeOf({ op: Op.cas, key: 'k', value: 'xxx', arg: 1n })).toBe('outOfMemory');
+    expect(driver.outcomeOf({ op: Op.append, key: 'k', value: 'x' })).toBe('outOfMemory');
+    expect(driver.outcomeOf({ op: Op.incr, key: 'k', arg: 1n })).toBe('outOfMemory');
     expect(driver.item('k')).toMatchObject({ value: '99', cas: 1 });
-    expect(driver.say({ op: Op.set, key: 'k', value: 'yy' })).toBe('stored');
-    expect(driver.say({ op: Op.set, key: 'k', value: 'yyy' })).toBe('outOfMemory');
+    expect(driver.outcomeOf({ op: Op.set, key: 'k', value: 'yy' })).toBe('stored');
+    expect(driver.outcomeOf({ op: Op.set, key: 'k', value: 'yyy' })).toBe('outOfMemory');
     expect(driver.value('k')).toBeUndefined();
   });
 
   it('a store above a lowered limit still takes what does not grow it', () => {
     const driver = driverWith('99');
     driver.storeBytesMax = 0;
-    expect(driver.say({ op: Op.set, key: 'k', value: '98' })).toBe('stored');
-    expect(driver.say({ op: Op.set, key: 'k', value: '' })).toBe('stored');
-    expect(driver.say({ op: Op.append, key: 'k', value: 'x' })).toBe('outOfMemory');
+    expect(driver.outcomeOf({ op: Op.set, key: 'k', value: '98' })).toBe('stored');
+    expect(driver.outcomeOf({ op: Op.set, key: 'k', value: '' })).toBe('stored');
+    expect(driver.outcomeOf({ op: Op.append, key: 'k', value: 'x' })).toBe('outOfMemory');
   });
 
   it('bytes and items are counted', () => {
@@ -383,7 +383,7 @@ describe('many items that expire at one moment', () => {
     const driver = new Driver();
     driver.runAll(itemsOf(0, 10));
     driver.runAll(itemsOf(ITEMS, 20));
-    driver.pass(10_000);
+    driver.advanceTime(10_000);
     return driver;
   }
 
@@ -393,11 +393,11 @@ describe('many items that expire at one moment', () => {
     expect(machine.items).toBeGreaterThan(ITEMS);
     expect([...machine.entries()].length).toBe(ITEMS);
     expect(itemsOf(0, 0).filter(({ key = '' }) => machine.get(key) !== undefined)).toEqual([]);
-    expect(driver.say({ op: Op.delete, key: 'k4998' })).toBe('notFound');
-    expect(driver.say({ op: Op.append, key: 'k4999', value: 'x' })).toBe('notStored');
-    expect(driver.say({ op: Op.add, key: 'k4999', value: 'new' })).toBe('stored');
+    expect(driver.outcomeOf({ op: Op.delete, key: 'k4998' })).toBe('notFound');
+    expect(driver.outcomeOf({ op: Op.append, key: 'k4999', value: 'x' })).toBe('notStored');
+    expect(driver.outcomeOf({ op: Op.add, key: 'k4999', value: 'new' })).toBe('stored');
     let entries = 0;
-    for (; machine.nextEventMs() <= driver.timeMs; entries++) driver.pass(0);
+    for (; machine.nextEventMs() <= driver.timeMs; entries++) driver.advanceTime(0);
     expect(entries).toBeGreaterThan(0);
     expect([machine.items, driver.value('k4999')]).toEqual([ITEMS + 1, 'new']);
   });
@@ -418,16 +418,16 @@ describe('many items that expire at one moment', () => {
   it('make room for a write that needs it', () => {
     const driver = expired();
     driver.storeBytesMax = driver.machine.storeBytes;
-    expect(driver.say({ op: Op.set, key: 'large', value: 'x'.repeat(600_000) })).toBe('stored');
+    expect(driver.outcomeOf({ op: Op.set, key: 'large', value: 'x'.repeat(600_000) })).toBe('stored');
     expect(driver.machine.storeBytes).toBeLessThanOrEqual(driver.storeBytesMax);
-    expect(driver.say({ op: Op.set, key: 'larger', value: 'x'.repeat(900_000) })).toBe('outOfMemory');
+    expect(driver.outcomeOf({ op: Op.set, key: 'larger', value: 'x'.repeat(900_000) })).toBe('outOfMemory');
   });
 });
 
 describe('a batch that is applied with pauses', () => {
   it('has the same results and leaves the same state as without', () => {
     let pauses = 0;
-    const agrees = (turns: Turn[], stepBytes: number, overs: boolean[]) => {
+    const agrees = (specs: BatchSpec[], stepBytes: number, overs: boolean[]) => {
       const [whole, paused] = [new StateMachine(), new StateMachine()];
       const log = new LogWriter();
       let asked = 0;
@@ -436,14 +436,14 @@ describe('a batch that is applied with pauses', () => {
         pauses++;
         expect(() => paused.beginSnapshot()).toThrow(expect.objectContaining({ code: 'INVARIANT_BROKEN' }));
       };
-      for (const batch of [FILLING, ...turns].map((each) => log.batch(each))) {
+      for (const batch of [INITIAL_BATCH, ...specs].map((each) => log.batch(each))) {
         expect(applyTo(paused, batch, pace, onPause)).toEqual(applyTo(whole, batch));
-        expect(portrait(paused)).toEqual(portrait(whole));
+        expect(describeState(paused)).toEqual(describeState(whole));
       }
     };
-    const turns = fc.array(turn, { maxLength: 12 });
+    const specs = fc.array(batchSpec, { maxLength: 12 });
     const overs = fc.array(fc.boolean(), { minLength: 1, maxLength: 5 });
-    fc.assert(fc.property(turns, fc.constantFrom(1, 100, 1000), overs, agrees), { numRuns: sampleOf(100) });
+    fc.assert(fc.property(specs, fc.constantFrom(1, 100, 1000), overs, agrees), { numRuns: sampleOf(100) });
     expect(pauses).toBeGreaterThan(sampleOf(100));
   });
 });

@@ -22,8 +22,8 @@ const value = fc.oneof(
 const exptime = fc.constantFrom(0, 0, 0, 0, 1, 3, -1, 2_592_001, START_MS / 1000 + 2);
 const allowed = Object.values(Op).filter((one) => opTraits(one).isInTransaction);
 const op = fc.constantFrom(...allowed, Op.set, Op.set, Op.set, Op.add, Op.add);
-const unique = fc.bigInt({ min: 0n, max: 30n });
-const command = fc.record({ op, key, value, flags: fc.nat(5), exptime, arg: unique });
+const casValue = fc.bigInt({ min: 0n, max: 30n });
+const command = fc.record({ op, key, value, flags: fc.nat(5), exptime, arg: casValue });
 /** Most keys once, so that many are committed. */
 const commands = fc.oneof(
   fc.uniqueArray(command, { selector: (one) => one.key, maxLength: 5 }),
@@ -46,8 +46,8 @@ describe('a transaction', () => {
         driver.timeMs += passMs;
         replica.timeMs += passMs;
         model.apply(driver.timeMs, [], ITEM_BYTES_MAX, STORE_BYTES_MAX);
-        const uniqueOf = (name = '') => BigInt(model.items.get(name)?.cas ?? 0);
-        const commands = drawn.map((one) => (fits ? { ...one, arg: uniqueOf(one.key) } : one));
+        const currentCasOf = (name = '') => BigInt(model.items.get(name)?.cas ?? 0);
+        const commands = drawn.map((one) => (fits ? { ...one, arg: currentCasOf(one.key) } : one));
         const expected = model.transact(commands, ITEM_BYTES_MAX, STORE_BYTES_MAX);
         const result = driver.run(transactionOf(commands));
         replica.run(transactionOf(commands));

@@ -16,29 +16,29 @@ import { StoreWriter } from './store-writer.ts';
 const select = (key: string, isExact = false): Selection => ({ key: Buffer.from(key, 'latin1'), isExact });
 
 /** The other side of a copy. */
-class Items implements CopyWriter {
+class Mirror implements CopyWriter {
   readonly items = new Map<string, string>();
   restarts = 0;
-  room = 0;
+  budget = 0;
   readonly bytesMax = 500;
 
   get isFull(): boolean {
-    return this.room <= 0;
+    return this.budget <= 0;
   }
 
   passed(): void {
-    this.room -= 0.1;
+    this.budget -= 0.1;
   }
 
   item(item: StoredItem): void {
     this.items.set(item.key, item.value);
-    this.room--;
+    this.budget--;
   }
 
   changed(key: string, item: StoredItem | null): void {
     if (item === null) this.items.delete(key);
     else this.items.set(key, item.value);
-    this.room--;
+    this.budget--;
   }
 
   restart(): void {
@@ -82,7 +82,7 @@ describe('a copy', () => {
       const { store } = writer;
       const begin = () => {
         const selection = below(4) === 0 ? select('b5', true) : select(['', 'a', 'b', 'c\xff', 'x'][below(5)] ?? '');
-        return { copy: new Copy(selection, store, null), items: new Items() };
+        return { copy: new Copy(selection, store, null), items: new Mirror() };
       };
       const copies = Array.from({ length: 5 }, begin);
       for (let nowMs = 1; nowMs < 2500; nowMs++) {
@@ -92,7 +92,7 @@ describe('a copy', () => {
         const index = below(5);
         const { copy, items } = copies[index] ?? begin();
         if (below(3) > 0) continue;
-        items.room = below(50);
+        items.budget = below(50);
         if (!copy.step(store, nowMs, items)) continue;
         completions++;
         expect(copy.at).toBe(store.changes.end);
@@ -114,8 +114,8 @@ describe('a copy', () => {
     store.changes.startEntry(2);
     writer.set('b', '2');
     writer.remove('c');
-    const items = new Items();
-    items.room = 100;
+    const items = new Mirror();
+    items.budget = 100;
     for (const key of ['a', 'b', 'c']) items.items.set(key, '1');
     const copy = new Copy(select(''), store, store.changes.behind(1));
     expect(copy.step(store, 0, items)).toBe(true);
@@ -132,13 +132,13 @@ describe('a copy', () => {
   it('sends an item once in a step, however often it has changed', () => {
     const writer = new StoreWriter();
     const copy = new Copy(select('hot', true), writer.store, null);
-    const items = new Items();
-    items.room = 10;
+    const items = new Mirror();
+    items.budget = 10;
     expect(copy.step(writer.store, 0, items)).toBe(true);
     for (let i = 0; i < 50; i++) writer.set('hot', `${i}`);
     expect(copy.step(writer.store, 0, items)).toBe(true);
     expect(items.items.get('hot')).toBe('49');
-    expect(items.room).toBeGreaterThan(0);
+    expect(items.budget).toBeGreaterThan(0);
   });
 });
 
@@ -191,8 +191,8 @@ describe('a page', () => {
     while (!isOrdered(store, selection));
     const pages: string[][] = [];
     for (let from: Buffer | null = Buffer.alloc(0); from !== null; ) {
-      const page = new Items();
-      page.room = 2;
+      const page = new Mirror();
+      page.budget = 2;
       from = writeItems(store, selection, from, 5, page);
       pages.push([...page.items.keys()]);
     }

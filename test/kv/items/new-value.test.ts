@@ -8,7 +8,7 @@ import { sampleOf } from '../../support/sweep.ts';
 const NEVER = Number.POSITIVE_INFINITY;
 
 /** An item in a store of its own, to which bytes are joined. */
-class Joined {
+class SingleItemStore {
   readonly #store = new Store();
   readonly #value = new NewValue();
 
@@ -33,7 +33,7 @@ describe('joined values', () => {
     const join = fc.record({ isPrepend: fc.boolean(), length: fc.constantFrom(0, 1, 1, 2, 30, 1000, 17_000) });
     const agrees = (length: number, joins: { isPrepend: boolean; length: number }[]) => {
       let expected = 'o'.repeat(length);
-      const joined = new Joined(expected);
+      const joined = new SingleItemStore(expected);
       for (const [i, { isPrepend, length: added }] of joins.entries()) {
         const bytes = Buffer.from(`<${String(i).repeat(added).slice(0, added)}>`, 'latin1');
         joined.join(isPrepend, bytes, 1, 1 + added);
@@ -51,7 +51,7 @@ describe('joined values', () => {
     const [ITEMS, BYTES, JOINS] = [100, 30_000, 1000];
     const piece = Buffer.from('abc');
     // What a store needs without its items does not count.
-    const values = Array.from({ length: ITEMS }, () => new Joined(''));
+    const values = Array.from({ length: ITEMS }, () => new SingleItemStore(''));
     collectGarbage();
     const before = process.memoryUsage();
     for (const [i, value] of values.entries()) {

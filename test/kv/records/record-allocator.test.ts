@@ -5,7 +5,7 @@ import { LARGE, NO_LARGE_VALUE, type Segment, Word } from '../../../src/kv/recor
 
 const RECORD_BYTES = 16 * 1024;
 
-function take(memory: RecordAllocator, longText = ''): { segment: Segment; at: number } {
+function allocate(memory: RecordAllocator, longText = ''): { segment: Segment; at: number } {
   const segment = memory.reserve(RECORD_BYTES);
   const at = segment.end;
   segment.setWord(at, Word.size, RECORD_BYTES);
@@ -19,9 +19,9 @@ function take(memory: RecordAllocator, longText = ''): { segment: Segment; at: n
 describe('the memory of the records', () => {
   it('has records moved once a fifth of it is dead, also if it was cleared during a snapshot before', () => {
     const memory = new RecordAllocator();
-    for (let i = 0; i < 60; i++) take(memory, 'a long value');
+    for (let i = 0; i < 60; i++) allocate(memory, 'a long value');
     memory.clear(true);
-    const records = Array.from({ length: 400 }, () => take(memory));
+    const records = Array.from({ length: 400 }, () => allocate(memory));
     memory.addCompactionDebt(1);
     expect(memory.needsCompaction).toBe(false);
     for (const [i, { segment, at }] of records.entries()) if (i % 4 === 0) memory.free(segment, at);
