@@ -6,7 +6,7 @@ import { hostAndPort, isWildcard, listen } from '../../src/base/addresses.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 
 describe('an address', () => {
-  it('has an IPv6 address in brackets', () => {
+  it('puts an IPv6 address in brackets', () => {
     expect([hostAndPort('::1', 80), hostAndPort('10.0.0.1', 80), hostAndPort('a.example', 80)]).toEqual([
       '[::1]:80',
       '10.0.0.1:80',
@@ -14,7 +14,7 @@ describe('an address', () => {
     ]);
   });
 
-  it('is a wildcard if it stands for all addresses of a machine', () => {
+  it('is a wildcard if it means all addresses of a machine', () => {
     const wildcards = ['0.0.0.0', '::', '0', '0:0:0:0:0:0:0:0', '::0', '00.0.0.0'];
     expect(wildcards.filter((host) => !isWildcard(host))).toEqual([]);
     expect(['::1', '10.0.0.0', 'node-0', '0a.example', 'fe80::1'].filter(isWildcard)).toEqual([]);
@@ -33,7 +33,7 @@ describe('listening', () => {
   });
   const failure = (code: string) => Object.assign(new Error(`it is ${code}`), { code });
 
-  it('waits for a name that cannot be resolved yet, and says so once', async () => {
+  it('waits for a name that does not resolve yet, and warns once', async () => {
     const clock = createManualClock();
     const warnings: string[] = [];
     const failures = ['ENOTFOUND', 'ETIMEOUT'];
@@ -53,7 +53,7 @@ describe('listening', () => {
     await new Promise((resolve) => server.close(resolve));
   });
 
-  /** Two addresses that every Linux has, in place of 127.0.0.1 and ::1. */
+  /** Two loopback addresses that exist on every Linux system, standing in for 127.0.0.1 and ::1. */
   const both: LookupFunction = (_name, { all }, callback) => {
     const addresses = ['127.0.0.2', '127.0.0.3'].map((address) => ({ address, family: 4 }));
     callback(null, all === true ? addresses : '127.0.0.2', 4);
@@ -61,7 +61,7 @@ describe('listening', () => {
   const greetingAt = async (host: string, port: number) => text(connect({ host, port }));
 
   it.skipIf(process.platform !== 'linux')(
-    'takes connections at both addresses of localhost, until it closes',
+    'accepts connections on both addresses of localhost until it is closed',
     async () => {
       const server = createServer((socket) => socket.end('hello'));
       await listen(server, { ...options(both), host: 'localhost' });
@@ -76,18 +76,21 @@ describe('listening', () => {
     },
   );
 
-  it.skipIf(process.platform !== 'linux')('is over when the connections at both addresses are closed', async () => {
-    const server = createServer();
-    await listen(server, { ...options(both), host: 'localhost' });
-    const accepted = once(server, 'connection');
-    const client = connect({ host: '127.0.0.3', port: (server.address() as AddressInfo).port });
-    const [socket] = await accepted;
-    const closed = new Promise<boolean>((resolve) => server.close(() => resolve(socket.destroyed)));
-    await once(server, 'close');
-    socket.destroy();
-    client.destroy();
-    expect(await closed).toBe(true);
-  });
+  it.skipIf(process.platform !== 'linux')(
+    'finishes closing only when the connections on both addresses are closed',
+    async () => {
+      const server = createServer();
+      await listen(server, { ...options(both), host: 'localhost' });
+      const accepted = once(server, 'connection');
+      const client = connect({ host: '127.0.0.3', port: (server.address() as AddressInfo).port });
+      const [socket] = await accepted;
+      const closed = new Promise<boolean>((resolve) => server.close(() => resolve(socket.destroyed)));
+      await once(server, 'close');
+      socket.destroy();
+      client.destroy();
+      expect(await closed).toBe(true);
+    },
+  );
 
   it.skipIf(process.platform !== 'linux')('serves both addresses of localhost in the same way', async () => {
     const server = createServer((socket) => socket.end('hello', () => socket.destroy()));
@@ -103,23 +106,26 @@ describe('listening', () => {
     await new Promise((resolve) => server.close(resolve));
   });
 
-  it.skipIf(process.platform !== 'linux')('does not share localhost with another program', async () => {
-    const other = createServer().listen(0, '127.0.0.3');
-    await once(other, 'listening');
-    const { port } = other.address() as AddressInfo;
-    const server = createServer();
-    await expect(listen(server, { ...options(both), host: 'localhost', port })).rejects.toMatchObject({
-      code: 'PORT_UNAVAILABLE',
-      message: expect.stringContaining('127.0.0.3'),
-    });
-    expect(server.listening).toBe(false);
-    await new Promise((resolve) => other.close(resolve));
-  });
+  it.skipIf(process.platform !== 'linux')(
+    'fails if another process owns one of the addresses of localhost',
+    async () => {
+      const other = createServer().listen(0, '127.0.0.3');
+      await once(other, 'listening');
+      const { port } = other.address() as AddressInfo;
+      const server = createServer();
+      await expect(listen(server, { ...options(both), host: 'localhost', port })).rejects.toMatchObject({
+        code: 'PORT_UNAVAILABLE',
+        message: expect.stringContaining('127.0.0.3'),
+      });
+      expect(server.listening).toBe(false);
+      await new Promise((resolve) => other.close(resolve));
+    },
+  );
 
-  it('takes the addresses of localhost that the machine has', async () => {
+  it('uses only the addresses of localhost that the machine has', async () => {
     const lookup: LookupFunction = (_name, _options, callback) =>
       callback(null, [
-        // Reserved for examples: no machine has it.
+        // Reserved for documentation, so no machine has this address.
         { address: '192.0.2.1', family: 4 },
         { address: '127.0.0.1', family: 4 },
       ]);
@@ -129,7 +135,7 @@ describe('listening', () => {
     await new Promise((resolve) => server.close(resolve));
   });
 
-  it('ends the wait for a name when it is told to', async () => {
+  it('stops waiting for a name when aborted', async () => {
     const clock = createManualClock();
     const start = new AbortController();
     const lookup: LookupFunction = (_name, _options, callback) => callback(failure('ENOTFOUND'), '', 0);
@@ -145,7 +151,7 @@ describe('listening', () => {
     ['EADDRNOTAVAIL', /set listenHost to 0\.0\.0\.0/],
     ['EAFNOSUPPORT', /does not support that address family.* Set listenHost/],
     ['EINVAL', /Check the host and the peerPort/],
-  ])('ends with PORT_UNAVAILABLE for %s, and says what to do', async (code, remedy) => {
+  ])('fails with PORT_UNAVAILABLE and a remedy for %s', async (code, remedy) => {
     const lookup: LookupFunction = (_name, _options, callback) => callback(failure(code), '', 0);
     await expect(listen(createServer(), options(lookup))).rejects.toMatchObject({
       code: 'PORT_UNAVAILABLE',

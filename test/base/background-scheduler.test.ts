@@ -5,7 +5,7 @@ import { turn } from '../support/text-client.ts';
 
 const SLICE_MS_MAX = 5;
 
-/** Connections that each have so many pieces to do, of 2 ms; `order` tells who did one, and `|` where a turn began. */
+/** Creates connections that each have a given number of 2 ms steps to do. `order` records whose steps ran. */
 function createWorkers(stepCounts: Readonly<Record<string, number>>, isWriting = () => false) {
   const time = createManualClock();
   const scheduler = new LongWork(time.clock, SLICE_MS_MAX, isWriting);
@@ -26,8 +26,8 @@ function createWorkers(stepCounts: Readonly<Record<string, number>>, isWriting =
   return { time, longWork: scheduler, order, workers };
 }
 
-describe('long work', () => {
-  it('of all connections together takes a limited time in a turn, and goes on one connection after the other', async () => {
+describe('background work', () => {
+  it('shares one time slice per iteration among all connections, in round-robin order', async () => {
     const { order, workers } = createWorkers({ a: 8, b: 4, c: 1 });
     for (const worker of workers) worker.serve();
     expect(order.join('')).toBe('aaa');
@@ -39,13 +39,13 @@ describe('long work', () => {
     expect(iterations).toEqual(['aaa', 'bbb', 'caa', 'b']);
   });
 
-  it('is not begun by a connection whose turn has not come', () => {
+  it('is postponed for all connections once the slice is used up', () => {
     const { longWork: scheduler, workers } = createWorkers({ a: 8, b: 1 });
     for (const worker of workers) worker.serve();
     expect(workers.map((worker) => scheduler.isPostponed(worker))).toEqual([true, true]);
   });
 
-  it('rests for a millisecond after each turn while clients connect, also where nothing is left over', async () => {
+  it('pauses for a millisecond after each slice while clients connect, even with no queued jobs', async () => {
     const { time, longWork: scheduler, order, workers } = createWorkers({ a: 3, b: 1 });
     scheduler.accepted();
     for (const worker of workers) worker.serve();
@@ -58,7 +58,7 @@ describe('long work', () => {
     expect(scheduler.mayGoOn({ serve() {} })).toBe(false);
   });
 
-  it('is done in steps by those that wait for its turn', async () => {
+  it('runs in steps for internal jobs that wait for a slice', async () => {
     const { time, longWork: scheduler, order } = createWorkers({});
     const work = async (name: string) => {
       for (let i = 0; i < 5; i++) {
@@ -74,7 +74,7 @@ describe('long work', () => {
     expect(order.join('')).toBe('abababab' + 'ab');
   });
 
-  it('of the node itself goes on in each turn, however many connections wait', async () => {
+  it('advances internal jobs in every iteration, no matter how many connections are waiting', async () => {
     const names = Object.fromEntries(Array.from({ length: 100 }, (_, i) => [`${i}`, 100]));
     const { time, longWork: scheduler, order, workers } = createWorkers(names);
     for (const worker of workers) worker.serve();
@@ -92,7 +92,7 @@ describe('long work', () => {
     expect(order.length - served).toBeGreaterThanOrEqual(10);
   });
 
-  it('rests for a millisecond after each turn while a write is under way', async () => {
+  it('pauses for a millisecond after each slice while a write is in flight', async () => {
     let isWriting = true;
     const { time, order, workers } = createWorkers({ a: 9 }, () => isWriting);
     for (const worker of workers) worker.serve();
@@ -105,7 +105,7 @@ describe('long work', () => {
     expect(order.length).toBe(9);
   });
 
-  it('goes on for four connections in a turn, because reading on takes its time only later', async () => {
+  it('resumes at most four connections per iteration, because their reads take time only later', async () => {
     const { longWork: scheduler, order, workers } = createWorkers({ a: 3 });
     for (const worker of workers) worker.serve();
     for (let i = 0; i < 40; i++) {
@@ -120,7 +120,7 @@ describe('long work', () => {
     expect(iterations).toEqual(Array(10).fill(4));
   });
 
-  it('closes connections that end for as long as there is time in a turn', async () => {
+  it('closes as many connections per iteration as the slice allows', async () => {
     const { time, longWork: scheduler, order, workers } = createWorkers({ a: 3 });
     for (const worker of workers) worker.serve();
     const close = () => {

@@ -18,7 +18,7 @@ it('copies ranges of any length between views like Buffer.copy, and writes nothi
   );
 });
 
-it('makes one view for a buffer that is used again and again, and another for another part of its memory', () => {
+it('reuses the view of the same buffer, and creates a new one for a subarray', () => {
   const bytes = Buffer.from([1, 2, 3]);
   expect(cachedViewOf(bytes)).toBe(cachedViewOf(bytes));
   const view = cachedViewOf(bytes.subarray(1));

@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { checksumOfFinal, checksumOfShort, combineChecksums, expectChecksumOf } from '../../src/base/checksum.ts';
 
 describe('checksums', () => {
-  it('of two parts make that of both, whatever their lengths', () => {
+  it('of two parts combine into the checksum of both, for all lengths', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), fc.uint8Array({ maxLength: 300 }), (first, second) => {
         expect(combineChecksums(crc32(first), crc32(second), second.length)).toBe(crc32(second, crc32(first)));
@@ -17,14 +17,14 @@ describe('checksums', () => {
     }
   });
 
-  it('are the same for short and long bytes, the first time and later', () => {
+  it('match zlib for small and large buffers, whether or not they are cached', () => {
     for (const bytes of [0, 1, 64, 65, 16_383, 16_384, 100_000]) {
       const body = Buffer.alloc(bytes, 'body');
       for (const before of [0, 1, 0xffff_ffff, 0]) expect(checksumOfFinal(body, before)).toBe(crc32(body, before));
     }
   });
 
-  it('of a few bytes within others are those of zlib', () => {
+  it('of a small range within a buffer match zlib', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 80 }), fc.nat(80), fc.nat(2 ** 32 - 1), (array, skipped, before) => {
         const bytes = Buffer.from([...array, 1, 2]);
@@ -35,7 +35,7 @@ describe('checksums', () => {
     );
   });
 
-  it('of the end of a frame follows from that of all of it, without another look at long bytes', () => {
+  it('of a large suffix are derived from that of the frame without reading it again', () => {
     for (const [headBytes, endBytes] of [
       [0, 16_384],
       [36, 16_383],
@@ -55,7 +55,7 @@ describe('checksums', () => {
     }
   });
 
-  it('of an end is read if that of the frame was never needed', () => {
+  it('of a suffix are computed directly if that of the frame is not cached', () => {
     const frame = Buffer.alloc(20_000, 'frame');
     expectChecksumOf(frame.subarray(36), frame);
     expect(checksumOfFinal(frame.subarray(36))).toBe(crc32(frame.subarray(36)));

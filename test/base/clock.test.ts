@@ -11,7 +11,7 @@ describe('the system clock', () => {
     vi.useRealTimers();
   });
 
-  it('waits for longer than a timer of Node.js does', () => {
+  it('supports delays beyond the limit of setTimeout', () => {
     let calls = 0;
     systemClock.after(60 * DAY_MS, () => calls++);
     systemClock.after(Number.POSITIVE_INFINITY, () => calls++);
@@ -23,7 +23,7 @@ describe('the system clock', () => {
     expect(calls).toBe(1);
   });
 
-  it('can be told to forget a long wait at any time', () => {
+  it('can cancel a long delay at any time', () => {
     let calls = 0;
     const cancels = [10, 40].map((days) => {
       const cancel = systemClock.after(60 * DAY_MS, () => calls++);

@@ -17,7 +17,7 @@ describe('errors', () => {
     expect(new Closed('NOT_DONE', 'x') instanceof Closed).toBe(true);
   });
 
-  it('of the file system are explained when they come from another realm, as under Jest', () => {
+  it('from the file system are explained even if they come from another realm, as under Jest', () => {
     const cause = runInNewContext(
       "Object.assign(new Error('x'), { code: 'ENOENT', path: '/missing', syscall: 'open' })",
     );

@@ -26,30 +26,30 @@ function errorOf(operation: () => unknown): unknown {
   throw new Error('the operation succeeded');
 }
 
-/** As the system reports it, for what a test cannot provoke. */
+/** Builds an error like those from Node.js, for failures that a test cannot provoke. */
 const systemError = (code: string, syscall: string, path?: string) =>
   Object.assign(new Error(`${code}: ${syscall}`), { code, syscall, ...(path !== undefined && { path }) });
 
-/** A user that is not the one who owns the files of this test. */
+/** A user id that does not own this test's files. */
 const OTHER_USER = 54_321;
 const asUser = (user: number) => vi.spyOn(process as { getuid(): number }, 'getuid').mockReturnValue(user);
 
-describe('an error of the file system', () => {
+describe('a file system error', () => {
   it.each<[what: string, operation: () => unknown, code: string, message: () => string]>([
     [
-      'a file above a folder',
+      'a file as the parent of a directory',
       () => fs.mkdirSync(at('file/a/b'), { recursive: true }),
       'FILE_IN_THE_WAY',
       () => `${at('file')} is a file, not a directory`,
     ],
     [
-      'a file in place of a folder',
+      'a file in place of a directory',
       () => fs.mkdirSync(at('file'), { recursive: true }),
       'FILE_IN_THE_WAY',
       () => `${at('file')} is a file, not a directory`,
     ],
     [
-      'a file that is listed',
+      'a file that is read as a directory',
       () => fs.readdirSync(at('file')),
       'FILE_IN_THE_WAY',
       () => `${at('file')} is a file, not a directory`,
@@ -61,32 +61,32 @@ describe('an error of the file system', () => {
       () => `${at('file')} already exists`,
     ],
     [
-      'a folder in place of a file',
+      'a directory in place of a file',
       () => fs.openSync(at('full'), 'r+'),
       'FILE_IN_THE_WAY',
       () => `${at('full')} is a directory, not a file`,
     ],
     [
-      'a folder that is removed as a file',
+      'a directory that is removed as a file',
       () => fs.rmSync(at('full')),
       'FILE_IN_THE_WAY',
       () => `${at('full')} is a directory, not a file`,
     ],
     [
-      'a folder with something in it',
+      'a directory that is not empty',
       () => fs.rmdirSync(at('full')),
       'FILE_IN_THE_WAY',
       () => `${at('full')} is not empty`,
     ],
     ['a missing file', () => fs.openSync(at('none'), 'r'), 'FILE_MISSING', () => `${at('none')} does not exist`],
     [
-      'the missing folder of a new file',
+      'the missing directory of a new file',
       () => fs.openSync(at('none/b/c'), 'w'),
       'FILE_MISSING',
       () => `the directory ${at('none')} does not exist`,
     ],
     [
-      'a link to nothing',
+      'a dangling symbolic link',
       () => fs.mkdirSync(at('dangling/a'), { recursive: true }),
       'FILE_MISSING',
       () => `${at('dangling')} is a link to a path that does not exist`,
@@ -122,7 +122,7 @@ describe('an error of the file system', () => {
     ['EXDEV', 'rename', '/data/node-1', 'FILE_SYSTEM_FAILED', /rename of .* failed with EXDEV/],
     ['ENOTSUP', 'fsync', '/data/node-1', 'FILE_SYSTEM_FAILED', /fsync of .* failed with ENOTSUP/],
     ['ELOOP', 'open', '/data/node-1', 'FILE_SYSTEM_FAILED', /open of .* failed with ELOOP/],
-  ])('%s of %s has a code, a message and a remedy', (code, syscall, path, explained, message) => {
+  ])('%s from %s has a code, a message and a remedy', (code, syscall, path, explained, message) => {
     expect(explainFileError(systemError(code, syscall, path), '/data/node-1')).toMatchObject({
       code: explained,
       message: expect.stringMatching(message),
@@ -130,7 +130,7 @@ describe('an error of the file system', () => {
     });
   });
 
-  it('names the folder that denies access, its owner and the user of this process', () => {
+  it('names the directory that denies access, its owner and the user of this process', () => {
     asUser(OTHER_USER);
     const { uid } = fs.statSync(directory);
     fs.chmodSync(at('full'), 0o750);
@@ -142,25 +142,25 @@ describe('an error of the file system', () => {
     });
   });
 
-  it('suggests to give away a data directory, but no folder above it', () => {
+  it('suggests changing the owner of a data directory, but never of a parent directory', () => {
     asUser(OTHER_USER);
     const remedyFor = (path: string, dataDirectory: string) =>
       explainFileError(systemError('EACCES', 'open', path), dataDirectory)?.remedy;
     expect(remedyFor(at('full/inner/meta'), at('full'))).toContain(`chown -R ${OTHER_USER} ${at('full')}`);
     const missing = at('data/node-1');
     expect(remedyFor(missing, missing)).toContain(`mkdir -p ${missing} && chown -R ${OTHER_USER} ${missing}`);
-    // A command that is copied must not reach another folder.
+    // A copied command must not affect a different directory.
     const spaced = at('data old/node-1');
     expect(remedyFor(spaced, spaced)).toContain(`chown -R ${OTHER_USER} '${spaced}'`);
     expect(remedyFor('/raftkv-data/node-1', '/raftkv-data/node-1')).not.toMatch(/chown -R \d+ \/($|[ .])/);
   });
 
-  it('blames no owner if the files belong to the user of this process', () => {
+  it('does not suggest changing the owner if the files belong to the user of this process', () => {
     asUser(fs.statSync(directory).uid);
     expect(explainFileError(systemError('EPERM', 'open', at('file')))?.remedy).toMatch(/lsattr/);
   });
 
-  it('is told apart from every other error', () => {
+  it('is distinguished from all other errors', () => {
     const others = [
       new Error('a bug'),
       new RaftkvError('WAL_DAMAGED', 'damaged'),

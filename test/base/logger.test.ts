@@ -3,7 +3,7 @@ import { RaftkvError } from '../../src/base/errors.ts';
 import { createRateLimitedLog, printable, silentLogger } from '../../src/base/logger.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 
-it('a repeated warning is logged at once, then at most once per interval with the number suppressed', () => {
+it('a repeated warning is logged immediately, then at most once per interval with a suppressed count', () => {
   const manual = createManualClock();
   const lines: object[] = [];
   const logger = { ...silentLogger, warn: (fields: object, message: string) => lines.push({ ...fields, message }) };
@@ -22,7 +22,7 @@ it('a repeated warning is logged at once, then at most once per interval with th
   expect(lines.at(-1)).toEqual({ ...line, peer: 3, suppressed: 4 });
 });
 
-it('text from outside becomes one line that no terminal obeys, and stays the same in JSON', () => {
+it('untrusted text becomes one line without control characters, and is unchanged as JSON', () => {
   const hostile = '\u001b]0;owned\u0007 a\r\nb \u009b31m \u202egnp\u2028\u{e0001}\ud800';
   const shown = printable(hostile);
   expect(shown).toBe('\\u001b]0;owned\\u0007 a\\u000d\\u000ab \\u009b31m \\u202egnp\\u2028\\udb40\\udc01\\ud800');

@@ -10,13 +10,13 @@ describe('a histogram', () => {
     expect([histogram.count, histogram.sum]).toEqual([6, 1e9 + 23.5]);
   });
 
-  it('counts a value as often as it is told', () => {
+  it('records a value a given number of times', () => {
     const histogram = new Histogram([10]);
     histogram.record(3, 4);
     expect([histogram.count, histogram.sum]).toEqual([4, 12]);
   });
 
-  it('takes durations in milliseconds and keeps seconds', () => {
+  it('records durations in milliseconds and stores seconds', () => {
     const histogram = new DurationHistogram([0.5, 2]);
     histogram.recordMs(1500);
     expect([[...histogram.counts], histogram.sum]).toEqual([[0, 1, 0], 1.5]);

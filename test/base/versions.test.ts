@@ -5,19 +5,19 @@ import { playProgram } from '../support/program.ts';
 
 beforeEach(() => playProgram({ oldestSpoken: 5, newestSpoken: 12, logLevels: [4, 6, 9] }));
 
-describe('levels', () => {
-  it('of two programs: the highest that both know, whatever else they speak', () => {
+describe('cluster levels', () => {
+  it('are negotiated as the highest that both binaries support, whatever their protocol versions', () => {
     expect([4, 5, 6, 8, 9, 12].map(levelFor)).toEqual([4, 4, 6, 6, 9, 9]);
     expect(highestLevel()).toBe(9);
   });
 
-  it('that are unknown are refused, with what to do', () => {
+  it('are rejected with a remedy if they are unsupported', () => {
     checkLevel(9, 'the log');
     const refusal = { code: 'FORMAT_UNSUPPORTED', remedy: expect.stringContaining('newer') };
     expect(() => checkLevel(10, 'the log')).toThrow(expect.objectContaining(refusal));
   });
 
-  it('stop whoever reads an entry of the log that raises the cluster to an unknown one', () => {
+  it('make reading a log entry fail if it raises the cluster to an unsupported level', () => {
     const entry = (level: number) => sealEntry(levelPayload(level), 'level', 1, 7).bytes;
     expect(levelIn(readEntry(entry(9), 0))).toBe(9);
     expect(() => readEntry(entry(10), 0)).toThrow(expect.objectContaining({ code: 'FORMAT_UNSUPPORTED' }));

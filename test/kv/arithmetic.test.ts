@@ -7,7 +7,7 @@ const add = (value: string, delta: bigint, direction: 'up' | 'down') =>
   addDelta(value, Number(delta >> 32n), Number(delta & 0xffff_ffffn), direction);
 
 describe('addDelta', () => {
-  it('counts in 64 bits: up wraps, down stops at 0', () => {
+  it('uses 64-bit arithmetic: incrementing wraps, and decrementing stops at 0', () => {
     const around = (center: bigint) => fc.bigInt({ min: -3n, max: 3n }).map((d) => (center + d) & UINT64_MAX);
     const uint64 = fc.oneof(
       fc.bigInt({ min: 0n, max: UINT64_MAX }),
@@ -22,11 +22,11 @@ describe('addDelta', () => {
 
   const numbers = { ' 12': 12, '12 ': 12, '\t\n\v\f\r7': 7, '+5': 5, '0005': 5, '5 apples': 5, '5\0x': 5, '5\t': 5 };
   for (const [text, number] of Object.entries(numbers)) {
-    it(`takes ${JSON.stringify(text)} for ${number}`, () => {
+    it(`parses ${JSON.stringify(text)} as ${number}`, () => {
       expect(add(text, 1n, 'up')).toBe(`${number + 1}`);
     });
   }
-  it('takes leading zeros and white space up to its longest value, and no longer one', () => {
+  it('accepts leading zeros and white space only up to the maximum length', () => {
     const padded = (text: string, padding: string) => text.padStart(NUMBER_BYTES_MAX, padding);
     expect(add(padded('18446744073709551614', '0'), 1n, 'up')).toBe('18446744073709551615');
     expect(add(padded('7', ' '), 1n, 'up')).toBe('8');
@@ -36,7 +36,7 @@ describe('addDelta', () => {
 
   const others = ['', ' ', '+', '-', '-1', '-0', '+-1', '++1', 'x', '1x', '0x10', '1.5', '1e3', '18446744073709551616'];
   for (const text of [...others, '99999999999999999999', '1'.repeat(400), '\u00a01', '1\u00a0', '1\x1c']) {
-    it(`takes ${JSON.stringify(text.slice(0, 30))} for no number`, () => {
+    it(`rejects ${JSON.stringify(text.slice(0, 30))} as non-numeric`, () => {
       expect(add(text, 1n, 'up')).toBeNull();
       expect(add(text, 2n ** 40n, 'down')).toBeNull();
     });

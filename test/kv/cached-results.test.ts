@@ -14,7 +14,7 @@ it.each<[string, Result]>([
   ['7,,5,6', { code: 'number', text: '7', detail: { kind: 'meta', won: false, beforeMs: 5, betweenMs: 6 } }],
   ['1102', { code: 'committed', text: '', detail: { kind: 'commit', cas: 1102, results: [] } }],
   ['2 exists', { code: 'notCommitted', text: '', detail: { kind: 'refusal', position: 2, reason: 'exists' } }],
-])('remembers a result in the released format "%s", and recalls it', (text, result) => {
+])('caches a result in the released format "%s", and decodes it again', (text, result) => {
   expect(encodeCachedText(result.text, result.detail)).toBe(text);
   expect(decodeCachedResult({ code: result.code, text })).toEqual(result);
 });

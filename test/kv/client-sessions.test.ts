@@ -13,7 +13,7 @@ import { drain, load } from './snapshot-harness.ts';
 
 const MINUTE_MS = 60_000;
 
-/** A state machine to which one node proposes single commands, each an entry of its own. */
+/** A state machine to which one node proposes commands, each in its own log entry. */
 class Store {
   machine = new StateMachine();
   timeMs = START_MS;
@@ -24,7 +24,7 @@ class Store {
     this.machine.raiseLevel(highestLevel());
   }
 
-  /** Returns the code, and the number if there is one. */
+  /** Returns the result code, followed by the number if there is one. */
   run(op: Op, session: SessionPlace | null = null, key = '', value = ''): string {
     const builder = new BatchBuilder(0);
     const command = commandOf(op, key, value, { low: 1 });
@@ -45,7 +45,7 @@ class Store {
     return { sessionId: Number(sessionId), way: Number(sessionId), number: 0 };
   }
 
-  /** Goes on over a new connection. `last`: what the answer says. */
+  /** Resumes the session on a new connection. `last` is the last write number that the response reports. */
   resume(session: SessionPlace, next: number): { readonly session: SessionPlace; readonly last: number } {
     const [, way, last] = this.run(Op.resumeSession, { ...session, number: next }).split(' ');
     return { session: { ...session, way: Number(way) }, last: Number(last) };
@@ -54,20 +54,20 @@ class Store {
 
 const nth = (session: SessionPlace, number: number): SessionPlace => ({ ...session, number });
 
-describe('the session of a client', () => {
-  it('applies each write once, and gives a copy the answer of the first time', () => {
+describe('a client session', () => {
+  it('applies each write once, and returns the cached result for a duplicate', () => {
     const store = new Store();
     const session = store.begin();
     expect(store.run(Op.set, nth(session, 1), 'n', '5')).toBe('stored');
     expect([1, 2, 3].map(() => store.run(Op.incr, nth(session, 2), 'n'))).toEqual(['number 6', 'number 6', 'number 6']);
     expect(store.run(Op.delete, nth(session, 3), 'n')).toBe('deleted');
     expect(store.run(Op.set, null, 'n', 'newer')).toBe('stored');
-    // However late they come, copies undo nothing.
+    // Duplicates have no effect, however late they arrive.
     expect([1, 3].map((number) => store.run(Op.set, nth(session, number), 'n', 'old'))).toEqual(['stored', 'deleted']);
     expect(store.machine.get('n')?.value).toBe('newer');
   });
 
-  it('refuses a write behind a gap, which may still come', () => {
+  it('rejects a write after a gap, and accepts it once the gap is filled', () => {
     const store = new Store();
     const session = store.begin();
     expect(store.run(Op.set, nth(session, 2), 'a', 'x')).toBe('outOfOrder');
@@ -75,7 +75,7 @@ describe('the session of a client', () => {
     expect(store.run(Op.set, nth(session, 2), 'a', 'x')).toBe('stored');
   });
 
-  it('goes on over another connection, from which on older ones are refused', () => {
+  it('resumes on another connection, and then rejects writes from the old one', () => {
     const store = new Store();
     const before = store.begin();
     store.run(Op.set, nth(before, 1), 'a', 'x');
@@ -86,7 +86,7 @@ describe('the session of a client', () => {
     expect(store.run(Op.set, nth(session, 2), 'a', 'y')).toBe('stored');
   });
 
-  it('never applies a write that its client has given up', () => {
+  it('never applies a write that its client has abandoned', () => {
     const store = new Store();
     const { session, last } = store.resume(store.begin(), 4);
     expect(last).toBe(0);
@@ -97,7 +97,7 @@ describe('the session of a client', () => {
     expect(store.run(Op.set, nth(session, 4), 'a', 'x')).toBe('stored');
   });
 
-  it('does not go on with a number behind which none can be counted', () => {
+  it('cannot be resumed at a write number that would overflow', () => {
     const store = new Store();
     const session = store.begin();
     for (const number of [Number.MAX_SAFE_INTEGER, 1e16])
@@ -105,7 +105,7 @@ describe('the session of a client', () => {
     expect(store.run(Op.set, nth(session, 1), 'a', 'x')).toBe('stored');
   });
 
-  it('ends when its client says so or is silent for an hour, and no write brings it back', () => {
+  it('closes on request or after an idle hour, and no write revives it', () => {
     const store = new Store();
     const [closed, idle] = [store.begin(), store.begin()];
     expect(store.run(Op.endSession, closed)).toBe('ok');
@@ -119,7 +119,7 @@ describe('the session of a client', () => {
     expect(store.machine.get('a')?.value).toBe('x');
   });
 
-  it('is refused when there are too many, unless one has been idle for long', () => {
+  it('is rejected at the session limit, unless an idle session can be evicted', () => {
     const store = new Store();
     const sessions = Array.from({ length: 1024 }, () => store.begin());
     expect(store.run(Op.beginSession)).toBe('tooManySessions');
@@ -132,7 +132,7 @@ describe('the session of a client', () => {
     expect(store.run(Op.set, nth(second, 1), 'a', 'x')).toBe('sessionEnded');
   });
 
-  it('is told to an observer of changes once for each write', () => {
+  it('notifies the change observer once per write', () => {
     const store = new Store();
     const seen: string[] = [];
     store.machine.observer = { changed: ({ verb, key }) => seen.push(`${verb} ${key}`) } satisfies ChangeObserver;
@@ -141,7 +141,7 @@ describe('the session of a client', () => {
     expect(seen).toEqual(['set k1', 'set k2']);
   });
 
-  it('is in snapshots with its answers, and in the digest', () => {
+  it('is included in snapshots, with its cached results, and in the digest', () => {
     const step = fc.record({ who: fc.nat(2), number: fc.integer({ min: 1, max: 400 }), resumes: fc.nat(20) });
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), fc.integer({ min: 1, max: 300 }), (steps, first) => {
@@ -171,7 +171,7 @@ describe('the session of a client', () => {
     );
   });
 
-  it('has a transaction as one write, and remembers its last line', () => {
+  it('treats a transaction as one write, and caches only its overall result', () => {
     const store = new Store();
     const session = store.begin();
     const { value } = transactionOf([{ op: Op.add, key: 'a', value: 'x' }]);
@@ -185,11 +185,11 @@ describe('the session of a client', () => {
     expect(store.machine.get('a')).toBeUndefined();
   });
 
-  it('ends with the history', () => {
+  it('does not survive a restore into a new cluster', () => {
     const store = new Store();
     const session = store.begin();
     store.machine.beginHistory(1000);
-    // The node of the new history has no session either.
+    // The proposer session is gone too, so the node must register again.
     store.machine.apply(registrationBatch(0, 1, 2), 0, 1, null);
     const next = new Store();
     next.machine = store.machine;

@@ -35,7 +35,7 @@ function partsOf(command: Command, count: number): Command[] {
   return Array.from({ length: count }, (_, i) => partOf(whole, i * length, (i + 1) * length));
 }
 
-/** A state machine, and the nodes that write to it: one batch for each command. */
+/** A state machine and a node that writes to it, with one batch per command. */
 class Driver {
   machine = new StateMachine();
   #sequence = 0;
@@ -74,8 +74,8 @@ beforeEach(() => {
 const set = (key: string, value = VALUE): Command => ({ op: Op.set, key, value });
 const itemsOf = ({ machine }: Driver) => new Map([...machine.entries()].map(([key, item]) => [key, plain(item)]));
 
-describe('a command that comes in parts', () => {
-  it('takes effect with its last part, which has its result', () => {
+describe('a command that is split into parts', () => {
+  it('takes effect with its last part, which returns its result', () => {
     const [first, second, third] = partsOf({ ...set('a'), flags: 7 }, 3) as [Command, Command, Command];
     expect(driver.codes(first, second)).toBe('ok ok');
     expect([driver.machine.items, driver.machine.totalItems]).toEqual([0, 0]);
@@ -89,8 +89,8 @@ describe('a command that comes in parts', () => {
     ['add', { op: Op.add, key: 'a', value: VALUE }],
     ['metaSet', { op: Op.metaSet, key: 'a', value: metaValue({}, VALUE) }],
     ['transaction', transactionOf([set('a'), { op: Op.delete, key: 'b' }, set('c', 'new')])],
-    ['set of more than an item may have', set('a', 'x'.repeat(LIMITS.itemBytesMax))],
-  ])('leaves the state that it leaves in one piece: %s', (_name, command) => {
+    ['set that exceeds the item size limit', set('a', 'x'.repeat(LIMITS.itemBytesMax))],
+  ])('produces the same state as the unsplit command: %s', (_name, command) => {
     const whole = new Driver();
     for (const each of [driver, whole]) each.run(set('a', 'before'), set('b', 'too'));
     const [expected] = whole.run(command);
@@ -103,7 +103,7 @@ describe('a command that comes in parts', () => {
     ]);
   });
 
-  it('is applied between others of its batch, whose items are found', () => {
+  it('does not disturb the other commands in its batch', () => {
     driver.run(set('a', '1'), set('b', '2'), set('c', '3'));
     const whole = encoded(set('b', 'new'));
     const others = (op: Op): Command[] => [
@@ -116,7 +116,7 @@ describe('a command that comes in parts', () => {
     expect(['a', 'b', 'c'].map((key) => driver.machine.get(key)?.value)).toEqual(['1xx', 'new', '3xx']);
   });
 
-  it('lets others pass, also those of another node that does the same', () => {
+  it('can be interleaved with other writes, including the parts from another node', () => {
     const mine = partsOf(set('a', VALUE), 3);
     const other = new Driver(5, 2);
     other.machine = driver.machine;
@@ -127,7 +127,7 @@ describe('a command that comes in parts', () => {
     expect(driver.machine.get('b')?.value).toBe('x'.repeat(VALUE.length));
   });
 
-  it('has no effect if a part is missing or its session has ended', () => {
+  it('has no effect if a part is missing or its session has been replaced', () => {
     const [first, second, third] = partsOf(set('a'), 3) as [Command, Command, Command];
     expect(driver.codes(first, third, second, second)).toBe('ok ok ok ok');
     driver.run(first, second);
@@ -137,13 +137,13 @@ describe('a command that comes in parts', () => {
     expect(driver.codes(first, second, third)).toBe('ok ok stored');
   });
 
-  it('takes the place of one that was given up', () => {
+  it('replaces an abandoned command', () => {
     const [first] = partsOf(set('a'), 3) as [Command];
     expect(driver.codes(first, ...partsOf(set('b'), 2))).toBe('ok ok stored');
     expect([...driver.machine.entries()].map(([key]) => key)).toEqual(['b']);
   });
 
-  it('takes effect once if the batch comes again that has its last part and the first of another command', () => {
+  it('takes effect once if the batch with its last part and the first part of another is duplicated', () => {
     const append = (value: string) => partsOf({ op: Op.append, key: 'a', value }, 2) as [Command, Command];
     const [[first, last], [next, end]] = [append('x'.repeat(100)), append('y')];
     driver.run(set('a', ''), first);
@@ -157,7 +157,7 @@ describe('a command that comes in parts', () => {
     expect(driver.machine.get('a')?.value).toBe(`${'x'.repeat(100)}y`);
   });
 
-  it('has no effect if it is malformed, needs a higher level or is a part itself', () => {
+  it('has no effect if it is malformed, requires a higher cluster level or is itself a part', () => {
     const part = encoded(partOf(encoded(set('a', '1')), 0, 10));
     for (const whole of ['', 'x', 'nonsense'.repeat(10), encoded(set('a', '1')).slice(0, -1), part]) {
       expect(driver.codes(partOf(whole, 0, whole.length))).toBe('ok');
@@ -165,7 +165,7 @@ describe('a command that comes in parts', () => {
     expect(driver.machine.items).toBe(0);
   });
 
-  it('makes the batch invalid that has a part outside of the command, or of one that is too long', () => {
+  it('invalidates the batch if a part is out of bounds or the command is too large', () => {
     const broken = [
       { op: Op.part, value: 'abc', arg: (2n << 32n) | 0n },
       { op: Op.part, value: 'abc', arg: (5n << 32n) | 3n },
@@ -176,7 +176,7 @@ describe('a command that comes in parts', () => {
       expect(() => driver.run(command)).toThrow(expect.objectContaining({ code: 'MESSAGE_INVALID' }));
   });
 
-  it('is nothing that a cluster of the first level knows', () => {
+  it('is not applied at the first cluster level', () => {
     const old = new Driver(4);
     const [part] = partsOf(set('a'), 1) as [Command];
     const batch = batchOf([part], { proposer: 1, sessionId: 10, sequence: 1, ...LIMITS });
@@ -185,7 +185,7 @@ describe('a command that comes in parts', () => {
 });
 
 describe('an unfinished command', () => {
-  it('is part of the digest, also of one that is taken in slices', () => {
+  it('is included in the digest, whether computed at once or in slices', () => {
     const before = driver.machine.hash();
     const [first, second] = partsOf(set('a'), 3) as [Command, Command];
     const hashes = [driver, new Driver()].map((each) => {
@@ -202,7 +202,7 @@ describe('an unfinished command', () => {
     expect(new Set([before, ...(hashes[0] ?? [])]).size).toBe(3);
   });
 
-  it('is digested as it was when that began, whatever comes meanwhile', () => {
+  it('is digested as it was when the digest started, regardless of later writes', () => {
     const command = set('a', 'v'.repeat(1_000_000));
     const parts = partsOf(command, 3);
     driver.run(...parts.slice(0, 2));
@@ -215,7 +215,7 @@ describe('an unfinished command', () => {
     expect(sliced).toBe(expected);
   });
 
-  it('is in a snapshot as it was when that began, whatever comes meanwhile', () => {
+  it('is saved as it was when the snapshot started, regardless of later writes', () => {
     const command = fc.record({ length: fc.integer({ min: 1, max: 3000 }), items: fc.nat(3) });
     const run = ({ length, items }: { length: number; items: number }, bytesMax: number, sent: number) => {
       const each = new Driver();
@@ -243,7 +243,7 @@ describe('an unfinished command', () => {
     );
   });
 
-  it('is refused in a snapshot if no command could be so', () => {
+  it('is rejected in a snapshot if it is invalid', () => {
     driver.run(partsOf(set('a', 'value'), 2)[0] as Command);
     const chunks = drain(driver.machine.beginSnapshot());
     const at = 4;

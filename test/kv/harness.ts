@@ -14,7 +14,7 @@ import {
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { commandOf } from '../support/write-command.ts';
 
-/** A command as tests write it. Keys and values are latin1. */
+/** A command in the form that tests use. Keys and values are latin1. */
 export interface Command {
   readonly op: Op;
   readonly key?: string;
@@ -24,12 +24,12 @@ export interface Command {
   readonly arg?: bigint;
 }
 
-/** What classic commands know of an item. */
+/** The fields of an item that classic commands use. */
 export type Item = Pick<StoredItem, 'value' | 'flags' | 'expiresAtMs' | 'cas'>;
 
 export interface Result {
   readonly code: ResultCode;
-  /** A copy, as of the moment of the result. */
+  /** A copy of the item, taken when the result was reported. */
   readonly item: Item | null;
   readonly text: string;
 }
@@ -46,7 +46,7 @@ export interface BatchFields {
 export const START_MS = 1_700_000_000_000;
 export const HEADROOM_BYTES = 24;
 
-/** The value of a meta command: its block, then its data. */
+/** Encodes the value of a meta command: its meta block followed by its data. */
 export function metaValue(fields: Partial<Omit<MetaBlock, 'has' | 'read' | 'write'>> = {}, data = ''): string {
   const bytes = Buffer.alloc(META_BLOCK_BYTES);
   Object.assign(new MetaBlock(), fields).write(bytes, 0);
@@ -81,7 +81,7 @@ export function clockBatchAt(timeMs: number): Buffer {
   return bytes;
 }
 
-/** The registration of an incarnation, which begins a session if it is applied. */
+/** Returns the registration batch that starts a proposer session for an incarnation. */
 export function registrationOf(proposer: number, incarnation: number, timeMs: number): Buffer {
   const bytes = registrationBatch(HEADROOM_BYTES, proposer, incarnation);
   stampBatchTime(bytes, HEADROOM_BYTES, timeMs);
@@ -89,8 +89,8 @@ export function registrationOf(proposer: number, incarnation: number, timeMs: nu
 }
 
 /**
- * Applies a batch, with pauses if there is a pace. The first one of a session is preceded by the registration with
- * which that session begins.
+ * Applies a batch, pausing if a time slice is given. Before the first batch of a session, applies the registration that
+ * starts the session.
  */
 export function applyTo(
   machine: StateMachine,
@@ -117,7 +117,7 @@ export function applyTo(
   return { outcome, results };
 }
 
-/** The number and the detail of a result as one string, which is easier to compare. */
+/** Formats the number and the detail of a result as one string, for easy comparison. */
 export function describeResult(text: string, detail: ResultDetail | null): string {
   if (detail?.kind === 'session') return `${detail.epoch} ${detail.last}`;
   if (detail?.kind !== 'commit') return encodeCachedText(text, detail);
@@ -128,7 +128,7 @@ export function plain({ value, flags, expiresAtMs, cas }: Item): Item {
   return { value, flags, expiresAtMs, cas };
 }
 
-/** A state machine with one proposer that never loses a batch, and a clock that the test moves. */
+/** A state machine with one proposer that never loses a batch, and a manually advanced clock. */
 export class Driver {
   readonly machine = new StateMachine();
   timeMs = START_MS;
@@ -149,7 +149,7 @@ export class Driver {
     return result;
   }
 
-  /** The result in short: its code, or the number. */
+  /** Runs a command and returns only its result code, or the number for incr and decr. */
   outcomeOf(command: Command): string {
     const { code, text } = this.run(command);
     return code === 'number' ? text : code;

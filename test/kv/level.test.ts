@@ -9,15 +9,15 @@ beforeEach(() => playProgram({ oldestSpoken: 5, newestSpoken: 9, logLevels: [4, 
 
 const versionOf = (machine: StateMachine) => drain(machine.beginSnapshot())[0]?.readUInt32LE(4);
 
-/** Until the end of this test, `flush_all` is an operation that only level 6 knows. */
+/** Makes `flush_all` require cluster level 6 for the rest of the current test. */
 function makeFlushNew(): void {
   const traits = opTraits(Op.flushAll);
   Object.assign(traits, { level: 6 });
   onTestFinished(() => void Object.assign(traits, { level: 4 }));
 }
 
-describe('the level of a state', () => {
-  it('rises by entries, and never falls', () => {
+describe('the cluster level', () => {
+  it('is raised by log entries, and never decreases', () => {
     const machine = new StateMachine();
     const levels = [6, 9, 6].map((level) => {
       machine.raiseLevel(level);
@@ -26,7 +26,7 @@ describe('the level of a state', () => {
     expect(levels).toEqual([6, 9, 9]);
   });
 
-  it('is the version of its snapshots, which programs refuse that do not know it', () => {
+  it('is the snapshot version, so binaries that do not support it reject the snapshot', () => {
     const machine = new StateMachine();
     expect(versionOf(machine)).toBe(2);
     machine.raiseLevel(9);
@@ -37,7 +37,7 @@ describe('the level of a state', () => {
     expect(() => load(chunks)).toThrow(expect.objectContaining({ code: 'FORMAT_UNSUPPORTED' }));
   });
 
-  it('is part of the digest, but for the first level, whose digests are those of the first release', () => {
+  it('is part of the digest, except at the first level, where digests match the first release', () => {
     const [machine, other] = [new StateMachine(), new StateMachine()];
     expect(machine.hash()).toBe('a042a7ce82462223');
     machine.raiseLevel(6);
@@ -45,7 +45,7 @@ describe('the level of a state', () => {
     expect(machine.hash()).not.toBe(other.hash());
   });
 
-  it('decides which operations take effect: a batch with a later one counts, and does nothing', () => {
+  it('makes a batch with a newer operation use up its sequence number and have no effect', () => {
     makeFlushNew();
     const machine = new StateMachine();
     const limits = { itemBytesMax: 1024, storeBytesMax: 100_000, timeMs: START_MS };

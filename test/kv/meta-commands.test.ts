@@ -29,8 +29,8 @@ function filled(): Driver {
   return driver;
 }
 
-describe('tokens', () => {
-  it('go to one reader of a stale item, and end with the next value', () => {
+describe('recache tokens', () => {
+  it('are won by one reader of a stale item, and cleared by the next write', () => {
     const driver = filled();
     expect(driver.outcomeOf(invalidate('k', 30))).toBe('deleted');
     expect(driver.machine.get('k')).toMatchObject({ tokens: STALE, cas: 2, expiresAtMs: START_MS + 30_000 });
@@ -41,7 +41,7 @@ describe('tokens', () => {
     expect(driver.machine.get('k')).toMatchObject({ tokens: 0, value: 'old+' });
   });
 
-  it('go to one reader who asks while little time is left', () => {
+  it('are won by one reader when the remaining TTL is below its threshold', () => {
     const driver = filled();
     const low = (seconds: number) => driver.run(get('k', { asked: MetaFlag.recache, recacheSeconds: seconds })).text;
     expect(low(100)).toBe(`,,${START_MS + 100_000},${START_MS + 100_000}`);
@@ -49,7 +49,7 @@ describe('tokens', () => {
     expect(low(101)).not.toContain('W');
   });
 
-  it('stay on a number that is counted up in its place, and go with it when it grows', () => {
+  it('survive an in-place increment, but not one that makes the value longer', () => {
     const driver = new Driver();
     driver.run({ op: Op.set, key: 'n', value: '8' });
     driver.run(invalidate('n'));
@@ -69,8 +69,8 @@ describe('tokens', () => {
   });
 });
 
-describe('a cas unique of 64 bits', () => {
-  it.each([2n ** 53n - 1n, 2n ** 53n, 2n ** 53n + 1n, 2n ** 64n - 1n])('is kept and compared exactly: %s', (cas) => {
+describe('a 64-bit CAS value', () => {
+  it.each([2n ** 53n - 1n, 2n ** 53n, 2n ** 53n + 1n, 2n ** 64n - 1n])('is stored and compared exactly: %s', (cas) => {
     const driver = new Driver();
     const block = { asked: MetaFlag.newCas, newCasHigh: Number(cas >> 32n), newCasLow: Number(cas & 0xffff_ffffn) };
     const stored = driver.run(set('k', 'v', block));
@@ -83,7 +83,7 @@ describe('a cas unique of 64 bits', () => {
     expect(driver.item('k').cas).toBe(1);
   });
 
-  it('shows in the digest', () => {
+  it('affects the digest', () => {
     const [one, other] = [2 ** 21, 2 ** 21 + 1].map((newCasHigh) => {
       const driver = new Driver();
       driver.run(set('k', 'v', { asked: MetaFlag.newCas, newCasHigh }));
@@ -94,7 +94,7 @@ describe('a cas unique of 64 bits', () => {
 });
 
 describe('metaSet', () => {
-  it('keeps a late value as a stale one, with the time that was left', () => {
+  it('stores a value with an older CAS as stale, keeping the remaining TTL', () => {
     const driver = filled();
     const late = { asked: MetaFlag.cas | MetaFlag.invalidate };
     driver.run({ op: Op.set, key: 'k', value: 'new', exptime: 100 });
@@ -105,7 +105,7 @@ describe('metaSet', () => {
     expect(driver.outcomeOf(set('k', 'later', late, 9n))).toBe('exists');
   });
 
-  it('makes what is to be appended to, where N asks for it', () => {
+  it('creates the item in append mode if the N flag is given', () => {
     const driver = new Driver();
     const { append } = MetaMode;
     expect(driver.outcomeOf(set('k', 'a', { mode: append }))).toBe('notStored');
@@ -114,7 +114,7 @@ describe('metaSet', () => {
     expect(driver.item('k')).toMatchObject({ value: 'ab', expiresAtMs: START_MS + 5000 });
   });
 
-  it('that fails for its size takes the old item with it only where it was unconditional', () => {
+  it('removes the old item when the value is too large, but only for an unconditional set', () => {
     const driver = filled();
     driver.itemBytesMax = 64;
     expect(driver.outcomeOf(set('k', 'x'.repeat(5), { mode: MetaMode.replace }))).toBe('tooLarge');
@@ -127,7 +127,7 @@ describe('metaSet', () => {
 });
 
 describe('metaDelete', () => {
-  it('leaves an empty item where only the value is to go', () => {
+  it('leaves an empty item when asked to remove only the value', () => {
     const driver = filled();
     expect(driver.outcomeOf({ op: Op.metaDelete, key: 'k', value: metaValue({ asked: MetaFlag.removeValue }) })).toBe(
       'deleted',
@@ -138,7 +138,7 @@ describe('metaDelete', () => {
 });
 
 describe('metaArithmetic', () => {
-  it('begins a counter where there is none, and touches it', () => {
+  it('creates a missing counter, and updates its TTL', () => {
     const driver = new Driver();
     const made = { asked: MetaFlag.vivify, vivifySeconds: 30, initialHigh: 0xffff_ffff, initialLow: 0xffff_ffff };
     expect(driver.run(count('n'))).toMatchObject({ code: 'notFound' });
@@ -149,7 +149,7 @@ describe('metaArithmetic', () => {
     expect(driver.item('n').expiresAtMs).toBe(START_MS + 60_000);
   });
 
-  it('compares the cas unique before it looks whether a long value is a number', () => {
+  it('compares the CAS value before checking whether an overlong value is numeric', () => {
     const driver = new Driver();
     driver.run({ op: Op.set, key: 'k', value: 'x'.repeat(100) });
     const compared = count('k', { asked: MetaFlag.cas });
@@ -158,12 +158,12 @@ describe('metaArithmetic', () => {
   });
 });
 
-describe('an item that a meta command lets expire at once', () => {
+describe('an item that a meta command expires immediately', () => {
   it.each([
     ['vivified', get('none', { asked: MetaFlag.vivify, vivifySeconds: -1 })],
     ['touched', get('k', { asked: MetaFlag.exptime }, -1)],
     ['invalidated', invalidate('k', -1)],
-  ])('is gone: %s', (_, command) => {
+  ])('is removed: %s', (_, command) => {
     const driver = filled();
     driver.run(command);
     expect(driver.machine.get(command.key)).toBeUndefined();
@@ -171,7 +171,7 @@ describe('an item that a meta command lets expire at once', () => {
   });
 });
 
-describe('a meta command that makes no sense', () => {
+describe('a malformed meta command', () => {
   const bad = (edit: (bytes: Buffer) => void, length = META_BLOCK_BYTES) => {
     const bytes = Buffer.from(metaValue(), 'latin1');
     edit(bytes);
@@ -179,12 +179,12 @@ describe('a meta command that makes no sense', () => {
   };
   it.each([
     ['a truncated block', bad(() => {}, META_BLOCK_BYTES - 1)],
-    ['an unknown question', bad((bytes) => bytes.writeUInt16LE(1024, 0))],
+    ['an unknown flag', bad((bytes) => bytes.writeUInt16LE(1024, 0))],
     ['an unknown mode', bad((bytes) => bytes.writeUInt8(5, 2))],
-    ['a reserved byte', bad((bytes) => bytes.writeUInt8(1, 3))],
-    ['half a second', bad((bytes) => bytes.writeDoubleLE(0.5, 8))],
-    ['no number', bad((bytes) => bytes.writeDoubleLE(Number.NaN, 16))],
-  ])('spoils its whole batch: %s', (_, value) => {
+    ['a nonzero reserved byte', bad((bytes) => bytes.writeUInt8(1, 3))],
+    ['a fractional exptime', bad((bytes) => bytes.writeDoubleLE(0.5, 8))],
+    ['NaN as exptime', bad((bytes) => bytes.writeDoubleLE(Number.NaN, 16))],
+  ])('invalidates its entire batch: %s', (_, value) => {
     const driver = filled();
     const fields = {
       timeMs: START_MS,

@@ -29,7 +29,7 @@ const value = fc.oneof(
 const exptime = fc.constantFrom(0, 0, 0, 1, 2, 3, 30, -1, 2_592_000, 2_592_001, START_MS / 1000 + 2, 2 ** 45);
 const uint64 = fc.oneof(fc.bigInt({ min: 0n, max: 40n }), fc.constantFrom(2n ** 53n, 2n ** 63n, 2n ** 64n - 1n));
 const CLASSIC_OPS = Object.values(Op).filter((one) => (one <= Op.get && !isMetaOp(one)) || opTraits(one).stores);
-/** Every operation as often as any other but flush_all, after which there is little to see. */
+/** All operations are about equally likely, except flush_all, which is rarer because it empties the store. */
 const op = fc.constantFrom(...CLASSIC_OPS, ...CLASSIC_OPS.filter((one) => one !== Op.flushAll), Op.set, Op.incr);
 const command: fc.Arbitrary<Command> = fc
   .record({ op, key: fc.constantFrom('a', 'b', 'c', 'dd', 'eee'), value, flags: fc.nat(5), exptime, arg: uint64 })
@@ -40,7 +40,7 @@ const step = fc.record({
 });
 
 describe('the state machine', () => {
-  it('does what the reference model does', () => {
+  it('behaves like the reference model', () => {
     const seen = new Set<string>();
     const agree = (steps: { passMs: number; commands: Command[] }[]) => {
       const driver = new Driver();
@@ -59,7 +59,7 @@ describe('the state machine', () => {
         const found = [items, storeBytes, timeMs, casCounter, totalItems, machine.nextEventMs(), machine.get('none')];
         const { size } = model.items;
         const wanted = [size, model.bytes, model.timeMs, model.lastCas, model.totalItems, model.nextEventMs, undefined];
-        // Each `expect` takes longer than a step.
+        // Use a single `expect`, because each call takes longer than a step.
         expect([results, entries, found]).toEqual([expected, model.items, wanted]);
       }
     };
@@ -68,7 +68,7 @@ describe('the state machine', () => {
     expect(rare.filter((code) => !seen.has(code))).toEqual([]);
   });
 
-  it('stays bounded when an item is touched 200,000 times', () => {
+  it('uses bounded memory when an item is touched 200,000 times', () => {
     const driver = new Driver();
     driver.run({ op: Op.set, key: 'k', value: 'x', exptime: 1 });
     const touches: Command[] = Array.from({ length: 1000 }, (_, i) => ({
@@ -82,7 +82,7 @@ describe('the state machine', () => {
     };
     const before = heapBytes();
     for (let i = 0; i < 200; i++) driver.runAll(touches);
-    // So many leftovers of 16 bytes each would be 3.2 MB.
+    // Leaking 16 bytes per touch would add up to 3.2 MB.
     expect(heapBytes() - before).toBeLessThan(2e6);
     expect(driver.machine).toMatchObject({ items: 1, casCounter: 1 });
     expect(driver.machine.nextEventMs()).toBe(START_MS + 40_000);

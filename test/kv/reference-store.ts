@@ -17,14 +17,13 @@ const CLASSIC_EQUIVALENTS: Readonly<Partial<Record<Op, Op>>> = {
   [Op.putKeepTtl]: Op.set,
   [Op.casKeepTtl]: Op.cas,
 };
-/** Written out here rather than imported: the model must not share a mistake with what it checks. */
+/** Duplicated rather than imported, so that the model cannot share a bug with the code that it checks. */
 const ITEM_OVERHEAD = 59;
 const STORE_OVERHEAD = 200;
 
 /**
- * The reference model of a whole store, for the property test of the state machine: what a command does to one value is
- * said by ../support/reference-model.ts; here are many items in a Map, time, flags, limits, and a filter for all that
- * has expired.
+ * The reference model of an entire store, for the state machine's property tests. ../support/reference-model.ts defines
+ * what a command does to one value; this class adds multiple keys, time, flags, limits and expiry.
  */
 export class ReferenceStore {
   items = new Map<string, Item>();
@@ -50,14 +49,14 @@ export class ReferenceStore {
       }
       if (code !== 'value' || before === undefined) return { code, item: null, text };
       if (command.op === Op.get) return { code, item: before, text };
-      // An item that is touched into the past goes as it was.
+      // An item that is touched with a past time is returned unchanged, and then removed.
       const touchedMs = this.#expiry(command);
       const expiresAtMs = touchedMs > this.timeMs ? touchedMs : before.expiresAtMs;
       return { code, item: { ...before, expiresAtMs }, text };
     });
   }
 
-  /** Does all of the commands or none. Each is asked by itself, on a copy of what was before. */
+  /** Executes all of the commands or none. Each is tried separately on a copy of the original state. */
   transact(commands: readonly Command[], itemBytesMax: number, storeBytesMax: number): Result {
     const after = this.#copy();
     after.lastCas = this.lastCas + 1;
@@ -129,7 +128,7 @@ export class ReferenceStore {
       return 'ok';
     }
     if (op === Op.get) return old === undefined ? 'notFound' : 'value';
-    // A command whose own value is too large is refused whatever the item is; a `set` then removes it.
+    // A command whose own value is too large is rejected regardless of the item; a `set` then also removes the item.
     const tooLarge = (length: number) => key.length + length + ITEM_OVERHEAD > itemBytesMax;
     if (op <= Op.cas && op !== Op.set && tooLarge(value.length)) return 'tooLarge';
     const unique = old === undefined ? null : Number(old.cas);
@@ -179,7 +178,7 @@ function writeCommandOf(op: Op, value: string, arg: bigint): WriteCommand {
     case Op.prepend:
       return { kind: 'prepend', value };
     case Op.cas:
-      // The uniques of this store are far below 2^53, so none is equal to a number that is rounded here.
+      // This store's CAS values are far below 2^53, so none can equal a number that is rounded here.
       return { kind: 'cas', value, unique: Number(arg) };
     case Op.delete:
       return { kind: 'delete' };

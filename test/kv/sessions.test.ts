@@ -25,7 +25,7 @@ const batch = (proposer: number, sessionId: number, sequence: number, commands =
 
 interface Counter {
   readonly machine: StateMachine;
-  /** Applies an `incr`; returns the outcome and the counter. */
+  /** Applies an `incr`, and returns the outcome and the value of the counter. */
   readonly send: (proposer: number, sessionId: number, sequence: number) => string;
   readonly register: (proposer: number, incarnation: number, index: number) => ApplyOutcome;
 }
@@ -48,8 +48,8 @@ function counter(): Counter {
   };
 }
 
-describe('exactly once', () => {
-  it('a batch is applied as the next of its session, and a duplicate or a gap is skipped', () => {
+describe('proposer sessions', () => {
+  it('apply only the next batch of a session, and skip duplicates and batches after a gap', () => {
     const { machine, send, register } = counter();
     expect(send(1, 5, 2)).toBe('staleSession 0');
     expect(machine.session(1)).toBeUndefined();
@@ -65,7 +65,7 @@ describe('exactly once', () => {
     expect(machine.session(1)).toEqual({ sessionId: 5, incarnation: 77, lastSequence: 3 });
   });
 
-  it('the registration of another incarnation ends the session for good', () => {
+  it('are permanently replaced when another incarnation registers', () => {
     const { machine, send, register } = counter();
     register(1, 77, 5);
     send(1, 5, 1);
@@ -78,7 +78,7 @@ describe('exactly once', () => {
     expect(machine.session(1)).toEqual({ sessionId: 12, incarnation: 77, lastSequence: 1 });
   });
 
-  it('a registration that comes again leaves the session as it is', () => {
+  it('ignore a duplicate registration', () => {
     const { send, register, machine } = counter();
     register(1, 77, 5);
     send(1, 5, 1);
@@ -87,7 +87,7 @@ describe('exactly once', () => {
     expect(machine.session(1)?.sessionId).toBe(5);
   });
 
-  it('every proposer counts for itself', () => {
+  it('have separate sequence numbers for each proposer', () => {
     const { machine, send, register } = counter();
     register(1, 77, 1);
     register(2, 77, 2);
@@ -97,7 +97,7 @@ describe('exactly once', () => {
     expect([...machine.sessions()].map(([proposer]) => proposer).sort()).toEqual([1, 2, 9]);
   });
 
-  it('a batch that is skipped advances time all the same', () => {
+  it('advance cluster time even for a skipped batch', () => {
     const { machine } = counter();
     applyTo(machine, batch(1, 1, 1, [{ op: Op.set, key: 'e', value: 'x', exptime: 1 }]));
     expect(applyTo(machine, batch(1, 1, 1, INCR, START_MS + 1000)).outcome).toBe('duplicate');
@@ -105,7 +105,7 @@ describe('exactly once', () => {
     expect(machine.timeMs).toBe(START_MS + 1000);
   });
 
-  it('a clock batch is of no session', () => {
+  it('are not involved in a clock batch', () => {
     const { machine } = counter();
     expect(applyTo(machine, clockBatchAt(START_MS + 5))).toEqual({ outcome: 'clock', results: [] });
     expect([...machine.sessions()].length).toBe(1);
@@ -140,11 +140,11 @@ describe('replicas', () => {
     restart: fc.nat(9).map((n) => n === 0),
     passMs: fc.constantFrom(0, 0, 1, 400, 1500),
     commands: fc.array(command, { maxLength: 5 }),
-    /** Which earlier batches come again right after this one. */
+    /** The earlier batches that are resent right after this one. */
     again: fc.array(fc.nat(1000), { maxLength: 3 }),
   });
 
-  it('hold the same state after the same batches, however many of them come again', () => {
+  it('have the same state after the same batches, no matter how many are duplicated', () => {
     const run = (
       steps: { proposer: number; restart: boolean; passMs: number; commands: Command[]; again: number[] }[],
     ) => {
@@ -176,7 +176,7 @@ describe('replicas', () => {
     fc.assert(fc.property(fc.array(step, { minLength: 1, maxLength: 40 }), run), { numRuns: sampleOf(200) });
   });
 
-  it('have the same hash whatever the order in which they came to the same state', () => {
+  it('have the same digest if they reach the same state in a different order', () => {
     const set = (name: string): Command => ({ op: Op.set, key: name, value: name });
     const machineOf = (...commands: Command[]) => {
       const machine = new StateMachine();
@@ -198,7 +198,7 @@ describe('replicas', () => {
     expect(one.hash()).toBe(other.hash());
   });
 
-  it('have another hash after any difference of state', () => {
+  it('have different digests if their states differ in any way', () => {
     const base: readonly Command[] = [
       { op: Op.set, key: 'k', value: '1' },
       { op: Op.set, key: 'x', value: '1' },

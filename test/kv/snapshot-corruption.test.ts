@@ -18,7 +18,7 @@ import {
 } from './snapshot-harness.ts';
 
 const CORRUPT = expect.objectContaining({ code: 'SNAPSHOT_DAMAGED' });
-/** Any other bytes in the place of the header may also pass for another version. */
+/** A corrupt header may also look like an unsupported version. */
 const REJECTED = expect.objectContaining({ code: expect.stringMatching(/^(SNAPSHOT_DAMAGED|FORMAT_UNSUPPORTED)$/) });
 
 function chunksOf(specs: Parameters<LogWriter['batch']>[0][], bytesMax: number): Buffer[] {
@@ -34,9 +34,9 @@ function chunksOf(specs: Parameters<LogWriter['batch']>[0][], bytesMax: number):
 const SAMPLE = chunksOf([], 500);
 const [HEADER = Buffer.alloc(0)] = SAMPLE;
 
-/** Accidents are found by the checksums of the file (test/storage/snapshots). These chunks have passed them. */
-describe('a damaged snapshot', () => {
-  it('is refused where a chunk is missing, there twice or truncated', () => {
+/** The file's checksums detect accidental corruption (test/storage/snapshots). These tests assume that they passed. */
+describe('a corrupt snapshot', () => {
+  it('is rejected if a chunk is missing, duplicated or truncated', () => {
     expect(SAMPLE.length).toBeGreaterThan(5);
     for (const [at, chunk] of SAMPLE.entries()) {
       expect(() => load(SAMPLE.toSpliced(at, 1))).toThrow(REJECTED);
@@ -48,7 +48,7 @@ describe('a damaged snapshot', () => {
     expect(load(SAMPLE).items).toBe(40);
   });
 
-  it('is refused, or is a state like any other', () => {
+  it('is either rejected or loaded as a valid state', () => {
     let rejected = 0;
     let accepted = 0;
     const change = fc.record({ at: fc.nat(), offset: fc.nat(80), byte: fc.nat(255), drop: fc.nat(12) });
@@ -87,7 +87,7 @@ describe('a damaged snapshot', () => {
     expect(accepted).toBeGreaterThan(sampleOf(10));
   });
 
-  it('is refused for whatever no state can hold', () => {
+  it('is rejected if it has a field that no valid state can have', () => {
     const [, first = HEADER] = SAMPLE;
     const header = (write: (bytes: Buffer) => void) => changed(HEADER, write, ...SAMPLE.slice(1));
     const item = (write: (bytes: Buffer) => void) => [HEADER, ...changed(first, write, ...SAMPLE.slice(2))];
@@ -137,7 +137,7 @@ describe('a damaged snapshot', () => {
     expect(() => load(ofAnotherVersion)).toThrow(expect.objectContaining({ code: 'FORMAT_UNSUPPORTED' }));
   });
 
-  it('with two items of one key is refused', () => {
+  it('is rejected if it has two items with the same key', () => {
     const driver = new Driver();
     driver.runAll(['a', 'b'].map((key) => ({ op: Op.set, key, value: 'x' })));
     const [header = HEADER, items = HEADER] = drain(driver.machine.beginSnapshot());
@@ -146,7 +146,7 @@ describe('a damaged snapshot', () => {
     expect(() => load([header, items])).toThrow(CORRUPT);
   });
 
-  it('that is empty or has not begun is refused', () => {
+  it('is rejected if it is empty, has only a header, or is random bytes', () => {
     expect(() => new SnapshotLoader().finish()).toThrow(CORRUPT);
     expect(() => load(SAMPLE.slice(0, 1))).toThrow(CORRUPT);
     fc.assert(
@@ -156,7 +156,7 @@ describe('a damaged snapshot', () => {
     );
   });
 
-  it('costs nothing: neither memory for what it only claims to have, nor the state that there is', () => {
+  it('neither uses the memory that it claims to need nor affects the existing state', () => {
     const driver = new Driver();
     driver.run({ op: Op.set, key: 'mine', value: 'x' });
     const before = describeState(driver.machine);
@@ -175,7 +175,7 @@ describe('a damaged snapshot', () => {
     expect(describeState(driver.machine)).toEqual(before);
   });
 
-  it('tells how far the loading has come', () => {
+  it('reports how many items have been loaded', () => {
     const loader = new SnapshotLoader();
     expect(loader.items).toBe(0);
     for (const chunk of SAMPLE.slice(0, -1)) loader.push(chunk);
@@ -183,8 +183,8 @@ describe('a damaged snapshot', () => {
   });
 });
 
-describe('the layout', () => {
-  it('of version 2 stays as it is', () => {
+describe('the snapshot format', () => {
+  it('does not change for version 2', () => {
     const driver = new Driver();
     driver.run({ op: Op.set, key: 'key', value: 'value', flags: 7, exptime: 60 });
     driver.run({ op: Op.flushAll, arg: 90n });

@@ -4,10 +4,10 @@ import { type SnapshotIterator, SnapshotLoader } from '../../src/kv/snapshot.ts'
 import type { StateMachine } from '../../src/kv/state-machine.ts';
 import { applyTo, batchOf, type Command, clockBatchAt, metaValue, START_MS } from './harness.ts';
 
-/** The smallest that an iterator takes: room for the head and the longest key of one item. */
+/** The smallest chunk size that an iterator accepts: enough for an item header and the longest key. */
 export const CHUNK_BYTES_MIN = 290;
 
-/** Copies: a chunk lasts until the next is asked for. */
+/** Reads all remaining chunks. Each is copied, because a chunk is valid only until the next call. */
 export function drain(iterator: SnapshotIterator, bytesMax = 64 * 1024): Buffer[] {
   const chunks: Buffer[] = [];
   for (let chunk = iterator.next(bytesMax); chunk !== null; chunk = iterator.next(bytesMax))
@@ -21,7 +21,7 @@ export function load(chunks: readonly Buffer[]): StateMachine {
   return loader.finish();
 }
 
-/** Everything that there is to know of a state machine, node's own records included. */
+/** Returns the complete state of a state machine for comparison, including node-local access times. */
 export function describeState(machine: StateMachine): object {
   const { items, storeBytes, totalItems, timeMs, flushAtMs, casCounter } = machine;
   const entries = [...machine.entries()].map(([key, item]): [string, object] => {
@@ -37,7 +37,7 @@ export function describeState(machine: StateMachine): object {
   };
 }
 
-/** A batch before it has its place in the log. Without commands and proposer: a clock batch. */
+/** Describes a batch that has no timestamp or sequence number yet. Proposer 0 means a clock batch. */
 export interface BatchSpec {
   readonly proposer: number;
   readonly passMs: number;
@@ -46,7 +46,7 @@ export interface BatchSpec {
   readonly commands: readonly Command[];
 }
 
-/** Gives turns their time and their place in their sessions, and so makes a log of them. */
+/** Builds a log from batch descriptions, by assigning timestamps, session ids and sequence numbers. */
 export class LogWriter {
   timeMs = START_MS;
   readonly #sessions = new Map<number, { sessionId: number; sequence: number }>();
@@ -116,12 +116,12 @@ const command: fc.Arbitrary<Command> = fc.oneof(
 export const batchSpec: fc.Arbitrary<BatchSpec> = fc.record({
   proposer: fc.constantFrom(0, 1, 1, 2, 2, 700_000),
   passMs: fc.constantFrom(0, 0, 0, 300, 1000, 2500),
-  boots: fc.constantFrom(false, false, false, true),
-  repeats: fc.constantFrom(false, false, false, false, true),
+  restarts: fc.constantFrom(false, false, false, true),
+  isDuplicate: fc.constantFrom(false, false, false, false, true),
   commands: fc.array(command, { maxLength: 10 }),
 });
 
-/** Forty items, so that a snapshot has something to do. */
+/** A batch that stores forty items, so that a snapshot has several chunks. */
 export const INITIAL_BATCH: BatchSpec = {
   proposer: 1,
   passMs: 0,

@@ -27,7 +27,7 @@ const filled = (items: number, value = 'old', exptime = 0): Driver => {
 };
 
 describe('a snapshot iterator', () => {
-  it('holds the state as it was when it began, whatever is applied between its slices', () => {
+  it('captures the state at its start, regardless of what is applied between chunks', () => {
     fc.assert(
       fc.property(
         fc.array(batchSpec, { maxLength: 10 }),
@@ -69,7 +69,7 @@ describe('a snapshot iterator', () => {
     );
   });
 
-  it('can be taken again and again, of what was loaded and of what was given up', () => {
+  it('works repeatedly, also after loading a snapshot or aborting one', () => {
     const round = fc.record({ turns: fc.array(batchSpec, { maxLength: 3 }), slices: fc.nat(12), adopts: fc.boolean() });
     fc.assert(
       fc.property(fc.array(round, { minLength: 2, maxLength: 6 }), (rounds) => {
@@ -95,13 +95,13 @@ describe('a snapshot iterator', () => {
     );
   });
 
-  it('of nothing is one chunk', () => {
+  it('returns a single chunk for an empty state', () => {
     const chunks = drain(new StateMachine().beginSnapshot());
     expect(chunks.map(({ length }) => length)).toEqual([64]);
     expect(describeState(load(chunks))).toEqual(describeState(new StateMachine()));
   });
 
-  it('has what was flushed meanwhile, and nothing of what came after', () => {
+  it('includes items flushed after its start, and none written afterward', () => {
     for (const flushes of [
       (driver: Driver) => driver.run({ op: Op.flushAll }),
       (driver: Driver) => driver.advanceTime(10_000),
@@ -120,7 +120,7 @@ describe('a snapshot iterator', () => {
     }
   });
 
-  it('has what expired meanwhile, many items at once', () => {
+  it('includes items that expired in bulk after its start', () => {
     const driver = filled(200, 'short', 5);
     driver.runAll(Array.from({ length: 100 }, (_, i) => set(`lasting ${i}`, 'x', i % 2 === 0 ? 0 : 100)));
     const originalState = describeState(driver.machine);
@@ -131,7 +131,7 @@ describe('a snapshot iterator', () => {
     expect(describeState(load([...chunks, ...drain(iterator)]))).toEqual(originalState);
   });
 
-  it('has an item as it was, though it is deleted and made again, touched or marked', () => {
+  it('returns the original item even if it is deleted and recreated, touched or invalidated', () => {
     const asked = MetaFlag.invalidate | MetaFlag.exptime;
     const changes: Command[][] = [
       [{ op: Op.delete, key: 'key 3' }, set('key 3', 'made again')],
@@ -155,7 +155,7 @@ describe('a snapshot iterator', () => {
     }
   });
 
-  it('breaks a value that is longer than a chunk', () => {
+  it('splits a value that is larger than a chunk', () => {
     const driver = filled(3);
     const long = Buffer.from(Array.from({ length: 10_000 }, (_, i) => i)).toString('latin1');
     driver.runAll([set('long', long), set('key 1', 'x'.repeat(CHUNK_BYTES_MIN * 2)), set('last', '')]);
@@ -167,7 +167,7 @@ describe('a snapshot iterator', () => {
     expect(describeState(loaded)).toEqual(describeState(driver.machine));
   });
 
-  it('has long values as they were, though values of the same length replace them', () => {
+  it('returns the original large values even if values of the same length replace them', () => {
     const keys = ['a', 'b', 'c', 'd', 'e', 'f'];
     const text = (i: number) => `${i % 10}`.repeat(20_000);
     const driver = filled(3);
@@ -178,7 +178,7 @@ describe('a snapshot iterator', () => {
     for (let i = 0; iterator.isOpen; i++) {
       const chunk = iterator.next(3000);
       if (chunk !== null) chunks.push(Buffer.from(chunk));
-      // The first changes come when the first value is partly read.
+      // Start changing values once the first one has been partially read.
       if (i < 2) continue;
       const op = i % 2 === 0 ? Op.append : Op.prepend;
       const key = keys[i % keys.length] ?? '';
@@ -188,11 +188,11 @@ describe('a snapshot iterator', () => {
     expect(describeState(load(drain(driver.machine.beginSnapshot())))).toEqual(describeState(driver.machine));
   });
 
-  it('leaves the memory of long values that it has read to their next values, unless a reply has them', () => {
+  it('releases large values for reuse once it has read them, unless a reply refers to them', () => {
     const keys = ['read', 'touched', 'in a reply'];
     const driver = new Driver();
     const { store } = driver.machine;
-    // The item that is read last stays lent.
+    // The last item read stays pinned, so add an extra one.
     driver.runAll([...keys.map((key) => set(key, 'o'.repeat(20_000))), set('last', '')]);
     const inReply = driver.machine.get('in a reply')?.lastingValue;
     const iterator = driver.machine.beginSnapshot();
@@ -204,7 +204,7 @@ describe('a snapshot iterator', () => {
     expect(String(inReply)).toBe('o'.repeat(20_000));
   });
 
-  it('passes the memory of replaced long values on, so that writes beside it need little new memory', () => {
+  it('recycles the memory of replaced large values, so that concurrent writes allocate little', () => {
     const keys = Array.from({ length: 50 }, (_, i) => `key ${i}`);
     const driver = new Driver();
     const memories = new Set<unknown>();
@@ -216,7 +216,7 @@ describe('a snapshot iterator', () => {
     const originalState = describeState(driver.machine);
     const iterator = driver.machine.beginSnapshot();
     const chunks: Buffer[] = [];
-    // The snapshot comes to these keys last.
+    // The snapshot reaches these keys last.
     for (const key of keys.toReversed()) {
       write(key, 'n');
       const chunk = iterator.next(30_000);
@@ -226,7 +226,7 @@ describe('a snapshot iterator', () => {
     expect(memories.size).toBeLessThan(keys.length + 8);
   });
 
-  it('never shares memory between long values, whatever is written, joined, touched or read beside it', () => {
+  it('never lets large values share memory, under any concurrent writes and reads', () => {
     const KEYS = ['a', 'b', 'c', 'd', 'e'];
     const action = fc.tuple(
       fc.constantFrom<Op | 'reply' | 'chunk'>(
@@ -273,19 +273,19 @@ describe('a snapshot iterator', () => {
     );
   });
 
-  it('looks at a bounded number of items in a slice, though most were taken before', () => {
+  it('examines a bounded number of items per chunk, even if most were already returned', () => {
     const driver = filled(20_000);
     const originalState = describeState(driver.machine);
     const iterator = driver.machine.beginSnapshot();
     driver.runAll(Array.from({ length: 19_999 }, (_, i) => set(`key ${i}`, 'new')));
     const chunks = drain(iterator, 1_000_000);
-    // The one item that was not written is found after a search through all of them.
+    // The only unmodified item is found after scanning all the others, which produces empty chunks.
     expect(chunks.filter(({ length }) => length === 4).length).toBeGreaterThanOrEqual(1);
     expect(chunks.length).toBeLessThan(20);
     expect(describeState(load(chunks))).toEqual(originalState);
   });
 
-  it('keeps when items were fetched', () => {
+  it('preserves access times', () => {
     const driver = filled(3);
     const [first, second] = [driver.machine.get('key 0'), driver.machine.get('key 1')];
     if (first === undefined || second === undefined) throw new Error('the items are missing');
@@ -295,7 +295,7 @@ describe('a snapshot iterator', () => {
     expect(loaded.get('key 1')?.accessedAtSeconds).toBe(-START_MS / 1000);
   });
 
-  it('is one at a time, and over when it has ended or was closed', () => {
+  it('can only be open once at a time, and is done when it finishes or is closed', () => {
     const { machine } = filled(50);
     const broken = expect.objectContaining({ code: 'INVARIANT_BROKEN' });
     const first = machine.beginSnapshot();
@@ -304,7 +304,7 @@ describe('a snapshot iterator', () => {
     first.next(CHUNK_BYTES_MIN);
     first.close();
     expect(first.isOpen).toBe(false);
-    // Not null, which would be taken for a whole snapshot.
+    // Returning null would make the snapshot look complete.
     expect(() => first.next(1000)).toThrow(broken);
 
     const second = machine.beginSnapshot();
@@ -317,7 +317,7 @@ describe('a snapshot iterator', () => {
   });
 });
 
-describe('adopting', () => {
+describe('adopting another state', () => {
   it('replaces the state in place, keeps the observer, and closes an open snapshot', () => {
     const source = filled(80, 'of the source', 20);
     source.run({ op: Op.flushAll, arg: 15n });
@@ -357,7 +357,7 @@ describe('adopting', () => {
     expect(driver.machine.beginSnapshot().items).toBe(81);
   });
 
-  it('knows no changes from before, so that copies begin again', () => {
+  it('drops the recent changes, so that mirrors start over', () => {
     const { machine } = filled(30, 'of the target', 10);
     const { end } = machine.store.changes;
     expect(machine.store.changes.has(end)).toBe(true);

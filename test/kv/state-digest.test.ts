@@ -8,7 +8,7 @@ import { applyTo, batchOf, type Command, START_MS } from './harness.ts';
 
 const LIMITS = { itemBytesMax: 4 * 1024 * 1024, storeBytesMax: 1024 ** 3 };
 
-/** A machine that has applied these batches of one node. */
+/** A state machine that applies batches from one node. */
 class Driver {
   readonly machine = new StateMachine();
   #sequence = 0;
@@ -29,7 +29,7 @@ function finishDigest(digest: StateDigest | null): string {
 
 const set = (key: string, value: string): Command => ({ op: Op.set, key, value });
 
-describe('the digest of the state, taken in slices', () => {
+describe('the incremental state digest', () => {
   const key = fc.constantFrom('a', 'b', 'c', 'd', 'e');
   const command = fc.oneof(
     fc.record({ op: fc.constant(Op.set), key, value: fc.string({ maxLength: 5, unit: 'grapheme-ascii' }) }),
@@ -38,7 +38,7 @@ describe('the digest of the state, taken in slices', () => {
     fc.constant<Command>({ op: Op.flushAll }),
   );
 
-  it('is that of the whole state as it was when it began, whatever is applied meanwhile', () => {
+  it('matches the state at its start, regardless of what is applied in the meantime', () => {
     const run = (before: Command[], meanwhile: Command[]) => {
       const driver = new Driver();
       driver.run(...before);
@@ -51,7 +51,7 @@ describe('the digest of the state, taken in slices', () => {
     fc.assert(fc.property(fc.array(command, { maxLength: 12 }), fc.array(command, { maxLength: 12 }), run));
   });
 
-  it('takes several slices for many items and for one long value, which may change in between', () => {
+  it('takes several slices for many items and for a large value, which may change in between', () => {
     const driver = new Driver();
     for (let i = 0; i < 50; i++) driver.run(...Array.from({ length: 100 }, (_, n) => set(`k${i}-${n}`, 'v')));
     driver.run(set('long', 'x'.repeat(3_000_000)));
@@ -66,7 +66,7 @@ describe('the digest of the state, taken in slices', () => {
     expect(digest?.next()).toBe(expected);
   });
 
-  it('is that of a long value as it was, though one of the same length replaces it between two slices', () => {
+  it('covers the original large value, even if one of the same length replaces it between slices', () => {
     const driver = new Driver();
     driver.run(set('long', 'x'.repeat(1_000_000)));
     const expected = driver.machine.hash();
@@ -76,7 +76,7 @@ describe('the digest of the state, taken in slices', () => {
     expect(finishDigest(digest)).toBe(expected);
   });
 
-  it('finds a change that memory made to any field of an item', () => {
+  it('detects memory corruption in any field of an item', () => {
     const changes: ((item: Item | undefined) => void)[] = [
       flipBitOfValue,
       (item) => Object.assign(item ?? {}, { flags: 1 }),
@@ -92,13 +92,13 @@ describe('the digest of the state, taken in slices', () => {
     });
     const untouched = new Driver();
     untouched.run(set('a', '1'), set('b', 'value'));
-    // The time of the last fetch is not the same on all replicas.
+    // Access times differ between replicas, so they must not affect the digest.
     Object.assign(untouched.machine.get('b') ?? {}, { accessedAtSeconds: 5 });
     expect(new Set([...digests, finishDigest(untouched.machine.beginDigest())]).size).toBe(changes.length + 1);
     expect(finishDigest(untouched.machine.beginDigest())).toBe(untouched.machine.hash());
   });
 
-  it('is not begun beside a snapshot, and is closed by one', () => {
+  it('cannot start while a snapshot is open, and is aborted by a new snapshot', () => {
     const driver = new Driver();
     driver.run(set('a', '1'));
     const snapshot = driver.machine.beginSnapshot();

@@ -16,8 +16,8 @@ function driverWith(value = 'old', exptime = 0): Driver {
   return driver;
 }
 
-describe('storing', () => {
-  it('set stores, whether or not there is an item', () => {
+describe('storage commands', () => {
+  it('set stores a value whether or not the item exists', () => {
     const driver = driverWith();
     expect(driver.item('k')).toEqual({ value: 'old', flags: 7, expiresAtMs: NEVER, cas: 1 });
     expect(driver.outcomeOf({ op: Op.set, key: 'k', value: 'new', flags: 0xffff_ffff, exptime: 9 })).toBe('stored');
@@ -25,7 +25,7 @@ describe('storing', () => {
     expect(driver.item('k')).toEqual({ value: 'new', flags: 0xffff_ffff, expiresAtMs, cas: 2 });
   });
 
-  it('keys and values are any bytes', () => {
+  it('keys and values may contain any bytes', () => {
     const bytes = String.fromCharCode(...Array.from({ length: 250 }, (_, i) => i));
     const driver = new Driver();
     driver.run({ op: Op.set, key: bytes, value: `${bytes}\xfa\xff\r\n` });
@@ -34,7 +34,7 @@ describe('storing', () => {
     expect(driver.value(bytes)).toBe(`${bytes}\xfa\xff\r\n\xfe\0`);
   });
 
-  it('add stores only where there is no item, replace only where there is one', () => {
+  it('add stores only if the item is missing, and replace only if it exists', () => {
     const driver = driverWith();
     expect(driver.outcomeOf({ op: Op.add, key: 'k', value: 'x' })).toBe('notStored');
     expect(driver.outcomeOf({ op: Op.replace, key: 'other', value: 'x' })).toBe('notStored');
@@ -44,7 +44,7 @@ describe('storing', () => {
     expect([driver.value('k'), driver.value('other')]).toEqual(['y', 'x']);
   });
 
-  it('append and prepend join, and keep flags and expiry', () => {
+  it('append and prepend extend the value, and keep flags and expiry', () => {
     const driver = driverWith('old', 50);
     expect(driver.outcomeOf({ op: Op.append, key: 'k', value: '>', flags: 1, exptime: 1 })).toBe('stored');
     expect(driver.outcomeOf({ op: Op.prepend, key: 'k', value: '<', flags: 1, exptime: -1 })).toBe('stored');
@@ -54,21 +54,21 @@ describe('storing', () => {
     expect(driver.value('none')).toBeUndefined();
   });
 
-  it('append and prepend join values longer than the joining buffer', () => {
+  it('append and prepend work on values larger than the scratch buffer', () => {
     const driver = driverWith('a'.repeat(30_000));
     driver.run({ op: Op.append, key: 'k', value: 'b'.repeat(30_000) });
     driver.run({ op: Op.prepend, key: 'k', value: 'c' });
     expect(driver.value('k')).toBe(`c${'a'.repeat(30_000)}${'b'.repeat(30_000)}`);
   });
 
-  it('delete removes', () => {
+  it('delete removes the item', () => {
     const driver = driverWith();
     expect(driver.outcomeOf({ op: Op.delete, key: 'k' })).toBe('deleted');
     expect(driver.value('k')).toBeUndefined();
     expect(driver.outcomeOf({ op: Op.delete, key: 'k' })).toBe('notFound');
   });
 
-  it('the commands of a batch take effect in their order', () => {
+  it('the commands of a batch take effect in order', () => {
     const codes = new Driver().runAll([
       { op: Op.add, key: 'k', value: '1' },
       { op: Op.incr, key: 'k', arg: 1n },
@@ -80,7 +80,7 @@ describe('storing', () => {
 });
 
 describe('a batch of many commands', () => {
-  it.each([1, 32, 33, 100])('applies %i commands on the same keys in their order', (count) => {
+  it.each([1, 32, 33, 100])('applies %i commands on the same keys in order', (count) => {
     const driver = new Driver();
     driver.run({ op: Op.set, key: 'log', value: '' });
     const commands = Array.from({ length: count }, (_, i): Command[] => [
@@ -95,8 +95,8 @@ describe('a batch of many commands', () => {
   });
 });
 
-describe('cas unique', () => {
-  it('stores only where the unique is that of the item', () => {
+describe('the CAS value', () => {
+  it('must match for cas to store', () => {
     const driver = driverWith();
     const { cas } = driver.item('k');
     expect(driver.outcomeOf({ op: Op.cas, key: 'none', value: 'x', arg: 1n })).toBe('notFound');
@@ -108,14 +108,14 @@ describe('cas unique', () => {
     expect(driver.value('k')).toBe('x');
   });
 
-  it('is compared in all its 64 bits', () => {
+  it('is compared in all 64 bits', () => {
     const driver = driverWith();
     for (const high of [1n << 32n, 1n << 53n, 1n << 63n]) {
       expect(driver.outcomeOf({ op: Op.cas, key: 'k', value: 'x', arg: high + 1n })).toBe('exists');
     }
   });
 
-  it('rises with every write of an item, and only then', () => {
+  it('increases with every write to an item, and only then', () => {
     const driver = driverWith('1');
     const writes = [Op.set, Op.replace, Op.append, Op.prepend, Op.incr, Op.decr];
     for (const [i, op] of writes.entries()) {
@@ -136,7 +136,7 @@ describe('cas unique', () => {
 });
 
 describe('incr and decr', () => {
-  it('count, keep flags and expiry, and answer the number', () => {
+  it('change the number and return it, and keep flags and expiry', () => {
     const driver = driverWith('10', 50);
     expect(driver.outcomeOf({ op: Op.incr, key: 'k', arg: 5n })).toBe('15');
     expect(driver.outcomeOf({ op: Op.decr, key: 'k', arg: 3n, exptime: -1 })).toBe('12');
@@ -144,7 +144,7 @@ describe('incr and decr', () => {
     expect(driver.outcomeOf({ op: Op.incr, key: 'none', arg: 5n })).toBe('notFound');
   });
 
-  it('a shorter result is padded with spaces to the length of the value', () => {
+  it('pad a shorter result with spaces to the length of the value', () => {
     const driver = driverWith('10');
     expect(driver.outcomeOf({ op: Op.decr, key: 'k', arg: 1n })).toBe('9');
     expect(driver.value('k')).toBe('9 ');
@@ -152,21 +152,21 @@ describe('incr and decr', () => {
     expect(driver.value('k')).toBe('10');
   });
 
-  it('a longer result replaces the value', () => {
+  it('grow the value for a longer result', () => {
     const driver = driverWith('99');
     expect(driver.outcomeOf({ op: Op.incr, key: 'k', arg: 1n })).toBe('100');
     expect(driver.value('k')).toBe('100');
     expect(driver.machine.storeBytes).toBe(4 + STORE_OVERHEAD_BYTES);
   });
 
-  it('incr wraps at 2^64 and decr stops at 0', () => {
+  it('wrap at 2^64 for incr, and stop at 0 for decr', () => {
     const driver = driverWith('18446744073709551615');
     expect(driver.outcomeOf({ op: Op.incr, key: 'k', arg: 1n })).toBe('0');
     expect(driver.value('k')).toBe('0'.padEnd(20));
     expect(driver.outcomeOf({ op: Op.decr, key: 'k', arg: 2n ** 64n - 1n })).toBe('0');
   });
 
-  it('a value that is not a number stays as it is', () => {
+  it('leave a non-numeric value unchanged', () => {
     for (const value of ['', 'x', '-1', '18446744073709551616']) {
       const driver = driverWith(value);
       expect(driver.outcomeOf({ op: Op.incr, key: 'k', arg: 1n })).toBe('nonNumeric');
@@ -176,14 +176,14 @@ describe('incr and decr', () => {
 });
 
 describe('expiry', () => {
-  it('exptime 0 is never', () => {
+  it('exptime 0 means never', () => {
     const driver = driverWith('old', 0);
     driver.advanceTime(1e12);
     expect(driver.value('k')).toBe('old');
     expect(driver.machine.nextEventMs()).toBe(NEVER);
   });
 
-  it('up to thirty days exptime counts from the time of the batch', () => {
+  it('an exptime of up to thirty days is relative to the time of the batch', () => {
     const driver = driverWith('old', MONTH_SECONDS);
     expect(driver.machine.nextEventMs()).toBe(START_MS + MONTH_SECONDS * 1000);
     driver.advanceTime(MONTH_SECONDS * 1000 - 1);
@@ -194,7 +194,7 @@ describe('expiry', () => {
     expect(driver.machine.storeBytes).toBe(0);
   });
 
-  it('above thirty days exptime is Unix time, also beyond 2038', () => {
+  it('an exptime above thirty days is a Unix time, even beyond 2038', () => {
     const driver = new Driver();
     driver.run({ op: Op.set, key: 'past', value: 'x', exptime: MONTH_SECONDS + 1 });
     driver.run({ op: Op.set, key: 'soon', value: 'x', exptime: START_MS / 1000 + 5 });
@@ -205,7 +205,7 @@ describe('expiry', () => {
   });
 
   for (const exptime of [-1, Number.MIN_SAFE_INTEGER, START_MS / 1000]) {
-    it(`with exptime ${exptime} an item is stored and gone at once, and so is what it replaced`, () => {
+    it(`with exptime ${exptime}, an item is stored and expires immediately, removing the previous one`, () => {
       const driver = driverWith();
       expect(driver.outcomeOf({ op: Op.set, key: 'k', value: 'x', exptime })).toBe('stored');
       expect(driver.value('k')).toBeUndefined();
@@ -215,7 +215,7 @@ describe('expiry', () => {
     });
   }
 
-  it('an item whose time has come is gone for every command of that batch', () => {
+  it('an expired item is absent for every command of the batch', () => {
     const driver = new Driver();
     const keys = ['add', 'replace', 'append', 'cas', 'delete', 'incr', 'touch', 'getAndTouch'] as const;
     for (const key of keys) driver.run({ op: Op.set, key, value: '1', exptime: 1 });
@@ -226,7 +226,7 @@ describe('expiry', () => {
     expect(driver.machine.items).toBe(1);
   });
 
-  it('time never goes back', () => {
+  it('cluster time never goes backward', () => {
     const driver = driverWith('old', 10);
     driver.advanceTime(5000);
     driver.timeMs = START_MS;
@@ -235,7 +235,7 @@ describe('expiry', () => {
     expect(driver.item('later').expiresAtMs).toBe(START_MS + 15_000);
   });
 
-  it('touch and getAndTouch give a new time', () => {
+  it('touch and getAndTouch set a new expiration time', () => {
     const driver = driverWith('old', 10);
     expect(driver.outcomeOf({ op: Op.touch, key: 'k', exptime: 20 })).toBe('touched');
     expect(driver.machine.nextEventMs()).toBe(START_MS + 20_000);
@@ -247,7 +247,7 @@ describe('expiry', () => {
     expect(driver.outcomeOf({ op: Op.getAndTouch, key: 'none', exptime: 20 })).toBe('notFound');
   });
 
-  it('touched into the past an item is gone, but getAndTouch still answers it', () => {
+  it('touching with a past time removes the item, but getAndTouch still returns it', () => {
     const driver = driverWith();
     expect(driver.run({ op: Op.getAndTouch, key: 'k', exptime: -1 }).item?.value).toBe('old');
     expect(driver.value('k')).toBeUndefined();
@@ -256,7 +256,7 @@ describe('expiry', () => {
     expect(driver.value('k')).toBeUndefined();
   });
 
-  it('an item that was deleted and made again keeps its new time', () => {
+  it('an item that was deleted and recreated keeps its new expiration time', () => {
     const driver = driverWith('old', 10);
     driver.run({ op: Op.delete, key: 'k' });
     driver.run({ op: Op.set, key: 'k', value: 'new', exptime: 20 });
@@ -268,7 +268,7 @@ describe('expiry', () => {
 });
 
 describe('flush_all', () => {
-  it('empties at once; what is set after it survives', () => {
+  it('clears the store immediately, and later writes survive', () => {
     const driver = driverWith('old', 50);
     driver.runAll([{ op: Op.flushAll }, { op: Op.set, key: 'new', value: 'x' }]);
     expect([driver.value('k'), driver.value('new')]).toEqual([undefined, 'x']);
@@ -276,7 +276,7 @@ describe('flush_all', () => {
     expect(driver.machine.nextEventMs()).toBe(NEVER);
   });
 
-  it('with a delay empties when that is over, also what was written meanwhile, and before the commands of that batch', () => {
+  it('with a delay, also clears items written in the meantime, before the commands of the batch run', () => {
     const driver = driverWith();
     expect(driver.outcomeOf({ op: Op.flushAll, arg: 10n })).toBe('ok');
     expect(driver.machine.nextEventMs()).toBe(START_MS + 10_000);
@@ -290,7 +290,7 @@ describe('flush_all', () => {
     expect(driver.value('after')).toBe('x');
   });
 
-  it('the newest takes the place of a pending one', () => {
+  it('replaces a pending flush', () => {
     const driver = driverWith();
     driver.run({ op: Op.flushAll, arg: 10n });
     driver.run({ op: Op.flushAll, arg: 100n });
@@ -302,7 +302,7 @@ describe('flush_all', () => {
     expect(driver.value('k')).toBe('new');
   });
 
-  it('takes a delay above thirty days for Unix time; a moment in the past is now', () => {
+  it('treats a delay above thirty days as a Unix time, and a past time as now', () => {
     const driver = driverWith();
     driver.run({ op: Op.flushAll, arg: BigInt(START_MS / 1000 + 60) });
     expect(driver.machine.flushAtMs).toBe(START_MS + 60_000);
@@ -320,7 +320,7 @@ describe('limits', () => {
     expect(driver.outcomeOf({ op: Op.set, key: 'k', value: 'x'.repeat(1024 * 1024) })).toBe('tooLarge');
   });
 
-  it('a set that is too large takes the old item with it; the other commands keep it', () => {
+  it('a set that is too large removes the old item; the other commands keep it', () => {
     const driver = driverWith();
     const value = 'x'.repeat(1024 * 1024);
     for (const op of [Op.add, Op.replace, Op.append, Op.prepend, Op.cas]) {
@@ -340,7 +340,7 @@ describe('limits', () => {
     expect(driver.outcomeOf({ op: Op.decr, key: 'k', arg: 1n })).toBe('98');
   });
 
-  it('a full store refuses what would grow it and evicts nothing', () => {
+  it('a full store rejects writes that would grow it, and evicts nothing', () => {
     const driver = driverWith('99');
     driver.storeBytesMax = driver.machine.storeBytes;
     expect(driver.outcomeOf({ op: Op.set, key: 'n', value: 'x' })).toBe('outOfMemory');
@@ -355,7 +355,7 @@ describe('limits', () => {
     expect(driver.value('k')).toBeUndefined();
   });
 
-  it('a store above a lowered limit still takes what does not grow it', () => {
+  it('a store above a lowered limit still accepts writes that do not grow it', () => {
     const driver = driverWith('99');
     driver.storeBytesMax = 0;
     expect(driver.outcomeOf({ op: Op.set, key: 'k', value: '98' })).toBe('stored');
@@ -373,7 +373,7 @@ describe('limits', () => {
   });
 });
 
-describe('many items that expire at one moment', () => {
+describe('many items that expire at the same time', () => {
   const ITEMS = 5000;
   const VALUE = 'x'.repeat(100);
   const itemsOf = (from: number, exptime: number): Command[] =>
@@ -387,7 +387,7 @@ describe('many items that expire at one moment', () => {
     return driver;
   }
 
-  it('are gone at once for commands and reads, and leave the store a part with each entry', () => {
+  it('are immediately absent for commands and reads, and are removed gradually with each entry', () => {
     const driver = expired();
     const { machine } = driver;
     expect(machine.items).toBeGreaterThan(ITEMS);
@@ -402,20 +402,20 @@ describe('many items that expire at one moment', () => {
     expect([machine.items, driver.value('k4999')]).toEqual([ITEMS + 1, 'new']);
   });
 
-  it('leave in the same order at a replica that was filled from a snapshot', () => {
+  it('are removed in the same order on a replica that was loaded from a snapshot', () => {
     const { machine, timeMs } = expired();
     const other = load(drain(machine.beginSnapshot()));
     let entries = 0;
     for (; machine.items > ITEMS; entries++) {
       for (const each of [machine, other]) applyTo(each, clockBatchAt(timeMs + 1));
       expect(other.items).toBe(machine.items);
-      // The states stay different from the first item on that leaves in another order, until all have left.
+      // A different removal order would keep the states different until all expired items are removed.
       if (entries % 5 === 0) expect(other.hash()).toBe(machine.hash());
     }
     expect(entries).toBeGreaterThan(1);
   });
 
-  it('make room for a write that needs it', () => {
+  it('are removed early to free capacity for a write', () => {
     const driver = expired();
     driver.storeBytesMax = driver.machine.storeBytes;
     expect(driver.outcomeOf({ op: Op.set, key: 'large', value: 'x'.repeat(600_000) })).toBe('stored');
@@ -425,7 +425,7 @@ describe('many items that expire at one moment', () => {
 });
 
 describe('a batch that is applied with pauses', () => {
-  it('has the same results and leaves the same state as without', () => {
+  it('has the same results and final state as without pauses', () => {
     let pauses = 0;
     const agrees = (specs: BatchSpec[], stepBytes: number, overs: boolean[]) => {
       const [whole, paused] = [new StateMachine(), new StateMachine()];

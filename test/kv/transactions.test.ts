@@ -24,17 +24,17 @@ const allowed = Object.values(Op).filter((one) => opTraits(one).isInTransaction)
 const op = fc.constantFrom(...allowed, Op.set, Op.set, Op.set, Op.add, Op.add);
 const casValue = fc.bigInt({ min: 0n, max: 30n });
 const command = fc.record({ op, key, value, flags: fc.nat(5), exptime, arg: casValue });
-/** Most keys once, so that many are committed. */
+/** Mostly distinct keys, so that many transactions commit. */
 const commands = fc.oneof(
   fc.uniqueArray(command, { selector: (one) => one.key, maxLength: 5 }),
   fc.array(command, { maxLength: 7 }),
 );
-/** So that many uniques are right. */
+/** Whether to use the items' actual CAS values, so that many comparisons succeed. */
 const fits = fc.boolean();
 const step = fc.record({ passMs: fc.constantFrom(0, 0, 0, 500, 1000, 2500), commands, fits });
 
 describe('a transaction', () => {
-  it('does all of its commands or none, as the reference model', () => {
+  it('executes all of its commands or none, like the reference model', () => {
     const seen = new Set<string>();
     const agree = (steps: { passMs: number; commands: Command[]; fits: boolean }[]) => {
       const driver = driverAt(highestLevel());
@@ -57,7 +57,7 @@ describe('a transaction', () => {
         const entries = new Map([...machine.entries()].map(([name, item]) => [name, plain(item)]));
         const found = [items, storeBytes, casCounter, totalItems, replica.machine.hash()];
         const wanted = [model.items.size, model.bytes, model.lastCas, model.totalItems, machine.hash()];
-        // Each `expect` takes longer than a step.
+        // Use a single `expect`, because each call takes longer than a step.
         expect([result, entries, found]).toEqual([expected, model.items, wanted]);
       }
     };
@@ -66,7 +66,7 @@ describe('a transaction', () => {
     expect(rare.filter((code) => !seen.has(code))).toEqual([]);
   });
 
-  it('checks what was before, also of an item that it writes', () => {
+  it('checks the state before the transaction, even for an item that it writes', () => {
     const driver = driverAt(highestLevel());
     const { item } = driver.run({ op: Op.set, key: 'a', value: '1' });
     const swap = transactionOf([
@@ -80,7 +80,7 @@ describe('a transaction', () => {
     expect([driver.item('a').cas, driver.item('b').cas]).toEqual([2, 2]);
   });
 
-  it('tells an observer of each change, and of none if it is refused', () => {
+  it('notifies the observer of each change, and of none if it is rejected', () => {
     const driver = driverAt(highestLevel());
     const seen: string[] = [];
     driver.machine.observer = {
@@ -98,7 +98,7 @@ describe('a transaction', () => {
     expect(seen).toEqual(['set a 4', 'add b 1', 'delete a 4', 'incr b 2']);
   });
 
-  it('has no effect while the level of the cluster is too low', () => {
+  it('has no effect while the cluster level is too low', () => {
     const driver = new Driver();
     expect(driver.runAll([transactionOf([{ op: Op.set, key: 'a', value: '1' }])])).toEqual([]);
     expect(driver.machine.items).toBe(0);

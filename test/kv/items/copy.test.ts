@@ -15,7 +15,7 @@ import { StoreWriter } from './store-writer.ts';
 
 const select = (key: string, isExact = false): Selection => ({ key: Buffer.from(key, 'latin1'), isExact });
 
-/** The other side of a copy. */
+/** A subscriber's mirror, which accepts a limited number of items per step. */
 class Mirror implements CopyWriter {
   readonly items = new Map<string, string>();
   restarts = 0;
@@ -47,7 +47,7 @@ class Mirror implements CopyWriter {
   }
 }
 
-/** The items that a copy must have. */
+/** Returns the items that an up-to-date mirror must contain. */
 function selected(store: Store, { key, isExact }: Selection, nowMs: number): (readonly [string, string])[] {
   const prefix = key.toString('latin1');
   const isSelected = (name: string) => (isExact ? name === prefix : name.startsWith(prefix));
@@ -55,12 +55,12 @@ function selected(store: Store, { key, isExact }: Selection, nowMs: number): (re
   return entries.map(([name, item]) => [name, item.value] as const).toSorted(([a], [b]) => (a < b ? -1 : 1));
 }
 
-/** One change of the store, of any kind. Keys have all bytes. */
+/** Makes one random change to the store. Keys use all byte values. */
 function change(writer: StoreWriter, below: (limit: number) => number, nowMs: number): void {
   const key = String.fromCharCode(97 + below(3), below(256)).repeat(1 + below(2)) + below(30);
   const kind = below(1000);
   if (kind < 600) {
-    // Some are too long for a record.
+    // Some values are too large to be stored inline.
     const expiresAtMs = kind % 3 === 0 ? nowMs + 1 + below(200) : Number.POSITIVE_INFINITY;
     writer.set(key, String(nowMs).repeat(kind < 5 ? 5000 : below(40)), expiresAtMs);
   } else if (kind < 900) {
@@ -72,8 +72,8 @@ function change(writer: StoreWriter, below: (limit: number) => number, nowMs: nu
   }
 }
 
-describe('a copy', () => {
-  it('equals the store whenever it is complete, however far it was behind', () => {
+describe('a mirror', () => {
+  it('matches the store whenever it has caught up, no matter how far it lagged', () => {
     let completions = 0;
     for (let seed = 1; seed <= sampleOf(5); seed++) {
       const random = new Random(seed);
@@ -96,7 +96,7 @@ describe('a copy', () => {
         if (!copy.step(store, nowMs, items)) continue;
         completions++;
         expect(copy.at).toBe(store.changes.end);
-        // An item that is due may still be in it.
+        // The mirror may still contain expired items.
         for (const [key] of items.items) if ((store.get(key)?.expiresAtMs ?? 0) <= nowMs) items.items.delete(key);
         const sorted = [...items.items].toSorted(([a], [b]) => (a < b ? -1 : 1));
         expect(JSON.stringify(sorted)).toBe(JSON.stringify(selected(store, copy.selection, nowMs)));
@@ -106,7 +106,7 @@ describe('a copy', () => {
     expect(completions).toBeGreaterThan(sampleOf(300));
   });
 
-  it('goes on from the changes that it has seen, and begins again if they were forgotten', () => {
+  it('resumes after the changes it has seen, and starts over if later ones were dropped', () => {
     const writer = new StoreWriter();
     const { store } = writer;
     store.changes.startEntry(1);
@@ -129,7 +129,7 @@ describe('a copy', () => {
     expect(items.restarts).toBe(1);
   });
 
-  it('sends an item once in a step, however often it has changed', () => {
+  it('receives an item once per step, no matter how often it has changed', () => {
     const writer = new StoreWriter();
     const copy = new Copy(select('hot', true), writer.store, null);
     const items = new Mirror();
@@ -142,8 +142,8 @@ describe('a copy', () => {
   });
 });
 
-describe('the order of the keys', () => {
-  it('is that of their bytes, also if one key is the beginning of another', () => {
+describe('the key order', () => {
+  it('is bytewise, even if one key is a prefix of another', () => {
     const random = new Random(1);
     const writer = new StoreWriter();
     for (let i = 0; i < 3000; i++) {
@@ -156,7 +156,7 @@ describe('the order of the keys', () => {
     expect(keys).toEqual([...writer.content().keys()].toSorted());
   });
 
-  it('has every item at its place while the store changes and its records move', () => {
+  it('stays correct while the store changes and its records move', () => {
     for (let seed = 1; seed <= sampleOf(10); seed++) {
       const random = new Random(seed);
       const below = (limit: number) => Math.floor(random.next() * limit);
@@ -182,8 +182,8 @@ describe('the order of the keys', () => {
   });
 });
 
-describe('a page', () => {
-  it('has the items in the order of their keys, and where the next one begins', () => {
+describe('a page of a listing', () => {
+  it('contains items in key order, and gives the key at which the next page starts', () => {
     const writer = new StoreWriter();
     const { store } = writer;
     for (const key of ['b2', 'a', 'b1', 'b', 'b3', 'c', 'b\xff']) writer.set(key, key, key === 'b1' ? 5 : 100);
@@ -202,7 +202,7 @@ describe('a page', () => {
     ]);
   });
 
-  it('finds the first item after a pause, also one that has come to where there was none', () => {
+  it('resumes at the first matching item, even one inserted into the scanned range', () => {
     const writer = new StoreWriter();
     const { store } = writer;
     store.changes.startEntry(1);
@@ -210,7 +210,7 @@ describe('a page', () => {
     const from = Buffer.from('b2');
     const passed = { next: Buffer.from('b9'), at: store.changes.end };
     const place = () => goOnBehind(store, select('b'), from, 5, passed).toString();
-    // Due, removed, of others, before the beginning, and not reached yet.
+    // None of these count: expired, removed, outside the prefix, before the start, or not scanned yet.
     writer.set('b4', '', 5);
     for (const key of ['b2', 'a5']) writer.remove(key);
     for (const key of ['a5', 'b1', 'b99', 'c']) writer.set(key, '');

@@ -7,7 +7,7 @@ import { sampleOf } from '../../support/sweep.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 
-/** An item in a store of its own, to which bytes are joined. */
+/** A store with a single item to append and prepend to. */
 class SingleItemStore {
   readonly #store = new Store();
   readonly #value = new NewValue();
@@ -28,8 +28,8 @@ class SingleItemStore {
   }
 }
 
-describe('joined values', () => {
-  it('are the old value with the new bytes at its end or before it, whatever their lengths', () => {
+describe('concatenated values', () => {
+  it('are the old value with the new bytes appended or prepended, for all lengths', () => {
     const join = fc.record({ isPrepend: fc.boolean(), length: fc.constantFrom(0, 1, 1, 2, 30, 1000, 17_000) });
     const agrees = (length: number, joins: { isPrepend: boolean; length: number }[]) => {
       let expected = 'o'.repeat(length);
@@ -47,10 +47,10 @@ describe('joined values', () => {
     fc.assert(fc.property(fc.constantFrom(0, 100, 16_000, 20_000, 50_000), joins, agrees), { numRuns: sampleOf(200) });
   });
 
-  it('take little more memory than their bytes, though they are made of small pieces', async () => {
+  it('have little memory overhead, even after many small appends', async () => {
     const [ITEMS, BYTES, JOINS] = [100, 30_000, 1000];
     const piece = Buffer.from('abc');
-    // What a store needs without its items does not count.
+    // Exclude the memory of the empty stores.
     const values = Array.from({ length: ITEMS }, () => new SingleItemStore(''));
     collectGarbage();
     const before = process.memoryUsage();
@@ -58,7 +58,7 @@ describe('joined values', () => {
       value.join(false, Buffer.from(`${i}`.padEnd(BYTES, 'x')), 0, BYTES);
       for (let join = 0; join < JOINS; join++) value.join(join % 2 === 0, piece, 0, 3);
     }
-    // A quarter is room for further joins.
+    // A quarter is spare capacity for further appends.
     const bytesMax = 1.3 * ITEMS * (BYTES + 3 * JOINS);
     expect((await bufferBytesAtMost(before.arrayBuffers + bytesMax)) - before.arrayBuffers).toBeLessThan(bytesMax);
     expect(process.memoryUsage().heapUsed - before.heapUsed).toBeLessThan(0.1 * bytesMax);

@@ -3,7 +3,7 @@ import { type ChangeOffset, RecentChanges } from '../../../src/kv/items/recent-c
 import { RECORD_HEADER_BYTES, Segment, Word } from '../../../src/kv/records/segment.ts';
 import { Random } from '../../support/random.ts';
 
-/** The records of items with these keys, one at a time. */
+/** Holds one item record at a time, for passing keys to `add`. */
 const segment = new Segment(0, 1024);
 
 function add(changes: RecentChanges, key: string): void {
@@ -22,17 +22,17 @@ function keysFrom(changes: RecentChanges, offset: ChangeOffset): string[] {
   return keys;
 }
 
-describe('the recent changes', () => {
-  it('returns every change behind an entry, or says that some were forgotten', () => {
+describe('the ring of recent changes', () => {
+  it('returns every change after an entry, or reports that some were dropped', () => {
     const random = new Random(7);
     const below = (limit: number) => Math.floor(random.next() * limit);
     const changes = new RecentChanges();
-    /** The changes of each entry. */
+    /** The changed keys, by log index. */
     const log: string[][] = [];
     let forgottenOnce = false;
     for (let index = 1; index <= 1500; index++) {
       changes.startEntry(index);
-      // Some entries have more than a block.
+      // Some entries have more changes than fit in a block.
       const keys = Array.from({ length: below(20) === 0 ? below(900) : below(40) }, (_, i) =>
         `${index}-${i}-`.padEnd(200 + below(51), '\xfe').slice(0, 250),
       );
@@ -56,7 +56,7 @@ describe('the recent changes', () => {
     expect(changes.bytes).toBe(8 * 1024 * 1024);
   });
 
-  it('knows all of an entry or nothing when its first changes were overwritten', () => {
+  it('treats an entry as dropped once its first changes are overwritten', () => {
     const changes = new RecentChanges();
     changes.startEntry(1);
     add(changes, 'first');
@@ -64,7 +64,7 @@ describe('the recent changes', () => {
     const offset = changes.end;
     const key = 'k'.repeat(250);
     for (let i = 0; changes.has(offset); i++) add(changes, `${i}`.padStart(250, key));
-    // Most of entry 2 is still there.
+    // Most of entry 2 is still in the ring.
     expect(changes.behind(1)).toBeNull();
     expect(changes.behind(2)).toBe(changes.end);
     changes.startEntry(3);
@@ -72,7 +72,7 @@ describe('the recent changes', () => {
     expect(keysFrom(changes, changes.behind(2) ?? Number.NaN)).toEqual(['last']);
   });
 
-  it('goes on from a change that was not taken', () => {
+  it('resumes at the change where the visitor stopped', () => {
     const changes = new RecentChanges();
     changes.startEntry(5);
     for (const key of ['a', 'b', 'c']) add(changes, key);
@@ -89,7 +89,7 @@ describe('the recent changes', () => {
     expect(at).toBe(changes.end);
   });
 
-  it('forgets everything, for those at its end, too', () => {
+  it('invalidates every offset, even that of an up-to-date reader', () => {
     const changes = new RecentChanges();
     changes.startEntry(1);
     add(changes, 'a');

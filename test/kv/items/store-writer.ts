@@ -3,7 +3,7 @@ import { Store } from '../../../src/kv/items/store.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 
-/** Changes a store as the state machine does: `moveSome` comes before each command. */
+/** Writes to a store the way the state machine does, calling `compactStep` before each command. */
 export class StoreWriter {
   readonly store = new Store();
   readonly #value = new NewValue();

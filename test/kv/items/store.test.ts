@@ -17,7 +17,7 @@ function drain(iterator: StoreIterator, steps: number, into: Map<string, string>
 }
 
 describe('the store', () => {
-  it('has what was written last, and snapshots have what there was, while records move', () => {
+  it('returns the latest values, and snapshots the earlier ones, while records move', () => {
     for (let seed = 1; seed <= 10; seed++) {
       const random = new Random(seed);
       const below = (limit: number) => Math.floor(random.next() * limit);
@@ -28,7 +28,7 @@ describe('the store', () => {
         const key = `${below(400)}`.repeat(1 + below(3));
         const kind = below(100);
         if (kind < 70) {
-          // Some are too long for a record.
+          // Some values are too large to be stored inline.
           const value = String(i).repeat(kind < 2 ? 5000 : below(1500));
           writer.set(key, value, kind % 5 === 0 ? i : NEVER);
           expected.set(key, value);
@@ -55,7 +55,7 @@ describe('the store', () => {
     }
   });
 
-  it('copies a value, short or long, to where it is wanted', () => {
+  it('copies a small or large value into a buffer at an offset', () => {
     const writer = new StoreWriter();
     for (const value of ['', 'short \xff', 'medium \xff'.repeat(25), 'long \xff'.repeat(10_000)]) {
       writer.set('key', value);
@@ -65,14 +65,14 @@ describe('the store', () => {
     }
   });
 
-  it('has no item of a key that is longer than any', () => {
+  it('finds no item for a key above the maximum length', () => {
     const writer = new StoreWriter();
     writer.set('k'.repeat(250), 'value');
     expect(writer.store.get('k'.repeat(250))?.value).toBe('value');
     expect(writer.store.get('k'.repeat(251))).toBeUndefined();
   });
 
-  it('finds each of many keys, after many of them were removed', () => {
+  it('finds all remaining keys after most were removed', () => {
     const writer = new StoreWriter();
     const isLeft = (i: number) => i % 7 === 0;
     for (let i = 0; i < 50_000; i++) writer.set(`key ${i}`, `${i}`);
@@ -84,7 +84,7 @@ describe('the store', () => {
     expect(writer.content().size).toBe(writer.store.items);
   });
 
-  it('needs little more memory than its items, however often values of other lengths replaced them', async () => {
+  it('has little memory overhead, even after many overwrites with other lengths', async () => {
     const [ITEMS, BYTES] = [5_000, 2_000];
     const before = await bufferBytesBefore();
     const writer = new StoreWriter();

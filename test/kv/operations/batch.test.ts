@@ -82,7 +82,7 @@ const codeOf = (act: () => unknown): string => {
 };
 
 describe('a batch', () => {
-  it('reads back as it was built', () => {
+  it('decodes to the commands that it was built from', () => {
     const roundTrip = (commands: Required<Command>[]) => {
       const bytes = batchOf(commands, FIELDS);
       const level = Math.max(FIRST_LEVEL, ...commands.map(({ op }) => opTraits(op).level));
@@ -117,7 +117,7 @@ describe('a batch', () => {
     expect(bytes.equals(expected)).toBe(true);
   });
 
-  it('has its exact size in a buffer of its own, and what was built before stays as it was', () => {
+  it('gets its own buffer of exactly its size, which later batches do not modify', () => {
     const builder = new BatchBuilder(HEADROOM_BYTES);
     const seal = (value: string) => {
       addTo(builder, { op: Op.set, key: 'k', value });
@@ -129,7 +129,7 @@ describe('a batch', () => {
     };
     const first = seal('first');
     const copy = Buffer.from(first);
-    // Larger than the builder's buffer and than what it keeps.
+    // Larger than both the initial scratch buffer and the largest one that the builder keeps.
     const huge = seal('x'.repeat(3_000_000));
     const last = seal('last');
     expect(first.equals(copy)).toBe(true);
@@ -139,7 +139,7 @@ describe('a batch', () => {
     expect(builder.length).toBe(HEADROOM_BYTES + BATCH_HEADER_BYTES);
   });
 
-  it('can be stamped where it lies', () => {
+  it('can be timestamped in place', () => {
     const bytes = clockBatch(HEADROOM_BYTES);
     expect(readBatchHeader(bytes, HEADROOM_BYTES).timeMs).toBe(0);
     stampBatchTime(bytes, HEADROOM_BYTES, START_MS);
@@ -147,13 +147,13 @@ describe('a batch', () => {
     expect(header).toMatchObject({ timeMs: START_MS, proposer: 0, count: 0 });
   });
 
-  it('without commands registers an incarnation', () => {
+  it('can register an incarnation', () => {
     const bytes = registrationBatch(HEADROOM_BYTES, 3, INCARNATIONS - 1);
     const header = validateBatch(bytes, HEADROOM_BYTES);
     expect(header).toMatchObject({ timeMs: 0, proposer: 3, sessionId: INCARNATIONS - 1, sequence: 0, count: 0 });
   });
 
-  it('can be moved to another place in another session', () => {
+  it('can be reassigned to another session and sequence number', () => {
     const bytes = batchOf([{ op: Op.set, key: 'k', value: 'v' }], FIELDS);
     setBatchSession(bytes, HEADROOM_BYTES, 2 ** 40 + 1, 2 ** 33 + 2);
     expect(
@@ -163,7 +163,7 @@ describe('a batch', () => {
     ).toBe(true);
   });
 
-  it('is not built of a key that is too long', () => {
+  it('cannot be built with a key that is too long', () => {
     const builder = new BatchBuilder(0);
     expect(codeOf(() => addTo(builder, { op: Op.set, key: 'k'.repeat(251) }))).toBe('INVARIANT_BROKEN');
     expect(builder.count).toBe(0);
@@ -174,19 +174,19 @@ describe('a transaction', () => {
   const inner = command.filter(({ op }) => opTraits(op).isInTransaction);
   const fieldsOf = (commands: Command[]) => validateBatch(batchOf(commands, FIELDS), HEADROOM_BYTES);
 
-  it('has commands in the encoding of the batch, and needs its level', () => {
+  it('encodes its commands like a batch, and requires cluster level 5', () => {
     const isValid = (commands: Command[]) => {
       expect(fieldsOf([{ op: Op.get, key: 'k' }, transactionOf(commands)])).toMatchObject({ count: 2, level: 5 });
     };
     fc.assert(fc.property(fc.array(inner, { maxLength: 5 }), isValid), { numRuns: 100 });
   });
 
-  it('needs the highest level of its commands', () => {
+  it('requires the highest cluster level of its commands', () => {
     const commands = [Op.put, Op.set].map((op) => ({ op, key: `k${op}`, value: 'v' }));
     expect(fieldsOf([transactionOf(commands)]).level).toBe(6);
   });
 
-  it('is refused with a command that it must not have', () => {
+  it('is rejected if it contains a forbidden command', () => {
     const forbidden = Object.values(Op).filter((op) => !opTraits(op).isInTransaction);
     expect(forbidden).toEqual(expect.arrayContaining([Op.append, Op.prepend, Op.get, Op.inSession, Op.transaction]));
     for (const op of forbidden) {
@@ -201,7 +201,7 @@ describe('a transaction', () => {
     expect(codeOf(() => fieldsOf([{ op: Op.check, key: 'k' }]))).toBe('MESSAGE_INVALID');
   });
 
-  it('is refused if its number of commands is wrong, or they do not end with it', () => {
+  it('is rejected if its command count or length is wrong', () => {
     const valid = transactionOf([{ op: Op.set, key: 'k', value: 'v' }]);
     const wrong = [{ arg: 0n }, { arg: 2n }, { value: `${valid.value}v` }, { value: valid.value?.slice(1) ?? '' }];
     for (const fault of [...wrong, { value: valid.value?.slice(0, -1) ?? '' }])
@@ -209,7 +209,7 @@ describe('a transaction', () => {
   });
 });
 
-describe('a malformed batch is refused', () => {
+describe('a malformed batch is rejected', () => {
   const valid = (): Buffer => batchOf([{ op: Op.set, key: 'key', value: 'value' }], FIELDS);
   const COMMAND = HEADROOM_BYTES + BATCH_HEADER_BYTES;
   const mutations: Record<string, (bytes: Buffer) => Buffer | undefined> = {
@@ -217,25 +217,25 @@ describe('a malformed batch is refused', () => {
     'truncated within a command': (b) => b.subarray(0, COMMAND + COMMAND_HEADER_BYTES - 1),
     'truncated within a value': (b) => b.subarray(0, b.length - 1),
     'with bytes after its last command': (b) => Buffer.concat([b, Buffer.alloc(1)]),
-    'of more commands than it holds': (b) => void b.writeUInt32LE(0xffff_ffff, HEADROOM_BYTES + 28),
+    'with a command count that is too high': (b) => void b.writeUInt32LE(0xffff_ffff, HEADROOM_BYTES + 28),
     'with a value that is longer than the batch': (b) => void b.writeUInt32LE(0xffff_ffff, COMMAND + 16),
     'with operation 0': (b) => void b.writeUInt8(0, COMMAND),
-    'with an operation that is not known yet': (b) => void b.writeUInt8(13, COMMAND),
+    'with an unknown operation': (b) => void b.writeUInt8(13, COMMAND),
     'without a key': (b) => void b.writeUInt8(0, COMMAND + 1),
     'with a key of 251 bytes': (b) => void b.writeUInt8(251, COMMAND + 1),
     'with reserved bits set': (b) => void b.writeUInt8(1, COMMAND + 3),
-    'with a fraction as exptime': (b) => void b.writeDoubleLE(0.5, COMMAND + 8),
-    'with no number as exptime': (b) => void b.writeDoubleLE(Number.NaN, COMMAND + 8),
+    'with a fractional exptime': (b) => void b.writeDoubleLE(0.5, COMMAND + 8),
+    'with NaN as exptime': (b) => void b.writeDoubleLE(Number.NaN, COMMAND + 8),
     'with an infinite exptime': (b) => void b.writeDoubleLE(Number.NEGATIVE_INFINITY, COMMAND + 8),
-    'with no number as time': (b) => void b.writeDoubleLE(Number.NaN, HEADROOM_BYTES),
-    'with a time that no clock shows': (b) => void b.writeDoubleLE(1e16, HEADROOM_BYTES),
+    'with NaN as time': (b) => void b.writeDoubleLE(Number.NaN, HEADROOM_BYTES),
+    'with a time beyond the range of Date': (b) => void b.writeDoubleLE(1e16, HEADROOM_BYTES),
     'with a time before the epoch': (b) => void b.writeDoubleLE(-1, HEADROOM_BYTES),
-    'with no number as store limit': (b) => void b.writeDoubleLE(Number.NaN, HEADROOM_BYTES + 32),
+    'with NaN as store limit': (b) => void b.writeDoubleLE(Number.NaN, HEADROOM_BYTES + 32),
     'with a sequence beyond 2^53': (b) => void b.writeUInt32LE(1 << 21, HEADROOM_BYTES + 20),
     'with session id 0': (b) => void b.writeUInt32LE(0, HEADROOM_BYTES + 8),
     'with a session id beyond 2^53': (b) => void b.writeUInt32LE(1 << 21, HEADROOM_BYTES + 12),
-    'of the clock with commands': (b) => void b.writeUInt32LE(0, HEADROOM_BYTES + 24),
-    'of the clock in a session': () => registrationBatch(HEADROOM_BYTES, 0, 7),
+    'with commands but no proposer': (b) => void b.writeUInt32LE(0, HEADROOM_BYTES + 24),
+    'with a session but no proposer': () => registrationBatch(HEADROOM_BYTES, 0, 7),
     'that registers a session and has commands': (b) => void b.writeUInt32LE(0, HEADROOM_BYTES + 16),
     'that registers incarnation 0': () => registrationBatch(HEADROOM_BYTES, 3, 0),
     'that registers an incarnation of more than 48 bits': () => registrationBatch(HEADROOM_BYTES, 3, INCARNATIONS),
@@ -252,7 +252,7 @@ describe('a malformed batch is refused', () => {
     });
   }
 
-  it('whatever its bytes are', () => {
+  it('for arbitrary bytes', () => {
     const driver = new Driver();
     driver.runAll([
       { op: Op.set, key: 'a', value: '1', exptime: 100 },

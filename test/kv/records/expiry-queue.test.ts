@@ -7,7 +7,7 @@ import { sampleOf } from '../../support/sweep.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 
-/** A queue, and the records that it may contain. */
+/** An expiry queue with an allocator for its records. */
 class Queued {
   readonly #memory = new RecordAllocator();
   readonly queue = new ExpiryQueue(this.#memory);
@@ -31,7 +31,7 @@ class Queued {
     };
   }
 
-  /** Takes all records that are due, and returns their keys in their order. */
+  /** Removes all expired records, and returns their keys in queue order. */
   takeDue(nowMs: number): string[] {
     const due: string[] = [];
     while (this.queue.earliestMs <= nowMs) {
@@ -47,7 +47,7 @@ class Queued {
 }
 
 describe('the expiry queue', () => {
-  it('gives out exactly the items that are due, by time and key, whatever was rescheduled or removed before', () => {
+  it('returns exactly the expired items, by time and key, after any rescheduling or removal', () => {
     const change = fc.record({ which: fc.nat(30), atMs: fc.oneof(fc.nat(50), fc.constant(NEVER), fc.constant(-1)) });
     const agrees = (changes: { which: number; atMs: number }[], stepMs: number) => {
       const queued = new Queued();
@@ -75,7 +75,7 @@ describe('the expiry queue', () => {
     fc.assert(fc.property(changes, fc.integer({ min: 1, max: 30 }), agrees), { numRuns: sampleOf(300) });
   });
 
-  it('gives out nothing before its time', () => {
+  it('returns no item before it expires', () => {
     const queued = new Queued();
     queued.record('k').schedule(10);
     expect(queued.takeDue(9)).toEqual([]);
@@ -83,7 +83,7 @@ describe('the expiry queue', () => {
     expect(queued.queue.earliestMs).toBe(NEVER);
   });
 
-  it('never holds more than the items that expire, though one is touched a million times', () => {
+  it('holds only the items that expire, even if one is touched a million times', () => {
     const queued = new Queued();
     const [first, second, third] = [queued.record('a'), queued.record('b'), queued.record('c')];
     second.schedule(6);
@@ -93,7 +93,7 @@ describe('the expiry queue', () => {
     expect(queued.queue.earliestMs).toBe(6);
   });
 
-  it('keeps its order when the item that fills a gap is sooner than what stands above the gap', () => {
+  it('stays ordered when the item that fills a hole expires before the parent of the hole', () => {
     const queued = new Queued();
     const records = [1, 10, 2, 11, 12, 3, 4].map((atMs) => {
       const one = queued.record(`${atMs}`);

@@ -5,11 +5,10 @@ import { hashOf, hashSecret, setHashSecret } from '../../../src/kv/records/key-h
 
 const NONE = { first: 0, second: 0 };
 
-describe('the hash of a key', () => {
+describe('the key hash', () => {
   afterEach(() => setHashSecret(NONE));
 
-  // Of the first n of the bytes 0, 1, 2 …, with the bytes 0 to 7 as
-  // the secret: the published values of HalfSipHash-1-3.
+  // The published HalfSipHash-1-3 test vectors: the first n of the bytes 0, 1, 2 …, with the bytes 0 to 7 as the key.
   it('is HalfSipHash-1-3', () => {
     const secret = { first: 0x03020100, second: 0x07060504 };
     const bytes = Uint8Array.from({ length: 9 }, (_, i) => i);
@@ -19,13 +18,13 @@ describe('the hash of a key', () => {
     ]);
   });
 
-  it('does not depend on where the key is', () => {
+  it('does not depend on the offset of the key in its buffer', () => {
     const bytes = Buffer.from('...a key of some length');
     const length = bytes.length - 3;
     expect(hashOf(NONE, bytes.subarray(3), 0, length)).toBe(hashOf(NONE, bytes, 3, bytes.length));
   });
 
-  it('has a secret that a store keeps, because several nodes may start in one process', () => {
+  it('keeps its secret for an existing store, because several nodes may start in one process', () => {
     const store = new Store();
     store.insert(Buffer.from('key'), 0, 3, new NewValue().ofText('value'), 0, Number.POSITIVE_INFINITY, 1, 0);
     setHashSecret({ first: 1, second: 2 });

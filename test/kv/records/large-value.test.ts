@@ -5,8 +5,8 @@ const filled = (length: number, byte: string): Buffer => Buffer.alloc(length, by
 const replaced = (before: LargeValue, length: number): LargeValue =>
   LargeValue.copyOf(filled(length, 'n'), 0, length, before, []);
 
-describe('a long value', () => {
-  it('takes the memory of the value before if it fits and leaves little of it unused', () => {
+describe('a large value', () => {
+  it('reuses the allocation of the previous value if it fits with little waste', () => {
     const value = LargeValue.of(filled(20_000, 'o'));
     const takes = [20_000, 19_000, 20_001, 10_000].map(
       (length) => replaced(value, length).bytes.buffer === value.bytes.buffer,
@@ -14,12 +14,12 @@ describe('a long value', () => {
     expect(takes).toEqual([true, true, false, false]);
   });
 
-  it('does not change once it is shared, if another is joined to it or replaces it', () => {
+  it('does not change once shared, even if it is appended to or replaced', () => {
     const first = LargeValue.of(filled(20_000, 'o')).concat(false, filled(1, '1'), 0, 1);
     const shared = first.share();
     const asItWas = Buffer.from(shared);
     const joined = first.concat(true, filled(9, '2'), 0, 9).concat(false, filled(9, '3'), 0, 9);
-    // There was room for the joined bytes in the same memory.
+    // The added bytes fit into the spare capacity of the same allocation.
     expect(joined.bytes.buffer).toBe(shared.buffer);
     const last = replaced(joined, 20_000);
     expect(shared.equals(asItWas)).toBe(true);

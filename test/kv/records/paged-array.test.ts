@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { PagedArray } from '../../../src/kv/records/paged-array.ts';
 
-describe('a list of numbers in pages', () => {
-  it('keeps each number while it grows and shrinks over several pages', () => {
+describe('a paged array', () => {
+  it('keeps its elements while it grows and shrinks across several pages', () => {
     const numbers = new PagedArray();
     for (const length of [10, 20_000, 8191, 8193, 0, 30_000]) {
       while (numbers.length < length) numbers.set(numbers.length, numbers.length + 0.5);

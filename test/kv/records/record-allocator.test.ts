@@ -16,8 +16,8 @@ function allocate(memory: RecordAllocator, longText = ''): { segment: Segment; a
   return { segment, at };
 }
 
-describe('the memory of the records', () => {
-  it('has records moved once a fifth of it is dead, also if it was cleared during a snapshot before', () => {
+describe('the record allocator', () => {
+  it('compacts once a fifth of the memory is dead, even after being cleared during a snapshot', () => {
     const memory = new RecordAllocator();
     for (let i = 0; i < 60; i++) allocate(memory, 'a long value');
     memory.clear(true);

@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts';
 
-/** Writes that must preserve the existing item when they are rejected, or its TTL when they succeed. */
+/** Bugs in writes that must preserve the existing item when they are rejected, or its TTL when they succeed. */
 export const keepMutants: readonly Mutant[] = [
   {
     name: 'rejected-put-removes',

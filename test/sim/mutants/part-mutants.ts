@@ -1,12 +1,12 @@
 import type { Mutant } from './mutant.ts';
 
-/** Commands that come in parts (docs/why/raft.md, "A long command comes in parts"). */
+/** Bugs in commands that are split into parts (docs/why/raft.md, "A long command comes in parts"). */
 const test = 'test/kv/commands-in-parts.test.ts';
 
 export const partMutants: readonly Mutant[] = [
   {
     name: 'snapshot-without-parts',
-    fault: 'loses the parts of an unfinished command with a snapshot',
+    fault: 'loses the parts of an unfinished command in a snapshot',
     file: 'kv/snapshot-iterator.ts',
     within: 'constructor',
     find: 'this.#unfinished = state.sessions.unfinished();',
@@ -14,7 +14,7 @@ export const partMutants: readonly Mutant[] = [
   },
   {
     name: 'parts-survive-session',
-    fault: 'completes a command with a part of another session',
+    fault: 'completes a command with a part from another session',
     file: 'kv/sessions.ts',
     within: 'register',
     find: 'unfinished: undefined',
@@ -23,7 +23,7 @@ export const partMutants: readonly Mutant[] = [
   },
   {
     name: 'part-out-of-place',
-    fault: 'takes a part that does not continue what has come',
+    fault: 'accepts a part that does not follow the parts received so far',
     file: 'kv/sessions.ts',
     within: 'addPart',
     find: ' || unfinished.length !== offset',

@@ -1,10 +1,10 @@
 import type { Mutant } from './mutant.ts';
 
-/** Transactions: how a part of one could take effect or be seen, or one could take effect twice. */
+/** Bugs that make a transaction take effect partially or twice, or expose its intermediate state. */
 export const transactionMutants: readonly Mutant[] = [
   {
     name: 'writes-before-last-check',
-    fault: 'does the first command of a transaction though a later one is refused',
+    fault: 'performs the first command of a transaction although a later one is rejected',
     file: 'kv/transactions.ts',
     within: 'execute',
     find: 'const rejection = this.#validate(payload, start, end, limits);',
@@ -14,7 +14,7 @@ export const transactionMutants: readonly Mutant[] = [
   },
   {
     name: 'transaction-copy-applied',
-    fault: 'applies a transaction of a session again when a copy of it comes',
+    fault: 'applies a transaction in a session again when a duplicate arrives',
     file: 'kv/command-executor.ts',
     within: 'execute',
     find: 'if (cached !== null) return this.#replayCachedResult(cached);',
@@ -23,7 +23,7 @@ export const transactionMutants: readonly Mutant[] = [
   },
   {
     name: 'transaction-with-several-uniques',
-    fault: 'gives the items of a transaction uniques of their own, which others get again',
+    fault: 'gives each item of a transaction its own CAS value, which later writes then reuse',
     file: 'kv/transactions.ts',
     within: '#perform',
     find: 'state.casCounter = casCounter;',
@@ -31,7 +31,7 @@ export const transactionMutants: readonly Mutant[] = [
   },
   {
     name: 'read-in-two-batches',
-    fault: 'proposes the keys of a read in two batches, between which a transaction may come',
+    fault: 'proposes the keys of a read in two batches, so a transaction can run between them',
     file: 'replica/writes/write-path.ts',
     within: 'propose',
     find: '&& this.#completions.at(-1) !== completion',
@@ -40,7 +40,7 @@ export const transactionMutants: readonly Mutant[] = [
   },
   {
     name: 'room-for-each-only',
-    fault: 'begins a transaction whose commands have room one by one, but not together',
+    fault: 'accepts a transaction whose commands fit into the store individually, but not together',
     file: 'kv/transactions.ts',
     within: '#validate',
     find: 'growthBytes += this.#classic.growthBytes;',
