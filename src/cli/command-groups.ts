@@ -2,7 +2,7 @@ import { lazyAction } from './run.ts';
 import type { Command } from './terminal/command.ts';
 import { integerParser, nodeOption, parseId, withConfigOption } from './terminal/options.ts';
 
-/** Options and help texts of the `member`, `upgrade`, `copy`, `log`, `snapshot` and `recover` commands. */
+/** Options and help texts of `member`, `upgrade`, `permissions`, `copy`, `log`, `snapshot` and `recover`. */
 
 /** Defines `raftkv member` and its subcommands. */
 
@@ -86,6 +86,31 @@ export function addUpgradeCommands(program: Command): void {
 
 Fails if a member is unreachable or still runs an older release. See docs/deployment.md for the upgrade procedure.`)
     .action(lazyAction(async () => (await import('./commands/member.ts')).upgradeFinishCommand));
+}
+
+/** Defines `raftkv permissions` and its subcommands. */
+export function addPermissionsCommands(program: Command): void {
+  const permissions = program
+    .command('permissions')
+    .summary('check users and permissions')
+    .description('Works with the files that authFile and permissionsFile name.');
+
+  withConfigOption(permissions.command('check'))
+    .summary('validate the files and show what a user may do')
+    .description(
+      'Validates authFile and permissionsFile as a node would, without contacting the cluster. With a user, it shows ' +
+        'what that user may do; with a key as well, whether the user may read and write that key.',
+    )
+    .argument('[user]', 'a user of authFile, or anonymous')
+    .argument('[key]', 'a key, or the prefix of a listing')
+    .option('--json', 'print the output as JSON', false)
+    .examples(`
+  $ raftkv permissions check
+  $ raftkv permissions check shop
+  $ raftkv permissions check shop config:currency
+
+Exits with 0 if the files are valid, otherwise 1. See docs/guides/permissions.md.`)
+    .action(lazyAction(async () => (await import('./commands/permissions.ts')).permissionsCheckCommand));
 }
 
 export function withMemberOptions(command: Command): Command {

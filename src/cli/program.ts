@@ -5,6 +5,7 @@ import {
   addCopyCommand,
   addMemberCommands,
   addOfflineCommands,
+  addPermissionsCommands,
   addUpgradeCommands,
   withMemberOptions,
 } from './command-groups.ts';
@@ -62,6 +63,7 @@ Exit codes: 0 success, 1 failure, 2 usage error`);
   addSetupCommands(program);
   addMemberCommands(program);
   addUpgradeCommands(program);
+  addPermissionsCommands(program);
   addOfflineCommands(program);
   addHelpCommands(program);
   return program;

@@ -87,7 +87,10 @@ export interface Copy<Value = Item> extends AsyncIterable<ReadonlyMap<string, Va
    * `ttlSeconds` is as of when it was received, and `touch` does not update it.
    */
   readonly items: ReadonlyMap<string, Value>;
-  /** `reconnecting` and `denied` (the login is refused) mean that `items` may be stale. The client keeps retrying. */
+  /**
+   * `reconnecting` and `denied` mean that `items` may be stale. The client keeps retrying, even if the login is
+   * refused. Only if the user has lost the permission to read the items does the subscription end, as `denied`.
+   */
   readonly status: 'connected' | 'reconnecting' | 'denied';
   /** Why the subscription is not connected; null while it is. */
   readonly lastError: RaftkvError | null;
@@ -171,7 +174,7 @@ export interface CallTrace {
  * - `REQUEST_REFUSED`: the cluster rejected the request, for example because the value is too large. Nothing was
  *   changed.
  * - `REQUEST_INVALID`: an argument is invalid, and nothing was sent.
- * - `ACCESS_REFUSED`: the nodes require a login, or the password is wrong.
+ * - `ACCESS_REFUSED`: the nodes require a login, the password is wrong, or the user lacks a permission.
  */
 export interface Client {
   /** The `keyPrefix` option; empty by default. */

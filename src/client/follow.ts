@@ -90,6 +90,7 @@ class Subscription {
       },
       onLine: (reply) => this.#handleLine(reply),
       onDisconnected: (error) => this.#handleDisconnected(error),
+      onDenied: (error) => this.#handleDenied(error),
     });
     this.#initialLoad = this.#createWaiter(loaded, (error) => this.#end(error));
     for (const signal of signals) shared(signal).addEventListener('abort', this.#abort);
@@ -164,6 +165,13 @@ class Subscription {
     // An established subscription keeps retrying, and resumes when the configuration has been fixed.
     if (!isTransient && this.#initialLoad !== null) this.#end(error);
     else if (error.code === 'ACCESS_REFUSED') this.#rejectSyncs(error);
+  }
+
+  #handleDenied(error: RaftkvError): void {
+    this.lastError = error;
+    this.#end(error);
+    // After the initial load, there may be no pending call to reject.
+    if (this.#initialLoad === null) this.#pool.settings.observer?.onError(error);
   }
 
   #rejectSyncs(reason: unknown): void {

@@ -9,7 +9,7 @@ import { readTextFile } from './text-files.ts';
  * the password. Error messages never quote the file's content.
  */
 
-/** Limits the cost of a login attempt, which is compared with every entry. */
+/** A file with more entries is probably the wrong one. */
 const ENTRIES_MAX = 256;
 const LINE_END = /\r\n|\n|\r/;
 

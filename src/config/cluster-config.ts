@@ -12,6 +12,11 @@ export interface ClusterConfig {
   /** A file of `user:password` lines. If set, clients must authenticate first. Reloaded when it changes. */
   readonly authFile?: string;
   /**
+   * A JSON file that says what each user of `authFile` may do. If omitted, every user may do everything. Reloaded when
+   * it changes.
+   */
+  readonly permissionsFile?: string;
+  /**
    * The origins allowed to make cross-origin requests to the HTTP ports, such as `https://shop.example`. If omitted,
    * none are allowed.
    */

@@ -21,6 +21,45 @@ export function parseJson(text: string, name: string): unknown {
   }
 }
 
+type JsonPath = readonly (string | number)[];
+
+/** A string, a punctuation mark, a line break, or a number or keyword. */
+const TOKEN = /"(?:[^"\\]|\\.)*"|[{}[\],:\n]|[^\s{}[\],:"]+/g;
+
+/** Finds the line of each value in valid JSON, and the names that `JSON.parse` would silently overwrite. */
+export function locateValues(text: string): { lineOf(path: JsonPath): number; readonly duplicates: JsonPath[] } {
+  const lines = new Map<string, number>();
+  const duplicates: JsonPath[] = [];
+  const path: (string | number)[] = [];
+  let line = 1;
+  let previous = '';
+  for (const [token] of text.matchAll(TOKEN)) {
+    const current = path.at(-1);
+    if (token === '\n') {
+      line++;
+      continue;
+    }
+    if (token === '}' || token === ']') path.pop();
+    else if ((previous === '{' || previous === ',') && typeof current === 'string') {
+      path[path.length - 1] = JSON.parse(token);
+    } else if (token === ',') {
+      if (typeof current === 'number') path[path.length - 1] = current + 1;
+    } else if (token !== ':') {
+      if (path.length <= DEPTH_MAX) {
+        if (lines.has(JSON.stringify(path)) && !duplicates.some((outer) => outer.every((key, i) => key === path[i])))
+          duplicates.push([...path]);
+        lines.set(JSON.stringify(path), line);
+      }
+      if (token === '{' || token === '[') path.push(token === '{' ? '' : 0);
+    }
+    previous = token;
+  }
+  /** A value that is missing is reported at the line of its parent. */
+  const lineOf = (at: JsonPath): number =>
+    lines.get(JSON.stringify(at)) ?? (at.length === 0 ? 1 : lineOf(at.slice(0, -1)));
+  return { lineOf, duplicates };
+}
+
 interface SyntaxProblem {
   readonly offset: number;
   readonly description: string;

@@ -4,7 +4,14 @@ import { isError, nearest, RaftkvError } from '../base/errors.ts';
 import { messageOf } from '../base/file-errors.ts';
 import type { ClusterConfig } from './cluster-config.ts';
 import { parseJson } from './json.ts';
-import { crossFieldProblems, crossFieldWarnings, formatPath, type Problem, schemaProblems } from './problems.ts';
+import {
+  crossFieldProblems,
+  crossFieldWarnings,
+  formatPath,
+  listProblems,
+  type Problem,
+  schemaProblems,
+} from './problems.ts';
 import { type Config, configSchema, type NodeConfig } from './schema.ts';
 import { readTextFile } from './text-files.ts';
 
@@ -99,13 +106,14 @@ const TLS_PATHS = ['ca', 'cert', 'key', 'clientCert', 'clientKey'];
 type Parsed = ReturnType<typeof configSchema.parse>;
 
 function withAbsolutePaths(parsed: Parsed, resolvePath: (field: string, value: string) => string): Parsed {
-  const { authFile, tls } = parsed;
+  const { authFile, permissionsFile, tls } = parsed;
   const files = Object.entries(tls ?? {}).filter(([name]) => TLS_PATHS.includes(name));
   const tlsPaths = Object.fromEntries(files.map(([name, value]) => [name, resolvePath(`tls.${name}`, String(value))]));
   return {
     ...parsed,
     dataDir: resolvePath('dataDir', parsed.dataDir),
     ...(authFile !== undefined && { authFile: resolvePath('authFile', authFile) }),
+    ...(permissionsFile !== undefined && { permissionsFile: resolvePath('permissionsFile', permissionsFile) }),
     ...(tls !== undefined && { tls: { ...tls, ...tlsPaths } }),
   };
 }
@@ -132,27 +140,20 @@ function readConfigFile(path: string, displayName: string): string {
   }
 }
 
-/**
- * Limits the length of the error. With more problems, the file is probably the wrong one, or can be fixed in rounds.
- */
-const PROBLEMS_SHOWN_MAX = 20;
-
 function invalidConfigError(
   file: string,
   problems: readonly Problem[],
   origins: ReadonlyMap<string, string>,
 ): RaftkvError {
-  const lines = problems.slice(0, PROBLEMS_SHOWN_MAX).map(({ path, message }) => {
+  const list = listProblems(problems, ({ path, message }) => {
     const field = formatPath(path);
     const origin = origins.get(field);
-    if (origin !== undefined) return `  ${origin} (${field}): ${message}`;
-    return field === '' ? `  ${message}` : `  ${field}: ${message}`;
+    if (origin !== undefined) return `${origin} (${field}): ${message}`;
+    return field === '' ? message : `${field}: ${message}`;
   });
-  if (problems.length > lines.length) lines.push(`  … and ${problems.length - lines.length} more`);
-  const count = problems.length === 1 ? 'a problem' : `${problems.length} problems`;
   return new RaftkvError(
     'CONFIG_INVALID',
-    `${file}: the configuration has ${count}\n${lines.join('\n')}`,
+    `${file}: the configuration has ${list}`,
     'Correct these settings and start again.',
   );
 }

@@ -15,17 +15,38 @@ export interface Problem {
 
 /** Validates `raw` against the schema and returns the errors in readable form; empty if it is valid. */
 export function schemaProblems(raw: unknown): Problem[] {
-  const result = configSchema.safeParse(raw, { reportInput: true });
+  return problemsOf(configSchema, raw, fieldsAt);
+}
+
+/** @param knownFieldsAt returns the field names of the object at a path, for suggestions */
+export function problemsOf(
+  schema: z.ZodMiniType,
+  raw: unknown,
+  knownFieldsAt: (path: Problem['path']) => string[],
+): Problem[] {
+  const result = schema.safeParse(raw, { reportInput: true });
   if (result.success) return [];
   return result.error.issues.flatMap((issue): Problem[] => {
     const path = issue.path.map((key) => (typeof key === 'number' ? key : String(key)));
     if (issue.code === 'unrecognized_keys') {
-      const known = fieldsAt(path);
+      const known = knownFieldsAt(path);
       return issue.keys.map((key) => ({ path: [...path, key], message: `is unknown${didYouMean(key, known)}` }));
     }
     if (issue.input === undefined) return [{ path, message: `is missing; it ${issue.message}` }];
     return [{ path, message: `${issue.message}, not ${shown(issue.input)}` }];
   });
+}
+
+/**
+ * Limits the length of an error. With more problems, the file is probably the wrong one, or can be fixed in rounds.
+ */
+const PROBLEMS_SHOWN_MAX = 20;
+
+/** Returns the number of problems, followed by an indented line for each. */
+export function listProblems(problems: readonly Problem[], describe: (problem: Problem) => string): string {
+  const lines = problems.slice(0, PROBLEMS_SHOWN_MAX).map(describe);
+  if (problems.length > lines.length) lines.push(`… and ${problems.length - lines.length} more`);
+  return [problems.length === 1 ? 'a problem' : `${problems.length} problems`, ...lines].join('\n  ');
 }
 
 /** Formats a field path, for example `nodes[1].clientPort`. */
@@ -66,7 +87,11 @@ const PORT_KINDS = ['clientPort', 'peerPort', 'adminPort', 'probePort', 'httpPor
 
 /** @param config a configuration whose fields are each valid on their own */
 export function crossFieldProblems(config: Config): Problem[] {
-  return [...nodeProblems(config.nodes), ...tunableProblems(config)];
+  const problems = [...nodeProblems(config.nodes), ...tunableProblems(config)];
+  if (config.permissionsFile !== undefined && config.authFile === undefined) {
+    problems.push({ path: ['permissionsFile'], message: 'requires authFile, which has the passwords of its users' });
+  }
+  return problems;
 }
 
 /** Warns about settings that are allowed but most likely a mistake. */
@@ -80,6 +105,12 @@ export function crossFieldWarnings(config: Config): string[] {
     );
   }
   warnings.push(...securityWarnings(config));
+  // Even a single node listens on its peer port.
+  if (config.permissionsFile !== undefined && (config.tls?.peers ?? 'plain') === 'plain') {
+    warnings.push(
+      'permissionsFile: without tls for peers: anyone who can reach a peer port can bypass the permissions',
+    );
+  }
   const longestElectionWaitMs = 2 * config.electionTimeoutMs;
   if (config.requestTimeoutMs < longestElectionWaitMs) {
     warnings.push(

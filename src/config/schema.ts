@@ -198,6 +198,11 @@ export const configSchema = z.strictObject(
     /** A file of `user:password` lines. If set, clients must authenticate first. Reloaded when it changes. */
     authFile: z.optional(path('file')),
     /**
+     * A JSON file that says what each user of `authFile` may do. If omitted, every user may do everything. Reloaded
+     * when it changes.
+     */
+    permissionsFile: z.optional(path('file')),
+    /**
      * The origins allowed to make cross-origin requests to the HTTP ports, such as `https://shop.example`. If omitted,
      * none are allowed.
      */

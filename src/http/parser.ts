@@ -33,11 +33,11 @@ const MALFORMED = -2;
 const FRAGMENTED = -3;
 
 /** The access checks, which run before a request's body is read. */
-export interface AccessGuard {
+export interface AccessGuard<User> {
   /** Returns the origin that CORS allows to read the response, or an empty string. */
   originOf(head: Head): string;
-  /** Returns the response that rejects the request, or null. Called once per request. */
-  refuse(head: Head): Buffer | null;
+  /** Returns the request's user, null if it needs none, or the response that rejects it. Called once per request. */
+  check(head: Head): User | null | Buffer;
 }
 
 /** The properties of a request that determine its response. */
@@ -74,14 +74,20 @@ const UNREADABLE: HttpForm = {
   heldBytes: 0,
 };
 
-export class HttpParser extends Request {
+export class HttpParser<User = unknown> extends Request {
   form: HttpForm = UNREADABLE;
-  readonly #guard: AccessGuard;
+  /**
+   * Whether the last call to `parse` has authenticated a request, as `user`. That happens once per request, and other
+   * connections use this parser before the body is complete, so the caller must keep the user.
+   */
+  hasAuthenticated = false;
+  user: User | null = null;
+  readonly #guard: AccessGuard<User>;
   readonly #nowMs: () => number;
   /** The buffer that holds the body, from `valueStart` to `valueEnd`. */
   #body: Buffer = NO_BYTES;
 
-  constructor(limits: ParserLimits, guard: AccessGuard, nowMs: () => number) {
+  constructor(limits: ParserLimits, guard: AccessGuard<User>, nowMs: () => number) {
     super(limits);
     this.#guard = guard;
     this.#nowMs = nowMs;
@@ -96,7 +102,7 @@ export class HttpParser extends Request {
     this.scannedBytes = 0;
     this.interim = NOTHING;
     this.source = null;
-    this.isAuthenticated = false;
+    this.hasAuthenticated = false;
     this.form = UNREADABLE;
     // Some clients send an empty line after a body.
     const isEmptyLine = end >= start + 2 && buffer[start] === RETURN && buffer[start + 1] === NEWLINE;
@@ -110,12 +116,13 @@ export class HttpParser extends Request {
     const length = head === null ? null : lengthOf(head);
     if (head === null || length === null) return this.replyWith(BAD_HEAD, end - start);
     // The head is parsed again with each chunk of the body, and when a waiting request is retried.
-    const refusal = scanned > 0 ? null : this.#guard.refuse(head);
+    const checked = scanned > 0 ? null : this.#guard.check(head);
     this.form = formOf(head, this.#guard.originOf(head));
-    if (refusal !== null) return this.#refuseLast(refusal, end - start);
+    if (Buffer.isBuffer(checked)) return this.#refuseLast(checked, end - start);
     // Must not be set for a rejected request, which would then skip the checks on the next attempt.
     this.scannedBytes = bodyStart - start;
-    this.isAuthenticated = head.method !== 'OPTIONS';
+    this.hasAuthenticated = scanned === 0 && head.method !== 'OPTIONS';
+    this.user = checked;
     const operation = findOperation(head);
     if (Buffer.isBuffer(operation)) {
       return length === 0 ? this.replyWith(operation, bodyStart - start) : this.#refuseLast(operation, end - start);

@@ -179,6 +179,10 @@ export function temporaryFailure(line: Buffer): Buffer {
   return response(Status.temporaryFailure, line.toString('latin1').replace(/^SERVER_ERROR |\r\n$/g, ''));
 }
 
+export function permissionDenied(message: string): Buffer {
+  return response(Status.authenticationError, Buffer.from(message).toString('latin1'));
+}
+
 /** The fields that a response echoes from its request. */
 export interface PacketId {
   readonly opcode: number;

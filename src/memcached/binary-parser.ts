@@ -14,6 +14,7 @@ import {
   UNKNOWN_COMMAND,
   VERSION_TEXT,
 } from './binary-packets.ts';
+import { statsCommandOf } from './stats-subject.ts';
 import { VALUE_LENGTH_MAX } from './text-request.ts';
 
 /** An increment with this expiration time does not create a missing counter. */
@@ -152,7 +153,7 @@ export class BinaryParser extends Request {
         return this.complete(command, consumed);
       case Command.stats:
         this.subject = buffer.toString('latin1', this.keyStart, this.keyEnd);
-        return this.complete(command, consumed);
+        return this.complete(statsCommandOf(this.subject), consumed);
       case Command.reply:
       case Command.lastReply:
       case Command.quit:

@@ -1,6 +1,6 @@
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { Command } from '../requests/commands.ts';
-import type { Request } from '../requests/request.ts';
+import type { AnonymousIntent, Request } from '../requests/request.ts';
 import { NOTHING } from '../requests/request.ts';
 import {
   AUTHENTICATED,
@@ -24,35 +24,52 @@ export const PASSWORD_BYTES_MAX = 256;
 /** The length of the longest token. A longer one is refused at once, so it needs no memory. */
 const TOKEN_BYTES_MAX = USER_BYTES_MAX + 1 + PASSWORD_BYTES_MAX;
 
-/** Whether the user has this password. Both have one character per byte. */
-export type CheckPassword = (user: string, password: string) => boolean;
+/** The users who may log in. Names and passwords have one character per byte. */
+export interface UserDirectory<User> {
+  /** The user of clients that have not logged in; null if they must. */
+  readonly anonymous: User | null;
+  authenticate(user: string, password: string): User | null;
+  hasUser(user: string): boolean;
+}
+
+type LoginOutcome = 'admitted' | 'refused' | 'hangUp';
 
 /** Parses what a client sends before it is logged in. One object serves all connections of a protocol. */
-abstract class LoginParser<Parser extends Request = Request> {
+abstract class LoginParser<Parser extends Request, User> {
   /** `refused`: the client may try again. `hangUp`: the connection must be closed after `reply`, which may be empty. */
-  outcome: 'admitted' | 'refused' | 'hangUp' = 'refused';
+  outcome: LoginOutcome = 'refused';
+  /** Who has logged in, if the outcome is `admitted`. */
+  user: User | null = null;
   reply: Buffer = NOTHING;
   /** The replies to an attempt. */
   protected abstract readonly accepted: Buffer;
   protected abstract readonly failed: Buffer;
   protected readonly parser: Parser;
-  readonly #check: CheckPassword;
+  protected readonly users: UserDirectory<User>;
 
   /** @param parser the protocol's request parser, which is borrowed during `parse` */
-  constructor(parser: Parser, check: CheckPassword) {
+  constructor(parser: Parser, users: UserDirectory<User>) {
     this.parser = parser;
-    this.#check = check;
+    this.users = users;
   }
+
+  get anonymous(): User | null {
+    return this.users.anonymous;
+  }
+
+  /** Classifies the complete request that the protocol's parser holds. */
+  abstract intentOf(buffer: Buffer): AnonymousIntent;
 
   /** Parses the request that begins at `start`. Returns its length, or 0 if it is incomplete. */
   abstract parse(buffer: Buffer, start: number, end: number): number;
 
   protected attempt(user: string, password: string, consumed: number): number {
-    const isAdmitted = this.#check(user, password);
+    this.user = this.users.authenticate(user, password);
+    const isAdmitted = this.user !== null;
     return this.replyWith(isAdmitted ? 'admitted' : 'refused', isAdmitted ? this.accepted : this.failed, consumed);
   }
 
-  protected replyWith(outcome: LoginParser['outcome'], reply: Buffer, consumed: number): number {
+  protected replyWith(outcome: LoginOutcome, reply: Buffer, consumed: number): number {
     this.outcome = outcome;
     this.reply = reply;
     return consumed;
@@ -63,9 +80,28 @@ abstract class LoginParser<Parser extends Request = Request> {
  * The text protocol's login, as with memcached's -Y option: a `set` of any key whose value is `<user> <password>`. The
  * password is everything after the first space. All other requests are rejected.
  */
-export class TextLoginParser extends LoginParser<RequestParser> {
+export class TextLoginParser<User> extends LoginParser<RequestParser, User> {
   readonly accepted = STORED;
   readonly failed = AUTHENTICATION_FAILURE;
+
+  /**
+   * A connection's first `set` is a login if its value starts with a user name and a space. A client can also announce
+   * its login with `mn login`, which is rejected like any request before a login. A mistyped user name then fails,
+   * instead of being stored along with the password.
+   */
+  intentOf(buffer: Buffer): AnonymousIntent {
+    const { command, number, tokens, valueStart, valueEnd } = this.parser;
+    if (command === Command.noop || command === Command.notice) {
+      return tokens.is(tokens.count - 1, buffer, 'login') ? 'login' : 'request';
+    }
+    if (command === Command.set && number === 0) {
+      const start = buffer.toString('latin1', valueStart, Math.min(valueEnd, valueStart + USER_BYTES_MAX + 1));
+      const space = start.indexOf(' ');
+      return space !== -1 && this.users.hasUser(start.slice(0, space)) ? 'login' : 'staysAnonymous';
+    }
+    // No client logs in inside a session or a transaction.
+    return command === Command.session || command === Command.begin ? 'staysAnonymous' : 'request';
+  }
 
   parse(buffer: Buffer, start: number, end: number): number {
     const parser = this.parser;
@@ -101,9 +137,15 @@ const SASL_BODY_BYTES_MAX = KEY_BYTES_MAX + 2 * USER_BYTES_MAX + PASSWORD_BYTES_
  * The binary protocol's SASL login. As in memcached, a client may request the version before logging in. The response
  * echoes the opcode and opaque that `parser` has read.
  */
-export class SaslParser extends LoginParser<BinaryParser> {
+export class SaslParser<User> extends LoginParser<BinaryParser, User> {
   readonly accepted = AUTHENTICATED;
   readonly failed = AUTHENTICATION_ERROR;
+
+  intentOf(): AnonymousIntent {
+    const { command, opcode } = this.parser;
+    const isSasl = opcode === Opcode.saslList || opcode === Opcode.saslAuth || opcode === Opcode.saslStep;
+    return isSasl && command === Command.reply ? 'login' : 'request';
+  }
 
   parse(buffer: Buffer, start: number, end: number): number {
     const parser = this.parser;

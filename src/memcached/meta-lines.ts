@@ -18,7 +18,9 @@ import { readUint32 } from './tokens.ts';
 export function readMetaGet(request: TextRequest, buffer: Buffer, consumed: number): number {
   const error = readKeyAndFlags(request, buffer, 2);
   if (error !== null) return request.replyWith(error, consumed);
-  return request.complete(request.meta.has('T') ? Command.metaTouch : Command.metaGet, consumed);
+  const { meta } = request;
+  if (meta.has('T')) return request.complete(Command.metaTouch, consumed);
+  return request.complete(meta.has('N') || meta.has('R') ? Command.metaRefresh : Command.metaGet, consumed);
 }
 
 export function readMetaSet(request: TextRequest, buffer: Buffer, start: number, next: number, end: number): number {

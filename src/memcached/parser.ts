@@ -20,6 +20,7 @@ import {
   SHUTDOWN_REFUSED,
   VERSION,
 } from './replies.ts';
+import { statsCommandOf } from './stats-subject.ts';
 import { TextRequest, VALUE_LENGTH_MAX } from './text-request.ts';
 import { hasNewline, readCount, readSeconds, readUint32, skipPlus, skipSpaces, startsWith } from './tokens.ts';
 
@@ -124,7 +125,7 @@ export class RequestParser extends TextRequest {
         if (tokens.is(0, buffer, 'ma')) return readMetaArithmetic(this, buffer, consumed);
         if (tokens.is(0, buffer, 'me')) return readMetaDebug(this, buffer, consumed);
         if (tokens.is(0, buffer, 'mn')) {
-          const asksNotice = tokens.count === 2 && tokens.is(1, buffer, 'notice');
+          const asksNotice = tokens.count >= 2 && tokens.is(1, buffer, 'notice');
           this.reply = META_NOOP;
           return this.complete(asksNotice ? Command.notice : Command.noop, consumed);
         }
@@ -308,7 +309,8 @@ export class RequestParser extends TextRequest {
 
   #stats(buffer: Buffer, consumed: number): number {
     if (this.tokens.count > 1 && this.tokens.is(1, buffer, 'cachedump')) return this.#cacheDump(buffer, consumed);
-    return this.#withRest(Command.stats, buffer, consumed);
+    this.#withRest(Command.stats, buffer, consumed);
+    return this.complete(statsCommandOf(this.subject), consumed);
   }
 
   #session(buffer: Buffer, consumed: number): number {

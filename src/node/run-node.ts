@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { hostAndPort } from '../base/addresses.ts';
 import { systemClock, systemRandom } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
+import { createRateLimitedLog } from '../base/logger.ts';
 import { describeVersion, packageFile, readVersion } from '../base/package.ts';
 import type { TlsIdentity } from '../base/tls.ts';
 import { findNode, memberOf, nodeDirectory } from '../config/load.ts';
@@ -12,6 +13,7 @@ import { completeReplacement } from '../offline/directory.ts';
 import { checkFormatsSupported } from '../offline/formats.ts';
 import type { NodeReplica } from '../replica/assembly/node-replica.ts';
 import { type OpenedReplica, openReplica } from '../replica/assembly/open-replica.ts';
+import { Denials } from '../server/access/denials.ts';
 import { type AdminPort, openAdminPort, openProbePort } from '../server/admin/admin-port.ts';
 import { type ReadinessWatch, recovering, STOPPING, unlessLeaving, watchReadiness } from '../server/admin/readiness.ts';
 import { type ClientPort, openClientPort } from '../server/clients/client-port.ts';
@@ -27,29 +29,32 @@ import { loadSecrets, type Secrets } from './secrets.ts';
 import type { NodeContext, RunNode, RunningNode } from './types.ts';
 
 /**
- * Puts one node together from its floors, from the disk upwards, and takes it apart again from the clients downwards.
+ * Starts one node by opening its components in order, and stops it by closing them in reverse order.
  *
- *   LOCK ─▶ openReplica: meta, log file, core and state machine, links to peers ─▶ client port
+ *   admin port ─▶ data directory lock ─▶ replica (metadata, log, Raft, state machine, peer connections) ─▶ client port
  */
 
-/** What the steps of a start share. */
+/** The state that the startup steps share. */
 interface Assembly {
   readonly config: Config;
   readonly node: NodeConfig;
   readonly context: NodeContext;
   readonly secrets: Secrets;
+  /** Shared by the client port and the admin port. */
+  readonly denials: Denials;
+  /** This node's data directory. */
   readonly directory: string;
-  /** Of raftkv. */
+  /** The version of raftkv. */
   readonly version: string;
-  /** The admin port shows them. It is open before they are, and while the node stops. */
+  /** The components that the admin port reports on. Each is null until it has started. */
   readonly parts: MeasuredParts & { replica: OpenedReplica | null; clients: ClientPort | null };
   readiness: ReadinessWatch;
-  /** A committed change of members removes this node. */
+  /** Whether a committed membership change is about to remove this node. */
   isLeaving: boolean;
-  /** The cluster has removed this node: it answers none of its requests any more. */
+  /** Whether the cluster has removed this node, so that its pending requests can no longer complete. */
   isRemoved: boolean;
-  /** Closes what was opened; in the order of opening. */
-  readonly open: (() => Promise<void>)[];
+  /** A function that closes each open component, in the order in which they were opened. */
+  readonly closers: (() => Promise<void>)[];
 }
 
 export const runNode: RunNode = async (config, nodeId, context) => {
@@ -61,13 +66,14 @@ export const runNode: RunNode = async (config, nodeId, context) => {
     node,
     context,
     secrets,
+    denials: new Denials(createRateLimitedLog(systemClock, context.logger)),
     directory: nodeDirectory(config, node.id),
     version: readVersion(),
-    parts: { replica: null, transport: null, clients: null, identity: identityIn(secrets) },
+    parts: { replica: null, transport: null, clients: null, identity: tlsIdentityOf(secrets) },
     readiness: recovering(() => 0),
     isLeaving: false,
     isRemoved: false,
-    open: [],
+    closers: [],
   };
   try {
     return await assemble(assembly);
@@ -77,30 +83,30 @@ export const runNode: RunNode = async (config, nodeId, context) => {
   }
 };
 
-async function close({ open }: Assembly): Promise<void> {
-  for (const closeOne of open.reverse()) await closeOne();
+async function close({ closers }: Assembly): Promise<void> {
+  for (const closeComponent of closers.reverse()) await closeComponent();
 }
 
 async function assemble(assembly: Assembly): Promise<RunningNode> {
-  const { context, secrets, parts, open } = assembly;
+  const { context, secrets, parts, closers } = assembly;
   const { admin, feed } = await openOperatorPorts(assembly);
-  const { opened, transport } = await openData(assembly);
+  const { opened, transport } = await openStorageAndReplica(assembly);
   const { replica } = opened;
   parts.replica = opened;
   assembly.readiness = watchReadiness(replica, systemClock, () => context.onEvent({ kind: 'serving' }));
   feed.connect(replica.monitor, trace(replica, systemClock));
-  const clients = await openClients(assembly, replica);
-  const followed = secrets.follow((identity) => {
+  const clients = await openClientPorts(assembly, replica);
+  const secretsWatcher = secrets.watch((identity) => {
     parts.identity = identity;
     for (const port of [admin, transport, clients]) port?.replaceIdentity(identity);
   });
-  open.push(async () => followed.stop());
+  closers.push(async () => secretsWatcher.stop());
   context.onEvent({ kind: 'listening' });
   return {
-    reload: () => void followed.reload(),
+    reload: () => void secretsWatcher.reload(),
     async stop() {
       assembly.readiness = STOPPING;
-      // Leadership goes first: the others' clients then wait for one short election, not for this node's to finish.
+      // Transferring leadership first keeps the clients of other nodes from waiting for this node to drain.
       await replica.handOver();
       await close(assembly);
     },
@@ -112,9 +118,9 @@ async function assemble(assembly: Assembly): Promise<RunningNode> {
   };
 }
 
-/** The admin port and the probe port. They are open first, so that an operator can see why a start takes long. */
+/** Opens the admin and probe ports. They come first, so that an operator can see why a startup is slow. */
 async function openOperatorPorts(assembly: Assembly): Promise<{ admin: AdminPort; feed: ClusterFeed }> {
-  const { config, node, context, secrets, directory, version, parts, open } = assembly;
+  const { config, node, context, secrets, directory, version, parts, closers } = assembly;
   const readiness = unlessLeaving(
     () => assembly.readiness,
     () => assembly.isLeaving,
@@ -134,37 +140,40 @@ async function openOperatorPorts(assembly: Assembly): Promise<{ admin: AdminPort
     listedNodes: config.nodes,
     read,
   });
-  const observed = {
+  const portOptions = {
     clock: systemClock,
     logger: context.logger,
     feed,
-    identity: identityOf(config, node, version),
+    identity: nodeIdentityOf(config, node, version),
     listedNodes: config.nodes,
     read,
+    denials: assembly.denials,
     readiness,
     page: (name: string) => readFile(packageFile(`dist/${name}.html`)),
     door: () => (assembly.readiness === STOPPING ? null : (parts.replica?.replica ?? null)),
     signal: context.interrupted,
   };
   const admin = await openAdminPort({
-    ...observed,
+    ...portOptions,
     host: listenHost(node, 'admin'),
     port: node.adminPort,
     tls: secrets.tls.admin,
     credentials: secrets.credentials,
   });
-  open.push(async () => feed.stop());
-  open.push(() => admin.close());
+  closers.push(async () => feed.stop());
+  closers.push(() => admin.close());
   if (node.probePort !== undefined) {
-    const probes = await openProbePort({ ...observed, host: listenHost(node, 'probe'), port: node.probePort });
-    open.push(() => probes.close());
+    const probes = await openProbePort({ ...portOptions, host: listenHost(node, 'probe'), port: node.probePort });
+    closers.push(() => probes.close());
   }
   return { admin, feed };
 }
 
-/** Takes the lock of the data directory and starts the replica on it, with the links to its peers. */
-async function openData(assembly: Assembly): Promise<{ opened: OpenedReplica; transport: TcpTransport | null }> {
-  const { config, node, directory, parts, open } = assembly;
+/** Locks the data directory, and starts the replica and its peer connections. */
+async function openStorageAndReplica(
+  assembly: Assembly,
+): Promise<{ opened: OpenedReplica; transport: TcpTransport | null }> {
+  const { config, node, directory, parts, closers } = assembly;
   const { join: isJoining, isUnknown = false, logger, interrupted, onEvent } = assembly.context;
   const disk = retryingDisk(fileDisk, systemClock, logger);
   await disk.makeDirectory(directory);
@@ -172,7 +181,7 @@ async function openData(assembly: Assembly): Promise<{ opened: OpenedReplica; tr
   const onFatal = (error: unknown) => onEvent({ kind: 'fatal', error });
   await checkFormatsSupported(disk, directory);
   const lock = await lockDataDir(directory, { clock: systemClock, logger, onLost: onFatal, signal: interrupted });
-  open.push(() => lock.release());
+  closers.push(() => lock.release());
   const isLocked = () => lock.check();
   const aside = await completeReplacement(disk, directory);
   if (aside !== null) logger.warn({ aside }, 'completed an interrupted recovery; the old data is kept');
@@ -198,7 +207,7 @@ async function openData(assembly: Assembly): Promise<{ opened: OpenedReplica; tr
     random: systemRandom,
     logger,
     createTransport(incarnation, clusterId) {
-      transport = transportOf(assembly, incarnation, clusterId);
+      transport = createPeerTransport(assembly, incarnation, clusterId);
       parts.transport = transport;
       return transport;
     },
@@ -213,12 +222,12 @@ async function openData(assembly: Assembly): Promise<{ opened: OpenedReplica; tr
       onEvent({ kind: 'removed' });
     },
   });
-  open.push(() => opened.close());
+  closers.push(() => opened.close());
   return { opened, transport };
 }
 
-async function openClients(assembly: Assembly, replica: NodeReplica) {
-  const { config, node, context, secrets, version, parts, open } = assembly;
+async function openClientPorts(assembly: Assembly, replica: NodeReplica) {
+  const { config, node, context, secrets, version, parts, closers } = assembly;
   const clients = await openClientPort({
     host: listenHost(node, 'client'),
     port: node.clientPort,
@@ -230,24 +239,25 @@ async function openClients(assembly: Assembly, replica: NodeReplica) {
     flushEnabled: config.flushEnabled,
     cluster: config.cluster,
     credentials: secrets.credentials,
+    denials: assembly.denials,
     tls: secrets.tls.clients,
-    http: node.httpPort === undefined ? null : httpOf(config, node, node.httpPort),
+    http: node.httpPort === undefined ? null : httpOptionsOf(config, node, node.httpPort),
     limits: clientLimits(config),
     signal: context.interrupted,
   });
-  // A stopped replica says of each request that it has not answered what is known.
-  open.push(() => clients.stop(() => replica.stop(), assembly.isRemoved));
+  // Stopping the replica fails its pending requests, so that their clients get a reply before the connection closes.
+  closers.push(() => clients.stop(() => replica.stop(), assembly.isRemoved));
   parts.clients = clients;
   clients.leave(assembly.isLeaving);
   return clients;
 }
 
-function httpOf({ httpOrigins = [] }: Config, node: NodeConfig, port: number) {
+function httpOptionsOf({ httpOrigins = [] }: Config, node: NodeConfig, port: number) {
   return { host: listenHost(node, 'http'), port, ownHost: node.host, origins: httpOrigins };
 }
 
-/** One certificate serves all ports that are not plain. */
-function identityIn({ tls }: Secrets): TlsIdentity | null {
+/** All ports that use TLS share one certificate. */
+function tlsIdentityOf({ tls }: Secrets): TlsIdentity | null {
   return tls.peers ?? tls.clients?.identity ?? tls.admin?.identity ?? null;
 }
 
@@ -259,7 +269,7 @@ function clientLimits(config: Config): Partial<ClientLimits> {
   };
 }
 
-function transportOf(assembly: Assembly, incarnation: number, clusterId: string): TcpTransport {
+function createPeerTransport(assembly: Assembly, incarnation: number, clusterId: string): TcpTransport {
   const { config, node, secrets, context } = assembly;
   return new TcpTransport({
     selfId: node.id,
@@ -276,7 +286,7 @@ function transportOf(assembly: Assembly, incarnation: number, clusterId: string)
   });
 }
 
-function identityOf(config: Config, node: NodeConfig, version: string) {
+function nodeIdentityOf(config: Config, node: NodeConfig, version: string) {
   return {
     version,
     build: describeVersion(),

@@ -4,29 +4,31 @@ import { RaftkvError } from '../base/errors.ts';
 import type { Logger } from '../base/logger.ts';
 import type { PortTls, TlsIdentity } from '../base/tls.ts';
 import { readAuthFile } from '../config/auth-file.ts';
+import { readPermissionsFile } from '../config/permissions-file.ts';
 import type { Config, TlsConfig } from '../config/schema.ts';
 import type { TlsFiles } from '../config/tls-files.ts';
-import { type Credentials, createCredentials } from '../server/access/credentials.ts';
+import { type Credential, type Credentials, createCredentials } from '../server/access/credentials.ts';
 
-/** Certificates and passwords, which a node reads from files of their own, and reads again when they change. */
+/** Loads a node's certificates, passwords and permissions, and reloads them when their files change. */
+
 export interface Secrets {
-  /** Null if clients need not log in. */
+  /** Null if the node has no `authFile`. */
   readonly credentials: Credentials | null;
-  /** Each null if that port is plain. */
+  /** Each is null if that port does not use TLS. */
   readonly tls: {
     readonly peers: TlsIdentity | null;
     readonly clients: PortTls | null;
     readonly admin: PortTls | null;
   };
   /**
-   * From now on reads files again when they change, and hands a changed certificate on. Files that are wrong are logged
-   * and change nothing. Also warns each day of certificates that expire soon.
+   * Starts reloading files when they change, and passes each new certificate to `replaceIdentity`. An invalid file is
+   * logged and changes nothing. Also warns once a day about certificates that expire soon.
    */
-  follow(replaceIdentity: (identity: TlsIdentity) => void): FollowedSecrets;
+  watch(replaceIdentity: (identity: TlsIdentity) => void): SecretsWatcher;
 }
 
-interface FollowedSecrets {
-  /** Reads all files again, whether they have changed or not. */
+interface SecretsWatcher {
+  /** Reloads all files, whether or not they have changed. */
   reload(): Promise<void>;
   stop(): void;
 }
@@ -36,126 +38,151 @@ export interface SecretsOptions {
   readonly clock: Clock;
 }
 
-const LOOK_INTERVAL_MS = 1_000;
+const POLL_INTERVAL_MS = 1_000;
 const DAY_MS = 24 * 3600 * 1000;
 
-/** Throws AUTH_FILE_INVALID, TLS_INVALID. */
+/** @throws RaftkvError AUTH_FILE_INVALID, CONFIG_INVALID, TLS_INVALID */
 export async function loadSecrets(config: Config, nodeId: number, options: SecretsOptions): Promise<Secrets> {
   const { logger, clock } = options;
   const { authFile, tls } = config;
-  const passwords =
-    authFile === undefined ? null : await readFirst([authFile], logger, () => readPasswords(authFile, logger));
-  const credentials = passwords === null ? null : createCredentials(passwords.content);
-  const identity = tls === undefined ? null : await identityReader(tls, config, nodeId, options);
+  const users = authFile === undefined ? null : await loadUsers(authFile, config, logger);
+  const identity = tls === undefined ? null : await loadIdentity(tls, config, nodeId, options);
   return {
-    credentials,
-    tls: portsOf(tls, identity?.content ?? null),
-    follow(replaceIdentity) {
+    credentials: users?.credentials ?? null,
+    tls: tlsByPort(tls, identity?.content ?? null),
+    watch(replaceIdentity) {
       const refresh = async (isForced: boolean) => {
-        await passwords?.refresh(isForced, (entries) => {
-          credentials?.replace(entries);
-          logger.info({ authFile }, 'reloaded authFile');
-        });
-        await identity?.refresh(isForced, (changed) => {
-          replaceIdentity(changed);
-          logger.info({ cert: tls?.cert }, 'reloaded certificate and authority; new connections use them');
-        });
+        await users?.refresh(isForced);
+        const changed = await identity?.refresh(isForced);
+        if (!changed) return;
+        replaceIdentity(changed);
+        logger.info({ cert: tls?.cert }, 'reloaded certificate and authority; new connections use them');
       };
-      const stopLooking = repeat(clock, LOOK_INTERVAL_MS, () => refresh(false));
-      const stopReminding = identity === null ? () => {} : repeat(clock, DAY_MS, async () => identity.warnOfExpiry());
+      const stopPolling = repeat(clock, POLL_INTERVAL_MS, () => refresh(false));
+      const stopWarning = identity === null ? () => {} : repeat(clock, DAY_MS, async () => identity.warnOfExpiry());
       return {
         reload: () => refresh(true),
         stop() {
-          void stopLooking();
-          void stopReminding();
+          void stopPolling();
+          void stopWarning();
         },
       };
     },
   };
 }
 
-/** Files that are read together, and what they contained at first. */
-interface Reader<T> {
-  readonly content: T;
-  /**
-   * Hands on what they contain if they have changed, and then stayed the same since the last call, because a
-   * certificate and its key are not written at the same time. Files that are wrong are only logged.
-   */
-  refresh(isForced: boolean, take: (content: T) => void): Promise<void>;
+/**
+ * The two files are reloaded independently, so that an invalid permissions file cannot keep a removed password valid.
+ * The permissions are validated against the passwords, so they are also reloaded whenever those are.
+ */
+async function loadUsers(authFile: string, config: Config, logger: Logger) {
+  const { permissionsFile } = config;
+  const logWarnings = <T extends { readonly warnings: readonly string[] }>(file: T): T => {
+    for (const warning of file.warnings) logger.warn({}, warning);
+    return file;
+  };
+  const passwordsLoader = await loadFiles([authFile], logger, () => logWarnings(readAuthFile(authFile)).credentials);
+  let entries: readonly Credential[] = passwordsLoader.content;
+  const permissionsLoader =
+    permissionsFile === undefined
+      ? null
+      : await loadFiles([permissionsFile], logger, () => {
+          return logWarnings(readPermissionsFile(permissionsFile, entries, config)).permissions;
+        });
+  let permissions = permissionsLoader?.content ?? null;
+  const credentials = createCredentials(entries, permissions);
+  return {
+    credentials,
+    async refresh(isForced: boolean): Promise<void> {
+      const newEntries = await passwordsLoader.refresh(isForced);
+      entries = newEntries ?? entries;
+      const newPermissions = await permissionsLoader?.refresh(isForced || newEntries !== null);
+      permissions = newPermissions ?? permissions;
+      if (newEntries || newPermissions) credentials.replace(entries, permissions);
+      if (newEntries) logger.info({ authFile }, 'reloaded authFile');
+      if (newPermissions) logger.info({ permissionsFile }, 'reloaded permissionsFile');
+    },
+  };
 }
 
-async function readFirst<T>(files: readonly string[], logger: Logger, read: () => T): Promise<Reader<T>> {
-  // Looked at first, so that a change while the files are read is noticed.
-  let known = await versionsOf(files);
-  let last = known;
+/** A group of files that are read together. */
+interface FileLoader<T> {
+  /** What the files contained at startup. */
+  readonly content: T;
+  /**
+   * Returns the new content if the files have changed and then stayed the same since the previous call, because a
+   * certificate and its key are not written at the same moment. Returns null otherwise, and if the files are invalid.
+   */
+  refresh(isForced: boolean): Promise<T | null>;
+}
+
+async function loadFiles<T>(files: readonly string[], logger: Logger, read: () => T): Promise<FileLoader<T>> {
+  // Taken before the files are read, so that a change in between is noticed.
+  let loadedVersion = await versionOf(files);
+  let previousVersion = loadedVersion;
   return {
     content: read(),
-    async refresh(isForced, take) {
-      const now = await versionsOf(files);
-      const isDue = isForced || (now === last && now !== known);
-      last = now;
-      if (!isDue) return;
-      known = now;
+    async refresh(isForced) {
+      const version = await versionOf(files);
+      const isDue = isForced || (version === previousVersion && version !== loadedVersion);
+      previousVersion = version;
+      if (!isDue) return null;
+      loadedVersion = version;
       try {
-        take(read());
+        return read();
       } catch (error) {
         if (!(error instanceof RaftkvError)) throw error;
         const { code, remedy, message } = error;
         logger.error({ code, remedy }, `${message}; keeping the previously loaded files`);
+        return null;
       }
     },
   };
 }
 
 /**
- * Changes with the files, which may be links, or in folders that are replaced. They are looked at one after the other:
- * a file system that hangs holds a thread for each, and the disk needs some.
+ * Returns a string that changes whenever one of the files does, even if a symbolic link or a directory was replaced.
+ * The files are examined one at a time, because each call to a hung file system blocks a thread that the log needs.
  */
-async function versionsOf(files: readonly string[]): Promise<string> {
+async function versionOf(files: readonly string[]): Promise<string> {
   const versions: string[] = [];
   for (const file of files) {
-    const found = await stat(file).catch(() => null);
-    versions.push(`${found?.ino} ${found?.mtimeMs} ${found?.size}`);
+    const stats = await stat(file).catch(() => null);
+    versions.push(`${stats?.ino} ${stats?.mtimeMs} ${stats?.size}`);
   }
   return versions.join();
 }
 
-function readPasswords(authFile: string, logger: Logger) {
-  const { credentials, warnings } = readAuthFile(authFile);
-  for (const warning of warnings) logger.warn({}, warning);
-  return credentials;
-}
-
-async function identityReader(
+async function loadIdentity(
   tls: TlsConfig,
   config: Config,
   nodeId: number,
   { logger, clock }: SecretsOptions,
-): Promise<Reader<TlsIdentity> & { warnOfExpiry(): void }> {
-  // Loads node:tls, which takes some 20 ms of a start.
+): Promise<FileLoader<TlsIdentity> & { warnOfExpiry(): void }> {
+  // Imported on demand, because loading node:tls would delay the start of nodes that do not use it.
   const { expiryWarnings, nodeTlsPaths, readNodeTls } = await import('../config/tls-files.ts');
   let certificates: TlsFiles['certificates'] = [];
   const warnOfExpiry = () => {
     for (const warning of expiryWarnings(certificates, clock.wallMs())) logger.warn({}, warning);
   };
-  const reader = await readFirst(nodeTlsPaths(tls, nodeId), logger, () => {
+  const loader = await loadFiles(nodeTlsPaths(tls, nodeId), logger, () => {
     const files = readNodeTls(tls, config, nodeId);
     certificates = files.certificates;
     for (const warning of files.warnings) logger.warn({}, warning);
     warnOfExpiry();
     return files.identity;
   });
-  return { ...reader, warnOfExpiry };
+  return { ...loader, warnOfExpiry };
 }
 
-function portsOf(tls: TlsConfig | undefined, identity: TlsIdentity | null): Secrets['tls'] {
+function tlsByPort(tls: TlsConfig | undefined, identity: TlsIdentity | null): Secrets['tls'] {
   if (tls === undefined || identity === null) return { peers: null, clients: null, admin: null };
   const port = (security: TlsConfig['clients'], mutual: 'required' | 'requested'): PortTls | null =>
     security === 'plain' ? null : { identity, clientCertificates: security === 'mutual' ? mutual : 'none' };
   return {
     peers: tls.peers === 'plain' ? null : identity,
     clients: port(tls.clients, 'required'),
-    // The admin port answers probes without a certificate, and checks that of everybody else itself.
+    // The admin port serves probes without a certificate, and checks the certificates of other requests itself.
     admin: port(tls.admin, 'requested'),
   };
 }

@@ -38,6 +38,15 @@ export type SessionRequest =
   /** `next` is the sequence number of the first write that the client will send or retry. */
   | { readonly action: 'resume'; readonly clusterTag: string; readonly sessionId: number; readonly next: number };
 
+/**
+ * What a request of an anonymous client means for its login.
+ *
+ * - `login`: the request starts a login, and must not be executed.
+ * - `request`: an ordinary request. The client may still log in later.
+ * - `staysAnonymous`: an ordinary request, after which no request counts as a login.
+ */
+export type AnonymousIntent = 'login' | 'request' | 'staysAnonymous';
+
 /** The line ending of a skipped data block is CRLF or a bare newline, whichever arrives. */
 export const ANY_LINE_END = -1;
 
@@ -86,8 +95,6 @@ export abstract class Request {
   /** After `parse` returned 0: the number of bytes that contain no line end; 0 if the line is complete. */
   scannedBytes = 0;
 
-  /** For protocols without a separate login: whether the request has passed the access checks. */
-  isAuthenticated = false;
   /** The buffer that the ranges refer to, if it is not the one that was parsed. */
   source: Buffer | null = null;
   /** After `parse` returned 0: a reply that the client awaits before it sends the rest; otherwise empty. */

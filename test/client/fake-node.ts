@@ -26,7 +26,7 @@ export async function fakeNode(behave: Behaviour) {
     });
     socket.on('data', (chunk) => {
       const text = chunk.toString();
-      if (text === 'mn notice\r\n') {
+      if (text.startsWith('mn notice')) {
         socket.write('MN\r\n');
         return;
       }

@@ -2,22 +2,23 @@ import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
+import { permissionsSchema } from '../../src/config/permissions-file.ts';
 import { configSchema } from '../../src/config/schema.ts';
 
 const root = resolve(import.meta.dirname, '../..');
 
 /** The comment above each field in the source of the schema. */
-function fieldComments(): Map<string, string> {
-  const source = readFileSync(join(root, 'src/config/schema.ts'), 'utf8');
+function fieldComments(file: string): Map<string, string> {
+  const source = readFileSync(join(root, file), 'utf8');
   const unwrapped = source.replaceAll('\n     * ', ' ').replaceAll('\n     */', ' */');
   const comments = unwrapped.matchAll(/^ {4}\/\*\* (.+) \*\/\n {4}(\w+): /gm);
   return new Map([...comments].map(([, comment = '', field = '']) => [field, comment]));
 }
 
-/** The schema of cluster.json for editors, with a description of every field. */
-function jsonSchema(): object {
-  const comments = fieldComments();
-  const schema = z.toJSONSchema(configSchema, {
+/** A schema for editors, with a description of every field. By default, that of cluster.json. */
+function jsonSchema(source: z.core.$ZodType = configSchema, file = 'src/config/schema.ts'): object {
+  const comments = fieldComments(file);
+  const schema = z.toJSONSchema(source, {
     target: 'draft-7',
     io: 'input',
     override({ jsonSchema: part, path }) {
@@ -25,7 +26,7 @@ function jsonSchema(): object {
       const field = path.at(-1);
       if (path.at(-2) !== 'properties') return;
       const comment = comments.get(String(field));
-      if (comment === undefined) throw new Error(`${field} has no comment in src/config/schema.ts`);
+      if (comment === undefined) throw new Error(`${field} has no comment in ${file}`);
       part.description = comment;
     },
   });
@@ -86,5 +87,12 @@ describe('cluster.schema.json', () => {
   it('matches the schema that validates cluster.json (after a change, run this test with --update)', async () => {
     const file = join(root, 'cluster.schema.json');
     await expect(`${JSON.stringify(jsonSchema(), null, 2)}\n`).toMatchFileSnapshot(file);
+  });
+});
+
+describe('permissions.schema.json', () => {
+  it('matches the schema that validates the permissions file (after a change, run this test with --update)', async () => {
+    const schema = jsonSchema(permissionsSchema, 'src/config/permissions-file.ts');
+    await expect(`${JSON.stringify(schema, null, 2)}\n`).toMatchFileSnapshot(join(root, 'permissions.schema.json'));
   });
 });

@@ -161,7 +161,7 @@ describe('the HTTP parser', () => {
 
   it('rejects a request again when it is parsed again', () => {
     const refusal = Buffer.from('HTTP/1.1 401');
-    const guard = { originOf: () => '', refuse: () => refusal };
+    const guard = { originOf: () => '', check: () => refusal };
     const parser = new HttpParser(DEFAULT_CLIENT_LIMITS, guard, () => 0);
     const bytes = Buffer.from(`GET /items/a HTTP/1.1\r\n${HOST}\r\n`);
     for (const look of ['first', 'second']) {

@@ -14,7 +14,7 @@ const nameOf = (command: Command) => Object.entries(Command).find(([, value]) =>
 
 /** Reads what one connection sends, in these chunks. Returns each request as text, up to the last that is read. */
 export function readRequests(chunks: readonly Buffer[]): string[] {
-  const guard = { originOf: () => '', refuse: () => null };
+  const guard = { originOf: () => '', check: () => null };
   const protocol = createHttpProtocol({ ...DEFAULT_CLIENT_LIMITS, itemBytesMax: ITEM_BYTES_MAX }, guard, () => NOW_MS);
   const { parser } = protocol;
   const reader = new RequestReader(protocol, 1, new PortMemory(1e9, {} as Clock, [], () => {}), () => {});

@@ -27,6 +27,8 @@ function describeRequest(parser: RequestParser, bytes: Buffer): string {
     case Command.noop:
       return `reply ${parser.reply.toString('latin1')}`;
     case Command.stats:
+    case Command.statsControl:
+    case Command.statsOfOthers:
       return `stats ${parser.subject}`;
     case Command.quit:
     case Command.hangUp:

@@ -65,7 +65,7 @@ describe('the secrets of a node', () => {
     const identity = await writeIdentity();
     writeFileSync(authFile, 'ada:secret\n', { mode: 0o600 });
     const { credentials, tls } = await loadSecrets(secured(), 1, options);
-    expect(credentials?.accept('ada', 'secret')).toBe(true);
+    expect(credentials?.authenticate('ada', 'secret')?.name).toBe('ada');
     expect(tls).toEqual({
       peers: identity,
       clients: { identity, clientCertificates: 'required' },
@@ -80,14 +80,14 @@ describe('the secrets of a node', () => {
   it('are replaced by what is read again, each file for itself, and stay if a file is wrong', async () => {
     await writeIdentity();
     writeFileSync(authFile, 'ada:secret\n', { mode: 0o600 });
-    const { credentials, follow } = await loadSecrets(secured(), 1, options);
+    const { credentials, watch } = await loadSecrets(secured(), 1, options);
     const replaced: TlsIdentity[] = [];
-    const { reload } = follow((identity) => replaced.push(identity));
+    const { reload } = watch((identity) => replaced.push(identity));
     const other = await writeIdentity();
     writeFileSync(authFile, 'ada secret\n');
     await reload();
     expect(replaced).toEqual([other]);
-    expect(credentials?.accept('ada', 'secret')).toBe(true);
+    expect(credentials?.authenticate('ada', 'secret')?.name).toBe('ada');
     expect(logged.filter(({ level }) => level === 'error')).toEqual([
       { level: 'error', message: expect.stringMatching(/line 1 has no colon; keeping the previously loaded files/) },
     ]);
@@ -103,22 +103,47 @@ describe('the secrets of a node', () => {
     writeFileSync(authFile, 'ada:better\n');
     await reload();
     expect(replaced).toHaveLength(1);
-    expect(credentials?.accept('ada', 'secret')).toBe(false);
-    expect(credentials?.accept('ada', 'better')).toBe(true);
+    expect(credentials?.authenticate('ada', 'secret')).toBeNull();
+    expect(credentials?.authenticate('ada', 'better')?.name).toBe('ada');
     expect(logged.at(-1)).toMatchObject({
       level: 'error',
       message: expect.stringMatching(/node-1.key cannot be used/),
     });
   });
 
+  it('keep the previous permissions while that file is invalid, without keeping a removed password', async () => {
+    const permissionsFile = join(folder, 'permissions.json');
+    const grant = (read: unknown) =>
+      writeFileSync(permissionsFile, JSON.stringify({ users: { ada: { admin: 'full' }, bob: { read } } }));
+    grant(['a']);
+    writeFileSync(authFile, 'ada:secret\nbob:old\nbob:new\n', { mode: 0o600 });
+    const { credentials, watch } = await loadSecrets({ ...base, authFile, permissionsFile }, 1, options);
+    const [old, bob] = ['old', 'new'].map((password) => credentials?.authenticate('bob', password));
+    const readable = () => bob?.grants?.read.prefixes.map(String);
+    const { stop } = watch(() => {});
+
+    grant('bc');
+    writeFileSync(authFile, 'ada:secret\nbob:new\n');
+    await look();
+    expect([readable(), old?.isRevoked, bob?.isRevoked]).toEqual([['a'], true, false]);
+    expect(logged.filter(({ level }) => level === 'error')).toEqual([
+      { level: 'error', message: expect.stringMatching(/line 1: users.bob.read: .*keeping the previously loaded/) },
+    ]);
+
+    grant(['bcd']);
+    await look();
+    expect(readable()).toEqual(['bcd']);
+    stop();
+  });
+
   it('are read again when their files have changed, and only then', async () => {
     await writeIdentity();
     writeFileSync(authFile, 'ada:secret\n', { mode: 0o600 });
-    const { credentials, follow } = await loadSecrets(secured(), 1, options);
+    const { credentials, watch } = await loadSecrets(secured(), 1, options);
     // Between the first reading and the first look.
     const second = await writeIdentity();
     const replaced: TlsIdentity[] = [];
-    const { stop } = follow((identity) => replaced.push(identity));
+    const { stop } = watch((identity) => replaced.push(identity));
     await look();
     expect(replaced).toEqual([second]);
 
@@ -135,7 +160,7 @@ describe('the secrets of a node', () => {
 
     writeFileSync(authFile, 'ada:better\n');
     await look();
-    expect([credentials?.accept('ada', 'better'), replaced.length]).toEqual([true, 2]);
+    expect([credentials?.authenticate('ada', 'better')?.name, replaced.length]).toEqual(['ada', 2]);
     stop();
     expect(manual.pending()).toBe(0);
   });
@@ -143,9 +168,9 @@ describe('the secrets of a node', () => {
   it('stay while a certificate is there without its key, which is reported once', async () => {
     await writeIdentity();
     writeFileSync(authFile, 'ada:secret\n', { mode: 0o600 });
-    const { follow } = await loadSecrets(secured(), 1, options);
+    const { watch } = await loadSecrets(secured(), 1, options);
     const replaced: TlsIdentity[] = [];
-    follow((identity) => replaced.push(identity));
+    watch((identity) => replaced.push(identity));
     const next = await (await newAuthority()).node(1, base.cluster);
     writeFileSync(join(folder, 'node-1.crt'), next.cert);
     await look();
@@ -170,12 +195,12 @@ describe('the secrets of a node', () => {
       return identity;
     };
     await publish();
-    const { follow } = await loadSecrets({ ...secured(tls), authFile: undefined }, 1, options);
+    const { watch } = await loadSecrets({ ...secured(tls), authFile: undefined }, 1, options);
     const replaced: TlsIdentity[] = [];
-    follow((identity) => replaced.push(identity));
+    watch((identity) => replaced.push(identity));
     rmSync(certs, { recursive: true });
     await look();
-    expect(logged.at(-1)?.message).toMatch(/ca cannot be used: the folder \S+\/certs does not exist; keeping/);
+    expect(logged.at(-1)?.message).toMatch(/ca cannot be used: the directory \S+\/certs does not exist; keeping/);
     const next = await publish();
     await look();
     expect(replaced).toEqual([next]);
@@ -189,8 +214,8 @@ describe('the secrets of a node', () => {
     writeFileSync(paths.ca, own.ca);
     writeFileSync(join(folder, 'node-1.crt'), own.cert);
     writeFileSync(join(folder, 'node-1.key'), own.key, { mode: 0o600 });
-    const { follow } = await loadSecrets({ ...secured(), authFile: undefined }, 1, options);
-    const { stop } = follow(() => {});
+    const { watch } = await loadSecrets({ ...secured(), authFile: undefined }, 1, options);
+    const { stop } = watch(() => {});
     const warnings = () => {
       const messages = logged.map(({ message }) => /certificate (\S+ \S+) in .* (expired|expires) on/.exec(message));
       logged = [];
@@ -227,9 +252,9 @@ describe('the secrets of a node', () => {
     await publish('..first');
     for (const part of ['ca', 'cert', 'key']) symlinkSync(join('..data', part), join(mounted, part));
     const config = secured({ ca: join(mounted, 'ca'), cert: join(mounted, 'cert'), key: join(mounted, 'key') });
-    const { follow } = await loadSecrets({ ...config, authFile: undefined }, 1, options);
+    const { watch } = await loadSecrets({ ...config, authFile: undefined }, 1, options);
     const replaced: TlsIdentity[] = [];
-    const { stop } = follow((identity) => replaced.push(identity));
+    const { stop } = watch((identity) => replaced.push(identity));
     await look();
     const next = await publish('..second');
     await look();

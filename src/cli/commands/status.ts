@@ -216,7 +216,31 @@ function healthProblemsOf(
       ? [{ id: node.id, ...response.replica }]
       : [],
   );
-  return [...problems, ...missingLinks(connected)];
+  return [...problems, ...missingLinks(connected), ...accessDifferences(reports)];
+}
+
+/** Each node enforces its own copy of the files, so a client's access would depend on the node that it reaches. */
+function accessDifferences(reports: readonly NodeReport[]): string[] {
+  const describe = (subject: 'users' | 'passwords' | 'permissions', setting: string) => {
+    const groups = new Map<string | null, number[]>();
+    for (const { node, response } of reports) {
+      const fingerprint = response?.access?.[subject];
+      // A node withholds the fingerprint of its passwords from callers without full admin access.
+      if (fingerprint === undefined || (fingerprint === null && subject === 'passwords')) continue;
+      groups.set(fingerprint, [...(groups.get(fingerprint) ?? []), node.id]);
+    }
+    if (groups.size <= 1) return [];
+    const names = [...groups].map(
+      ([fingerprint, ids]) =>
+        `${ids.length === 1 ? 'node' : 'nodes'} ${ids.join(', ')}${fingerprint === null ? ` (no ${setting})` : ''}`,
+    );
+    return [`the ${subject} differ between ${names.join(' and ')}; give all nodes the same ${setting}`];
+  };
+  const users = describe('users', 'authFile');
+  return [
+    ...(users.length > 0 ? users : describe('passwords', 'authFile')),
+    ...describe('permissions', 'permissionsFile'),
+  ];
 }
 
 function nodeProblems(response: StatusBody, clusterId: string, newest: ReplicaStatus | null): string[] {

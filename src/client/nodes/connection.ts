@@ -84,6 +84,8 @@ const KEEPALIVE_DELAY_MS = 10_000;
 const ANSWERED_KEPT_MAX = 1024;
 /** Requests the node's cluster id and a notice when it shuts down. Older nodes treat it as a no-op. */
 const GREETING = 'mn notice\r\n';
+/** The greeting of a client with a password. A node that admits anonymous clients then requires the login too. */
+const LOGIN_GREETING = 'mn notice login\r\n';
 const GREETING_REPLY = /^MN(?: ([0-9a-f]+))?$/;
 /**
  * The reply to the greeting from a node that requires a login. The password is sent only after this reply: a login is
@@ -139,7 +141,7 @@ export class Connection<Request> {
     socket.on('error', (error) => this.fail(error.message));
     socket.on('close', () => this.#handleClose());
     // The socket buffers this until it has connected.
-    socket.write(GREETING);
+    socket.write(this.#login === null ? GREETING : LOGIN_GREETING);
     this.#resetTimers();
   }
 

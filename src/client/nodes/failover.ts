@@ -23,7 +23,7 @@
  * |                | any other response: transactions are unsupported        | fail transactions    | resuming       |
  * | resuming       | node failure                                            | fail over            | (retired)      |
  * |                | the disks are full, and writes are in doubt             | start a timer        | awaiting-space |
- * |                | the session has expired, or another client uses it      | fail writes in doubt | (handshake)    |
+ * |                | the session has expired, is denied, or is shared        | fail writes in doubt | (handshake)    |
  * |                | a session is granted or resumed, or none is available   | resend, send pending | ready          |
  * | awaiting-space | the timer fires                                         |                      | (handshake)    |
  * | ready          | a transaction needs a probe, or a session retry is due  |                      | (handshake)    |
@@ -61,10 +61,12 @@ import {
   accessRefused,
   classifyReply,
   ERROR_REPLY,
+  isDenial,
   isNodeFailure,
   noTransactions,
   notDone,
   outcomeUnknown,
+  permissionDenied,
 } from './outcomes.ts';
 import { createNodePool, type NodePool } from './pool.ts';
 import type { Reply } from './reply-reader.ts';
@@ -137,6 +139,8 @@ const isTransaction = ({ shape }: Call) => shape.numberAt !== undefined;
 const mayHaveArrived = (call: Call) => call.sentOn !== null || call.hasLostAttempt;
 /** Whether resending is safe even if an earlier attempt took effect. The cluster deduplicates numbered writes. */
 const canResend = (call: Call) => call.effect !== 'once' || call.number > 0;
+/** Whether a session that the node did not resume may still exist, and be available to this user later. */
+const mayResumeLater = (line: string) => classifyReply(line) !== 'out-of-sequence' && !isDenial(line);
 const describeReply = (line: string) => `the node answered "${line}"`;
 
 export function createSender(settings: SenderSettings, pool = createNodePool(settings)): GracefulSender {
@@ -353,7 +357,7 @@ class FailoverSender implements GracefulSender {
     if (isNodeFailure(line)) {
       this.#failOver(channel, reason);
       this.#dispatchAll();
-    } else if (session === '' && classifyReply(line) !== 'out-of-sequence' && this.#hasWritesInDoubt()) {
+    } else if (session === '' && mayResumeLater(line) && this.#hasWritesInDoubt()) {
       this.#awaitSpace(channel, reason);
     } else if (this.#window.session !== '' && (session === '' || this.#isSessionShared(Number(last)))) {
       this.#replaceSession(channel, reason);
@@ -468,8 +472,9 @@ class FailoverSender implements GracefulSender {
         this.#dispatch(call);
         break;
       case 'disk-full':
+      case 'denied':
       case 'refused':
-        this.#handleRefusal(channel, call, kind, reason);
+        this.#handleRefusal(channel, call, kind, reply.line);
         break;
       default:
         kind satisfies never;
@@ -491,20 +496,22 @@ class FailoverSender implements GracefulSender {
   }
 
   /** Handles an error that every other node would also return. */
-  #handleRefusal(channel: Channel<Call>, call: Call, kind: 'disk-full' | 'refused', reason: string): void {
+  #handleRefusal(channel: Channel<Call>, call: Call, kind: 'disk-full' | 'denied' | 'refused', line: string): void {
+    const reason = describeReply(line);
     // Whether the write consumed its sequence number depends on where it was refused, so resynchronize the session.
     if (call.number > 0) {
       this.#window.settle(call);
       this.#restartHandshake(channel);
     }
     if (!this.#pending.has(call)) return;
-    if (kind === 'disk-full') {
-      call.sentOn = null;
-      this.#fail(call, reason);
-    } else {
+    if (kind === 'refused') {
       this.#finish(call);
       call.reject(new RaftkvError('REQUEST_REFUSED', reason));
+      return;
     }
+    // This attempt was rejected before the log, so the response says nothing about an earlier attempt.
+    call.sentOn = null;
+    this.#fail(call, reason, kind === 'denied' ? permissionDenied(line) : notDone(reason));
   }
 
   // Connection events and failover

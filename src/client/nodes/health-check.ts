@@ -10,12 +10,13 @@
  * - During an election no node answers, and afterwards all of them do.
  * - A paused application sends no probes, and reads the slow node's sockets between any two of them.
  */
+import { PROBE_KEY } from '../../requests/probe-key.ts';
 import { type ClientSettings, Connection, PROBE_DELAY_MS } from './connection.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
 import { isNodeFailure } from './outcomes.ts';
 
-/** Every version supports `get`, and the key does not need to exist. */
-export const PROBE_REQUEST = 'get raftkv:probe\r\n';
+/** Every version supports `get`, the key does not need to exist, and every user may request it. */
+export const PROBE_REQUEST = `get ${PROBE_KEY}\r\n`;
 /** With the pauses between them, these probes span 150 ms: more than nodes differ in learning of a new leader. */
 const PROBES_TO_FAIL = 4;
 /** The pause between probes is this fraction of the probe delay: 50 ms by default. */

@@ -22,6 +22,17 @@ export function accessRefused(reason: string): RaftkvError {
   return new RaftkvError('ACCESS_REFUSED', reason, 'Check the user and the password.');
 }
 
+/** Whether a node has rejected a request, or a command of a transaction, because the user lacks a permission. */
+export function isDenial(line: string): boolean {
+  return /^(NOT_COMMITTED \d+ )?CLIENT_ERROR permission denied: /.test(line);
+}
+
+/** @param line a response for which `isDenial` is true */
+export function permissionDenied(line: string): RaftkvError {
+  const remedy = "Connect as another user, or grant the permission in the cluster's permissionsFile.";
+  return new RaftkvError('ACCESS_REFUSED', line.slice(line.indexOf('permission denied')), remedy);
+}
+
 export function unreachable(reason: string): RaftkvError {
   return new RaftkvError('PEER_UNREACHABLE', reason, 'The client keeps retrying. `raftkv status` shows what is wrong.');
 }
@@ -58,10 +69,11 @@ const OUT_OF_SEQUENCE = [
   'SERVER_ERROR session moved: nothing was changed',
 ];
 
-type ReplyKind = 'success' | 'out-of-sequence' | 'outcome-unknown' | 'unavailable' | 'disk-full' | 'refused';
+type ReplyKind = 'success' | 'out-of-sequence' | 'outcome-unknown' | 'unavailable' | 'disk-full' | 'denied' | 'refused';
 
 /** Classifies a response by its last line. `success` is anything but an error, so it includes `NOT_FOUND`. */
 export function classifyReply(line: string): ReplyKind {
+  if (isDenial(line)) return 'denied';
   if (!ERROR_REPLY.test(line)) return 'success';
   if (OUT_OF_SEQUENCE.includes(line)) return 'out-of-sequence';
   if (OUTCOME_UNKNOWN.test(line)) return 'outcome-unknown';

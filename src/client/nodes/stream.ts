@@ -2,18 +2,20 @@
 import { RaftkvError } from '../../base/errors.ts';
 import type { CloseInfo, Connection } from './connection.ts';
 import type { Endpoint } from './endpoints.ts';
-import { accessRefused, notDone } from './outcomes.ts';
+import { accessRefused, isDenial, notDone, permissionDenied } from './outcomes.ts';
 import type { NodePool } from './pool.ts';
 
 interface Attempt extends CloseInfo {
   readonly hasStarted: boolean;
+  /** The node's response if it was not `OK`; otherwise empty. */
+  readonly refusal: string;
 }
 
 /**
  * Sends `request` to each node in turn until one answers `OK`, and then calls `onLine` for each line. Resolves when
  * any of `signals` is aborted.
- * @throws RaftkvError if no node starts the stream: ACCESS_REFUSED if any of them refused the login, otherwise
- * NOT_DONE; WATCH_ENDED if the stream ends
+ * @throws RaftkvError if no node starts the stream: ACCESS_REFUSED if the user may not read all keys or any node
+ * refused the login, otherwise NOT_DONE; WATCH_ENDED if the stream ends
  */
 export async function watchStream(
   pool: NodePool,
@@ -29,9 +31,10 @@ export async function watchStream(
     const node = pool.endpoints.all.find((each) => !tried.has(each));
     if (node === undefined) throw error;
     tried.add(node);
-    const { hasStarted, cause, reason } = await streamFrom(pool, node, request, onLine, signals);
+    const { hasStarted, refusal, cause, reason } = await streamFrom(pool, node, request, onLine, signals);
     if (isAborted()) return;
     if (hasStarted) throw new RaftkvError('WATCH_ENDED', `the stream of changes ended: ${reason}`, 'Watch again.');
+    if (isDenial(refusal)) throw permissionDenied(refusal);
     if (cause === 'login-refused') error = accessRefused(reason);
     else if (error.code !== 'ACCESS_REFUSED') error = notDone(reason);
   }
@@ -47,6 +50,7 @@ function streamFrom(
 ): Promise<Attempt> {
   return new Promise((resolve) => {
     let hasStarted = false;
+    let refusal = '';
     const abort = () => connection.destroy();
     // Once it has started, the stream is silent for as long as nothing changes.
     const giveUpUnlessStarted = () => {
@@ -61,6 +65,7 @@ function streamFrom(
           hasStarted = true;
           connection.markStreamIdle();
         } else {
+          refusal = line;
           connection.fail(`the node answered "${line}"`);
         }
         return true;
@@ -69,7 +74,7 @@ function streamFrom(
       onClosed(info) {
         removeListener();
         for (const signal of signals) signal.removeEventListener('abort', abort);
-        resolve({ ...info, hasStarted });
+        resolve({ ...info, hasStarted, refusal });
       },
     });
     const removeListener = pool.addListener({

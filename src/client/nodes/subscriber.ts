@@ -2,7 +2,7 @@
 import type { RaftkvError } from '../../base/errors.ts';
 import type { Connection } from './connection.ts';
 import type { Endpoint } from './endpoints.ts';
-import { connectionError, ERROR_REPLY, unreachable } from './outcomes.ts';
+import { connectionError, ERROR_REPLY, isDenial, permissionDenied, unreachable } from './outcomes.ts';
 import type { NodePool } from './pool.ts';
 import type { Reply } from './reply-reader.ts';
 import { NodeSelector } from './selector.ts';
@@ -15,6 +15,8 @@ interface SubscriberEvents {
   onLine(reply: Reply): void;
   /** The connection was lost, or an attempt to connect has failed. The subscriber keeps retrying. */
   onDisconnected(error: RaftkvError): void;
+  /** The user may not read the items. Retrying would not help, so the caller must close the subscriber. */
+  onDenied(error: RaftkvError): void;
 }
 
 /** Twice the interval of a node's heartbeats on an idle subscription. */
@@ -70,7 +72,8 @@ export class Subscriber {
           this.#events.onSubscribed();
         },
         hasMoreLines: (_, reply) => {
-          if (ERROR_REPLY.test(reply.line)) connection.fail(`the node answered "${reply.line}"`);
+          if (isDenial(reply.line)) this.#events.onDenied(permissionDenied(reply.line));
+          else if (ERROR_REPLY.test(reply.line)) connection.fail(`the node answered "${reply.line}"`);
           else this.#events.onLine(reply);
           // After `MN`, the stream counts as the response to that `mn`, which keeps the request queue from growing.
           return reply.line !== 'MN';

@@ -1,11 +1,15 @@
 import type { Replica } from '../../replica/replica.ts';
 import { type Command, type Rejection, specOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
+import { authorize } from './authorization.ts';
+import type { User } from './credentials.ts';
+import type { Denial, Denials } from './denials.ts';
 import type { FlushGuard } from './flush-guard.ts';
 
 /** `admitted`, or why a request must not run now. The last three are explained with the command table's level rule. */
 export type Verdict =
   | 'admitted'
+  | Denial
   | 'flushDisabled'
   /**
    * The node lacks the command's cluster level, but may only be behind, for example after a restart. Falling back now
@@ -19,6 +23,8 @@ export type Verdict =
 
 export interface Client {
   readonly remoteAddress: string;
+  /** The user of the current request; null if the node has no `authFile`. */
+  readonly user: User | null;
   /** Whether the node has caught up with the leader for this client, and so knows the cluster level. */
   readonly hasCaughtUp: boolean;
 }
@@ -28,13 +34,22 @@ type LevelSource = Pick<Replica, 'mayPropose' | 'status'>;
 interface AdmissionHost {
   readonly replica: LevelSource;
   readonly flushGuard: Pick<FlushGuard, 'admit'>;
+  readonly denials: Pick<Denials, 'record'>;
 }
 
 /**
- * Decides whether a request may run. Call it once per request, before anything is read or proposed. If the cluster
- * level is too low for a command that has a fallback, the fallback replaces `request.command`.
+ * Decides whether a request may run. Call it once per request, before anything is read or proposed. If the user's
+ * grants or the cluster level call for a fallback, the fallback replaces `request.command`.
+ * @param input the buffer that the request's ranges refer to
  */
-export function admit(request: Request, client: Client, { replica, flushGuard }: AdmissionHost): Verdict {
+export function admit(request: Request, input: Buffer, client: Client, host: AdmissionHost): Verdict {
+  const { user } = client;
+  if (user !== null && user.grants !== null) {
+    const missing = authorize(request, input, user.grants);
+    const denial = missing === null ? null : host.denials.record(user, client.remoteAddress, missing);
+    if (denial !== null) return denial;
+  }
+  const { replica, flushGuard } = host;
   const { kind, keys, op, level } = specOf(request.command);
   if (kind === 'write' && keys === 'all' && !flushGuard.admit(client, request.argLow)) return 'flushDisabled';
   const { below } = level;
@@ -46,6 +61,11 @@ export function admit(request: Request, client: Client, { replica, flushGuard }:
   if (typeof below === 'object') return below;
   request.command = below;
   return 'admitted';
+}
+
+/** Whether `admit` would deny this write for lack of a permission. Counts and logs nothing. */
+export function wouldDeny(write: Request, input: Buffer, { user }: Client): boolean {
+  return user?.grants?.isEnforced === true && authorize(write, input, user.grants) !== null;
 }
 
 /** `mayPropose` is cheaper than `status`, but it is also false while the disks are full. */

@@ -1,4 +1,8 @@
-import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
+import { createHmac, randomBytes } from 'node:crypto';
+import { createFingerprints } from './fingerprints.ts';
+import { Grants, NO_PERMISSIONS, type UserPermissions } from './grants.ts';
+
+/** The users of a node: who may log in, from `authFile`, and what each may do, from `permissionsFile`. */
 
 /** A user name and password, as latin1 strings. */
 export interface Credential {
@@ -6,36 +10,85 @@ export interface Credential {
   readonly password: string;
 }
 
-export type Credentials = ReturnType<typeof createCredentials>;
-
-/** The users of the client port. Only digests of their passwords are kept. */
-export function createCredentials(entries: readonly Credential[]) {
-  // A random key per process, so that digests cannot be compared across runs or with precomputed ones.
-  const key = randomBytes(32);
-  // No entry contains a NUL, so each digest stands for one user and one password.
-  const digestOf = ({ user, password }: Credential) =>
-    createHmac('sha256', key).update(`${user}\0${password}`, 'latin1').digest();
-  let digests = entries.map(digestOf);
-  return {
-    accept(user: string, password: string): boolean {
-      const digest = digestOf({ user, password });
-      // Compares all entries in constant time, so timing reveals neither valid users nor near misses.
-      let accepted = false;
-      for (const known of digests) if (timingSafeEqual(known, digest)) accepted = true;
-      return accepted;
-    },
-    /** Replaces the users. Connections that are logged in stay logged in. */
-    replace(others: readonly Credential[]): void {
-      digests = others.map(digestOf);
-    },
-  };
+/** The content of the permissions file. */
+export interface Permissions {
+  readonly enforce: boolean;
+  readonly users: ReadonlyMap<string, UserPermissions>;
 }
 
-/** Checks an HTTP `Authorization` header. */
-export function hasPassword(header: string | undefined, credentials: Pick<Credentials, 'accept'>): boolean {
-  const [, encoded] = /^Basic +([A-Za-z0-9+/=]+)$/i.exec(header ?? '') ?? [];
-  if (encoded === undefined) return false;
+/** The user whose grants apply to clients that have not logged in. */
+const ANONYMOUS = 'anonymous';
+
+/** An authenticated user. There is one object per user and password, and a reload updates it in place. */
+export interface User {
+  readonly name: string;
+  /** Null without a permissions file: the user may do everything. */
+  grants: Grants | null;
+  /** Whether the user or the password has been removed. Set only with a permissions file. */
+  isRevoked: boolean;
+}
+
+export type Credentials = ReturnType<typeof createCredentials>;
+
+/** Only digests of the passwords are kept. */
+export function createCredentials(
+  initialEntries: readonly Credential[],
+  initialPermissions: Permissions | null = null,
+) {
+  // With a random key per process, the time that a lookup takes reveals neither valid users nor near misses.
+  const key = randomBytes(32);
+  // No entry contains a NUL, so each digest stands for one user and one password.
+  const digestOf = (user: string, password: string) =>
+    createHmac('sha256', key).update(`${user}\0${password}`, 'latin1').digest('base64');
+  const listeners = new Set<() => void>();
+  let byDigest = new Map<string, User>();
+  let names = new Set<string>();
+
+  const credentials = {
+    /** Null if clients must log in. */
+    anonymous: null as User | null,
+    fingerprints: createFingerprints([], null),
+    /** Returns null if the user is unknown or the password is wrong. */
+    authenticate: (user: string, password: string): User | null => byDigest.get(digestOf(user, password)) ?? null,
+    /** @param user a latin1 string */
+    hasUser: (user: string): boolean => names.has(user),
+    /** Replaces all users and grants. Without permissions, connections that are logged in stay logged in. */
+    replace(entries: readonly Credential[], permissions: Permissions | null = null): void {
+      const previous = [...byDigest.values(), credentials.anonymous];
+      const update = (known: User | null | undefined, name: string): User => {
+        const grants = permissions && new Grants(permissions.users.get(name) ?? NO_PERMISSIONS, permissions.enforce);
+        return Object.assign(known ?? { name, isRevoked: false }, { grants });
+      };
+      byDigest = new Map(
+        entries.map(({ user, password }) => {
+          const digest = digestOf(user, password);
+          return [digest, update(byDigest.get(digest), Buffer.from(user, 'latin1').toString())];
+        }),
+      );
+      names = new Set(entries.map(({ user }) => user));
+      credentials.anonymous = permissions?.users.has(ANONYMOUS) ? update(credentials.anonymous, ANONYMOUS) : null;
+      credentials.fingerprints = createFingerprints(entries, permissions);
+      if (permissions === null) return;
+      const current = new Set([...byDigest.values(), credentials.anonymous]);
+      for (const user of previous) if (user !== null && !current.has(user)) user.isRevoked = true;
+      for (const listener of listeners) listener();
+    },
+    /** Calls `listener` whenever users may have lost access. Returns a function that stops doing so. */
+    onGrantsChanged(listener: () => void): () => void {
+      listeners.add(listener);
+      return () => listeners.delete(listener);
+    },
+  };
+  credentials.replace(initialEntries, initialPermissions);
+  return credentials;
+}
+
+/** Returns the user of an HTTP `Authorization` header, or null. Wrong credentials never fall back to `anonymous`. */
+export function authenticateHeader(header: string | undefined, credentials: Credentials): User | null {
+  if (header === undefined) return credentials.anonymous;
+  const [, encoded] = /^Basic +([A-Za-z0-9+/=]+)$/i.exec(header) ?? [];
+  if (encoded === undefined) return null;
   const text = Buffer.from(encoded, 'base64').toString('latin1');
   const colon = text.indexOf(':');
-  return colon > 0 && credentials.accept(text.slice(0, colon), text.slice(colon + 1));
+  return colon > 0 ? credentials.authenticate(text.slice(0, colon), text.slice(colon + 1)) : null;
 }

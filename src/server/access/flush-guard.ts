@@ -1,5 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
 import type { Logger, RateLimitedLog } from '../../base/logger.ts';
+import type { User } from './credentials.ts';
 
 /** Decides whether a client may delete all items, and records each attempt in the node's log. */
 export class FlushGuard {
@@ -14,9 +15,13 @@ export class FlushGuard {
   }
 
   /** Logs before the flush is proposed, so that there is a record even if the client or this node dies right after. */
-  admit({ remoteAddress }: { readonly remoteAddress: string }, delaySeconds: number): boolean {
+  admit(client: { readonly remoteAddress: string; readonly user: User | null }, delaySeconds: number): boolean {
+    const sender = { user: client.user?.name, client: client.remoteAddress };
     if (this.isEnabled) {
-      this.#logger.warn({ client: remoteAddress, delaySeconds }, 'a client sent flush_all, which deletes all items');
+      this.#logger.warn(
+        { audit: 'flush', ...sender, delaySeconds },
+        'a client sent flush_all, which deletes all items',
+      );
       return true;
     }
     const error = new RaftkvError(
@@ -24,7 +29,7 @@ export class FlushGuard {
       'rejected flush_all, because flushEnabled is false',
       'Have the application delete only its own keys, or set flushEnabled to true.',
     );
-    this.#rateLimitedLog.warn('flush', error, { client: remoteAddress });
+    this.#rateLimitedLog.warn('flush', error, sender);
     return false;
   }
 }

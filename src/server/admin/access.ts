@@ -1,35 +1,58 @@
-import type { IncomingMessage } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import type { TLSSocket } from 'node:tls';
+import type { PeerCertificate, TLSSocket } from 'node:tls';
 import { isFromWebPage, isOwnName } from '../../base/addresses.ts';
+import { RaftkvError } from '../../base/errors.ts';
+import { printable } from '../../base/logger.ts';
 import { isOperatorCertificate, operatorUri } from '../../base/node-names.ts';
 import type { PortTls } from '../../base/tls.ts';
-import { type Credentials, hasPassword } from '../access/credentials.ts';
-import { type AdminResponse, errorResponse } from './answers.ts';
+import { authenticateHeader, type Credentials } from '../access/credentials.ts';
+import { DENIAL_REMEDY, type Denials } from '../access/denials.ts';
+import { type AdminResponse, errorResponse, responseFromError } from './answers.ts';
 
-/** Access control for the admin port: cross-site protection, then a client certificate or password check. */
+/** Access control for the admin port: cross-site protection, a client certificate or password, and permissions. */
 
-/** Returns null if the request is allowed, or else the error response that rejects it. */
-export type CheckAccess = (request: IncomingMessage) => AdminResponse | null;
+/** The grant that a route requires if there is a permissions file. */
+export type AdminPermission = 'monitor' | 'admin';
+
+/** Who has sent a request that was allowed. */
+export interface Caller {
+  /** The user name, or `certificate:` and its common name. Undefined if the port requires neither. */
+  readonly user: string | undefined;
+  /** The remote address and port. */
+  readonly client: string;
+  /** Whether the caller has authenticated and has full admin access. */
+  readonly isAdmin: boolean;
+}
+
+/** Returns the caller if the request is allowed, or else the error response that rejects it. */
+export type CheckAccess = (
+  request: IncomingMessage,
+  response: ServerResponse,
+  permission: AdminPermission,
+) => Caller | AdminResponse;
+
+interface AccessOptions {
+  readonly cluster: string;
+  /** This node's host, as listed in its configuration file. */
+  readonly host: string;
+  readonly tls: PortTls | null;
+  /** The users of the client port, who may also use this port if it does not check certificates. */
+  readonly credentials: Credentials | null;
+  readonly denials: Denials;
+}
 
 /**
  * Creates the access check for the admin port. The rules are:
  *
  *   /livez /readyz    open to everyone, because probes have neither a certificate nor a password
  *   everything else   cross-site requests are rejected, except for links to `PAGE_PATHS`. If the port checks client
- *                     certificates, an operator certificate is required; otherwise a password, if any are configured.
- *
- * @param host this node's host, as listed in its configuration file
- * @param credentials the users of the client port, who count as operators if the port does not check certificates
+ *                     certificates, an operator certificate is required, and allows everything. Otherwise a password is
+ *                     required if any are configured, and its user needs the route's permission.
  */
-export function createAccessCheck(
-  cluster: string,
-  host: string,
-  tls: PortTls | null,
-  credentials: Pick<Credentials, 'accept'> | null,
-): CheckAccess {
+export function createAccessCheck({ cluster, host, tls, credentials, denials }: AccessOptions): CheckAccess {
   const requiresCertificate = tls !== null && tls.clientCertificates !== 'none';
-  return (request) => {
+  return (request, response, permission) => {
     const { headers } = request;
     if (isFromWebPage(headers.origin, headers['sec-fetch-site']) && !isPageNavigation(request)) {
       return errorResponse(403, 'requests from web pages are not allowed');
@@ -42,15 +65,60 @@ export function createAccessCheck(
       );
     }
     if (requiresCertificate) {
-      return isOperatorCertificate(verifiedAltNames(request.socket), cluster)
-        ? null
-        : operatorCertificateRequired(cluster);
+      const certificate = verifiedCertificate(request.socket);
+      if (!isOperatorCertificate(certificate?.subjectaltname, cluster)) return operatorCertificateRequired(cluster);
+      return { ...unidentifiedCaller(request), user: `certificate:${certificate?.subject?.CN ?? ''}`, isAdmin: true };
     }
-    if (credentials === null || hasPassword(headers.authorization, credentials)) return null;
-    const remedy = 'Send a username and password from the authFile, using HTTP Basic authentication.';
-    const unauthorized = errorResponse(401, 'this port requires a username and password', remedy);
-    return { ...unauthorized, headers: { 'www-authenticate': 'Basic realm="raftkv", charset="UTF-8"' } };
+    if (credentials === null) return unidentifiedCaller(request);
+    return checkUser(request, response, permission, credentials, denials);
   };
+}
+
+export function unidentifiedCaller({ socket }: IncomingMessage): Caller {
+  return { user: undefined, client: `${socket.remoteAddress}:${socket.remotePort}`, isAdmin: false };
+}
+
+const LOGIN_REQUIRED: AdminResponse = {
+  ...errorResponse(
+    401,
+    'this port requires a username and password',
+    'Send a username and password from the authFile, using HTTP Basic authentication.',
+  ),
+  headers: { 'www-authenticate': 'Basic realm="raftkv", charset="UTF-8"' },
+};
+
+function checkUser(
+  request: IncomingMessage,
+  response: ServerResponse,
+  permission: AdminPermission,
+  credentials: Credentials,
+  denials: Denials,
+): Caller | AdminResponse {
+  const user = authenticateHeader(request.headers.authorization, credentials);
+  if (user === null) return LOGIN_REQUIRED;
+  const { client } = unidentifiedCaller(request);
+  const isAnonymous = user === credentials.anonymous;
+  const authorize = () => {
+    if (user.grants === null || user.grants[permission]) return null;
+    const target = `${request.method} ${printable(request.url?.split('?', 1)[0] ?? '')}`;
+    return denials.record(user, client, { permission, target });
+  };
+  const denial = authorize();
+  // A browser prompts for a password only after a 401.
+  if (denial !== null && isAnonymous) return LOGIN_REQUIRED;
+  if (denial !== null) return responseFromError(403, new RaftkvError('ACCESS_REFUSED', denial.message, DENIAL_REMEDY));
+  // An event stream or a download can outlast the permission.
+  const stopListening = credentials.onGrantsChanged(() => {
+    if (user.isRevoked || authorize() !== null) response.destroy();
+  });
+  // The response to a pipelined request that never got its turn does not emit `close`.
+  const release = () => {
+    stopListening();
+    request.socket.off('close', release);
+  };
+  response.once('close', release);
+  request.socket.setMaxListeners(0).once('close', release);
+  return { user: user.name, client, isAdmin: !isAnonymous && user.grants?.admin !== false };
 }
 
 /** The static HTML pages. They contain no cluster data, so other sites may link to them. */
@@ -65,11 +133,8 @@ function isPageNavigation({ method, url, headers }: IncomingMessage): boolean {
   return method === 'GET' && PAGE_PATHS.includes(url) && isDocument && headers.origin === undefined;
 }
 
-/**
- * Returns the subject alternative names of the client's certificate, or undefined if it has no verified certificate.
- */
-function verifiedAltNames(socket: Socket | TLSSocket): string | undefined {
-  return 'authorized' in socket && socket.authorized ? socket.getPeerCertificate().subjectaltname : undefined;
+function verifiedCertificate(socket: Socket | TLSSocket): PeerCertificate | undefined {
+  return 'authorized' in socket && socket.authorized ? socket.getPeerCertificate() : undefined;
 }
 
 function operatorCertificateRequired(cluster: string): AdminResponse {

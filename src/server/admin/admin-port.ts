@@ -13,9 +13,16 @@ import {
 } from '../../base/tls.ts';
 import type { Replica, ReplicaStatus } from '../../replica/replica.ts';
 import type { Credentials } from '../access/credentials.ts';
+import { Denials } from '../access/denials.ts';
 import type { ClusterFeed } from '../feed/feed.ts';
 import type { Reading } from '../feed/reading.ts';
-import { type CheckAccess, createAccessCheck } from './access.ts';
+import {
+  type AdminPermission,
+  type Caller,
+  type CheckAccess,
+  createAccessCheck,
+  unidentifiedCaller,
+} from './access.ts';
 import { type AdminResponse, errorResponse, REPLICA_UNAVAILABLE, send } from './answers.ts';
 import { limitConnections } from './connections.ts';
 import { createEventsHandler } from './events.ts';
@@ -43,7 +50,7 @@ import { createSnapshotHandler } from './snapshot.ts';
  * ready.
  *
  * `/livez` and `/readyz` need no authentication and are exempt from the request limit (admin/connections.ts). All other
- * routes are for operators only (admin/access.ts).
+ * routes are for operators only, and each names the permission that it needs (admin/access.ts).
  *
  * A node can also have a probe port, which serves `/livez`, `/readyz` and `/metrics` without authentication or TLS.
  */
@@ -92,7 +99,9 @@ export interface AdminPortOptions extends Pick<ListenOptions, 'host' | 'port' | 
   /** If null or omitted, the port serves plain HTTP. */
   readonly tls?: PortTls | null;
   /** Users for HTTP Basic authentication; see `createAccessCheck`. If null or omitted, no password is required. */
-  readonly credentials?: Pick<Credentials, 'accept'> | null;
+  readonly credentials?: Credentials | null;
+  /** Records denied requests, together with those of the client port. */
+  readonly denials?: Denials;
 }
 
 export type AdminPort = Awaited<ReturnType<typeof openPort>>;
@@ -105,30 +114,42 @@ export interface StatusBody extends NodeIdentity {
   readonly reason: string;
   /** When this node's certificate expires, in milliseconds since the Unix epoch; null without TLS. */
   readonly certificateExpiryMs: number | null;
+  /**
+   * Fingerprints for comparing nodes; absent before version 0.3.0. Each is null if its file is not configured, and
+   * `passwords` also unless the caller has full admin access.
+   */
+  readonly access?: Readonly<Record<'users' | 'passwords' | 'permissions', string | null>>;
   readonly replica: ReplicaStatus | null;
 }
 
-type Handler = (request: IncomingMessage, response: ServerResponse) => void | Promise<void>;
+type Handler = (request: IncomingMessage, response: ServerResponse, caller: Caller) => void | Promise<void>;
+
+interface Endpoint {
+  /** `none` is for the paths of `PROBE_PATHS`, which are not checked at all. */
+  readonly permission: AdminPermission | 'none';
+  readonly handle: Handler;
+}
 
 /** The handlers for one path, by HTTP method. Routes that allow HEAD use their GET handler for it. */
 interface Route {
-  readonly GET?: Handler;
-  readonly HEAD?: Handler;
-  readonly POST?: Handler;
+  readonly GET?: Endpoint;
+  readonly HEAD?: Endpoint;
+  readonly POST?: Endpoint;
 }
 
 /** Starts the admin server. Rejects with PORT_UNAVAILABLE if it cannot listen on the port. */
 export function openAdminPort(options: AdminPortOptions): Promise<AdminPort> {
   const { identity, listedNodes, tls = null, credentials = null } = options;
-  const advertisedHost = listedNodes.find(({ id }) => id === identity.nodeId)?.host ?? options.host;
-  const checkAccess = createAccessCheck(identity.cluster, advertisedHost, tls, credentials);
+  const { denials = new Denials(createRateLimitedLog(options.clock, options.logger)) } = options;
+  const host = listedNodes.find(({ id }) => id === identity.nodeId)?.host ?? options.host;
+  const checkAccess = createAccessCheck({ cluster: identity.cluster, host, tls, credentials, denials });
   return openPort('admin', options, createRoutes(options), checkAccess);
 }
 
 /** Starts the unauthenticated server for probes and metrics. Rejects with PORT_UNAVAILABLE if it cannot listen. */
 export function openProbePort(options: Omit<AdminPortOptions, 'tls' | 'credentials'>): Promise<AdminPort> {
   const routes = [...createRoutes(options)].filter(([path]) => PROBE_PORT_PATHS.includes(path));
-  return openPort('probe', options, new Map(routes), () => null);
+  return openPort('probe', options, new Map(routes), unidentifiedCaller);
 }
 
 async function openPort(
@@ -139,14 +160,17 @@ async function openPort(
 ) {
   const { server, security } = await createHttpServer(options);
   const tryStartRequest = limitConnections(server);
-  const admitRequest = (request: IncomingMessage, response: ServerResponse): AdminResponse | null =>
-    checkAccess(request) ?? (tryStartRequest(request.socket, response) ? null : BUSY);
+  const admitRequest: CheckAccess = (request, response, permission) => {
+    const caller = checkAccess(request, response, permission);
+    return 'status' in caller || tryStartRequest(request.socket, response) ? caller : BUSY;
+  };
   server.on('request', (request, response) => {
     response.setHeader('cache-control', 'no-store').setHeader('x-content-type-options', 'nosniff');
     const path = (request.url ?? '/').split('?', 1)[0] ?? '/';
-    const rejection = PROBE_PATHS.includes(path) ? null : admitRequest(request, response);
-    if (rejection === null) void dispatchRequest(path, request, response, routes, options.logger);
-    else send(request, response, rejection);
+    const { permission, handle } = findEndpoint(routes, path, request.method);
+    const caller = permission === 'none' ? unidentifiedCaller(request) : admitRequest(request, response, permission);
+    if ('status' in caller) send(request, response, caller);
+    else void runHandler(() => handle(request, response, caller), path, response, options.logger);
   });
   server.on('clientError', (error, socket) => handleClientError(error, socket, options.clock));
   const { host, port: requestedPort, clock, logger, signal } = options;
@@ -175,57 +199,104 @@ async function createHttpServer({ tls, clock, logger }: AdminPortOptions) {
 }
 
 function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
-  const { identity, listedNodes, read, readiness, door, tls } = options;
+  const { identity, listedNodes, logger, readiness, door, tls } = options;
   const { cluster, nodeId } = identity;
   const context = { cluster, nodeId, listedNodes, scheme: tls ? 'https' : 'http' } as const;
   const withReplica =
     (handle: (replica: AdminReplica, ...handlerArgs: Parameters<Handler>) => void | Promise<void>): Handler =>
-    (request, response) => {
+    (request, response, caller) => {
       const replica = door();
-      return replica === null ? send(request, response, REPLICA_UNAVAILABLE) : handle(replica, request, response);
+      return replica === null
+        ? send(request, response, REPLICA_UNAVAILABLE)
+        : handle(replica, request, response, caller);
     };
-  const replicaHandler = (buildResponse: (replica: AdminReplica, request: IncomingMessage) => Promise<AdminResponse>) =>
-    withReplica(async (replica, request, response) => send(request, response, await buildResponse(replica, request)));
-  const leaderHandler = (path: string, action: (replica: AdminReplica) => object | Promise<object>) =>
-    replicaHandler((replica) => leaderResponse(replica, context, path, () => action(replica)));
+  const replicaHandler = (
+    buildResponse: (replica: AdminReplica, request: IncomingMessage, caller: Caller) => Promise<AdminResponse>,
+  ) =>
+    withReplica(async (replica, request, response, caller) =>
+      send(request, response, await buildResponse(replica, request, caller)),
+    );
+  const leaderHandler = (path: string, action: (replica: AdminReplica, caller: Caller) => object | Promise<object>) =>
+    replicaHandler((replica, _, caller) => leaderResponse(replica, context, path, () => action(replica, caller)));
+  // Other nodes only redirect the request.
+  const isLeader = (replica: AdminReplica) => replica.status().role === 'leader';
   const members = leaderHandler('/members', (replica) => replica.members());
-  const changeMembers = replicaHandler(async (replica, request) => {
+  const changeMembers = replicaHandler(async (replica, request, caller) => {
     const change = await readMemberChange(request);
     if ('status' in change) return change;
     return leaderResponse(replica, context, '/members', async () => {
+      if (isLeader(replica)) audit(logger, 'membership', caller, { change });
       await replica.changeMembers(change);
       return { committed: true };
     });
   });
-  const statusBody = (): StatusBody => {
-    const { uptimeSeconds, ready, reason, certificateExpiryMs, status } = read();
-    return { ...identity, uptimeSeconds, ready, reason, certificateExpiryMs, replica: status };
-  };
+  const upgrade = leaderHandler('/upgrade', (replica, caller) => {
+    if (isLeader(replica)) audit(logger, 'upgrade', caller);
+    return raiseLevel(replica);
+  });
+  const sendBackup = createSnapshotHandler(cluster, options.clock, logger);
+  const backup = withReplica((replica, request, response, caller) => {
+    audit(logger, 'backup', caller);
+    return sendBackup(replica, request, response);
+  });
+  const probeReadiness = { permission: 'none', handle: createReadinessHandler(readiness) } as const;
   return new Map<string, Route>([
-    ['/', readOnlyRoute(() => pageResponse(() => options.page('page')))],
-    ['/learn', readOnlyRoute(() => pageResponse(() => options.page('learn')))],
-    ['/livez', readOnlyRoute(() => ({ status: 200, body: { live: true } }))],
-    ['/readyz', { GET: createReadinessHandler(readiness), HEAD: createReadinessHandler(readiness) }],
-    ['/status', readOnlyRoute(() => ({ status: 200, body: statusBody() }))],
-    ['/events', { GET: createEventsHandler(options.feed) }],
-    ['/metrics', readOnlyRoute(async () => ({ status: 200, body: await renderMetrics(read) }))],
-    ['/members', { GET: members, HEAD: members, POST: changeMembers }],
-    ['/check', { POST: leaderHandler('/check', (replica) => replica.check()) }],
-    ['/upgrade', { POST: leaderHandler('/upgrade', raiseLevel) }],
-    ['/snapshot', { GET: withReplica(createSnapshotHandler(cluster, options.clock, options.logger)) }],
+    ['/', readOnlyRoute('monitor', () => pageResponse(() => options.page('page')))],
+    ['/learn', readOnlyRoute('monitor', () => pageResponse(() => options.page('learn')))],
+    ['/livez', readOnlyRoute('none', () => ({ status: 200, body: { live: true } }))],
+    ['/readyz', { GET: probeReadiness, HEAD: probeReadiness }],
+    ['/status', readOnlyRoute('monitor', async (caller) => ({ status: 200, body: await statusOf(options, caller) }))],
+    ['/events', { GET: { permission: 'monitor', handle: createEventsHandler(options.feed) } }],
+    ['/metrics', readOnlyRoute('monitor', async () => ({ status: 200, body: await renderMetrics(options) }))],
+    [
+      '/members',
+      {
+        GET: { permission: 'monitor', handle: members },
+        HEAD: { permission: 'monitor', handle: members },
+        POST: { permission: 'admin', handle: changeMembers },
+      },
+    ],
+    ['/check', { POST: { permission: 'admin', handle: leaderHandler('/check', (replica) => replica.check()) } }],
+    ['/upgrade', { POST: { permission: 'admin', handle: upgrade } }],
+    ['/snapshot', { GET: { permission: 'admin', handle: backup } }],
   ]);
 }
 
+const AUDIT_MESSAGES = {
+  membership: 'a client requested a membership change',
+  upgrade: 'a client requested to finish the upgrade',
+  backup: 'a client requested a backup',
+};
+
+/** Logs before the action starts, so that there is a record even if the node dies during it. */
+function audit(logger: Logger, action: keyof typeof AUDIT_MESSAGES, { user, client }: Caller, details = {}): void {
+  logger.info({ audit: action, user, client, ...details }, AUDIT_MESSAGES[action]);
+}
+
+async function statusOf({ identity, read, credentials }: AdminPortOptions, caller: Caller): Promise<StatusBody> {
+  const fingerprints = credentials?.fingerprints;
+  const access = {
+    users: fingerprints?.users ?? null,
+    permissions: fingerprints?.permissions ?? null,
+    passwords: (caller.isAdmin ? await fingerprints?.passwords(identity.cluster) : null) ?? null,
+  };
+  const { uptimeSeconds, ready, reason, certificateExpiryMs, status } = read();
+  return { ...identity, uptimeSeconds, ready, reason, certificateExpiryMs, access, replica: status };
+}
+
 /** Loads the metric table and `prom-client` lazily, on the first request, so that they do not delay startup. */
-async function renderMetrics(read: () => Reading): Promise<string> {
+async function renderMetrics({ read, denials }: AdminPortOptions): Promise<string> {
   const { formatMetrics } = await import('./metric-table.ts');
-  return formatMetrics(read());
+  return formatMetrics({ ...read(), denials });
 }
 
 /** Creates a route that serves GET and HEAD. */
-function readOnlyRoute(buildResponse: () => AdminResponse | Promise<AdminResponse>): Route {
-  const handler: Handler = async (request, response) => send(request, response, await buildResponse());
-  return { GET: handler, HEAD: handler };
+function readOnlyRoute(
+  permission: Endpoint['permission'],
+  buildResponse: (caller: Caller) => AdminResponse | Promise<AdminResponse>,
+): Route {
+  const handle: Handler = async (request, response, caller) => send(request, response, await buildResponse(caller));
+  return { GET: { permission, handle }, HEAD: { permission, handle } };
 }
 
 function createReadinessHandler(readiness: ReadinessWatch): Handler {
@@ -243,27 +314,29 @@ function createReadinessHandler(readiness: ReadinessWatch): Handler {
   };
 }
 
-async function dispatchRequest(
-  path: string,
-  request: IncomingMessage,
-  response: ServerResponse,
-  routes: ReadonlyMap<string, Route>,
-  logger: Logger,
-): Promise<void> {
+/** For an unknown path or method, returns an endpoint that sends the error. */
+function findEndpoint(routes: ReadonlyMap<string, Route>, path: string, method: string | undefined): Endpoint {
+  const failWith = (error: AdminResponse): Endpoint => ({
+    permission: PROBE_PATHS.includes(path) ? 'none' : 'monitor',
+    handle: (request, response) => send(request, response, error),
+  });
   const route = routes.get(path);
   if (route === undefined) {
-    send(request, response, { status: 404, body: { error: `unknown path ${path}`, paths: [...routes.keys()] } });
-    return;
+    return failWith({ status: 404, body: { error: `unknown path ${path}`, paths: [...routes.keys()] } });
   }
-  const handler = Object.entries(route).find(([method]) => method === request.method)?.[1];
-  if (handler === undefined) {
-    const methods = Object.keys(route).join(', ');
-    response.setHeader('allow', methods);
-    send(request, response, { status: 405, body: { error: `${path} only allows ${methods}` } });
-    return;
-  }
+  const allow = Object.keys(route).join(', ');
+  const endpoint: Endpoint | undefined = Object.entries(route).find(([name]) => name === method)?.[1];
+  return endpoint ?? failWith({ status: 405, body: { error: `${path} only allows ${allow}` }, headers: { allow } });
+}
+
+async function runHandler(
+  handle: () => void | Promise<void>,
+  path: string,
+  response: ServerResponse,
+  logger: Logger,
+): Promise<void> {
   try {
-    await handler(request, response);
+    await handle();
   } catch (err) {
     // An error caused by the client disconnecting is not worth logging.
     if (!response.destroyed) logger.error({ err, path }, 'an admin request failed');

@@ -4,6 +4,7 @@ import { readCommit } from '../../base/package.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { PeerStats } from '../../transport/peers.ts';
+import type { Denials } from '../access/denials.ts';
 import type { Reading } from '../feed/reading.ts';
 
 /**
@@ -11,12 +12,16 @@ import type { Reading } from '../feed/reading.ts';
  * Names follow the Prometheus conventions: base units, and `_total` for counters.
  */
 
+interface MetricSources extends Reading {
+  readonly denials?: Pick<Denials, 'counts'> | undefined;
+}
+
 interface MetricDefinition<V> {
   readonly help: string;
   /** The name of the metric's label, if any. `read` then returns one sample per label value. */
   readonly label?: string;
   /** Extracts the metric's value from a reading. Returns undefined or null if it currently has no value. */
-  readonly read: (reading: Reading) => V | ByLabel<V> | undefined | null;
+  readonly read: (reading: MetricSources) => V | ByLabel<V> | undefined | null;
 }
 
 /** Metric definitions by metric name. */
@@ -168,6 +173,16 @@ const COUNTERS: MetricTable<number> = {
         ['login', clients.counters.auth_errors],
       ],
   },
+  raftkv_permission_denials_total: {
+    help: 'Number of requests, on any port, that were denied because their user lacks a permission.',
+    label: 'permission',
+    read: ({ denials }) => denials && Object.entries(denials.counts.enforced),
+  },
+  raftkv_permission_unenforced_total: {
+    help: 'Number of requests that ran only because the permissions file sets "enforce" to false.',
+    label: 'permission',
+    read: ({ denials }) => denials && Object.entries(denials.counts.unenforced),
+  },
   raftkv_flushes_total: clientCounter('cmd_flush', "Number of flush_all commands executed by this node's clients."),
   raftkv_keys_read_total: {
     help: 'Number of keys requested by clients.',
@@ -283,7 +298,7 @@ collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: EVENT_
 for (const name of MISNAMED_GAUGES) registry.removeSingleMetric(name);
 
 /** Formats all metrics in the Prometheus text format. */
-export async function formatMetrics(reading: Reading): Promise<string> {
+export async function formatMetrics(reading: MetricSources): Promise<string> {
   const build = `version="${reading.version}",revision="${readCommit()}",node_version="${process.version}"`;
   return [
     await registry.metrics(),
@@ -308,7 +323,7 @@ function readAndFormatMetric<V extends number | Histogram>(
   name: string,
   type: string,
   definition: MetricDefinition<V>,
-  reading: Reading,
+  reading: MetricSources,
 ): string {
   const { help, label, read } = definition;
   const values = read(reading) ?? [];

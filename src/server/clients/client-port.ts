@@ -37,6 +37,9 @@ export async function openClientPort(options: ClientPortOptions) {
   const port = listeners[0]?.port ?? 0;
   const host = createHost({ ...options, port }, limits, clients);
   const stopIdleChecks = closeIdleConnections(options.clock, limits, clients, host.counters);
+  const stopReauthorizing = options.credentials?.onGrantsChanged(() => {
+    for (const connection of [...clients]) connection.reauthorize();
+  });
   const clientPort = {
     port,
     /** Null without HTTP. */
@@ -69,6 +72,7 @@ export async function openClientPort(options: ClientPortOptions) {
      */
     async stop(giveUp = () => {}, failsAtOnce = false) {
       stopIdleChecks();
+      stopReauthorizing?.();
       const closed = listeners.map((listener) => listener.close());
       await Promise.all([...closed, clients.end(options.clock, limits, giveUp, failsAtOnce)]);
     },

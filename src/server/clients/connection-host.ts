@@ -2,6 +2,7 @@ import { createRateLimitedLog } from '../../base/logger.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { Output } from '../../requests/output.ts';
 import type { Credentials } from '../access/credentials.ts';
+import { Denials } from '../access/denials.ts';
 import { FlushGuard } from '../access/flush-guard.ts';
 import { createProtocols, type HttpAccess, WATCH_FORMAT } from '../protocols/protocols.ts';
 import { newCounters } from '../requests/counters.ts';
@@ -28,6 +29,8 @@ export interface ClientPortOptions extends Omit<ListenerOptions, 'portName' | 's
   readonly flushEnabled?: boolean;
   /** The users of the port; null or absent if no login is needed. */
   readonly credentials?: Credentials | null;
+  /** Records denied requests, together with those of the admin port. */
+  readonly denials?: Denials;
   /** Null or absent if HTTP is disabled. */
   readonly http?: (HttpAccess & { readonly host: string; readonly port: number }) | null;
   /** Limits that differ from the defaults. */
@@ -62,6 +65,7 @@ export function createSharedState(options: ClientPortOptions, limits: ClientLimi
     subscribers: new Subscribers(replica, clock, memory),
     prefixes: new PrefixCounts(),
     flushGuard: new FlushGuard(options.flushEnabled ?? true, options.logger, rateLimitedLog),
+    denials: options.denials ?? new Denials(rateLimitedLog),
     slots: new SlotPool(replica, memory, largeWrites),
     memory,
     longWork: replica.longWork,

@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import type { Replica } from '../../replica/replica.ts';
 import { kindOf } from '../../requests/commands.ts';
 import type { Output } from '../../requests/output.ts';
+import type { User } from '../access/credentials.ts';
 import type { Counters } from '../requests/counters.ts';
 import type { ConnectionActivity, Protocol, ReplyContext } from '../requests/protocol.ts';
 import type { FoundItem } from '../requests/slots.ts';
@@ -85,6 +86,10 @@ export class Connection implements ReplyContext, MemoryHolder {
     return `${this.#socket.remoteAddress ?? ''}:${this.#socket.remotePort ?? ''}`;
   }
 
+  get user(): User | null {
+    return this.#reader.user;
+  }
+
   get activity(): ConnectionActivity {
     if (this.#inputState === 'stopped') return 'closing';
     if (this.#pipeline.stream !== null) return 'streaming';
@@ -131,6 +136,11 @@ export class Connection implements ReplyContext, MemoryHolder {
   evict(): void {
     this.#handleClose();
     this.#socket.destroy();
+  }
+
+  /** Closes the connection if its user was removed, or may no longer read its stream. */
+  reauthorize(): void {
+    if (!this.#pipeline.reauthorize()) this.evict();
   }
 
   heldBytes(): number {

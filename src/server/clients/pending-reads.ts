@@ -21,6 +21,10 @@ export class PendingReads {
   /** Why the last confirmation failed; null if it succeeded. */
   #failure: Failure | null = null;
 
+  get isEmpty(): boolean {
+    return this.#first === null;
+  }
+
   beginPass(): void {
     this.#isRequested = false;
   }

@@ -1,9 +1,11 @@
 import type { Job } from '../../base/long-work.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { ReadCompletion } from '../../replica/replica.ts';
-import { Command, kindOf } from '../../requests/commands.ts';
+import { Command, kindOf, specOf } from '../../requests/commands.ts';
 import { NOTHING, type Request } from '../../requests/request.ts';
-import { admit, type Client, type Verdict } from '../access/admission.ts';
+import { admit, type Client, type Verdict, wouldDeny } from '../access/admission.ts';
+import { checkSelection } from '../access/authorization.ts';
+import type { User } from '../access/credentials.ts';
 import { copyArguments, propose } from '../requests/proposals.ts';
 import { clusterTagOf, type Protocol, type ReplyContext, type Status } from '../requests/protocol.ts';
 import { type Slot, type SlotOwner, SlotQueue } from '../requests/slots.ts';
@@ -17,6 +19,7 @@ import { ConnectionTransaction } from './transaction.ts';
 interface PipelineOwner extends Job {
   readonly protocol: Protocol;
   readonly remoteAddress: string;
+  readonly user: User | null;
   /** Called when the request that should have opened a stream has failed. */
   handleStreamFailure(): void;
 }
@@ -75,6 +78,10 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
 
   get remoteAddress(): string {
     return this.#owner.remoteAddress;
+  }
+
+  get user(): User | null {
+    return this.#owner.user;
   }
 
   get hasCaughtUp(): boolean {
@@ -140,6 +147,20 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     }
   }
 
+  /**
+   * Applies new grants to what was admitted earlier and is still open: a transaction or a stream. Returns false if the
+   * connection must be closed.
+   */
+  reauthorize(): boolean {
+    const { user } = this;
+    if (user === null || user.grants === null) return true;
+    if (user.isRevoked) return false;
+    if (!user.grants.isEnforced) return true;
+    this.#transaction.reauthorize(user, user.grants);
+    const missing = this.#stream && checkSelection(this.#stream.selection, user.grants, 'read');
+    return missing === null || this.#host.denials.record(user, this.remoteAddress, missing) === null;
+  }
+
   /** Releases everything after the connection has closed. */
   abandon(): void {
     this.#stream?.close();
@@ -179,12 +200,14 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     // Assumes that the queued requests are as large as this one, which avoids keeping a sum.
     const isLarge = isWrite && (this.#queue.length + 1) * bytes >= limits.shortWriteBytesMax;
     if (kind !== 'local' && !largeWrites.maySubmit(this.#owner, isLarge)) return false;
-    if (isWrite && !this.#reads.propose(this.#queue, replica, this.hasCapacity)) return false;
-    const verdict = admit(parser, this, this.#host);
+    // A denied write must not put anything into the log, not even the reads before it.
+    const followsReads = isWrite && !this.#reads.isEmpty && !wouldDeny(parser, input, this);
+    if (followsReads && !this.#reads.propose(this.#queue, replica, this.hasCapacity)) return false;
+    const verdict = admit(parser, input, this, this.#host);
     if (verdict === 'levelUnknown') return this.#learnLevel(parser, input);
     const slot = this.#addSlot(parser.command, input);
     slot.noreply = parser.noreply;
-    if (isWrite && prefixes.isCounting) prefixes.countWrite(parser, input);
+    if (isWrite && prefixes.isCounting && verdict === 'admitted') prefixes.countWrite(parser, input);
     if (verdict !== 'admitted') this.#deny(slot, parser, verdict);
     else if (isWrite) this.#startWrite(slot, parser, input);
     else if (kind === 'read') this.#startRead(slot, parser, input);
@@ -228,6 +251,10 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
         this.#host.replica.read(slot);
         return;
       default: {
+        if ('kind' in verdict) {
+          this.#setStatus(slot, verdict);
+          return;
+        }
         // A missing session is reported first.
         const lacksSession = parser.number > 0 && !this.#session.isOpen;
         this.#setStatus(slot, lacksSession ? 'noSession' : { kind: 'needsUpgrade', action: verdict.action });
@@ -262,7 +289,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     } else if (parser.command === Command.notice) {
       this.wantsShutdownNotice = true;
       this.#setStatus(slot, { kind: 'noticePromised', clusterTag: clusterTagOf(replica) });
-    } else slot.argument = parser.command === Command.stats ? parser.subject : parser.reply;
+    } else slot.argument = specOf(parser.command).reply === 'stats' ? parser.subject : parser.reply;
   }
 
   #subscribe(slot: Slot, { listing }: Request): void {
@@ -318,6 +345,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     const slot = this.#host.slots.acquire(this, command);
     const data = this.#owner.protocol.capture(command, input, slot.protocolData);
     slot.protocolData = data;
+    slot.user = this.#owner.user;
     if (data !== null && data.heldBytes > 0) slot.hold(data.heldBytes);
     this.#queue.push(slot);
     return slot;
@@ -332,9 +360,9 @@ function restrictToSync(parser: Request): Status | null {
 }
 
 /** Whether a failed request is certain to have changed nothing. */
-function isReadOnly({ command, found, meta }: Slot): boolean {
+function isReadOnly({ command, found }: Slot): boolean {
   // Once in the log, an `mg` with N may create the item, and one with R may win the right to refresh it.
-  if (command === Command.metaGet && found !== null) return !meta.has('N') && !meta.has('R');
+  if (command === Command.metaRefresh && found !== null) return false;
   // `begin` only checks whether the cluster supports transactions.
   return kindOf(command) === 'read' || command === Command.begin;
 }

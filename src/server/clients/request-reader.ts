@@ -1,5 +1,6 @@
 import { NOTHING } from '../../requests/request.ts';
 import { SwallowedBlock } from '../../requests/swallowed-block.ts';
+import type { User } from '../access/credentials.ts';
 import type { Login, Protocol } from '../requests/protocol.ts';
 import { THRESHOLDS } from '../sharing/limits.ts';
 import type { PortMemory } from '../sharing/memory.ts';
@@ -27,8 +28,13 @@ export class RequestReader {
   reply: Buffer = NOTHING;
   /** The size of the request that `next` found last. */
   requestBytes = 0;
-  /** `connected`: nothing has arrived yet. `rejected`: the client may not try to log in again. */
-  #state: 'connected' | 'loggingIn' | 'established' | 'rejected' = 'connected';
+  /** The user of the current request; null if the node has no `authFile`, or before the first login. */
+  user: User | null = null;
+  /**
+   * `connected`: nothing has arrived yet. `anonymous`: requests run as the anonymous user, but the client may still log
+   * in. `rejected`: the client may not try to log in again.
+   */
+  #state: 'connected' | 'anonymous' | 'loggingIn' | 'established' | 'rejected' = 'connected';
   #loginAttemptsLeft: number;
   readonly #onEstablished: () => void;
   /** Whether the interim reply to the current request has been sent. */
@@ -44,7 +50,8 @@ export class RequestReader {
   }
 
   get isLoggedIn(): boolean {
-    return this.#state === 'established' || this.protocol.login === null;
+    if (this.#state === 'connected') return this.#mayStartWithoutLogin();
+    return this.#state === 'established' || this.#state === 'anonymous';
   }
 
   get isRejected(): boolean {
@@ -65,7 +72,8 @@ export class RequestReader {
     if (this.#state === 'connected') {
       this.protocol = this.protocol.negotiate(chunk[0]) ?? this.protocol;
       this.#state = 'loggingIn';
-      if (this.protocol.login === null) this.#establish();
+      this.user = this.protocol.login?.anonymous ?? null;
+      if (this.#mayStartWithoutLogin()) this.#establish(this.user === null ? 'established' : 'anonymous');
     }
     this.input.append(chunk);
   }
@@ -73,9 +81,9 @@ export class RequestReader {
   /** Parses the start of `buffer`, which must be `input.buffer`. A request stays in the input until `accept`. */
   next(buffer: Buffer): Found {
     const { input } = this;
-    const { parser, login } = this.protocol;
-    const needsLogin = this.#state !== 'established';
-    if (needsLogin && login !== null && login !== 'perRequest') return this.#readLogin(buffer, login);
+    const { parser, login, requestLogin } = this.protocol;
+    const mayLogIn = login !== null && this.#state !== 'established';
+    if (mayLogIn && this.#state !== 'anonymous') return this.#readLogin(buffer, login);
     if (this.#swallowed !== null) {
       input.consume(this.#swallowed.take(buffer, input.start, input.end));
       if (this.#swallowed.done) this.#swallowed = null;
@@ -83,8 +91,12 @@ export class RequestReader {
     }
     if (input.length < input.needBytes) return 'incomplete';
     this.requestBytes = parser.parse(buffer, input.start, input.end, input.scanned);
-    if (needsLogin && parser.isAuthenticated) this.#establish();
+    if (requestLogin?.hasAuthenticated) {
+      this.user = requestLogin.user;
+      if (this.#state !== 'established') this.#establish('established');
+    }
     if (this.requestBytes > 0) {
+      if (mayLogIn && this.#startsLogin(buffer, login)) return this.#readLogin(buffer, login);
       // The request is parsed again if it has to wait.
       input.scanned = Math.max(input.scanned, parser.scannedBytes);
       return 'request';
@@ -108,18 +120,34 @@ export class RequestReader {
     this.input.consume(this.requestBytes);
   }
 
+  #mayStartWithoutLogin(): boolean {
+    const { login, requestLogin } = this.protocol;
+    return login === null ? requestLogin === null : login.anonymous !== null;
+  }
+
+  /** A client that starts a login is no longer anonymous, so a wrong password cannot go unnoticed. */
+  #startsLogin(buffer: Buffer, login: Login): boolean {
+    const intent = login.intentOf(buffer);
+    if (intent === 'staysAnonymous') this.#state = 'established';
+    if (intent !== 'login') return false;
+    this.#state = 'loggingIn';
+    return true;
+  }
+
   #readLogin(buffer: Buffer, login: Login): Found {
     const bytes = login.parse(buffer, this.input.start, this.input.end);
     if (bytes === 0) return 'incomplete';
     this.input.consume(bytes);
     this.reply = login.reply;
-    if (login.outcome === 'admitted') this.#establish();
-    else if (login.outcome === 'hangUp' || --this.#loginAttemptsLeft <= 0) this.#state = 'rejected';
+    if (login.outcome === 'admitted') {
+      this.user = login.user;
+      this.#establish('established');
+    } else if (login.outcome === 'hangUp' || --this.#loginAttemptsLeft <= 0) this.#state = 'rejected';
     return 'reply';
   }
 
-  #establish(): void {
-    this.#state = 'established';
+  #establish(state: 'anonymous' | 'established'): void {
+    this.#state = state;
     this.#onEstablished();
   }
 }

@@ -3,6 +3,9 @@ import { Op, opTraits } from '../../kv/operations/operations.ts';
 import { Command, specOf } from '../../requests/commands.ts';
 import type { Request } from '../../requests/request.ts';
 import { admit, type Client } from '../access/admission.ts';
+import { checkTransaction } from '../access/authorization.ts';
+import type { User } from '../access/credentials.ts';
+import type { Grants } from '../access/grants.ts';
 import { writeOf } from '../requests/proposals.ts';
 import type { Status } from '../requests/protocol.ts';
 import type { Slot } from '../requests/slots.ts';
@@ -11,7 +14,10 @@ import type { ConnectionHost } from './connection-host.ts';
 /** Enough for a few small commands. */
 const CAPACITY_BYTES_INITIAL = 256;
 
-type TransactionHost = Pick<ConnectionHost<unknown>, 'flushGuard' | 'limits' | 'memory' | 'prefixes' | 'replica'>;
+type TransactionHost = Pick<
+  ConnectionHost<unknown>,
+  'denials' | 'flushGuard' | 'limits' | 'memory' | 'prefixes' | 'replica'
+>;
 
 /**
  * The open transaction of one connection (docs/protocol.md). Its commands get neither slots nor replies: they are
@@ -92,6 +98,14 @@ export class ConnectionTransaction {
     return bytes;
   }
 
+  /** Makes `commit` fail if new grants no longer allow one of the buffered commands. */
+  reauthorize(user: User, grants: Grants): void {
+    if (this.#commands === null || this.#error !== null) return;
+    const missing = checkTransaction(this.#commands.bytes.subarray(0, this.length), this.#names, grants);
+    const cause = missing && this.#host.denials.record(user, this.#client.remoteAddress, missing);
+    if (cause !== null) this.#error = { kind: 'notCommitted', position: cause.position ?? 1, cause };
+  }
+
   /** Discards the open transaction, if any. */
   end(): void {
     if (this.#commands === null) return;
@@ -116,8 +130,9 @@ export class ConnectionTransaction {
 
   #append(commands: CommandList, parser: Request, input: Buffer): Status | null {
     const { limits, memory, prefixes } = this.#host;
-    const verdict = admit(parser, this.#client, this.#host);
-    if (typeof verdict === 'object') return { kind: 'needsUpgrade', action: verdict.action };
+    const verdict = admit(parser, input, this.#client, this.#host);
+    if (typeof verdict === 'object')
+      return 'kind' in verdict ? verdict : { kind: 'needsUpgrade', action: verdict.action };
     // Admission may have replaced the command with its fallback.
     const op = transactionOpOf(parser.command);
     if (verdict !== 'admitted' || op === null) return 'notInTransaction';

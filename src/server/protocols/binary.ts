@@ -10,6 +10,7 @@ import {
   Opcode,
   opcodeTraits,
   type PacketId,
+  permissionDenied,
   TOO_LARGE,
   temporaryFailure,
   writeItem,
@@ -57,11 +58,12 @@ function asPackets(lines: FailureReplies): FailureReplies {
 
 const FAILURES = { reads: asPackets(TEXT_FAILURES.reads), writes: asPackets(TEXT_FAILURES.writes) };
 
-export function createBinaryProtocol({ limits, checkPassword, stats }: MemcachedOptions): Protocol {
+export function createBinaryProtocol({ limits, users, stats }: MemcachedOptions): Protocol {
   const parser = new BinaryParser(limits);
   return {
     parser,
-    login: checkPassword && new SaslParser(parser, checkPassword),
+    login: users && new SaslParser(parser, users),
+    requestLogin: null,
     negotiate: () => null,
     capture(_command, _input, recycled) {
       const header = recycled instanceof RequestHeader ? recycled : new RequestHeader();
@@ -80,6 +82,7 @@ export function createBinaryProtocol({ limits, checkPassword, stats }: Memcached
 
 function encodeStatus(status: Status): Buffer {
   if (status === 'stopping') return FAILURES.reads.stopping;
+  if (typeof status === 'object' && status.kind === 'denied') return permissionDenied(status.message);
   return status === 'flushDisabled' ? AUTHENTICATION_ERROR : unreachableStatus(status);
 }
 

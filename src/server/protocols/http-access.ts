@@ -2,7 +2,7 @@ import { isFromWebPage, isOwnName } from '../../base/addresses.ts';
 import type { Head } from '../../http/head.ts';
 import type { AccessGuard } from '../../http/parser.ts';
 import { problem } from '../../http/replies.ts';
-import { type Credentials, hasPassword } from '../access/credentials.ts';
+import { authenticateHeader, type Credentials, type User } from '../access/credentials.ts';
 import type { Counters } from '../requests/counters.ts';
 
 export interface HttpAccess {
@@ -39,12 +39,12 @@ export function createAccessGuard(
   access: HttpAccess,
   credentials: Credentials | null,
   counters: Counters,
-): AccessGuard {
+): AccessGuard<User> {
   const { ownHost, origins } = access;
   // Ports are ignored: proxies drop or change them, and DNS rebinding depends only on who controls the name.
   const names = [ownHost, ...origins.map((origin) => origin.replace(/^https?:\/\/|:\d+$/g, ''))];
   const originOf = ({ fields }: Head) => origins.find((known) => known === fields.get('origin')) ?? '';
-  const refuse = (head: Head): Buffer | null => {
+  const check = (head: Head): User | null | Buffer => {
     const { method, fields } = head;
     const isOfPage = isFromWebPage(fields.get('origin'), fields.get('sec-fetch-site'));
     if (isOfPage && originOf(head) === '') return PAGE_REFUSED;
@@ -52,10 +52,11 @@ export function createAccessGuard(
     if (!names.some((name) => isOwnName(host, name))) return HOST_REFUSED;
     // Browsers send no credentials with a CORS preflight.
     if (credentials === null || method === 'OPTIONS') return null;
-    counters.auth_cmds++;
-    if (hasPassword(fields.get('authorization'), credentials)) return null;
-    counters.auth_errors++;
-    return NO_PASSWORD;
+    const header = fields.get('authorization');
+    const user = authenticateHeader(header, credentials);
+    if (header !== undefined || user === null) counters.auth_cmds++;
+    if (user === null) counters.auth_errors++;
+    return user ?? NO_PASSWORD;
   };
-  return { originOf, refuse };
+  return { originOf, check };
 }

@@ -16,6 +16,8 @@ import { isMatch } from '../../http/values.ts';
 import type { ResultCode } from '../../kv/operations/operations.ts';
 import { specOf } from '../../requests/commands.ts';
 import type { ParserLimits } from '../../requests/request.ts';
+import type { User } from '../access/credentials.ts';
+import { DENIAL_REMEDY } from '../access/denials.ts';
 import { countCommit, countWrite } from '../requests/counters.ts';
 import { gatherPage, hasPage, sendPage } from '../requests/listing.ts';
 import { partBytes } from '../requests/page.ts';
@@ -25,6 +27,7 @@ import {
   type Protocol,
   type ReplyContext,
   recordFetch,
+  type Status,
   unreachableStatus,
 } from '../requests/protocol.ts';
 import type { FoundItem, Slot } from '../requests/slots.ts';
@@ -54,22 +57,34 @@ const FAILURES: Protocol['failures'] = {
 
 export function createHttpProtocol(
   limits: ParserLimits,
-  guard: AccessGuard,
+  guard: AccessGuard<User>,
   nowMs: () => number,
 ): Protocol & { readonly parser: HttpParser } {
   const parser = new HttpParser(limits, guard, nowMs);
   return {
     parser,
-    login: 'perRequest',
+    login: null,
+    requestLogin: parser,
     negotiate: () => null,
     capture: () => parser.form,
     subscriptionFormat: () => eventFormat(parser.form.isChunked),
     writeReply,
-    encodeStatus: (status) => (status === 'stopping' ? STOPPING : unreachableStatus(status)),
+    encodeStatus,
     failures: FAILURES,
     tooManyConnections: TOO_MANY_CLIENTS,
     requestsPerTimeCheck: THRESHOLDS.httpRequestsPerTimeCheck,
   };
+}
+
+function encodeStatus(status: Status): Buffer {
+  if (status === 'stopping') return STOPPING;
+  if (typeof status === 'string' || status.kind !== 'denied') return unreachableStatus(status);
+  return problem({
+    status: 403,
+    error: status.message,
+    remedy: DENIAL_REMEDY,
+    details: { operation: status.position },
+  });
 }
 
 /** Every slot of an HTTP connection has its form from `capture`. */

@@ -1,11 +1,12 @@
 import { hostAndPort } from '../../base/addresses.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { Stat } from '../../memcached/items.ts';
-import type { CheckPassword } from '../../memcached/login.ts';
+import type { UserDirectory } from '../../memcached/login.ts';
 import { BAD_STATS_DETAIL, ERROR, OK, PROTOCOL_VERSION, RESET } from '../../memcached/replies.ts';
+import { splitStatsSubject } from '../../memcached/stats-subject.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { ParserLimits } from '../../requests/request.ts';
-import type { Credentials } from '../access/credentials.ts';
+import type { Credentials, User } from '../access/credentials.ts';
 import { type Counters, newCounters } from '../requests/counters.ts';
 import { PREFIX_DELIMITER, type PrefixCounts } from '../requests/prefix-counts.ts';
 import type { ConnectionActivity, ConnectionInfo } from '../requests/protocol.ts';
@@ -20,7 +21,7 @@ export type StatsReply = readonly Stat[] | Buffer;
 export interface MemcachedOptions {
   readonly limits: ParserLimits;
   /** Null if clients need not log in. */
-  readonly checkPassword: CheckPassword | null;
+  readonly users: UserDirectory<User> | null;
   readonly stats: (subject: string) => StatsReply;
 }
 
@@ -76,7 +77,7 @@ const CONNECTIONS_LISTED_MAX = 1000;
 
 /** Returns the reply to `stats <subject>`. */
 export function statsReply(subject: string, sources: StatsSources): StatsReply {
-  const [topic = '', argument = ''] = subject.split(' ').filter((word) => word !== '');
+  const { topic, argument } = splitStatsSubject(subject);
   switch (topic) {
     case '':
       return generalStats(sources);

@@ -1,3 +1,6 @@
+import type { UserDirectory } from '../../memcached/login.ts';
+import type { Credentials, User } from '../access/credentials.ts';
+import type { Counters } from '../requests/counters.ts';
 import type { Protocol } from '../requests/protocol.ts';
 import { createBinaryProtocol } from './binary.ts';
 import { createHttpProtocol } from './http.ts';
@@ -19,19 +22,28 @@ export function createProtocols(
   httpAccess: HttpAccess,
 ): Readonly<Record<'clientPort' | 'httpPort', Protocol>> {
   const { clock, counters, credentials, limits } = sources;
-  const checkPassword = (user: string, password: string) => {
-    const isAccepted = credentials?.accept(user, password) === true;
-    counters.auth_cmds++;
-    if (!isAccepted) counters.auth_errors++;
-    return isAccepted;
-  };
   const memcached = {
     limits,
-    checkPassword: credentials && checkPassword,
+    users: credentials && countingLogins(credentials, counters),
     stats: (subject: string) => statsReply(subject, sources),
   };
   return {
     clientPort: createTextProtocol(memcached, createBinaryProtocol(memcached)),
     httpPort: createHttpProtocol(limits, createAccessGuard(httpAccess, credentials, counters), () => clock.wallMs()),
+  };
+}
+
+function countingLogins(credentials: Credentials, counters: Counters): UserDirectory<User> {
+  return {
+    get anonymous() {
+      return credentials.anonymous;
+    },
+    hasUser: credentials.hasUser,
+    authenticate(name, password) {
+      const user = credentials.authenticate(name, password);
+      counters.auth_cmds++;
+      if (user === null) counters.auth_errors++;
+      return user;
+    },
   };
 }

@@ -101,7 +101,7 @@ function writeRead(slot: Slot, context: ReplyContext): boolean {
 }
 
 function mayWin(slot: Slot, item: Item, context: ReplyContext): boolean {
-  if ((item.tokens & WON) !== 0) return false;
+  if ((item.tokens & WON) !== 0 || slot.command === Command.metaPeek) return false;
   if ((item.tokens & STALE) !== 0) return true;
   if (item.expiresAtMs === Number.POSITIVE_INFINITY || !slot.meta.has('R')) return false;
   const { recacheSeconds } = slot.meta;

@@ -79,6 +79,8 @@ export function encodeStatus(status: Status): Buffer {
       return status.clusterTag === '' ? replies.META_NOOP : Buffer.from(`MN ${status.clusterTag}\r\n`);
     case 'sessionOpened':
       return Buffer.from(`OK ${status.clusterTag}-${status.sessionId} ${status.last}\r\n`);
+    case 'denied':
+      return Buffer.from(`CLIENT_ERROR ${status.message}\r\n`);
     case 'needsUpgrade':
       return replies.needsUpgrade(status.action);
     case 'notCommitted':

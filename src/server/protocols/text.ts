@@ -28,11 +28,12 @@ const LINE_END = Buffer.from('\r\n', 'latin1');
 const NO_PROGRESS = { kind: 'values', keyCount: 0, valueBytes: 0 } as const;
 
 /** @param binary takes over the connections that start with its magic byte */
-export function createTextProtocol({ limits, checkPassword, stats }: MemcachedOptions, binary: Protocol): Protocol {
+export function createTextProtocol({ limits, users, stats }: MemcachedOptions, binary: Protocol): Protocol {
   const parser = new RequestParser(limits);
   return {
     parser,
-    login: checkPassword && new TextLoginParser(parser, checkPassword),
+    login: users && new TextLoginParser(parser, users),
+    requestLogin: null,
     negotiate: (firstByte) => (beginsBinary(firstByte) ? binary : null),
     capture: (command, input) => captureOptions(parser, command, input),
     subscriptionFormat: () => lineFormat(parser.listingFlags),

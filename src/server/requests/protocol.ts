@@ -3,7 +3,9 @@ import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { Command } from '../../requests/commands.ts';
 import type { Output } from '../../requests/output.ts';
-import type { Request } from '../../requests/request.ts';
+import type { AnonymousIntent, Request } from '../../requests/request.ts';
+import type { User } from '../access/credentials.ts';
+import type { Denial } from '../access/denials.ts';
 import type { Counters } from './counters.ts';
 import type { PageFormat } from './page.ts';
 import type { FoundItem, ProtocolData, Slot } from './slots.ts';
@@ -16,8 +18,10 @@ import type { FoundItem, ProtocolData, Slot } from './slots.ts';
 /** Everything that differs between the protocols. One object serves all connections that use the protocol. */
 export interface Protocol {
   readonly parser: Request;
-  /** Null if clients need not log in. `perRequest`: the parser checks each one, and sets `isAuthenticated`. */
-  readonly login: Login | 'perRequest' | null;
+  /** The login at the start of a connection; null if there is none. */
+  readonly login: Login | null;
+  /** Null unless each request has credentials of its own. */
+  readonly requestLogin: RequestLogin | null;
   /** Returns the protocol that a connection with this first byte uses instead, or null. */
   negotiate(firstByte: number | undefined): Protocol | null;
   /**
@@ -49,12 +53,24 @@ export interface Login {
   /** `refused`: the client may try again. `hangUp`: the connection is closed after `reply`. */
   readonly outcome: 'admitted' | 'refused' | 'hangUp';
   readonly reply: Buffer;
+  /** Who has logged in, if the outcome is `admitted`. */
+  readonly user: User | null;
+  /** The user of clients that have not logged in; null if they must. */
+  readonly anonymous: User | null;
+  /** Classifies the request of an anonymous client that the protocol's parser holds. */
+  intentOf(buffer: Buffer): AnonymousIntent;
+}
+
+/** Whether the last call to `Request.parse` has authenticated a request, and as whom. */
+interface RequestLogin {
+  readonly hasAuthenticated: boolean;
+  readonly user: User | null;
 }
 
 /** A reply that the connection itself decides on. Adding one here makes the compiler ask each protocol to encode it. */
 export type Status =
   /** The node is shutting down, and has not executed the request. */
-  'stopping' | 'flushDisabled' | ExtensionStatus;
+  'stopping' | 'flushDisabled' | Denial | ExtensionStatus;
 
 /** The replies to sessions, interactive transactions, stream commands and `keep`, which not every protocol offers. */
 export type ExtensionStatus =

@@ -6,6 +6,7 @@ import { Command } from '../../requests/commands.ts';
 import { KeyList } from '../../requests/key-list.ts';
 import { MetaFlags } from '../../requests/meta-flags.ts';
 import { type ListingRequest, NOTHING } from '../../requests/request.ts';
+import type { User } from '../access/credentials.ts';
 import type { LargeWrites } from '../sharing/large-writes.ts';
 import type { PortMemory } from '../sharing/memory.ts';
 import { type Part, sharedBytes } from './page.ts';
@@ -50,6 +51,8 @@ export class Slot implements WriteCompletion, ReadCompletion {
 
   // The request.
   command: Command = Command.reply;
+  /** Who sent the request; null if the node has no `authFile`. Requests on one connection can differ in this. */
+  user: User | null = null;
   noreply = false;
   /** The key of a single-key read or of a meta command. */
   key = '';

@@ -1,3 +1,4 @@
+import type { Selection } from '../../kv/items/copy.ts';
 import type { ReplyContext } from '../requests/protocol.ts';
 
 export interface StreamSink {
@@ -12,6 +13,8 @@ export type StreamContext = Pick<ReplyContext, 'output' | 'mayContinue'>;
  * most one stream. It pulls messages only while the client keeps up, so a stream never needs an unbounded queue.
  */
 export interface Stream {
+  /** The keys that the messages can mention; null for all keys. */
+  readonly selection: Selection | null;
   /** Whether the connection still reads requests. */
   readonly allowsRequests: boolean;
   /** Whether a message is partly written, so that no reply may be inserted. */

@@ -281,6 +281,7 @@ export class Subscribers {
 
 /** The stream of a `follow` request. */
 export class Subscription implements Stream {
+  readonly selection: Selection;
   readonly allowsRequests = true;
   readonly #subscribers: Subscribers;
   readonly #format: PageFormat;
@@ -292,6 +293,7 @@ export class Subscription implements Stream {
 
   constructor(subscribers: Subscribers, request: ListingRequest, format: PageFormat, wake: () => void) {
     this.#subscribers = subscribers;
+    this.selection = { key: request.key, isExact: request.isExact };
     this.#request = request;
     this.#format = format;
     this.#wake = wake;

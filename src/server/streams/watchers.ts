@@ -87,6 +87,7 @@ export class Watchers implements ChangeObserver {
 
 /** The bounded line buffer of one watcher. Lines that do not fit are dropped, and the next line reports how many. */
 export class Watch implements Stream {
+  readonly selection = null;
   readonly allowsRequests = false;
   readonly isMidMessage = false;
   readonly owesOutput = false;

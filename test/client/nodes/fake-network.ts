@@ -34,7 +34,7 @@ export class ScriptedNode {
 
   /** Requests other than greetings and probes. */
   get requests(): string[] {
-    return this.received.filter((text) => text !== 'mn notice\r\n' && text !== PROBE_REQUEST);
+    return this.received.filter((text) => !text.startsWith('mn notice') && text !== PROBE_REQUEST);
   }
 
   disconnect(): void {
@@ -44,7 +44,7 @@ export class ScriptedNode {
   /** Returns null if the request has to wait. */
   replyTo(request: string): string | null {
     if (this.state === 'frozen' || this.slowRequests?.test(request)) return null;
-    if (this.state === 'no-leader' && request !== 'mn notice\r\n') return null;
+    if (this.state === 'no-leader' && !request.startsWith('mn notice')) return null;
     if (this.state === 'full') return 'ERROR Too many open connections';
     if (this.state === 'denying') return 'CLIENT_ERROR authentication failure';
     if (!this.hasSessions && request.startsWith('session')) return 'ERROR';

@@ -135,6 +135,7 @@ describe('the admin port', () => {
       certificateExpiryMs: null,
       ready: true,
       reason: '',
+      access: { users: null, passwords: null, permissions: null },
       replica: replicaStatus,
     });
   });

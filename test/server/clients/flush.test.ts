@@ -22,7 +22,9 @@ describe('flush_all', () => {
     expect(await converse(port, 'flush_all 60\r\nflush_all noreply\r\nget order\r\n')).toBe('OK\r\nEND\r\n');
     await converse(port, packet(Opcode.flushQ));
     const message = 'a client sent flush_all, which deletes all items';
-    expect(warn.mock.calls).toEqual([60, 0, 0].map((delaySeconds) => [{ client, delaySeconds }, message]));
+    expect(warn.mock.calls).toEqual(
+      [60, 0, 0].map((delaySeconds) => [{ audit: 'flush', client, delaySeconds }, message]),
+    );
   });
 
   it("is rejected with memcached's replies while it is disabled, and deletes nothing", async () => {

@@ -183,7 +183,8 @@ describe('a client port with passwords', () => {
   });
 
   it('splits user and password at the first space', () => {
-    const { accept } = createCredentials([{ user: 'ada', password: 'love lace' }]);
+    const { authenticate } = createCredentials([{ user: 'ada', password: 'love lace' }]);
+    const accept = (user: string, password: string) => authenticate(user, password) !== null;
     expect([accept('ada', 'love lace'), accept('ada love', 'lace'), accept('ada love lace', '')]).toEqual([
       true,
       false,

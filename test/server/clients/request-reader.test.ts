@@ -7,7 +7,7 @@ import { DEFAULT_CLIENT_LIMITS } from '../../../src/server/sharing/limits.ts';
 import { PortMemory } from '../../../src/server/sharing/memory.ts';
 
 it('recognizes a large request from its first bytes, and reports it once', () => {
-  const options = { limits: DEFAULT_CLIENT_LIMITS, checkPassword: null, stats: () => [] };
+  const options = { limits: DEFAULT_CLIENT_LIMITS, users: null, stats: () => [] };
   const protocol = createTextProtocol(options, createBinaryProtocol(options));
   const isLarge = (beginning: string) => {
     const memory = new PortMemory(1e9, {} as Clock, [], () => {});

@@ -1,4 +1,5 @@
 import { nextRelease } from '../../releases/next.ts';
+import { accessMutants } from './access-mutants.ts';
 import { clientMutants } from './client-mutants.ts';
 import { followerMutants } from './follower-mutants.ts';
 import { keepMutants } from './keep-mutants.ts';
@@ -28,6 +29,7 @@ export const allMutants: readonly Mutant[] = [
   ...levelMutants,
   ...followerMutants,
   ...serverMutants,
+  ...accessMutants,
   ...clientMutants,
 ];
 

@@ -1,0 +1,146 @@
+import * as z from 'zod/mini';
+import { didYouMean, RaftkvError } from '../base/errors.ts';
+import { messageOf } from '../base/file-errors.ts';
+import { printable } from '../base/logger.ts';
+import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
+import { locateValues, parseJson } from './json.ts';
+import { formatPath, listProblems, type Problem, problemsOf } from './problems.ts';
+import type { Config } from './schema.ts';
+import { readTextFile } from './text-files.ts';
+
+/**
+ * Reads and validates `permissionsFile`. permissions.schema.json is generated from the schema below, and shows its
+ * field comments in editors.
+ */
+
+/** The user whose grants apply to clients that have not logged in. */
+export const ANONYMOUS = 'anonymous';
+
+const PREFIX_RULE = `must be a key prefix of at most ${KEY_BYTES_MAX} bytes`;
+
+const prefixes = () =>
+  z._default(
+    z.array(
+      z
+        .string({ error: PREFIX_RULE })
+        .check(z.refine((prefix) => Buffer.byteLength(prefix) <= KEY_BYTES_MAX, { error: PREFIX_RULE })),
+      { error: 'must be a list of key prefixes, such as ["shop:"]' },
+    ),
+    [],
+  );
+
+const userSchema = z.strictObject(
+  {
+    /** The prefixes of the keys that the user may read. The empty prefix matches every key. */
+    read: prefixes(),
+    /** The prefixes of the keys that the user may read and write. The empty prefix matches every key. */
+    write: prefixes(),
+    /** Whether the user may delete all items with `flush_all`. */
+    flush: z._default(z.boolean({ error: 'must be true or false' }), false),
+    /**
+     * Access to the admin port. `monitor`: status, metrics and the live page. `full`: everything, including backups of
+     * all data.
+     */
+    admin: z._default(z.enum(['none', 'monitor', 'full'], { error: 'must be one of none, monitor, full' }), 'none'),
+  },
+  { error: 'must be an object with read, write, flush or admin' },
+);
+
+export const permissionsSchema = z.strictObject(
+  {
+    /**
+     * What each user of `authFile` may do. If `anonymous` is listed, clients that have not logged in get its grants.
+     */
+    users: z.record(z.string(), userSchema, { error: 'must be an object with an entry for each user' }),
+    /** If false, everything is allowed, and the requests that would have been denied are logged and counted. */
+    enforce: z._default(z.boolean({ error: 'must be true or false' }), true),
+  },
+  { error: 'must be an object with users' },
+);
+
+type UserEntry = z.output<typeof userSchema>;
+
+interface PermissionsFile {
+  readonly permissions: { readonly enforce: boolean; readonly users: ReadonlyMap<string, UserEntry> };
+  readonly warnings: readonly string[];
+}
+
+/**
+ * @param credentials the entries of `authFile`, with one character per byte
+ * @throws RaftkvError CONFIG_INVALID
+ */
+export function readPermissionsFile(
+  path: string,
+  credentials: readonly { readonly user: string }[],
+  { tls }: Pick<Config, 'tls'>,
+): PermissionsFile {
+  const text = readText(path);
+  const raw = parseJson(text, `the permissionsFile ${path}`);
+  // `$schema` is only for editors.
+  if (typeof raw === 'object' && raw !== null) Reflect.deleteProperty(raw, '$schema');
+  const { lineOf, duplicates } = locateValues(text);
+  const throwIfAny = (problems: readonly Problem[]) => {
+    if (problems.length === 0) return;
+    const describe = ({ path: field, message }: Problem) =>
+      [`line ${lineOf(field)}`, formatPath(field), message].filter((part) => part !== '').join(': ');
+    const message = `the permissionsFile ${path} has ${listProblems(problems, describe)}`;
+    throw new RaftkvError('CONFIG_INVALID', message, 'Correct the file. `raftkv permissions check` validates it.');
+  };
+  throwIfAny([
+    ...duplicates.map((field) => ({ path: field, message: 'appears more than once' })),
+    ...problemsOf(permissionsSchema, raw, (at) =>
+      Object.keys((at.length === 0 ? permissionsSchema : userSchema).shape),
+    ),
+  ]);
+  const parsed = permissionsSchema.parse(raw);
+  const users = new Map(Object.entries(parsed.users));
+  const logins = credentials.map(({ user }) => Buffer.from(user, 'latin1').toString());
+  throwIfAny(loginProblems(users, logins, tls?.admin === 'mutual'));
+  return { permissions: { enforce: parsed.enforce, users }, warnings: likelyMistakes(users, logins) };
+}
+
+function readText(path: string): string {
+  try {
+    return readTextFile(path);
+  } catch (cause) {
+    const message = `the permissionsFile ${path} cannot be read: ${messageOf(cause, path)}`;
+    throw new RaftkvError('CONFIG_INVALID', message, 'Create the file, or correct permissionsFile.', cause);
+  }
+}
+
+/** Finds conflicts with `authFile`, whose user names are `logins`. */
+function loginProblems(
+  users: ReadonlyMap<string, UserEntry>,
+  logins: readonly string[],
+  hasAdminCertificates: boolean,
+): Problem[] {
+  const problems: Problem[] = [];
+  const [operator = ''] = logins;
+  if (!hasAdminCertificates && users.get(operator)?.admin !== 'full') {
+    problems.push({
+      path: ['users', operator, 'admin'],
+      message: 'must be "full": raftkv commands log in as the first user of authFile, and would be locked out',
+    });
+  }
+  if (users.has(ANONYMOUS) && logins.includes(ANONYMOUS)) {
+    problems.push({
+      path: ['users', ANONYMOUS],
+      message: 'lets in clients without a password, but authFile has a user of that name; rename that user',
+    });
+  }
+  return problems;
+}
+
+/** These are only warnings, because the two files cannot be changed at the same moment. */
+function likelyMistakes(users: ReadonlyMap<string, UserEntry>, logins: readonly string[]): string[] {
+  const unlisted = [...new Set(logins)].filter((name) => !users.has(name));
+  const unknown = [...users.keys()].filter((name) => name !== ANONYMOUS && !logins.includes(name));
+  const patterns = [...users].flatMap(([name, { read, write }]) =>
+    [...read, ...write].filter((prefix) => prefix.endsWith('*')).map((prefix) => ({ name, prefix })),
+  );
+  return [
+    ...unlisted.map((name) => `user ${name} of authFile is not listed, and so has no permissions`),
+    ...unknown.map((name) => `user ${name} is not in authFile, and so cannot log in${didYouMean(name, unlisted)}`),
+    ...patterns.map(({ name, prefix }) => `the * in prefix "${prefix}" of user ${name} is not a wildcard; remove it`),
+  ].map((warning) => printable(`permissionsFile: ${warning}`));
+}

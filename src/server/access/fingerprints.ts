@@ -1,0 +1,51 @@
+import { createHash, scrypt } from 'node:crypto';
+import type { UserPermissions } from './grants.ts';
+
+/**
+ * Digests of a node's users and permissions, which `raftkv status` compares between nodes. The order of lines, users
+ * and prefixes in the files does not affect them.
+ */
+
+const FINGERPRINT_BYTES = 8;
+
+export function createFingerprints(
+  entries: readonly { readonly user: string; readonly password: string }[],
+  permissions: { readonly enforce: boolean; readonly users: ReadonlyMap<string, UserPermissions> } | null,
+) {
+  const grants = [...(permissions?.users ?? [])].map(([name, { read, write, flush, admin }]) =>
+    JSON.stringify([name, sortedSet(read), sortedSet(write), flush, admin]),
+  );
+  const secret = hash(entries.map(({ user, password }) => `${user}:${password}`));
+  let passwords: Promise<string> | null = null;
+  return {
+    users: shorten(hash(entries.map(({ user }) => user))),
+    /** Null without a permissions file. */
+    permissions: permissions && shorten(hash([...grants, `enforce ${permissions.enforce}`])),
+    /**
+     * Any digest of passwords lets its reader test guesses offline, so this one is for full administrators only. It
+     * covers all passwords at once, and scrypt makes each guess expensive.
+     */
+    passwords(cluster: string): Promise<string> {
+      passwords ??= new Promise((resolve, reject) => {
+        scrypt(secret, `raftkv ${cluster}`, FINGERPRINT_BYTES, (error, digest) =>
+          error === null ? resolve(shorten(digest)) : reject(error),
+        );
+      });
+      return passwords;
+    },
+  };
+}
+
+function sortedSet(texts: readonly string[]): string[] {
+  return [...new Set(texts)].sort();
+}
+
+function hash(texts: readonly string[]): Buffer {
+  return createHash('sha256')
+    .update(JSON.stringify(sortedSet(texts)))
+    .digest();
+}
+
+function shorten(digest: Buffer): string {
+  return digest.toString('hex', 0, FINGERPRINT_BYTES);
+}

@@ -1,0 +1,70 @@
+/** What one user may do, in a form that is checked without allocating. */
+
+/** A user's entry in the permissions file. */
+export interface UserPermissions {
+  readonly read: readonly string[];
+  readonly write: readonly string[];
+  readonly flush: boolean;
+  readonly admin: 'none' | 'monitor' | 'full';
+}
+
+/** The entry of a user whom the permissions file does not list. */
+export const NO_PERMISSIONS: UserPermissions = { read: [], write: [], flush: false, admin: 'none' };
+
+export class Grants {
+  /** Includes the prefixes of `write`, because writes such as `incr`, `add` and `cas` reveal data anyway. */
+  readonly read: PrefixSet;
+  readonly write: PrefixSet;
+  readonly flush: boolean;
+  readonly monitor: boolean;
+  readonly admin: boolean;
+  /** If false, a request that exceeds these grants is logged and counted, but runs. */
+  readonly isEnforced: boolean;
+
+  constructor({ read, write, flush, admin }: UserPermissions, isEnforced: boolean) {
+    this.read = new PrefixSet([...read, ...write]);
+    this.write = new PrefixSet(write);
+    this.flush = flush;
+    this.monitor = admin !== 'none';
+    this.admin = admin === 'full';
+    this.isEnforced = isEnforced;
+  }
+}
+
+export class PrefixSet {
+  /** In UTF-8 and sorted. None starts with another, so at most one matches a key, and a binary search finds it. */
+  readonly prefixes: readonly Buffer[];
+
+  constructor(prefixes: readonly string[]) {
+    const kept: Buffer[] = [];
+    for (const prefix of prefixes.map((text) => Buffer.from(text)).sort(Buffer.compare)) {
+      const previous = kept.at(-1);
+      if (previous === undefined || compareStart(prefix, 0, prefix.length, previous) !== 0) kept.push(prefix);
+    }
+    this.prefixes = kept;
+  }
+
+  /** Whether the bytes from `start` to `end` begin with one of the prefixes. */
+  covers(bytes: Buffer, start: number, end: number): boolean {
+    let low = 0;
+    let high = this.prefixes.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const order = compareStart(bytes, start, end, this.prefixes[middle] as Buffer);
+      if (order === 0) return true;
+      if (order < 0) high = middle;
+      else low = middle + 1;
+    }
+    return false;
+  }
+}
+
+/** Returns 0 if the key begins with the prefix, and otherwise a negative number if the key sorts before it. */
+function compareStart(bytes: Buffer, start: number, end: number, prefix: Buffer): number {
+  for (let i = 0; i < prefix.length; i++) {
+    if (start + i === end) return -1;
+    const difference = (bytes[start + i] as number) - (prefix[i] as number);
+    if (difference !== 0) return difference;
+  }
+  return 0;
+}

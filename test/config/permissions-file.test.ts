@@ -1,0 +1,92 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, describe, expect, it } from 'vitest';
+import { configOf } from '../../src/config/load.ts';
+import { readPermissionsFile } from '../../src/config/permissions-file.ts';
+
+const directory = mkdtempSync(join(tmpdir(), 'raftkv-permissions-'));
+const path = join(directory, 'permissions.json');
+afterAll(() => rmSync(directory, { recursive: true }));
+
+const CLUSTER = { cluster: 'a', nodes: [{ id: 1, host: 'localhost', clientPort: 1, peerPort: 2, adminPort: 3 }] };
+const TLS = { ca: 'a', cert: 'b', key: 'c' };
+const OPS = '"ops": { "admin": "full" }';
+
+function read(text: string, logins = ['ops'], config = configOf(CLUSTER).config) {
+  writeFileSync(path, text);
+  const credentials = logins.map((name) => ({ user: Buffer.from(name).toString('latin1') }));
+  return readPermissionsFile(path, credentials, config);
+}
+
+describe('the permissions file', () => {
+  it('grants only what it lists, and is enforced by default', () => {
+    const { permissions, warnings } = read(`{ "$schema": "x", "users": { ${OPS}, "zoë": { "read": ["a"] } } }`, [
+      'ops',
+      'zoë',
+    ]);
+    expect(permissions.enforce).toBe(true);
+    expect(permissions.users.get('zoë')).toEqual({ read: ['a'], write: [], flush: false, admin: 'none' });
+    expect(warnings).toEqual([]);
+  });
+
+  it.each([
+    ['"shop": { "read": ["a",] }', 'line 3, column 24: expected a value'],
+    ['"shop": { "wirte": [] }', 'line 3: users.shop.wirte: is unknown; did you mean write?'],
+    ['"shop": { "write": "shop:" }', 'line 3: users.shop.write: must be a list of key prefixes'],
+    ['"shop": { "read": ["a,{",\n\n7] }', 'line 5: users.shop.read[1]: must be a key prefix'],
+    [`"shop": { "read": ["${'é'.repeat(126)}"] }`, 'line 3: users.shop.read[0]: must be a key prefix of at most 250'],
+    ['"shop": {\n"admin": true }', 'line 4: users.shop.admin: must be one of none, monitor, full, not true'],
+    ['"ops": { "admin": "full" }', 'has a problem\n  line 3: users.ops: appears more than once'],
+  ])('reports the line of the mistake in %s', (entry, message) => {
+    const reading = () => read(`{ "users": {\n${OPS},\n${entry}\n} }`);
+    expect(reading).toThrow(message);
+    expect(reading).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID' }));
+  });
+
+  it.each(['[]', 'null', '{}'])('is rejected if it is %s', (text) => {
+    expect(() => read(text)).toThrow(/line 1: .*must be an object/);
+  });
+
+  it('is rejected if it is missing', () => {
+    expect(() => readPermissionsFile(join(directory, 'missing'), [], {})).toThrow('cannot be read');
+  });
+
+  it('must give the first user of authFile full admin access, unless operators have certificates', () => {
+    const text = `{ "enforce": false,\n"users": { ${OPS}, "shop": { "admin": "monitor" } } }`;
+    for (const first of ['shop', 'unlisted']) {
+      expect(() => read(text, [first, 'ops'])).toThrow(`line 2: users.${first}.admin: must be "full"`);
+    }
+    const withTls = (admin: 'mutual' | 'encrypted') => configOf({ ...CLUSTER, tls: { ...TLS, admin } }).config;
+    expect(() => read(text, ['shop', 'ops'], withTls('encrypted'))).toThrow('locked out');
+    expect(read(text, ['shop', 'ops'], withTls('mutual')).permissions.enforce).toBe(false);
+  });
+
+  it('cannot list anonymous while that user has a password', () => {
+    expect(() => read(`{ "users": { ${OPS}, "anonymous": {} } }`, ['ops', 'anonymous'])).toThrow('rename that user');
+  });
+
+  it('warns about users that are in only one file, and about wildcards', () => {
+    expect(
+      read(`{ "users": { ${OPS}, "anonymous": {}, "shpo": { "read": ["a*"] } } }`, ['ops', 'shop']).warnings,
+    ).toEqual([
+      'permissionsFile: user shop of authFile is not listed, and so has no permissions',
+      'permissionsFile: user shpo is not in authFile, and so cannot log in; did you mean shop?',
+      'permissionsFile: the * in prefix "a*" of user shpo is not a wildcard; remove it',
+    ]);
+  });
+});
+
+describe('the setting permissionsFile', () => {
+  it('requires authFile', () => {
+    expect(() => configOf({ ...CLUSTER, permissionsFile: 'p' })).toThrow('permissionsFile: requires authFile');
+  });
+
+  it('causes a warning unless the peer port has TLS', () => {
+    const settings = { ...CLUSTER, authFile: 'u', permissionsFile: 'p' };
+    const warning = expect.stringContaining('can bypass the permissions');
+    expect(configOf(settings).warnings).toEqual([warning]);
+    expect(configOf({ ...settings, tls: { ...TLS, peers: 'plain' } }).warnings).toEqual([warning]);
+    expect(configOf({ ...settings, tls: TLS }).warnings).toEqual([]);
+  });
+});

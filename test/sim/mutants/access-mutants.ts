@@ -1,0 +1,98 @@
+import type { Mutant } from './mutant.ts';
+
+const ISOLATION = 'test/server/access/isolation.test.ts';
+const PERMISSIONS = 'test/server/access/permissions.test.ts';
+
+/** Missing permission checks. The isolation test itself weakens each row of the command table. */
+export const accessMutants: readonly Mutant[] = [
+  {
+    name: 'only-first-key-checked',
+    fault: 'checks only the first key of a multi-get',
+    file: 'server/access/authorization.ts',
+    within: 'checkKeys',
+    find: "if (keys === 'many' && request.hasMoreKeys) return checkKeyList(request, input, grants, access);",
+    replace: '',
+    test: ISOLATION,
+  },
+  {
+    name: 'encoded-key-checked',
+    fault: 'checks the input instead of the decoded key',
+    file: 'server/access/authorization.ts',
+    within: 'checkKeys',
+    find: 'request.decodedKey ?? input',
+    replace: 'input',
+    test: ISOLATION,
+  },
+  {
+    name: 'short-prefix-covered',
+    fault: 'allows a listing whose prefix is shorter than the granted one',
+    file: 'server/access/grants.ts',
+    within: 'compareStart',
+    find: 'if (start + i === end) return -1;',
+    replace: 'if (start + i === end) return 0;',
+    test: ISOLATION,
+  },
+  {
+    name: 'transaction-needs-only-read',
+    fault: 'lets a user with read access write in an HTTP transaction',
+    file: 'server/access/authorization.ts',
+    within: 'checkTransaction',
+    find: "? 'read' : 'write'",
+    replace: "? 'read' : 'read'",
+    test: ISOLATION,
+  },
+  {
+    name: 'reader-wins-token',
+    fault: "lets a user with read access win a stale item's token",
+    file: 'server/protocols/text-meta.ts',
+    within: 'mayWin',
+    find: '|| slot.command === Command.metaPeek',
+    replace: '',
+    test: ISOLATION,
+  },
+  {
+    name: 'probe-reads-its-key',
+    fault: 'shows every user the item that has the key of the health probe',
+    file: 'server/access/authorization.ts',
+    within: 'authorize',
+    find: 'request.command = Command.probe;',
+    replace: '',
+    test: ISOLATION,
+  },
+  {
+    name: 'resumed-request-has-no-user',
+    fault: 'forgets the user of an HTTP request whose body arrives later',
+    file: 'server/clients/request-reader.ts',
+    within: 'next',
+    find: 'if (requestLogin?.hasAuthenticated)',
+    replace: 'if (requestLogin !== null)',
+    test: PERMISSIONS,
+  },
+  {
+    name: 'stream-outlives-grant',
+    fault: 'keeps a subscription open after its user has lost the grant',
+    file: 'server/clients/pipeline.ts',
+    within: 'reauthorize',
+    find: 'return missing === null ||',
+    replace: 'return true ||',
+    test: PERMISSIONS,
+  },
+  {
+    name: 'transaction-outlives-grant',
+    fault: 'commits a transaction after its user has lost the grant',
+    file: 'server/clients/pipeline.ts',
+    within: 'reauthorize',
+    find: 'this.#transaction.reauthorize(user, user.grants);',
+    replace: '',
+    test: PERMISSIONS,
+  },
+  {
+    name: 'login-outlives-password',
+    fault: 'keeps a connection open after its password was removed',
+    file: 'server/clients/pipeline.ts',
+    within: 'reauthorize',
+    find: 'if (user.isRevoked) return false;',
+    replace: '',
+    test: PERMISSIONS,
+  },
+];

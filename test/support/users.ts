@@ -1,0 +1,30 @@
+import { createCredentials, type Permissions } from '../../src/server/access/credentials.ts';
+import { NO_PERMISSIONS, type UserPermissions } from '../../src/server/access/grants.ts';
+
+/** Users for tests. Each user's password is the name followed by `-password`. */
+
+export type UserTable = Readonly<Record<string, Partial<UserPermissions>>>;
+
+export const passwordOf = (user: string) => `${user}-password`;
+
+export function loginsOf(users: UserTable) {
+  const names = Object.keys(users).filter((name) => name !== 'anonymous');
+  return names.map((user) => ({ user, password: passwordOf(user) }));
+}
+
+export function permissionsOf(users: UserTable, enforce = true): Permissions {
+  const entries = Object.entries(users).map(([name, grants]) => [name, { ...NO_PERMISSIONS, ...grants }] as const);
+  return { enforce, users: new Map(entries) };
+}
+
+export function credentialsOf(users: UserTable, enforce = true) {
+  return createCredentials(loginsOf(users), permissionsOf(users, enforce));
+}
+
+export function textLogin(user: string, password = passwordOf(user)): string {
+  return `set login 0 0 ${user.length + 1 + password.length}\r\n${user} ${password}\r\n`;
+}
+
+export function basicAuth(user: string, password = passwordOf(user)) {
+  return { authorization: `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}` };
+}
