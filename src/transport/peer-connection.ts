@@ -153,7 +153,7 @@ export class PeerConnection {
    * Records that this node refused the peer's connection attempt. If both sides refuse, the peer's reason is kept, so
    * that the reported problem does not alternate.
    */
-  refused(cause: Error): void {
+  recordRefusal(cause: Error): void {
     if (!this.isUp && !this.#problem.refused) this.#problem = { refused: true, problem: cause.message };
   }
 

@@ -226,7 +226,7 @@ export class TcpTransport implements Transport {
     // This is an expected probe from a peer that normally waits to be dialed, for example just before this node is
     // added.
     if (connection.localRefusal?.code === 'wrongDirection') return;
-    if (connection.localRefusal !== null) this.#peers?.get(connection.peerId)?.main.refused(cause);
+    if (connection.localRefusal !== null) this.#peers?.get(connection.peerId)?.main.recordRefusal(cause);
     this.#rateLimitedLog.warn(`rejected connection ${code}`, cause, { claimedPeer: connection.peerId });
   }
 }
