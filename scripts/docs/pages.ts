@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { cliSections } from './cli.ts';
 import { replaceSections } from './markdown.ts';
+import { renderMetricsPage } from './metrics.ts';
 import { settingsSections } from './settings.ts';
 
 /** The pages of the manual that have generated parts. */
@@ -23,4 +24,5 @@ function withSections(path: string, sections: () => Record<string, string>): Gen
 export const GENERATED_PAGES: readonly GeneratedPage[] = [
   withSections('docs/reference/cli.md', cliSections),
   withSections('docs/reference/configuration.md', settingsSections),
+  { path: 'docs/reference/metrics.md', render: renderMetricsPage },
 ];
