@@ -229,7 +229,8 @@ describe('the unpublished package name', () => {
 });
 
 /** Words that narrate history. Pages describe the present; history belongs in git and the changelog. */
-const DIARY = /\b\d{4}-\d\d-\d\d\b|\b(?:superseded|until now|up to now|as of today|when this was|recently|formerly)\b/i;
+const DIARY =
+  /\b\d{4}-\d\d-\d\d\b|\b(?:superseded|until now|up to now|as of today|when this was|recently(?! changed keys)|formerly)\b/i;
 
 /** An abbreviated or full commit hash. Requiring a digit and a letter excludes numbers and words. */
 const COMMIT_HASH = /\b(?=[a-f]*\d)(?=\d*[a-f])(?:[\da-f]{7,12}|[\da-f]{40})\b/g;

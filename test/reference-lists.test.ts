@@ -15,14 +15,13 @@ const source = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8
   .join('\n');
 
 const CODE = /'([A-Z][A-Z_]+)'/g;
-/** The union types whose members users see as codes, or as reasons in messages. */
-const CODE_TYPES = ['ErrorCode', 'MemberRefusal', 'Refusal', 'Unfinished'];
-/** Mimics an error of Node.js's resolver, and never becomes the code of a raftkv error. */
-const SYSTEM_CODES = ['ENOTFOUND'];
+/** Words that the search also finds: HTTP methods, a reason phrase, and a code that mimics Node.js's resolver. */
+const NOT_CODES = ['GET', 'PUT', 'DELETE', 'POST', 'OK', 'ENOTFOUND'];
 
 function codesInSource(): string[] {
   const declarations = [
-    ...CODE_TYPES.map((name) => new RegExp(`\\btype ${name} =([^;]+);`, 'g')),
+    // Union types of upper-case strings, such as `ErrorCode`.
+    /\btype \w+ =([^;{]+);/g,
     /\bconst STATUSES = \{([^}]+)\}/g,
     /\bcode: ('\w+')/g,
   ];
@@ -31,8 +30,7 @@ function codesInSource(): string[] {
     expect(found, `codes in ${pattern}`).not.toEqual([]);
     return found;
   });
-  // `STATUSES` also has the reason phrase OK.
-  return [...new Set(codes)].filter((code) => code !== 'OK' && !SYSTEM_CODES.includes(code));
+  return [...new Set(codes)].filter((code) => !NOT_CODES.includes(code));
 }
 
 describe('docs/reference/errors.md', () => {
