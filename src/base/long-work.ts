@@ -2,7 +2,7 @@ import type { Clock } from './clock.ts';
 
 /** Cooperative time slicing for background work, so that large requests and snapshots do not delay small requests. */
 
-/** A long-running task, such as a listing for a connection. `resume` continues it until its time slice runs out. */
+/** A long-running task, such as a listing for a connection. `serve` continues it until its time slice runs out. */
 export interface Job {
   serve(): void;
 }

@@ -158,7 +158,7 @@ export class ClassicCommands extends ItemCommands {
   #refuseCount(op: Op, item: StoredItem | undefined, limits: BatchHeader): ResultCode | null {
     if (item === undefined) return 'notFound';
     const { argHigh, argLow } = this.command;
-    const text = this.count(item, argHigh, argLow, op === Op.incr ? 'up' : 'down');
+    const text = this.applyDelta(item, argHigh, argLow, op === Op.incr ? 'up' : 'down');
     if (text === null) return 'nonNumeric';
     this.text = text;
     if (text.length <= item.valueLength) return null;

@@ -31,7 +31,7 @@ export abstract class ItemCommands {
   }
 
   /** Returns the item's value incremented or decremented by the delta, or null if the value is not numeric. */
-  protected count(item: StoredItem, high: number, low: number, direction: 'up' | 'down'): string | null {
+  protected applyDelta(item: StoredItem, high: number, low: number, direction: 'up' | 'down'): string | null {
     return item.valueLength > NUMBER_BYTES_MAX ? null : addDelta(item.value, high, low, direction);
   }
 

@@ -166,7 +166,7 @@ export class MetaCommands extends ItemCommands {
     const expectedCas = this.command.cas();
     if (block.has(MetaFlag.cas) && expectedCas !== 0 && found.cas !== expectedCas) return 'exists';
     const direction = block.has(MetaFlag.decrement) ? 'down' : 'up';
-    const text = this.count(found, block.deltaHigh, block.deltaLow, direction);
+    const text = this.applyDelta(found, block.deltaHigh, block.deltaLow, direction);
     if (text === null) return 'nonNumeric';
     const rejection = text.length > found.valueLength ? this.#checkLimits(found, text.length, limits) : null;
     if (rejection !== null) return rejection;

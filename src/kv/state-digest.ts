@@ -136,8 +136,8 @@ function beginItem(digest: SetDigest, item: StoredItem): void {
 }
 
 /** Digests the metadata of an unfinished multi-part command. The caller must add its received bytes next. */
-function beginUnfinished(digest: SetDigest, { proposer, totalBytes: total, bytes }: UnfinishedCommand): void {
-  digest.begin(KIND_UNFINISHED).number(proposer).number(total).number(bytes.length);
+function beginUnfinished(digest: SetDigest, { proposer, totalBytes, bytes }: UnfinishedCommand): void {
+  digest.begin(KIND_UNFINISHED).number(proposer).number(totalBytes).number(bytes.length);
 }
 
 /** Digests everything except items and unfinished commands. */
@@ -145,10 +145,10 @@ function addRest(digest: SetDigest, state: MachineState): void {
   const { sessions, clients, level, timeMs, flushAtMs, casCounter, totalItems } = state;
   // Omitted at the first level, where the digest must match that of nodes running the first release.
   if (level > FIRST_LEVEL) digest.begin(LEVEL).number(level).end();
-  for (const { id, epoch: way, last, lastUsedMs: usedMs, cachedResults: answers } of clients.values()) {
-    digest.begin(KIND_CLIENT_SESSION).number(id).number(way).number(last).number(usedMs);
+  for (const { id, epoch: way, last, lastUsedMs, cachedResults } of clients.values()) {
+    digest.begin(KIND_CLIENT_SESSION).number(id).number(way).number(last).number(lastUsedMs);
     // Only the latest cached result is digested. Like `last`, all of them are determined by the log.
-    const cached = answers[last % CACHED_RESULTS_MAX];
+    const cached = cachedResults[last % CACHED_RESULTS_MAX];
     digest.text(cached === undefined ? '' : cached.code + cached.text).end();
   }
   for (const [proposer, { sessionId, incarnation, lastSequence }] of sessions.entries()) {

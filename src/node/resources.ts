@@ -74,10 +74,10 @@ function reservedDescriptors({ tls, nodes }: Config): number {
  * Returns this process's open file limit, or Infinity if it is unknown or unlimited. Node.js raises the soft limit to
  * the hard limit at startup, and a child shell inherits the raised limit.
  */
-export function readOpenFilesMax({ openFilesLimitSource: openFilesBy }: Platform = thisPlatform): number {
+export function readOpenFilesMax({ openFilesLimitSource }: Platform = thisPlatform): number {
   try {
     const soft =
-      openFilesBy === 'proc'
+      openFilesLimitSource === 'proc'
         ? /^Max open files\s+(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1]
         : /^\d+/.exec(execFileSync('/bin/sh', ['-c', 'ulimit -n'], { encoding: 'utf8' }))?.[0];
     return soft === undefined ? Number.POSITIVE_INFINITY : Number(soft);

@@ -333,13 +333,13 @@ export class Store {
   #write(item: ItemInPlace, value: NewValue, flags: number, expiresAtMs: number, cas: Cas, nowMs: number): void {
     const { segment, at } = item;
     const { keyLength } = item;
-    const { bytes, start, end, isLarge: isLong } = value;
-    if (isLong) segment.setLargeValue(at, value.largeValue ?? this.#copyLargeValue(value, item.longValue));
+    const { bytes, start, end, isLarge } = value;
+    if (isLarge) segment.setLargeValue(at, value.largeValue ?? this.#copyLargeValue(value, item.longValue));
     else segment.dropLargeValue(at);
     segment.setWord(at, Word.valueLength, value.length);
     // This also clears the STALE and WON bits, which share the word.
-    segment.setWord(at, Word.lengths, isLong ? keyLength | LARGE : keyLength);
-    if (!isLong) copyBytes(bytes, start, end, segment.bytes, item.valueAt);
+    segment.setWord(at, Word.lengths, isLarge ? keyLength | LARGE : keyLength);
+    if (!isLarge) copyBytes(bytes, start, end, segment.bytes, item.valueAt);
     item.flags = flags;
     item.cas = cas;
     item.accessedAtSeconds = -Math.trunc(nowMs / 1000);
