@@ -72,7 +72,7 @@ const ETAG = {
 const EVERYWHERE: Readonly<Record<number, string>> = {
   400: 'The request is wrong. Nothing was done.',
   401: 'The nodes have an authFile: send a user and a password.',
-  403: 'A web page of another origin has asked, or the Host names another server.',
+  403: 'The user lacks a permission, the origin is not allowed, or the Host header names another server. Nothing was done.',
   503: 'Nothing was done. Try again, at another node if there is one.',
 };
 const AFTER_WRITES = { 504: 'The outcome is unknown: the write may have taken effect, or may still do so.' };

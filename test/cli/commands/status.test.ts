@@ -112,6 +112,37 @@ describe('raftkv status', () => {
     );
   });
 
+  it.each<[what: string, access: object | undefined, problems: string[]]>([
+    ['the same files', {}, []],
+    ['an older version', undefined, []],
+    ['a withheld fingerprint of the passwords', { passwords: null }, []],
+    [
+      'other users',
+      { users: 'x', passwords: 'x' },
+      ['the users differ between nodes 1, 2 and node 3; give all nodes the same authFile'],
+    ],
+    [
+      'other passwords and permissions',
+      { passwords: 'x', permissions: 'x' },
+      [
+        'the passwords differ between nodes 1, 2 and node 3; give all nodes the same authFile',
+        'the permissions differ between nodes 1, 2 and node 3; give all nodes the same permissionsFile',
+      ],
+    ],
+    [
+      'no permissions file',
+      { permissions: null },
+      [
+        'the permissions differ between nodes 1, 2 and node 3 (no permissionsFile); give all nodes the same permissionsFile',
+      ],
+    ],
+  ])('compares users and permissions if one node has %s', async (_what, changes, problems) => {
+    const access = { users: 'a', passwords: 'b', permissions: 'c' };
+    const third = answer(3, 3, 2, { access: changes && { ...access, ...changes } });
+    const { output } = await status([answer(1, 3, 2, { access }), answer(2, 3, 2, { access }), third], { json: true });
+    expect(JSON.parse(output).healthProblems).toEqual(problems);
+  });
+
   it.each<[what: string, bodies: (string | null)[]]>([
     ['no node is there', [null, null, null]],
     ['a minority names a leader', [answer(1, 3, 1), null, null]],
