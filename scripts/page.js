@@ -100,8 +100,8 @@ export function playerOptions() {
   return {
     define: { TRANSCRIPTS: JSON.stringify(transcripts) },
     mangleProps: LONG_NAMES,
-    alias: { 'node:zlib': resolve(`${SOURCE}/stand-ins/zlib.ts`) },
-    inject: [`${SOURCE}/stand-ins/buffer.ts`],
+    alias: { 'node:zlib': resolve(`${SOURCE}/polyfills/zlib.ts`) },
+    inject: [`${SOURCE}/polyfills/buffer.ts`],
     plugins: [linesToDelete(lessons)],
   };
 }

@@ -6,7 +6,7 @@
  * in front of the value, and the item's flags hold its length in bytes. Stored data depends on this format.
  */
 import { createHash } from 'node:crypto';
-import { RaftkvError, shown } from '../base/errors.ts';
+import { previewValue, RaftkvError } from '../base/errors.ts';
 import { checkClient, checkKey, KEY_BYTES_MAX, type Rules, TEXT } from '../client/arguments.ts';
 import { isUnwrapped } from '../client/lifecycle.ts';
 import type { Client, Item, WriteOptions } from '../client/main.ts';
@@ -136,7 +136,7 @@ function createCodec(client: Client, prefix: string, section: string) {
   const headOf = (key: string) => truncateUtf8(key, Math.max(0, KEY_HEAD_BYTES_MAX - reservedBytes));
   const fullPrefix = clientPrefix + checkKey(prefix);
   if (headOf(prefix) !== prefix) {
-    const message = `the prefix ${shown(fullPrefix)} is longer than ${KEY_HEAD_BYTES_MAX} bytes`;
+    const message = `the prefix ${previewValue(fullPrefix)} is longer than ${KEY_HEAD_BYTES_MAX} bytes`;
     throw new RaftkvError('REQUEST_INVALID', message, "Shorten the prefix or the client's keyPrefix.");
   }
   const base = prefix + section;
@@ -196,7 +196,7 @@ async function* listKeys(client: Client, keyPrefix: string): AsyncGenerator<stri
 export function toName(key: unknown): string {
   const name = String(key);
   if (typeof key === 'object' && name === '[object Object]')
-    throw new RaftkvError('REQUEST_INVALID', `a key must be a string or convertible to one, not ${shown(key)}`);
+    throw new RaftkvError('REQUEST_INVALID', `a key must be a string or convertible to one, not ${previewValue(key)}`);
   return name;
 }
 

@@ -4,7 +4,7 @@
  */
 import { EventEmitter } from 'node:events';
 import type { KeyvStoreAdapter } from 'keyv';
-import { RaftkvError, shown } from '../base/errors.ts';
+import { previewValue, RaftkvError } from '../base/errors.ts';
 import { BOOLEAN, checkOptions, type Rules, TEXT } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
 import { cacheTtlOptions, KEYSPACE_RULES, type KeyspaceOptions, openKeyspace } from './keyspace.ts';
@@ -125,7 +125,7 @@ function claimNamespace(
     if (assigned === undefined || assigned === namespace) return;
     throw new RaftkvError(
       'REQUEST_INVALID',
-      `the store has the namespace ${shown(namespace)}, but its Keyv has ${shown(assigned)}`,
+      `the store has the namespace ${previewValue(namespace)}, but its Keyv has ${previewValue(assigned)}`,
       'Give each namespace its own store. With Keyv 5, set the namespace only on the Keyv.',
     );
   };

@@ -7,7 +7,7 @@
  */
 import { callbackify, isDeepStrictEqual } from 'node:util';
 import session, { type SessionData } from 'express-session';
-import { RaftkvError, shown } from '../base/errors.ts';
+import { previewValue, RaftkvError } from '../base/errors.ts';
 import { BOOLEAN, checkOptions, type Rules, SECONDS } from '../client/arguments.ts';
 import type { Client, Item } from '../client/main.ts';
 import { KEYSPACE_RULES, type KeyspaceOptions, openKeyspace, ttlOptions } from './keyspace.ts';
@@ -132,7 +132,10 @@ function openSessions(client: Client, options: SessionStoreOptions) {
     if (typeof ttl === 'number') return cookieMsLeft(data) ?? ttl * 1000;
     const seconds: unknown = ttl(data);
     if (typeof seconds === 'number' && !Number.isNaN(seconds)) return seconds * 1000;
-    throw new RaftkvError('REQUEST_INVALID', `the ttl function must return a number of seconds, not ${shown(seconds)}`);
+    throw new RaftkvError(
+      'REQUEST_INVALID',
+      `the ttl function must return a number of seconds, not ${previewValue(seconds)}`,
+    );
   };
   const destroy = async (id: string) => void (await items.delete(id));
   async function* entries() {

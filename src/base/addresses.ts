@@ -44,7 +44,7 @@ export function isFromWebPage(origin: string | undefined, site: string | undefin
  * own domain at this port to read the responses; the browser then sends that domain as `Host`. The header is absent
  * only in HTTP/1.0, which no browser uses.
  */
-export function isOwnName(header: string | undefined, ownHost: string): boolean {
+export function isOwnHostHeader(header: string | undefined, ownHost: string): boolean {
   if (header === undefined) return true;
   const name = header.replace(/:\d*$/, '').toLowerCase();
   return name === 'localhost' || name === ownHost.toLowerCase() || isIP(name.replace(/^\[(.*)\]$/, '$1')) !== 0;

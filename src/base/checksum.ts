@@ -18,8 +18,8 @@ const checksumCache = new WeakMap<Buffer, number>();
  * Returns the CRC-32 of `bytes`, continuing from the CRC-32 `seed`. Caches the checksum of large buffers.
  * @param bytes must not change while its checksum, or that of a suffix, may still be requested
  */
-export function checksumOfFinal(bytes: Buffer, seed = 0): number {
-  if (bytes.length <= LOOP_BYTES_MAX) return checksumOfShort(bytes, 0, bytes.length, seed);
+export function checksumOfImmutable(bytes: Buffer, seed = 0): number {
+  if (bytes.length <= LOOP_BYTES_MAX) return checksumOfSmallRange(bytes, 0, bytes.length, seed);
   if (bytes.length < CACHED_BYTES_MIN) return crc32(bytes, seed);
   let checksum = checksumCache.get(bytes);
   if (checksum === undefined) {
@@ -33,7 +33,7 @@ export function checksumOfFinal(bytes: Buffer, seed = 0): number {
  * Derives and caches the CRC-32 of `suffix` from the cached CRC-32 of `bytes`, without reading `suffix` again. `bytes`
  * must end with `suffix`. Does nothing unless the suffix is large and the prefix before it is small.
  */
-export function expectChecksumOf(suffix: Buffer, bytes: Buffer): void {
+export function cacheSuffixChecksum(suffix: Buffer, bytes: Buffer): void {
   const checksum = checksumCache.get(bytes);
   const headBytes = bytes.length - suffix.length;
   if (checksum === undefined || suffix.length < CACHED_BYTES_MIN || headBytes >= CACHED_BYTES_MIN) return;
@@ -63,7 +63,7 @@ function multiply(a: number, b: number): number {
 const BYTE_REMAINDERS = Int32Array.from({ length: 256 }, (_, byte) => multiply(ONE >>> 8, byte));
 
 /** Returns the CRC-32 of a small range of `bytes`, continuing from the CRC-32 `seed`. */
-export function checksumOfShort(bytes: Buffer, start: number, end: number, seed = 0): number {
+export function checksumOfSmallRange(bytes: Buffer, start: number, end: number, seed = 0): number {
   let crc = ~seed;
   for (let at = start; at < end; at++)
     crc = (BYTE_REMAINDERS[(crc ^ (bytes[at] as number)) & 0xff] as number) ^ (crc >>> 8);

@@ -13,7 +13,7 @@ export interface Clock {
   /** Calls `callback` once, after at least `delayMs`. Returns a function that cancels the timer. */
   after(delayMs: number, callback: () => void): () => void;
   /** Calls `callback` at the end of this event loop iteration, after pending I/O, like `setImmediate`. */
-  endOfTurn(callback: () => void): void;
+  endOfIteration(callback: () => void): void;
 }
 
 /**
@@ -40,7 +40,7 @@ export function repeat(clock: Clock, intervalMs: number, work: () => Promise<voi
 }
 
 /** Returns a function that schedules `run` as a microtask. Repeated calls before it runs have no further effect. */
-export function endOfCallback(run: () => void): () => void {
+export function coalesceInMicrotask(run: () => void): () => void {
   let isScheduled = false;
   const runNow = () => {
     isScheduled = false;
@@ -78,7 +78,7 @@ export const systemClock: Clock = {
     const timer = setTimeout(callback, delayMs);
     return () => clearTimeout(timer);
   },
-  endOfTurn(callback) {
+  endOfIteration(callback) {
     setImmediate(callback);
   },
 };

@@ -89,7 +89,7 @@ export function isError(value: unknown): value is Error {
 const PREVIEW_CHARACTERS_MAX = 60;
 
 /** Formats a value as JSON for an error message, truncated to a readable length. */
-export function shown(value: unknown): string {
+export function previewValue(value: unknown): string {
   let text: string;
   try {
     // JSON.stringify returns undefined for functions, symbols and undefined, and throws on bigints and cycles.
@@ -104,7 +104,7 @@ export function shown(value: unknown): string {
 const EDIT_DISTANCE_FRACTION_MAX = 0.4;
 
 /** Returns the member of `known` with the smallest edit distance to `name`, or undefined if none is close. */
-export function nearest(name: string, known: readonly string[]): string | undefined {
+export function closestMatch(name: string, known: readonly string[]): string | undefined {
   let best: string | undefined;
   let bestDistance = Number.POSITIVE_INFINITY;
   for (const candidate of known) {
@@ -122,7 +122,7 @@ export function nearest(name: string, known: readonly string[]): string | undefi
 
 /** Returns "; did you mean x?" for the closest known name, or '' if none is close. */
 export function didYouMean(name: string, known: readonly string[]): string {
-  const match = nearest(name, known);
+  const match = closestMatch(name, known);
   return match === undefined ? '' : `; did you mean ${match}?`;
 }
 
@@ -145,6 +145,6 @@ function editDistance(a: string, b: string): number {
 }
 
 /** Quotes `text` as a single shell argument, for commands that users copy from a message. */
-export function shellWord(text: string): string {
+export function shellQuote(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -1,6 +1,6 @@
 import { accessSync, constants, lstatSync, type Stats, statSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { isError, RaftkvError, shellWord } from './errors.ts';
+import { isError, RaftkvError, shellQuote } from './errors.ts';
 
 /**
  * Translates file system errors into errors that an operator can act on. A Node.js error names only the system call and
@@ -71,7 +71,7 @@ export function explainFileError(cause: unknown, directory = ''): RaftkvError | 
 }
 
 /** Returns a message for an error about `path`. File system errors refer to the path as "it": "it does not exist". */
-export function messageOf(error: unknown, path: string): string {
+export function describeFileError(error: unknown, path: string): string {
   const explained = explainFileError(error);
   if (explained !== null) return explained.message.replaceAll(path, 'it');
   return isError(error) ? error.message : String(error);
@@ -162,10 +162,10 @@ function accessDeniedError({ code, path, cause }: Failure, directory: string): R
  * changing the owner of a directory that may hold unrelated files, such as `/`.
  */
 function remedyAsRoot(blocked: string, directory: string, user: number): string {
-  const command = `chown -R ${user} ${shellWord(directory)}`;
+  const command = `chown -R ${user} ${shellQuote(directory)}`;
   if (directory !== '' && `${blocked}/`.startsWith(`${directory}/`)) return `as root: ${command}`;
   if (directory !== '' && accessErrorCode(blocked, constants.X_OK) === undefined)
-    return `as root: mkdir -p ${shellWord(directory)} && ${command}`;
+    return `as root: mkdir -p ${shellQuote(directory)} && ${command}`;
   return `give user ${user} access to ${blocked}, or choose another path.`;
 }
 

@@ -4,7 +4,7 @@
 export const NODE_ID_MAX = 65_535;
 
 /** Formats node ids for a sentence: "node 1", or "nodes 1, 2 and 3". */
-export function listed(ids: readonly number[]): string {
+export function formatNodeList(ids: readonly number[]): string {
   const last = ids.at(-1);
   if (ids.length === 1) return `node ${last}`;
   return `nodes ${ids.slice(0, -1).join(', ')} and ${last}`;

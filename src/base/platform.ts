@@ -7,9 +7,9 @@ export interface Platform {
    * fsync. macOS has O_DSYNC too, but it only reaches the drive's cache, which is lost on power failure. Node.js
    * implements fsync there with F_FULLFSYNC, which flushes that cache.
    */
-  readonly durableBy: 'dataSync' | 'sync';
+  readonly syncMethod: 'dataSync' | 'sync';
   /** Where to find out whether a local process is alive, and when it started. */
-  readonly processesBy: 'proc' | 'sysctl' | 'nothing';
+  readonly processInfoSource: 'proc' | 'sysctl' | 'nothing';
   /** Where to read this process's open file limit. */
   readonly openFilesLimitSource: 'proc' | 'shell';
   /**
@@ -20,19 +20,19 @@ export interface Platform {
 }
 
 const LINUX: Platform = {
-  durableBy: 'dataSync',
-  processesBy: 'proc',
+  syncMethod: 'dataSync',
+  processInfoSource: 'proc',
   openFilesLimitSource: 'proc',
   hasDescriptorPaths: true,
 };
 const MACOS: Platform = {
-  durableBy: 'sync',
-  processesBy: 'sysctl',
+  syncMethod: 'sync',
+  processInfoSource: 'sysctl',
   openFilesLimitSource: 'shell',
   hasDescriptorPaths: false,
 };
 /** Assumes only what POSIX guarantees. */
-const OTHER_UNIX: Platform = { ...MACOS, processesBy: 'nothing' };
+const OTHER_UNIX: Platform = { ...MACOS, processInfoSource: 'nothing' };
 
 /** @param name a value of `process.platform` */
 export function platformOf(name: NodeJS.Platform): Platform {
@@ -46,7 +46,7 @@ export const thisPlatform = platformOf(process.platform);
  * Fails on native Windows, which has no signals for stopping a node and cannot make directory entries durable.
  * @throws RaftkvError PLATFORM_UNSUPPORTED
  */
-export function refuseWindows(name: NodeJS.Platform): void {
+export function rejectWindows(name: NodeJS.Platform): void {
   if (name !== 'win32') return;
   throw new RaftkvError('PLATFORM_UNSUPPORTED', 'on Windows it runs only in WSL, the Windows Subsystem for Linux');
 }

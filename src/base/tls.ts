@@ -158,15 +158,15 @@ export interface PortSecurity {
   /** Uses a new certificate, key and CA for future connections. */
   replaceIdentity(identity: TlsIdentity): void;
   /** Closes all connections that have not completed their handshake. */
-  endHandshakes(): void;
+  abortHandshakes(): void;
 }
 
-export const PLAIN: PortSecurity = { replaceIdentity() {}, endHandshakes() {} };
+export const NO_PORT_SECURITY: PortSecurity = { replaceIdentity() {}, abortHandshakes() {} };
 
 /** Adds handshake limits to a TLS server, which must have been created with `listenerOptions` for `minVersion`. */
-export function secure(server: Server, guard: HandshakeGuard, minVersion = CLIENT_TLS_VERSION_MIN): PortSecurity {
+export function secureServer(server: Server, guard: HandshakeGuard, minVersion = CLIENT_TLS_VERSION_MIN): PortSecurity {
   return {
     replaceIdentity: (identity) => server.setSecureContext(contextOptions(identity, minVersion)),
-    endHandshakes: guardHandshakes(server, guard),
+    abortHandshakes: guardHandshakes(server, guard),
   };
 }

@@ -24,7 +24,7 @@ interface VersionSupport {
 export const thisProgram: VersionSupport = { oldestSpoken: 5, newestSpoken: 6, logLevels: [FIRST_LEVEL, 5, 6] };
 
 /** The remedy for data written by a newer version of raftkv. */
-export const NEWER = 'Start the release of raftkv that wrote it, or a newer one.';
+export const NEWER_DATA_REMEDY = 'Start the release of raftkv that wrote it, or a newer one.';
 
 /** Returns the highest cluster level supported by both this binary and a peer with protocol `newestSpoken`. */
 export function levelFor(newestSpoken: number): number {
@@ -47,7 +47,7 @@ export function checkLevel(level: number, subject: string): void {
   throw new RaftkvError(
     'FORMAT_UNSUPPORTED',
     `${subject} requires cluster level ${level}; ${known}; nothing was changed`,
-    NEWER,
+    NEWER_DATA_REMEDY,
   );
 }
 
@@ -65,7 +65,7 @@ export interface FormatVersions {
  * @param format the name of the format, such as `log format`
  * @param writer see `newerRemedy`
  */
-export function faultOfVersion(
+export function findVersionError(
   path: string,
   format: string,
   version: number,
@@ -90,5 +90,5 @@ const OLDER_DATA_REMEDY =
  * @param writer that version, as formatted by `describeVersion`; empty if unknown
  */
 export function newerRemedy(writer = ''): string {
-  return writer === '' ? NEWER : `Start raftkv ${printable(writer)}, or a newer one.`;
+  return writer === '' ? NEWER_DATA_REMEDY : `Start raftkv ${printable(writer)}, or a newer one.`;
 }

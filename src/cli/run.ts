@@ -1,6 +1,6 @@
 import { CommanderError, Help, type Option } from 'commander';
 import { describeVersion } from '../base/package.ts';
-import { refuseWindows } from '../base/platform.ts';
+import { rejectWindows } from '../base/platform.ts';
 import { equivalentOf } from './help/suggestions.ts';
 import { Command } from './terminal/command.ts';
 import { describeError, EXIT_OK, EXIT_USAGE, exitCodeOf, printError } from './terminal/output.ts';
@@ -42,7 +42,7 @@ export function lazyAction<Args extends unknown[]>(load: () => Promise<(...args:
  */
 export async function runCommandLine(program: Command, args: readonly string[]): Promise<number | null> {
   try {
-    refuseWindows(process.platform);
+    rejectWindows(process.platform);
     const [name = ''] = args;
     const equivalent = equivalentOf(name);
     if (equivalent !== undefined)

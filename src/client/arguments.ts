@@ -3,7 +3,7 @@
  * each function throws a RaftkvError with the code REQUEST_INVALID.
  */
 import { isUint8Array } from 'node:util/types';
-import { didYouMean, type ErrorCode, RaftkvError, shown } from '../base/errors.ts';
+import { didYouMean, type ErrorCode, previewValue, RaftkvError } from '../base/errors.ts';
 import type { IncrOptions, SetOptions, UpdateOptions, WriteOptions } from './api.ts';
 import type { NodeAddress } from './nodes/connection.ts';
 
@@ -72,12 +72,14 @@ export function checkOptions(
   code: ErrorCode = 'REQUEST_INVALID',
 ): void {
   if (options !== undefined && (!OBJECT.holds(options) || Array.isArray(options))) {
-    const actual = Object.values(rules).some(({ isSecret }) => isSecret) ? describeType(options) : shown(options);
+    const actual = Object.values(rules).some(({ isSecret }) => isSecret)
+      ? describeType(options)
+      : previewValue(options);
     throw new RaftkvError(code, `options must be an object such as { ${Object.keys(rules)[0]}: … }, not ${actual}`);
   }
   for (const name in options) {
     if (!Object.hasOwn(rules, name))
-      throw new RaftkvError(code, `the option ${shown(name)} is unknown${didYouMean(name, Object.keys(rules))}`);
+      throw new RaftkvError(code, `the option ${previewValue(name)} is unknown${didYouMean(name, Object.keys(rules))}`);
   }
   for (const name in rules) {
     const rule = rules[name];
@@ -85,7 +87,7 @@ export function checkOptions(
     if (rule === undefined || (value === undefined ? !rule.isRequired : rule.holds(value))) continue;
     throw new RaftkvError(
       code,
-      `${name} must be ${rule.is}, not ${rule.isSecret ? describeType(value) : shown(value)}`,
+      `${name} must be ${rule.is}, not ${rule.isSecret ? describeType(value) : previewValue(value)}`,
     );
   }
 }
@@ -103,13 +105,13 @@ export function checkClient(client: unknown): void {
 }
 
 export function checkFunction(name: string, value: unknown): void {
-  if (typeof value !== 'function') throw invalid(`${name} must be a function, not ${shown(value)}`);
+  if (typeof value !== 'function') throw invalid(`${name} must be a function, not ${previewValue(value)}`);
 }
 
 /** Returns the key as it is stored. The text protocol separates keys by spaces and commands by line breaks. */
 export function checkKey(key: string, keyPrefix = ''): string {
   const stored = checkListedKey(key, keyPrefix);
-  if (/[ \r\n]/.test(key)) throw invalid(`a key must not contain spaces or line breaks: ${shown(key)}`);
+  if (/[ \r\n]/.test(key)) throw invalid(`a key must not contain spaces or line breaks: ${previewValue(key)}`);
   return stored;
 }
 
@@ -117,11 +119,11 @@ export function checkKey(key: string, keyPrefix = ''): string {
 export function checkListedKey(key: string, keyPrefix = ''): string {
   // A lone surrogate cannot be encoded in UTF-8, and would turn into a different key.
   if (typeof key !== 'string' || key === '' || /\p{Surrogate}/u.test(key))
-    throw invalid(`a key must be non-empty, well-formed text, not ${shown(key)}`);
+    throw invalid(`a key must be non-empty, well-formed text, not ${previewValue(key)}`);
   const stored = keyPrefix + key;
   if (Buffer.byteLength(stored) > KEY_BYTES_MAX)
     throw invalid(
-      `a key must have at most ${KEY_BYTES_MAX} bytes${keyPrefix && ', including keyPrefix'}: ${shown(key)}`,
+      `a key must have at most ${KEY_BYTES_MAX} bytes${keyPrefix && ', including keyPrefix'}: ${previewValue(key)}`,
     );
   return stored;
 }
@@ -134,20 +136,20 @@ export function checkPrefix(prefix: string, keyPrefix: string): string {
 /** Like `checkKey` for each key, without duplicates. */
 export function checkKeys(keys: Iterable<string>, keyPrefix: string): string[] {
   if (typeof keys === 'string' || typeof Object(keys)[Symbol.iterator] !== 'function')
-    throw invalid(`keys must be a list of strings, not ${shown(keys)}`);
+    throw invalid(`keys must be a list of strings, not ${previewValue(keys)}`);
   return [...new Set(keys)].map((key) => checkKey(key, keyPrefix));
 }
 
 export function checkUnique(unique: string): string {
   if (typeof unique !== 'string' || !/^[1-9]\d{0,19}$/.test(unique))
-    throw invalid(`${shown(unique)} is not the \`unique\` of an item`);
+    throw invalid(`${previewValue(unique)} is not the \`unique\` of an item`);
   return unique;
 }
 
 export function toBytes(value: string | Uint8Array): Uint8Array {
   if (typeof value === 'string') return Buffer.from(value);
   if (isUint8Array(value)) return value;
-  throw invalid(`a value must be text or a Uint8Array, not ${shown(value)}; use setJson for JSON`);
+  throw invalid(`a value must be text or a Uint8Array, not ${previewValue(value)}; use setJson for JSON`);
 }
 
 /** Like `JSON.stringify`, but rejects values whose content would be lost entirely. */
@@ -166,7 +168,8 @@ export function toJson(value: unknown): string {
 
 /** Returns the signed amount of an `incr`. */
 export function checkDelta(by: number | bigint): bigint {
-  if (typeof by !== 'bigint' && !Number.isSafeInteger(by)) throw invalid(`a counter cannot change by ${shown(by)}`);
+  if (typeof by !== 'bigint' && !Number.isSafeInteger(by))
+    throw invalid(`a counter cannot change by ${previewValue(by)}`);
   if (by > UINT64_MAX || -by > UINT64_MAX) throw invalid(`a counter has 64 bits, and cannot change by ${by}`);
   return BigInt(by);
 }
@@ -178,7 +181,7 @@ export function parseAddress(text: string): NodeAddress {
   const host = bracketed ?? plain;
   if (host !== undefined && Number(port) > 0 && Number(port) < 65_536) return { host, port: Number(port) };
   // A URL that was passed as an address may contain a password.
-  const actual = typeof text === 'string' ? shown(text.replace(/^.*@|\/\/.*/s, '…')) : describeType(text);
+  const actual = typeof text === 'string' ? previewValue(text.replace(/^.*@|\/\/.*/s, '…')) : describeType(text);
   throw new RaftkvError('CONFIG_INVALID', `${actual} is not a node address`, 'Use host:port, as in 10.0.0.1:11211.');
 }
 

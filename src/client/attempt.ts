@@ -1,6 +1,6 @@
 /** One run of a transaction's function: the items that it read, the writes that it buffered, and their commit. */
 import type { Clock } from '../base/clock.ts';
-import { RaftkvError, shown } from '../base/errors.ts';
+import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { IncrOptions, Item, SetOptions, Transaction, UpdateOptions, WriteOptions } from './api.ts';
 import { checkDelta, checkOptions, checkSetOptions, INCR, toBytes, toJson, UINT64_MAX, WRITE } from './arguments.ts';
 import type { Command, Commands } from './commands.ts';
@@ -173,7 +173,7 @@ export class Attempt {
     this.#commands.storedKey(key);
     if (!this.#hasEnded) return;
     const remedy = "Await everything that the transaction's function starts.";
-    throw new RaftkvError('REQUEST_INVALID', `${shown(key)} is written after its transaction has ended`, remedy);
+    throw new RaftkvError('REQUEST_INVALID', `${previewValue(key)} is written after its transaction has ended`, remedy);
   }
 }
 
@@ -194,5 +194,5 @@ export function rewriteOf(item: Item | null, value: Uint8Array, options: UpdateO
 function parseCounter(key: string, item: Item | null): bigint {
   const [, digits] = /^\s*\+?(\d{1,64})\s*$/.exec(item?.value.toString() ?? '0') ?? [];
   if (digits !== undefined && BigInt(digits) <= UINT64_MAX) return BigInt(digits);
-  throw new RaftkvError('REQUEST_REFUSED', `incr ${shown(key)}: the value is not an unsigned 64-bit number`);
+  throw new RaftkvError('REQUEST_REFUSED', `incr ${previewValue(key)}: the value is not an unsigned 64-bit number`);
 }

@@ -1,6 +1,6 @@
 /** What all calls of a client have in common: tracking for shutdown, tracing, and errors that identify the call. */
 import { tracingChannel } from 'node:diagnostics_channel';
-import { type ErrorCode, RaftkvError, shown } from '../base/errors.ts';
+import { type ErrorCode, previewValue, RaftkvError } from '../base/errors.ts';
 import type { CallTrace } from './api.ts';
 import type { Lifecycle } from './lifecycle.ts';
 import { ClientClosed } from './nodes/outcomes.ts';
@@ -40,7 +40,7 @@ export function createCallRunner(lifecycle: Lifecycle, keyPrefix: string): RunCa
     } catch (error) {
       if (!(error instanceof RaftkvError) || !CALL_ERROR_CODES.has(error.code) || applicationErrors.has(error))
         throw error;
-      throw describeFailure(error, typeof key === 'string' ? `${operation} ${shown(key)}` : operation);
+      throw describeFailure(error, typeof key === 'string' ? `${operation} ${previewValue(key)}` : operation);
     } finally {
       lifecycle.callFinished();
     }

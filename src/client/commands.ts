@@ -3,7 +3,7 @@
  * the response (docs/protocol.md). Retries and failover happen below, in `nodes/`.
  */
 import type { Clock } from '../base/clock.ts';
-import { RaftkvError, shown } from '../base/errors.ts';
+import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { IncrOptions, Item, SetOptions, WriteOptions } from './api.ts';
 import {
   checkDelta,
@@ -180,20 +180,23 @@ async function succeeded(reply: Promise<Reply>, success: string, failures: reado
 
 function commitRefused(command: Command | undefined, reason: string): RaftkvError {
   if (KEEP_TTL_UNSUPPORTED.includes(reason) && KEEPS_TTL.test(String(command?.parts[0]))) {
-    const message = `nothing was changed: the cluster cannot keep the TTL of ${shown(command?.key)} yet`;
+    const message = `nothing was changed: the cluster cannot keep the TTL of ${previewValue(command?.key)} yet`;
     return new RaftkvError(
       'NOT_DONE',
       message,
       'Upgrade all nodes to 0.3.0 or later, then run `raftkv upgrade finish`.',
     );
   }
-  return new RaftkvError('REQUEST_REFUSED', `nothing was changed, because of ${shown(command?.key)}: "${reason}"`);
+  return new RaftkvError(
+    'REQUEST_REFUSED',
+    `nothing was changed, because of ${previewValue(command?.key)}: "${reason}"`,
+  );
 }
 
 function unexpectedReply(line: string): RaftkvError {
   return new RaftkvError(
     'MESSAGE_INVALID',
-    `the node sent an unexpected reply: ${shown(line)}`,
+    `the node sent an unexpected reply: ${previewValue(line)}`,
     'Is it a raftkv node?',
   );
 }

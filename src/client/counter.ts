@@ -4,7 +4,7 @@
  * Version 0.1.0 stores counters as `<total> <suffix>`, and uses the suffix to find out whether its writes took effect.
  * Such an item keeps that format, and each addition to it costs a read and a write.
  */
-import { RaftkvError, shown } from '../base/errors.ts';
+import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { Client } from './api.ts';
 
 /** A counter that can go below 0. */
@@ -61,7 +61,7 @@ function addToText(client: Client, key: string, by: bigint): Promise<bigint | nu
 
 function parse(key: string, text: string | null): { readonly total: bigint; readonly suffix: string | null } {
   const [, digits, suffix = null] = /^(-?\d+)(?: (.*))?$/.exec(text ?? '0') ?? [];
-  if (digits === undefined) throw new RaftkvError('REQUEST_REFUSED', `the item ${shown(key)} is not a counter`);
+  if (digits === undefined) throw new RaftkvError('REQUEST_REFUSED', `the item ${previewValue(key)} is not a counter`);
   const total = BigInt(digits);
   return { total: suffix === null ? BigInt.asIntN(64, total) : total, suffix };
 }

@@ -1,6 +1,6 @@
 /** Turns the notifications of the network layer into the client's events. */
 import { EventEmitter } from 'node:events';
-import { didYouMean, RaftkvError, shown } from '../base/errors.ts';
+import { didYouMean, previewValue, RaftkvError } from '../base/errors.ts';
 import type { Client, ClientEvents } from './api.ts';
 import { checkFunction } from './arguments.ts';
 import type { ClientObserver } from './nodes/connection.ts';
@@ -29,7 +29,7 @@ export function createEvents(): Pick<Client, 'on' | 'off'> & { readonly observer
 
 function checkListener(event: keyof ClientEvents, listener: unknown): void {
   if (!EVENT_NAMES.includes(event)) {
-    const message = `the event ${shown(event)} is unknown${didYouMean(String(event), EVENT_NAMES)}`;
+    const message = `the event ${previewValue(event)} is unknown${didYouMean(String(event), EVENT_NAMES)}`;
     throw new RaftkvError('REQUEST_INVALID', message, `Use one of ${EVENT_NAMES.join(', ')}.`);
   }
   checkFunction('listener', listener);

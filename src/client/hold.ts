@@ -6,7 +6,7 @@
  * process holds the same key with the same value. The old process then keeps the item alive, but does not delete it.
  */
 import { type Clock, repeat } from '../base/clock.ts';
-import { RaftkvError, shown } from '../base/errors.ts';
+import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { Client, Item } from './api.ts';
 import { watchHeldItem } from './held-items.ts';
 import { closeSignalOf } from './lifecycle.ts';
@@ -135,7 +135,7 @@ class HoldLease {
   #lose(reason: string): void {
     if (this.#cleanups === null) return;
     this.#stop();
-    const message = `the item ${shown(this.#key)} is no longer held: ${reason}`;
+    const message = `the item ${previewValue(this.#key)} is no longer held: ${reason}`;
     this.#lost.abort(new RaftkvError('LOCK_LOST', message, 'Hold it again.'));
   }
 

@@ -1,6 +1,6 @@
 /** Encodes writes for the text protocol, and decodes the items in responses. */
 import type { Clock } from '../base/clock.ts';
-import { RaftkvError, shown } from '../base/errors.ts';
+import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { Item, SetOptions } from './api.ts';
 
 /** The protocol interprets a larger exptime as a Unix time. */
@@ -78,6 +78,9 @@ export function parseJson(key: string, value: Buffer | string | null | undefined
   try {
     return JSON.parse(text);
   } catch {
-    throw new RaftkvError('REQUEST_REFUSED', `the value of ${shown(key)} is not valid JSON: ${shown(text)}`);
+    throw new RaftkvError(
+      'REQUEST_REFUSED',
+      `the value of ${previewValue(key)} is not valid JSON: ${previewValue(text)}`,
+    );
   }
 }

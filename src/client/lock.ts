@@ -4,7 +4,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { type Clock, repeat } from '../base/clock.ts';
-import { RaftkvError, shown } from '../base/errors.ts';
+import { previewValue, RaftkvError } from '../base/errors.ts';
 import type { Client, Item } from './api.ts';
 import { watchHeldItem } from './held-items.ts';
 import { closeSignalOf } from './lifecycle.ts';
@@ -163,7 +163,7 @@ class LockLease {
   #lose(reason: string): void {
     if (this.#cleanups === null) return;
     this.#stop();
-    const message = `the lock ${shown(this.#key)} is lost: ${reason}`;
+    const message = `the lock ${previewValue(this.#key)} is lost: ${reason}`;
     this.#lost.abort(new RaftkvError('LOCK_LOST', message, 'Take it again.', this.#renewalError));
   }
 

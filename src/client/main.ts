@@ -7,7 +7,7 @@
  * 3. `lock.ts`, `lock-waiter.ts`, `election.ts`, `hold.ts` and `counter.ts` are built on the public `Client` methods.
  */
 import { systemClock, systemRandom } from '../base/clock.ts';
-import { type ErrorCode, RaftkvError, shown } from '../base/errors.ts';
+import { type ErrorCode, previewValue, RaftkvError } from '../base/errors.ts';
 import type { Client, ClientOptions, UrlOptions } from './api.ts';
 import { checkClient, checkFunction, checkOptions, type Rules, required, SECONDS, SIGNAL, TEXT } from './arguments.ts';
 import { createClient } from './client.ts';
@@ -102,7 +102,8 @@ export async function currentLeader(client: Client, key: string): Promise<string
 export async function hold(client: Client, key: string, value: string, options: LockOptions): Promise<Hold> {
   checkClient(client);
   checkOptions(options, HOLD);
-  if (!TEXT.holds(value)) throw new RaftkvError('REQUEST_INVALID', `the value must be text, not ${shown(value)}`);
+  if (!TEXT.holds(value))
+    throw new RaftkvError('REQUEST_INVALID', `the value must be text, not ${previewValue(value)}`);
   return holdItem(client, key, value, options, systemClock);
 }
 

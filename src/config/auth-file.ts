@@ -1,5 +1,5 @@
 import { RaftkvError } from '../base/errors.ts';
-import { messageOf } from '../base/file-errors.ts';
+import { describeFileError } from '../base/file-errors.ts';
 import { PASSWORD_BYTES_MAX, USER_BYTES_MAX } from '../memcached/login.ts';
 import { exposureWarnings } from './problems.ts';
 import { readTextFile } from './text-files.ts';
@@ -50,7 +50,7 @@ function readLines(path: string): string[] {
   try {
     return readTextFile(path).split(LINE_END);
   } catch (cause) {
-    throw authFileError(path, `cannot be read: ${messageOf(cause, path)}`, cause);
+    throw authFileError(path, `cannot be read: ${describeFileError(cause, path)}`, cause);
   }
 }
 

@@ -1,7 +1,7 @@
 import { dirname, join, resolve } from 'node:path';
 import * as z from 'zod/mini';
-import { isError, nearest, RaftkvError } from '../base/errors.ts';
-import { messageOf } from '../base/file-errors.ts';
+import { closestMatch, isError, RaftkvError } from '../base/errors.ts';
+import { describeFileError } from '../base/file-errors.ts';
 import type { ClusterConfig } from './cluster-config.ts';
 import { parseJson } from './json.ts';
 import {
@@ -135,7 +135,7 @@ function readConfigFile(path: string, displayName: string): string {
         cause,
       );
     }
-    const reason = code === 'EISDIR' ? 'it is a directory' : messageOf(cause, path);
+    const reason = code === 'EISDIR' ? 'it is a directory' : describeFileError(cause, path);
     throw new RaftkvError('CONFIG_INVALID', `${displayName} cannot be read: ${reason}`, 'Pass a readable file.', cause);
   }
 }
@@ -226,7 +226,7 @@ export function readEnvironment(environment: Readonly<Record<string, string | un
 /** Suggests the closest known variable. Ignores the common prefix, which would make all names look similar. */
 function suggestion(name: string): string {
   const known = [...VARIABLES.map((variable) => variable.name), ...COMMAND_LINE_NAMES];
-  const closest = nearest(
+  const closest = closestMatch(
     name.slice(PREFIX.length),
     known.map((knownName) => knownName.slice(PREFIX.length)),
   );

@@ -1,6 +1,6 @@
 import * as z from 'zod/mini';
 import { didYouMean, RaftkvError } from '../base/errors.ts';
-import { messageOf } from '../base/file-errors.ts';
+import { describeFileError } from '../base/file-errors.ts';
 import { printable } from '../base/logger.ts';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { locateValues, parseJson } from './json.ts';
@@ -103,7 +103,7 @@ function readText(path: string): string {
   try {
     return readTextFile(path);
   } catch (cause) {
-    const message = `the permissionsFile ${path} cannot be read: ${messageOf(cause, path)}`;
+    const message = `the permissionsFile ${path} cannot be read: ${describeFileError(cause, path)}`;
     throw new RaftkvError('CONFIG_INVALID', message, 'Create the file, or correct permissionsFile.', cause);
   }
 }

@@ -1,6 +1,6 @@
 import { statSync } from 'node:fs';
 import * as z from 'zod/mini';
-import { didYouMean, shown } from '../base/errors.ts';
+import { didYouMean, previewValue } from '../base/errors.ts';
 import { printable } from '../base/logger.ts';
 import { canonicalHost } from '../base/node-names.ts';
 import { type Config, configSchema, listenHost, nodeSchema } from './schema.ts';
@@ -33,7 +33,7 @@ export function problemsOf(
       return issue.keys.map((key) => ({ path: [...path, key], message: `is unknown${didYouMean(key, known)}` }));
     }
     if (issue.input === undefined) return [{ path, message: `is missing; it ${issue.message}` }];
-    return [{ path, message: `${issue.message}, not ${shown(issue.input)}` }];
+    return [{ path, message: `${issue.message}, not ${previewValue(issue.input)}` }];
   });
 }
 

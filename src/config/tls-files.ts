@@ -1,7 +1,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import { RaftkvError } from '../base/errors.ts';
-import { messageOf } from '../base/file-errors.ts';
+import { describeFileError } from '../base/file-errors.ts';
 import { isNodeCertificate, isOperatorCertificate, nodeUri, operatorUri } from '../base/node-names.ts';
 import type { TlsIdentity } from '../base/tls.ts';
 import { certificatesIn, readPem } from './pem.ts';
@@ -189,7 +189,7 @@ export function withTlsFileError<T>(file: string, read: () => T): T {
   try {
     return read();
   } catch (cause) {
-    throw tlsFileError(file, `cannot be used: ${messageOf(cause, file)}`, cause);
+    throw tlsFileError(file, `cannot be used: ${describeFileError(cause, file)}`, cause);
   }
 }
 

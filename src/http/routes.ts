@@ -77,7 +77,7 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
   '/items': {
     GET: {
       id: 'listItems',
-      summary: 'List or follow the items whose keys begin in one way',
+      summary: 'List or follow the items whose keys start with a prefix',
       query: {
         prefix: { description: 'The beginning of the keys. Without it, all items.' },
         from: { description: 'Only from this key on, in the order of bytes. `next` of a page has it.' },

@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer';
-import { shown } from '../base/errors.ts';
+import { previewValue } from '../base/errors.ts';
 import { KEY_BYTES_MAX } from '../kv/operations/batch.ts';
 import { CommandList, fitsTransaction } from '../kv/operations/command-list.ts';
 import { Op, WriteCommand } from '../kv/operations/operations.ts';
@@ -79,7 +79,7 @@ function fill(traits: OperationTraits, fields: Readonly<Record<string, unknown>>
   const { op, needs = [], may = [] } = traits;
   const known = ['op', 'key', ...needs, ...may];
   const unknown = Object.keys(fields).find((name) => !known.includes(name.replace(/^(key|value)Base64$/, '$1')));
-  if (unknown !== undefined) return `${shown(unknown)} has no meaning here`;
+  if (unknown !== undefined) return `${previewValue(unknown)} has no meaning here`;
   const key = bytesOf(fields, 'key');
   if (key === null || key.length === 0 || key.length > KEY_BYTES_MAX)
     return `key must be text of 1 to ${KEY_BYTES_MAX} bytes`;

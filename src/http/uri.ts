@@ -1,4 +1,4 @@
-import { shown } from '../base/errors.ts';
+import { previewValue } from '../base/errors.ts';
 import { encodeKey } from '../memcached/items.ts';
 
 /** Percent-encoding in request targets (RFC 3986). Strings are latin1. */
@@ -26,7 +26,7 @@ export function readQuery(query: string, known: readonly string[]): ReadonlyMap<
     const value = equals === -1 ? '' : decodeUri(pair.slice(equals + 1).replaceAll('+', ' '));
     if (!known.includes(name)) {
       const others = known.length === 0 ? 'there are none here' : `there are ${known.join(', ')}`;
-      return `the parameter ${shown(name)} is unknown: ${others}`;
+      return `the parameter ${previewValue(name)} is unknown: ${others}`;
     }
     if (found.has(name)) return `the parameter ${name} is there twice`;
     if (value === null) return `the parameter ${name} has a % without two hexadecimal digits`;

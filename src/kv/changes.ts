@@ -116,5 +116,5 @@ function metaVerbOf(op: Op, block: MetaBlock): ChangeVerb {
 /** Returns the length of the value carried by the command, excluding any meta block. */
 function commandValueBytes(command: CommandReader): number {
   if (command.op === Op.metaSet) return command.valueLength - META_BLOCK_BYTES;
-  return opTraits(command.op).stores ? command.valueLength : 0;
+  return opTraits(command.op).storesValue ? command.valueLength : 0;
 }

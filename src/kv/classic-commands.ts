@@ -18,7 +18,7 @@ export class ClassicCommands extends ItemCommands {
   #expiresAtMs = 0;
 
   execute(op: ClassicOp, item: StoredItem | undefined, payload: Buffer, limits: BatchHeader): ResultCode {
-    const rejection = this.refuse(op, item, limits) ?? this.checkCapacity(this.growthBytes, limits);
+    const rejection = this.prepare(op, item, limits) ?? this.checkCapacity(this.growthBytes, limits);
     if (rejection === null) return this.perform(op, item, payload);
     this.text = '';
     // As in memcached, a failed `set` removes the old item, so that clients do not keep reading an outdated value.
@@ -27,7 +27,7 @@ export class ClassicCommands extends ItemCommands {
   }
 
   /** Validates the command. Returns the reason to reject it, or null; the caller must still check store capacity. */
-  refuse(op: ClassicOp, item: StoredItem | undefined, limits: BatchHeader): ResultCode | null {
+  prepare(op: ClassicOp, item: StoredItem | undefined, limits: BatchHeader): ResultCode | null {
     this.item = null;
     this.text = '';
     this.growthBytes = 0;
@@ -50,7 +50,7 @@ export class ClassicCommands extends ItemCommands {
         return null;
       case Op.incr:
       case Op.decr:
-        return this.#refuseCount(op, item, limits);
+        return this.#prepareArithmetic(op, item, limits);
       case Op.touch:
       case Op.getAndTouch:
         if (item === undefined) return 'notFound';
@@ -155,7 +155,7 @@ export class ClassicCommands extends ItemCommands {
     return 'stored';
   }
 
-  #refuseCount(op: Op, item: StoredItem | undefined, limits: BatchHeader): ResultCode | null {
+  #prepareArithmetic(op: Op, item: StoredItem | undefined, limits: BatchHeader): ResultCode | null {
     if (item === undefined) return 'notFound';
     const { argHigh, argLow } = this.command;
     const text = this.applyDelta(item, argHigh, argLow, op === Op.incr ? 'up' : 'down');

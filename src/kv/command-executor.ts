@@ -55,20 +55,21 @@ export class CommandExecutor {
   }
 
   execute(payload: Buffer, limits: BatchHeader): ResultCode {
-    const { op, sessionId, way, number } = this.#command;
-    const { clients, timeMs } = this.#state;
+    const { op, sessionId, epoch, number } = this.#command;
+    const { clientSessions, timeMs } = this.#state;
     this.item = null;
     this.text = '';
     this.detail = null;
     if (op === Op.part) return this.#addPart(payload, limits);
-    if (isSessionOp(op)) return this.#setResult(clients.execute(op, sessionId, number, nextCas(this.#state), timeMs));
-    const cached = sessionId === 0 ? null : clients.admitWrite(sessionId, way, number, timeMs);
+    if (isSessionOp(op))
+      return this.#setResult(clientSessions.execute(op, sessionId, number, nextCas(this.#state), timeMs));
+    const cached = sessionId === 0 ? null : clientSessions.admitWrite(sessionId, epoch, number, timeMs);
     if (cached !== null) return this.#replayCachedResult(cached);
     let code: ResultCode;
     if (op === Op.transaction) code = this.#setResult(this.#transactions.execute(payload, limits));
     else if (op === Op.flushAll) code = this.#flushAll();
     else code = this.#executeOnItem(op, payload, limits);
-    if (sessionId > 0) clients.cacheResult(sessionId, code, encodeCachedText(this.text, this.detail));
+    if (sessionId > 0) clientSessions.cacheResult(sessionId, code, encodeCachedText(this.text, this.detail));
     return code;
   }
 

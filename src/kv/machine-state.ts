@@ -1,15 +1,15 @@
 import { FIRST_LEVEL } from '../base/versions.ts';
 import { Store } from './items/store.ts';
 import type { StoredItem } from './items/stored-item.ts';
-import { ClientSessions, Sessions } from './sessions.ts';
+import { ClientSessions, ProposerSessions } from './sessions.ts';
 
 /** The data of the replicated state machine, and small helpers that all kinds of commands share. */
 
 /** The replicated state: everything that log entries change. Snapshots and digests cover all of it. */
 export interface MachineState {
   readonly store: Store;
-  sessions: Sessions;
-  clients: ClientSessions;
+  sessions: ProposerSessions;
+  clientSessions: ClientSessions;
   /** The cluster level (feature version), which selects the rules for applying entries (docs/versions.md). */
   level: number;
   /** Cluster time: the latest timestamp of any applied batch. Items with `expiresAtMs <= timeMs` count as absent. */
@@ -25,8 +25,8 @@ export interface MachineState {
 export function emptyState(): MachineState {
   return {
     store: new Store(),
-    sessions: new Sessions(),
-    clients: new ClientSessions(),
+    sessions: new ProposerSessions(),
+    clientSessions: new ClientSessions(),
     level: FIRST_LEVEL,
     timeMs: 0,
     flushAtMs: Number.POSITIVE_INFINITY,

@@ -45,7 +45,7 @@ export interface UnfinishedCommand {
  * current session. A proposer resends every batch that it has not seen applied, oldest first, so skipping duplicates
  * and batches after a gap loses nothing.
  */
-export class Sessions {
+export class ProposerSessions {
   readonly #byProposer = new Map<number, SessionRow>();
   /** Reused for the next multi-part command (docs/why/speed.md, "New memory costs more than a copy"). */
   #spareBuffer: Buffer | null = null;

@@ -7,7 +7,7 @@ import type { StoreIterator } from './items/store-iterator.ts';
 import type { StoredItem } from './items/stored-item.ts';
 import type { MachineState } from './machine-state.ts';
 import { KEY_BYTES_MAX } from './operations/batch.ts';
-import { Word } from './records/segment.ts';
+import { WordField } from './records/segment.ts';
 import { encodeClientSessions, type UnfinishedCommand } from './sessions.ts';
 
 /**
@@ -126,7 +126,7 @@ export class SnapshotIterator {
     this.#header = headerOf(state, this.#iterator);
     this.#crc = state.level === FIRST_LEVEL ? 0 : null;
     this.#clientSessionsChunk =
-      state.level === FIRST_LEVEL ? null : encodeClientSessions(state.clients, CHECKSUM_BYTES);
+      state.level === FIRST_LEVEL ? null : encodeClientSessions(state.clientSessions, CHECKSUM_BYTES);
   }
 
   /** True until `next` returns null or `close` is called. */
@@ -197,13 +197,13 @@ export class SnapshotIterator {
   }
 
   #writeKeyAndValue(chunk: Buffer, item: StoredItem, at: number): number {
-    const { segment, keyAt, valueAt, valueLength, longValue } = item;
-    const fitsInChunk = longValue === null && at + valueAt - keyAt + valueLength <= chunk.length;
+    const { segment, keyAt, valueAt, valueLength, largeValue } = item;
+    const fitsInChunk = largeValue === null && at + valueAt - keyAt + valueLength <= chunk.length;
     const end = fitsInChunk ? valueAt + valueLength : valueAt;
     copyBytes(segment.bytes, keyAt, end, chunk, at);
     const keyEnd = at + end - keyAt;
     // Copy an inline value, because the item may change before the remainder is written to the next chunk.
-    return fitsInChunk ? keyEnd : this.#writeValue(chunk, longValue?.bytes ?? Buffer.from(item.bytes), keyEnd);
+    return fitsInChunk ? keyEnd : this.#writeValue(chunk, largeValue?.bytes ?? Buffer.from(item.bytes), keyEnd);
   }
 
   /** Writes as much of the value as fits and saves the remainder for the next chunk. Returns the end offset. */
@@ -247,8 +247,8 @@ function writeItemHeader(view: DataView, at: number, item: StoredItem): void {
   view.setUint32(at, item.keyLength | (item.tokens << 8), true);
   view.setUint32(at + 4, item.flags, true);
   view.setUint32(at + 8, item.valueLength, true);
-  view.setUint32(at + 12, segment.word(recordAt, Word.casHigh), true);
-  view.setUint32(at + 16, segment.word(recordAt, Word.casLow), true);
+  view.setUint32(at + 12, segment.word(recordAt, WordField.casHigh), true);
+  view.setUint32(at + 16, segment.word(recordAt, WordField.casLow), true);
   view.setFloat64(at + 20, item.expiresAtMs, true);
   view.setFloat64(at + 28, item.accessedAtSeconds, true);
 }

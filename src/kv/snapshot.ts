@@ -4,10 +4,16 @@ import { FIRST_LEVEL } from '../base/versions.ts';
 import { INLINE_VALUE_BYTES_MAX, NewValue } from './items/new-value.ts';
 import { ITEM_BYTES_CEILING, STORE_OVERHEAD_BYTES, Store } from './items/store.ts';
 import type { MachineState } from './machine-state.ts';
-import { CLOCK_PROPOSER, COMMAND_BYTES_MAX, INCARNATIONS, KEY_BYTES_MAX, TIME_MS_MAX } from './operations/batch.ts';
+import {
+  CLOCK_PROPOSER,
+  COMMAND_BYTES_MAX,
+  INCARNATION_LIMIT,
+  KEY_BYTES_MAX,
+  TIME_MS_MAX,
+} from './operations/batch.ts';
 import { casOf, STALE, WON } from './operations/meta.ts';
 import { LargeValue } from './records/large-value.ts';
-import { ClientSessions, decodeClientSessions, Sessions } from './sessions.ts';
+import { ClientSessions, decodeClientSessions, ProposerSessions } from './sessions.ts';
 import {
   CHECKSUM_BYTES,
   HEADER_BYTES,
@@ -31,7 +37,7 @@ import { StateMachine } from './state-machine.ts';
 export type { SnapshotIterator };
 
 /** The fields of the first chunk, except the sessions. */
-interface Header extends Omit<MachineState, 'store' | 'sessions' | 'clients'> {
+interface Header extends Omit<MachineState, 'store' | 'sessions' | 'clientSessions'> {
   readonly items: number;
   readonly itemBytes: number;
 }
@@ -41,7 +47,7 @@ const NO_BYTES = Buffer.alloc(0);
 /** Builds a state machine from the chunks of a snapshot. */
 export class SnapshotLoader {
   readonly #store = new Store();
-  readonly #sessions = new Sessions();
+  readonly #sessions = new ProposerSessions();
   /** Null until the chunk with the client sessions has been loaded. */
   #clientSessions: ClientSessions | null = null;
   #header: Header | null = null;
@@ -89,7 +95,10 @@ export class SnapshotLoader {
     if (this.items !== items || loadedBytes !== itemBytes || this.#splitItem !== null) {
       throw corruptError(`should have ${items} items of ${itemBytes} bytes but has ${this.items} of ${loadedBytes}`);
     }
-    return new StateMachine({ store: this.#store, sessions: this.#sessions, clients, ...scalars }, index);
+    return new StateMachine(
+      { store: this.#store, sessions: this.#sessions, clientSessions: clients, ...scalars },
+      index,
+    );
   }
 
   #readHeader(chunk: Buffer): Header {
@@ -117,7 +126,8 @@ export class SnapshotLoader {
       const sessionId = readUint64(chunk, at + 8);
       const incarnation = readUint64(chunk, at + 16);
       const lastSequence = readUint64(chunk, at + 24);
-      const isValid = proposer !== CLOCK_PROPOSER && sessionId > 0 && incarnation > 0 && incarnation < INCARNATIONS;
+      const isValid =
+        proposer !== CLOCK_PROPOSER && sessionId > 0 && incarnation > 0 && incarnation < INCARNATION_LIMIT;
       if (!isValid || !Number.isSafeInteger(sessionId) || !Number.isSafeInteger(lastSequence)) {
         throw corruptError('has an invalid session');
       }

@@ -12,7 +12,7 @@ import { CACHED_RESULTS_MAX, type UnfinishedCommand } from './sessions.ts';
 const KIND_ITEM = 1;
 const KIND_SESSION = 2;
 const KIND_COUNTERS = 3;
-const LEVEL = 4;
+const KIND_LEVEL = 4;
 const KIND_CLIENT_SESSION = 5;
 const KIND_UNFINISHED = 6;
 
@@ -27,7 +27,7 @@ const BYTES_PER_SLICE = 256 * 1024;
 /** Computes the digest of the entire state synchronously, in time proportional to its size. */
 export function digestOf(state: MachineState): string {
   const digest = new SetDigest();
-  addRest(digest, state);
+  addMetadata(digest, state);
   for (const command of state.sessions.unfinished()) {
     beginUnfinished(digest, command);
     digest.bytes(command.bytes, 0, command.bytes.length).end();
@@ -57,7 +57,7 @@ export class StateDigest {
   constructor(state: MachineState) {
     this.#iterator = state.store.beginSnapshot();
     this.#unfinished = state.sessions.unfinished();
-    addRest(this.#digest, state);
+    addMetadata(this.#digest, state);
   }
 
   /** Whether the digest was aborted, because a snapshot started or the state was replaced. */
@@ -98,10 +98,10 @@ export class StateDigest {
 
   /** Digests an item, leaving a large value for later steps. Returns the number of value bytes digested. */
   #digestItem(item: StoredItem): number {
-    const { segment, valueAt, valueLength, longValue } = item;
+    const { segment, valueAt, valueLength, largeValue } = item;
     beginItem(this.#digest, item);
-    if (longValue !== null) {
-      this.#startValue(longValue.bytes);
+    if (largeValue !== null) {
+      this.#startValue(largeValue.bytes);
       return 0;
     }
     this.#digest.bytes(segment.bytes, valueAt, valueAt + valueLength).end();
@@ -141,12 +141,12 @@ function beginUnfinished(digest: SetDigest, { proposer, totalBytes, bytes }: Unf
 }
 
 /** Digests everything except items and unfinished commands. */
-function addRest(digest: SetDigest, state: MachineState): void {
-  const { sessions, clients, level, timeMs, flushAtMs, casCounter, totalItems } = state;
+function addMetadata(digest: SetDigest, state: MachineState): void {
+  const { sessions, clientSessions: clients, level, timeMs, flushAtMs, casCounter, totalItems } = state;
   // Omitted at the first level, where the digest must match that of nodes running the first release.
-  if (level > FIRST_LEVEL) digest.begin(LEVEL).number(level).end();
-  for (const { id, epoch: way, last, lastUsedMs, cachedResults } of clients.values()) {
-    digest.begin(KIND_CLIENT_SESSION).number(id).number(way).number(last).number(lastUsedMs);
+  if (level > FIRST_LEVEL) digest.begin(KIND_LEVEL).number(level).end();
+  for (const { id, epoch, last, lastUsedMs, cachedResults } of clients.values()) {
+    digest.begin(KIND_CLIENT_SESSION).number(id).number(epoch).number(last).number(lastUsedMs);
     // Only the latest cached result is digested. Like `last`, all of them are determined by the log.
     const cached = cachedResults[last % CACHED_RESULTS_MAX];
     digest.text(cached === undefined ? '' : cached.code + cached.text).end();

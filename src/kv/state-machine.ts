@@ -11,8 +11,8 @@ import {
   REGISTRATION_SEQUENCE,
 } from './operations/batch.ts';
 import { validateBatch } from './operations/batch-validation.ts';
-import type { ApplyOutcome, Item, Pace, ResultSink } from './operations/operations.ts';
-import { ClientSessions, type SessionProgress, Sessions } from './sessions.ts';
+import type { ApplyOutcome, Item, ResultSink, TimeSlice } from './operations/operations.ts';
+import { ClientSessions, ProposerSessions, type SessionProgress } from './sessions.ts';
 import { SnapshotIterator } from './snapshot-iterator.ts';
 import { digestOf, StateDigest } from './state-digest.ts';
 
@@ -58,7 +58,7 @@ export class StateMachine {
   }
 
   /** Whether the state corresponds exactly to `appliedIndex`, with no batch partially applied. */
-  get isWhole(): boolean {
+  get isAtEntryBoundary(): boolean {
     return this.#paused === null;
   }
 
@@ -127,9 +127,9 @@ export class StateMachine {
   }
 
   /** Prepares restored state for a new cluster: drops all sessions, and continues CAS values after `casCounter`. */
-  beginHistory(casCounter: number): void {
-    this.#state.sessions = new Sessions();
-    this.#state.clients = new ClientSessions();
+  resetForNewCluster(casCounter: number): void {
+    this.#state.sessions = new ProposerSessions();
+    this.#state.clientSessions = new ClientSessions();
     this.#state.casCounter = casCounter;
   }
 
@@ -147,7 +147,7 @@ export class StateMachine {
     start: number,
     index: number,
     sink: ResultSink | null,
-    timeSlice: Pace | null = null,
+    timeSlice: TimeSlice | null = null,
   ): ApplyOutcome {
     this.#assertAtEntryBoundary();
     const outcome = this.#apply(payload, start, index, sink, timeSlice);
@@ -155,7 +155,13 @@ export class StateMachine {
     return outcome;
   }
 
-  #apply(payload: Buffer, start: number, index: number, sink: ResultSink | null, timeSlice: Pace | null): ApplyOutcome {
+  #apply(
+    payload: Buffer,
+    start: number,
+    index: number,
+    sink: ResultSink | null,
+    timeSlice: TimeSlice | null,
+  ): ApplyOutcome {
     const header = validateBatch(payload, start);
     this.#state.store.changes.startEntry(index);
     this.#advanceTo(header.timeMs);
@@ -174,7 +180,7 @@ export class StateMachine {
   }
 
   /** Continues applying a paused batch; see `apply`. */
-  resume(timeSlice: Pace): 'applied' | 'paused' {
+  resume(timeSlice: TimeSlice): 'applied' | 'paused' {
     const paused = this.#paused;
     if (paused === null) return 'applied';
     this.#paused = null;
@@ -184,7 +190,7 @@ export class StateMachine {
   }
 
   /** Applies the remaining commands of a batch, until it is done or the time slice runs out. */
-  #applyCommands(batch: PausedBatch, timeSlice: Pace | null): 'applied' | 'paused' {
+  #applyCommands(batch: PausedBatch, timeSlice: TimeSlice | null): 'applied' | 'paused' {
     const executor = this.#executor;
     const { payload, header, sink } = batch;
     let { at } = batch;
@@ -224,7 +230,7 @@ export class StateMachine {
     this.#closeIterators();
     source.#closeIterators();
     const { changes } = this.#state.store;
-    changes.forget();
+    changes.invalidate();
     this.#state = source.#state;
     this.appliedIndex = source.appliedIndex;
     this.#state.store.changes = changes;
@@ -246,7 +252,7 @@ export class StateMachine {
   }
 
   #assertAtEntryBoundary(): void {
-    if (!this.isWhole) throw new RaftkvError('INVARIANT_BROKEN', 'a batch is partially applied');
+    if (!this.isAtEntryBoundary) throw new RaftkvError('INVARIANT_BROKEN', 'a batch is partially applied');
   }
 
   #closeIterators(): void {

@@ -71,7 +71,7 @@ export class Transactions {
       const { size } = writtenKeys;
       if (writtenKeys.add(this.#command.key(payload)).size === size) return 'writtenTwice';
     }
-    const rejection = this.#classic.refuse(op, this.#find(payload), limits);
+    const rejection = this.#classic.prepare(op, this.#find(payload), limits);
     // Deleting a missing item does not fail the transaction.
     return op === Op.delete && rejection === 'notFound' ? null : rejection;
   }
@@ -88,7 +88,7 @@ export class Transactions {
       const bytesBefore = item?.valueLength ?? 0;
       // Reset the counter, so that every command of the transaction generates the same CAS value.
       state.casCounter = casCounter;
-      this.#classic.refuse(op, item, limits);
+      this.#classic.prepare(op, item, limits);
       const code = this.#classic.perform(op, item, payload);
       results.push({ code, text: code === 'number' ? this.#classic.text : '', detail: null });
       this.#notifyObserver(payload, code, bytesBefore);

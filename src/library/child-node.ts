@@ -4,13 +4,13 @@ import { closeSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { packageFile } from '../base/package.ts';
 import type { Config } from '../config/schema.ts';
-import { NO_NEWS, type NodeNews, withMessage } from '../node/messages.ts';
+import { applyNodeMessage, INITIAL_NODE_STATE, type ReportedNodeState } from '../node/messages.ts';
 import { type Pause, pauseProcess } from './pause-process.ts';
 
 export interface ChildNode {
   /** Why the process exited, or null while it is alive. */
   readonly exitReason: string | null;
-  readonly news: NodeNews;
+  readonly news: ReportedNodeState;
   readonly isPaused: boolean;
   /** Sends the configuration, which the node needs before it can start. Call it once. */
   configure(config: Config): void;
@@ -44,13 +44,13 @@ export function startChildNode(id: number, folder: string, onChange: () => void)
     onChange();
     await resumed;
   };
-  const node = { isPaused: false, exitReason: null as string | null, news: NO_NEWS };
+  const node = { isPaused: false, exitReason: null as string | null, news: INITIAL_NODE_STATE };
   const onExit = (reason: string) => {
     node.exitReason ??= node.news.fatal?.message ?? reason;
     void resume();
   };
   child.on('message', (message) => {
-    node.news = withMessage(node.news, message);
+    node.news = applyNodeMessage(node.news, message);
     onChange();
   });
   // A failed spawn emits no `exit` event. Other errors come from sending to a process that has already exited.

@@ -6,8 +6,8 @@
 import { rmSync, writeSync } from 'node:fs';
 import type { Logger } from '../base/logger.ts';
 import type { Config } from '../config/schema.ts';
-import { fatalMessage, onceParentGone, tellParent } from '../node/messages.ts';
-import { collectGarbageRarely } from '../node/resources.ts';
+import { fatalMessage, onParentExit, sendToParent } from '../node/messages.ts';
+import { reduceFullGcFrequency } from '../node/resources.ts';
 import { runNode } from '../node/run-node.ts';
 import type { NodeEvent } from '../node/types.ts';
 
@@ -21,11 +21,11 @@ export function runChild(): void {
     rmSync(folder, { recursive: true, force: true });
     process.exit(0);
   };
-  onceParentGone(cleanUpAndExit);
+  onParentExit(cleanUpAndExit);
   // The terminal sends these to the whole process group. Only the parent decides whether to shut down.
   for (const signal of ['SIGINT', 'SIGQUIT', 'SIGHUP'] as const) process.on(signal, () => {});
 
-  collectGarbageRarely();
+  reduceFullGcFrequency();
 
   const write = (level: string) => (fields: object, message: string) => {
     writeSync(1, `${new Date().toISOString()} ${level} node ${id}: ${message} ${JSON.stringify(fields)}\n`);
@@ -35,18 +35,18 @@ export function runChild(): void {
   const fail = (error: unknown) => {
     const fatal = fatalMessage(error);
     logger.error({ code: fatal.code, stack: error instanceof Error ? error.stack : undefined }, fatal.message);
-    tellParent(fatal);
+    sendToParent(fatal);
     process.exit(1);
   };
 
   const onEvent = (event: NodeEvent) => {
     if (event.kind === 'fatal') fail(event.error);
-    else tellParent(event);
+    else sendToParent(event);
   };
 
   process.once('message', (config) => {
     const interrupted = new AbortController().signal;
-    const context = { join: false, isUnknown: true, logger, interrupted, onEvent };
+    const context = { join: false, hasFreshAddresses: true, logger, interrupted, onEvent };
     // `startLocalCluster` has already validated the configuration.
     runNode(config as Config, Number(id), context).catch(fail);
   });

@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
 import { RaftkvError } from '../base/errors.ts';
-import { refuseWindows } from '../base/platform.ts';
+import { rejectWindows } from '../base/platform.ts';
 import type { Client } from '../client/api.ts';
 import { connect } from '../client/main.ts';
 import type { ClusterConfig } from '../config/cluster-config.ts';
@@ -32,7 +32,7 @@ const WAL_SEGMENT_BYTES = 32 * 1024 * 1024;
 
 /** @throws RaftkvError PLATFORM_UNSUPPORTED, CONFIG_INVALID, PORT_UNAVAILABLE; NODE_ENDED if a node fails to start */
 export async function startLocalCluster({ nodes: count = 3, settings = {} }: ClusterOptions): Promise<LocalCluster> {
-  refuseWindows(process.platform);
+  rejectWindows(process.platform);
   if (!Number.isInteger(count) || count < 1 || count > NODES_MAX)
     throw new RaftkvError('CONFIG_INVALID', `nodes must be an integer from 1 to ${NODES_MAX}, not ${count}`);
   const block = await reservePorts(count * PORTS_PER_NODE);

@@ -7,7 +7,7 @@ import type { Clock } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { explainFileError } from '../base/file-errors.ts';
 import { silentLogger } from '../base/logger.ts';
-import { refuseWindows } from '../base/platform.ts';
+import { rejectWindows } from '../base/platform.ts';
 import { configOf, loadConfig, nodeDirectory } from '../config/load.ts';
 import { readOpenFilesMax, resourceWarnings } from '../node/resources.ts';
 import type { NodeEvent, RunNode, RunningNode } from '../node/types.ts';
@@ -17,7 +17,7 @@ import type { LocalNode, NodeOptions } from './types.ts';
 const ABANDON_MS_MAX = 5_000;
 
 export async function embedNode(options: NodeOptions, runNode: RunNode, clock: Clock): Promise<LocalNode> {
-  refuseWindows(process.platform);
+  rejectWindows(process.platform);
   const { id, join = false, logger = silentLogger, signal = new AbortController().signal } = options;
   const { config, warnings } = readConfig(options.config);
   for (const warning of [...warnings, ...resourceWarnings(config, readOpenFilesMax())]) logger.warn({}, warning);

@@ -19,7 +19,7 @@ export function fatalMessage(error: unknown): FatalMessage {
 }
 
 /** A node's state, accumulated from all the messages that its process has sent. */
-export interface NodeNews {
+export interface ReportedNodeState {
   /** Whether all ports are open. The `serving` message may arrive before `listening`. */
   readonly isListening: boolean;
   readonly isServing: boolean;
@@ -30,13 +30,13 @@ export interface NodeNews {
   readonly fatal: FatalMessage | null;
 }
 
-export const NO_NEWS: NodeNews = {
+export const INITIAL_NODE_STATE: ReportedNodeState = {
   ...{ isListening: false, isServing: false, isRemoved: false },
   ...{ leader: 0, term: 0, fatal: null },
 };
 
 /** Returns the state updated by an IPC message. Anything that is not a node message is ignored. */
-export function withMessage(state: NodeNews, message: unknown): NodeNews {
+export function applyNodeMessage(state: ReportedNodeState, message: unknown): ReportedNodeState {
   if (!isNodeMessage(message)) return state;
   switch (message.kind) {
     case 'listening':
@@ -57,12 +57,12 @@ export function isNodeMessage(value: unknown): value is NodeMessage {
 }
 
 /** Sends a message to the parent process, if there is one. Ignores errors; `onParentExit` detects a dead parent. */
-export function tellParent(message: NodeMessage): void {
+export function sendToParent(message: NodeMessage): void {
   if (process.connected) process.send?.(message, undefined, undefined, () => {});
 }
 
 /** Calls `callback` once the parent process has exited, for any reason. */
-export function onceParentGone(callback: () => void): void {
+export function onParentExit(callback: () => void): void {
   process.once('disconnect', callback);
   // The parent may have exited before the listener was added.
   if (!process.connected) callback();

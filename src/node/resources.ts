@@ -28,7 +28,7 @@ const HEAP_GROWTH_PERCENT = 400;
  * them by heap size, which is small here, but also counts the buffers of requests and messages. The flag is
  * process-wide, so call this only in a process dedicated to one node.
  */
-export function collectGarbageRarely(): void {
+export function reduceFullGcFrequency(): void {
   setFlagsFromString(`--heap-growing-percent=${HEAP_GROWTH_PERCENT}`);
 }
 

@@ -15,11 +15,17 @@ import type { NodeReplica } from '../replica/assembly/node-replica.ts';
 import { type OpenedReplica, openReplica } from '../replica/assembly/open-replica.ts';
 import { Denials } from '../server/access/denials.ts';
 import { type AdminPort, openAdminPort, openProbePort } from '../server/admin/admin-port.ts';
-import { type ReadinessWatch, recovering, STOPPING, unlessLeaving, watchReadiness } from '../server/admin/readiness.ts';
+import {
+  notReadyWhileLeaving,
+  type ReadinessWatch,
+  recoveryReadiness,
+  STOPPING,
+  watchReadiness,
+} from '../server/admin/readiness.ts';
 import { type ClientPort, openClientPort } from '../server/clients/client-port.ts';
 import { ClusterFeed } from '../server/feed/feed.ts';
-import { createReader, type MeasuredParts } from '../server/feed/reading.ts';
-import { trace } from '../server/feed/tracers.ts';
+import { createReader, type MeasuredComponents } from '../server/feed/reading.ts';
+import { attachTracers } from '../server/feed/tracers.ts';
 import type { ClientLimits } from '../server/sharing/limits.ts';
 import { diskSpace, fileDisk, retryingDisk } from '../storage/disk/disk.ts';
 import { guardedDisk, lockDataDir } from '../storage/lock/lock.ts';
@@ -47,7 +53,7 @@ interface Assembly {
   /** The version of raftkv. */
   readonly version: string;
   /** The components that the admin port reports on. Each is null until it has started. */
-  readonly parts: MeasuredParts & { replica: OpenedReplica | null; clients: ClientPort | null };
+  readonly parts: MeasuredComponents & { replica: OpenedReplica | null; clients: ClientPort | null };
   readiness: ReadinessWatch;
   /** Whether a committed membership change is about to remove this node. */
   isLeaving: boolean;
@@ -70,7 +76,7 @@ export const runNode: RunNode = async (config, nodeId, context) => {
     directory: nodeDirectory(config, node.id),
     version: readVersion(),
     parts: { replica: null, transport: null, clients: null, identity: tlsIdentityOf(secrets) },
-    readiness: recovering(() => 0),
+    readiness: recoveryReadiness(() => 0),
     isLeaving: false,
     isRemoved: false,
     closers: [],
@@ -94,7 +100,7 @@ async function assemble(assembly: Assembly): Promise<RunningNode> {
   const { replica } = opened;
   parts.replica = opened;
   assembly.readiness = watchReadiness(replica, systemClock, () => context.onEvent({ kind: 'serving' }));
-  feed.connect(replica.monitor, trace(replica, systemClock));
+  feed.connect(replica.monitor, attachTracers(replica, systemClock));
   const clients = await openClientPorts(assembly, replica);
   const secretsWatcher = secrets.watch((identity) => {
     parts.identity = identity;
@@ -107,7 +113,7 @@ async function assemble(assembly: Assembly): Promise<RunningNode> {
     async stop() {
       assembly.readiness = STOPPING;
       // Transferring leadership first keeps the clients of other nodes from waiting for this node to drain.
-      await replica.handOver();
+      await replica.transferLeadership();
       await close(assembly);
     },
     abandon() {
@@ -121,7 +127,7 @@ async function assemble(assembly: Assembly): Promise<RunningNode> {
 /** Opens the admin and probe ports. They come first, so that an operator can see why a startup is slow. */
 async function openOperatorPorts(assembly: Assembly): Promise<{ admin: AdminPort; feed: ClusterFeed }> {
   const { config, node, context, secrets, directory, version, parts, closers } = assembly;
-  const readiness = unlessLeaving(
+  const readiness = notReadyWhileLeaving(
     () => assembly.readiness,
     () => assembly.isLeaving,
   );
@@ -150,7 +156,7 @@ async function openOperatorPorts(assembly: Assembly): Promise<{ admin: AdminPort
     denials: assembly.denials,
     readiness,
     page: (name: string) => readFile(packageFile(`dist/${name}.html`)),
-    door: () => (assembly.readiness === STOPPING ? null : (parts.replica?.replica ?? null)),
+    getReplica: () => (assembly.readiness === STOPPING ? null : (parts.replica?.replica ?? null)),
     signal: context.interrupted,
   };
   const admin = await openAdminPort({
@@ -174,7 +180,7 @@ async function openStorageAndReplica(
   assembly: Assembly,
 ): Promise<{ opened: OpenedReplica; transport: TcpTransport | null }> {
   const { config, node, directory, parts, closers } = assembly;
-  const { join: isJoining, isUnknown = false, logger, interrupted, onEvent } = assembly.context;
+  const { join: isJoining, hasFreshAddresses = false, logger, interrupted, onEvent } = assembly.context;
   const disk = retryingDisk(fileDisk, systemClock, logger);
   await disk.makeDirectory(directory);
   for (const warning of exposureWarnings('dataDir', directory)) logger.warn({}, warning);
@@ -188,7 +194,7 @@ async function openStorageAndReplica(
 
   setHashSecret({ first: systemRandom() * 2 ** 32, second: systemRandom() * 2 ** 32 });
   let readBytes = 0;
-  assembly.readiness = recovering(() => readBytes);
+  assembly.readiness = recoveryReadiness(() => readBytes);
   let transport: TcpTransport | null = null;
   const { heartbeatIntervalMs, electionTimeoutMs, requestTimeoutMs, limits } = config;
   const { walSegmentBytes, snapshotLogBytes, checkpointIntervalMs } = config;
@@ -196,7 +202,11 @@ async function openStorageAndReplica(
     nodeId: node.id,
     clusterName: config.cluster,
     directory,
-    initial: { kind: isJoining ? 'join' : 'bootstrap', nodes: config.nodes.map(memberOf), isUnknown },
+    initial: {
+      kind: isJoining ? 'join' : 'bootstrap',
+      nodes: config.nodes.map(memberOf),
+      hasFreshAddresses,
+    },
     timing: { heartbeatIntervalMs, electionTimeoutMs, requestTimeoutMs },
     limits: { ...limits, walSegmentBytes, snapshotLogBytes, checkpointIntervalMs },
     disk: guardedDisk(disk, isLocked, directory, (bytes) => {

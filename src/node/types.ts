@@ -26,7 +26,7 @@ export interface NodeContext {
   /** Whether the node waits to be added to an existing cluster instead of bootstrapping a new one. */
   readonly join: boolean;
   /** Whether no existing cluster can know this node, which lets it bootstrap without waiting; see `InitialCluster`. */
-  readonly isUnknown?: boolean;
+  readonly hasFreshAddresses?: boolean;
   readonly logger: Logger;
   /** Aborted to cancel startup, so that the node stops waiting for DNS or for its data directory. */
   readonly interrupted: AbortSignal;

@@ -8,14 +8,14 @@ import {
   configurationOf,
   DIRECTORY_UNKNOWN,
   encodeConfiguration,
-  simple,
+  simpleChange,
   withDetail,
 } from '../raft/state/configuration.ts';
 import { NO_DIGEST } from '../raft/state/entry.ts';
 import { type ClusterId, type Configuration, NO_NODE, type NodeId } from '../raft/state/types.ts';
+import type { InitialMember } from '../replica/context.ts';
 import { encodeHardState } from '../replica/log/hard-state.ts';
 import { newClusterId, newDirectoryId } from '../replica/membership/new-ids.ts';
-import type { InitialMember } from '../replica/parts.ts';
 import type { Disk } from '../storage/disk/disk.ts';
 import { openMeta, SNAPSHOTS_DIRECTORY, WAL_DIRECTORY } from '../storage/meta.ts';
 import { snapshotName } from '../storage/snapshots/files.ts';
@@ -75,7 +75,7 @@ export async function bootstrapCluster(initial: InitialState, node: BootstrapTar
   const { nodeId, members, random, clock } = node;
   checkCounterHeadroom({ index, currentTerm, casCounter: state.casCounter, totalItems: state.totalItems });
   const { casCounter, isAheadOfClock } = chooseCasStart(state.casCounter, clock.wallMs());
-  state.beginHistory(casCounter);
+  state.resetForNewCluster(casCounter);
   const directoryId = newDirectoryId(random);
   const configuration = initialConfiguration(nodeId, directoryId, members, random);
   await buildDataDirectory(node, initial, configuration, directoryId);
@@ -111,7 +111,7 @@ function initialConfiguration(
   const singleVoter = configurationOf([nodeId], [self], newClusterId(random));
   return others.reduce(
     (configuration, { id, address: memberAddress }) =>
-      withDetail(simple(configuration, [{ op: 'learner', id }]), {
+      withDetail(simpleChange(configuration, [{ op: 'learner', id }]), {
         id,
         address: memberAddress,
         directoryId: DIRECTORY_UNKNOWN,

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { RaftkvError } from '../base/errors.ts';
-import { faultOfVersion, newerRemedy } from '../base/versions.ts';
+import { findVersionError, newerRemedy } from '../base/versions.ts';
 import { SnapshotLoader } from '../kv/snapshot.ts';
 import { type Disk, readFile } from '../storage/disk/disk.ts';
 import { readMeta, WAL_DIRECTORY } from '../storage/meta.ts';
@@ -25,7 +25,7 @@ export async function checkFormatsSupported(disk: Disk, directory: string): Prom
     const path = join(wal, segmentName(number));
     await ignoreOtherErrors(async () => {
       const header = readSegmentHeader(await readFile(disk, path, SECTOR_BYTES));
-      const versionError = header && faultOfVersion(path, 'log format', header.version, LOG_VERSIONS, writer);
+      const versionError = header && findVersionError(path, 'log format', header.version, LOG_VERSIONS, writer);
       if (versionError !== null) throw versionError;
     });
   }

@@ -1,4 +1,4 @@
-import { acceptsProposals } from '../raft/own-log.ts';
+import { acceptsProposals } from '../raft/local-log.ts';
 import { mostAdvancedVoter } from '../raft/replication.ts';
 import { isQuorumOf } from '../raft/state/core.ts';
 import type { CoreView, LeadershipView } from '../raft/state/core-view.ts';

@@ -18,6 +18,6 @@ export function updateClusterFull(core: Core, leading: Leadership): void {
     !isQuorum(core, (id) => {
       if (id === core.id) return !core.diskFull;
       const progress = leading.progress.get(id);
-      return progress?.isConnected === true && progress.hasRights && !progress.diskFull;
+      return progress?.isConnected === true && progress.canVote && !progress.diskFull;
     });
 }

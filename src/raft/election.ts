@@ -1,7 +1,7 @@
-import { followersOf, newProgress } from './followers.ts';
-import { appendOwnEntry } from './own-log.ts';
+import { canCampaign, isIneligible, senderStatusOf } from './eligibility.ts';
+import { appendOwnEntry } from './local-log.ts';
+import { followersOf, newProgress } from './progress-tracker.ts';
 import { advanceCommit, broadcastAppends, broadcastHeartbeat } from './replication.ts';
-import { mayCampaign, senderStatusOf, withoutRights } from './rights.ts';
 import { detailOf, NO_DIRECTORY } from './state/configuration.ts';
 import {
   becomeFollower,
@@ -38,7 +38,7 @@ export function tickElection(core: Core): void {
   if (core.now - core.timerStartedAt < core.electionTimeout) return;
   // No request can be sent until the term and vote are persisted, and a new campaign would only add disk writes.
   if (hardStateIsPending(core)) return;
-  if (!mayCampaign(core)) {
+  if (!canCampaign(core)) {
     // A learner must forget an unresponsive leader too, or it would keep rejecting pre-votes and forwarding reads to a
     // dead node.
     core.leader = NO_NODE;
@@ -69,8 +69,8 @@ function startPreVote(core: Core): void {
   // dead leader (hashicorp/raft 605).
   forgetLeader(core, core.term);
   core.role = 'preCandidate';
-  core.votes.set(core.id, core.rights.directoryId);
-  if (tally(core) === 'won') {
+  core.votes.set(core.id, core.eligibility.directoryId);
+  if (tallyVotes(core) === 'won') {
     startElection(core, false);
     return;
   }
@@ -115,7 +115,7 @@ export function handleOwnVotePersisted(core: Core): void {
   if (core.role !== 'candidate' || hardStateIsPending(core)) return;
   // The vote requests are only sent now, so restart the timer to give the responses a full election timeout.
   core.timerStartedAt = core.now;
-  core.votes.set(core.id, core.rights.directoryId);
+  core.votes.set(core.id, core.eligibility.directoryId);
   countVotes(core);
 }
 
@@ -131,8 +131,8 @@ export function handleOwnVotePersisted(core: Core): void {
  */
 export function handlePreVote(core: Core, message: PreVote): void {
   const granted =
-    !withoutRights(core) &&
-    !hearsLeader(core) &&
+    !isIneligible(core) &&
+    !hasActiveLeader(core) &&
     (message.term > core.term || (message.term === core.term && canVoteFor(core, message.from))) &&
     core.log.isUpToDate(message.lastIndex, message.lastTerm);
   // A rejection carries this node's term so that a stale candidate can catch up. Otherwise a node with a longer log but
@@ -158,7 +158,7 @@ export function handlePreVoteReply(core: Core, message: PreVoteReply): void {
   if (core.role !== 'preCandidate') return;
   if (message.granted ? message.term !== core.term + 1 : message.term !== core.term) return;
   recordVote(core, message);
-  const result = tally(core);
+  const result = tallyVotes(core);
   if (result === 'won') startElection(core, false);
   else if (result === 'lost') forgetLeader(core, core.term);
 }
@@ -168,7 +168,7 @@ export function handlePreVoteReply(core: Core, message: PreVoteReply): void {
  * removed node, which no longer receives heartbeats, would depose one leader after another.
  */
 export function shouldIgnoreVote(core: Core, message: Vote): boolean {
-  return !message.transfer && hearsLeader(core);
+  return !message.transfer && hasActiveLeader(core);
 }
 
 /**
@@ -183,9 +183,9 @@ export function shouldIgnoreVote(core: Core, message: Vote): boolean {
  * without that vote, and vote for node 3, giving term 5 two leaders. Rejections need not wait for the disk, but the
  * delay is harmless and a single code path is easier to verify.
  */
-export function handleVote(core: Core, message: Vote): void {
+export function handleRequestVote(core: Core, message: Vote): void {
   const granted =
-    !withoutRights(core) &&
+    !isIneligible(core) &&
     message.term === core.term &&
     canVoteFor(core, message.from) &&
     core.log.isUpToDate(message.lastIndex, message.lastTerm);
@@ -218,7 +218,7 @@ function recordVote(core: Core, { from, granted, withoutRights, directoryId }: P
  * Becomes leader once a quorum has voted. Gives up as soon as a quorum is impossible, without waiting for the timeout.
  */
 function countVotes(core: Core): void {
-  const result = tally(core);
+  const result = tallyVotes(core);
   if (result === 'won') becomeLeader(core);
   else if (result === 'lost') forgetLeader(core, core.term);
 }
@@ -255,7 +255,7 @@ function becomeLeader(core: Core): void {
  * Whether this node is the leader, or has heard from the leader within the minimum election timeout. No node times out
  * sooner than that, so by the time one campaigns to replace a dead leader, most others will accept its request.
  */
-function hearsLeader(core: Core): boolean {
+function hasActiveLeader(core: Core): boolean {
   if (core.leader === NO_NODE) return false;
   return core.role === 'leader' || core.now - core.timerStartedAt < core.options.electionTimeoutTicks;
 }
@@ -272,7 +272,7 @@ function canVoteFor(core: Core, candidate: NodeId): boolean {
 }
 
 /** Computes the election result. A vote counts only if it came from the data directory in the current configuration. */
-function tally({ configurations, votes }: Core): 'won' | 'lost' | 'pending' {
+function tallyVotes({ configurations, votes }: Core): 'won' | 'lost' | 'pending' {
   const { current } = configurations;
   const counted = new Map<NodeId, boolean>();
   for (const [id, directoryId] of votes) counted.set(id, detailOf(current, id)?.directoryId === directoryId);

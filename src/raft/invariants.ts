@@ -1,5 +1,5 @@
 import { RaftkvError } from '../base/errors.ts';
-import { withoutRights } from './rights.ts';
+import { isIneligible } from './eligibility.ts';
 import { detailOf, isMember, members } from './state/configuration.ts';
 import type { Core } from './state/core.ts';
 import { type Configuration, NO_NODE, type NodeId, type Role } from './state/types.ts';
@@ -85,7 +85,11 @@ export function checkCore(core: Core): void {
       `has a pending snapshot for node ${peer} exactly in the snapshot state`,
     );
     // If the log were compacted further, the follower would need a newer snapshot and never catch up (consul 9609).
-    check(progress.keepsLogFrom >= log.snapshotIndex, core, `keeps the log that node ${peer} needs after its snapshot`);
+    check(
+      progress.retainLogAfter >= log.snapshotIndex,
+      core,
+      `keeps the log that node ${peer} needs after its snapshot`,
+    );
     if (state === 'snapshot') {
       check(nextIndex === pendingSnapshot + 1, core, `resumes node ${peer} after its snapshot`);
       check(!progress.canSend, core, `sends node ${peer} nothing but its snapshot`);
@@ -109,12 +113,12 @@ function checkConfigurations(core: Core): void {
   );
   const committed = entries.findLast(({ index }) => index <= log.commitIndex);
   check(committed?.index === core.configurations.committed.index, core, 'knows which configuration is committed');
-  check(core.role === 'follower' || !withoutRights(core), core, 'campaigns and leads only while eligible');
+  check(core.role === 'follower' || !isIneligible(core), core, 'campaigns and leads only while eligible');
   for (const { configuration } of entries) checkConfiguration(core, configuration);
   if (leading === null) return;
   const own = detailOf(current, core.id);
   check(
-    own === undefined || own.directoryId === core.rights.directoryId,
+    own === undefined || own.directoryId === core.eligibility.directoryId,
     core,
     'leads only with its configured directory',
   );

@@ -1,5 +1,5 @@
 import { canonicalHost } from '../base/node-names.ts';
-import { appendOwnEntry } from './own-log.ts';
+import { appendOwnEntry } from './local-log.ts';
 import { broadcastAppends, mostAdvancedVoter } from './replication.ts';
 import {
   type ConfigurationStep,
@@ -13,7 +13,7 @@ import {
   leaveJoint,
   MEMBERS_MAX,
   members,
-  simple,
+  simpleChange,
   withDetail,
 } from './state/configuration.ts';
 import { becomeFollower, type Core, isQuorumOf, type Leadership, send } from './state/core.ts';
@@ -53,14 +53,14 @@ const TRANSFER_ELECTION_TIMEOUTS = 2;
  * it learns that the joint configuration is committed. Once the leader leaves that configuration, the node no longer
  * learns the outcome of its clients' writes.
  */
-const FAREWELL_ELECTION_TIMEOUTS = 1;
+const DRAIN_ELECTION_TIMEOUTS = 1;
 
 /**
  * Handles an operator's membership change: either appends a configuration entry, or sets `changeRefused` to the reason
  * for rejecting it. The caller watches the commit index to learn when the change is committed.
  */
 export function changeMembers(core: Core, change: MemberChange): void {
-  core.effects.changeRefused = obstacle(core) ?? startChange(core, change);
+  core.effects.changeRefused = checkCanChange(core) ?? startChange(core, change);
 }
 
 /**
@@ -71,7 +71,7 @@ export function changeMembers(core: Core, change: MemberChange): void {
  * commits its old change with voters that leader 2 does not count. Committing an entry in the current term first
  * prevents this, because a quorum of the latest configuration has then accepted this leader (copycat 23).
  */
-function obstacle(core: Core): ChangeRefusal | null {
+function checkCanChange(core: Core): ChangeRefusal | null {
   const { leading, log } = core;
   const configuration = core.configurations.current;
   if (leading === null) {
@@ -128,7 +128,7 @@ function add(core: Core, change: Extract<MemberChange, { op: 'add' }>): ChangeRe
   if (isMember(configuration, id)) {
     return {
       code: 'MEMBER_EXISTS',
-      text: `node ${id} is a ${isVoter(configuration, id) ? 'voter' : 'learner'} already`,
+      text: `node ${id} is already a ${isVoter(configuration, id) ? 'voter' : 'learner'}`,
     };
   }
   if (replaces !== 0 && !isMember(configuration, replaces)) return unknownMember(core, replaces);
@@ -137,7 +137,7 @@ function add(core: Core, change: Extract<MemberChange, { op: 'add' }>): ChangeRe
   }
   const taken = checkAddressIsFree(configuration, id, address);
   if (taken !== null) return taken;
-  const next = simple(configuration, [{ op: 'learner', id }]);
+  const next = simpleChange(configuration, [{ op: 'learner', id }]);
   // The node reports its own directory id later. It may be new, or a former member that kept its data.
   appendConfiguration(core, withDetail(next, { id, address, directoryId: DIRECTORY_UNKNOWN, joins, replaces }));
   return null;
@@ -173,7 +173,7 @@ function remove(core: Core, id: NodeId): ChangeRefusal | null {
   if (!isMember(configuration, id)) return unknownMember(core, id);
   const steps: ConfigurationStep[] = [{ op: 'remove', id }];
   if (!isVoter(configuration, id)) {
-    appendConfiguration(core, simple(configuration, steps));
+    appendConfiguration(core, simpleChange(configuration, steps));
     return null;
   }
   if (configuration.voters.length === 1) {
@@ -188,7 +188,7 @@ function remove(core: Core, id: NodeId): ChangeRefusal | null {
 function promoteManually(core: Core, id: NodeId): ChangeRefusal | null {
   const configuration = core.configurations.current;
   if (!isMember(configuration, id)) return unknownMember(core, id);
-  if (isVoter(configuration, id)) return { code: 'MEMBER_EXISTS', text: `node ${id} is a voter already` };
+  if (isVoter(configuration, id)) return { code: 'MEMBER_EXISTS', text: `node ${id} is already a voter` };
   const progress = core.leading?.progress.get(id);
   if (progress === undefined || !progress.isCaughtUp || !isDirectoryKnown(core, id)) {
     return { code: 'NOT_CAUGHT_UP', text: `node ${id} ${describeLag(core, progress)}` };
@@ -199,7 +199,7 @@ function promoteManually(core: Core, id: NodeId): ChangeRefusal | null {
 /** Says why a learner can't be promoted yet, for the operator. */
 function describeLag(core: Core, progress: Progress | undefined): string {
   if (progress === undefined || !progress.isConnected) return 'cannot be reached';
-  if (!progress.hasRights) return 'is recovering: its data directory is not in the configuration yet';
+  if (!progress.canVote) return 'is recovering: its data directory is not in the configuration yet';
   if (progress.state === 'snapshot') return `is fetching the snapshot up to entry ${progress.pendingSnapshot}`;
   return `has ${progress.matchIndex} of ${core.log.lastIndex} log entries, and must keep up a little longer`;
 }
@@ -234,8 +234,12 @@ function promote(core: Core, id: NodeId): ChangeRefusal | null {
  * @param recoveringId The member whose directory id is changing, if any. Its old directory may still be responding,
  *   because anyone who can reach the peer port can send the request in its name, but those responses no longer count.
  */
-function appendUnlessQuorumIsLost(core: Core, next: Configuration, renamed: NodeId = NO_NODE): ChangeRefusal | null {
-  const agrees = (id: NodeId) => id !== renamed && isThere(core, id);
+function appendUnlessQuorumIsLost(
+  core: Core,
+  next: Configuration,
+  recoveringId: NodeId = NO_NODE,
+): ChangeRefusal | null {
+  const agrees = (id: NodeId) => id !== recoveringId && isRecentlyActive(core, id);
   if (!isQuorumOf(next, agrees)) {
     const absent = members(next).filter((id) => isVoter(next, id) && !agrees(id));
     const text = `the voters would be ${listOf(next.voters)}, but ${listOf(absent)} cannot be reached or has no vote`;
@@ -246,11 +250,11 @@ function appendUnlessQuorumIsLost(core: Core, next: Configuration, renamed: Node
 }
 
 /** Whether `id` is connected, eligible to vote, and has responded to this leader within an election timeout. */
-function isThere(core: Core, id: NodeId): boolean {
+function isRecentlyActive(core: Core, id: NodeId): boolean {
   if (id === core.id) return true;
   const { leading } = core;
   const progress = leading?.progress.get(id);
-  if (leading === null || progress === undefined || !progress.isConnected || !progress.hasRights) return false;
+  if (leading === null || progress === undefined || !progress.isConnected || !progress.canVote) return false;
   return progress.hasRespondedWithin(core.options.electionTimeoutTicks, core.now);
 }
 
@@ -283,7 +287,8 @@ function appendConfiguration(core: Core, configuration: Configuration): void {
 export function handleRecovering(core: Core, { from, directoryId }: Recovering): void {
   const configuration = core.configurations.current;
   const detail = detailOf(configuration, from);
-  if (detail === undefined || detail.directoryId === directoryId || from === core.id || obstacle(core) !== null) return;
+  if (detail === undefined || detail.directoryId === directoryId || from === core.id || checkCanChange(core) !== null)
+    return;
   const named = { ...detail, directoryId };
   if (!isVoter(configuration, from)) {
     appendConfiguration(core, withDetail(configuration, named));
@@ -299,7 +304,7 @@ export function promoteCaughtUp(core: Core, leading: Leadership): void {
   const configuration = core.configurations.current;
   for (const id of configuration.learners) {
     const joins = detailOf(configuration, id)?.joins === true && isDirectoryKnown(core, id);
-    if (!joins || leading.progress.get(id)?.isCaughtUp !== true || obstacle(core) !== null) continue;
+    if (!joins || leading.progress.get(id)?.isCaughtUp !== true || checkCanChange(core) !== null) continue;
     if (promote(core, id) === null) return;
   }
 }
@@ -323,7 +328,7 @@ export function continueChange(core: Core, leading: Leadership): void {
   if (!configuration.autoLeave) return;
   leading.jointSince ??= core.now;
   const isWaitOver =
-    core.now - leading.jointSince >= patience(core, leading, hasVote) * core.options.electionTimeoutTicks;
+    core.now - leading.jointSince >= jointWaitTimeouts(core, leading, hasVote) * core.options.electionTimeoutTicks;
   if (isWaitOver) {
     leading.jointSince = null;
     leading.transfer = null;
@@ -335,11 +340,11 @@ export function continueChange(core: Core, leading: Leadership): void {
 }
 
 /** How many election timeouts the leader waits before leaving a committed joint configuration. */
-function patience(core: Core, leading: Leadership, hasVote: boolean): number {
+function jointWaitTimeouts(core: Core, leading: Leadership, hasVote: boolean): number {
   if (!hasVote) return TRANSFER_ELECTION_TIMEOUTS;
   const next = leaveJoint(core.configurations.current);
   const isLeaving = ([id, { isConnected: linked }]: [NodeId, Progress]) => linked && !isMember(next, id);
-  return [...leading.progress].some(isLeaving) ? FAREWELL_ELECTION_TIMEOUTS : 0;
+  return [...leading.progress].some(isLeaving) ? DRAIN_ELECTION_TIMEOUTS : 0;
 }
 
 /** Steps down after this leader's removal has committed (§4.2.2), and tells the most up-to-date voter to campaign. */

@@ -1,5 +1,12 @@
-import { handlePreVote, handlePreVoteReply, handleVote, handleVoteReply, shouldIgnoreVote } from './election.ts';
-import { canFollow, followLeader, handleAppend, handleCommit, handleHeartbeat, rejectAppend } from './following.ts';
+import { handlePreVote, handlePreVoteReply, handleRequestVote, handleVoteReply, shouldIgnoreVote } from './election.ts';
+import {
+  canFollow,
+  followLeader,
+  handleAppendEntries,
+  handleCommit,
+  handleHeartbeat,
+  rejectAppend,
+} from './follower.ts';
 import { handleRecovering } from './membership.ts';
 import { confirmReads, handleReadIndex, handleReadIndexReply, releaseHeldReads } from './reads.ts';
 import { handleAppendReply, handleHeartbeatReply } from './replication.ts';
@@ -55,16 +62,16 @@ const RULES: { readonly [K in Message['kind']]: Rule<Extract<Message, { kind: K 
   },
   vote: {
     // Rejected with this node's term, so that the candidate learns it is stale.
-    olderTerm: handleVote,
+    olderTerm: handleRequestVote,
     // Unlike in Figure 2, a node with an active leader ignores the request and its term (§4.2.3). If node 3 returns
     // from a partition as a candidate in term 9, adopting that term would depose a healthy leader.
     higherTerm: (core, message) => !shouldIgnoreVote(core, message) && adoptTerm(core, message),
-    handle: handleVote,
+    handle: handleRequestVote,
   },
   // Suppose node 1 lost term 5 and campaigns in term 6. Node 2's delayed vote from term 5 must not count, because node
   // 2 may have voted for node 3 in term 6.
   voteReply: { olderTerm: ignore, higherTerm: adoptTerm, handle: handleVoteReply },
-  append: { olderTerm: rejectStaleLeader, higherTerm: followSender, handle: handleAppend, isFromLeader: true },
+  append: { olderTerm: rejectStaleLeader, higherTerm: followSender, handle: handleAppendEntries, isFromLeader: true },
   appendReply: {
     // Suppose node 1 led term 4, node 2 led term 5 and truncated node 3's log, and node 1 now leads term 6. A delayed
     // acknowledgment from term 4 refers to entries that node 3 no longer has.

@@ -1,8 +1,9 @@
 import { handleDiskFull, updateClusterFull } from './disk-full.ts';
 import { handleLeaderDisconnect, handleOwnVotePersisted, tickElection } from './election.ts';
+import { bootstrapCluster, reportRecovery, setLifecycle, updateEligibility } from './eligibility.ts';
+import { acceptsProposals, appendOwnEntry } from './local-log.ts';
 import { changeMembers, continueChange, promoteCaughtUp } from './membership.ts';
 import { receive } from './messages.ts';
-import { acceptsProposals, appendOwnEntry } from './own-log.ts';
 import { confirmReads, readLocally, releaseHeldReads } from './reads.ts';
 import {
   advanceCommit,
@@ -10,11 +11,16 @@ import {
   broadcastHeartbeat,
   handleReadBack,
   minMatchIndex,
-  recheckLaggards,
+  probeLaggingFollowers,
   sendAppends,
 } from './replication.ts';
-import { bootstrapCluster, reportRecovery, setLifecycle, updateRights } from './rights.ts';
-import { compact, handleSnapshotStalled, handleSnapshotStored, snapshotReceived, tickCatchUps } from './snapshot.ts';
+import {
+  compact,
+  handleSnapshotReceived,
+  handleSnapshotStalled,
+  handleSnapshotStored,
+  tickCatchUps,
+} from './snapshot.ts';
 import { ConfigurationTracker, type IndexedConfiguration } from './state/configuration-tracker.ts';
 import {
   becomeFollower,
@@ -88,10 +94,10 @@ export interface RaftStart extends CoreOptions {
  *   state/progress.ts                the leader's view of one follower
  *   state/core.ts                    a node's state ("State" in Figure 2)
  *   state/core-view.ts               a read-only view of that state
- *   rights.ts                        whose votes and acknowledgments count
- *   followers.ts                     the leader's set of followers
- *   own-log.ts                       appending, truncating, committing and compacting
- *   replication.ts, following.ts     log replication on the leader and on followers
+ *   eligibility.ts                   whose votes and acknowledgments count
+ *   progress-tracker.ts              the leader's set of followers
+ *   local-log.ts                     appending, truncating, committing and compacting
+ *   replication.ts, follower.ts      log replication on the leader and on followers
  *   election.ts                      leader election
  *   reads.ts                         linearizable reads
  *   snapshot.ts                      snapshots and compaction
@@ -130,20 +136,20 @@ export class Raft {
       emitted: hardState,
       persisted: hardState,
       round: 0,
-      rights: { lifecycle, directoryId, isSuperseded: false, nextRecoveryRequestAt: 0, recoveryReported: false },
+      eligibility: { lifecycle, directoryId, isSuperseded: false, nextRecoveryRequestAt: 0, recoveryReported: false },
       diskFull: false,
       clusterFull: false,
       difference: null,
       effects: emptyEffects(),
     };
-    updateRights(this.core);
+    updateEligibility(this.core);
     resetElectionTimer(this.core);
   }
 
   /** How many ticks can pass before the next timer is due, if no other input arrives; at least 1. */
   get idleTicks(): number {
-    const { leading, leader, rights, now, timerStartedAt, electionTimeout } = this.core;
-    if (leader === NO_NODE || rights.lifecycle !== 'normal') return 1;
+    const { leading, leader, eligibility, now, timerStartedAt, electionTimeout } = this.core;
+    if (leader === NO_NODE || eligibility.lifecycle !== 'normal') return 1;
     if (leading !== null && (leading.transfer !== null || leading.reads.length > 0)) return 1;
     const dueAt =
       leading === null ? timerStartedAt + electionTimeout : Math.min(leading.heartbeatDueAt, leading.quorumCheckDueAt);
@@ -175,7 +181,7 @@ export class Raft {
     const configurationBefore = core.configurations.current;
     dispatch(core, input);
     if (core.leading !== null) continueChange(core, core.leading);
-    if (core.rights.lifecycle === 'recovering') reportRecovery(core);
+    if (core.eligibility.lifecycle === 'recovering') reportRecovery(core);
     if (core.configurations.current !== configurationBefore) handleConfigurationChange(core);
     // Persist the commit index from before this step. The hard state can reach the disk before this step's entries and
     // truncation do, and after a crash in between, a newer commit index would apply entries that were being replaced.
@@ -224,7 +230,7 @@ function dispatch(core: Core, input: Exclude<Input, { kind: 'applied' }>): void 
       readLocally(core, input.id);
       return;
     case 'persisted':
-      persisted(core, input.term, input.index, input.hardState);
+      handlePersisted(core, input.term, input.index, input.hardState);
       return;
     case 'readBack':
       handleReadBack(core, input.peer, input.entries);
@@ -248,7 +254,7 @@ function dispatch(core: Core, input: Exclude<Input, { kind: 'applied' }>): void 
       compact(core, input.index);
       return;
     case 'snapshotReceived':
-      snapshotReceived(core, input);
+      handleSnapshotReceived(core, input);
       return;
     case 'snapshotStalled':
       handleSnapshotStalled(core, input.peer);
@@ -288,7 +294,7 @@ function raiseLevel(core: Core, level: number): void {
  * the meantime (ra 637): if a new leader replaces 7@3 with 7@4 while 7@3 is being written, that write's completion must
  * not mark 7@4 as persisted.
  */
-function persisted(core: Core, term: number, index: number, hardState: HardState | null): void {
+function handlePersisted(core: Core, term: number, index: number, hardState: HardState | null): void {
   const { log } = core;
   if (hardState !== null && hardState.term >= core.persisted.term) {
     core.persisted = hardState;
@@ -296,7 +302,7 @@ function persisted(core: Core, term: number, index: number, hardState: HardState
   }
   if (index > log.persistedIndex && log.termAt(index) === term) {
     log.persistedTo(index);
-    log.heldByFollowersTo(minMatchIndex(core));
+    log.evictReplicated(minMatchIndex(core));
     advanceCommit(core);
     releaseHeldReads(core);
   }
@@ -334,7 +340,7 @@ function tickLeader(core: Core, leading: Leadership): void {
   leading.heartbeatDueAt = now + options.heartbeatIntervalTicks;
   updateClusterFull(core, leading);
   broadcastHeartbeat(core);
-  recheckLaggards(core, leading);
+  probeLaggingFollowers(core, leading);
   continueTransfer(core);
   tickCatchUps(core, leading);
   promoteCaughtUp(core, leading);
@@ -343,5 +349,5 @@ function tickLeader(core: Core, leading: Leadership): void {
 /** Whether the follower is eligible to vote and has responded within an election timeout. */
 function isFollowerActive({ now, options }: Core, leading: Leadership, id: number): boolean {
   const progress = leading.progress.get(id);
-  return progress?.hasRights === true && progress.hasRespondedWithin(options.electionTimeoutTicks, now);
+  return progress?.canVote === true && progress.hasRespondedWithin(options.electionTimeoutTicks, now);
 }

@@ -1,5 +1,5 @@
+import { senderStatusOf } from './eligibility.ts';
 import { broadcastHeartbeat } from './replication.ts';
-import { senderStatusOf } from './rights.ts';
 import { NO_DIRECTORY } from './state/configuration.ts';
 import { type Core, isQuorum, type Leadership, type PendingRead, respondToRead, send } from './state/core.ts';
 import { NO_NODE, type ReadIndex, type ReadIndexReply } from './state/types.ts';
@@ -18,7 +18,7 @@ import { NO_NODE, type ReadIndex, type ReadIndexReply } from './state/types.ts';
  */
 export function readLocally(core: Core, id: number): void {
   if (core.role === 'leader') {
-    readAsLeader(core, { id, from: core.id, directoryId: core.rights.directoryId, round: 0, index: 0 });
+    readAsLeader(core, { id, from: core.id, directoryId: core.eligibility.directoryId, round: 0, index: 0 });
     return;
   }
   if (core.leader === NO_NODE) {
@@ -64,17 +64,17 @@ export function releaseHeldReads(core: Core): void {
   const newest = leading.reads[held - 1];
   const roundInFlight = newest !== undefined && newest.round >= core.round;
   const round = core.round + 1;
-  for (const read of leading.reads.splice(held)) answerOrWait(core, leading, read, round);
+  for (const read of leading.reads.splice(held)) respondOrEnqueue(core, leading, read, round);
   if (leading.reads.length > 0 && !roundInFlight) broadcastHeartbeat(core);
 }
 
 /**
  * Assigns the read index, then responds immediately if possible, or queues the read until a quorum confirms `round`.
  */
-function answerOrWait(core: Core, leading: Leadership, read: PendingRead, round: number): void {
+function respondOrEnqueue(core: Core, leading: Leadership, read: PendingRead, round: number): void {
   read.index = core.log.commitIndex;
   read.round = round;
-  if (requestConfirms(core, leading, read)) respondToRead(core, read, read.index);
+  if (isConfirmedByRequest(core, leading, read)) respondToRead(core, read, read.index);
   else leading.reads.push(read);
 }
 
@@ -85,7 +85,7 @@ function admitRead(core: Core, leading: Leadership, read: PendingRead): void {
   // would be confirmed by node 2's old response and miss that write. The next round starts when the current one
   // completes, and serves all reads that have arrived by then.
   const roundInFlight = newest !== undefined && newest.round >= core.round;
-  answerOrWait(core, leading, read, core.round + 1);
+  respondOrEnqueue(core, leading, read, core.round + 1);
   const isWaiting = leading.reads.at(-1) === read;
   if (isWaiting && !roundInFlight) broadcastHeartbeat(core);
 }
@@ -97,7 +97,7 @@ function admitRead(core: Core, leading: Leadership, read: PendingRead): void {
  * had been acknowledged. With five voters, two are not a quorum. A request from an ineligible follower proves nothing,
  * because that follower may have forgotten its votes.
  */
-function requestConfirms(core: Core, leading: Leadership, read: PendingRead): boolean {
+function isConfirmedByRequest(core: Core, leading: Leadership, read: PendingRead): boolean {
   const acknowledges = isAcknowledgement(leading, read);
   return isQuorum(core, (id) => id === core.id || (acknowledges && id === read.from));
 }
@@ -116,7 +116,7 @@ export function confirmReads(core: Core): void {
   let confirmed = 0;
   while (confirmed < leading.reads.length) {
     const read = leading.reads[confirmed] as PendingRead;
-    if (read.round === 0 || !roundIsConfirmed(core, leading, read)) break;
+    if (read.round === 0 || !isRoundConfirmed(core, leading, read)) break;
     respondToRead(core, read, read.index);
     confirmed++;
   }
@@ -126,13 +126,13 @@ export function confirmReads(core: Core): void {
   if (next !== undefined && next.round > core.round) broadcastHeartbeat(core);
 }
 
-function roundIsConfirmed(core: Core, leading: Leadership, read: PendingRead): boolean {
+function isRoundConfirmed(core: Core, leading: Leadership, read: PendingRead): boolean {
   const acknowledges = isAcknowledgement(leading, read);
   return isQuorum(core, (id) => {
     // The read request itself counts as its sender's acknowledgment.
     if (id === core.id || (acknowledges && id === read.from)) return true;
     const progress = leading.progress.get(id);
-    return progress?.hasRights === true && progress.ackedRound >= read.round;
+    return progress?.canVote === true && progress.ackedRound >= read.round;
   });
 }
 

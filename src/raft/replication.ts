@@ -1,6 +1,6 @@
 import { RaftkvError } from '../base/errors.ts';
-import { recordReply } from './followers.ts';
-import { commitTo } from './own-log.ts';
+import { commitTo } from './local-log.ts';
+import { recordReply } from './progress-tracker.ts';
 import { type Core, type Leadership, send } from './state/core.ts';
 import type { CoreView, LeadershipView } from './state/core-view.ts';
 import type { Progress } from './state/progress.ts';
@@ -95,7 +95,7 @@ export function handleAppendReply(core: Core, message: AppendReply): void {
     return;
   }
   const wasReplicating = progress.state === 'replicate';
-  const hasAdvanced = progress.acknowledged(index, log.snapshotIndex);
+  const hasAdvanced = progress.recordAck(index, log.snapshotIndex);
   if (hasAdvanced) advanceCommit(core);
   sendAppends(core, from, progress);
   // `advanceCommit` does not notify followers in `probe`. Without this message, the follower would not apply committed
@@ -118,7 +118,7 @@ export function advanceCommit(core: Core): void {
   const held = jointCommittedIndex(voters, votersOutgoing, (id) => {
     if (id === core.id) return log.persistedIndex;
     const progress = leading.progress.get(id);
-    return progress?.hasRights === true ? progress.matchIndex : 0;
+    return progress?.canVote === true ? progress.matchIndex : 0;
   });
   if (held <= log.commitIndex) return;
   // The Figure 8 rule (docs/raft-tour.md, lesson 3).
@@ -155,12 +155,12 @@ export function broadcastHeartbeat(core: Core): void {
   const { leading, log, term, id: from, clusterFull } = core;
   if (leading === null) return;
   const round = ++core.round;
-  for (const [to, { hasRights, matchIndex, directoryId }] of leading.progress) {
+  for (const [to, { canVote, matchIndex, directoryId }] of leading.progress) {
     // Cap the commit index at `matchIndex`, up to which the logs are known to match. If node 3 still has 7@2 from a
     // deposed leader while 7@3 is committed, a commit index of 7 would make it apply the wrong entry. For an ineligible
     // follower, `matchIndex` may describe a different data directory, so it learns the commit index only from appends,
     // which check the log.
-    const commitIndex = hasRights ? Math.min(matchIndex, log.commitIndex) : 0;
+    const commitIndex = canVote ? Math.min(matchIndex, log.commitIndex) : 0;
     send(core, { kind: 'heartbeat', from, to, term, commitIndex, directoryId, round, clusterFull });
   }
 }
@@ -181,10 +181,10 @@ export function handleHeartbeatReply(core: Core, message: HeartbeatReply): void 
  * Recovers from appends or responses that were lost while the connection stayed up. On each periodic heartbeat, a
  * lagging follower is sent an append at its `nextIndex`, which it rejects if it is missing earlier entries.
  */
-export function recheckLaggards(core: Core, leading: Leadership): void {
+export function probeLaggingFollowers(core: Core, leading: Leadership): void {
   for (const [peer, progress] of leading.progress) {
     // An ineligible follower learns the commit index only from appends (see `broadcastHeartbeat`).
-    if (progress.readingBack || (progress.matchIndex === core.log.lastIndex && progress.hasRights)) continue;
+    if (progress.readingBack || (progress.matchIndex === core.log.lastIndex && progress.canVote)) continue;
     const needsSnapshot = progress.state === 'snapshot' || progress.nextIndex <= core.log.snapshotIndex;
     if (needsSnapshot) offerSnapshot(core, peer, progress);
     else if (progress.state === 'replicate') sendEntries(core, peer, progress, []);
@@ -205,7 +205,7 @@ function offerSnapshot(core: Core, to: NodeId, progress: Progress): void {
         `the log begins after entry ${core.log.snapshotIndex}, but the newest snapshot ends at ${newest}`,
       );
     }
-    progress.needsSnapshot(newest, core.now);
+    progress.becomeSnapshot(newest, core.now);
   }
   const snapshotIndex = progress.pendingSnapshot;
   const snapshotTerm = core.log.termAt(snapshotIndex);
@@ -216,7 +216,7 @@ function offerSnapshot(core: Core, to: NodeId, progress: Progress): void {
 export function mostAdvancedVoter(core: CoreView, leading: LeadershipView): NodeId {
   let best: [NodeId, Readonly<Progress>] | undefined;
   for (const [id, progress] of leading.progress) {
-    if (!progress.hasRights || !core.configurations.current.voters.includes(id)) continue;
+    if (!progress.canVote || !core.configurations.current.voters.includes(id)) continue;
     if (best === undefined || isBetterSuccessor(core, progress, best[1])) best = [id, progress];
   }
   return best?.[0] ?? NO_NODE;

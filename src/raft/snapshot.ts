@@ -1,6 +1,6 @@
 import { RaftkvError } from '../base/errors.ts';
-import { acknowledge } from './following.ts';
-import { commitTo, compactLog, installSnapshot } from './own-log.ts';
+import { acknowledge } from './follower.ts';
+import { commitTo, compactLog, installSnapshot } from './local-log.ts';
 import { sendAppends } from './replication.ts';
 import { becomeFollower, type Core, emitHardState, hardStateIsPending, type Leadership } from './state/core.ts';
 import { type Input, NO_NODE, type NodeId, type SnapshotMark, type SnapshotOffer } from './state/types.ts';
@@ -32,7 +32,7 @@ export function handleSnapshotStored(core: Core, index: number, term: number): v
 export function compact(core: Core, index: number): void {
   const { log } = core;
   let end = Math.min(index, core.snapshot?.index ?? 0, log.appliedIndex, log.persistedIndex);
-  for (const progress of core.leading?.progress.values() ?? []) end = Math.min(end, progress.keepsLogFrom);
+  for (const progress of core.leading?.progress.values() ?? []) end = Math.min(end, progress.retainLogAfter);
   compactLog(core, end);
 }
 
@@ -55,7 +55,7 @@ export function handleSnapshotOffer(core: Core, message: SnapshotOffer): void {
 /**
  * Installs and acknowledges a fetched snapshot once it is durable. It replaces the whole log, or the matching prefix.
  */
-export function snapshotReceived(core: Core, snapshot: SnapshotReceived): void {
+export function handleSnapshotReceived(core: Core, snapshot: SnapshotReceived): void {
   const { log } = core;
   const { index, term } = snapshot;
   handleSnapshotStored(core, index, term);

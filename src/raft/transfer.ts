@@ -1,6 +1,6 @@
 import { startElection } from './election.ts';
+import { canCampaign } from './eligibility.ts';
 import { mostAdvancedVoter, sendAppends } from './replication.ts';
-import { mayCampaign } from './rights.ts';
 import { type Core, type Leadership, send } from './state/core.ts';
 import { NO_NODE, type NodeId, type TimeoutNow, type TransferReason } from './state/types.ts';
 
@@ -14,7 +14,7 @@ export function startTransfer(core: Core, to: NodeId, reason: TransferReason, fo
   if (leading === null || leading.transfer !== null) return;
   const target = to === NO_NODE ? mostAdvancedVoter(core, leading) : to;
   const progress = leading.progress.get(target);
-  if (progress === undefined || !progress.hasRights || !progress.isConnected) return;
+  if (progress === undefined || !progress.canVote || !progress.isConnected) return;
   if (!core.configurations.current.voters.includes(target)) return;
   // Do not move leadership to a requested target with a full disk while this node can still accept writes.
   if (to !== NO_NODE && progress.diskFull && !core.diskFull) return;
@@ -32,7 +32,7 @@ export function continueTransfer(core: Core): void {
   const transfer = core.leading?.transfer;
   if (transfer === null || transfer === undefined) return;
   const progress = core.leading?.progress.get(transfer.to);
-  if (progress?.hasRights !== true) return;
+  if (progress?.canVote !== true) return;
   if (progress.matchIndex !== core.log.lastIndex && !transfer.force) return;
   send(core, { kind: 'timeoutNow', from: core.id, to: transfer.to, term: core.term });
 }
@@ -46,6 +46,6 @@ export function tickTransfer(core: Core, leading: Leadership): void {
  * Campaigns immediately at the leader's request. Skips the pre-vote, which nodes with an active leader would reject.
  */
 export function handleTimeoutNow(core: Core, message: TimeoutNow): void {
-  if (core.role !== 'follower' || core.leader !== message.from || !mayCampaign(core)) return;
+  if (core.role !== 'follower' || core.leader !== message.from || !canCampaign(core)) return;
   startElection(core, true);
 }

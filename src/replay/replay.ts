@@ -8,7 +8,7 @@ import type { Configuration, Entry } from '../raft/state/types.ts';
 import { applyEntry } from '../replica/applying/apply-entry.ts';
 import { fileDisk } from '../storage/disk/disk.ts';
 import { readSnapshotFile } from '../storage/snapshots/reader.ts';
-import { areForeign } from '../transport/handshake.ts';
+import { areDifferentClusters } from '../transport/handshake.ts';
 import { type History, type Moment, type RestorableRange, rangeAt } from './history.ts';
 import { formatTime } from './times.ts';
 
@@ -87,7 +87,7 @@ function checkChain(entry: Entry, previousIndex: number, previousDigest: number)
 }
 
 function checkClusterId(history: History, { clusterId }: Configuration, source: string): void {
-  if (!areForeign(clusterId, history.clusterId)) return;
+  if (!areDifferentClusters(clusterId, history.clusterId)) return;
   throw new RaftkvError(
     'WRONG_CLUSTER',
     `${source} belongs to cluster id ${clusterId}, not ${history.clusterId}`,

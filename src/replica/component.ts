@@ -2,9 +2,9 @@
 
 import type { CoreView } from '../raft/state/core-view.ts';
 import type { ClusterId, NodeId } from '../raft/state/types.ts';
+import type { ReplicaContext } from './context.ts';
 import type { Failure } from './failure.ts';
 import type { Loop } from './node-loop.ts';
-import type { Parts } from './parts.ts';
 
 /** The deadline value that means "no deadline". */
 export const NEVER = Number.POSITIVE_INFINITY;
@@ -25,13 +25,13 @@ export const NEVER = Number.POSITIVE_INFINITY;
  * - For file I/O: pass a promise to `loop.runInBackground`. Background work runs between actions, so the core and the
  *   state machine may have changed after each `await`.
  */
-export abstract class Component<Context extends Parts = Parts> {
-  protected readonly parts: Context;
+export abstract class Component<Context extends ReplicaContext = ReplicaContext> {
+  protected readonly context: Context;
   protected readonly loop: Loop;
   protected readonly core: CoreView;
 
-  constructor(parts: Context, loop: Loop) {
-    this.parts = parts;
+  constructor(context: Context, loop: Loop) {
+    this.context = context;
     this.loop = loop;
     this.core = loop.core;
   }
@@ -65,7 +65,7 @@ export abstract class Component<Context extends Parts = Parts> {
   snapshotInstalled?(): void;
 
   /** Called when a connection to `peer` is established. Messages sent on the previous connection may have been lost. */
-  linkUp?(peer: NodeId, hello: PeerHello): void;
+  peerConnected?(peer: NodeId, hello: PeerHello): void;
 
   peerDisconnected?(peer: NodeId): void;
 

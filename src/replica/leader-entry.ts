@@ -1,6 +1,6 @@
 import type { Input } from '../raft/state/types.ts';
+import type { ReplicaContext } from './context.ts';
 import type { Loop } from './node-loop.ts';
-import type { Parts } from './parts.ts';
 
 /**
  * Tracks one kind of entry that the leader appends on its own initiative: a clock entry, a checkpoint or a cluster
@@ -8,19 +8,19 @@ import type { Parts } from './parts.ts';
  * harmless.
  */
 export class LeaderEntry {
-  readonly #parts: Parts;
+  readonly #context: ReplicaContext;
   readonly #loop: Loop;
   #term = 0;
   #index = 0;
 
-  constructor(parts: Parts, loop: Loop) {
-    this.#parts = parts;
+  constructor(context: ReplicaContext, loop: Loop) {
+    this.#context = context;
     this.#loop = loop;
   }
 
   /** Whether the entry was appended in the current term and has not been applied yet. */
   get isPending(): boolean {
-    return this.#term === this.#loop.core.term && this.#parts.stateMachine.appliedIndex < this.#index;
+    return this.#term === this.#loop.core.term && this.#context.stateMachine.appliedIndex < this.#index;
   }
 
   /** Appends the entry. If the core rejects it, `isPending` stays false, so the caller retries later. */

@@ -22,7 +22,7 @@ const EXPLANATIONS: Record<TransferReason, string> = {
 
 /** Runs the leader placement rules on this node's core, and logs every leadership transfer, whatever started it. */
 export class LeaderTransfers extends Component {
-  readonly placement = new LeaderPlacement(this.core, this.parts.timing.tickMs, (request) => this.loop.step(request));
+  readonly placement = new LeaderPlacement(this.core, this.context.timing.tickMs, (request) => this.loop.step(request));
 
   afterStep({ transferStarted }: Effects): void {
     if (transferStarted !== null) this.#log(transferStarted);
@@ -30,7 +30,7 @@ export class LeaderTransfers extends Component {
   }
 
   #log({ to, reason }: StartedTransfer): void {
-    const { logger } = this.parts;
+    const { logger } = this.context;
     const message = `transferring leadership to node ${to}: ${EXPLANATIONS[reason]}`;
     if (reason === 'slowDisk') {
       const { code, remedy } = DISK_SLOW;

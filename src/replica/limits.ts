@@ -44,12 +44,12 @@ export interface ReplicaLimits extends ConfiguredLimits, Pick<CoreOptions, 'appe
   /** Maximum amount of snapshot data encoded in one step, which takes about a millisecond. */
   readonly snapshotChunkBytes: number;
   /** Size of the chunks in which a snapshot file is sent to a follower, one per frame. */
-  readonly transferPieceBytes: number;
+  readonly transferChunkBytes: number;
   /**
    * Maximum number of snapshot chunks requested but not yet written to disk. Keeps the connection busy while bounding
    * memory use.
    */
-  readonly transferPiecesMax: number;
+  readonly transferChunksMax: number;
   /**
    * How long all members must have supported a new cluster level before the leader raises it. This is the operator's
    * window for rolling back.
@@ -70,8 +70,8 @@ export const DEFAULT_LIMITS: Omit<ReplicaLimits, keyof ConfiguredLimits> = {
   logCacheBytesMax: 32 * MIB,
   logTailBytes: 16 * MIB,
   snapshotChunkBytes: 64 * KIB,
-  transferPieceBytes: 256 * KIB,
-  transferPiecesMax: 4,
+  transferChunkBytes: 256 * KIB,
+  transferChunksMax: 4,
   levelDelayMs: 60 * 60 * 1000,
 };
 

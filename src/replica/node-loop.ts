@@ -5,8 +5,8 @@ import type { Raft } from '../raft/raft.ts';
 import { emptyEffects } from '../raft/state/core.ts';
 import type { CoreView } from '../raft/state/core-view.ts';
 import type { Effects, Input } from '../raft/state/types.ts';
+import type { ReplicaContext } from './context.ts';
 import type { StepObserver } from './observer.ts';
-import type { Parts } from './parts.ts';
 import { PendingRequests } from './pending-requests.ts';
 import { Ticker } from './ticker.ts';
 
@@ -63,7 +63,7 @@ export class NodeLoop {
   readonly pendingRequests: PendingRequests;
   readonly observers: StepObserver[] = [];
   readonly #raft: Raft;
-  readonly #parts: Parts;
+  readonly #context: ReplicaContext;
   readonly #handler: () => LoopHandler;
   readonly #ticker: Ticker;
   /** Effects of the steps that the components have not been notified of yet, oldest first. */
@@ -78,11 +78,11 @@ export class NodeLoop {
    * Starts the tick timer immediately. `handler` is a getter because the handler's components need the loop and are
    * created after it.
    */
-  constructor(raft: Raft, parts: Parts, handler: () => LoopHandler) {
-    const { clock, timing } = parts;
+  constructor(raft: Raft, context: ReplicaContext, handler: () => LoopHandler) {
+    const { clock, timing } = context;
     this.core = raft.core;
     this.#raft = raft;
-    this.#parts = parts;
+    this.#context = context;
     this.#handler = handler;
     this.pendingRequests = new PendingRequests(clock);
     // Limit the ticks counted for a process pause. The leader's heartbeats may be waiting in the socket, so a pause
@@ -131,7 +131,7 @@ export class NodeLoop {
   }
 
   #runAction(action: () => void): void {
-    if (this.#stopReason !== null || !this.#parts.mayAct()) return;
+    if (this.#stopReason !== null || !this.#context.mayAct()) return;
     this.#isInAction = true;
     try {
       for (let due = this.#ticker.takeDueTicks(); due > 0; due--) {
@@ -162,8 +162,8 @@ export class NodeLoop {
       this.#handler().notify(effects);
   }
 
-  readonly #onTimer = (): void => this.#handler().onTimer(this.#parts.clock.monotonicMs());
-  readonly #onIterationEnd = (): void => this.#handler().onIterationEnd(this.#parts.clock.monotonicMs());
+  readonly #onTimer = (): void => this.#handler().onTimer(this.#context.clock.monotonicMs());
+  readonly #onIterationEnd = (): void => this.#handler().onIterationEnd(this.#context.clock.monotonicMs());
 
   /**
    * Schedules `onIterationEnd` for the end of this event loop iteration, or of the next one if called from
@@ -173,7 +173,7 @@ export class NodeLoop {
   scheduleIterationEnd(): void {
     if (this.#isIterationEndScheduled) return;
     this.#isIterationEndScheduled = true;
-    this.#parts.clock.endOfTurn(this.#finishIteration);
+    this.#context.clock.endOfIteration(this.#finishIteration);
   }
 
   readonly #finishIteration = (): void => {
@@ -205,7 +205,7 @@ export class NodeLoop {
 
   /** Background work awaits this between time slices. Rejects once the loop has stopped, which aborts the work. */
   async waitForTimeSlice(): Promise<void> {
-    await this.#parts.longWork.turn();
+    await this.#context.scheduler.waitForSlice();
     if (this.#stopReason !== null) throw new Error('the replica has stopped');
   }
 
@@ -215,7 +215,7 @@ export class NodeLoop {
    */
   fail(error: unknown): void {
     if (this.#stopReason !== null) return;
-    this.#parts.onFatal(error);
+    this.#context.onFatal(error);
     this.stop({ kind: 'failed' });
   }
 

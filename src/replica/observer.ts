@@ -31,7 +31,7 @@ export interface ReplicaObserver extends StepObserver {
   /** Called after the state machine has applied the write batch in `entry`. */
   applied(entry: Entry): void;
   /** Called just before a snapshot is taken. `index` is the last applied entry. */
-  snapshotBegins(index: number): void;
+  snapshotStarting(index: number): void;
   /** Called after the state has been replaced with a snapshot that ends at entry `index`. */
   installed(index: number): void;
 }

@@ -1,7 +1,7 @@
 // The interface that the replica layer offers to the client and admin servers, and its result and status types. The
 // implementation is `assembly/node-replica.ts`.
 
-import type { LongWork } from '../base/long-work.ts';
+import type { BackgroundScheduler } from '../base/background-scheduler.ts';
 import type { Item, Op, ResultCode, ResultDetail, WriteCommand } from '../kv/operations/operations.ts';
 import type {
   ClusterId,
@@ -13,7 +13,7 @@ import type {
   Role,
 } from '../raft/state/types.ts';
 import type { SnapshotInfo } from '../storage/snapshots/types.ts';
-import type { MissingPeer } from '../transport/link-problems.ts';
+import type { MissingPeer } from '../transport/connection-problems.ts';
 import type { Failure } from './failure.ts';
 import type { StoreView } from './store-view.ts';
 
@@ -60,7 +60,7 @@ export interface Replica {
   /** Call for each accepted client connection. This is only a hint that improves batching and scheduling. */
   clientConnected(): void;
   /** The scheduler that runs this node's background work in time slices. */
-  readonly longWork: LongWork;
+  readonly scheduler: BackgroundScheduler;
   status(): ReplicaStatus;
   readonly view: StoreView;
   /**

@@ -37,7 +37,7 @@ export class StoreView implements Pick<ComponentEvents, 'onTimer' | 'entriesAppl
    * The index of the last applied entry, or null while an entry is partially applied and the state matches no index.
    */
   get index(): number | null {
-    return this.#stateMachine.isWhole ? this.#stateMachine.appliedIndex : null;
+    return this.#stateMachine.isAtEntryBoundary ? this.#stateMachine.appliedIndex : null;
   }
 
   /** The underlying store. Do not keep it across event loop iterations, because installing a snapshot replaces it. */
@@ -53,7 +53,7 @@ export class StoreView implements Pick<ComponentEvents, 'onTimer' | 'entriesAppl
   onTimer(nowMs: number): void {
     if (nowMs - this.#sortedIndexCheckedAtMs < SORTED_INDEX_TTL_MS) return;
     this.#sortedIndexCheckedAtMs = nowMs;
-    this.store.dropUnusedOrder();
+    this.store.dropUnusedKeyOrder();
   }
 
   /**

@@ -20,7 +20,7 @@ const TWO_TO_32 = 0x1_0000_0000;
 export interface ReplyItem {
   readonly valueLength: number;
   /** A string has one character per byte. */
-  readonly lastingValue: string | Buffer;
+  readonly stableValue: string | Buffer;
   /** Writes the value to `target` from `at` on. Absent unless the store has the item. */
   copyValue?(target: Buffer, at: number): void;
   readonly flags: number;
@@ -104,16 +104,16 @@ export class Output {
   }
 
   /** Writes an item's value. A large value is not copied: see `takeLarge`. */
-  value(key: string, item: Pick<ReplyItem, 'valueLength' | 'lastingValue' | 'copyValue'>): void {
+  value(key: string, item: Pick<ReplyItem, 'valueLength' | 'stableValue' | 'copyValue'>): void {
     const { valueLength } = item;
     if (valueLength <= WHOLE_VALUE_BYTES_MAX && item.copyValue !== undefined) {
       this.#reserve(valueLength);
       item.copyValue(this.#buffer, this.length);
       this.length += valueLength;
-    } else if (typeof item.lastingValue === 'string') {
-      this.latin1(item.lastingValue);
+    } else if (typeof item.stableValue === 'string') {
+      this.latin1(item.stableValue);
     } else {
-      this.lasting(key, item.lastingValue);
+      this.lasting(key, item.stableValue);
     }
   }
 

@@ -20,7 +20,7 @@ export function blocksOf(text: string): Block[] {
 }
 
 /** Runs a transcript's commands, and returns its text with the expected output replaced by the actual output. */
-export function played(text: string): string {
+export function replayTranscript(text: string): string {
   const transcript = new Transcript();
   const blocks = headsOf(text).map((head) => {
     const commands = commandsIn(head);

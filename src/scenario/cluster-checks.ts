@@ -184,12 +184,13 @@ export class ClusterChecks {
   }
 
   /** Checks that a quorum of eligible directories voted for this leader, in both halves of a joint configuration. */
-  private checkElected({ configurations, id: leader, term, rights }: Core): void {
+  private checkElected({ configurations, id: leader, term, eligibility }: Core): void {
     const configuration = configurations.current;
     const hasVoted = (id: NodeId) =>
       this.votes.get(`${id}.${detailOf(configuration, id)?.directoryId}:${term}`) === leader;
     // A sole voter sends no vote requests, so its own vote was never recorded.
-    const votesAlone = (id: NodeId) => id === leader && detailOf(configuration, id)?.directoryId === rights.directoryId;
+    const votesAlone = (id: NodeId) =>
+      id === leader && detailOf(configuration, id)?.directoryId === eligibility.directoryId;
     if (isQuorumOf(configuration, (id) => votesAlone(id) || hasVoted(id))) return;
     fail(`node ${leader} leads in term ${term} without the votes of a quorum`);
   }

@@ -1,6 +1,6 @@
 import { LeaderPlacement } from '../placement/leader-placement.ts';
 import { type CoreSummary, summarize } from '../raft/invariants.ts';
-import { acceptsProposals } from '../raft/own-log.ts';
+import { acceptsProposals } from '../raft/local-log.ts';
 import { Raft } from '../raft/raft.ts';
 import { EMPTY_CONFIGURATION, members } from '../raft/state/configuration.ts';
 import type { Core, CoreOptions } from '../raft/state/core.ts';
@@ -147,7 +147,7 @@ export class CoreCluster {
     if (node.raft === null) return null;
     this.options.trace?.(`${id} ${describeInput(input)}`);
     if (input.kind === 'receive' && isFromSecondLeader(node.raft.core, input.message)) {
-      this.options.trace?.(`  refuses it, because node ${node.raft.core.leader} leads in term ${input.message.term}`);
+      this.options.trace?.(`  rejects it, because node ${node.raft.core.leader} leads in term ${input.message.term}`);
       return null;
     }
     return this.runStep(node, node.raft, input);
@@ -378,7 +378,7 @@ export class CoreCluster {
     for (const node of this.nodes.values()) {
       const { id, core } = node;
       if (core === null || node.isRemoved) continue;
-      if (core.rights.lifecycle !== 'normal') continue;
+      if (core.eligibility.lifecycle !== 'normal') continue;
       const others = core.configurations.current.voters.filter((voter) => voter !== id);
       const refusing = others.filter((other) => {
         const known = this.nodes.get(other)?.core?.configurations;

@@ -70,7 +70,7 @@ export class Transcript {
     const [command = '', ...args] = line.trim().split(/\s+/);
     this.isVerbose = !SUMMARIZED_COMMANDS.includes(command);
     const show = this.commands[command];
-    if (show === undefined) throw new Error(`there is no command ${command}`);
+    if (show === undefined) throw new Error(`unknown command: ${command}`);
     show(args);
     return this.lines;
   }
@@ -128,7 +128,7 @@ export class Transcript {
     disk: ([id]) => void this.cluster.flushDisk(numberOf(id)),
     stall: ([id]) => void this.stalled.add(numberOf(id)),
     unstall: ([id]) => void this.stalled.delete(numberOf(id)),
-    crash: ([id]) => this.cluster.crash(this.requireNode('runs', id)),
+    crash: ([id]) => this.cluster.crash(this.requireNode('is running', id)),
     restart: ([id]) => this.cluster.start(this.requireNode('is down', id)),
     wipe: ([id]) => this.cluster.wipe(this.requireNode('is down', id)),
     add: ([leader, id, ...rest]) => {
@@ -142,7 +142,7 @@ export class Transcript {
         if (core === null) this.print(`${id} is down`);
         else
           this.print(
-            `${id} ${core.rights.lifecycle}${core.rights.isSuperseded ? ' but superseded' : ''}: ${describeConfiguration(core.configurations.current)}`,
+            `${id} ${core.eligibility.lifecycle}${core.eligibility.isSuperseded ? ' but superseded' : ''}: ${describeConfiguration(core.configurations.current)}`,
           );
       }
     },
@@ -244,9 +244,9 @@ export class Transcript {
   }
 
   /** Parses a node id, and throws unless that node is in the expected state. */
-  private requireNode(is: 'runs' | 'is down', id: string | undefined): NodeId {
+  private requireNode(is: 'is running' | 'is down', id: string | undefined): NodeId {
     const node = this.cluster.node(numberOf(id));
-    const actual = node.core === null ? 'is down' : 'runs';
+    const actual = node.core === null ? 'is down' : 'is running';
     if (actual !== is) throw new Error(`node ${node.id} ${actual}`);
     return node.id;
   }
@@ -274,7 +274,7 @@ export class Transcript {
     const nth = args.find((arg) => /^\d+$/.test(arg));
     const all = this.cluster.wire.filter(matcherOf(args.filter((arg) => arg !== nth)));
     const selected = nth === undefined ? all : all.slice(Number(nth) - 1, Number(nth));
-    if (selected.length === 0) throw new Error('there is no such message under way');
+    if (selected.length === 0) throw new Error('no such message is in flight');
     return selected;
   }
 
@@ -282,7 +282,7 @@ export class Transcript {
     const [left = [], right] = what
       .split(/->|\|/)
       .map((side) => (side.match(/\S+/g) ?? []).map((id) => this.cluster.node(numberOf(id)).id));
-    if (left.length === 0 || !right?.length) throw new Error('write: partition 1 2 | 3');
+    if (left.length === 0 || !right?.length) throw new Error('usage: partition 1 2 | 3');
     for (const a of left) {
       for (const b of right) {
         this.cluster.partitions.add(`${a}->${b}`);
@@ -357,7 +357,7 @@ function numberOf(word: string | undefined): number {
   const number = Number(word);
   if (word === undefined) throw new Error('a number is missing');
   if (Number.isInteger(number) && number > 0 && number <= NUMBER_MAX) return number;
-  throw new Error(`${word} is no number from 1 to ${NUMBER_MAX}`);
+  throw new Error(`${word} is not a number from 1 to ${NUMBER_MAX}`);
 }
 
 /** The value of a `NAME=NUMBER` argument, or `fallback` if there is none. */

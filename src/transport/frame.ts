@@ -1,4 +1,4 @@
-import { checksumOfFinal, checksumOfShort } from '../base/checksum.ts';
+import { checksumOfImmutable, checksumOfSmallRange } from '../base/checksum.ts';
 import { RaftkvError } from '../base/errors.ts';
 
 /**
@@ -47,8 +47,8 @@ export function writeFrameHeader(
 ): void {
   target.writeUInt32LE(FRAME_VERSION | (TYPE_CODES[type] << 8), offset);
   target.writeUInt32LE(payloadBytes, offset + 4);
-  let checksum = checksumOfShort(target, offset, offset + CHECKED_HEADER_BYTES);
-  for (const part of parts) checksum = checksumOfFinal(part, checksum);
+  let checksum = checksumOfSmallRange(target, offset, offset + CHECKED_HEADER_BYTES);
+  for (const part of parts) checksum = checksumOfImmutable(part, checksum);
   target.writeUInt32LE(checksum, offset + 8);
 }
 
@@ -138,7 +138,7 @@ export class FrameDecoder {
     this.#type = known;
     this.#length = length;
     this.#checksum = source.readUInt32LE(at + 8);
-    this.#headerChecksum = checksumOfShort(source, at, at + CHECKED_HEADER_BYTES);
+    this.#headerChecksum = checksumOfSmallRange(source, at, at + CHECKED_HEADER_BYTES);
   }
 
   /** Continues filling a payload that spans chunks. Returns the offset of the next frame in `chunk`. */
@@ -153,7 +153,7 @@ export class FrameDecoder {
   }
 
   #deliver(payload: Buffer): void {
-    if (checksumOfFinal(payload, this.#headerChecksum) !== this.#checksum) {
+    if (checksumOfImmutable(payload, this.#headerChecksum) !== this.#checksum) {
       throw this.#invalid(`checksum mismatch in a ${this.#type} frame`);
     }
     this.#onFrame(this.#type, payload);

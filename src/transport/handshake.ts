@@ -115,7 +115,7 @@ export interface LocalIdentity extends Identity {
    * process under a number is refused"). The id is freed immediately when that process exits, or after
    * `silentKeepAlivesMax` intervals if its machine or the network fails.
    */
-  isTaken(id: number, incarnation: number): boolean;
+  isIdInUse(id: number, incarnation: number): boolean;
 }
 
 /** @throws RaftkvError CONFIG_INVALID if the cluster name is longer than `CLUSTER_NAME_BYTES_MAX` */
@@ -215,7 +215,7 @@ export function checkHello(hello: Hello, local: LocalIdentity, dialed: DialTarge
   if (dialed === null && hello.fromId < selfId) {
     return refusal('wrongDirection', `node ${selfId} dials node ${hello.fromId}, not the other way round`);
   }
-  if (local.isTaken(hello.fromId, hello.incarnation))
+  if (local.isIdInUse(hello.fromId, hello.incarnation))
     return refusal('cloned', `another process runs as node ${hello.fromId}, and is connected to node ${selfId}`);
   const expected = dialed?.channel ?? hello.channel;
   if (expected === null || hello.channel !== expected) {

@@ -1,7 +1,7 @@
 // The send buffer of a peer socket, which coalesces frames into few system calls.
 
 import type { Socket } from 'node:net';
-import { endOfCallback } from '../base/clock.ts';
+import { coalesceInMicrotask } from '../base/clock.ts';
 import { RaftkvError } from '../base/errors.ts';
 import { FRAME_BYTES_MAX, FRAME_HEADER_BYTES, type FrameType, writeFrameHeader } from './frame.ts';
 
@@ -35,7 +35,7 @@ export class Outbox {
   #slabEnd = 0;
   #chunks: Buffer[] = [];
   #queuedBytes = 0;
-  readonly #flushSoon = endOfCallback(() => this.flush());
+  readonly #flushSoon = coalesceInMicrotask(() => this.flush());
 
   constructor(socket: Socket, bufferedBytesMax: number) {
     this.#socket = socket;

@@ -4,8 +4,14 @@
 import { hostAndPort } from '../base/addresses.ts';
 import { RaftkvError } from '../base/errors.ts';
 import type { Logger, RateLimitedLog } from '../base/logger.ts';
-import { isPeersFault, PeerSocket, type PeerSocketContext, type PeerSocketOwner, type Traffic } from './connection.ts';
 import type { Channel, Refusal, RefusalCode } from './handshake.ts';
+import {
+  isPeerProtocolError,
+  PeerSocket,
+  type PeerSocketContext,
+  type PeerSocketOwner,
+  type Traffic,
+} from './peer-socket.ts';
 import { type ConnectionProblem, NO_PROBLEM, type PeerAddress } from './types.ts';
 
 /** Statistics of one peer connection, summed over all the sockets that it has used. */
@@ -286,7 +292,7 @@ export class PeerConnection {
     const address = this.#owner.address();
     const fields = { peer: this.#peerId, host: address.host, port: address.port };
     if (isRefusal(cause)) this.#counters.refusals += 1;
-    if (isPeersFault(cause)) this.#counters.invalidFrames += 1;
+    if (isPeerProtocolError(cause)) this.#counters.invalidFrames += 1;
     // A `wrongDirection` refusal of a probe only shows that the peer is running, so it is not recorded as a problem.
     const isInformative = !wasCurrent && cause !== null && remoteRefusalCode !== 'wrongDirection';
     if (isInformative) this.#problem = { refused: isRefusal(cause), problem: cause.message };

@@ -1,6 +1,5 @@
 // The set of current peers, each with its main connection and its snapshot connection.
 
-import type { PeerSocket } from './connection.ts';
 import { type Refusal, removedRefusal } from './handshake.ts';
 import {
   type ConnectionStats,
@@ -8,6 +7,7 @@ import {
   type PeerConnectionContext,
   type PeerConnectionOwner,
 } from './peer-connection.ts';
+import type { PeerSocket } from './peer-socket.ts';
 import type { PeerAddress, TransportEvents } from './types.ts';
 
 /** Statistics of a peer's main connection, with those of its snapshot connection in `bulk`. */
@@ -43,16 +43,16 @@ export class Peer {
         this.#usesFallback = !this.#usesFallback;
       },
       onUp: (socket) => {
-        events.onLinkUp(id, socket.peerClusterId, socket.newestSpoken);
+        events.onPeerConnected(id, socket.peerClusterId, socket.newestSpoken);
         if (this.main.isUp) this.bulk.open();
       },
       onLost: () => {
         this.bulk.drop(new Error('the main connection was lost'));
-        events.onLinkLost(id);
+        events.onPeerDisconnected(id);
       },
       onFrame: (frame) => events.onFrame(id, frame),
       onRefused({ code, text }) {
-        if (code === 'removed') events.onSaysRemoved(id);
+        if (code === 'removed') events.onRemovalNotice(id);
         else if (code === 'history' || code === 'cloned') events.onForeignPeer(id, text);
       },
     };
@@ -60,9 +60,9 @@ export class Peer {
       address: () => this.#dialAddress,
       // The main connection is up, so the address is correct and there is no need to switch to the fallback.
       onDialFailed() {},
-      onUp: () => events.onBulkUp(id),
+      onUp: () => events.onSnapshotConnectionUp(id),
       onLost() {},
-      onFrame: (frame) => events.onBulkFrame(id, frame),
+      onFrame: (frame) => events.onSnapshotFrame(id, frame),
       onRefused() {},
     };
     this.main = new PeerConnection(id, 'main', mainOwner, context);
@@ -185,13 +185,13 @@ export class PeerSet {
   /** Reports pending disconnects. Peers are dequeued one at a time, because a handler may release more peers. */
   #reportReleased(): void {
     for (let lost = this.#released.shift(); lost !== undefined; lost = this.#released.shift())
-      this.#context.events.onLinkLost(lost);
+      this.#context.events.onPeerDisconnected(lost);
   }
 
   /** Closes both connections to a peer. If it was connected, the disconnect is reported asynchronously. */
   #releasePeer(id: number, peer: Peer, reason: Refusal | null): void {
     if (peer.main.isUp && !this.#isStopped) {
-      if (this.#released.length === 0) this.#context.clock.endOfTurn(() => this.#reportReleased());
+      if (this.#released.length === 0) this.#context.clock.endOfIteration(() => this.#reportReleased());
       this.#released.push(id);
     }
     const closed = peer.release(reason);

@@ -6,9 +6,9 @@ import {
   contextOptions,
   type HandshakeGuard,
   listenerOptions,
-  PLAIN,
+  NO_PORT_SECURITY,
   type PortSecurity,
-  secure,
+  secureServer,
   type TlsIdentity,
 } from '../base/tls.ts';
 import type { PeerAddress } from './types.ts';
@@ -26,7 +26,7 @@ export interface Sockets extends PortSecurity {
 const TLS_VERSION_MIN = 'TLSv1.3';
 
 export const plainSockets: Sockets = {
-  ...PLAIN,
+  ...NO_PORT_SECURITY,
   dial: ({ host, port }, onOpen) => connect({ host, port, lookup: lookupHost }, onOpen).setNoDelay(true),
   createListener: (onSocket) => createServer((socket) => onSocket(socket.setNoDelay(true))),
   certifiesNode: () => true,
@@ -44,7 +44,7 @@ export async function createTlsSockets(
   const tls = await import('node:tls');
   let identity = initial;
   let secureContext = tls.createSecureContext(contextOptions(identity, TLS_VERSION_MIN));
-  let listener = PLAIN;
+  let listener = NO_PORT_SECURITY;
   return {
     dial({ id, host, port }, onOpen) {
       const socket = tls.connect(
@@ -63,7 +63,7 @@ export async function createTlsSockets(
     createListener(onSocket) {
       const options = listenerOptions({ identity, clientCertificates: 'required' }, TLS_VERSION_MIN);
       const server = tls.createServer({ ...options, noDelay: true }, onSocket);
-      listener = secure(server, guard, TLS_VERSION_MIN);
+      listener = secureServer(server, guard, TLS_VERSION_MIN);
       return server;
     },
     certifiesNode(socket, nodeId) {
@@ -76,7 +76,7 @@ export async function createTlsSockets(
       secureContext = tls.createSecureContext(contextOptions(newIdentity, TLS_VERSION_MIN));
       listener.replaceIdentity(newIdentity);
     },
-    endHandshakes: () => listener.endHandshakes(),
+    abortHandshakes: () => listener.abortHandshakes(),
   };
 }
 

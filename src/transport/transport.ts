@@ -5,8 +5,8 @@ import { RaftkvError } from '../base/errors.ts';
 import { createRateLimitedLog, type Logger, type RateLimitedLog } from '../base/logger.ts';
 import type { TlsIdentity } from '../base/tls.ts';
 import { FIRST_LEVEL } from '../base/versions.ts';
-import { PeerSocket, type PeerSocketContext, type PeerSocketOwner } from './connection.ts';
 import { encodeHello, type LocalIdentity } from './handshake.ts';
+import { PeerSocket, type PeerSocketContext, type PeerSocketOwner } from './peer-socket.ts';
 import { PeerSet, type PeerStats } from './peers.ts';
 import { createTlsSockets, plainSockets, type Sockets } from './sockets.ts';
 import {
@@ -115,7 +115,7 @@ export class TcpTransport implements Transport {
       incarnation,
       isPeer: (id) => this.#peers?.get(id) !== undefined,
       isRemoved: (id) => this.#removedIds.has(id),
-      isTaken: (id, incarnation) => this.#peers?.get(id)?.main.isIdInUse(incarnation) ?? false,
+      isIdInUse: (id, incarnation) => this.#peers?.get(id)?.main.isIdInUse(incarnation) ?? false,
       clusterId: options.clusterId,
       level: FIRST_LEVEL,
     };
@@ -154,7 +154,7 @@ export class TcpTransport implements Transport {
     return this.#peers?.get(peer)?.main.problem ?? NO_PROBLEM;
   }
 
-  sendBulk(peer: number, parts: readonly Buffer[]): boolean {
+  sendSnapshotFrame(peer: number, parts: readonly Buffer[]): boolean {
     return this.#peers?.get(peer)?.bulk.send(parts) ?? false;
   }
 
@@ -180,7 +180,7 @@ export class TcpTransport implements Transport {
     for (const connection of [...this.#pending]) connection.close(null);
     const closed = this.#listener === null ? null : closeServer(this.#listener);
     this.#listener = null;
-    this.#sockets.endHandshakes();
+    this.#sockets.abortHandshakes();
     await this.#peers?.stop();
     await closed;
   }

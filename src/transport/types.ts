@@ -19,18 +19,18 @@ export interface TransportEvents {
    * @param clusterId the peer's cluster id for the lifetime of this connection, or empty if it has none
    * @param newestSpoken the newest protocol version that the peer supports (docs/versions.md)
    */
-  onLinkUp(peer: number, clusterId: string, newestSpoken: number): void;
+  onPeerConnected(peer: number, clusterId: string, newestSpoken: number): void;
   /** Called when the connection is lost. If a new connection replaces it, this is called before `onPeerConnected`. */
-  onLinkLost(peer: number): void;
+  onPeerDisconnected(peer: number): void;
   /**
    * Like `onFrame`, for the snapshot connection: a second connection to the same peer that keeps large frames from
    * delaying the main connection. It can break while the main connection stays up. It is then reestablished quickly,
    * but frames sent on it may have been lost.
    */
-  onBulkFrame(peer: number, frame: Buffer): void;
-  onBulkUp(peer: number): void;
+  onSnapshotFrame(peer: number, frame: Buffer): void;
+  onSnapshotConnectionUp(peer: number): void;
   /** Called when the peer refuses or closes a connection because this node was removed from the cluster. */
-  onSaysRemoved(peer: number): void;
+  onRemovalNotice(peer: number): void;
   /**
    * Called each time a node is refused for being neither a peer nor a removed member, although its cluster name,
    * cluster id and certificate match this cluster.
@@ -77,7 +77,7 @@ export interface Transport {
   /** Returns why the last connection attempt by either side failed, or `NO_PROBLEM` while `peer` is connected. */
   problemOf(peer: number): ConnectionProblem;
   /** Like `send`, but uses the snapshot connection. */
-  sendBulk(peer: number, parts: readonly Buffer[]): boolean;
+  sendSnapshotFrame(peer: number, parts: readonly Buffer[]): boolean;
   /**
    * Sets the nodes to stay connected to. Connections to other nodes are closed after their queued frames are flushed. A
    * node in `removedIds` that tries to connect is told that it was removed. An entry for this node itself is ignored.

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { LongWork } from '../../src/base/long-work.ts';
+import { BackgroundScheduler } from '../../src/base/background-scheduler.ts';
 import { createManualClock } from '../support/manual-clock.ts';
 import { turn } from '../support/text-client.ts';
 
@@ -8,13 +8,13 @@ const SLICE_MS_MAX = 5;
 /** Creates connections that each have a given number of 2 ms steps to do. `order` records whose steps ran. */
 function createWorkers(stepCounts: Readonly<Record<string, number>>, isWriting = () => false) {
   const time = createManualClock();
-  const scheduler = new LongWork(time.clock, SLICE_MS_MAX, isWriting);
+  const scheduler = new BackgroundScheduler(time.clock, SLICE_MS_MAX, isWriting);
   const order: string[] = [];
   const workers = Object.entries(stepCounts).map(([name, count]) => {
     let left = count;
     const worker = {
       serve() {
-        while (left > 0 && scheduler.mayGoOn(worker)) {
+        while (left > 0 && scheduler.canContinue(worker)) {
           order.push(name);
           left--;
           time.advance(2);
@@ -23,7 +23,7 @@ function createWorkers(stepCounts: Readonly<Record<string, number>>, isWriting =
     };
     return worker;
   });
-  return { time, longWork: scheduler, order, workers };
+  return { time, scheduler: scheduler, order, workers };
 }
 
 describe('background work', () => {
@@ -40,29 +40,29 @@ describe('background work', () => {
   });
 
   it('is postponed for all connections once the slice is used up', () => {
-    const { longWork: scheduler, workers } = createWorkers({ a: 8, b: 1 });
+    const { scheduler, workers } = createWorkers({ a: 8, b: 1 });
     for (const worker of workers) worker.serve();
     expect(workers.map((worker) => scheduler.isPostponed(worker))).toEqual([true, true]);
   });
 
   it('pauses for a millisecond after each slice while clients connect, even with no queued jobs', async () => {
-    const { time, longWork: scheduler, order, workers } = createWorkers({ a: 3, b: 1 });
-    scheduler.accepted();
+    const { time, scheduler, order, workers } = createWorkers({ a: 3, b: 1 });
+    scheduler.noteAcceptedConnection();
     for (const worker of workers) worker.serve();
     for (let i = 0; i < 3; i++) await turn();
     expect(order.join('')).toBe('aaa');
     time.advance(1);
     expect(order.join('')).toBe('aaab');
-    scheduler.accepted();
+    scheduler.noteAcceptedConnection();
     await turn();
-    expect(scheduler.mayGoOn({ serve() {} })).toBe(false);
+    expect(scheduler.canContinue({ serve() {} })).toBe(false);
   });
 
   it('runs in steps for internal jobs that wait for a slice', async () => {
-    const { time, longWork: scheduler, order } = createWorkers({});
+    const { time, scheduler, order } = createWorkers({});
     const work = async (name: string) => {
       for (let i = 0; i < 5; i++) {
-        await scheduler.turn();
+        await scheduler.waitForSlice();
         order.push(name);
         time.advance(2);
       }
@@ -76,12 +76,12 @@ describe('background work', () => {
 
   it('advances internal jobs in every iteration, no matter how many connections are waiting', async () => {
     const names = Object.fromEntries(Array.from({ length: 100 }, (_, i) => [`${i}`, 100]));
-    const { time, longWork: scheduler, order, workers } = createWorkers(names);
+    const { time, scheduler, order, workers } = createWorkers(names);
     for (const worker of workers) worker.serve();
     let steps = 0;
     const work = async () => {
       for (; steps < 10; steps++) {
-        await scheduler.turn();
+        await scheduler.waitForSlice();
         time.advance(2);
       }
     };
@@ -106,11 +106,11 @@ describe('background work', () => {
   });
 
   it('resumes at most four connections per iteration, because their reads take time only later', async () => {
-    const { longWork: scheduler, order, workers } = createWorkers({ a: 3 });
+    const { scheduler, order, workers } = createWorkers({ a: 3 });
     for (const worker of workers) worker.serve();
     for (let i = 0; i < 40; i++) {
-      const reader = { serve: () => void (scheduler.mayGoOn(reader) && order.push('r')) };
-      expect(scheduler.mayGoOn(reader)).toBe(false);
+      const reader = { serve: () => void (scheduler.canContinue(reader) && order.push('r')) };
+      expect(scheduler.canContinue(reader)).toBe(false);
     }
     const iterations: number[] = [];
     for (let done = order.length; order.length < 43; done = order.length) {
@@ -121,13 +121,13 @@ describe('background work', () => {
   });
 
   it('closes as many connections per iteration as the slice allows', async () => {
-    const { time, longWork: scheduler, order, workers } = createWorkers({ a: 3 });
+    const { time, scheduler, order, workers } = createWorkers({ a: 3 });
     for (const worker of workers) worker.serve();
     const close = () => {
       order.push('c');
       time.advance(0.5);
     };
-    for (let i = 0; i < 30; i++) expect(scheduler.mayGoOn({ serve: close })).toBe(false);
+    for (let i = 0; i < 30; i++) expect(scheduler.canContinue({ serve: close })).toBe(false);
     const iterations: number[] = [];
     for (let done = order.length; order.length < 33; done = order.length) {
       await turn();

@@ -1,7 +1,12 @@
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { checksumOfFinal, checksumOfShort, combineChecksums, expectChecksumOf } from '../../src/base/checksum.ts';
+import {
+  cacheSuffixChecksum,
+  checksumOfImmutable,
+  checksumOfSmallRange,
+  combineChecksums,
+} from '../../src/base/checksum.ts';
 
 describe('checksums', () => {
   it('of two parts combine into the checksum of both, for all lengths', () => {
@@ -20,7 +25,7 @@ describe('checksums', () => {
   it('match zlib for small and large buffers, whether or not they are cached', () => {
     for (const bytes of [0, 1, 64, 65, 16_383, 16_384, 100_000]) {
       const body = Buffer.alloc(bytes, 'body');
-      for (const before of [0, 1, 0xffff_ffff, 0]) expect(checksumOfFinal(body, before)).toBe(crc32(body, before));
+      for (const before of [0, 1, 0xffff_ffff, 0]) expect(checksumOfImmutable(body, before)).toBe(crc32(body, before));
     }
   });
 
@@ -30,7 +35,7 @@ describe('checksums', () => {
         const bytes = Buffer.from([...array, 1, 2]);
         const start = Math.min(skipped, array.length);
         const expected = crc32(Buffer.concat([bytes.subarray(start, array.length), Buffer.of(9)]), before);
-        expect(crc32(Buffer.of(9), checksumOfShort(bytes, start, array.length, before))).toBe(expected);
+        expect(crc32(Buffer.of(9), checksumOfSmallRange(bytes, start, array.length, before))).toBe(expected);
       }),
     );
   });
@@ -47,17 +52,17 @@ describe('checksums', () => {
       const frame = Buffer.alloc(headBytes + endBytes, 'frame');
       const end = frame.subarray(headBytes);
       const checksum = crc32(end);
-      checksumOfFinal(frame, 7);
-      expectChecksumOf(end, frame);
+      checksumOfImmutable(frame, 7);
+      cacheSuffixChecksum(end, frame);
       const isKnown = endBytes >= 16_384 && headBytes < 16_384;
       if (isKnown) frame.fill(0);
-      expect(checksumOfFinal(end)).toBe(checksum);
+      expect(checksumOfImmutable(end)).toBe(checksum);
     }
   });
 
   it('of a suffix are computed directly if that of the frame is not cached', () => {
     const frame = Buffer.alloc(20_000, 'frame');
-    expectChecksumOf(frame.subarray(36), frame);
-    expect(checksumOfFinal(frame.subarray(36))).toBe(crc32(frame.subarray(36)));
+    cacheSuffixChecksum(frame.subarray(36), frame);
+    expect(checksumOfImmutable(frame.subarray(36))).toBe(crc32(frame.subarray(36)));
   });
 });

@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
-import { platformOf, refuseWindows } from '../../src/base/platform.ts';
+import { platformOf, rejectWindows } from '../../src/base/platform.ts';
 
 describe('a platform', () => {
   it('uses O_DSYNC for durability only on Linux', () => {
-    expect(platformOf('linux').durableBy).toBe('dataSync');
+    expect(platformOf('linux').syncMethod).toBe('dataSync');
     // macOS has O_DSYNC, but it does not flush the drive's cache.
-    expect(platformOf('darwin').durableBy).toBe('sync');
-    expect(platformOf('freebsd').durableBy).toBe('sync');
+    expect(platformOf('darwin').syncMethod).toBe('sync');
+    expect(platformOf('freebsd').syncMethod).toBe('sync');
   });
 
   it('uses /proc only on Linux', () => {
@@ -17,7 +17,7 @@ describe('a platform', () => {
   });
 
   it('is rejected if it is Windows', () => {
-    expect(() => refuseWindows('win32')).toThrow(expect.objectContaining({ code: 'PLATFORM_UNSUPPORTED' }));
-    for (const name of ['linux', 'darwin', 'freebsd'] as const) expect(() => refuseWindows(name)).not.toThrow();
+    expect(() => rejectWindows('win32')).toThrow(expect.objectContaining({ code: 'PLATFORM_UNSUPPORTED' }));
+    for (const name of ['linux', 'darwin', 'freebsd'] as const) expect(() => rejectWindows(name)).not.toThrow();
   });
 });

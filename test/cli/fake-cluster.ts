@@ -113,7 +113,7 @@ export function createManualClock(): ManualClock {
       clock.timerSet.push(timer);
       return remove;
     },
-    endOfTurn: (callback) => setImmediate(callback),
+    endOfIteration: (callback) => setImmediate(callback),
   };
   return clock;
 }

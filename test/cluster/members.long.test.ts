@@ -144,7 +144,7 @@ describe('a change that cannot be', () => {
     const reasons: readonly (readonly [reason: string, ...command: string[]])[] = [
       ['node 99 is not a member', 'remove', '99'],
       [`node ${outsider} is not a member`, 'promote', `${outsider}`],
-      [`node ${members[0]} is a voter already`, 'add', `${members[0]}`, '--learner'],
+      [`node ${members[0]} is already a voter`, 'add', `${members[0]}`, '--learner'],
       ['node 99 is not a member', 'replace', '99', `${outsider}`],
     ];
     const asked = reasons.flatMap(([reason, ...command], i) =>

@@ -47,12 +47,12 @@ describe('the nodes of a cluster', () => {
       },
       logger: { ...silentLogger, warn: record },
     });
-    const isRefused = (id: number) => refusals.some((text) => text.includes(`node 3, and is linked with node ${id}`));
+    const isRefused = (id: number) => refusals.some((text) => text.includes(`node 3, and is connected to node ${id}`));
     await until('both others to refuse it', async () => (isRefused(1) && isRefused(2)) || undefined);
     const client = await cluster.connect(3);
     expect(await client.set('kept', 'x')).toBe('STORED');
     client.destroy();
-    expect(cluster.lines().some((line) => line.includes('link to peer is lost'))).toBe(false);
+    expect(cluster.lines().some((line) => line.includes('connection to peer is lost'))).toBe(false);
     await stray.close();
   });
 

@@ -63,7 +63,7 @@ async function failureOfStart(launcher: readonly string[] = []): Promise<string>
 describe('a node says what is wrong', () => {
   it('if a file is where a folder should be', async () => {
     writeFileSync(node(), '');
-    expect(await failureOfStart()).toMatch(/"code":"FILE_IN_THE_WAY".*node-1 is a file, not a folder/);
+    expect(await failureOfStart()).toMatch(/"code":"FILE_IN_THE_WAY".*node-1 is a file, not a directory/);
   });
 
   it.skipIf(process.platform !== 'linux')('if it may open too few files', async () => {

@@ -172,7 +172,7 @@ it.each(runs)(
     await upgrade('this');
     await upgrade('next', [1, 2]);
     const early = await cluster.command('upgrade', 'finish');
-    expect(early).toMatchObject({ code: 1, stderr: expect.stringContaining('node 3 runs an older program') });
+    expect(early).toMatchObject({ code: 1, stderr: expect.stringContaining('node 3 runs an older version') });
     await upgrade('next', [3]);
     expect(await cluster.command('upgrade', 'finish')).toMatchObject({ code: 0 });
     await expectEveryWriteOnce(writers);
@@ -194,8 +194,8 @@ async function expectNewOperation(id: number): Promise<void> {
 
 /** A node that was stopped can't come back with an older release, neither with its data nor with an empty disk. */
 async function expectNoWayBack(id: number): Promise<void> {
-  const known = `this program knows levels up to ${highestLevel()}; nothing was changed`;
-  await expectRefusal(id, 'this', `the log is of level ${NEXT_VERSION}; ${known}`);
+  const known = `this binary supports levels up to ${highestLevel()}; nothing was changed`;
+  await expectRefusal(id, 'this', `the log requires cluster level ${NEXT_VERSION}; ${known}`);
   releases.set(id, 'next');
   await cluster.start(id);
   await allWell();
@@ -204,7 +204,8 @@ async function expectNoWayBack(id: number): Promise<void> {
   const from = cluster.lines().length;
   releases.set(id, 'this');
   await cluster.start(id);
-  for (const each of ALL) await logged(each, from, 'PEER_REFUSED', `the cluster has risen to level ${NEXT_VERSION}`);
+  for (const each of ALL)
+    await logged(each, from, 'PEER_REFUSED', `the cluster has been upgraded to level ${NEXT_VERSION}`);
   await change([id], 'next');
   await allWell();
 }

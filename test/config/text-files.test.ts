@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
-import { messageOf } from '../../src/base/file-errors.ts';
+import { describeFileError } from '../../src/base/file-errors.ts';
 import { readTextFile } from '../../src/config/text-files.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-text-'));
@@ -25,7 +25,7 @@ function refusal(bytes: Buffer): string {
   try {
     return `accepted: ${read(bytes)}`;
   } catch (error) {
-    return messageOf(error, file);
+    return describeFileError(error, file);
   }
 }
 

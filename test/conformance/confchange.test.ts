@@ -8,7 +8,7 @@ import {
   isJoint,
   leaveJoint,
   members,
-  simple,
+  simpleChange,
 } from '../../src/raft/state/configuration.ts';
 import type { Configuration } from '../../src/raft/state/types.ts';
 import { parseTable, type TableCase } from '../support/datadriven.ts';
@@ -53,7 +53,7 @@ class Story {
     const steps = body.split(/\s+/).flatMap((word) => (word === '' ? [] : stepsOf(word)));
     switch (command) {
       case 'simple':
-        return simple(this.configuration, steps);
+        return simpleChange(this.configuration, steps);
       case 'enter-joint':
         return { ...enterJoint(this.configuration, steps), autoLeave: args.get('autoleave')?.[0] === 'true' };
       case 'leave-joint':

@@ -7,7 +7,7 @@ import { PeerGuard } from '../../src/replica/peers/peer-guard.ts';
 import { FRAME_HEADER_BYTES, type FrameType, writeFrameHeader } from '../../src/transport/frame.ts';
 import { encodeHello } from '../../src/transport/handshake.ts';
 import { coreOf } from '../replica/cores.ts';
-import { partsOf } from '../replica/support.ts';
+import { contextOf } from '../replica/support.ts';
 import { type Cluster, startCluster, until } from '../support/cluster.ts';
 import { runCommand } from '../support/node-process.ts';
 import { Random } from '../support/random.ts';
@@ -100,7 +100,7 @@ function guardOf(id: number, { term, lastIndex, commitIndex, clusterId }: Target
   core.leader = leader;
   core.log.lastIndex = lastIndex;
   core.log.commitIndex = commitIndex;
-  return new PeerGuard(partsOf({ meta: { clusterId } }), core);
+  return new PeerGuard(contextOf({ meta: { clusterId } }), core);
 }
 
 function isTaken(guard: PeerGuard, frame: Buffer): boolean {

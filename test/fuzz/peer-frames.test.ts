@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { CODES, decodeMessage } from '../../src/replica/peers/wire.ts';
-import { isPeersFault } from '../../src/transport/connection.ts';
+import { isPeerProtocolError } from '../../src/transport/peer-socket.ts';
 import { Cluster, ELECTION_MS } from '../replica/cluster.ts';
 import { Random } from '../support/random.ts';
 import { PeerFrames, type Target } from './peer-frames.ts';
@@ -24,7 +24,7 @@ function takes(frame: Buffer, receive: () => void): boolean {
     receive();
     return true;
   } catch (error) {
-    if (isPeersFault(error)) return false;
+    if (isPeerProtocolError(error)) return false;
     throw new Error(`RAFTKV_SEED=${SEED}: the frame ${frame.toString('hex')} ended the node`, { cause: error });
   }
 }
@@ -58,7 +58,7 @@ it(`forged frames of peers end no node, and change no state (RAFTKV_SEED=${SEED}
       const isBulk = random.chance(0.1);
       const frame = isBulk ? frames.nextBulk(target) : frames.next(target);
       const receive = () =>
-        isBulk ? replica.peerEvents.onBulkFrame(from, frame) : replica.peerEvents.onFrame(from, frame);
+        isBulk ? replica.peerEvents.onSnapshotFrame(from, frame) : replica.peerEvents.onFrame(from, frame);
       if (takes(frame, receive)) taken++;
       if (fatal.length > 0)
         throw new Error(`RAFTKV_SEED=${SEED}: the frame ${frame.toString('hex')} ended node ${to}`, {

@@ -4,7 +4,7 @@ import { highestLevel } from '../../src/base/versions.ts';
 import type { ChangeObserver } from '../../src/kv/changes.ts';
 import { registrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder } from '../../src/kv/operations/command-list.ts';
-import { Op, type SessionPlace } from '../../src/kv/operations/operations.ts';
+import { Op, type SessionPosition } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { sampleOf } from '../support/sweep.ts';
 import { commandOf } from '../support/write-command.ts';
@@ -25,7 +25,7 @@ class Store {
   }
 
   /** Returns the result code, followed by the number if there is one. */
-  run(op: Op, session: SessionPlace | null = null, key = '', value = ''): string {
+  run(op: Op, session: SessionPosition | null = null, key = '', value = ''): string {
     const builder = new BatchBuilder(0);
     const command = commandOf(op, key, value, { low: 1 });
     command.session = session;
@@ -39,20 +39,20 @@ class Store {
     return outcome;
   }
 
-  begin(): SessionPlace {
+  begin(): SessionPosition {
     const [, sessionId = '', last] = this.run(Op.beginSession).split(' ');
     expect(last).toBe('0');
-    return { sessionId: Number(sessionId), way: Number(sessionId), number: 0 };
+    return { sessionId: Number(sessionId), epoch: Number(sessionId), number: 0 };
   }
 
   /** Resumes the session on a new connection. `last` is the last write number that the response reports. */
-  resume(session: SessionPlace, next: number): { readonly session: SessionPlace; readonly last: number } {
+  resume(session: SessionPosition, next: number): { readonly session: SessionPosition; readonly last: number } {
     const [, way, last] = this.run(Op.resumeSession, { ...session, number: next }).split(' ');
-    return { session: { ...session, way: Number(way) }, last: Number(last) };
+    return { session: { ...session, epoch: Number(way) }, last: Number(last) };
   }
 }
 
-const nth = (session: SessionPlace, number: number): SessionPlace => ({ ...session, number });
+const nth = (session: SessionPosition, number: number): SessionPosition => ({ ...session, number });
 
 describe('a client session', () => {
   it('applies each write once, and returns the cached result for a duplicate', () => {
@@ -188,7 +188,7 @@ describe('a client session', () => {
   it('does not survive a restore into a new cluster', () => {
     const store = new Store();
     const session = store.begin();
-    store.machine.beginHistory(1000);
+    store.machine.resetForNewCluster(1000);
     // The proposer session is gone too, so the node must register again.
     store.machine.apply(registrationBatch(0, 1, 2), 0, 1, null);
     const next = new Store();

@@ -5,11 +5,11 @@ import { META_BLOCK_BYTES, MetaBlock } from '../../src/kv/operations/meta.ts';
 import {
   type ApplyOutcome,
   Op,
-  type Pace,
   type ResultCode,
   type ResultDetail,
   type ResultSink,
   type Item as StoredItem,
+  type TimeSlice,
 } from '../../src/kv/operations/operations.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { commandOf } from '../support/write-command.ts';
@@ -95,7 +95,7 @@ export function registrationOf(proposer: number, incarnation: number, timeMs: nu
 export function applyTo(
   machine: StateMachine,
   bytes: Buffer,
-  timeSlice: Pace | null = null,
+  timeSlice: TimeSlice | null = null,
   onPause: () => void = () => {},
 ): { outcome: ApplyOutcome; results: Result[] } {
   const { proposer, sessionId, sequence } = readBatchHeader(bytes, HEADROOM_BYTES);

@@ -13,7 +13,7 @@ const set = (key: string, data: string, fields = {}, arg = 0n) => ({
 const invalidate = (key: string, exptime?: number) => ({
   op: Op.metaDelete,
   key,
-  value: metaValue({ asked: MetaFlag.invalidate | (exptime === undefined ? 0 : MetaFlag.exptime) }),
+  value: metaValue({ flagBits: MetaFlag.invalidate | (exptime === undefined ? 0 : MetaFlag.exptime) }),
   exptime: exptime ?? 0,
 });
 const count = (key: string, fields = {}, exptime = 0) => ({
@@ -129,9 +129,9 @@ describe('metaSet', () => {
 describe('metaDelete', () => {
   it('leaves an empty item when asked to remove only the value', () => {
     const driver = filled();
-    expect(driver.outcomeOf({ op: Op.metaDelete, key: 'k', value: metaValue({ asked: MetaFlag.removeValue }) })).toBe(
-      'deleted',
-    );
+    expect(
+      driver.outcomeOf({ op: Op.metaDelete, key: 'k', value: metaValue({ flagBits: MetaFlag.removeValue }) }),
+    ).toBe('deleted');
     expect(driver.machine.get('k')).toMatchObject({ value: '', flags: 0, tokens: 0, cas: 2 });
     expect(driver.machine.storeBytes).toBe(201);
   });

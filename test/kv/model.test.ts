@@ -28,7 +28,7 @@ const value = fc.oneof(
 );
 const exptime = fc.constantFrom(0, 0, 0, 1, 2, 3, 30, -1, 2_592_000, 2_592_001, START_MS / 1000 + 2, 2 ** 45);
 const uint64 = fc.oneof(fc.bigInt({ min: 0n, max: 40n }), fc.constantFrom(2n ** 53n, 2n ** 63n, 2n ** 64n - 1n));
-const CLASSIC_OPS = Object.values(Op).filter((one) => (one <= Op.get && !isMetaOp(one)) || opTraits(one).stores);
+const CLASSIC_OPS = Object.values(Op).filter((one) => (one <= Op.get && !isMetaOp(one)) || opTraits(one).storesValue);
 /** All operations are about equally likely, except flush_all, which is rarer because it empties the store. */
 const op = fc.constantFrom(...CLASSIC_OPS, ...CLASSIC_OPS.filter((one) => one !== Op.flushAll), Op.set, Op.incr);
 const command: fc.Arbitrary<Command> = fc

@@ -138,11 +138,11 @@ describe('a snapshot iterator', () => {
       [set('key 3', 'new'), { op: Op.delete, key: 'key 3' }, set('key 3', 'made again')],
       [{ op: Op.touch, key: 'key 3', exptime: 77 }],
       [{ op: Op.touch, key: 'key 3', exptime: -1 }],
-      [{ op: Op.metaDelete, key: 'key 3', value: metaValue({ asked: MetaFlag.invalidate }) }],
-      [{ op: Op.metaDelete, key: 'key 3', value: metaValue({ asked }), exptime: 9 }],
-      [{ op: Op.metaDelete, key: 'key 3', value: metaValue({ asked: MetaFlag.removeValue }) }],
-      [{ op: Op.metaGet, key: 'key 3', value: metaValue({ asked: MetaFlag.recache, recacheSeconds: 9999 }) }],
-      [{ op: Op.metaGet, key: 'key 3', value: metaValue({ asked: MetaFlag.exptime }), exptime: -1 }],
+      [{ op: Op.metaDelete, key: 'key 3', value: metaValue({ flagBits: MetaFlag.invalidate }) }],
+      [{ op: Op.metaDelete, key: 'key 3', value: metaValue({ flagBits: asked }), exptime: 9 }],
+      [{ op: Op.metaDelete, key: 'key 3', value: metaValue({ flagBits: MetaFlag.removeValue }) }],
+      [{ op: Op.metaGet, key: 'key 3', value: metaValue({ flagBits: MetaFlag.recache, recacheSeconds: 9999 }) }],
+      [{ op: Op.metaGet, key: 'key 3', value: metaValue({ flagBits: MetaFlag.exptime }), exptime: -1 }],
     ];
     for (const commands of changes) {
       const driver = filled(10, '8', 50);
@@ -194,7 +194,7 @@ describe('a snapshot iterator', () => {
     const { store } = driver.machine;
     // The last item read stays pinned, so add an extra one.
     driver.runAll([...keys.map((key) => set(key, 'o'.repeat(20_000))), set('last', '')]);
-    const inReply = driver.machine.get('in a reply')?.lastingValue;
+    const inReply = driver.machine.get('in a reply')?.stableValue;
     const iterator = driver.machine.beginSnapshot();
     driver.run({ op: Op.touch, key: 'touched', exptime: 100 });
     drain(iterator);
@@ -254,7 +254,7 @@ describe('a snapshot iterator', () => {
         for (const [i, [op, key]] of actions.entries()) {
           if (op === 'reply') {
             const item = driver.machine.get(key);
-            if (item !== undefined) replies.push([item.lastingValue, item.value]);
+            if (item !== undefined) replies.push([item.stableValue, item.value]);
           } else if (op !== 'chunk') {
             run({ op, key, value: op === Op.set ? `${i} `.padEnd(17_000, `${i}`) : `${i}`, exptime: 1000 });
           } else {
@@ -363,6 +363,6 @@ describe('adopting another state', () => {
     expect(machine.store.changes.has(end)).toBe(true);
     machine.adopt(load(drain(filled(80, 'of the source', 20).machine.beginSnapshot())));
     expect(machine.store.changes.has(end)).toBe(false);
-    expect(machine.store.changes.behind(1_000_000)).toBeNull();
+    expect(machine.store.changes.offsetAfter(1_000_000)).toBeNull();
   });
 });

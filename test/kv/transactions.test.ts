@@ -20,7 +20,7 @@ const value = fc.oneof(
   fc.integer({ min: 0, max: 70 }).map((length) => 'x'.repeat(length)),
 );
 const exptime = fc.constantFrom(0, 0, 0, 0, 1, 3, -1, 2_592_001, START_MS / 1000 + 2);
-const allowed = Object.values(Op).filter((one) => opTraits(one).isInTransaction);
+const allowed = Object.values(Op).filter((one) => opTraits(one).isAllowedInTransaction);
 const op = fc.constantFrom(...allowed, Op.set, Op.set, Op.set, Op.add, Op.add);
 const casValue = fc.bigInt({ min: 0n, max: 30n });
 const command = fc.record({ op, key, value, flags: fc.nat(5), exptime, arg: casValue });

@@ -22,7 +22,7 @@ it('survives a killed leader, restarts it, and cleans up on close', async () => 
   const restarted = connect({ nodes: [cluster.addresses[leader - 1] ?? ''] });
   expect((await restarted.getMany(['k0', 'k19'])).size).toBe(2);
   restarted.close();
-  expect(cluster.log()).toContain(`node ${leader}: beginning a new cluster`);
+  expect(cluster.log()).toContain(`node ${leader}: bootstrapping a new cluster`);
   await expect(cluster.kill(4)).rejects.toMatchObject({ code: 'REQUEST_INVALID' });
 
   const { configFile } = cluster;

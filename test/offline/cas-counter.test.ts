@@ -62,7 +62,7 @@ class Lineage {
       if (release === undefined) for (const cas of values) this.#expectRising(cas);
       this.#highestCas = Math.max(this.#highestCas, ...values);
     } else if (step.kind === 'burst') {
-      this.#state.beginHistory(this.#state.casCounter + step.ms * 1024);
+      this.#state.resetForNewCluster(this.#state.casCounter + step.ms * 1024);
       this.#highestCas = Math.max(this.#highestCas, this.#state.casCounter);
       this.#wallMs += step.ms;
     } else if (step.kind === 'wait') {
@@ -71,7 +71,7 @@ class Lineage {
       this.#backups.push(drain(this.#state.beginSnapshot()));
     } else if ('from' in step) {
       const state = load(this.#backups[step.from % this.#backups.length] ?? []);
-      if (release !== undefined) state.beginHistory(RELEASED_RULES[release](state.casCounter, this.#wallMs));
+      if (release !== undefined) state.resetForNewCluster(RELEASED_RULES[release](state.casCounter, this.#wallMs));
       this.#state = release === undefined ? await this.#replace(step.kind, state, this.#wallMs) : state;
       await this.run({ kind: 'write', count: 1 }, release);
     }
@@ -94,7 +94,7 @@ class Lineage {
 type Replace = (kind: 'restore' | 'recover', state: StateMachine, wallMs: number) => Promise<StateMachine>;
 
 const replaceInMemory: Replace = async (_kind, state, wallMs) => {
-  state.beginHistory(chooseCasStart(state.casCounter, wallMs).casCounter);
+  state.resetForNewCluster(chooseCasStart(state.casCounter, wallMs).casCounter);
   return state;
 };
 

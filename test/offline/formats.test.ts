@@ -127,7 +127,7 @@ describe('a data directory from a newer version', () => {
     const { code, message, remedy } = await startAgain();
     expect(code).toBe('FORMAT_UNSUPPORTED');
     expect(message).toContain(cluster.directory(1));
-    expect(message).toMatch(/\d.*this program .*\d.*nothing was changed/);
+    expect(message).toMatch(/\d.*this binary .*\d.*nothing was changed/);
     expect(remedy).toMatch(/^Start .*raftkv.*, or a newer one\.$/);
     const tools = [
       await cluster.command('recover', '--force-new-cluster', '--yes', '--id', '1'),

@@ -1,4 +1,4 @@
-import { proposalRoomBytes } from '../../src/raft/own-log.ts';
+import { proposalCapacityBytes } from '../../src/raft/local-log.ts';
 import type { NodeId } from '../../src/raft/state/types.ts';
 import { coreOf, elect, smallCluster, stabilize, tick, votersOf } from '../raft/small-cluster.ts';
 
@@ -46,7 +46,7 @@ export class BusyDisks {
   }
 
   #fill(ticksOf: TicksOf): void {
-    while (proposalRoomBytes(coreOf(this.#cluster, 1)) > 0) this.#cluster.propose(1, ENTRY);
+    while (proposalCapacityBytes(coreOf(this.#cluster, 1)) > 0) this.#cluster.propose(1, ENTRY);
     this.#beginWrites(ticksOf);
   }
 

@@ -120,7 +120,7 @@ describe('a directory listed in a committed configuration', () => {
     restart(cluster, 2);
     run(cluster, [1, 2]);
     expect(cluster.node(2).recoveryWrite).toBe('pending');
-    expect(cluster.node(2).core?.rights.lifecycle).toBe('recovering');
+    expect(cluster.node(2).core?.eligibility.lifecycle).toBe('recovering');
     expect(cluster.node(1).core?.configurations.current).toMatchObject({ voters: [1], learners: [2] });
     for (const id of [1, 2]) crash(cluster, id);
     Reflect.deleteProperty(cluster, 'advanceRecovery');
@@ -146,7 +146,7 @@ describe('a directory listed in a committed configuration', () => {
     expect(reports).toBe(1);
     const { raft } = cluster.node(3);
     if (raft === null) throw new Error('node 3 is down');
-    raft.core.rights.recoveryReported = false;
+    raft.core.eligibility.recoveryReported = false;
     expect(raft.step({ kind: 'applied', index: raft.core.log.commitIndex }).recovered).toBe(false);
     expect(raft.step({ kind: 'tick' }).recovered).toBe(true);
   });

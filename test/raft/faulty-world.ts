@@ -196,7 +196,7 @@ export class FaultyWorld {
   /** Lets an uninitialized node discover that the cluster exists. */
   private findCluster(id: NodeId): void {
     const { core, disk } = this.cluster.node(id);
-    if (core?.rights.lifecycle !== 'uninitialized') return;
+    if (core?.eligibility.lifecycle !== 'uninitialized') return;
     this.cluster.step(id, { kind: 'lifecycle', lifecycle: 'recovering', directoryId: disk.directoryId });
   }
 

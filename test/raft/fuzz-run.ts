@@ -276,7 +276,7 @@ class HealedCluster {
       if (core === null) return `${id} is down`;
       const { log } = core;
       return (
-        `${id} ${core.rights.lifecycle} ${core.role} of term ${core.term}, leader ${core.leader}, ` +
+        `${id} ${core.eligibility.lifecycle} ${core.role} of term ${core.term}, leader ${core.leader}, ` +
         `${describeConfiguration(core.configurations.current)}, committed ${log.commitIndex}, ` +
         `persisted ${log.persistedIndex}, log ends at ${log.lastIndex}@${log.lastTerm}`
       );

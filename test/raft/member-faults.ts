@@ -1,4 +1,4 @@
-import { withoutRights } from '../../src/raft/rights.ts';
+import { isIneligible } from '../../src/raft/eligibility.ts';
 import { detailOf, isMember, isVoter, members } from '../../src/raft/state/configuration.ts';
 import { isQuorumOf } from '../../src/raft/state/core.ts';
 import type { Configuration, MemberChange, NodeId } from '../../src/raft/state/types.ts';
@@ -37,7 +37,7 @@ export function survives(cluster: CoreCluster, agrees: (id: NodeId) => boolean):
     const { leading } = core;
     const configuration = core.configurations.current;
     const joining = configuration.learners.filter(
-      (id) => leading.progress.get(id)?.hasRights === true && detailOf(configuration, id)?.joins === true,
+      (id) => leading.progress.get(id)?.canVote === true && detailOf(configuration, id)?.joins === true,
     );
     return joining.map((id) => ({ ...configuration, voters: [...configuration.voters, id] }));
   });
@@ -62,7 +62,7 @@ export function mayRemove(cluster: CoreCluster, leader: NodeId, id: NodeId): boo
 function isEligible(cluster: CoreCluster, configuration: Configuration, id: NodeId): boolean {
   const node = cluster.nodes.get(id);
   if (node === undefined || detailOf(configuration, id)?.directoryId !== node.disk.directoryId) return false;
-  return node.core === null ? node.disk.lifecycle === 'normal' : !withoutRights(node.core);
+  return node.core === null ? node.disk.lifecycle === 'normal' : !isIneligible(node.core);
 }
 
 /** Generates a random membership change to send to `leader`, which may be invalid. */
@@ -94,9 +94,10 @@ export function whyUnsettled(cluster: CoreCluster, isAlive: (id: NodeId) => bool
   for (const id of members(configuration)) {
     const { core } = cluster.node(id);
     if (!isAlive(id) || core === null) continue;
-    if (withoutRights(core)) return `node ${id} is ${core.rights.lifecycle} and has no vote`;
+    if (isIneligible(core)) return `node ${id} is ${core.eligibility.lifecycle} and has no vote`;
     const detail = detailOf(configuration, id);
-    if (detail?.directoryId !== core.rights.directoryId) return `the directory of node ${id} is not the configured one`;
+    if (detail?.directoryId !== core.eligibility.directoryId)
+      return `the directory of node ${id} is not the configured one`;
     if (detail?.joins !== true || isVoter(configuration, id)) continue;
     const voters = [...configuration.voters, id].filter((voter) => voter !== detail.replaces);
     const next = { ...configuration, voters, votersOutgoing: configuration.voters };

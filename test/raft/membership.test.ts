@@ -227,7 +227,7 @@ describe('a directory that may have lost data', () => {
     cluster.step(3, { kind: 'lifecycle', lifecycle: 'recovering', directoryId: 77 });
     stabilize(cluster);
     expect(configurationOf(cluster, 1)?.details[2]).toMatchObject({ id: 3, directoryId: 77, joins: true });
-    expect(cluster.node(3).core?.rights.lifecycle).toBe('normal');
+    expect(cluster.node(3).core?.eligibility.lifecycle).toBe('normal');
     runHeartbeatInterval(cluster, 1, 5);
     expect(configurationOf(cluster, 3)).toMatchObject({ voters: [1, 2, 3], votersOutgoing: [] });
   });
@@ -264,7 +264,7 @@ describe('a directory that may have lost data', () => {
       if (configurationOf(cluster, 1)?.voters.includes(3)) expect(detail?.directoryId).toBe(directoryId);
     }
     expect(configurationOf(cluster, 3)).toMatchObject({ voters: [1, 2, 3], votersOutgoing: [] });
-    expect(cluster.node(3).core).toMatchObject({ rights: { lifecycle: 'normal', isSuperseded: false } });
+    expect(cluster.node(3).core).toMatchObject({ eligibility: { lifecycle: 'normal', isSuperseded: false } });
   });
 
   it('does not campaign while it is superseded by another directory', () => {
@@ -273,7 +273,7 @@ describe('a directory that may have lost data', () => {
       details: [1, 2, 3].map((id) => detailWith({ id, directoryId: id === 3 ? 9 : 0 })),
     });
     const cluster = smallCluster(named);
-    expect(cluster.node(3).core).toMatchObject({ rights: { lifecycle: 'normal', isSuperseded: true } });
+    expect(cluster.node(3).core).toMatchObject({ eligibility: { lifecycle: 'normal', isSuperseded: true } });
     tick(cluster, 3, 3 * ELECTION_TIMEOUT_TICKS);
     expect(cluster.node(3).core).toMatchObject({ role: 'follower', term: 0 });
   });

@@ -11,7 +11,7 @@ import { allMutants } from '../sim/mutants/all-mutants.ts';
 const root = resolve(import.meta.dirname, '../..');
 const TRANSCRIPTS = 'test/raft/transcripts';
 const RAFT = 'src/raft';
-const pages = ['docs/raft-tour.md', 'docs/raft-reference.md'];
+const pages = ['docs/raft-tour.md', 'docs/internals/raft-reference.md'];
 const text = pages.map((page) => readFileSync(join(root, page), 'utf8').replace(/```[\s\S]*?```/g, '')).join('\n');
 const codes = [...new Set([...text.matchAll(/`([^`\n]+)`/g)].map(([, code = '']) => code))];
 

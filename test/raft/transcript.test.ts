@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { played } from '../../src/scenario/blocks.ts';
+import { replayTranscript } from '../../src/scenario/blocks.ts';
 
 /**
  * Replays the scenarios in transcripts/ and compares the output with the recorded output. src/scenario/transcript.ts
@@ -17,7 +17,7 @@ describe('the transcript', () => {
     it(`${name} matches its recorded output`, () => {
       const path = join(directory, name);
       const text = readFileSync(path, 'utf8');
-      const result = played(text);
+      const result = replayTranscript(text);
       if (rewrites) writeFileSync(path, result);
       else expect(result).toBe(text);
     });

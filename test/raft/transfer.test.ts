@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { proposalRoomBytes } from '../../src/raft/own-log.ts';
+import { proposalCapacityBytes } from '../../src/raft/local-log.ts';
 import type { Message, NodeId } from '../../src/raft/state/types.ts';
 import type { CoreCluster } from '../../src/scenario/core-cluster.ts';
 import {
@@ -188,7 +188,7 @@ function writeWithSlowDisks(cluster: CoreCluster, slow: readonly NodeId[]): numb
   const leader = cluster.leader();
   let ticks = 0;
   for (; ticks < 3 * SLOW_DISK_TICKS && cluster.leader() === leader; ticks++) {
-    if (leader !== undefined && proposalRoomBytes(leader) > 0) cluster.propose(leader.id, 'x'.repeat(300));
+    if (leader !== undefined && proposalCapacityBytes(leader) > 0) cluster.propose(leader.id, 'x'.repeat(300));
     if (ticks % 2 === 0) {
       for (const id of slow) {
         cluster.persist(id);

@@ -34,22 +34,22 @@ const operation: readonly Change[] = [
   },
   {
     file: 'kv/classic-commands.ts',
-    within: 'refuse',
+    within: 'prepare',
     find: 'case Op.incr:',
-    replace: 'case Op.count: return this.#refuseCount(Op.incr, item, limits); case Op.incr:',
+    replace: 'case Op.applyDelta: return this.#prepareArithmetic(Op.incr, item, limits); case Op.incr:',
   },
   {
     file: 'kv/classic-commands.ts',
     within: 'perform',
     find: 'case Op.incr:',
-    replace: 'case Op.count: case Op.incr:',
+    replace: 'case Op.applyDelta: case Op.incr:',
   },
   { file: 'kv/changes.ts', find: "[Op.incr]: 'incr',", replace: "[Op.count]: 'incr', [Op.incr]: 'incr'," },
   {
     file: 'replica/writes/write-path.ts',
     within: 'propose',
     find: 'if (this.core.clusterFull)',
-    replace: `if (command.op === Op.incr && this.parts.stateMachine.level >= ${NEXT_VERSION}) command.op = Op.count;
+    replace: `if (command.op === Op.incr && this.context.stateMachine.level >= ${NEXT_VERSION}) command.op = Op.count;
     if (this.core.clusterFull)`,
   },
   {
@@ -78,7 +78,7 @@ const message: readonly Change[] = [
     file: 'replica/peers/wire.ts',
     find: 'sampleRequest: {',
     replace:
-      "greeting: { code: 21, encode: () => [head(0, 0, [])], decode: () => ({ kind: 'greeting' }) }, sampleRequest: {",
+      "greeting: { code: 21, encode: () => [encodeHeader(0, 0, [])], decode: () => ({ kind: 'greeting' }) }, sampleRequest: {",
   },
   {
     file: 'replica/peers/peer-guard.ts',
@@ -92,24 +92,24 @@ const message: readonly Change[] = [
   },
   {
     file: 'replica/assembly/peer-events.ts',
-    find: 'import { decodeBulk }',
-    replace: "import { sendMessage } from '../peers/wire.ts'; import { decodeBulk }",
+    find: 'import { decodeSnapshotMessage }',
+    replace: "import { sendMessage } from '../peers/wire.ts'; import { decodeSnapshotMessage }",
   },
   {
     file: 'replica/assembly/peer-events.ts',
     find: "this.#loop.step({ kind: 'linkUp', peer });",
-    replace: `if (newestSpoken >= ${NEXT_VERSION}) sendMessage(this.#parts, peer, { kind: 'greeting' });
+    replace: `if (newestSpoken >= ${NEXT_VERSION}) sendMessage(this.#context, peer, { kind: 'greeting' });
       this.#loop.step({ kind: 'linkUp', peer });`,
   },
   {
     file: 'replica/assembly/peer-events.ts',
     find: 'readonly #guard:',
-    replace: 'readonly #parts: Parts; readonly #guard:',
+    replace: 'readonly #context: ReplicaContext; readonly #guard:',
   },
   {
     file: 'replica/assembly/peer-events.ts',
     find: 'this.#loop = loop;',
-    replace: 'this.#parts = parts; this.#loop = loop;',
+    replace: 'this.#context = context; this.#loop = loop;',
   },
 ];
 

@@ -70,7 +70,7 @@ export async function startWriters(cluster: Cluster, options: WriterOptions = {}
         writer.longestPauseMs = Math.max(writer.longestPauseMs, performance.now() - lastMs);
         lastMs = performance.now();
       } catch (error) {
-        if (!isUnknown(error)) throw new Error(`${name}: ${error}`, { cause: error });
+        if (!hasFreshAddresses(error)) throw new Error(`${name}: ${error}`, { cause: error });
         writer.unknown.push(`${error}`);
       }
       await sleep(PAUSE_MS);
@@ -187,7 +187,7 @@ function openPlainStore(cluster: Cluster, firstNode: number): Store & { close():
   };
 }
 
-function isUnknown(error: unknown): boolean {
+function hasFreshAddresses(error: unknown): boolean {
   if (error instanceof OutcomeUnknown) return true;
   // A released library has its own `RaftkvError` class.
   return error instanceof Error && 'code' in error && error.code === 'OUTCOME_UNKNOWN';

@@ -8,7 +8,7 @@ import type { ReplicaLimits } from '../../src/replica/limits.ts';
 import type { ReplicaMetrics } from '../../src/replica/metrics.ts';
 import { CODES } from '../../src/replica/peers/wire.ts';
 import type { Replica } from '../../src/replica/replica.ts';
-import { type Tracers, trace } from '../../src/server/feed/tracers.ts';
+import { attachTracers, type Tracers } from '../../src/server/feed/tracers.ts';
 import type { WalLimits } from '../../src/storage/wal/wal.ts';
 import { NO_PROBLEM, type PeerAddress, type Transport, type TransportEvents } from '../../src/transport/types.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
@@ -165,7 +165,7 @@ class MemoryNetwork {
     return true;
   }
 
-  sendBulk(from: number, to: number, parts: readonly Buffer[]): boolean {
+  sendSnapshotFrame(from: number, to: number, parts: readonly Buffer[]): boolean {
     const bytes = Buffer.concat(parts);
     if (!this.isBulkUp(from, to) || !this.wants(from, to) || !this.admitsBulk(from, to, bytes)) return false;
     enqueue(this.bulkQueues, from, to, { parts, bytes });
@@ -194,7 +194,7 @@ class MemoryNetwork {
       const frame = this.heldBulk.has(direction) ? undefined : queue.shift();
       if (frame === undefined) continue;
       const [from, to] = endsOf(direction);
-      this.handlers.get(to)?.onBulkFrame(from, arrived(direction, frame));
+      this.handlers.get(to)?.onSnapshotFrame(from, arrived(direction, frame));
       delivered = true;
     }
     return delivered;
@@ -233,7 +233,7 @@ class MemoryNetwork {
       const told = `${a}>${b}`;
       if (this.told.has(told)) return;
       this.told.add(told);
-      if (this.wanted.get(a)?.removed.has(b) === true) handlerB.onSaysRemoved(a);
+      if (this.wanted.get(a)?.removed.has(b) === true) handlerB.onRemovalNotice(a);
       else handlerA.onUnknownPeer(b);
       return;
     }
@@ -243,8 +243,8 @@ class MemoryNetwork {
       return;
     }
     this.links.add(linkName(a, b));
-    handlerA.onLinkUp(b, idB, this.newestSpoken.get(b) ?? thisProgram.newestSpoken);
-    handlerB.onLinkUp(a, idA, this.newestSpoken.get(a) ?? thisProgram.newestSpoken);
+    handlerA.onPeerConnected(b, idB, this.newestSpoken.get(b) ?? thisProgram.newestSpoken);
+    handlerB.onPeerConnected(a, idA, this.newestSpoken.get(a) ?? thisProgram.newestSpoken);
     this.joinBulk(a, b);
   }
 
@@ -256,8 +256,8 @@ class MemoryNetwork {
     const name = linkName(a, b);
     if (!this.isUp(a, b) || this.isBulkUp(a, b) || this.bulkPartitions.has(name)) return;
     this.bulkLinks.add(name);
-    this.handlers.get(a)?.onBulkUp(b);
-    this.handlers.get(b)?.onBulkUp(a);
+    this.handlers.get(a)?.onSnapshotConnectionUp(b);
+    this.handlers.get(b)?.onSnapshotConnectionUp(a);
   }
 
   private lose(a: number, b: number): void {
@@ -265,8 +265,8 @@ class MemoryNetwork {
     this.queues.delete(`${a}>${b}`);
     this.queues.delete(`${b}>${a}`);
     if (!this.links.delete(linkName(a, b))) return;
-    this.handlers.get(a)?.onLinkLost(b);
-    this.handlers.get(b)?.onLinkLost(a);
+    this.handlers.get(a)?.onPeerDisconnected(b);
+    this.handlers.get(b)?.onPeerDisconnected(a);
   }
 
   private loseBulk(a: number, b: number): void {
@@ -316,7 +316,7 @@ function proposer(propose: Replica['propose']): Proposer {
 
 export interface ClusterOptions {
   readonly nodes?: number;
-  readonly isUnknown?: boolean;
+  readonly hasFreshAddresses?: boolean;
   readonly limits?: Partial<ReplicaLimits>;
   /** The logger shared by all nodes. */
   readonly logger?: Logger;
@@ -379,7 +379,7 @@ export class Cluster {
   private readonly options: Required<ClusterOptions>;
 
   private constructor(options: ClusterOptions) {
-    this.options = { nodes: 3, isUnknown: false, limits: {}, logger: silentLogger, ...options };
+    this.options = { nodes: 3, hasFreshAddresses: false, limits: {}, logger: silentLogger, ...options };
   }
 
   /** Creates a cluster without starting any node. */
@@ -550,7 +550,7 @@ export class Cluster {
       initial: {
         kind: isInitialMember ? 'bootstrap' : 'join',
         nodes: this.listedBy(id),
-        isUnknown: this.options.isUnknown,
+        hasFreshAddresses: this.options.hasFreshAddresses,
       },
       timing: TIMING,
       limits: { ...LIMITS, ...SMALL_WAL, ...this.options.limits },
@@ -567,7 +567,7 @@ export class Cluster {
         machine.removed = true;
       },
     });
-    this.nodes.set(id, Object.assign(machine, { replica, metrics, close, tracers: trace(replica, clock) }));
+    this.nodes.set(id, Object.assign(machine, { replica, metrics, close, tracers: attachTracers(replica, clock) }));
   }
 
   private listedBy(node: number): { id: number; address: NodeAddress }[] {
@@ -581,7 +581,7 @@ export class Cluster {
       send: (to, parts) => this.network.send(id, to, parts),
       isUp: (to) => this.network.isUp(id, to),
       problemOf: () => this.network.problem,
-      sendBulk: (to, parts) => this.network.sendBulk(id, to, parts),
+      sendSnapshotFrame: (to, parts) => this.network.sendSnapshotFrame(id, to, parts),
       setPeers: (peers, removedIds) => this.network.setPeers(id, peers, removedIds),
       setClusterId: (now) => this.network.setClusterId(id, now),
       setLevel: (level) => this.network.levels.set(id, level),

@@ -2,19 +2,19 @@ import { expect, it } from 'vitest';
 import { emptyEffects } from '../../src/raft/state/core.ts';
 import { LeaderEntry } from '../../src/replica/leader-entry.ts';
 import { coreOf } from './cores.ts';
-import { loopOf, partsOf } from './support.ts';
+import { contextOf, loopOf } from './support.ts';
 
 /** Sets up an entry that the core either appended at index 7 or rejected. */
 function appended(proposalRefused = false) {
   const core = coreOf(1, { term: 3 });
-  const parts = partsOf();
+  const context = contextOf();
   const step = () => {
     core.log.lastIndex = 7;
     return { ...emptyEffects(), proposalRefused };
   };
-  const entry = new LeaderEntry(parts, loopOf(core, { step }));
+  const entry = new LeaderEntry(context, loopOf(core, { step }));
   entry.append({ kind: 'raiseLevel', level: 5 });
-  return { core, state: parts.stateMachine, entry };
+  return { core, state: context.stateMachine, entry };
 }
 
 it('is pending until it is applied', () => {

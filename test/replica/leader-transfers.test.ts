@@ -23,7 +23,7 @@ describe('a leadership transfer logs its reason and target in one line', () => {
   }
 
   it('at shutdown', async () => {
-    void cluster.replica(1).handOver();
+    void cluster.replica(1).transferLeadership();
     await expectOneLine('shutdown', 'this node is shutting down');
   });
 
@@ -62,7 +62,7 @@ describe('a leadership transfer logs its reason and target in one line', () => {
 
   it('but logs nothing if no node can take over', async () => {
     cluster.isolate(1);
-    void cluster.replica(1).handOver();
+    void cluster.replica(1).transferLeadership();
     await cluster.run(ELECTION_MS);
     expect(lines).toEqual([]);
   });

@@ -3,7 +3,7 @@ import { type Input, NO_NODE } from '../../src/raft/state/types.ts';
 import { NEVER } from '../../src/replica/component.ts';
 import { NodeLoop, type StopReason } from '../../src/replica/node-loop.ts';
 import { raftOf } from './cores.ts';
-import { ManualClock, microtasks, partsOf } from './support.ts';
+import { contextOf, ManualClock, microtasks } from './support.ts';
 
 const TICK_MS = 10;
 
@@ -54,7 +54,7 @@ describe('the node loop', () => {
     onApply = () => {};
     mayAct = true;
     tickTakesMs = 0;
-    const parts = partsOf({
+    const context = contextOf({
       clock: clock.forProcess(() => true),
       timing: { tickMs: TICK_MS },
       mayAct: () => mayAct,
@@ -81,7 +81,7 @@ describe('the node loop', () => {
       beforeStop: () => events.push('before end'),
       failAll: ({ kind }: StopReason) => events.push(`refuse all: ${kind}`),
     };
-    loop = new NodeLoop(raftOf(2), parts, () => handler);
+    loop = new NodeLoop(raftOf(2), context, () => handler);
     loop.observers.push({ stepped: (input) => stepped.push(input) });
   });
 

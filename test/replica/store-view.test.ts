@@ -10,10 +10,10 @@ it('the sorted key index is kept as long as the keys are listed every ten minute
   const view = new StoreView({ store } as StateMachine);
   const isOrderedAfter = (minutes: number) => {
     view.onTimer(minutes * 60_000);
-    return store.orderBytes > 0;
+    return store.keyOrderBytes > 0;
   };
-  store.order(1);
+  store.buildKeyOrder(1);
   expect([10, 19].map(isOrderedAfter)).toEqual([true, true]);
-  store.order(1);
+  store.buildKeyOrder(1);
   expect([20, 29, 30].map(isOrderedAfter)).toEqual([true, true, false]);
 });

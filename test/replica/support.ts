@@ -1,6 +1,6 @@
+import { BackgroundScheduler } from '../../src/base/background-scheduler.ts';
 import type { Clock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
-import { LongWork } from '../../src/base/long-work.ts';
 import { DurationHistogram } from '../../src/base/metrics.ts';
 import { registrationBatch } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder } from '../../src/kv/operations/command-list.ts';
@@ -10,11 +10,11 @@ import { emptyEffects } from '../../src/raft/state/core.ts';
 import type { CoreView } from '../../src/raft/state/core-view.ts';
 import { ENTRY_HEADER_BYTES } from '../../src/raft/state/entry.ts';
 import type { Effects, Input } from '../../src/raft/state/types.ts';
+import type { MutableContext } from '../../src/replica/context.ts';
 import type { Failure } from '../../src/replica/failure.ts';
 import { DEFAULT_LIMITS, type ReplicaLimits } from '../../src/replica/limits.ts';
 import { ReplicaMetrics } from '../../src/replica/metrics.ts';
 import type { Loop } from '../../src/replica/node-loop.ts';
-import type { MutableContext } from '../../src/replica/parts.ts';
 import type { PeerMessage } from '../../src/replica/peers/messages.ts';
 import { decodeMessage } from '../../src/replica/peers/wire.ts';
 import { PendingRequests } from '../../src/replica/pending-requests.ts';
@@ -44,16 +44,16 @@ type Fakes = {
 };
 
 /** Creates a replica context. Dependencies that the test does not supply are inert stubs. */
-export function partsOf({ limits, timing, ...fakes }: Fakes = {}): MutableContext {
-  const clock = { wallMs: () => 0, monotonicMs: () => 0, after: () => () => {}, endOfTurn() {} };
-  const parts: Fakes = {
+export function contextOf({ limits, timing, ...fakes }: Fakes = {}): MutableContext {
+  const clock = { wallMs: () => 0, monotonicMs: () => 0, after: () => () => {}, endOfIteration() {} };
+  const context: Fakes = {
     nodeId: 1,
     incarnation: INCARNATION,
     initial: { kind: 'bootstrap', nodes: [] },
     timing: { tickMs: 10, ...TIMING, ...timing },
     limits: { ...LIMITS, ...limits },
     clock,
-    longWork: new LongWork(
+    scheduler: new BackgroundScheduler(
       fakes.clock === undefined ? clock : { ...clock, ...fakes.clock },
       LIMITS.longWorkMs,
       () => false,
@@ -67,7 +67,7 @@ export function partsOf({ limits, timing, ...fakes }: Fakes = {}): MutableContex
     metrics: newMetrics(),
     ...fakes,
   };
-  return parts as MutableContext;
+  return context as MutableContext;
 }
 
 /** Creates a fake loop that only runs the actions passed to it. `onStep` sees each input, and steps have no effects. */
@@ -135,7 +135,7 @@ export class ManualClock {
         this.timers.add(timer);
         return () => this.timers.delete(timer);
       },
-      endOfTurn: (callback) => {
+      endOfIteration: (callback) => {
         this.turns.push(alive(callback));
       },
     };
@@ -209,12 +209,12 @@ export function beginSession(
   machine.appliedIndex = appliedIndex;
 }
 
-/** The incarnation used by `partsOf`. */
+/** The incarnation used by `contextOf`. */
 export const INCARNATION = 77;
 
 /** Creates a fake transport `send` that passes each decoded message to `take`. */
 export function sendTo(take: (to: number, message: PeerMessage) => boolean): Transport['send'] {
-  return (to, parts) => take(to, decodeMessage(Buffer.concat(parts), 1, to));
+  return (to, context) => take(to, decodeMessage(Buffer.concat(context), 1, to));
 }
 
 /** Creates metrics that use `clock`. */

@@ -6,7 +6,7 @@ import { Output, type ReplyItem } from '../../src/requests/output.ts';
 
 /** An item that never expires, without flags. */
 const itemWith = (value: string | Buffer, changes: Partial<ReplyItem>): ReplyItem => ({
-  ...{ valueLength: value.length, lastingValue: value, flags: 0, cas: 1, expiresAtMs: Number.POSITIVE_INFINITY },
+  ...{ valueLength: value.length, stableValue: value, flags: 0, cas: 1, expiresAtMs: Number.POSITIVE_INFINITY },
   accessedAtSeconds: 0,
   ...changes,
 });

@@ -1,4 +1,4 @@
-import type { LongWork } from '../../src/base/long-work.ts';
+import type { BackgroundScheduler } from '../../src/base/background-scheduler.ts';
 import type { Item, Op, WriteCommand } from '../../src/kv/operations/operations.ts';
 import type { MemberChange } from '../../src/raft/state/types.ts';
 import type {
@@ -52,8 +52,8 @@ export class CheckedReads implements Replica {
     return this.#replica.get(key);
   }
 
-  get longWork(): LongWork {
-    return this.#replica.longWork;
+  get scheduler(): BackgroundScheduler {
+    return this.#replica.scheduler;
   }
 
   mayPropose(op: Op): boolean {

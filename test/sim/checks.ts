@@ -144,7 +144,7 @@ export class ClusterChecks {
       matched: matchesOf(core),
       rounds: roundsOf(core),
       withoutRights: isWithoutRights(core),
-      lifecycle: core.rights.lifecycle,
+      lifecycle: core.eligibility.lifecycle,
       agrees: input.kind === 'snapshotReceived' && core.log.termAt(input.index) === input.term,
     };
   }
@@ -176,7 +176,7 @@ export class ClusterChecks {
     this.members.stepped(core, effects, withoutRights);
     this.levels.stepped(incarnation, core, effects);
     this.members.checkHeartbeat(core, input, before.commitIndex);
-    if (core.rights.lifecycle !== lifecycle) this.members.checkNoted(core, disk.durable());
+    if (core.eligibility.lifecycle !== lifecycle) this.members.checkNoted(core, disk.durable());
     if (core.role === 'leader' && before.role !== 'leader') this.#checkElected(core);
     if (effects.transferStarted?.reason === 'slowDisk') this.#checkHandover(core, effects.transferStarted.to);
     this.#checkVote(core, before, input, effects);

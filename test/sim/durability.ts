@@ -73,11 +73,11 @@ export class Durability {
   /** From now on the directory may have rights. An uninitialized one has none, and must not have promised anything. */
   #adopt(written: Written): void {
     const { core } = written;
-    if (core.rights.lifecycle === 'uninitialized') {
+    if (core.eligibility.lifecycle === 'uninitialized') {
       if (written.term > 0 && core.vote !== NO_NODE) this.#fail(`node ${core.id} is uninitialized and has voted`);
       return;
     }
-    const key = keyOf(core.id, core.rights.directoryId);
+    const key = keyOf(core.id, core.eligibility.directoryId);
     const before = this.#directories.get(key);
     if (before !== undefined) this.#compare(before, written);
     this.#directories.set(key, written);
@@ -108,10 +108,10 @@ export class Durability {
   }
 
   #voted(core: Core, term: number, vote: NodeId): void {
-    if (vote === NO_NODE || core.rights.lifecycle === 'uninitialized') return;
+    if (vote === NO_NODE || core.eligibility.lifecycle === 'uninitialized') return;
     const key = `${term} ${vote}`;
     const voters = this.#votes.get(key);
-    const voter = keyOf(core.id, core.rights.directoryId);
+    const voter = keyOf(core.id, core.eligibility.directoryId);
     if (voters === undefined) this.#votes.set(key, new Set([voter]));
     else voters.add(voter);
   }
@@ -151,7 +151,7 @@ export class Durability {
   #compare({ core: before, term, vote, index, installing }: Written, now: Written): void {
     const { core } = now;
     // A snapshot that was damaged before the log file began behind it leaves an empty log, as before it came.
-    const isForgotten = installing > 0 && core.rights.lifecycle === 'recovering' && core.log.lastIndex === 0;
+    const isForgotten = installing > 0 && core.eligibility.lifecycle === 'recovering' && core.log.lastIndex === 0;
     // Up to where its log begins, a snapshot stands for it.
     const termBefore = before.log.termAt(index);
     const isLost = index > core.log.snapshotIndex && termBefore !== -1 && core.log.termAt(index) !== termBefore;

@@ -363,7 +363,7 @@ export class Faults {
     const { incarnation, running } = leader ?? { incarnation: null, running: null };
     if (incarnation === null || running === null) return;
     happened();
-    incarnation.call(() => void running.replica.handOver());
+    incarnation.call(() => void running.replica.transferLeadership());
   }
 
   #rot(node: SimNode, happened: () => void): void {

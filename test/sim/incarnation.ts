@@ -58,7 +58,7 @@ export class Incarnation {
           event.run = null;
         };
       },
-      endOfTurn: (callback) => this.#endOfTurn(callback),
+      endOfIteration: (callback) => this.#endOfIteration(callback),
     };
   }
 
@@ -116,7 +116,7 @@ export class Incarnation {
     for (const { isTimer, run } of held) if (isTimer !== timersFirst) this.post(0, run, isTimer);
   }
 
-  #endOfTurn(callback: () => void): void {
+  #endOfIteration(callback: () => void): void {
     this.#turn.push(callback);
     if (this.#turn.length > 1) return;
     const delayMs = this.#habits.random.next() * this.#habits.turnMs;

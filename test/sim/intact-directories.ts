@@ -24,7 +24,7 @@ export class IntactDirectories {
     const intact = this.#intact((node) => node !== victim);
     // A joint configuration names the new directory of a voter that has lost data. That directory votes only once it
     // has fetched the log, for which it needs a leader.
-    const voting = this.#intact((node) => node !== victim && node.core?.rights.lifecycle === 'normal');
+    const voting = this.#intact((node) => node !== victim && node.core?.eligibility.lifecycle === 'normal');
     if (!configurations.every((each) => isQuorum(each, (key) => voting.has(key)))) return false;
     return configurations.every((each) => this.#possible(each).every((one) => isQuorum(one, (key) => intact.has(key))));
   }
@@ -47,8 +47,8 @@ export class IntactDirectories {
     const keys = new Set<string>();
     for (const node of this.#nodes) {
       const { core } = node;
-      if (core === null || core.rights.lifecycle === 'uninitialized' || node.ended || !also(node)) continue;
-      keys.add(keyOf(node.id, core.rights.directoryId));
+      if (core === null || core.eligibility.lifecycle === 'uninitialized' || node.ended || !also(node)) continue;
+      keys.add(keyOf(node.id, core.eligibility.directoryId));
     }
     return keys;
   }
@@ -57,7 +57,7 @@ export class IntactDirectories {
   #inForce(): readonly Configuration[] {
     const found = new Set<Configuration>();
     for (const { core, ended } of this.#nodes) {
-      if (core === null || ended || core.rights.lifecycle === 'uninitialized') continue;
+      if (core === null || ended || core.eligibility.lifecycle === 'uninitialized') continue;
       for (const each of inForceAt(core)) if (each.voters.length > 0) found.add(each);
     }
     return [...found];

@@ -263,7 +263,7 @@ function clockOf(world: World): Clock {
         event.run = null;
       };
     },
-    endOfTurn: (callback) => void callBack(world, 0, callback),
+    endOfIteration: (callback) => void callBack(world, 0, callback),
   };
 }
 

@@ -103,7 +103,7 @@ export class Port {
       level: this.level,
       isPeer: (id) => this.peers.has(id),
       isRemoved: (id) => this.removed.has(id),
-      isTaken: () => false,
+      isIdInUse: () => false,
     };
   }
 

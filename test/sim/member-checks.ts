@@ -55,7 +55,7 @@ export class MemberChecks {
     const actual = textOf(core.configurations.current);
     if (expected !== null ? textOf(expected) === actual : this.#isInitial(core.configurations.current)) return;
     // Its configuration file may say something else; it decides nothing by that.
-    if (expected === null && core.rights.lifecycle !== 'normal') return;
+    if (expected === null && core.eligibility.lifecycle !== 'normal') return;
     const should = expected === null ? 'none' : textOf(expected);
     this.#fail(`node ${core.id} goes by ${actual}; the newest configuration in its log is ${should}`);
   }
@@ -111,8 +111,8 @@ export class MemberChecks {
       if (leading === null || voter === id || !before.learners.includes(voter)) continue;
       const progress = leading.progress.get(voter);
       const wanted = this.#lastIndexOf(core, CAUGHT_UP_TIMEOUTS * core.options.electionTimeoutTicks);
-      if (progress?.hasRights === true && progress.matchIndex >= wanted) continue;
-      const has = `it has ${progress?.matchIndex}, where the log had ${wanted} for long; has rights: ${progress?.hasRights}`;
+      if (progress?.canVote === true && progress.matchIndex >= wanted) continue;
+      const has = `it has ${progress?.matchIndex}, where the log had ${wanted} for long; has rights: ${progress?.canVote}`;
       this.#fail(`leader ${id} promotes node ${voter}, which has not caught up: ${has}`);
     }
   }
@@ -156,8 +156,8 @@ export class MemberChecks {
   }
 
   /** What a node says that it is must be on its disk by then. */
-  checkNoted({ id, rights }: Core, durable: MemoryDisk): void {
-    const { lifecycle, directoryId } = rights;
+  checkNoted({ id, eligibility }: Core, durable: MemoryDisk): void {
+    const { lifecycle, directoryId } = eligibility;
     const meta = durable.paths().find((path) => path === META_PATH);
     const text = meta === undefined ? 'nothing' : durable.contentOf(meta).toString('latin1');
     if (text.includes(`"lifecycle":"${lifecycle}","directoryId":${directoryId}`)) return;
@@ -165,8 +165,8 @@ export class MemberChecks {
   }
 
   /** What a leader knows of another directory's log commits nothing in this one. */
-  checkHeartbeat({ id, rights, log }: Core, input: Input, committedBefore: number): void {
-    const { directoryId } = rights;
+  checkHeartbeat({ id, eligibility, log }: Core, input: Input, committedBefore: number): void {
+    const { directoryId } = eligibility;
     if (input.kind !== 'receive' || input.message.kind !== 'heartbeat' || input.message.directoryId === directoryId)
       return;
     if (log.commitIndex === committedBefore) return;
@@ -177,10 +177,10 @@ export class MemberChecks {
 
   #checkWithoutRights(core: Core, effects: Effects): void {
     if (core.role !== 'follower')
-      this.#fail(`node ${core.id} has no vote (${core.rights.lifecycle}) and is ${core.role}`);
+      this.#fail(`node ${core.id} has no vote (${core.eligibility.lifecycle}) and is ${core.role}`);
     for (const message of [...effects.sendNow, ...effects.sendAfterPersist]) {
       if (claimsRights(message)) {
-        this.#fail(`node ${core.id} has no vote (${core.rights.lifecycle}) and says ${JSON.stringify(message)}`);
+        this.#fail(`node ${core.id} has no vote (${core.eligibility.lifecycle}) and says ${JSON.stringify(message)}`);
       }
     }
   }
@@ -188,9 +188,9 @@ export class MemberChecks {
   #checkRecovered(core: Core): void {
     this.recoveries++;
     const detail = committedIn(core).details.find(({ id }) => id === core.id);
-    if (detail?.directoryId === core.rights.directoryId) return;
+    if (detail?.directoryId === core.eligibility.directoryId) return;
     this.#fail(
-      `node ${core.id} takes its directory ${core.rights.directoryId} for a member's; committed is ${detail?.directoryId ?? 'none'}`,
+      `node ${core.id} takes its directory ${core.eligibility.directoryId} for a member's; committed is ${detail?.directoryId ?? 'none'}`,
     );
   }
 
@@ -207,11 +207,11 @@ export function committedIn({ configurations, log }: Pick<CoreView, 'configurati
 
 /** It may have forgotten what it promised, or its rights have passed to another directory. */
 export function isWithoutRights(core: Core): boolean {
-  if (core.rights.lifecycle !== 'normal') return true;
+  if (core.eligibility.lifecycle !== 'normal') return true;
   // A start knows little of what is committed; but what names this directory once was.
   const inForce = [committedIn(core), ...core.configurations.entries.map(({ configuration }) => configuration)];
   const own = inForce.map(({ details }) => details.find(({ id }) => id === core.id));
-  return own[0] !== undefined && !own.some((detail) => detail?.directoryId === core.rights.directoryId);
+  return own[0] !== undefined && !own.some((detail) => detail?.directoryId === core.eligibility.directoryId);
 }
 
 function claimsRights(message: Message): boolean {

@@ -91,7 +91,7 @@ export class Network {
         const refusal = port.isUp('main', peer) ? undefined : port.refusals.get(peer);
         return refusal === undefined ? NO_PROBLEM : { refused: true, problem: refusal.text };
       },
-      sendBulk: (peer, parts) => this.#send(port, 'bulk', peer, parts),
+      sendSnapshotFrame: (peer, parts) => this.#send(port, 'bulk', peer, parts),
       setPeers: (now, removedIds) => this.#setPeers(port, now, removedIds),
       setClusterId: (now) => this.#setClusterId(port, now),
       setLevel: (level) => this.#setLevel(port, level),
@@ -354,7 +354,7 @@ export class Network {
         if (channel === 'main') port.events.onFrame(from, Buffer.from(bytes));
         else {
           this.bulkFrames++;
-          port.events.onBulkFrame(from, Buffer.from(bytes));
+          port.events.onSnapshotFrame(from, Buffer.from(bytes));
         }
       } catch (error) {
         if (!(error instanceof RaftkvError)) throw error;
@@ -435,7 +435,7 @@ export class Network {
     port.incarnation.post(arrivalMs, () => {
       if (port.events === null || this.isPartitioned(by, port.id)) return;
       this.#world.say(() => `${port.id}: is told by ${by} that it was removed`);
-      port.events.onSaysRemoved(by);
+      port.events.onRemovalNotice(by);
     });
   }
 
@@ -459,13 +459,13 @@ export class Network {
         side.up = true;
         this.#world.say(() => `${port.id}: ${channel} link to ${peer} up`);
         if (channel === 'bulk') {
-          port.events.onBulkUp(peer);
+          port.events.onSnapshotConnectionUp(peer);
           return;
         }
         this.#dial('bulk', port.id, peer);
         const { clusterId, incarnation } = link.otherThan(port).port;
         this.onUp(port.incarnation, peer, incarnation.program);
-        port.events.onLinkUp(peer, clusterId, incarnation.program.thisProgram.newestSpoken);
+        port.events.onPeerConnected(peer, clusterId, incarnation.program.thisProgram.newestSpoken);
       });
     }
   }
@@ -498,7 +498,7 @@ export class Network {
     }
     if (port.events === null || !link.sideOf(port).up) return;
     this.#world.say(() => `${port.id}: ${channel} link to ${peer} lost`);
-    if (channel === 'main') port.events.onLinkLost(peer);
+    if (channel === 'main') port.events.onPeerDisconnected(peer);
   }
 }
 

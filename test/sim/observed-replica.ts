@@ -63,7 +63,7 @@ export class ObservedReplica implements ReplicaObserver {
       this.#checks?.applied(this.#incarnation, this.view.stateMachine, entry);
   }
 
-  snapshotBegins(index: number): void {
+  snapshotStarting(index: number): void {
     if (this.isJudged) this.#checks?.snapshots.begins(this.#incarnation, this.view.stateMachine, index);
   }
 

@@ -1,7 +1,7 @@
 import { RaftkvError } from '../../src/base/errors.ts';
 import type { Configuration, MemberChange, NodeId } from '../../src/raft/state/types.ts';
+import type { NotLeaderError } from '../../src/replica/admin/leader-requests.ts';
 import type { NodeReplica } from '../../src/replica/assembly/node-replica.ts';
-import type { NotLeaderError } from '../../src/replica/operators/leader-requests.ts';
 import type { Random } from '../support/random.ts';
 import type { ClusterChecks } from './checks.ts';
 import type { IntactDirectories } from './intact-directories.ts';
@@ -140,7 +140,7 @@ export class Operator {
     return !this.#nodes.some(({ id: other, core }) => {
       if (other === id || core === null || !members.includes(other)) return false;
       if (!listed.includes(other) && !logged.includes(other)) return false;
-      return core.rights.lifecycle === 'normal' || core.configurations.committed.index > 0;
+      return core.eligibility.lifecycle === 'normal' || core.configurations.committed.index > 0;
     });
   }
 

@@ -1,5 +1,5 @@
 import type { OpenReplicaOptions } from '../../src/replica/assembly/open-replica.ts';
-import type { ReplicaTiming } from '../../src/replica/parts.ts';
+import type { ReplicaTiming } from '../../src/replica/context.ts';
 import type { ClientLimits } from '../../src/server/sharing/limits.ts';
 import { Random } from '../support/random.ts';
 import type { DiskHabits } from './disk.ts';
@@ -251,8 +251,8 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
       snapshotLogBytes: Math.min(random.pick([1, 4, 4, 16, 16, 64, 1024]) * KIB, needs.snapshotLogBytesMax ?? Infinity),
       logTailBytes: Math.min(random.pick([0, 1, 8, 32]) * KIB, needs.tailBytesMax ?? Infinity),
       snapshotChunkBytes: random.pick([300, 512, 512, 4 * KIB]),
-      transferPieceBytes: random.pick([200, 1024, 1024, 4 * KIB, 256 * KIB]),
-      transferPiecesMax: random.pick([1, 2, 4]),
+      transferChunkBytes: random.pick([200, 1024, 1024, 4 * KIB, 256 * KIB]),
+      transferChunksMax: random.pick([1, 2, 4]),
       checkpointIntervalMs: electionTimeoutMs * new Random(seed, 9).pick([5, 30, 2000]),
       logCacheBytesMax: Math.min(random.pick([1, 2 * KIB, 16 * KIB, 1 << 25]), needs.cacheBytesMax ?? Infinity),
       // Narrow, so that windows fill and appends are split.

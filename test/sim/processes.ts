@@ -3,8 +3,8 @@ import { silentLogger } from '../../src/base/logger.ts';
 import type { Core } from '../../src/raft/state/core.ts';
 import type { NodeAddress, NodeId } from '../../src/raft/state/types.ts';
 import type { NodeReplica } from '../../src/replica/assembly/node-replica.ts';
+import type { InitialCluster } from '../../src/replica/context.ts';
 import type { ReplicaView } from '../../src/replica/observer.ts';
-import type { InitialCluster } from '../../src/replica/parts.ts';
 import { flipBitOfValue } from '../support/corrupted-item.ts';
 import type { MemoryDisk } from '../support/memory-disk.ts';
 import type { Random } from '../support/random.ts';
@@ -136,8 +136,8 @@ export class SimNode {
 
   /** What another incarnation has gone on with. */
   #forgetCurrent(): void {
-    if (this.core !== null && this.core.rights.lifecycle !== 'uninitialized')
-      this.#oldDisks.delete(this.core.rights.directoryId);
+    if (this.core !== null && this.core.eligibility.lifecycle !== 'uninitialized')
+      this.#oldDisks.delete(this.core.eligibility.directoryId);
   }
 
   /** A disk that it had in an earlier incarnation takes the place of the one that it has. */
@@ -202,9 +202,14 @@ export class SimNode {
 
   /** To be called while no process runs. */
   #keepDisk(): void {
-    if (this.#isForeign || this.#isCorrupted || this.core === null || this.core.rights.lifecycle === 'uninitialized')
+    if (
+      this.#isForeign ||
+      this.#isCorrupted ||
+      this.core === null ||
+      this.core.eligibility.lifecycle === 'uninitialized'
+    )
       return;
-    this.#oldDisks.set(this.core.rights.directoryId, this.disk.memory.clone());
+    this.#oldDisks.set(this.core.eligibility.directoryId, this.disk.memory.clone());
   }
 
   /** The nodes that its configuration file lists. */
@@ -292,7 +297,7 @@ export class SimNode {
     this.#world.say(() => `${this.id}: stops`);
     const { replica, door, close } = running;
     const stop = async () => {
-      await replica.handOver();
+      await replica.transferLeadership();
       await door.stop(() => replica.stop());
       await close();
     };
@@ -329,7 +334,7 @@ export class SimNode {
     });
     observer.isJudged = !this.#isCorrupted;
     this.#observer = observer;
-    const { openReplica, openClientDoor, trace } = incarnation.program;
+    const { openReplica, openClientDoor, attachTracers } = incarnation.program;
     const { replica, close } = await openReplica({
       nodeId: this.id,
       clusterName: `sim-${seed}`,
@@ -349,7 +354,7 @@ export class SimNode {
       onRemoved: () => this.#removed(incarnation),
       onLeaderChanged: (leader, term) => this.#world.say(() => `${this.id}: sees leader ${leader} of term ${term}`),
     });
-    trace(replica, incarnation.clock);
+    attachTracers(replica, incarnation.clock);
     const { itemBytesMax } = limits;
     const drainMsMax = timing.electionTimeoutMs * 4;
     const clientLimits = { itemBytesMax, shortWriteBytesMax, ...inParts, drainMsMax };
@@ -371,8 +376,8 @@ export class SimNode {
     if (this.incarnation !== incarnation) return;
     this.running = running;
     this.#world.say(() => {
-      const { term, log, rights } = running.replica.core;
-      const { lifecycle, directoryId } = rights;
+      const { term, log, eligibility } = running.replica.core;
+      const { lifecycle, directoryId } = eligibility;
       return `${this.id}: runs, ${lifecycle} ${directoryId}, term ${term}, log to ${log.lastIndex}, committed ${log.commitIndex}`;
     });
   }

@@ -82,9 +82,9 @@ export class ReadChecks {
   }
 
   /** `round` is 0 if none was needed: then the leader and the reader alone must be a quorum. */
-  #checkConfirmed({ id, rights, configurations }: Core, leading: Leadership, read: string, round: number): void {
+  #checkConfirmed({ id, eligibility, configurations }: Core, leading: Leadership, read: string, round: number): void {
     const configuration = configurations.current;
-    const { directoryId } = rights;
+    const { directoryId } = eligibility;
     const { rounds, readers } = this.#of(leading);
     // The leader, the reader, whose request is an acknowledgement too, and all that answered the round or a later one.
     const agrees = (key: string) =>

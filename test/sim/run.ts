@@ -217,7 +217,7 @@ function waitForHealth(world: World, plan: Plan, nodes: readonly SimNode[], chec
     if (newest === null) return [];
     const unwell = newest.details.filter(({ id, directoryId, joins }) => {
       const core = nodes.find((node) => node.id === id)?.running?.replica.core;
-      return joins || core?.rights.directoryId !== directoryId || core.rights.lifecycle !== 'normal';
+      return joins || core?.eligibility.directoryId !== directoryId || core.eligibility.lifecycle !== 'normal';
     });
     const leads = nodes.some(({ id, running }) => {
       return running?.replica.core.role === 'leader' && newest.voters.includes(id);

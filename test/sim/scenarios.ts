@@ -136,15 +136,18 @@ function oldDiskWrites(scene: Scene): boolean {
     victim.wipe(nodes.map(({ id }) => id));
     const isNamed = () =>
       checks.members.newestCommitted?.details.some(
-        ({ directoryId }) => directoryId === victim.core?.rights.directoryId,
+        ({ directoryId }) => directoryId === victim.core?.eligibility.directoryId,
       );
-    if (!comesUp(scene, victim) || !wait(scene, 40, () => victim.core?.rights.directoryId !== 0 && isNamed() === true))
+    if (
+      !comesUp(scene, victim) ||
+      !wait(scene, 40, () => victim.core?.eligibility.directoryId !== 0 && isNamed() === true)
+    )
       return false;
     if (!directories.mayHarm(victim)) return false;
   }
   victim.wipe(nodes.map(({ id }) => id));
   if (!comesUp(scene, victim)) return false;
-  if (!wait(scene, 40, () => victim.core?.rights.lifecycle === 'normal')) return false;
+  if (!wait(scene, 40, () => victim.core?.eligibility.lifecycle === 'normal')) return false;
   if (!isAnswered(scene, ask(scene, victim, counting))) return false;
   if (!victim.hasOldDisk || !directories.mayHarm(victim)) return false;
   separate(scene, victim);
@@ -322,7 +325,7 @@ function slowLog(scene: Scene): boolean {
   const follower = otherThan(scene, before);
   separate(scene, follower);
   const { incarnation, running } = before;
-  incarnation?.call(() => void running?.replica.handOver());
+  incarnation?.call(() => void running?.replica.transferLeadership());
   if (!wait(scene, 10, () => ![before, null].includes(faults.leader()))) return false;
   const leader = faults.leader();
   const core = leader?.core;

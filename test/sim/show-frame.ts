@@ -1,5 +1,5 @@
 import { decodeMessage } from '../../src/replica/peers/wire.ts';
-import { decodeBulk } from '../../src/replica/snapshots/bulk-wire.ts';
+import { decodeSnapshotMessage } from '../../src/replica/snapshots/snapshot-wire.ts';
 
 /** A frame between two nodes as one readable line. */
 export function showFrame(frame: Buffer, from: number, to: number): string {
@@ -20,7 +20,7 @@ export function showFrame(frame: Buffer, from: number, to: number): string {
 
 /** The same on the bulk link. */
 export function showBulkFrame(frame: Buffer, from: number): string {
-  const { kind, ...fields } = decodeBulk(frame, from);
+  const { kind, ...fields } = decodeSnapshotMessage(frame, from);
   const shown = Object.entries(fields).map(([name, value]) =>
     Buffer.isBuffer(value) ? `${value.length} bytes` : `${name} ${value}`,
   );

@@ -1,4 +1,4 @@
-import { proposalRoomBytes } from '../../src/raft/own-log.ts';
+import { proposalCapacityBytes } from '../../src/raft/local-log.ts';
 import type { Random } from '../support/random.ts';
 import type { ClusterChecks } from './checks.ts';
 import type { Faults } from './faults.ts';
@@ -193,7 +193,7 @@ function lay(
       const entrances = random.chance(0.5) ? nodes : nodes.map(() => victim);
       keepWriting(world, plan, entrances, () => {
         const { core } = victim;
-        if (core?.role === 'leader' && proposalRoomBytes(core) <= 0) onMet();
+        if (core?.role === 'leader' && proposalCapacityBytes(core) <= 0) onMet();
         return goesOn();
       });
       return;

@@ -1,7 +1,7 @@
 import { systemClock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import type { AdminPortOptions } from '../../src/server/admin/admin-port.ts';
-import { always } from '../../src/server/admin/readiness.ts';
+import { fixedReadiness } from '../../src/server/admin/readiness.ts';
 import type { Reading } from '../../src/server/feed/reading.ts';
 
 /** What a node knows of itself that is ready, but for `changes`. */
@@ -24,9 +24,9 @@ export function adminPortOptions(): AdminPortOptions {
       addresses: { client: 'h:1', peer: 'h:2', admin: 'h:3' },
     },
     read: () => readingWith({}),
-    readiness: always({ ready: true, reason: '' }),
+    readiness: fixedReadiness({ ready: true, reason: '' }),
     feed: { watch: () => null },
     page: async () => Buffer.from('<!doctype html>'),
-    door: () => null,
+    getReplica: () => null,
   };
 }

@@ -1,6 +1,6 @@
+import { BackgroundScheduler } from '../../src/base/background-scheduler.ts';
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
-import { LongWork } from '../../src/base/long-work.ts';
 import { highestLevel } from '../../src/base/versions.ts';
 import { registrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder } from '../../src/kv/operations/command-list.ts';
@@ -55,7 +55,7 @@ export class FakeReplica implements Replica {
   hold = false;
   readonly machine = new StateMachine();
   readonly view = new StoreView(this.machine);
-  readonly longWork: LongWork;
+  readonly scheduler: BackgroundScheduler;
   readonly #options: Required<FakeReplicaOptions>;
   readonly #builder = new BatchBuilder(0);
   #writers: WriteCompletion[] = [];
@@ -76,7 +76,7 @@ export class FakeReplica implements Replica {
       ...options,
     };
     const { longWorkClock, longWorkMs } = this.#options;
-    this.longWork = new LongWork(longWorkClock, longWorkMs, () => false);
+    this.scheduler = new BackgroundScheduler(longWorkClock, longWorkMs, () => false);
     this.machine.apply(registrationBatch(0, PROPOSER, 1), 0, SESSION, null);
     this.machine.raiseLevel(this.#options.level);
   }
@@ -113,7 +113,7 @@ export class FakeReplica implements Replica {
 
   clientConnected(): void {
     this.connections++;
-    this.longWork.accepted();
+    this.scheduler.noteAcceptedConnection();
   }
 
   onceAccepting(callback: () => void): void {
@@ -237,7 +237,7 @@ export class FakeReplica implements Replica {
   #schedule(): void {
     if (this.hold || this.#scheduled) return;
     this.#scheduled = true;
-    this.#options.clock.endOfTurn(() => {
+    this.#options.clock.endOfIteration(() => {
       this.#scheduled = false;
       if (this.hold) return;
       this.deliverWrites();

@@ -40,7 +40,7 @@ export function createManualClock() {
         timers.delete(id);
       };
     },
-    endOfTurn: systemClock.endOfTurn,
+    endOfIteration: systemClock.endOfIteration,
   };
   return {
     clock,

@@ -18,14 +18,14 @@ const EXIT_OK = 0;
 const EXIT_FAILURE = 1;
 
 /**
- * `isUnknown`: as in `NodeContext`. Otherwise each new cluster waits
+ * `hasFreshAddresses`: as in `NodeContext`. Otherwise each new cluster waits
  * for an election timeout, which is a second in tests.
  */
 export function startNodeInProcess(
   id: number,
   config: string,
   join: boolean,
-  isUnknown: boolean,
+  hasFreshAddresses: boolean,
   log: (line: string) => void,
 ): NodeProcess {
   const events = new EventEmitter().setMaxListeners(0);
@@ -54,7 +54,7 @@ export function startNodeInProcess(
       }
       context.onEvent(event);
     };
-    running = await runNode(loaded, nodeId, { ...context, isUnknown, onEvent });
+    running = await runNode(loaded, nodeId, { ...context, hasFreshAddresses, onEvent });
     return running;
   };
   const to = { write: (line: string) => log(line.trimEnd()) };

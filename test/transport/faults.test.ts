@@ -5,9 +5,9 @@ import { afterEach, describe, expect, it, vi } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { RaftkvError } from '../../src/base/errors.ts';
 import { FIRST_LEVEL } from '../../src/base/versions.ts';
-import { PeerSocket } from '../../src/transport/connection.ts';
 import { FRAME_BYTES_MAX } from '../../src/transport/frame.ts';
 import { decodeRefusal, encodeHello, type RefusalCode } from '../../src/transport/handshake.ts';
+import { PeerSocket } from '../../src/transport/peer-socket.ts';
 import { plainSockets } from '../../src/transport/sockets.ts';
 import { DEFAULT_LIMITS } from '../../src/transport/types.ts';
 import { bufferBytesAtMost, bufferBytesBefore } from '../support/garbage.ts';
@@ -353,7 +353,7 @@ describe('an invalid message', () => {
           incarnation: 1,
           isPeer: () => true,
           isRemoved: () => false,
-          isTaken: () => false,
+          isIdInUse: () => false,
           level: FIRST_LEVEL,
         },
         clock: systemClock,

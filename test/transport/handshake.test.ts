@@ -28,7 +28,7 @@ const node2: LocalIdentity = {
   isPeer: (id) => id === 1 || id === 3,
   // Node 3 was added again.
   isRemoved: (id) => id === 3 || id === 4 || id === 0,
-  isTaken: (_, incarnation) => incarnation === SECOND,
+  isIdInUse: (_, incarnation) => incarnation === SECOND,
   level: FIRST_LEVEL,
 };
 const fromNode3: Hello = {

@@ -91,7 +91,7 @@ describe('an unchanged peer', () => {
       for (const transport of [one.transport, two.transport]) {
         const to = transport === one.transport ? 2 : 1;
         expect(transport.send(to, [pattern(3000, sent)])).toBe(true);
-        expect(transport.sendBulk(to, [pattern(30_000, sent)])).toBe(true);
+        expect(transport.sendSnapshotFrame(to, [pattern(30_000, sent)])).toBe(true);
       }
       sent += 1;
       if (round % 10 === 0) await new Promise(setImmediate);
@@ -110,10 +110,10 @@ describe('a released peer', () => {
     const { one, two } = await startPair();
     const big = pattern(8 * 1024 * 1024, 1);
     for (let i = 0; i < 3; i++) expect(one.transport.send(2, [big])).toBe(true);
-    expect(one.transport.sendBulk(2, [big])).toBe(true);
+    expect(one.transport.sendSnapshotFrame(2, [big])).toBe(true);
     one.transport.setPeers([], []);
     expect(one.allEvents).toEqual(['up 2', 'bulk up 2']);
-    expect([one.transport.isUp(2), one.transport.send(2, [big]), one.transport.sendBulk(2, [big])]).toEqual([
+    expect([one.transport.isUp(2), one.transport.send(2, [big]), one.transport.sendSnapshotFrame(2, [big])]).toEqual([
       false,
       false,
       false,
@@ -143,7 +143,7 @@ describe('a released peer', () => {
 
   it('is reported as disconnected first even if it returns within the same iteration', async () => {
     const { clock } = createManualClock();
-    const endless = { ...clock, endOfTurn: () => {} };
+    const endless = { ...clock, endOfIteration: () => {} };
     const one = await startNode({ id: 1, peers: { 2: NO_PORT }, clock: endless });
     const two = await startNode({ id: 2, peers: { 1: one.transport.port }, clock: endless });
     await Promise.all([has(one, 'bulk up 2'), has(two, 'bulk up 1')]);

@@ -48,8 +48,8 @@ describe('a snapshot connection', () => {
     expect([one.allEvents, two.allEvents]).toEqual([UP(2), UP(1)]);
     const frame = (i: number) => pattern((i * 7919) % 200_000, i);
     for (let i = 0; i < 100; i++) {
-      expect(one.transport.sendBulk(2, [frame(i)])).toBe(true);
-      expect(two.transport.sendBulk(1, [frame(i), pattern(5, i)])).toBe(true);
+      expect(one.transport.sendSnapshotFrame(2, [frame(i)])).toBe(true);
+      expect(two.transport.sendSnapshotFrame(1, [frame(i), pattern(5, i)])).toBe(true);
     }
     await Promise.all([one, two].map((node) => node.until(() => node.bulkFrames.length === 100)));
     for (let i = 0; i < 100; i++) {
@@ -67,7 +67,7 @@ describe('a snapshot connection', () => {
       },
     });
     for (let round = 1; round <= 3; round++) {
-      two.transport.sendBulk(1, [Buffer.from('bad')]);
+      two.transport.sendSnapshotFrame(1, [Buffer.from('bad')]);
       await Promise.all([one, two].map((node) => node.until(() => node.allEvents.length === 2 + round)));
     }
     expect(one.allEvents.slice(2)).toEqual(Array(3).fill('bulk up 2'));
@@ -81,7 +81,7 @@ describe('a snapshot connection', () => {
     main.socket.destroy();
     await bulk.until(() => bulk.closed);
     expect(node.allEvents).toEqual([...UP(2), 'lost 2']);
-    expect(node.transport.sendBulk(2, [Buffer.alloc(1)])).toBe(false);
+    expect(node.transport.sendSnapshotFrame(2, [Buffer.alloc(1)])).toBe(false);
     await dialAs(2, 1, port);
     await dialAs(2, 1, port, 'bulk');
     expect(node.allEvents.slice(3)).toEqual(UP(2));
@@ -114,7 +114,7 @@ describe('a snapshot connection', () => {
     bulk.socket.pause();
     const piece = pattern(256 * 1024, 1);
     let taken = 0;
-    while (node.transport.sendBulk(2, [piece])) {
+    while (node.transport.sendSnapshotFrame(2, [piece])) {
       taken += 1;
       await new Promise(setImmediate);
     }
@@ -126,7 +126,7 @@ describe('a snapshot connection', () => {
     bulk.socket.resume();
     await bulk.until(() => bulk.received.length === 2 + taken);
     expect(bulk.received.at(-1)?.payload.equals(piece)).toBe(true);
-    expect(node.transport.sendBulk(2, [piece])).toBe(true);
+    expect(node.transport.sendSnapshotFrame(2, [piece])).toBe(true);
   });
 
   it('has its own keep-alive', async () => {
@@ -155,7 +155,7 @@ describe('a snapshot connection', () => {
     const { keepAliveMs, silentKeepAlivesMax } = DEFAULT_LIMITS;
     for (let silent = 0; silent < silentKeepAlivesMax; silent++) {
       // The receiver of a snapshot keeps requesting the next chunk.
-      expect(node.transport.sendBulk(2, [Buffer.from('read')])).toBe(true);
+      expect(node.transport.sendSnapshotFrame(2, [Buffer.from('read')])).toBe(true);
       manual.advance(keepAliveMs);
       const before = node.transport.stats().peers[0]?.framesIn ?? 0;
       main.write(frameOf('data', Buffer.from('alive')));
@@ -171,7 +171,7 @@ describe('a snapshot connection', () => {
   it('under heavy load does not block frames on the main connection', async () => {
     const { one, two } = await startPair({ onFrame: (peer, frame) => one.transport.send(peer, [frame]) });
     const flood = pattern(30 * 1024 * 1024, 1);
-    expect(two.transport.sendBulk(1, [flood])).toBe(true);
+    expect(two.transport.sendSnapshotFrame(1, [flood])).toBe(true);
     expect(two.transport.send(1, [Buffer.from('quick')])).toBe(true);
     await two.until(() => two.frames.length === 1);
     // This frame was sent later, yet completed its round trip while the snapshot data was still in flight.
@@ -225,7 +225,7 @@ describe('unknown peers on the snapshot channel', () => {
         await Promise.all(connections.map((each) => each.until(() => each.closed)));
         trips += 1;
         two.transport.send(1, [Buffer.from('main')]);
-        two.transport.sendBulk(1, [Buffer.from('bulk')]);
+        two.transport.sendSnapshotFrame(1, [Buffer.from('bulk')]);
         await one.until(() => one.frames.length === trips && one.bulkFrames.length === trips);
       }),
       { numRuns: 40 },
@@ -241,8 +241,8 @@ describe('a snapshot connection with TLS', () => {
     const two = await startNode({ id: 2, peers: { 1: one.transport.port }, tls: await authority.node(2) });
     await Promise.all([has(one, ...UP(2)), has(two, ...UP(1))]);
     const large = pattern(3_000_000, 1);
-    expect(two.transport.sendBulk(1, [large])).toBe(true);
-    expect(one.transport.sendBulk(2, [large])).toBe(true);
+    expect(two.transport.sendSnapshotFrame(1, [large])).toBe(true);
+    expect(one.transport.sendSnapshotFrame(2, [large])).toBe(true);
     await Promise.all([one, two].map((node) => node.until(() => node.bulkFrames.length === 1)));
     expect([one, two].map(({ bulkFrames }) => bulkFrames[0]?.frame.equals(large))).toEqual([true, true]);
   });

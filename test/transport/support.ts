@@ -125,18 +125,18 @@ export async function startNode(options: NodeOptions): Promise<TestNode> {
       frames.push({ peer, frame });
       signal.changed();
     },
-    onLinkUp(peer, clusterId) {
+    onPeerConnected(peer, clusterId) {
       clusterIds.push(clusterId);
       recordEvent(`up ${peer}`);
     },
-    onLinkLost: (peer) => recordEvent(`lost ${peer}`),
-    onBulkFrame(peer, frame) {
+    onPeerDisconnected: (peer) => recordEvent(`lost ${peer}`),
+    onSnapshotFrame(peer, frame) {
       options.onBulkFrame?.(peer, frame);
       bulkFrames.push({ peer, frame });
       signal.changed();
     },
-    onBulkUp: (peer) => recordEvent(`bulk up ${peer}`),
-    onSaysRemoved: (peer) => recordEvent(`removed ${peer}`),
+    onSnapshotConnectionUp: (peer) => recordEvent(`bulk up ${peer}`),
+    onRemovalNotice: (peer) => recordEvent(`removed ${peer}`),
     onUnknownPeer: (peer) => recordEvent(`unknown peer ${peer}`),
     onForeignPeer: (peer) => recordEvent(`foreign peer ${peer}`),
   });

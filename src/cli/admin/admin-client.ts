@@ -9,8 +9,8 @@ import type { TlsIdentity } from '../../base/tls.ts';
 import { findNode } from '../../config/load.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import type { MemberChange } from '../../raft/state/types.ts';
-import type { FailureBody } from '../../server/admin/answers.ts';
 import type { CheckBody, KnownLeader, MembersBody, NotLeaderBody, UpgradeBody } from '../../server/admin/members.ts';
+import type { FailureBody } from '../../server/admin/responses.ts';
 import { withRemedy } from '../terminal/output.ts';
 
 /**

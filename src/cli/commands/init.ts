@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:
 import { createServer } from 'node:net';
 import { basename, dirname, join, relative, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { RaftkvError, shellWord } from '../../base/errors.ts';
+import { RaftkvError, shellQuote } from '../../base/errors.ts';
 import { packageFile } from '../../base/package.ts';
 import { loadConfig } from '../../config/load.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
@@ -206,8 +206,8 @@ function describe(
   nodes: readonly NodeConfig[],
   { isLocal, tls }: { readonly isLocal: boolean; readonly tls: boolean },
 ): string {
-  const config = out === 'cluster.json' ? '' : ` --config ${shellWord(out)}`;
-  const certs = `raftkv certs${config}${dirname(out) === '.' ? '' : ` --out ${shellWord(join(dirname(out), 'certs'))}`}`;
+  const config = out === 'cluster.json' ? '' : ` --config ${shellQuote(out)}`;
+  const certs = `raftkv certs${config}${dirname(out) === '.' ? '' : ` --out ${shellQuote(join(dirname(out), 'certs'))}`}`;
   const commands = isLocal
     ? [[`raftkv spawn${config}`, '']]
     : nodes.map(({ id, host }) => [`raftkv node --id ${id}${config}`, `on ${host}`]);

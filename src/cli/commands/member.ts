@@ -3,7 +3,7 @@ import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { findNode, memberOf } from '../../config/load.ts';
 import { type Config, nodeSchema } from '../../config/schema.ts';
-import { capitalized } from '../../page/model/text.ts';
+import { capitalize } from '../../page/model/text.ts';
 import type { MemberChange, NodeAddress } from '../../raft/state/types.ts';
 import type { MemberView } from '../../replica/replica.ts';
 import type { CheckBody, MembersBody } from '../../server/admin/members.ts';
@@ -149,7 +149,7 @@ async function applyChange(
     return;
   }
   const text = phaseOf(view, change, after.lastIndex).text;
-  print(`${capitalized(text)}. ${describeFaultTolerance(config, view)}\n${nextSteps(config, change, options)}`);
+  print(`${capitalize(text)}. ${describeFaultTolerance(config, view)}\n${nextSteps(config, change, options)}`);
 }
 
 /** Returns the advice to print if the command exits before the change is complete. */

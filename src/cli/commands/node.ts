@@ -5,8 +5,8 @@ import { explainFileError } from '../../base/file-errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import { findNode, loadConfig, nodeDirectory } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
-import { fatalMessage, onceParentGone, tellParent } from '../../node/messages.ts';
-import { collectGarbageRarely, readOpenFilesMax, requireOpenFiles, resourceWarnings } from '../../node/resources.ts';
+import { fatalMessage, onParentExit, sendToParent } from '../../node/messages.ts';
+import { readOpenFilesMax, reduceFullGcFrequency, requireOpenFiles, resourceWarnings } from '../../node/resources.ts';
 import type { NodeEvent, RunNode, RunningNode } from '../../node/types.ts';
 import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../terminal/log.ts';
 import { type NodeOptions, requireNode } from '../terminal/options.ts';
@@ -35,7 +35,7 @@ const isStandalone = process.send === undefined;
 
 /** Resolves once the node is running; the process then runs until signaled. Throws UsageError or `runNode`'s errors. */
 export async function nodeCommand(options: NodeOptions, runNode: RunNode): Promise<void> {
-  collectGarbageRarely();
+  reduceFullGcFrequency();
   try {
     const openFilesMax = readOpenFilesMax();
     requireOpenFiles(openFilesMax);
@@ -49,7 +49,7 @@ export async function nodeCommand(options: NodeOptions, runNode: RunNode): Promi
   } catch (error) {
     // A UsageError here means that cluster.json no longer lists this node.
     const code = error instanceof UsageError ? { code: 'CONFIG_INVALID' } : {};
-    tellParent({ ...fatalMessage(error), ...code });
+    sendToParent({ ...fatalMessage(error), ...code });
     throw error;
   }
 }
@@ -61,7 +61,7 @@ async function supervise(config: Config, options: NodeOptions, logger: PinoLogge
     const fatal = fatalMessage(error);
     const { code, message, remedy } = fatal;
     logger.error(error instanceof RaftkvError ? { code, remedy } : { code, err: error }, message);
-    tellParent(fatal);
+    sendToParent(fatal);
     process.exit(EXIT_FAILURE);
   };
   process.on('uncaughtException', exitWithError);
@@ -97,12 +97,12 @@ async function supervise(config: Config, options: NodeOptions, logger: PinoLogge
     running?.reload();
   };
   installSignalHandlers((reason) => void stop(reason), reload, isStandalone);
-  if (!isStandalone) onceParentGone(() => void stop('spawner exited'));
+  if (!isStandalone) onParentExit(() => void stop('spawner exited'));
 
   const onEvent = (event: NodeEvent) => {
     if (event.kind === 'fatal') return exitWithError(event.error);
     logEvent(logger, config, id, event);
-    tellParent(event);
+    sendToParent(event);
     if (event.kind === 'listening' && isStandalone) notifySystemd(logger);
     if (event.kind === 'removed' && stopReason === '') void stop('removed from the cluster');
   };

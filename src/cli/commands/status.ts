@@ -5,8 +5,8 @@ import type { Config, NodeConfig } from '../../config/schema.ts';
 import { bytesText } from '../../page/model/text.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
-import { missingLinks, problemsOfNode, problemsOfStore } from '../../server/feed/problems.ts';
-import { upgradeOf } from '../../server/feed/upgrade.ts';
+import { findMissingConnections, findNodeProblems, findStoreProblems } from '../../server/feed/problems.ts';
+import { describeUpgrade } from '../../server/feed/upgrade.ts';
 import {
   createMembersClient,
   explainFailure,
@@ -84,7 +84,7 @@ async function collectOverview(config: Config, access: OperatorAccess): Promise<
   const versions = filterByClusterId(reports, clusterId).flatMap(({ node, response }) =>
     response === null ? [] : [{ ...response, ...response.replica, id: node.id }],
   );
-  const upgrade = upgradeOf(versions);
+  const upgrade = describeUpgrade(versions);
   const state = { voters, members, unlisted, leader, refusesWrites, level: newest?.level ?? null, upgrade };
   const overview = { cluster: config.cluster, clusterId, reports, ...state };
   return { ...overview, healthProblems: [...new Set(healthProblemsOf(overview, newest, config))] };
@@ -210,13 +210,13 @@ function healthProblemsOf(
     problems.push(`not in cluster.json, but ${unlisted.length === 1 ? 'a member' : 'members'}: ${unlisted.join(', ')}`);
   }
   if (newest?.memberChange) problems.push(`membership change in progress: ${newest.memberChange}`);
-  problems.push(...problemsOfStore(newest?.storeBytes ?? 0, config.limits.storeBytesMax));
+  problems.push(...findStoreProblems(newest?.storeBytes ?? 0, config.limits.storeBytesMax));
   const connected = reports.flatMap(({ node, response }) =>
     members?.includes(node.id) && response?.replica?.clusterId === clusterId
       ? [{ id: node.id, ...response.replica }]
       : [],
   );
-  return [...problems, ...missingLinks(connected), ...accessDifferences(reports)];
+  return [...problems, ...findMissingConnections(connected), ...accessDifferences(reports)];
 }
 
 /** Each node enforces its own copy of the files, so a client's access would depend on the node that it reaches. */
@@ -254,7 +254,7 @@ function nodeProblems(response: StatusBody, clusterId: string, newest: ReplicaSt
   const isRecovering = replica?.lifecycle === 'recovering';
   const appliedIndex = replica?.appliedIndex ?? null;
   const report = { id, reason: ready ? '' : reason, reported, isRecovering, appliedIndex, certificateExpiryMs };
-  return [...reported, ...problemsOfNode(report, newest?.commitIndex ?? 0, Date.now(), ready ? 0 : undefined)];
+  return [...reported, ...findNodeProblems(report, newest?.commitIndex ?? 0, Date.now(), ready ? 0 : undefined)];
 }
 
 function describeAsJson(overview: Overview): string {

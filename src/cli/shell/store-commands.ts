@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer';
-import { didYouMean, shown } from '../../base/errors.ts';
+import { didYouMean, previewValue } from '../../base/errors.ts';
 import type { Client, Item, SetOptions, WriteOptions } from '../../client/api.ts';
 import { pluralize, UsageError } from '../terminal/output.ts';
 import type { ItemOperations, ShellTransaction } from './transaction.ts';
@@ -266,7 +266,7 @@ function findCommand(name: string): StoreCommand {
   if (command !== undefined) return command;
   const suggestion = didYouMean(name, COMMAND_NAMES);
   throw new UsageError(
-    `there is no command ${shown(name)}${suggestion === '' ? `; there are ${COMMAND_NAMES.join(', ')}` : suggestion}`,
+    `there is no command ${previewValue(name)}${suggestion === '' ? `; there are ${COMMAND_NAMES.join(', ')}` : suggestion}`,
   );
 }
 

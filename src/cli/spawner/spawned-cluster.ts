@@ -1,6 +1,6 @@
 import { hostAndPort } from '../../base/addresses.ts';
 import type { Clock } from '../../base/clock.ts';
-import { shellWord } from '../../base/errors.ts';
+import { shellQuote } from '../../base/errors.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
 import { formatTable } from '../terminal/output.ts';
 import type { Supervisor } from './supervisor.ts';
@@ -77,7 +77,7 @@ export function describeCluster(config: Config, view: SpawnedCluster, file: stri
   // The netcat example does not work with TLS or passwords.
   const isOpen = config.authFile === undefined && (config.tls?.clients ?? 'plain') === 'plain';
   const node = config.nodes.find(({ id }) => view.stateOf(id) === 'serving');
-  const option = `--config ${shellWord(file)}`;
+  const option = `--config ${shellQuote(file)}`;
   const tryIt = isOpen && node !== undefined ? sampleLine(node) : `raftkv cli set a hello ${option}`;
   const watchIt = pageAddress(config, view) ?? `raftkv top ${option}`;
   return `\nCluster ${config.cluster} is serving.\n\n${indent(table)}\n\nWatch it: ${watchIt}\n\nTry it:\n\n${indent(tryIt)}\n\n`;

@@ -1,7 +1,7 @@
 import type { ChildProcess } from 'node:child_process';
 import type { Clock } from '../../base/clock.ts';
 import type { Logger } from '../../base/logger.ts';
-import { NO_NEWS, type NodeNews, withMessage } from '../../node/messages.ts';
+import { applyNodeMessage, INITIAL_NODE_STATE, type ReportedNodeState } from '../../node/messages.ts';
 
 /**
  * Keeps one node's process running, restarting it with exponential backoff. A node that was removed from the cluster is
@@ -47,7 +47,7 @@ export class Supervisor {
   #child: ChildProcess | undefined;
   #startedAtMs = 0;
   #failures = 0;
-  #status = NO_NEWS;
+  #status = INITIAL_NODE_STATE;
   #hasListened = false;
   #stopping = false;
   #cancelRestart = () => {};
@@ -67,14 +67,14 @@ export class Supervisor {
   }
 
   /** The leader and term as reported by this node. The leader is 0 if there is none. */
-  get leadership(): Pick<NodeNews, 'leader' | 'term'> {
+  get leadership(): Pick<ReportedNodeState, 'leader' | 'term'> {
     return this.#status;
   }
 
   start(): void {
     const { nodeId, clock, logger, fork } = this.#options;
     this.#startedAtMs = clock.monotonicMs();
-    this.#status = NO_NEWS;
+    this.#status = INITIAL_NODE_STATE;
     const child = fork();
     this.#child = child;
     child.on('message', (message) => this.#handleMessage(message));
@@ -129,7 +129,7 @@ export class Supervisor {
   }
 
   #handleMessage(message: unknown): void {
-    this.#status = withMessage(this.#status, message);
+    this.#status = applyNodeMessage(this.#status, message);
     this.#hasListened ||= this.#status.isListening;
     this.#options.onChange();
   }
@@ -140,7 +140,7 @@ export class Supervisor {
     const { nodeId, logger, onChange } = this.#options;
     const { isRemoved } = this.#status;
     this.#child = undefined;
-    this.#status = { ...NO_NEWS, isRemoved };
+    this.#status = { ...INITIAL_NODE_STATE, isRemoved };
     if (this.#stopping) this.#onStopped(clean);
     else if (isRemoved && clean)
       logger.info({ node: nodeId }, `node ${nodeId} was removed from the cluster; not restarting it`);

@@ -1,5 +1,5 @@
-import { type Baseline, increasesOf, NO_QUANTILES, type Quantiles, quantilesOf } from '../../page/model/history.ts';
-import { increase } from '../../server/feed/counts.ts';
+import { type Baseline, histogramDeltas, NO_QUANTILES, type Quantiles, quantilesOf } from '../../page/model/history.ts';
+import { counterDelta } from '../../server/feed/counts.ts';
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 
 /** Computes each node's request rates and latencies from the cumulative counters in successive samples. */
@@ -51,11 +51,11 @@ export function computeMetrics(samples: Samples, id: number): NodeMetrics {
     return { operationsPerSecond: null, reads: NO_QUANTILES, writes: NO_QUANTILES };
   const seconds = (last.atMs - before.atMs) / 1000;
   const kinds = Object.entries(last.sample.operations) as [Operation, number][];
-  const rates = kinds.map(([kind, count]) => [kind, increase(count, before.sample.operations[kind]) / seconds]);
+  const rates = kinds.map(([kind, count]) => [kind, counterDelta(count, before.sample.operations[kind]) / seconds]);
   const { boundsMs } = last.sample.requestDurations;
   return {
     operationsPerSecond: Object.fromEntries(rates) as Record<Operation, number>,
-    reads: quantilesOf(boundsMs, increasesOf('reads', last, first)),
-    writes: quantilesOf(boundsMs, increasesOf('writes', last, first)),
+    reads: quantilesOf(boundsMs, histogramDeltas('reads', last, first)),
+    writes: quantilesOf(boundsMs, histogramDeltas('writes', last, first)),
   };
 }

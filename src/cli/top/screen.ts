@@ -1,6 +1,6 @@
 import { printable } from '../../base/logger.ts';
-import { headlineOf } from '../../page/model/headline.ts';
-import { leaderOf, writesOf } from '../../page/model/history.ts';
+import { buildHeadline } from '../../page/model/headline.ts';
+import { findLeader, totalWrites } from '../../page/model/history.ts';
 import { roleText } from '../../page/model/node-cells.ts';
 import { bytesText, countText, millisecondsText, rateText, UNKNOWN } from '../../page/model/text.ts';
 import type { ClusterView, NodeView } from '../../server/feed/types.ts';
@@ -50,7 +50,7 @@ const COLUMNS: readonly Column[] = [
   {
     header: 'writes/s',
     width: 8,
-    cell: ({ metrics: { operationsPerSecond: operations } }) => rateText(operations && writesOf({ operations })),
+    cell: ({ metrics: { operationsPerSecond: operations } }) => rateText(operations && totalWrites({ operations })),
   },
   { header: 'get p99', width: 7, cell: ({ metrics }) => millisecondsText(metrics.reads.p99) },
   { header: 'write p99', width: 9, cell: ({ metrics }) => millisecondsText(metrics.writes.p99) },
@@ -84,7 +84,7 @@ export function renderScreen(state: ScreenState, size: Size): Line[] {
 }
 
 function renderHeader({ view, feedError }: ScreenState, columnsMax: number): Line[] {
-  const { title, detail } = headlineOf(view);
+  const { title, detail } = buildHeadline(view);
   const problems = view.healthProblems.map((text): Line => ({ text: `! ${text}`, tone: 'problem' }));
   const warnings = view.warnings.map((text): Line => ({ text: `! ${text}`, tone: 'warning' }));
   const all = [...problems, ...warnings];
@@ -143,7 +143,7 @@ function stateText(node: NodeView): string {
 }
 
 function lagText({ node, view }: Row): string {
-  const follower = leaderOf(view)?.sample?.followers.find(({ id }) => id === node.id);
+  const follower = findLeader(view)?.sample?.followers.find(({ id }) => id === node.id);
   return countOrUnknown(follower?.lagEntries);
 }
 

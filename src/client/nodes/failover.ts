@@ -605,7 +605,7 @@ class FailoverSender implements GracefulSender {
       this.#failWithTimeout(call);
       return;
     }
-    this.#settings.clock.endOfTurn(() => {
+    this.#settings.clock.endOfIteration(() => {
       if (this.#pending.has(call)) this.#failWithTimeout(call);
     });
   }

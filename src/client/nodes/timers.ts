@@ -38,7 +38,7 @@ export class IdleTimer {
   #schedule(delayMs: number): void {
     this.#cancel = this.#clock.after(delayMs, () => {
       this.#cancel = null;
-      this.#clock.endOfTurn(() => this.#check());
+      this.#clock.endOfIteration(() => this.#check());
     });
   }
 

@@ -5,7 +5,7 @@ import {
   type RecordAllocator,
   type SegmentCursor,
 } from '../records/record-allocator.ts';
-import { DEAD, KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, Word } from '../records/segment.ts';
+import { DEAD, KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, WordField } from '../records/segment.ts';
 import { SORT_RECORDS_MAX, sortByKey } from './key-sort.ts';
 
 /** An ordered index over the store's keys, built on demand for prefix listings and subscriptions. */
@@ -77,8 +77,8 @@ export class KeyOrder {
         this.#cursors.pop();
         continue;
       }
-      cursor.at += segment.word(at, Word.size);
-      if ((segment.word(at, Word.lengths) & DEAD) === 0) this.add(segment, at);
+      cursor.at += segment.word(at, WordField.size);
+      if ((segment.word(at, WordField.lengths) & DEAD) === 0) this.add(segment, at);
       remaining--;
     }
     return this.isComplete;
@@ -192,7 +192,7 @@ export class KeyOrder {
 /** Returns the record's key as a latin1 string. */
 function keyOf(segment: Segment, at: number): string {
   const start = at + RECORD_HEADER_BYTES;
-  return segment.bytes.toString('latin1', start, start + (segment.word(at, Word.lengths) & KEY_LENGTH_MASK));
+  return segment.bytes.toString('latin1', start, start + (segment.word(at, WordField.lengths) & KEY_LENGTH_MASK));
 }
 
 /** Returns the length of the common prefix of `a` and `b`, which every key that sorts between them shares. */

@@ -1,5 +1,5 @@
 import { type Location, offsetOf, type RecordAllocator } from '../records/record-allocator.ts';
-import { KEY_LENGTH_MASK, RECORD_HEADER_BYTES, Word } from '../records/segment.ts';
+import { KEY_LENGTH_MASK, RECORD_HEADER_BYTES, WordField } from '../records/segment.ts';
 
 /** Sorts records by key without a comparison callback, by packing key bytes into doubles and sorting those natively. */
 
@@ -55,7 +55,7 @@ function digitAt(slot: number): number {
 function keyDigitOf(memory: RecordAllocator, location: Location, depth: number): number {
   const segment = memory.segmentOf(location);
   const at = offsetOf(location);
-  const length = (segment.word(at, Word.lengths) & KEY_LENGTH_MASK) - depth;
+  const length = (segment.word(at, WordField.lengths) & KEY_LENGTH_MASK) - depth;
   const { bytes } = segment;
   const from = at + RECORD_HEADER_BYTES + depth;
   let digit = 0;

@@ -51,8 +51,8 @@ export class NewValue {
 
   /** Sets this to the item's value with `bytes` from `start` to `end` appended or, if `isPrepend`, prepended. */
   ofConcatenation(item: StoredItem, isPrepend: boolean, bytes: Buffer, start: number, end: number): this {
-    const { longValue, valueLength } = item;
-    if (longValue !== null) return this.ofLargeValue(longValue.concat(isPrepend, bytes, start, end));
+    const { largeValue, valueLength } = item;
+    if (largeValue !== null) return this.ofLargeValue(largeValue.concat(isPrepend, bytes, start, end));
     const length = valueLength + end - start;
     const value = item.bytes;
     if (length > INLINE_VALUE_BYTES_MAX)

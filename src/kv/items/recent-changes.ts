@@ -1,4 +1,4 @@
-import { KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, Word } from '../records/segment.ts';
+import { KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, WordField } from '../records/segment.ts';
 
 /** An in-memory ring buffer of recently changed keys, which subscribers read to keep their mirrors up to date. */
 
@@ -48,7 +48,7 @@ export class RecentChanges {
   #newestBlock = -1;
   #writeOffset = BLOCK_WORDS;
   /** The sequence number of the oldest block that is still in the ring. */
-  #oldest = 0;
+  #oldestBlock = 0;
   /** The log index being applied, and the log index of the last entry marker in the newest block. */
   #entryIndex = 0;
   #markedIndex = 0;
@@ -66,7 +66,7 @@ export class RecentChanges {
   }
 
   /** The size of the changes from `offset` on. Once it reaches the ring's capacity, they start to be overwritten. */
-  bytesBehind(offset: ChangeOffset): number {
+  bytesSince(offset: ChangeOffset): number {
     return (this.end - offset) * WORD_BYTES;
   }
 
@@ -78,12 +78,12 @@ export class RecentChanges {
 
   /** Records a change to the item at `recordAt`. This runs for every write, so it copies the key word by word. */
   add(segment: Segment, recordAt: number): void {
-    if (this.#writeOffset + RESERVED_WORDS > BLOCK_WORDS) this.#nextBlock();
+    if (this.#writeOffset + RESERVED_WORDS > BLOCK_WORDS) this.#startBlock();
     if (this.#markedIndex !== this.#entryIndex) this.#writeEntryMarker();
     const from = segment.words;
     const words = this.#words;
     const record = recordAt >>> WORD_SHIFT;
-    const length = (from[record + Word.lengths] as number) & KEY_LENGTH_MASK;
+    const length = (from[record + WordField.lengths] as number) & KEY_LENGTH_MASK;
     let at = this.#writeOffset;
     words[at++] = length;
     const end = record + KEY_WORD_OFFSET + ((length + WORD_BYTES - 1) >>> WORD_SHIFT);
@@ -92,22 +92,22 @@ export class RecentChanges {
   }
 
   /** Drops all history because any item may have changed. Every mirror must start over, even if it was up to date. */
-  forget(): void {
+  invalidate(): void {
     this.#newestBlock++;
     this.#writeOffset = BLOCK_WORDS;
-    this.#oldest = this.#newestBlock + 1;
+    this.#oldestBlock = this.#newestBlock + 1;
     this.#completeAfterIndex = Number.POSITIVE_INFINITY;
   }
 
   /** Whether the ring still holds all changes from `offset` on. */
   has(offset: ChangeOffset): boolean {
-    return offset >= this.#oldest * BLOCK_WORDS;
+    return offset >= this.#oldestBlock * BLOCK_WORDS;
   }
 
   /** Returns the offset of the first change after log entry `index`, or null if some of those changes are gone. */
-  behind(index: number): ChangeOffset | null {
+  offsetAfter(index: number): ChangeOffset | null {
     if (index < this.#completeAfterIndex) return null;
-    let first = this.#oldest;
+    let first = this.#oldestBlock;
     while (first < this.#newestBlock && this.#blockOf(first + 1).entryAt(0) <= index) first++;
     return this.#walk(
       first * BLOCK_WORDS,
@@ -158,14 +158,14 @@ export class RecentChanges {
   }
 
   /** Starts a new block, overwriting the oldest if the ring is full. Every block begins with an entry marker. */
-  #nextBlock(): void {
+  #startBlock(): void {
     if (this.#writeOffset < BLOCK_WORDS) this.#words[this.#writeOffset] = NEXT_BLOCK_MARKER;
     this.#newestBlock++;
     this.#writeOffset = 0;
-    if (this.#newestBlock - this.#oldest === RING_BLOCKS) {
-      this.#oldest++;
+    if (this.#newestBlock - this.#oldestBlock === RING_BLOCKS) {
+      this.#oldestBlock++;
       // The first entry of the new oldest block may have had earlier changes in the block being overwritten.
-      this.#completeAfterIndex = Math.max(this.#completeAfterIndex, this.#blockOf(this.#oldest).entryAt(0));
+      this.#completeAfterIndex = Math.max(this.#completeAfterIndex, this.#blockOf(this.#oldestBlock).entryAt(0));
     }
     this.#words = this.#blockOf(this.#newestBlock).words;
     this.#writeEntryMarker();

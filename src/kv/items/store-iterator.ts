@@ -1,8 +1,8 @@
 import { RaftkvError } from '../../base/errors.ts';
 import type { LargeValue } from '../records/large-value.ts';
 import type { SegmentCursor } from '../records/record-allocator.ts';
-import { DEAD, Segment, Word } from '../records/segment.ts';
-import { ItemInPlace, type StoredItem } from './stored-item.ts';
+import { DEAD, Segment, WordField } from '../records/segment.ts';
+import { ItemView, type StoredItem } from './stored-item.ts';
 
 /** A point-in-time iterator over the store, used for snapshots and state digests. */
 
@@ -47,8 +47,8 @@ export class StoreIterator {
   }
 
   /** Saves a copy of an item that is about to change, so that the snapshot still sees its original state. */
-  keep({ segment, at }: StoredItem): void {
-    const size = segment.word(at, Word.size);
+  preserve({ segment, at }: StoredItem): void {
+    const size = segment.word(at, WordField.size);
     let last = this.#preserved.at(-1);
     if (last === undefined || last.end + size > last.bytes.length) {
       last = this.#spare ?? new Segment(0, PRESERVED_SEGMENT_BYTES);
@@ -81,12 +81,15 @@ export class StoreIterator {
       return null;
     }
     const { segment, at } = cursor;
-    cursor.at += segment.word(at, Word.size);
-    if ((segment.word(at, Word.lengths) & DEAD) !== 0 || segment.word(at, Word.snapshotNumber) === this.#snapshotNumber)
+    cursor.at += segment.word(at, WordField.size);
+    if (
+      (segment.word(at, WordField.lengths) & DEAD) !== 0 ||
+      segment.word(at, WordField.snapshotNumber) === this.#snapshotNumber
+    )
       return null;
-    segment.setWord(at, Word.snapshotNumber, this.#snapshotNumber);
+    segment.setWord(at, WordField.snapshotNumber, this.#snapshotNumber);
     segment.largeValue(at)?.pin();
-    return this.#emit(new ItemInPlace(segment, at));
+    return this.#emit(new ItemView(segment, at));
   }
 
   /** Stops the iteration and frees the preserved items that have not been returned. */
@@ -98,9 +101,9 @@ export class StoreIterator {
     this.unusedValues.length = 0;
   }
 
-  #nextPreserved(segment: Segment): ItemInPlace {
-    const item = new ItemInPlace(segment, this.#preservedOffset);
-    this.#preservedOffset += segment.word(this.#preservedOffset, Word.size);
+  #nextPreserved(segment: Segment): ItemView {
+    const item = new ItemView(segment, this.#preservedOffset);
+    this.#preservedOffset += segment.word(this.#preservedOffset, WordField.size);
     if (this.#preservedOffset === segment.end) {
       this.#preserved.shift();
       this.#preservedOffset = 0;
@@ -110,7 +113,7 @@ export class StoreIterator {
   }
 
   #emit(item: StoredItem): StoredItem {
-    this.#pinned = item.longValue;
+    this.#pinned = item.largeValue;
     this.itemsLeft--;
     this.bytesLeft -= item.keyLength + item.valueLength;
     if (this.itemsLeft === 0) {

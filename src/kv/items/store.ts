@@ -7,12 +7,12 @@ import { hashOf, hashSecret } from '../records/key-hash.ts';
 import { KeyTable } from '../records/key-table.ts';
 import { LargeValue } from '../records/large-value.ts';
 import { type Location, NO_LOCATION, offsetOf, RecordAllocator } from '../records/record-allocator.ts';
-import { LARGE, NO_LARGE_VALUE, RECORD_HEADER_BYTES, recordSize, type Segment, Word } from '../records/segment.ts';
+import { LARGE, NO_LARGE_VALUE, RECORD_HEADER_BYTES, recordSize, type Segment, WordField } from '../records/segment.ts';
 import { KeyOrder } from './key-order.ts';
 import type { NewValue } from './new-value.ts';
 import { RecentChanges } from './recent-changes.ts';
 import { StoreIterator } from './store-iterator.ts';
-import { ItemInPlace, type StoredItem } from './stored-item.ts';
+import { ItemView, type StoredItem } from './stored-item.ts';
 
 /**
  * The in-memory item store. It ties together record allocation, the hash table, the expiry queue and the key order, and
@@ -122,20 +122,20 @@ export class Store {
     expiresAtMs: number,
     cas: Cas,
     nowMs: number,
-  ): ItemInPlace {
+  ): ItemView {
     const size = recordSize(end - start + (value.isLarge ? 0 : value.length));
     const segment = this.#memory.reserve(size);
     const at = segment.end;
     const hash = hashOf(this.#secret, keys, start, end);
-    segment.setWord(at, Word.size, size);
-    segment.setWord(at, Word.hash, hash);
-    segment.setWord(at, Word.lengths, end - start);
-    segment.setWord(at, Word.snapshotNumber, this.#snapshotNumber);
-    segment.setWord(at, Word.queueIndex, UNQUEUED);
-    segment.setWord(at, Word.largeValueIndex, NO_LARGE_VALUE);
+    segment.setWord(at, WordField.size, size);
+    segment.setWord(at, WordField.hash, hash);
+    segment.setWord(at, WordField.lengths, end - start);
+    segment.setWord(at, WordField.snapshotNumber, this.#snapshotNumber);
+    segment.setWord(at, WordField.queueIndex, UNQUEUED);
+    segment.setWord(at, WordField.largeValueIndex, NO_LARGE_VALUE);
     copyBytes(keys, start, end, segment.bytes, at + RECORD_HEADER_BYTES);
     this.#memory.commit(segment, size);
-    const item = new ItemInPlace(segment, at);
+    const item = new ItemView(segment, at);
     this.#table.add(hash, item.location);
     this.#keyOrder?.add(segment, at);
     this.changes.add(segment, at);
@@ -147,12 +147,12 @@ export class Store {
   }
 
   /** Replaces the item's value, clears its STALE and WON bits, and marks it as not fetched since this write. */
-  update(item: ItemInPlace, value: NewValue, flags: number, expiresAtMs: number, cas: Cas, nowMs: number): void {
-    if (item.snapshotNumber !== this.#snapshotNumber) this.#keepCopy(item);
+  update(item: ItemView, value: NewValue, flags: number, expiresAtMs: number, cas: Cas, nowMs: number): void {
+    if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
     this.changes.add(item.segment, item.at);
     this.#bytes += value.length - item.valueLength;
     const size = recordSize(item.keyLength + (value.isLarge ? 0 : value.length));
-    const currentSize = item.segment.word(item.at, Word.size);
+    const currentSize = item.segment.word(item.at, WordField.size);
     if (size > currentSize || currentSize - size > UNUSED_FRACTION_MAX * currentSize) {
       this.#move(item, size);
       this.#memory.addCompactionDebt(size);
@@ -161,43 +161,43 @@ export class Store {
   }
 
   /** Changes the item's expiration time. This does not notify subscribers. */
-  reschedule(item: ItemInPlace, expiresAtMs: number): void {
-    if (item.snapshotNumber !== this.#snapshotNumber) this.#keepCopy(item);
+  reschedule(item: ItemView, expiresAtMs: number): void {
+    if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
     this.#expiry.schedule(item.segment, item.at, item.location, expiresAtMs);
   }
 
-  setTokens(item: ItemInPlace, tokens: number): void {
-    if (item.snapshotNumber !== this.#snapshotNumber) this.#keepCopy(item);
+  setTokens(item: ItemView, tokens: number): void {
+    if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
     item.tokens = tokens;
   }
 
-  setCas(item: ItemInPlace, cas: Cas): void {
-    if (item.snapshotNumber !== this.#snapshotNumber) this.#keepCopy(item);
+  setCas(item: ItemView, cas: Cas): void {
+    if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
     item.cas = cas;
     this.changes.add(item.segment, item.at);
   }
 
   /** Removes the item from the store. `item` remains readable and shows its last state. */
-  remove(item: ItemInPlace): void {
-    if (item.snapshotNumber !== this.#snapshotNumber) this.#keepCopy(item);
+  remove(item: ItemView): void {
+    if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
     const { segment, at } = item;
     // Freeing the record drops its large value, so keep a reference in the view.
-    item.removedValue = item.longValue;
+    item.removedValue = item.largeValue;
     this.changes.add(segment, at);
     this.#keyOrder?.remove(segment, at);
     this.#expiry.remove(segment, at);
-    this.#table.remove(segment.word(at, Word.hash), item.location);
+    this.#table.remove(segment.word(at, WordField.hash), item.location);
     this.#items--;
     this.#bytes -= item.keyLength + item.valueLength + STORE_OVERHEAD_BYTES;
     this.#memory.free(segment, at);
-    this.#memory.addCompactionDebt(segment.word(at, Word.size));
+    this.#memory.addCompactionDebt(segment.word(at, WordField.size));
   }
 
   /**
    * Removes an item whose new expiration time is not in the future. `item` is given that time, because the command's
    * result reports it. An open snapshot keeps a copy with the old time.
    */
-  expire(item: ItemInPlace, expiresAtMs: number): void {
+  expire(item: ItemView, expiresAtMs: number): void {
     this.remove(item);
     item.expiresAtMs = expiresAtMs;
   }
@@ -229,21 +229,21 @@ export class Store {
     this.#table.clear();
     this.#expiry.clear();
     this.#keyOrder?.clear();
-    this.changes.forget();
+    this.changes.invalidate();
     this.#items = 0;
     this.#bytes = 0;
   }
 
   /** Does a small amount of memory compaction, if any is due. Must be called between commands. */
   compactStep(): void {
-    if (this.#memory.needsCompaction) this.#memory.compactStep(this.#moveAsItIs);
+    if (this.#memory.needsCompaction) this.#memory.compactStep(this.#relocate);
   }
 
-  readonly #moveAsItIs = (segment: Segment, at: number): void => {
-    const item = new ItemInPlace(segment, at);
+  readonly #relocate = (segment: Segment, at: number): void => {
+    const item = new ItemView(segment, at);
     // An open snapshot scans the segments as they were, so it would miss a moved item or see it twice.
-    if (item.snapshotNumber !== this.#snapshotNumber) this.#keepCopy(item);
-    this.#move(item, segment.word(at, Word.size));
+    if (item.snapshotNumber !== this.#snapshotNumber) this.#preserveForSnapshot(item);
+    this.#move(item, segment.word(at, WordField.size));
   };
 
   /**
@@ -276,20 +276,20 @@ export class Store {
   }
 
   /** Adds up to `records` more records to the ordered key index. Returns whether the index is complete. */
-  order(records: number): boolean {
+  buildKeyOrder(records: number): boolean {
     this.#wasKeyOrderUsed = true;
     this.#keyOrder ??= new KeyOrder(this.#memory);
     return this.#keyOrder.fill(records);
   }
 
   /** Frees the ordered key index if it has not been used since the previous call. */
-  dropUnusedOrder(): void {
+  dropUnusedKeyOrder(): void {
     if (!this.#wasKeyOrderUsed) this.#keyOrder = null;
     this.#wasKeyOrderUsed = false;
   }
 
   /** The memory used by the ordered key index. */
-  get orderBytes(): number {
+  get keyOrderBytes(): number {
     return this.#keyOrder?.bytes ?? 0;
   }
 
@@ -298,7 +298,7 @@ export class Store {
    * right after `buildKeyOrder` has returned true.
    */
   forEachInKeyOrder(from: Buffer, visit: (item: StoredItem) => boolean): void {
-    this.#keyOrder?.read(from, (segment, at) => visit(new ItemInPlace(segment, at)));
+    this.#keyOrder?.read(from, (segment, at) => visit(new ItemView(segment, at)));
   }
 
   #encodeKey(key: string): Buffer {
@@ -306,39 +306,39 @@ export class Store {
     return this.#keyBytes;
   }
 
-  #itemAt(location: Location): ItemInPlace {
-    return new ItemInPlace(this.#memory.segmentOf(location), offsetOf(location));
+  #itemAt(location: Location): ItemView {
+    return new ItemView(this.#memory.segmentOf(location), offsetOf(location));
   }
 
   /** Gives an open snapshot a copy of the item. Must be called before changing an item that it has not captured. */
-  #keepCopy(item: ItemInPlace): void {
-    if (this.#iterator?.isOpen) this.#iterator.keep(item);
+  #preserveForSnapshot(item: ItemView): void {
+    if (this.#iterator?.isOpen) this.#iterator.preserve(item);
     item.snapshotNumber = this.#snapshotNumber;
   }
 
   /** Moves the item to a new record of `size` bytes, truncating an inline value that does not fit. */
-  #move(item: ItemInPlace, size: number): void {
+  #move(item: ItemView, size: number): void {
     const { segment, at, location } = item;
     const target = this.#memory.reserve(size);
     target.copy(segment, at, size);
     item.segment = target;
     item.at = target.end;
     this.#memory.commit(target, size);
-    this.#table.moved(segment.word(at, Word.hash), location, item.location);
+    this.#table.moved(segment.word(at, WordField.hash), location, item.location);
     this.#expiry.moved(target, item.at, item.location);
     this.#keyOrder?.moved(target, item.at, location);
     this.#memory.free(segment, at);
   }
 
-  #write(item: ItemInPlace, value: NewValue, flags: number, expiresAtMs: number, cas: Cas, nowMs: number): void {
+  #write(item: ItemView, value: NewValue, flags: number, expiresAtMs: number, cas: Cas, nowMs: number): void {
     const { segment, at } = item;
     const { keyLength } = item;
     const { bytes, start, end, isLarge } = value;
-    if (isLarge) segment.setLargeValue(at, value.largeValue ?? this.#copyLargeValue(value, item.longValue));
+    if (isLarge) segment.setLargeValue(at, value.largeValue ?? this.#copyLargeValue(value, item.largeValue));
     else segment.dropLargeValue(at);
-    segment.setWord(at, Word.valueLength, value.length);
+    segment.setWord(at, WordField.valueLength, value.length);
     // This also clears the STALE and WON bits, which share the word.
-    segment.setWord(at, Word.lengths, isLarge ? keyLength | LARGE : keyLength);
+    segment.setWord(at, WordField.lengths, isLarge ? keyLength | LARGE : keyLength);
     if (!isLarge) copyBytes(bytes, start, end, segment.bytes, item.valueAt);
     item.flags = flags;
     item.cas = cas;

@@ -3,12 +3,19 @@ import { casOf } from '../operations/meta.ts';
 import type { Cas, Item } from '../operations/operations.ts';
 import type { LargeValue } from '../records/large-value.ts';
 import { type Location, locationOf } from '../records/record-allocator.ts';
-import { DoubleField, KEY_LENGTH_MASK, LARGE, RECORD_HEADER_BYTES, type Segment, Word } from '../records/segment.ts';
+import {
+  DoubleField,
+  KEY_LENGTH_MASK,
+  LARGE,
+  RECORD_HEADER_BYTES,
+  type Segment,
+  WordField,
+} from '../records/segment.ts';
 
 /** Object views of the binary item records in a segment (records/segment.ts). */
 
 /** A read-only view of an item in the store. Its contents may change with the store's next write. */
-export type StoredItem = Readonly<ItemInPlace>;
+export type StoredItem = Readonly<ItemView>;
 
 const TWO_TO_32 = 0x1_0000_0000;
 const TOKENS_SHIFT = 8;
@@ -17,7 +24,7 @@ const TOKENS_MASK = 0xff << TOKENS_SHIFT;
 /**
  * A mutable view of a record, created by each lookup. It is invalid after the next command, which may move the record.
  */
-export class ItemInPlace implements Item {
+export class ItemView implements Item {
   segment: Segment;
   /** The byte offset of the record in its segment. */
   at: number;
@@ -34,7 +41,7 @@ export class ItemInPlace implements Item {
   }
 
   get keyLength(): number {
-    return this.segment.word(this.at, Word.lengths) & KEY_LENGTH_MASK;
+    return this.segment.word(this.at, WordField.lengths) & KEY_LENGTH_MASK;
   }
 
   /** The offset of the key in `segment.bytes`. */
@@ -47,7 +54,7 @@ export class ItemInPlace implements Item {
   }
 
   get valueLength(): number {
-    return this.segment.word(this.at, Word.valueLength);
+    return this.segment.word(this.at, WordField.valueLength);
   }
 
   /** The offset of an inline value in `segment.bytes`, which is also the end of the key. */
@@ -56,39 +63,39 @@ export class ItemInPlace implements Item {
   }
 
   /** The separately allocated value, or null if the value is stored inline. */
-  get longValue(): LargeValue | null {
-    const isLarge = (this.segment.word(this.at, Word.lengths) & LARGE) !== 0;
+  get largeValue(): LargeValue | null {
+    const isLarge = (this.segment.word(this.at, WordField.lengths) & LARGE) !== 0;
     return isLarge ? (this.removedValue ?? this.segment.largeValue(this.at)) : null;
   }
 
   /** The value's bytes, valid until the next command. */
   get bytes(): Buffer {
     const { segment, valueAt, valueLength } = this;
-    return this.longValue?.bytes ?? segment.bytes.subarray(valueAt, valueAt + valueLength);
+    return this.largeValue?.bytes ?? segment.bytes.subarray(valueAt, valueAt + valueLength);
   }
 
   get value(): string {
-    const { segment, valueAt, valueLength, longValue } = this;
-    if (longValue !== null) return longValue.bytes.toString('latin1');
+    const { segment, valueAt, valueLength, largeValue } = this;
+    if (largeValue !== null) return largeValue.bytes.toString('latin1');
     return segment.bytes.toString('latin1', valueAt, valueAt + valueLength);
   }
 
-  get lastingValue(): string | Buffer {
-    return this.longValue?.share() ?? this.value;
+  get stableValue(): string | Buffer {
+    return this.largeValue?.share() ?? this.value;
   }
 
   copyValue(target: Buffer, at: number): void {
-    const { segment, valueAt, valueLength, longValue } = this;
-    if (longValue !== null) longValue.bytes.copy(target, at);
+    const { segment, valueAt, valueLength, largeValue } = this;
+    if (largeValue !== null) largeValue.bytes.copy(target, at);
     else copyBytes(segment.bytes, valueAt, valueAt + valueLength, target, at);
   }
 
   get flags(): number {
-    return this.segment.word(this.at, Word.flags);
+    return this.segment.word(this.at, WordField.flags);
   }
 
   set flags(flags: number) {
-    this.segment.setWord(this.at, Word.flags, flags);
+    this.segment.setWord(this.at, WordField.flags, flags);
   }
 
   get expiresAtMs(): number {
@@ -109,22 +116,22 @@ export class ItemInPlace implements Item {
   }
 
   get cas(): Cas {
-    return casOf(this.segment.word(this.at, Word.casHigh), this.segment.word(this.at, Word.casLow));
+    return casOf(this.segment.word(this.at, WordField.casHigh), this.segment.word(this.at, WordField.casLow));
   }
 
   set cas(cas: Cas) {
     const isNumber = typeof cas === 'number';
-    this.segment.setWord(this.at, Word.casHigh, isNumber ? cas / TWO_TO_32 : Number(cas >> 32n));
-    this.segment.setWord(this.at, Word.casLow, isNumber ? cas : Number(BigInt.asUintN(32, cas)));
+    this.segment.setWord(this.at, WordField.casHigh, isNumber ? cas / TWO_TO_32 : Number(cas >> 32n));
+    this.segment.setWord(this.at, WordField.casLow, isNumber ? cas : Number(BigInt.asUintN(32, cas)));
   }
 
   get tokens(): number {
-    return (this.segment.word(this.at, Word.lengths) & TOKENS_MASK) >>> TOKENS_SHIFT;
+    return (this.segment.word(this.at, WordField.lengths) & TOKENS_MASK) >>> TOKENS_SHIFT;
   }
 
   set tokens(tokens: number) {
-    const lengths = this.segment.word(this.at, Word.lengths);
-    this.segment.setWord(this.at, Word.lengths, (lengths & ~TOKENS_MASK) | (tokens << TOKENS_SHIFT));
+    const lengths = this.segment.word(this.at, WordField.lengths);
+    this.segment.setWord(this.at, WordField.lengths, (lengths & ~TOKENS_MASK) | (tokens << TOKENS_SHIFT));
   }
 
   /**
@@ -132,10 +139,10 @@ export class ItemInPlace implements Item {
    * before the item was created. Never greater than the store's snapshot number.
    */
   get snapshotNumber(): number {
-    return this.segment.word(this.at, Word.snapshotNumber);
+    return this.segment.word(this.at, WordField.snapshotNumber);
   }
 
   set snapshotNumber(number: number) {
-    this.segment.setWord(this.at, Word.snapshotNumber, number);
+    this.segment.setWord(this.at, WordField.snapshotNumber, number);
   }
 }

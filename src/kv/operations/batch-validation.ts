@@ -10,7 +10,7 @@ import {
   readBatchHeader,
   SESSION_BLOCK_BYTES,
 } from './batch.ts';
-import { faultOfMetaBlock, META_BLOCK_BYTES } from './meta.ts';
+import { findMetaBlockProblem, META_BLOCK_BYTES } from './meta.ts';
 import { Op, opTraits, traitsOfNumber } from './operations.ts';
 
 /** Validates the structure of a write batch before any of it is applied, so that a malformed batch has no effect. */
@@ -62,7 +62,7 @@ function validateCommands(
     const effectiveOp = isInSession && !isInTransaction ? opInSession(bytes, at, offset) : op;
     const traits = traitsOfNumber(effectiveOp);
     if (traits === undefined) throw invalidBatch(`has a command with unknown operation ${effectiveOp}`, offset);
-    if (!(isInTransaction ? traits.isInTransaction : traits.isAllowedStandalone))
+    if (!(isInTransaction ? traits.isAllowedInTransaction : traits.isAllowedStandalone))
       throw invalidBatch(`has operation ${effectiveOp} where it is not allowed`, offset);
     // `keyLength` includes the 16 reserved bits, so this also rejects a command in which they are not zero.
     if (keyLength > KEY_BYTES_MAX) throw invalidBatch('has a key that is too long', offset);
@@ -99,6 +99,6 @@ function opInSession(bytes: Buffer, at: number, offset: number): number {
 function validateMetaBlock(bytes: Buffer, blockStart: number, valueLength: number, offset: number): void {
   if (valueLength < META_BLOCK_BYTES) throw invalidBatch('has a meta command without its block', offset);
   if (blockStart + META_BLOCK_BYTES > bytes.length) throw invalidBatch('ends in the middle of a meta command', offset);
-  const problem = faultOfMetaBlock(bytes, blockStart);
+  const problem = findMetaBlockProblem(bytes, blockStart);
   if (problem !== '') throw invalidBatch(`has a meta command that ${problem}`, offset);
 }

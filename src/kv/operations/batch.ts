@@ -62,7 +62,7 @@ export const CHECKPOINT_SEQUENCE = 1;
 /** The sequence number that marks a batch as a session registration. */
 export const REGISTRATION_SEQUENCE = 0;
 /** The exclusive upper bound of incarnations, which are nonzero random 48-bit numbers. */
-export const INCARNATIONS = 2 ** 48;
+export const INCARNATION_LIMIT = 2 ** 48;
 
 /**
  * The latest time that a `Date` can represent (ECMA-262 §21.4.1.1), in ms since the Unix epoch. No clock can report a
@@ -130,7 +130,8 @@ export function readBatchHeader(bytes: Buffer, offset: number): BatchHeader {
       throw invalidBatch('has a session or commands but no proposer', offset);
   } else if (sequence === REGISTRATION_SEQUENCE) {
     if (count > 0) throw invalidBatch('registers a session, but has commands', offset);
-    if (sessionId === 0 || sessionId >= INCARNATIONS) throw invalidBatch('registers an invalid incarnation', offset);
+    if (sessionId === 0 || sessionId >= INCARNATION_LIMIT)
+      throw invalidBatch('registers an invalid incarnation', offset);
   } else if (sessionId === 0) {
     throw invalidBatch('has a proposer but no session', offset);
   }

@@ -8,7 +8,7 @@ import {
   SESSION_BLOCK_BYTES,
   writeBatchHeader,
 } from './batch.ts';
-import { Op, type SessionPlace, type WriteCommand } from './operations.ts';
+import { Op, type SessionPosition, type WriteCommand } from './operations.ts';
 
 /** Encoders for command sequences: `CommandList` for transactions, and `BatchBuilder` for write batches. */
 
@@ -80,9 +80,9 @@ export class CommandList {
     this.count = 0;
   }
 
-  #writeSessionBlock(at: number, { sessionId, way, number }: SessionPlace, op: Op): void {
+  #writeSessionBlock(at: number, { sessionId, epoch, number }: SessionPosition, op: Op): void {
     writeUint64(this.bytes, sessionId, at);
-    writeUint64(this.bytes, way, at + 8);
+    writeUint64(this.bytes, epoch, at + 8);
     writeUint64(this.bytes, number, at + 16);
     this.bytes.writeUInt8(op, at + 24);
   }

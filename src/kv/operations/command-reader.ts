@@ -16,7 +16,7 @@ export class CommandReader {
   valueStart = 0;
   /** The command's position in a client session (see `SessionPosition`). `sessionId` is 0 if it has no session. */
   sessionId = 0;
-  way = 0;
+  epoch = 0;
   number = 0;
 
   /** Reads the command at `offset` and returns the offset of the next command. */
@@ -39,7 +39,7 @@ export class CommandReader {
 
   #readSessionBlock(bytes: Buffer, at: number): void {
     this.sessionId = readUint64(bytes, at);
-    this.way = readUint64(bytes, at + 8);
+    this.epoch = readUint64(bytes, at + 8);
     this.number = readUint64(bytes, at + 16);
     this.op = bytes.readUInt8(at + 24) as AppliedOp;
     this.keyStart = at + SESSION_BLOCK_BYTES;

@@ -47,7 +47,7 @@ export const WON = 2;
 
 /** The decoded meta block of one command. Callers reuse one instance for all commands. */
 export class MetaBlock {
-  asked = 0;
+  flagBits = 0;
   mode: MetaMode = MetaMode.set;
   vivifySeconds = 0;
   recacheSeconds = 0;
@@ -59,11 +59,11 @@ export class MetaBlock {
   deltaLow = 0;
 
   has(flag: number): boolean {
-    return (this.asked & flag) !== 0;
+    return (this.flagBits & flag) !== 0;
   }
 
   read(bytes: Buffer, offset: number): void {
-    this.asked = bytes.readUInt16LE(offset);
+    this.flagBits = bytes.readUInt16LE(offset);
     this.mode = bytes.readUInt8(offset + 2) as MetaMode;
     this.vivifySeconds = bytes.readDoubleLE(offset + 8);
     this.recacheSeconds = bytes.readDoubleLE(offset + 16);
@@ -76,7 +76,7 @@ export class MetaBlock {
   }
 
   write(bytes: Buffer, offset: number): void {
-    bytes.writeUInt16LE(this.asked, offset);
+    bytes.writeUInt16LE(this.flagBits, offset);
     bytes.writeUInt8(this.mode, offset + 2);
     bytes.fill(0, offset + 3, offset + 8);
     bytes.writeDoubleLE(this.vivifySeconds, offset + 8);
@@ -91,7 +91,7 @@ export class MetaBlock {
 }
 
 /** Describes why the block is invalid, or returns '' if it is valid. `bytes` must contain the entire block. */
-export function faultOfMetaBlock(bytes: Buffer, offset: number): string {
+export function findMetaBlockProblem(bytes: Buffer, offset: number): string {
   if (bytes.readUInt16LE(offset) > META_FLAGS_ALL) return 'has an unknown flag';
   if (bytes.readUInt8(offset + 2) > MetaMode.prepend) return 'has an unknown mode';
   if (bytes.readUInt8(offset + 3) !== 0 || bytes.readUInt32LE(offset + 4) !== 0) return 'has reserved bits set';

@@ -57,33 +57,33 @@ export type ClassicOp = Exclude<
 export interface OpTraits {
   readonly hasKey: boolean;
   /** Whether the command carries all or part of the item's new value, along with flags and an expiration time. */
-  readonly stores: boolean;
+  readonly storesValue: boolean;
   readonly hasExptime: boolean;
   /** Whether the command's value starts with a block of meta arguments (meta.ts). */
   readonly hasMetaBlock: boolean;
   /** Where the operation may appear: directly in a batch, inside a transaction (transactions.ts), or both. */
   readonly isAllowedStandalone: boolean;
-  readonly isInTransaction: boolean;
+  readonly isAllowedInTransaction: boolean;
   /** The minimum cluster level at which the operation may appear in the log (docs/versions.md). */
   readonly level: number;
 }
 
 const STORES: OpTraits = {
   hasKey: true,
-  stores: true,
+  storesValue: true,
   hasExptime: true,
   hasMetaBlock: false,
   isAllowedStandalone: true,
-  isInTransaction: true,
+  isAllowedInTransaction: true,
   level: FIRST_LEVEL,
 };
 /** Not allowed in transactions, where a thousand appends to a large value would stall every node for seconds. */
-const CONCATENATES: OpTraits = { ...STORES, isInTransaction: false };
-const KEY_ONLY: OpTraits = { ...STORES, stores: false, hasExptime: false };
-const SETS_EXPIRY: OpTraits = { ...STORES, stores: false };
-const READS: OpTraits = { ...KEY_ONLY, isInTransaction: false };
+const CONCATENATES: OpTraits = { ...STORES, isAllowedInTransaction: false };
+const KEY_ONLY: OpTraits = { ...STORES, storesValue: false, hasExptime: false };
+const SETS_EXPIRY: OpTraits = { ...STORES, storesValue: false };
+const READS: OpTraits = { ...KEY_ONLY, isAllowedInTransaction: false };
 const NO_KEY: OpTraits = { ...READS, hasKey: false };
-const META: OpTraits = { ...SETS_EXPIRY, hasMetaBlock: true, isInTransaction: false };
+const META: OpTraits = { ...SETS_EXPIRY, hasMetaBlock: true, isAllowedInTransaction: false };
 const SESSION: OpTraits = { ...NO_KEY, level: 5 };
 
 const TRAITS: Readonly<Record<Op, OpTraits>> = {
@@ -97,7 +97,7 @@ const TRAITS: Readonly<Record<Op, OpTraits>> = {
   [Op.incr]: KEY_ONLY,
   [Op.decr]: KEY_ONLY,
   [Op.touch]: SETS_EXPIRY,
-  [Op.getAndTouch]: { ...SETS_EXPIRY, isInTransaction: false },
+  [Op.getAndTouch]: { ...SETS_EXPIRY, isAllowedInTransaction: false },
   [Op.flushAll]: NO_KEY,
   [Op.metaGet]: META,
   [Op.metaSet]: META,
@@ -157,9 +157,9 @@ export type ResultCode =
   /** Used only as a reason for `notCommitted`: an earlier command of the transaction writes the same key. */
   | 'writtenTwice'
   /** A write in a client session, or an operation on the session itself, was rejected. Nothing was changed. */
-  | SessionRefusal;
+  | SessionRejection;
 
-export type SessionRefusal =
+export type SessionRejection =
   /** The session never existed, or has expired or been closed. */
   | 'sessionEnded'
   /** The client has resumed the session on another connection. */
@@ -182,7 +182,7 @@ export interface Item {
    * The current value in a form that stays valid after later commands: a string for a small value, or the underlying
    * `Buffer` of a large value, which is not copied and is the same object on each access.
    */
-  readonly lastingValue: string | Buffer;
+  readonly stableValue: string | Buffer;
   /** Copies the value into `target` at offset `at` without creating a string. */
   copyValue(target: Buffer, at: number): void;
   /** The client's opaque flags, an unsigned 32-bit integer. */
@@ -280,7 +280,7 @@ export type ApplyOutcome =
   | 'paused';
 
 /** A time budget that lets the state machine pause in the middle of a large batch. */
-export interface Pace {
+export interface TimeSlice {
   /** How many bytes of commands are applied between calls to `isOver`. */
   readonly stepBytes: number;
   isOver(): boolean;
@@ -300,9 +300,9 @@ export function expiryOf(exptimeSeconds: number, nowMs: number): number {
 }
 
 /** Identifies a write within a client session; see `ClientSessions`. */
-export interface SessionPlace {
+export interface SessionPosition {
   readonly sessionId: number;
-  readonly way: number;
+  readonly epoch: number;
   readonly number: number;
 }
 
@@ -330,7 +330,7 @@ export class WriteCommand {
    * The write's position in a client session. Null for a write outside any session, which may take effect more than
    * once if the client retries it.
    */
-  session: SessionPlace | null = null;
+  session: SessionPosition | null = null;
 
   /** Resets this object to a command with only a key: no value, and all numeric fields 0. */
   begin(op: Op, source: Buffer, keyStart: number, keyEnd: number): this {

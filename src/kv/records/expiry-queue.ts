@@ -1,6 +1,6 @@
 import { PagedArray } from './paged-array.ts';
 import { type Location, NO_LOCATION, offsetOf, type RecordAllocator } from './record-allocator.ts';
-import { DoubleField, KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, Word } from './segment.ts';
+import { DoubleField, KEY_LENGTH_MASK, RECORD_HEADER_BYTES, type Segment, WordField } from './segment.ts';
 
 /** A priority queue of records, ordered by expiration time. */
 
@@ -36,7 +36,7 @@ export class ExpiryQueue {
 
   /** Sets a record's expiration time and updates its position in the queue. `Infinity` means never. */
   schedule(segment: Segment, at: number, location: Location, expiresAtMs: number): void {
-    const index = segment.word(at, Word.queueIndex);
+    const index = segment.word(at, WordField.queueIndex);
     const expiryField = (at >>> 3) + DoubleField.expiresAtMs;
     const previousExpiryMs = segment.doubles[expiryField] as number;
     segment.doubles[expiryField] = expiresAtMs;
@@ -52,15 +52,15 @@ export class ExpiryQueue {
 
   /** Updates the queue after a record has moved to `location`. */
   moved(segment: Segment, at: number, location: Location): void {
-    const index = segment.word(at, Word.queueIndex);
+    const index = segment.word(at, WordField.queueIndex);
     if (index !== UNQUEUED) this.#locations.set(index, location);
   }
 
   /** Removes a record from the queue without changing its expiration time. */
   remove(segment: Segment, at: number): void {
-    const hole = segment.word(at, Word.queueIndex);
+    const hole = segment.word(at, WordField.queueIndex);
     if (hole === UNQUEUED) return;
-    segment.setWord(at, Word.queueIndex, UNQUEUED);
+    segment.setWord(at, WordField.queueIndex, UNQUEUED);
     const last = this.#locations.pop();
     const lastTimeMs = this.#times.pop();
     if (hole === this.#locations.length) return;
@@ -109,7 +109,7 @@ export class ExpiryQueue {
   #place(location: Location, timeMs: number, index: number): void {
     this.#locations.set(index, location);
     this.#times.set(index, timeMs);
-    this.#memory.segmentOf(location).setWord(offsetOf(location), Word.queueIndex, index);
+    this.#memory.segmentOf(location).setWord(offsetOf(location), WordField.queueIndex, index);
   }
 
   /** Whether the given record sorts before the record at heap position `index`. Keys are compared only on a tie. */
@@ -122,8 +122,8 @@ export class ExpiryQueue {
   #hasLowerKey(location: Location, otherLocation: Location): boolean {
     const [segment, otherSegment] = [this.#memory.segmentOf(location), this.#memory.segmentOf(otherLocation)];
     const [at, otherAt] = [offsetOf(location), offsetOf(otherLocation)];
-    const length = segment.word(at, Word.lengths) & KEY_LENGTH_MASK;
-    const otherLength = otherSegment.word(otherAt, Word.lengths) & KEY_LENGTH_MASK;
+    const length = segment.word(at, WordField.lengths) & KEY_LENGTH_MASK;
+    const otherLength = otherSegment.word(otherAt, WordField.lengths) & KEY_LENGTH_MASK;
     for (let i = RECORD_HEADER_BYTES; i < RECORD_HEADER_BYTES + Math.min(length, otherLength); i++) {
       const difference = (segment.bytes[at + i] ?? 0) - (otherSegment.bytes[otherAt + i] ?? 0);
       if (difference !== 0) return difference < 0;

@@ -1,5 +1,5 @@
 import { type Location, NO_LOCATION, offsetOf, type RecordAllocator } from './record-allocator.ts';
-import { KEY_LENGTH_MASK, RECORD_HEADER_BYTES, Word } from './segment.ts';
+import { KEY_LENGTH_MASK, RECORD_HEADER_BYTES, WordField } from './segment.ts';
 
 /** The hash table that maps keys to record locations. */
 
@@ -60,7 +60,7 @@ export class KeyTable {
   #hasKey(location: Location, bytes: Uint8Array, start: number, end: number): boolean {
     const segment = this.#memory.segmentOf(location);
     const at = offsetOf(location);
-    if ((segment.word(at, Word.lengths) & KEY_LENGTH_MASK) !== end - start) return false;
+    if ((segment.word(at, WordField.lengths) & KEY_LENGTH_MASK) !== end - start) return false;
     const recordBytes = segment.bytes;
     for (let i = start, j = at + RECORD_HEADER_BYTES; i < end; i++, j++) if (recordBytes[j] !== bytes[i]) return false;
     return true;

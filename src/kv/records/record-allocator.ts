@@ -1,4 +1,4 @@
-import { DEAD, Segment, UNIT_BYTES, Word } from './segment.ts';
+import { DEAD, Segment, UNIT_BYTES, WordField } from './segment.ts';
 
 /** Allocates item records in segments, and reclaims the space of freed records by incremental compaction. */
 
@@ -91,10 +91,10 @@ export class RecordAllocator {
 
   /** Marks a record as dead. Its bytes stay readable while an item view or an iterator refers to the segment. */
   free(segment: Segment, at: number): void {
-    const size = segment.word(at, Word.size);
-    const lengths = segment.word(at, Word.lengths);
+    const size = segment.word(at, WordField.size);
+    const lengths = segment.word(at, WordField.lengths);
     segment.dropLargeValue(at);
-    segment.setWord(at, Word.lengths, lengths | DEAD);
+    segment.setWord(at, WordField.lengths, lengths | DEAD);
     segment.liveBytes -= size;
     this.#liveBytes -= size;
     if (segment.liveBytes === 0 && segment !== this.#newest) this.#drop(segment);
@@ -142,9 +142,9 @@ export class RecordAllocator {
         continue;
       }
       const at = this.#compactionOffset;
-      const size = segment.word(at, Word.size);
+      const size = segment.word(at, WordField.size);
       this.#compactionOffset += size;
-      const isDead = (segment.word(at, Word.lengths) & DEAD) !== 0;
+      const isDead = (segment.word(at, WordField.lengths) & DEAD) !== 0;
       this.#compactionDebtBytes -= isDead ? UNIT_BYTES : size;
       if (!isDead) move(segment, at);
     }

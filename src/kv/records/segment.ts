@@ -35,7 +35,7 @@ import type { LargeValue } from './large-value.ts';
 export const RECORD_HEADER_BYTES = 56;
 
 /** The offsets of a record's 4-byte fields, counted in 32-bit words. */
-export const Word = {
+export const WordField = {
   size: 0,
   hash: 1,
   lengths: 2,
@@ -95,7 +95,7 @@ export class Segment {
 
   /** Returns the large value of the record at `at`, or null if its value is inline. */
   largeValue(at: number): LargeValue | null {
-    return this.largeValues[this.word(at, Word.largeValueIndex)] ?? null;
+    return this.largeValues[this.word(at, WordField.largeValueIndex)] ?? null;
   }
 
   /**
@@ -103,23 +103,23 @@ export class Segment {
    * repeated writes do not grow the array.
    */
   setLargeValue(at: number, value: LargeValue | null): void {
-    const index = this.word(at, Word.largeValueIndex);
-    if (index === NO_LARGE_VALUE) this.setWord(at, Word.largeValueIndex, this.largeValues.push(value) - 1);
+    const index = this.word(at, WordField.largeValueIndex);
+    if (index === NO_LARGE_VALUE) this.setWord(at, WordField.largeValueIndex, this.largeValues.push(value) - 1);
     else this.largeValues[index] = value;
   }
 
   /** Releases the large value of the record at `at`, if it has one. */
   dropLargeValue(at: number): void {
-    if ((this.word(at, Word.lengths) & LARGE) !== 0) this.setLargeValue(at, null);
+    if ((this.word(at, WordField.lengths) & LARGE) !== 0) this.setLargeValue(at, null);
   }
 
   /** Copies a record to this segment's `end`, resized to `size` bytes. The caller must then advance `end`. */
   copy(from: Segment, recordAt: number, size: number): void {
     const at = this.end;
-    from.bytes.copy(this.bytes, at, recordAt, recordAt + Math.min(size, from.word(recordAt, Word.size)));
-    this.setWord(at, Word.size, size);
-    this.setWord(at, Word.largeValueIndex, NO_LARGE_VALUE);
-    if ((from.word(recordAt, Word.lengths) & LARGE) !== 0) this.setLargeValue(at, from.largeValue(recordAt));
+    from.bytes.copy(this.bytes, at, recordAt, recordAt + Math.min(size, from.word(recordAt, WordField.size)));
+    this.setWord(at, WordField.size, size);
+    this.setWord(at, WordField.largeValueIndex, NO_LARGE_VALUE);
+    if ((from.word(recordAt, WordField.lengths) & LARGE) !== 0) this.setLargeValue(at, from.largeValue(recordAt));
   }
 }
 

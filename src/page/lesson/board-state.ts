@@ -1,4 +1,4 @@
-import { withoutRights } from '../../raft/rights.ts';
+import { isIneligible } from '../../raft/eligibility.ts';
 import { isMember, isVoter } from '../../raft/state/configuration.ts';
 import type { Core } from '../../raft/state/core.ts';
 import { type Entry, type Message, NO_NODE } from '../../raft/state/types.ts';
@@ -111,7 +111,7 @@ function detailsOf({ id, core, disk }: ClusterNode): string[] {
 
 function describeMembership(core: Core, id: number): string {
   const { current } = core.configurations;
-  if (withoutRights(core)) return 'cannot vote';
+  if (isIneligible(core)) return 'cannot vote';
   if (isVoter(current, id)) return '';
   return isMember(current, id) ? 'learner' : 'not a member';
 }

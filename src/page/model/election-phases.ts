@@ -1,5 +1,5 @@
 import type { Campaign, Cause, Election } from './election.ts';
-import { capitalized, countText, nodesText } from './text.ts';
+import { capitalize, countText, nodesText } from './text.ts';
 
 /** Splits an election into phases and writes the explanation that the live page shows for each. */
 
@@ -119,7 +119,7 @@ function describeFirstEntry({ leader, persistedMs, appends, committedMs, causes 
 
 /** Returns a sentence with the given nodes as its subject, or an empty string if there are no nodes. */
 const sentenceAbout = (nodes: readonly number[], what: string): string =>
-  nodes.length === 0 ? '' : `${capitalized(nodesText(nodes))} ${what}`;
+  nodes.length === 0 ? '' : `${capitalize(nodesText(nodes))} ${what}`;
 
 const paragraph = (...sentences: readonly string[]): string => sentences.filter((text) => text !== '').join(' ');
 

@@ -1,5 +1,5 @@
 import type { ClusterView, NodeView } from '../../server/feed/types.ts';
-import { leaderOf } from './history.ts';
+import { findLeader } from './history.ts';
 import { countText, nodesText } from './text.ts';
 
 /** Summarizes the health of the cluster for the top of the live page and of `raftkv top`. */
@@ -12,7 +12,7 @@ export interface Headline {
   readonly tone: 'healthy' | 'degraded' | 'down';
 }
 
-export function headlineOf(view: ClusterView): Headline {
+export function buildHeadline(view: ClusterView): Headline {
   const own = view.nodes.find(({ id }) => id === view.seenBy);
   if (own?.sample === null || view.voters.length === 0) {
     const detail = 'The cluster will appear here once the node has joined it.';
@@ -21,7 +21,7 @@ export function headlineOf(view: ClusterView): Headline {
   const serving = view.voters.filter((id) => isServing(findNode(view, id)));
   // A node that is catching up to become a voter counts toward the total, but not yet as serving.
   const all = new Set([...view.voters, ...(view.joining ?? [])]).size;
-  const leader = leaderOf(view);
+  const leader = findLeader(view);
   if (leader === null) return leaderlessHeadline(view);
   const failuresTolerated = serving.length - majorityOf(view);
   return {

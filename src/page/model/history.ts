@@ -1,4 +1,4 @@
-import { counterDeltas, increase } from '../../server/feed/counts.ts';
+import { counterDelta, counterDeltas } from '../../server/feed/counts.ts';
 import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.ts';
 import { quantileMs, sumHistograms } from './histogram.ts';
 
@@ -118,18 +118,18 @@ function buildPoint(
       ? null
       : pairs.reduce((sum, { now, then }) => {
           const seconds = (now.atMs - then.atMs) / 1000;
-          return sum + increase(count(now.sample), count(then.sample)) / seconds;
+          return sum + counterDelta(count(now.sample), count(then.sample)) / seconds;
         }, 0);
   const durations: Durations = {
     boundsMs: pairs[0]?.now.sample.requestDurations.boundsMs ?? [],
-    reads: sumHistograms(pairs.map(({ now, then }) => increasesOf('reads', now, then))),
-    writes: sumHistograms(pairs.map(({ now, then }) => increasesOf('writes', now, then))),
+    reads: sumHistograms(pairs.map(({ now, then }) => histogramDeltas('reads', now, then))),
+    writes: sumHistograms(pairs.map(({ now, then }) => histogramDeltas('writes', now, then))),
   };
   const recent = [...points.slice(1 - QUANTILE_POINTS).map((point) => point.durations), durations];
   return {
     atMs: view.atMs,
     readsPerSecond: rate(({ operations }) => operations.get),
-    writesPerSecond: rate(writesOf),
+    writesPerSecond: rate(totalWrites),
     readMs: quantilesOf(durations.boundsMs, sumHistograms(recent.map(({ reads }) => reads))),
     writeMs: quantilesOf(durations.boundsMs, sumHistograms(recent.map(({ writes }) => writes))),
     lagEntries: maxFollowerLag(view),
@@ -140,11 +140,11 @@ function buildPoint(
 }
 
 /** Returns the latency histogram of the requests that a node served between two samples. */
-export function increasesOf(kind: 'reads' | 'writes', now: Baseline, then: Baseline): number[] {
+export function histogramDeltas(kind: 'reads' | 'writes', now: Baseline, then: Baseline): number[] {
   return counterDeltas(now.sample.requestDurations[kind], then.sample.requestDurations[kind]);
 }
 
-export function writesOf({ operations }: Pick<NodeSample, 'operations'>): number {
+export function totalWrites({ operations }: Pick<NodeSample, 'operations'>): number {
   return operations.set + operations.delete + operations.arithmetic + operations.touch + operations.flush;
 }
 
@@ -153,12 +153,12 @@ export function quantilesOf(boundsMs: readonly number[], counts: readonly number
 }
 
 /** Returns the leader, or null if there is none or it is unreachable. */
-export function leaderOf({ nodes, leader }: ClusterView): NodeView | null {
+export function findLeader({ nodes, leader }: ClusterView): NodeView | null {
   return nodes.find(({ id, reachable, sample }) => id === leader && reachable && sample?.role === 'leader') ?? null;
 }
 
 function maxFollowerLag(view: ClusterView): number | null {
-  const followers = leaderOf(view)?.sample?.followers;
+  const followers = findLeader(view)?.sample?.followers;
   if (followers === undefined) return null;
   const reachable = new Set(view.nodes.filter((node) => node.reachable).map(({ id }) => id));
   return Math.max(0, ...followers.filter(({ id }) => reachable.has(id)).map(({ lagEntries }) => lagEntries));

@@ -1,5 +1,5 @@
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
-import { leaderOf } from './history.ts';
+import { findLeader } from './history.ts';
 import { countText, listText, millisecondsText, nodesText } from './text.ts';
 
 /**
@@ -52,7 +52,7 @@ const ONE_WAY_SHARE_MAX = 0.3;
 
 /** Returns null if there is no reachable leader, or if there is neither a recent write nor a responding follower. */
 export function buildMessageTrace(view: ClusterView): MessageTrace | null {
-  const leader = leaderOf(view);
+  const leader = findLeader(view);
   if (leader === null || leader.sample === null) return null;
   const { lastWrite, followers } = leader.sample;
   if (lastWrite !== null && view.atMs - lastWrite.atMs < WRITE_SHOWN_MS) {

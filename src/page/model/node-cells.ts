@@ -1,5 +1,5 @@
 import type { ClusterView, NodeSample, NodeView } from '../../server/feed/types.ts';
-import { leaderOf } from './history.ts';
+import { findLeader } from './history.ts';
 import { bytesText, countText, durationText, millisecondsText, UNKNOWN } from './text.ts';
 
 /** The text of each cell in the node table, shared by the live page and `raftkv top`. */
@@ -28,7 +28,7 @@ export const COLUMNS: readonly Column[] = [
   {
     name: 'Lag',
     cell: (_sample, { id }, view) => {
-      const leader = leaderOf(view);
+      const leader = findLeader(view);
       if (leader?.id === id) return cell(UNKNOWN, 'leader');
       const follower = leader?.sample?.followers.find((one) => one.id === id);
       if (follower === undefined) return EMPTY;

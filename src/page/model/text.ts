@@ -60,9 +60,9 @@ export function nodesText(ids: readonly number[]): string {
   return `${ids.length === 1 ? 'node' : 'nodes'} ${listText(ids)}`;
 }
 
-export const capitalized = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
+export const capitalize = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
 
 /** Turns a message from the server into a sentence by capitalizing it and adding a period if needed. */
 export function toSentence(text: string): string {
-  return /[.!?]$/.test(text) ? capitalized(text) : `${capitalized(text)}.`;
+  return /[.!?]$/.test(text) ? capitalize(text) : `${capitalize(text)}.`;
 }

@@ -1,5 +1,5 @@
 import type { LeadershipPeriod, Outage } from '../model/leadership.ts';
-import { capitalized, nodesText } from '../model/text.ts';
+import { capitalize, nodesText } from '../model/text.ts';
 import { createElement, setText } from './elements.ts';
 
 /**
@@ -24,7 +24,7 @@ export function leaderSegment({ leader, term, fromMs, toMs }: LeadershipPeriod):
 }
 
 export function outageSegment({ nodes, fromMs, toMs }: Outage): BandSegment {
-  return { fromMs, toMs, kind: 'away', text: capitalized(nodesText(nodes)), detail: '' };
+  return { fromMs, toMs, kind: 'away', text: capitalize(nodesText(nodes)), detail: '' };
 }
 
 /**

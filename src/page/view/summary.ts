@@ -1,12 +1,12 @@
 import type { ClusterView } from '../../server/feed/types.ts';
-import { headlineOf } from '../model/headline.ts';
+import { buildHeadline } from '../model/headline.ts';
 import { toSentence } from '../model/text.ts';
 import { createElement, prefersReducedMotion, requireElement, setText } from './elements.ts';
 
 /** Renders the top of the live page: the cluster's health summary and its list of problems. */
 
 export function showSummary(view: ClusterView): void {
-  const { title, detail, tone } = headlineOf(view);
+  const { title, detail, tone } = buildHeadline(view);
   document.title = `${title.replace(/\.$/, '')} – ${view.cluster}`;
   document.body.dataset['tone'] = tone;
   setText(requireElement('cluster'), view.cluster);

@@ -97,7 +97,7 @@ export function withDetail(configuration: Configuration, detail: MemberDetail): 
  * raftkv uses this only to add and remove learners; voter changes use `enterJoint`.
  * @throws RaftkvError MEMBER_CHANGE_REFUSED
  */
-export function simple(configuration: Configuration, steps: readonly ConfigurationStep[]): Configuration {
+export function simpleChange(configuration: Configuration, steps: readonly ConfigurationStep[]): Configuration {
   if (isJoint(configuration)) throw changeRejected("can't apply simple config change in joint config");
   const draft = new Draft(configuration);
   draft.apply(steps);

@@ -6,7 +6,7 @@ import type { NodeId } from './types.ts';
 
 /** A read-only view of `Core` for code outside this module, which must change the state only through `Raft.step`. */
 export interface CoreView
-  extends Readonly<Omit<Core, 'log' | 'configurations' | 'leading' | 'rights' | 'votes' | 'effects'>> {
+  extends Readonly<Omit<Core, 'log' | 'configurations' | 'leading' | 'eligibility' | 'votes' | 'effects'>> {
   readonly log: LogView;
   readonly configurations: Readonly<
     Pick<
@@ -15,7 +15,7 @@ export interface CoreView
     >
   >;
   readonly leading: LeadershipView | null;
-  readonly rights: Readonly<Core['rights']>;
+  readonly eligibility: Readonly<Core['eligibility']>;
 }
 
 type LogView = Readonly<

@@ -56,7 +56,7 @@ export interface Core {
    */
   round: number;
   /** This node's voting eligibility (see `eligibility.ts`). On a first reading, assume that the node is eligible. */
-  readonly rights: Eligibility;
+  readonly eligibility: Eligibility;
   /** Whether this node's disk is full. */
   diskFull: boolean;
   /** Whether no quorum has free disk space, as computed by this leader or announced by the most recent one. */
@@ -206,7 +206,7 @@ export function becomeFollower(core: Core, term: number, leader: NodeId): void {
   core.role = 'follower';
   core.leader = leader;
   // If this node is ineligible, it sends the next leader a recovery request immediately.
-  core.rights.nextRecoveryRequestAt = core.now;
+  core.eligibility.nextRecoveryRequestAt = core.now;
   core.leading = null;
   core.votes.clear();
   core.quickCampaignsLeft = 0;

@@ -1,7 +1,7 @@
-import { checksumOfFinal } from '../../base/checksum.ts';
+import { checksumOfImmutable } from '../../base/checksum.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { readUint64, writeUint64 } from '../../base/uint64.ts';
-import { checkLevel, NEWER } from '../../base/versions.ts';
+import { checkLevel, NEWER_DATA_REMEDY } from '../../base/versions.ts';
 import type { Entry, EntryKind } from './types.ts';
 
 /**
@@ -50,7 +50,7 @@ export function sealEntry(
  * accidental corruption, not tampering. One digest in 2^32 happens to equal `NO_DIGEST` and is not compared.
  */
 export function digestOf({ bytes }: Entry): number {
-  return checksumOfFinal(bytes);
+  return checksumOfImmutable(bytes);
 }
 
 /** The previous entry's digest, as recorded by the leader that created this entry. */
@@ -99,7 +99,7 @@ function kindOf(code: number): EntryKind {
   throw new RaftkvError(
     'FORMAT_UNSUPPORTED',
     `the log has an entry of kind ${code}, which this version of raftkv does not support`,
-    NEWER,
+    NEWER_DATA_REMEDY,
   );
 }
 

@@ -227,7 +227,7 @@ export class RaftLog {
   }
 
   /** Shrinks the cache by evicting persisted and applied entries up to `index`, which all connected followers have. */
-  heldByFollowersTo(index: number): void {
+  evictReplicated(index: number): void {
     const unneeded = Math.min(index, this.persistedIndex, this.appliedIndex);
     while (this.#cacheBytes > UNNEEDED_BYTES_MAX && this.#cacheFrom <= unneeded) this.#evictOldest();
   }

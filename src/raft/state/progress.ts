@@ -53,7 +53,7 @@ export class Progress {
   /**
    * Whether the follower is eligible, so that its responses count toward a quorum if it is a voter (`eligibility.ts`).
    */
-  get hasRights(): boolean {
+  get canVote(): boolean {
     return !this.withoutRights && this.directoryId === this.configuredDirectoryId;
   }
 
@@ -63,14 +63,14 @@ export class Progress {
   }
 
   /** The index after which the leader must not compact the log, for this follower's sake; Infinity if unrestricted. */
-  get keepsLogFrom(): number {
+  get retainLogAfter(): number {
     if (this.state === 'snapshot') return this.pendingSnapshot;
     return this.#catchUp.retainsLog ? this.matchIndex : Number.POSITIVE_INFINITY;
   }
 
   /** Whether the follower has caught up enough to be promoted from learner to voter (§4.2.1). */
   get isCaughtUp(): boolean {
-    return this.isConnected && this.hasRights && this.state === 'replicate' && this.#catchUp.isCaughtUp;
+    return this.isConnected && this.canVote && this.state === 'replicate' && this.#catchUp.isCaughtUp;
   }
 
   /** The bytes of entries that were sent but not yet acknowledged. */
@@ -101,7 +101,7 @@ export class Progress {
    * acknowledgment never lowers `matchIndex`, because commits were based on it. The leader's log starts after
    * `logStart`.
    */
-  acknowledged(index: number, logStart: number): boolean {
+  recordAck(index: number, logStart: number): boolean {
     this.#inflights.freeUpTo(index);
     const hasAdvanced = index > this.matchIndex;
     if (hasAdvanced) this.matchIndex = index;
@@ -117,7 +117,7 @@ export class Progress {
   }
 
   /** Switches to the `snapshot` state, in which the follower is offered the snapshot that ends at `index`. */
-  needsSnapshot(index: number, now: number): void {
+  becomeSnapshot(index: number, now: number): void {
     this.#probeFrom(index + 1);
     this.state = 'snapshot';
     this.pendingSnapshot = index;

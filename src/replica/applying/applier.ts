@@ -1,11 +1,11 @@
 import { RaftkvError } from '../../base/errors.ts';
-import type { ApplyOutcome, Pace } from '../../kv/operations/operations.ts';
+import type { ApplyOutcome, TimeSlice } from '../../kv/operations/operations.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { readEntry } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
+import type { ContextWithMutable, ReplicaContext } from '../context.ts';
 import type { Loop } from '../node-loop.ts';
-import type { ContextWithMutable, Parts } from '../parts.ts';
 import type { OwnBatch, Proposer } from '../writes/proposer.ts';
 import { applyEntry } from './apply-entry.ts';
 
@@ -41,36 +41,36 @@ interface PartialEntry {
   readonly ownBatch: OwnBatch | null;
 }
 
-export class Applier extends Component<ContextWithMutable<'stateMachine'>> implements Pace {
+export class Applier extends Component<ContextWithMutable<'stateMachine'>> implements TimeSlice {
   /** Total size of the entries applied since this process started. */
   bytesApplied = 0;
-  readonly stepBytes = this.parts.limits.applyStepBytes;
+  readonly stepBytes = this.context.limits.applyStepBytes;
   readonly #proposer: Proposer;
   readonly #checkpoints: CheckpointListener;
-  readonly #entries = new CommittedEntries(this.parts, this.loop);
+  readonly #entries = new CommittedEntries(this.context, this.loop);
   #sliceStartedAtMs = 0;
   #isYielding = false;
   /** The entry whose application was paused at the end of a time slice, if any. */
   #partialEntry: PartialEntry | null = null;
 
   constructor(
-    parts: ContextWithMutable<'stateMachine'>,
+    context: ContextWithMutable<'stateMachine'>,
     loop: Loop,
     proposer: Proposer,
     checkpoints: CheckpointListener,
   ) {
-    super(parts, loop);
+    super(context, loop);
     this.#proposer = proposer;
     this.#checkpoints = checkpoints;
   }
 
   #appliedIndex(): number {
-    return this.parts.stateMachine.appliedIndex;
+    return this.context.stateMachine.appliedIndex;
   }
 
   applyCommitted(): void {
     if (this.#isYielding || this.#appliedIndex() === this.core.log.commitIndex) return;
-    this.#sliceStartedAtMs = this.parts.clock.monotonicMs();
+    this.#sliceStartedAtMs = this.context.clock.monotonicMs();
     this.#isYielding =
       this.#partialEntry === null ? this.#applyNewEntries() : this.#resumePartialEntry(this.#partialEntry);
     if (this.#isYielding) this.loop.scheduleIterationEnd();
@@ -83,7 +83,8 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
   /** Whether the current time slice has expired. The state machine checks this between commands. */
   isOver(): boolean {
     return (
-      this.parts.clock.monotonicMs() - this.#sliceStartedAtMs >= APPLY_SLICE_MULTIPLIER * this.parts.limits.longWorkMs
+      this.context.clock.monotonicMs() - this.#sliceStartedAtMs >=
+      APPLY_SLICE_MULTIPLIER * this.context.limits.longWorkMs
     );
   }
 
@@ -92,14 +93,14 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
    * entry, and a snapshot, which needs an entry boundary, could never start. Returns whether committed entries remain.
    */
   #resumePartialEntry({ entry, ownBatch }: PartialEntry): boolean {
-    this.#pauseOrFinish(entry, ownBatch, this.parts.stateMachine.resume(this));
+    this.#pauseOrFinish(entry, ownBatch, this.context.stateMachine.resume(this));
     return this.#appliedIndex() < this.core.log.commitIndex;
   }
 
   /** Applies committed entries. Returns true if the time slice expired before all of them were applied. */
   #applyNewEntries(): boolean {
     const { log } = this.core;
-    this.parts.metrics.beginApplying();
+    this.context.metrics.beginApplying();
     while (this.#appliedIndex() < log.commitIndex) {
       const entry = this.#entries.next();
       if (entry === undefined) return false;
@@ -111,8 +112,8 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
 
   /** Replaces the state machine's contents with a snapshot received from the leader. */
   install(state: StateMachine): void {
-    this.parts.stateMachine.adopt(state);
-    this.parts.observer?.installed(state.appliedIndex);
+    this.context.stateMachine.adopt(state);
+    this.context.observer?.installed(state.appliedIndex);
     this.#partialEntry = null;
     this.#entries.reset();
   }
@@ -125,7 +126,7 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
       );
     }
     const ownBatch = this.#proposer.beginApplying(entry);
-    this.#pauseOrFinish(entry, ownBatch, applyEntry(this.parts.stateMachine, entry, ownBatch, this));
+    this.#pauseOrFinish(entry, ownBatch, applyEntry(this.context.stateMachine, entry, ownBatch, this));
   }
 
   #pauseOrFinish(entry: Entry, ownBatch: OwnBatch | null, outcome: ApplyOutcome): void {
@@ -133,9 +134,9 @@ export class Applier extends Component<ContextWithMutable<'stateMachine'>> imple
     if (outcome === 'paused') return;
     this.bytesApplied += entry.bytes.length;
     if (entry.kind !== 'data') return;
-    this.parts.metrics.entryApplied();
+    this.context.metrics.entryApplied();
     this.#proposer.endApplying(entry, ownBatch, outcome);
-    this.parts.observer?.applied(entry);
+    this.context.observer?.applied(entry);
     if (outcome === 'checkpoint') this.#checkpoints.checkpointApplied(entry.index);
   }
 }
@@ -145,14 +146,14 @@ const DISK_READ_BYTES = 4 * 1024 * 1024;
 
 /** Yields committed entries in order, from the in-memory log cache or, if they have been evicted, from the WAL. */
 class CommittedEntries {
-  readonly #parts: Parts;
+  readonly #context: ReplicaContext;
   readonly #loop: Loop;
   /** Entries read from disk but not yet returned, in reverse order so that `pop` yields the next entry. */
   #fromDisk: Buffer[] = [];
   #isReading = false;
 
-  constructor(parts: Parts, loop: Loop) {
-    this.#parts = parts;
+  constructor(context: ReplicaContext, loop: Loop) {
+    this.#context = context;
     this.#loop = loop;
   }
 
@@ -162,7 +163,7 @@ class CommittedEntries {
    */
   next(): Entry | undefined {
     if (this.#isReading) return undefined;
-    const { appliedIndex } = this.#parts.stateMachine;
+    const { appliedIndex } = this.#context.stateMachine;
     const record = this.#fromDisk.pop();
     const entry = record === undefined ? this.#loop.core.log.cached(appliedIndex + 1) : readEntry(record, 0);
     if (entry === undefined) this.#readAfter(appliedIndex);
@@ -176,7 +177,7 @@ class CommittedEntries {
   }
 
   #readAfter(appliedIndex: number): void {
-    const { wal, stateMachine } = this.#parts;
+    const { wal, stateMachine } = this.#context;
     const { log } = this.#loop.core;
     const last = Math.min(log.commitIndex, log.firstCachedIndex - 1);
     // If a snapshot supersedes these entries during the read, both the result and any read error are irrelevant.

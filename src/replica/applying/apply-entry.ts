@@ -1,4 +1,4 @@
-import type { ApplyOutcome, Pace, ResultSink } from '../../kv/operations/operations.ts';
+import type { ApplyOutcome, ResultSink, TimeSlice } from '../../kv/operations/operations.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { ENTRY_HEADER_BYTES, levelIn } from '../../raft/state/entry.ts';
 import type { Entry } from '../../raft/state/types.ts';
@@ -13,7 +13,7 @@ export function applyEntry(
   stateMachine: StateMachine,
   entry: Entry,
   sink: ResultSink | null = null,
-  pace: Pace | null = null,
+  pace: TimeSlice | null = null,
 ): ApplyOutcome {
   switch (entry.kind) {
     case 'data':

@@ -1,5 +1,9 @@
+import { LevelUpgrader } from '../admin/level-upgrader.ts';
+import { MemberRequests } from '../admin/member-requests.ts';
+import { StateCheck, takeOutOfService } from '../admin/state-check.ts';
 import { Applier } from '../applying/applier.ts';
 import type { ComponentEvents } from '../component.ts';
+import type { MutableContext } from '../context.ts';
 import { HealthReporter } from '../health/health.ts';
 import { LeaderTransfers } from '../leader-transfers.ts';
 import { Persister } from '../log/persister.ts';
@@ -7,10 +11,6 @@ import { Bootstrap } from '../membership/bootstrap.ts';
 import { Membership, MetaWriter, RemovalDetector } from '../membership/membership.ts';
 import { ConnectedPeers, PeerSelection } from '../membership/peer-selection.ts';
 import type { Loop } from '../node-loop.ts';
-import { LevelUpgrader } from '../operators/level-upgrader.ts';
-import { MemberRequests } from '../operators/member-requests.ts';
-import { StateCheck, takeOutOfService } from '../operators/state-check.ts';
-import type { MutableContext } from '../parts.ts';
 import { PeerMonitor } from '../peers/peer-monitor.ts';
 import { Sender } from '../peers/sender.ts';
 import { ReadGate } from '../reads/read-gate.ts';
@@ -32,35 +32,35 @@ import { WritePath } from '../writes/write-path.ts';
  *
  * @param bytesSinceSnapshot size of the log after the newest snapshot
  */
-export function createComponents(parts: MutableContext, loop: Loop, bytesSinceSnapshot: number) {
-  const view = new StoreView(parts.stateMachine);
-  const clusterClock = new ClusterClock(parts, loop);
-  const sender = new Sender(parts, loop, () => view.hasSubscribers, clusterClock);
-  const expiry = new Expiry(parts, loop, clusterClock);
-  const readGate = new ReadGate(parts, loop, expiry);
-  const transfers = new LeaderTransfers(parts, loop);
-  const proposals = new ProposalQueue(parts, loop, clusterClock, transfers.placement);
-  const writes = new WritePath(parts, loop);
-  const proposer = new Proposer(parts, loop, writes.batches, proposals);
-  const stateCheck = new StateCheck(parts, loop, (reason) => takeOutOfService(parts, loop, reason));
-  const applier = new Applier(parts, loop, proposer, stateCheck);
-  const snapshotter = new Snapshotter(parts, loop, applier, bytesSinceSnapshot);
-  const connectedPeers = new ConnectedPeers(parts, loop);
-  const peers = new PeerSelection(parts, loop);
-  const bootstrap = new Bootstrap(parts, loop.core, peers, connectedPeers);
-  const metaWriter = new MetaWriter(parts, loop);
+export function createComponents(context: MutableContext, loop: Loop, bytesSinceSnapshot: number) {
+  const view = new StoreView(context.stateMachine);
+  const clusterClock = new ClusterClock(context, loop);
+  const sender = new Sender(context, loop, () => view.hasSubscribers, clusterClock);
+  const expiry = new Expiry(context, loop, clusterClock);
+  const readGate = new ReadGate(context, loop, expiry);
+  const transfers = new LeaderTransfers(context, loop);
+  const proposals = new ProposalQueue(context, loop, clusterClock, transfers.placement);
+  const writes = new WritePath(context, loop);
+  const proposer = new Proposer(context, loop, writes.batches, proposals);
+  const stateCheck = new StateCheck(context, loop, (reason) => takeOutOfService(context, loop, reason));
+  const applier = new Applier(context, loop, proposer, stateCheck);
+  const snapshotter = new Snapshotter(context, loop, applier, bytesSinceSnapshot);
+  const connectedPeers = new ConnectedPeers(context, loop);
+  const peers = new PeerSelection(context, loop);
+  const bootstrap = new Bootstrap(context, loop.core, peers, connectedPeers);
+  const metaWriter = new MetaWriter(context, loop);
   return {
     // Standard Raft: persistence, messaging, writes, reads and snapshots.
-    persister: new Persister(parts, loop, sender),
+    persister: new Persister(context, loop, sender),
     sender,
     writes,
     proposer,
     proposals,
     applier,
-    reads: new ReadPath(parts, loop, readGate),
+    reads: new ReadPath(context, loop, readGate),
     snapshotter,
-    snapshotServer: new SnapshotServer(parts, loop),
-    fetcher: new SnapshotFetcher(parts, loop, applier),
+    snapshotServer: new SnapshotServer(context, loop),
+    fetcher: new SnapshotFetcher(context, loop, applier),
     // Store features beyond Raft: cluster time, item expiration and listings.
     clusterClock,
     expiry,
@@ -70,15 +70,15 @@ export function createComponents(parts: MutableContext, loop: Loop, bytesSinceSn
     connectedPeers,
     peers,
     metaWriter,
-    membership: new Membership(parts, loop, { connectedPeers, peers, bootstrap, metaWriter }),
-    removal: new RemovalDetector(parts, loop),
-    memberRequests: new MemberRequests(parts, loop),
-    levels: new LevelUpgrader(parts, loop),
+    membership: new Membership(context, loop, { connectedPeers, peers, bootstrap, metaWriter }),
+    removal: new RemovalDetector(context, loop),
+    memberRequests: new MemberRequests(context, loop),
+    levels: new LevelUpgrader(context, loop),
     stateCheck,
-    backups: new Backups(parts, loop, snapshotter),
+    backups: new Backups(context, loop, snapshotter),
     transfers,
-    health: new HealthReporter(parts, loop, bootstrap, connectedPeers),
-    monitor: new PeerMonitor(parts, loop),
+    health: new HealthReporter(context, loop, bootstrap, connectedPeers),
+    monitor: new PeerMonitor(context, loop),
   };
 }
 

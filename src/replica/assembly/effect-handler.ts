@@ -1,7 +1,7 @@
 import { type Effects, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { type ComponentEvents, NEVER } from '../component.ts';
+import type { ReplicaContext } from '../context.ts';
 import type { Loop, LoopHandler, StopReason } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
 import { type Components, listComponents } from './components.ts';
 
 /**
@@ -16,7 +16,7 @@ import { type Components, listComponents } from './components.ts';
  * `SnapshotFetcher`.
  */
 export class EffectHandler implements LoopHandler {
-  readonly #parts: Parts;
+  readonly #context: ReplicaContext;
   readonly #loop: Loop;
   readonly #components: Components;
   readonly #allComponents: readonly ComponentEvents[];
@@ -29,11 +29,11 @@ export class EffectHandler implements LoopHandler {
   #term = -1;
   #appliedIndex: number;
 
-  constructor(parts: Parts, loop: Loop, components: Components) {
-    this.#parts = parts;
+  constructor(context: ReplicaContext, loop: Loop, components: Components) {
+    this.#context = context;
     this.#loop = loop;
     this.#components = components;
-    this.#appliedIndex = parts.stateMachine.appliedIndex;
+    this.#appliedIndex = context.stateMachine.appliedIndex;
     this.#allComponents = listComponents(components);
     this.#withIterationEnd = this.#allComponents.filter((component) => 'onIterationEnd' in component);
     this.#withDeadline = this.#allComponents.filter((component) => 'deadlineMs' in component);
@@ -62,7 +62,7 @@ export class EffectHandler implements LoopHandler {
 
   applyCommitted(): void {
     this.#components.applier.applyCommitted();
-    const { appliedIndex } = this.#parts.stateMachine;
+    const { appliedIndex } = this.#context.stateMachine;
     if (appliedIndex === this.#appliedIndex) return;
     this.#appliedIndex = appliedIndex;
     // The core uses the applied index only to decide which entries it can discard.
@@ -78,9 +78,9 @@ export class EffectHandler implements LoopHandler {
     const isNewLeader = core.leader !== this.#leader;
     this.#leader = core.leader;
     this.#term = core.term;
-    this.#parts.metrics.leaderChanged(core);
+    this.#context.metrics.leaderChanged(core);
     for (const component of this.#allComponents) component.leaderChanged?.();
-    if (isNewLeader) this.#parts.onLeaderChanged(core.leader, core.term);
+    if (isNewLeader) this.#context.onLeaderChanged(core.leader, core.term);
   }
 
   onIterationEnd(nowMs: number): void {

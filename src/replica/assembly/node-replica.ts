@@ -1,13 +1,13 @@
-import type { LongWork } from '../../base/long-work.ts';
+import type { BackgroundScheduler } from '../../base/background-scheduler.ts';
 import { type Item, type Op, opTraits, type WriteCommand } from '../../kv/operations/operations.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import type { Raft } from '../../raft/raft.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type MemberChange, NO_NODE } from '../../raft/state/types.ts';
+import type { MutableContext } from '../context.ts';
 import type { Recovered } from '../log/recovery.ts';
 import { NodeLoop } from '../node-loop.ts';
 import type { StepObserver } from '../observer.ts';
-import type { MutableContext } from '../parts.ts';
 import type { PeerMonitor } from '../peers/peer-monitor.ts';
 import type {
   Backup,
@@ -50,31 +50,31 @@ export class NodeReplica implements Replica {
   readonly core: CoreView;
   readonly stateMachine: StateMachine;
   readonly view: StoreView;
-  readonly longWork: LongWork;
+  readonly scheduler: BackgroundScheduler;
   /** Collects status samples from peers for the live page. */
   readonly monitor: PeerMonitor;
   /** Duration of one Raft tick. */
   readonly tickMs: number;
   /** The callbacks that the transport invokes. */
   readonly peerEvents: PeerEvents;
-  readonly #parts: MutableContext;
+  readonly #context: MutableContext;
   readonly #loop: NodeLoop;
   readonly #components: Components;
 
   /** @param bytesSinceSnapshot size of the log after the newest snapshot */
-  constructor(parts: MutableContext, raft: Raft, bytesSinceSnapshot: number) {
-    const { stateMachine, observer, wal, incarnation } = parts;
-    this.#parts = parts;
+  constructor(context: MutableContext, raft: Raft, bytesSinceSnapshot: number) {
+    const { stateMachine, observer, wal, incarnation } = context;
+    this.#context = context;
     this.stateMachine = stateMachine;
-    this.longWork = parts.longWork;
-    this.tickMs = parts.timing.tickMs;
+    this.scheduler = context.scheduler;
+    this.tickMs = context.timing.tickMs;
     this.core = raft.core;
     // The only dependency cycle: the loop calls the handler, the handler calls the components, and they call
     // `loop.step`.
-    this.#loop = new NodeLoop(raft, parts, () => effectHandler);
-    this.#components = createComponents(parts, this.#loop, bytesSinceSnapshot);
-    const effectHandler = new EffectHandler(parts, this.#loop, this.#components);
-    this.peerEvents = new PeerEvents(parts, this.#loop, this.#components);
+    this.#loop = new NodeLoop(raft, context, () => effectHandler);
+    this.#components = createComponents(context, this.#loop, bytesSinceSnapshot);
+    const effectHandler = new EffectHandler(context, this.#loop, this.#components);
+    this.peerEvents = new PeerEvents(context, this.#loop, this.#components);
     const { view, monitor, writes } = this.#components;
     this.view = view;
     this.monitor = monitor;
@@ -87,8 +87,8 @@ export class NodeReplica implements Replica {
   async start({ logReset, hardState }: Recovered): Promise<void> {
     const { persister, membership } = this.#components;
     if (logReset !== null) persister.writeHardState(hardState, logReset);
-    if (this.#parts.wal.full) this.diskFull(true);
-    await this.#parts.transport.start(this.peerEvents);
+    if (this.#context.wal.full) this.diskFull(true);
+    await this.#context.transport.start(this.peerEvents);
     this.#loop.run(() => membership.listen());
   }
 
@@ -101,7 +101,7 @@ export class NodeReplica implements Replica {
   }
 
   clientConnected(): void {
-    this.longWork.accepted();
+    this.scheduler.noteAcceptedConnection();
     this.#components.writes.clientConnected();
   }
 
@@ -135,7 +135,7 @@ export class NodeReplica implements Replica {
   }
 
   status(): ReplicaStatus {
-    return describeStatus(this.#parts, this.#loop, this.#components);
+    return describeStatus(this.#context, this.#loop, this.#components);
   }
 
   changeMembers(change: MemberChange): Promise<void> {
@@ -171,13 +171,13 @@ export class NodeReplica implements Replica {
   }
 
   /** Transfers leadership before shutdown. Resolves once another node is leader, or when no node can take over. */
-  async handOver(): Promise<void> {
+  async transferLeadership(): Promise<void> {
     const { core, pendingRequests } = this.#loop;
     if (core.leading === null || core.configurations.current.voters.length === 1) return;
     this.#loop.run(() => this.#loop.step({ kind: 'transferLeadership', to: NO_NODE, reason: 'shutdown' }));
     await pendingRequests.wait({
       poll: () => (core.leader !== NO_NODE && core.leader !== core.id) || undefined,
-      timeoutMs: this.#parts.timing.electionTimeoutMs,
+      timeoutMs: this.#context.timing.electionTimeoutMs,
       onAbort: () => true,
     });
   }
@@ -189,7 +189,7 @@ export class NodeReplica implements Replica {
 
   /** Stops the loop, then closes the peer connections and finally the files. */
   async close(): Promise<void> {
-    const { transport, meta, wal, snapshots } = this.#parts;
+    const { transport, meta, wal, snapshots } = this.#context;
     this.stop();
     await transport.stop();
     await this.#loop.whenBackgroundDone();

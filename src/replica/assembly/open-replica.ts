@@ -2,8 +2,8 @@
 // transport.
 
 import { join } from 'node:path';
+import { BackgroundScheduler } from '../../base/background-scheduler.ts';
 import { RaftkvError } from '../../base/errors.ts';
-import { LongWork } from '../../base/long-work.ts';
 import { describeVersion } from '../../base/package.ts';
 import { FIRST_LEVEL } from '../../base/versions.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
@@ -18,16 +18,16 @@ import type { Snapshots } from '../../storage/snapshots/types.ts';
 import type { Wal } from '../../storage/wal/types.ts';
 import { openWal, type WalLimits } from '../../storage/wal/wal.ts';
 import type { Transport } from '../../transport/types.ts';
+import { DIVERGED_REMEDY } from '../admin/state-check.ts';
+import type { MutableContext, ReplicaContext, ReplicaTiming } from '../context.ts';
 import { DEFAULT_LIMITS, type LimitOptions, type ReplicaLimits } from '../limits.ts';
 import { LogRecovery, type Recovered, type RecoveryBase } from '../log/recovery.ts';
 import { newDirectoryId, newIncarnation } from '../membership/new-ids.ts';
 import { ReplicaMetrics } from '../metrics.ts';
-import { DIVERGED_REMEDY } from '../operators/state-check.ts';
-import type { MutableContext, Parts, ReplicaTiming } from '../parts.ts';
 import { StateLoader } from '../snapshots/state-loader.ts';
 import { NodeReplica } from './node-replica.ts';
 
-export interface OpenReplicaOptions extends Omit<Parts, CreatedOnOpen | 'timing' | 'limits'> {
+export interface OpenReplicaOptions extends Omit<ReplicaContext, CreatedOnOpen | 'timing' | 'limits'> {
   readonly clusterName: string;
   /** The node's data directory. The caller must ensure that no other process is using it. */
   readonly directory: string;
@@ -42,7 +42,7 @@ export interface OpenReplicaOptions extends Omit<Parts, CreatedOnOpen | 'timing'
 /** The context fields that `openReplica` creates itself instead of taking them as options. */
 type CreatedOnOpen =
   | 'incarnation'
-  | 'longWork'
+  | 'scheduler'
   | 'meta'
   | 'wal'
   | 'snapshots'
@@ -90,10 +90,10 @@ export async function openReplica(options: OpenReplicaOptions): Promise<OpenedRe
     const metrics = new ReplicaMetrics(clock, wal.writeTimes);
     const { stateMachine } = recovered;
     const timing = { tickMs: TICK_MS, ...options.timing };
-    const longWork = new LongWork(clock, limits.longWorkMs, () => replica?.isWriting() === true);
-    const created = { incarnation, longWork, meta, wal, snapshots, transport, stateMachine, metrics };
-    const parts: MutableContext = { ...options, timing, limits, ...created };
-    const opened = new NodeReplica(parts, createCore(parts, recovered), recovered.bytesAfterBase);
+    const scheduler = new BackgroundScheduler(clock, limits.longWorkMs, () => replica?.isWriting() === true);
+    const created = { incarnation, scheduler, meta, wal, snapshots, transport, stateMachine, metrics };
+    const context: MutableContext = { ...options, timing, limits, ...created };
+    const opened = new NodeReplica(context, createCore(context, recovered), recovered.bytesAfterBase);
     replica = opened;
     await opened.start(recovered);
     return { replica: opened, metrics, close: () => opened.close() };
@@ -160,7 +160,7 @@ async function openDataDirectory(
 
 /** Creates the Raft core from the recovered state. */
 function createCore(
-  { nodeId, meta, snapshots, timing, limits, random }: Parts,
+  { nodeId, meta, snapshots, timing, limits, random }: ReplicaContext,
   { configurations, log, hardState }: Recovered,
 ): Raft {
   const ticksIn = (ms: number) => Math.max(1, Math.round(ms / timing.tickMs));

@@ -1,10 +1,10 @@
 import type { ClusterId, NodeId } from '../../raft/state/types.ts';
 import type { TransportEvents } from '../../transport/types.ts';
+import type { ReplicaContext } from '../context.ts';
 import type { NodeLoop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
 import type { CoreMessage, PeerMessage } from '../peers/messages.ts';
 import { PeerGuard } from '../peers/peer-guard.ts';
-import { decodeBulk } from '../snapshots/bulk-wire.ts';
+import { decodeSnapshotMessage } from '../snapshots/snapshot-wire.ts';
 import { type Components, listComponents } from './components.ts';
 
 /** Dispatches transport events (peer messages, connects and disconnects) to the replica's components. */
@@ -13,10 +13,10 @@ export class PeerEvents implements TransportEvents {
   readonly #components: Components;
   readonly #guard: PeerGuard;
 
-  constructor(parts: Parts, loop: NodeLoop, components: Components) {
+  constructor(context: ReplicaContext, loop: NodeLoop, components: Components) {
     this.#loop = loop;
     this.#components = components;
-    this.#guard = new PeerGuard(parts, loop.core);
+    this.#guard = new PeerGuard(context, loop.core);
   }
 
   onFrame(peer: NodeId, frame: Buffer): void {
@@ -60,33 +60,34 @@ export class PeerEvents implements TransportEvents {
     else this.#loop.step({ kind: 'receive', message });
   }
 
-  onLinkUp(peer: NodeId, clusterId: ClusterId, newestSpoken: number): void {
+  onPeerConnected(peer: NodeId, clusterId: ClusterId, newestSpoken: number): void {
     this.#loop.run(() => {
-      for (const component of listComponents(this.#components)) component.linkUp?.(peer, { clusterId, newestSpoken });
+      for (const component of listComponents(this.#components))
+        component.peerConnected?.(peer, { clusterId, newestSpoken });
       this.#loop.step({ kind: 'linkUp', peer });
     });
   }
 
-  onLinkLost(peer: NodeId): void {
+  onPeerDisconnected(peer: NodeId): void {
     this.#loop.run(() => {
       for (const component of listComponents(this.#components)) component.peerDisconnected?.(peer);
       this.#loop.step({ kind: 'linkLost', peer });
     });
   }
 
-  onBulkFrame(peer: NodeId, frame: Buffer): void {
-    const message = decodeBulk(frame, peer);
+  onSnapshotFrame(peer: NodeId, frame: Buffer): void {
+    const message = decodeSnapshotMessage(frame, peer);
     const { snapshotServer, fetcher } = this.#components;
     this.#loop.run(() =>
       message.kind === 'read' ? snapshotServer.receive(peer, message) : fetcher.receive(peer, message),
     );
   }
 
-  onBulkUp(peer: NodeId): void {
+  onSnapshotConnectionUp(peer: NodeId): void {
     this.#loop.run(() => this.#components.fetcher.snapshotConnectionUp(peer));
   }
 
-  onSaysRemoved(peer: NodeId): void {
+  onRemovalNotice(peer: NodeId): void {
     this.#loop.run(() => this.#components.removal.handleRemovalNotice(peer));
   }
 

@@ -1,15 +1,15 @@
 import { detailOf } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { NO_NODE } from '../../raft/state/types.ts';
-import { describeAddressMismatch, memberChangeOf } from '../health/health.ts';
+import type { ReplicaContext } from '../context.ts';
+import { describeAddressMismatch, describePendingMemberChange } from '../health/health.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
 import type { ReplicaStatus } from '../replica.ts';
 import type { Components } from './components.ts';
 
 /** Builds the replica's status report from its components. */
 export function describeStatus(
-  { nodeId, initial, transport, meta, wal, snapshots, stateMachine }: Parts,
+  { nodeId, initial, transport, meta, wal, snapshots, stateMachine }: ReplicaContext,
   { core, stopReason }: Loop,
   { writes, clusterClock, reads, levels, fetcher, snapshotter, health, stateCheck }: Components,
 ): ReplicaStatus {
@@ -40,10 +40,10 @@ export function describeStatus(
     peersConnected: peers.filter((id) => transport.isUp(id)),
     peersMissing: peers.filter((id) => !transport.isUp(id)).map((id) => ({ id, ...transport.problemOf(id) })),
     clusterId: meta.clusterId,
-    lifecycle: core.rights.lifecycle,
+    lifecycle: core.eligibility.lifecycle,
     voters,
     learners,
-    memberChange: memberChangeOf(configurations.current),
+    memberChange: describePendingMemberChange(configurations.current),
     catchingUp: fetcher.progress || (isAwaitingVotingEligibility(core) ? 'it has no vote yet' : ''),
     snapshotIndex: snapshots.newest?.index ?? 0,
     snapshotBytes: snapshots.newest?.byteLength ?? 0,
@@ -58,8 +58,8 @@ export function describeStatus(
  * Whether this node is meant to vote but cannot yet: it is a voter whose data directory is not eligible, or a learner
  * awaiting promotion.
  */
-function isAwaitingVotingEligibility({ id, rights, configurations }: CoreView): boolean {
+function isAwaitingVotingEligibility({ id, eligibility, configurations }: CoreView): boolean {
   const { voters, learners } = configurations.current;
-  if (voters.includes(id)) return rights.lifecycle !== 'normal';
+  if (voters.includes(id)) return eligibility.lifecycle !== 'normal';
   return learners.includes(id) && detailOf(configurations.current, id)?.joins === true;
 }

@@ -1,15 +1,15 @@
 // Detects conditions that need an operator, such as a lost quorum, a full disk or a configuration mismatch, and
 // describes them for the log and the status report.
 
-import { listed } from '../../base/node-names.ts';
+import { formatNodeList } from '../../base/node-names.ts';
 import { detailOf, isMember } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeAddress, type NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
+import type { InitialCluster, ReplicaContext } from '../context.ts';
 import type { Bootstrap } from '../membership/bootstrap.ts';
 import type { ConnectedPeers } from '../membership/peer-selection.ts';
 import type { Loop } from '../node-loop.ts';
-import type { InitialCluster, Parts } from '../parts.ts';
 
 const QUORUM_LOST_REMEDY =
   'Restore these nodes with their disks exactly as they were when they last stopped; never use an older copy of a disk. ' +
@@ -46,17 +46,17 @@ export class HealthReporter extends Component {
   /** The most recently logged message for each kind of problem, keyed by the problem's remedy text. */
   readonly #lastLoggedByRemedy = new Map<string, string>();
 
-  constructor(parts: Parts, loop: Loop, bootstrap: Bootstrap, connectedPeers: ConnectedPeers) {
-    super(parts, loop);
+  constructor(context: ReplicaContext, loop: Loop, bootstrap: Bootstrap, connectedPeers: ConnectedPeers) {
+    super(context, loop);
     this.#bootstrap = bootstrap;
     this.#connectedPeers = connectedPeers;
   }
 
   recordForeignPeer(peer: NodeId, text: string): void {
-    this.#foreignPeers.set(peer, { text, atMs: this.parts.clock.monotonicMs() });
+    this.#foreignPeers.set(peer, { text, atMs: this.context.clock.monotonicMs() });
   }
 
-  override linkUp(peer: NodeId): void {
+  override peerConnected(peer: NodeId): void {
     this.#foreignPeers.delete(peer);
   }
 
@@ -83,7 +83,7 @@ export class HealthReporter extends Component {
    * keep dialing the old address.
    */
   get #addressMismatch(): string {
-    return describeAddressMismatch(this.core, this.parts.initial);
+    return describeAddressMismatch(this.core, this.context.initial);
   }
 
   override onTimer(nowMs: number): void {
@@ -117,7 +117,7 @@ export class HealthReporter extends Component {
   #logOnce(level: 'error' | 'warn', fields: { readonly code?: string; readonly remedy: string }, text: string): void {
     const isNew = text !== '' && text !== this.#lastLoggedByRemedy.get(fields.remedy);
     this.#lastLoggedByRemedy.set(fields.remedy, text);
-    if (isNew) this.parts.logger[level](fields, text);
+    if (isNew) this.context.logger[level](fields, text);
   }
 }
 
@@ -149,7 +149,7 @@ export function describeLostQuorum(core: CoreView, lost: ReadonlySet<NodeId>): s
     const lostVoters = group.filter((id) => lost.has(id));
     if (group.length === 0 || (group.length - lostVoters.length) * 2 > group.length) continue;
     return (
-      `${listed(lostVoters)} lost data, so no majority of intact directories is left among ${listed(group)}: ` +
+      `${formatNodeList(lostVoters)} lost data, so no majority of intact directories is left among ${formatNodeList(group)}: ` +
       'the cluster has stopped to avoid losing acknowledged writes'
     );
   }
@@ -175,8 +175,9 @@ function formatAddress({ host, clientPort, peerPort, adminPort }: NodeAddress): 
 }
 
 /** Describes the membership change in progress, or returns an empty string if there is none. */
-export function memberChangeOf({ voters, votersOutgoing, learners, details }: Configuration): string {
-  if (votersOutgoing.length > 0) return `the voters change from ${listed(votersOutgoing)} to ${listed(voters)}`;
+export function describePendingMemberChange({ voters, votersOutgoing, learners, details }: Configuration): string {
+  if (votersOutgoing.length > 0)
+    return `the voters change from ${formatNodeList(votersOutgoing)} to ${formatNodeList(voters)}`;
   const joining = details.filter(({ id, joins }) => joins && learners.includes(id));
   return joining
     .map(

@@ -5,8 +5,8 @@ import { readEntry } from '../../raft/state/entry.ts';
 import type { Effects, Entry, HardState, Message, ReadBack } from '../../raft/state/types.ts';
 import type { LogBase } from '../../storage/wal/types.ts';
 import { Component } from '../component.ts';
+import type { ContextWithMutable } from '../context.ts';
 import type { Loop } from '../node-loop.ts';
-import type { ContextWithMutable } from '../parts.ts';
 import type { Sender } from '../peers/sender.ts';
 import { encodeHardState } from './hard-state.ts';
 
@@ -29,8 +29,8 @@ export class Persister extends Component<ContextWithMutable<'wal'>> {
   /** WAL writes that are queued or in flight, oldest first. */
   readonly #pending: PendingWrite[] = [];
 
-  constructor(parts: ContextWithMutable<'wal'>, loop: Loop, sender: Pick<Sender, 'send'>) {
-    super(parts, loop);
+  constructor(context: ContextWithMutable<'wal'>, loop: Loop, sender: Pick<Sender, 'send'>) {
+    super(context, loop);
     this.#sender = sender;
   }
 
@@ -58,8 +58,8 @@ export class Persister extends Component<ContextWithMutable<'wal'>> {
   ): void {
     const last = append.at(-1);
     this.#pending.push({ term: last?.term ?? 0, index: last?.index ?? 0, hardState, messages });
-    this.parts.observer?.writing(reset, hardState, append);
-    this.parts.wal.append({
+    this.context.observer?.writing(reset, hardState, append);
+    this.context.wal.append({
       reset,
       hardState: hardState === null ? null : encodeHardState(hardState),
       // If the WAL already contains this index, it is first truncated from there.
@@ -96,7 +96,7 @@ export class Persister extends Component<ContextWithMutable<'wal'>> {
   /** Reads entries that are no longer in the core's cache from the WAL, for a lagging follower. */
   readBack({ peer, fromIndex, bytesMax }: ReadBack): void {
     const { log } = this.core;
-    const read = this.parts.wal.read(fromIndex, log.firstCachedIndex - 1, bytesMax).catch((error) => {
+    const read = this.context.wal.read(fromIndex, log.firstCachedIndex - 1, bytesMax).catch((error) => {
       // Ignore the error if the entries were compacted in the meantime: the follower will get a snapshot instead.
       if (fromIndex > log.snapshotIndex) throw error;
       return [];

@@ -97,7 +97,7 @@ export class LogRecovery implements RecoverySink {
       this.#bytesAfterBase += entry.bytes.length;
     }
     // No follower is connected yet, so nothing needs to stay cached. A lagging follower is served from the WAL.
-    log.heldByFollowersTo(log.appliedIndex);
+    log.evictReplicated(log.appliedIndex);
   }
 
   /**

@@ -1,9 +1,9 @@
-import { listed } from '../../base/node-names.ts';
+import { formatNodeList } from '../../base/node-names.ts';
 import { configurationOf, detailOf } from '../../raft/state/configuration.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import { type Configuration, NO_NODE, type NodeId } from '../../raft/state/types.ts';
-import { notConnected } from '../../transport/link-problems.ts';
-import type { InitialMember, Parts } from '../parts.ts';
+import { describeMissingPeers } from '../../transport/connection-problems.ts';
+import type { InitialMember, ReplicaContext } from '../context.ts';
 import { newClusterId } from './new-ids.ts';
 import type { ConnectedPeers, PeerSelection } from './peer-selection.ts';
 
@@ -46,7 +46,7 @@ export class Bootstrap {
    * heard from all existing members.
    */
   isListening = true;
-  readonly #parts: Parts;
+  readonly #context: ReplicaContext;
   readonly #core: CoreView;
   readonly #peers: Pick<PeerSelection, 'isIsolated'>;
   /** The founding members of a new cluster, or null if this node is waiting to join an existing cluster. */
@@ -56,10 +56,15 @@ export class Bootstrap {
   readonly #connectedPeers: ConnectedPeers;
   readonly #unknownPeers: UnknownPeers;
 
-  constructor(parts: Parts, core: CoreView, peers: Pick<PeerSelection, 'isIsolated'>, connectedPeers: ConnectedPeers) {
-    const { initial, timing } = parts;
+  constructor(
+    context: ReplicaContext,
+    core: CoreView,
+    peers: Pick<PeerSelection, 'isIsolated'>,
+    connectedPeers: ConnectedPeers,
+  ) {
+    const { initial, timing } = context;
     this.#unknownPeers = new UnknownPeers(timing.electionTimeoutMs);
-    this.#parts = parts;
+    this.#context = context;
     this.#core = core;
     this.#peers = peers;
     this.#connectedPeers = connectedPeers;
@@ -67,12 +72,12 @@ export class Bootstrap {
     const isAlone = this.#initialMembers?.length === 1;
     const electionTimeouts = isAlone ? SINGLE_NODE_LISTEN_ELECTION_TIMEOUTS : LISTEN_ELECTION_TIMEOUTS;
     // No member of an earlier cluster can dial addresses that have never been used, so listening is unnecessary.
-    this.#listenMs = initial.isUnknown === true ? 0 : timing.electionTimeoutMs * electionTimeouts;
+    this.#listenMs = initial.hasFreshAddresses === true ? 0 : timing.electionTimeoutMs * electionTimeouts;
   }
 
   /** Starts the listening period. Call once peers can connect to this node. */
   listen(): void {
-    this.#listensUntilMs = this.#parts.clock.monotonicMs() + this.#listenMs;
+    this.#listensUntilMs = this.#context.clock.monotonicMs() + this.#listenMs;
   }
 
   /** The initial members plus any unknown nodes that have tried to connect, sorted by id. */
@@ -95,7 +100,7 @@ export class Bootstrap {
    * recorded.
    */
   recordUnknownPeer(id: NodeId): boolean {
-    return !this.#isInCluster() && this.#unknownPeers.add(id, this.#parts.clock.monotonicMs());
+    return !this.#isInCluster() && this.#unknownPeers.add(id, this.#context.clock.monotonicMs());
   }
 
   /**
@@ -112,8 +117,8 @@ export class Bootstrap {
   }
 
   #isNamedBy(first: Configuration): boolean {
-    const { id, rights } = this.#core;
-    return detailOf(first, id)?.directoryId === rights.directoryId;
+    const { id, eligibility } = this.#core;
+    return detailOf(first, id)?.directoryId === eligibility.directoryId;
   }
 
   #mayBootstrap(initialMembers: readonly InitialMember[]): boolean {
@@ -130,11 +135,11 @@ export class Bootstrap {
    */
   #createFirstConfiguration(initialMembers: readonly InitialMember[]): Configuration {
     const details = initialMembers.map(({ id, address }) => {
-      const directoryId = this.#connectedPeers.lifecycles.get(id)?.directoryId ?? this.#core.rights.directoryId;
+      const directoryId = this.#connectedPeers.lifecycles.get(id)?.directoryId ?? this.#core.eligibility.directoryId;
       return { id, address, directoryId, joins: false, replaces: NO_NODE };
     });
     const ids = initialMembers.map(({ id }) => id);
-    return configurationOf(ids, details, newClusterId(this.#parts.random));
+    return configurationOf(ids, details, newClusterId(this.#context.random));
   }
 
   /**
@@ -144,13 +149,13 @@ export class Bootstrap {
   #findNodeListConflict(): string {
     const unknown = this.#unknownPeers.ids;
     if (unknown.length > 0)
-      return `${listed(unknown)} of this cluster ${unknown.length > 1 ? 'are' : 'is'} not in the configuration file`;
-    if (this.#core.rights.lifecycle !== 'uninitialized' || this.#initialMembers === null) return '';
+      return `${formatNodeList(unknown)} of this cluster ${unknown.length > 1 ? 'are' : 'is'} not in the configuration file`;
+    if (this.#core.eligibility.lifecycle !== 'uninitialized' || this.#initialMembers === null) return '';
     const own = this.knownNodes;
     for (const [peer, { lifecycle, nodes }] of this.#connectedPeers.lifecycles) {
       if (lifecycle !== 'uninitialized' || areSameNodes(nodes, own)) continue;
       if (nodes.length === 0) return `node ${peer} was started with --join: it is waiting to join an existing cluster`;
-      return `the configuration files differ: node ${peer} knows of ${listed(nodes)}, this node of ${listed(own)}`;
+      return `the configuration files differ: node ${peer} knows of ${formatNodeList(nodes)}, this node of ${formatNodeList(own)}`;
     }
     return '';
   }
@@ -162,23 +167,23 @@ export class Bootstrap {
 
   /** Describes what this uninitialized node is waiting for. Empty once the node is initialized. */
   get waitingFor(): string {
-    const { id: self, rights } = this.#core;
+    const { id: self, eligibility } = this.#core;
     const { clusterIds, lifecycles } = this.#connectedPeers;
-    if (rights.lifecycle !== 'uninitialized') return '';
+    if (eligibility.lifecycle !== 'uninitialized') return '';
     if (this.#initialMembers === null)
       return `this node is not a member of a cluster yet; to add it: raftkv member add ${self}`;
     const missing = this.#initialMembers
       .filter(({ id }) => id !== self && !clusterIds.has(id))
-      .map(({ id }) => ({ id, ...this.#parts.transport.problemOf(id) }));
+      .map(({ id }) => ({ id, ...this.#context.transport.problemOf(id) }));
     if (missing.length > 0)
-      return `a new cluster is bootstrapped once all its initial members are connected; ${notConnected(missing)}`;
+      return `a new cluster is bootstrapped once all its initial members are connected; ${describeMissingPeers(missing)}`;
     const members = [...lifecycles].filter(([, { lifecycle }]) => lifecycle !== 'uninitialized').map(([id]) => id);
     if (members.length === 0) return 'the initial members of this new cluster are about to bootstrap it';
-    return `${listed(members)} ${members.length > 1 ? 'belong' : 'belongs'} to a cluster: this node waits for its leader`;
+    return `${formatNodeList(members)} ${members.length > 1 ? 'belong' : 'belongs'} to a cluster: this node waits for its leader`;
   }
 
   #isInCluster(): boolean {
-    return this.#core.rights.lifecycle === 'normal' && !this.#peers.isIsolated;
+    return this.#core.eligibility.lifecycle === 'normal' && !this.#peers.isIsolated;
   }
 }
 

@@ -16,8 +16,8 @@ import {
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { MetaState } from '../../storage/meta.ts';
 import { Component, NEVER } from '../component.ts';
+import type { ContextWithMutable } from '../context.ts';
 import type { Loop } from '../node-loop.ts';
-import type { ContextWithMutable } from '../parts.ts';
 import type { LifecycleMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { Bootstrap } from './bootstrap.ts';
@@ -46,15 +46,15 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   /** Whether this directory has chosen a cluster, even if `meta` is not durable yet. The choice is permanent. */
   #hasChosenCluster = false;
   /** The value of `meta.onlyVoter`, including pending writes. Null if it has never been recorded. */
-  #onlyVoter = this.parts.meta.onlyVoter;
+  #onlyVoter = this.context.meta.onlyVoter;
   #announcedAtMs = 0;
 
   constructor(
-    parts: ContextWithMutable<'transport'>,
+    context: ContextWithMutable<'transport'>,
     loop: Loop,
     { connectedPeers, peers, bootstrap, metaWriter }: Collaborators,
   ) {
-    super(parts, loop);
+    super(context, loop);
     this.#connectedPeers = connectedPeers;
     this.#peers = peers;
     this.#bootstrap = bootstrap;
@@ -67,7 +67,7 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
     this.configurationChanged();
   }
 
-  override linkUp(peer: NodeId): void {
+  override peerConnected(peer: NodeId): void {
     this.#sendLifecycle([peer]);
   }
 
@@ -84,13 +84,13 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
 
   override onTimer(nowMs: number): void {
     // Without a leader, announce periodically: peers respond with their member list, which may be newer than ours.
-    const isDue = this.core.leader === NO_NODE && nowMs - this.#announcedAtMs >= this.parts.timing.electionTimeoutMs;
+    const isDue = this.core.leader === NO_NODE && nowMs - this.#announcedAtMs >= this.context.timing.electionTimeoutMs;
     if (this.#bootstrap.onTimer(nowMs) || isDue) this.#announce();
     this.#bootstrapIfReady();
   }
 
   #announce(): void {
-    this.#announcedAtMs = this.parts.clock.monotonicMs();
+    this.#announcedAtMs = this.context.clock.monotonicMs();
     this.#sendLifecycle(this.#connectedPeers.clusterIds.keys());
   }
 
@@ -102,12 +102,12 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
    * made before it joined, join a second time without remembering its votes and acknowledgments.
    */
   #sendLifecycle(peers: Iterable<NodeId>): void {
-    const { term, log, rights } = this.core;
-    const { lifecycle, directoryId } = rights;
+    const { term, log, eligibility } = this.core;
+    const { lifecycle, directoryId } = eligibility;
     if (lifecycle === 'uninitialized' && (this.#bootstrap.isListening || this.#hasChosenCluster)) return;
-    const first = term === 0 && log.lastIndex === 0 ? this.parts.meta.first : null;
+    const first = term === 0 && log.lastIndex === 0 ? this.context.meta.first : null;
     const message = { kind: 'lifecycle', lifecycle, directoryId, nodes: this.#bootstrap.knownNodes, first } as const;
-    for (const peer of peers) sendMessage(this.parts, peer, message);
+    for (const peer of peers) sendMessage(this.context, peer, message);
   }
 
   /**
@@ -115,7 +115,7 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
    * drops all messages, but joins the cluster of the first leader it hears from.
    */
   admit(message: Message): boolean {
-    if (this.parts.meta.clusterId !== NO_CLUSTER) return true;
+    if (this.context.meta.clusterId !== NO_CLUSTER) return true;
     const clusterId = this.#connectedPeers.clusterIdOf(message.from);
     if (clusterId !== NO_CLUSTER && comesFromLeader(message) && !this.#hasChosenCluster) this.#joinCluster(clusterId);
     return false;
@@ -123,11 +123,11 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
 
   /** Initializes this directory as a founding member once `Bootstrap` has chosen a first configuration. */
   #bootstrapIfReady(): void {
-    if (this.core.rights.lifecycle !== 'uninitialized' || this.#hasChosenCluster) return;
+    if (this.core.eligibility.lifecycle !== 'uninitialized' || this.#hasChosenCluster) return;
     const first = this.#bootstrap.chooseFirstConfiguration();
     if (first === null) return;
     const { clusterId } = first;
-    this.parts.logger.info({ clusterId, voters: first.voters }, 'bootstrapping a new cluster');
+    this.context.logger.info({ clusterId, voters: first.voters }, 'bootstrapping a new cluster');
     this.#hasChosenCluster = true;
     this.#persistTransition({ lifecycle: 'normal', clusterId, first }, { kind: 'begin', first });
   }
@@ -137,16 +137,16 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
    * before joining could be mistaken for the directory that has since voted and acknowledged entries.
    */
   #joinCluster(clusterId: ClusterId): void {
-    this.parts.logger.info({ clusterId }, 'joining an existing cluster, without a vote yet');
-    const change = { lifecycle: 'recovering', directoryId: newDirectoryId(this.parts.random) } as const;
+    this.context.logger.info({ clusterId }, 'joining an existing cluster, without a vote yet');
+    const change = { lifecycle: 'recovering', directoryId: newDirectoryId(this.context.random) } as const;
     this.#hasChosenCluster = true;
     this.#persistTransition({ ...change, clusterId }, { kind: 'lifecycle', ...change });
   }
 
   /** Makes this node eligible to vote, now that a committed configuration contains its directory id. */
   recovered(): void {
-    const change = { lifecycle: 'normal', directoryId: this.core.rights.directoryId } as const;
-    this.parts.logger.info(
+    const change = { lifecycle: 'normal', directoryId: this.core.eligibility.directoryId } as const;
+    this.context.logger.info(
       { directoryId: change.directoryId },
       'this data directory is in the committed configuration',
     );
@@ -160,7 +160,7 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
    */
   #persistTransition(change: Partial<MetaState>, input: Input): void {
     this.#metaWriter.write(change, () => {
-      if (change.clusterId !== undefined) this.parts.transport.setClusterId(change.clusterId);
+      if (change.clusterId !== undefined) this.context.transport.setClusterId(change.clusterId);
       this.loop.step(input);
       this.configurationChanged();
       this.#announce();
@@ -179,7 +179,7 @@ export class Membership extends Component<ContextWithMutable<'transport'>> {
   #persistOnlyVoter(): void {
     const { core } = this;
     // A node that is not eligible to vote may have a very outdated configuration.
-    if (core.rights.lifecycle !== 'normal') return;
+    if (core.eligibility.lifecycle !== 'normal') return;
     const { voters, votersOutgoing } = core.configurations.current;
     const onlyVoter = [voters, votersOutgoing].some((group) => group.length === 1 && group[0] === core.id);
     if (onlyVoter === this.#onlyVoter) return;
@@ -192,7 +192,7 @@ const META_DISK_FULL_ERROR = new Error('disk full: this node cannot persist its 
 
 /** Writes metadata changes in order. If the disk is full, the write is retried and later changes wait for it. */
 export class MetaWriter extends Component<ContextWithMutable<'meta'>> {
-  readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
+  readonly #rateLimitedLog = createRateLimitedLog(this.context.clock, this.context.logger);
   /** Queued changes, oldest first. The first is being written or is waiting for `#retryAtMs`. */
   readonly #changes: { readonly change: Partial<MetaState>; readonly onDurable: () => void }[] = [];
   #retryAtMs = NEVER;
@@ -218,7 +218,7 @@ export class MetaWriter extends Component<ContextWithMutable<'meta'>> {
     this.loop.runInBackground(this.#persist(oldest.change), (isDurable) => {
       if (!isDurable) {
         this.#rateLimitedLog.warn('meta', META_DISK_FULL_ERROR, {});
-        this.#retryAtMs = this.parts.clock.monotonicMs() + this.parts.timing.electionTimeoutMs;
+        this.#retryAtMs = this.context.clock.monotonicMs() + this.context.timing.electionTimeoutMs;
         return;
       }
       this.#changes.shift();
@@ -230,7 +230,7 @@ export class MetaWriter extends Component<ContextWithMutable<'meta'>> {
   /** Resolves to false if the disk is full. Any other error is fatal. */
   async #persist(change: Partial<MetaState>): Promise<boolean> {
     try {
-      await this.parts.meta.persist(change);
+      await this.context.meta.persist(change);
       return true;
     } catch (error) {
       if (isDiskFull(error)) return false;
@@ -263,11 +263,11 @@ export class RemovalDetector extends Component {
     const isLeaving = !isMember(next, id) && (this.#isLeaving || isMember(configuration, id));
     if (isLeaving === this.#isLeaving) return;
     this.#isLeaving = isLeaving;
-    this.parts.onLeaving(isLeaving);
+    this.context.onLeaving(isLeaving);
   }
 
   /** A peer that accepts a connection no longer considers this node removed. */
-  override linkUp(peer: NodeId): void {
+  override peerConnected(peer: NodeId): void {
     this.#reportedBy.delete(peer);
   }
 
@@ -277,15 +277,15 @@ export class RemovalDetector extends Component {
    * agree, because a single peer may have an outdated configuration from before this node was added again.
    */
   handleRemovalNotice(peer: NodeId): void {
-    const { id: self, rights, configurations } = this.core;
+    const { id: self, eligibility, configurations } = this.core;
     // A node that is not eligible to vote may be a new node that reuses a removed id and is waiting to be added. Its
     // own log may already contain the addition while the refusing peers still lack that entry.
-    if (rights.lifecycle !== 'normal') return;
+    if (eligibility.lifecycle !== 'normal') return;
     this.#reportedBy.add(peer);
     const others = configurations.current.voters.filter((id) => id !== self);
     const agreeing = others.filter((id) => this.#reportedBy.has(id));
     if (agreeing.length * 2 <= others.length || this.#isReported) return;
     this.#isReported = true;
-    this.parts.onRemoved();
+    this.context.onRemoved();
   }
 }

@@ -1,4 +1,4 @@
-import { INCARNATIONS } from '../../kv/operations/batch.ts';
+import { INCARNATION_LIMIT } from '../../kv/operations/batch.ts';
 import type { ClusterId } from '../../raft/state/types.ts';
 
 /** Generates the ids that must be random because no central authority exists to assign them. */
@@ -13,7 +13,7 @@ export function newDirectoryId(random: () => number): number {
 
 /** Generates the incarnation number that identifies this run of the process. */
 export function newIncarnation(random: () => number): number {
-  return 1 + Math.floor(random() * (INCARNATIONS - 1));
+  return 1 + Math.floor(random() * (INCARNATION_LIMIT - 1));
 }
 
 /** Generates the id of a new cluster: 32 hexadecimal digits. */

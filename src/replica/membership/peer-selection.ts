@@ -2,7 +2,7 @@
 // their data directories.
 
 import { isDeepStrictEqual } from 'node:util';
-import { configuredDirectoryOf } from '../../raft/rights.ts';
+import { configuredDirectoryOf } from '../../raft/eligibility.ts';
 import { detailOf, members } from '../../raft/state/configuration.ts';
 import {
   type ClusterId,
@@ -14,7 +14,7 @@ import {
 } from '../../raft/state/types.ts';
 import type { PeerAddress } from '../../transport/types.ts';
 import { Component, type PeerHello } from '../component.ts';
-import type { ContextWithMutable } from '../parts.ts';
+import type { ContextWithMutable } from '../context.ts';
 import type { LifecycleMessage, MembersUpdate } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 
@@ -54,7 +54,7 @@ export class PeerSelection extends Component<ContextWithMutable<'transport'>> {
   override onTimer(nowMs: number): void {
     this.#leaderlessSinceMs = this.core.leader === NO_NODE ? (this.#leaderlessSinceMs ?? nowMs) : null;
     const leaderlessMs = nowMs - (this.#leaderlessSinceMs ?? nowMs);
-    this.isIsolated = leaderlessMs >= ISOLATED_ELECTION_TIMEOUTS * this.parts.timing.electionTimeoutMs;
+    this.isIsolated = leaderlessMs >= ISOLATED_ELECTION_TIMEOUTS * this.context.timing.electionTimeoutMs;
     this.updatePeers();
   }
 
@@ -63,7 +63,7 @@ export class PeerSelection extends Component<ContextWithMutable<'transport'>> {
     const { configurations } = this.core;
     const { index } = configurations.committed;
     if (index > 0)
-      sendMessage(this.parts, peer, { kind: 'membersNews', index, configuration: configurations.asOf(index) });
+      sendMessage(this.context, peer, { kind: 'membersNews', index, configuration: configurations.asOf(index) });
   }
 
   receive(peer: NodeId, updates: MembersUpdate): void {
@@ -75,15 +75,15 @@ export class PeerSelection extends Component<ContextWithMutable<'transport'>> {
 
   /** Updates the transport's peer list. Call whenever the core's configuration changes. */
   updatePeers(): void {
-    const { configurations, rights } = this.core;
+    const { configurations, eligibility } = this.core;
     const wanted = this.#wantedPeers();
     // A node exits when told that it was removed, so report only committed removals. A recovering node reports none: it
     // replays the log from the start and would see removals of nodes that have since been added again.
-    const removed = rights.lifecycle === 'normal' ? configurations.committed.configuration.removed : [];
+    const removed = eligibility.lifecycle === 'normal' ? configurations.committed.configuration.removed : [];
     const gone = removed.filter((id) => !wanted.some((peer) => peer.id === id));
     if (isDeepStrictEqual({ wanted, gone }, this.#lastPeerList)) return;
     this.#lastPeerList = { wanted, gone };
-    this.parts.transport.setPeers(wanted, gone);
+    this.context.transport.setPeers(wanted, gone);
   }
 
   /** Configurations reported by peers that are newer than this node's committed configuration, newest first. */
@@ -99,7 +99,7 @@ export class PeerSelection extends Component<ContextWithMutable<'transport'>> {
     // A new node knows only the nodes in its configuration file, which may still list removed nodes.
     const { removed } = configurations.committed.configuration;
     const isOutside = !ids.has(self) || this.isIsolated;
-    if (isOutside) for (const { id } of this.parts.initial.nodes) if (!removed.includes(id)) ids.add(id);
+    if (isOutside) for (const { id } of this.context.initial.nodes) if (!removed.includes(id)) ids.add(id);
     // Reports from peers are unverified. A node with a leader learns the members from the log, so it adds only the
     // leader.
     const { leader } = this.core;
@@ -109,7 +109,7 @@ export class PeerSelection extends Component<ContextWithMutable<'transport'>> {
   }
 
   #addressOf(id: NodeId): PeerAddress | null {
-    const { initial } = this.parts;
+    const { initial } = this.context;
     const listed = initial.nodes.find((node) => node.id === id)?.address;
     const logged = this.#loggedAddressOf(id);
     if (listed === undefined) return logged && { id, ...peerEndpointOf(logged) };
@@ -143,7 +143,7 @@ export class ConnectedPeers extends Component {
   /** The latest lifecycle message from each connected peer. */
   readonly lifecycles = new Map<NodeId, LifecycleMessage>();
 
-  override linkUp(peer: NodeId, { clusterId }: PeerHello): void {
+  override peerConnected(peer: NodeId, { clusterId }: PeerHello): void {
     this.clusterIds.set(peer, clusterId);
   }
 

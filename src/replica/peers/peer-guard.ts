@@ -13,7 +13,7 @@ import {
   type NodeId,
 } from '../../raft/state/types.ts';
 import { areDifferentClusters } from '../../transport/handshake.ts';
-import type { Parts } from '../parts.ts';
+import type { ReplicaContext } from '../context.ts';
 import { invalidMessageError, type PeerMessage, type Proposal } from './messages.ts';
 import { decodeMessage } from './wire.ts';
 
@@ -44,11 +44,11 @@ const ENTRIES_AHEAD_MAX = 2 ** 44;
 const PENDING_READS_MAX = 1024;
 
 export class PeerGuard {
-  readonly #parts: Parts;
+  readonly #context: ReplicaContext;
   readonly #core: CoreView;
 
-  constructor(parts: Parts, core: CoreView) {
-    this.#parts = parts;
+  constructor(context: ReplicaContext, core: CoreView) {
+    this.#context = context;
     this.#core = core;
   }
 
@@ -129,7 +129,7 @@ export class PeerGuard {
   }
 
   #checkClusterId(from: NodeId, { clusterId }: Configuration): void {
-    if (areDifferentClusters(clusterId, this.#parts.meta.clusterId))
+    if (areDifferentClusters(clusterId, this.#context.meta.clusterId))
       throw invalidMessageError(from, `has a configuration from a different cluster, ${clusterId}`);
   }
 

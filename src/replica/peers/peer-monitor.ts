@@ -37,24 +37,24 @@ export class PeerMonitor extends Component {
     return this.core.configurations.current;
   }
 
-  isLinked(peer: NodeId): boolean {
-    return this.parts.transport.isUp(peer);
+  isConnected(peer: NodeId): boolean {
+    return this.context.transport.isUp(peer);
   }
 
   /** Returns why `peer` is not connected, or an empty string if no reason is known. */
   problemOf(peer: NodeId): string {
-    return this.parts.transport.problemOf(peer).problem;
+    return this.context.transport.problemOf(peer).problem;
   }
 
   /**
    * Requests samples from `peers`. Returns those to which a request was sent; the others are disconnected or have a
    * full send buffer.
    */
-  ask(peers: readonly NodeId[]): readonly NodeId[] {
+  requestSamples(peers: readonly NodeId[]): readonly NodeId[] {
     const requested: NodeId[] = [];
     this.loop.run(() => {
       for (const peer of peers)
-        if (this.isLinked(peer) && sendMessage(this.parts, peer, { kind: 'sampleRequest' })) requested.push(peer);
+        if (this.isConnected(peer) && sendMessage(this.context, peer, { kind: 'sampleRequest' })) requested.push(peer);
     });
     for (const peer of requested) this.#awaitedPeers.add(peer);
     return requested;
@@ -68,7 +68,7 @@ export class PeerMonitor extends Component {
     this.#notifyChange();
   }
 
-  override linkUp(): void {
+  override peerConnected(): void {
     this.#notifyChange();
   }
 
@@ -82,12 +82,12 @@ export class PeerMonitor extends Component {
   }
 
   #sendSample(peer: NodeId): void {
-    const nowMs = this.parts.clock.monotonicMs();
+    const nowMs = this.context.clock.monotonicMs();
     const lastMs = this.#respondedAtMs.get(peer) ?? Number.NEGATIVE_INFINITY;
     if (this.handler === null || nowMs - lastMs < RESPONSE_INTERVAL_MS_MIN) return;
     this.#respondedAtMs.set(peer, nowMs);
     const bytes = this.handler.describe();
     // An oversized sample would make the peer close the connection.
-    if (bytes.length <= SAMPLE_BYTES_MAX) sendMessage(this.parts, peer, { kind: 'sampleReply', bytes });
+    if (bytes.length <= SAMPLE_BYTES_MAX) sendMessage(this.context, peer, { kind: 'sampleReply', bytes });
   }
 }

@@ -4,8 +4,8 @@ import { readBatchHeader } from '../../kv/operations/batch.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import type { Append, Commit, Entry, Heartbeat, Message, NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
+import type { ReplicaContext } from '../context.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
 import type { TimedHeartbeatReply } from './messages.ts';
 import { sendMessage } from './wire.ts';
 
@@ -24,25 +24,25 @@ export class Sender extends Component {
   readonly #commitNotifier = new CommitNotifier();
 
   /** @param wantsCommits returns whether this node wants its leader to notify it of every commit immediately */
-  constructor(parts: Parts, loop: Loop, wantsCommits: () => boolean, clusterClock: HeartbeatListener) {
-    super(parts, loop);
+  constructor(context: ReplicaContext, loop: Loop, wantsCommits: () => boolean, clusterClock: HeartbeatListener) {
+    super(context, loop);
     this.#wantsCommits = wantsCommits;
     this.#clusterClock = clusterClock;
   }
 
   send(message: Message): void {
-    const { parts } = this;
+    const { context } = this;
     switch (message.kind) {
       case 'commit':
         this.#commitNotifier.hold(message);
         return;
       case 'heartbeat':
-        if (sendMessage(parts, message.to, message)) this.#clusterClock.heartbeatSent(message);
+        if (sendMessage(context, message.to, message)) this.#clusterClock.heartbeatSent(message);
         return;
       case 'heartbeatReply':
         // The spread goes last because properties after a spread cost microseconds on Node.js 20.
-        sendMessage(parts, message.to, {
-          wallMs: parts.clock.wallMs(),
+        sendMessage(context, message.to, {
+          wallMs: context.clock.wallMs(),
           wantsCommits: this.#wantsCommits(),
           ...message,
         });
@@ -55,7 +55,7 @@ export class Sender extends Component {
         this.#sendCommit(message.to);
         break;
     }
-    sendMessage(parts, message.to, message);
+    sendMessage(context, message.to, message);
   }
 
   handleHeartbeatReply({ from, wantsCommits }: TimedHeartbeatReply): void {
@@ -72,7 +72,7 @@ export class Sender extends Component {
 
   #sendCommit(peer: NodeId): void {
     const message = this.#commitNotifier.takeHeld(peer);
-    if (message !== undefined) sendMessage(this.parts, peer, message);
+    if (message !== undefined) sendMessage(this.context, peer, message);
   }
 }
 

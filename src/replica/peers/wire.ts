@@ -1,4 +1,4 @@
-import { expectChecksumOf } from '../../base/checksum.ts';
+import { cacheSuffixChecksum } from '../../base/checksum.ts';
 import { NODE_ID_MAX } from '../../base/node-names.ts';
 import { COUNT_MAX, readUint64, writeUint64 } from '../../base/uint64.ts';
 import {
@@ -16,7 +16,7 @@ import {
   type PreVoteReply,
   type VoteReply,
 } from '../../raft/state/types.ts';
-import type { Parts } from '../parts.ts';
+import type { ReplicaContext } from '../context.ts';
 import { invalidMessageError, type PeerMessage, SAMPLE_BYTES_MAX } from './messages.ts';
 
 /**
@@ -66,7 +66,7 @@ interface Codec<M> {
 const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind: K }>> } = {
   preVote: {
     code: 1,
-    encode: ({ term, lastIndex, lastTerm }) => [head(0, term, [lastIndex, lastTerm])],
+    encode: ({ term, lastIndex, lastTerm }) => [encodeHeader(0, term, [lastIndex, lastTerm])],
     decode: (frame) => {
       const { from, to, term } = frame;
       return { kind: 'preVote', from, to, term, lastIndex: frame.number(0), lastTerm: frame.number(1) };
@@ -76,7 +76,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   vote: {
     code: 3,
     encode: ({ term, transfer, lastIndex, lastTerm }) => [
-      head(flagsOf({ yes: transfer }), term, [lastIndex, lastTerm]),
+      encodeHeader(flagsOf({ yes: transfer }), term, [lastIndex, lastTerm]),
     ],
     decode: (frame) => {
       const { from, to, term, yes: transfer } = frame;
@@ -87,7 +87,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   append: {
     code: 5,
     encode: ({ term, prevIndex, prevTerm, commitIndex, entries }) => {
-      const parts = [head(0, term, [prevIndex, prevTerm, commitIndex])];
+      const parts = [encodeHeader(0, term, [prevIndex, prevTerm, commitIndex])];
       for (const entry of entries) parts.push(entry.bytes);
       return parts;
     },
@@ -101,7 +101,12 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   appendReply: {
     code: 6,
     encode: ({ term, success, withoutRights, diskFull, index, hintIndex, hintTerm, directoryId }) => [
-      head(flagsOf({ yes: success, withoutRights, full: diskFull }), term, [index, hintIndex, hintTerm, directoryId]),
+      encodeHeader(flagsOf({ yes: success, withoutRights, full: diskFull }), term, [
+        index,
+        hintIndex,
+        hintTerm,
+        directoryId,
+      ]),
     ],
     decode: (frame) => {
       const { from, to, term, yes: success, withoutRights, full: diskFull } = frame;
@@ -123,7 +128,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   heartbeat: {
     code: 7,
     encode: ({ term, clusterFull, commitIndex, directoryId, round }) => [
-      head(flagsOf({ full: clusterFull }), term, [commitIndex, directoryId, round]),
+      encodeHeader(flagsOf({ full: clusterFull }), term, [commitIndex, directoryId, round]),
     ],
     decode: (frame) => {
       const { from, to, term, full: clusterFull } = frame;
@@ -134,7 +139,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   heartbeatReply: {
     code: 8,
     encode: ({ term, wantsCommits, withoutRights, diskFull, round, directoryId, wallMs }) => [
-      head(flagsOf({ yes: wantsCommits, withoutRights, full: diskFull }), term, [round, directoryId, wallMs]),
+      encodeHeader(flagsOf({ yes: wantsCommits, withoutRights, full: diskFull }), term, [round, directoryId, wallMs]),
     ],
     decode: (frame) => {
       const { from, to, term, yes: wantsCommits, withoutRights, full: diskFull } = frame;
@@ -155,7 +160,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   },
   commit: {
     code: 9,
-    encode: ({ term, index, indexTerm, commitIndex }) => [head(0, term, [index, indexTerm, commitIndex])],
+    encode: ({ term, index, indexTerm, commitIndex }) => [encodeHeader(0, term, [index, indexTerm, commitIndex])],
     decode: (frame) => {
       const { from, to, term } = frame;
       const [index, indexTerm, commitIndex] = [frame.number(0), frame.number(1), frame.number(2)];
@@ -164,12 +169,14 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   },
   timeoutNow: {
     code: 10,
-    encode: ({ term }) => [head(0, term, [])],
+    encode: ({ term }) => [encodeHeader(0, term, [])],
     decode: ({ from, to, term }) => ({ kind: 'timeoutNow', from, to, term }),
   },
   readIndex: {
     code: 11,
-    encode: ({ term, withoutRights, id, directoryId }) => [head(flagsOf({ withoutRights }), term, [id, directoryId])],
+    encode: ({ term, withoutRights, id, directoryId }) => [
+      encodeHeader(flagsOf({ withoutRights }), term, [id, directoryId]),
+    ],
     decode: (frame) => {
       const { from, to, term, withoutRights } = frame;
       return { kind: 'readIndex', from, to, term, id: frame.number(0), directoryId: frame.number(1), withoutRights };
@@ -178,7 +185,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   readIndexReply: {
     code: 12,
     // The index is sent plus one, so that -1 ("not confirmed") is encoded as 0.
-    encode: ({ term, id, index }) => [head(0, term, [id, index + 1])],
+    encode: ({ term, id, index }) => [encodeHeader(0, term, [id, index + 1])],
     decode: (frame) => {
       const { from, to, term } = frame;
       return { kind: 'readIndexReply', from, to, term, id: frame.number(0), index: frame.number(1) - 1 };
@@ -186,12 +193,12 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   },
   proposal: {
     code: 13,
-    encode: ({ term, bytes }) => [head(0, term, []), bytes],
+    encode: ({ term, bytes }) => [encodeHeader(0, term, []), bytes],
     decode: ({ term, bytes }) => ({ kind: 'proposal', term, bytes: bytes.subarray(HEADER_BYTES) }),
   },
   snapshotOffer: {
     code: 14,
-    encode: ({ term, snapshotIndex, snapshotTerm }) => [head(0, term, [snapshotIndex, snapshotTerm])],
+    encode: ({ term, snapshotIndex, snapshotTerm }) => [encodeHeader(0, term, [snapshotIndex, snapshotTerm])],
     decode: (frame) => {
       const { from, to, term } = frame;
       return { kind: 'snapshotOffer', from, to, term, snapshotIndex: frame.number(0), snapshotTerm: frame.number(1) };
@@ -199,7 +206,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   },
   recovering: {
     code: 15,
-    encode: ({ term, directoryId }) => [head(0, term, [directoryId])],
+    encode: ({ term, directoryId }) => [encodeHeader(0, term, [directoryId])],
     decode: (frame) => {
       const { from, to, term } = frame;
       return { kind: 'recovering', from, to, term, directoryId: readDirectoryId(frame, 0) };
@@ -210,7 +217,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
     /** `FLAG_BOOLEAN` indicates that the first configuration follows the numeric fields. */
     encode: ({ lifecycle, directoryId, nodes, first }) => {
       const numbers = [LIFECYCLE_STATUSES.indexOf(lifecycle), directoryId, nodes.length, ...nodes];
-      const parts = [head(flagsOf({ yes: first !== null }), 0, numbers)];
+      const parts = [encodeHeader(flagsOf({ yes: first !== null }), 0, numbers)];
       if (first !== null) parts.push(encodeConfiguration(first, 0));
       return parts;
     },
@@ -224,7 +231,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   },
   membersNews: {
     code: 17,
-    encode: ({ index, configuration }) => [head(0, 0, [index]), encodeConfiguration(configuration, 0)],
+    encode: ({ index, configuration }) => [encodeHeader(0, 0, [index]), encodeConfiguration(configuration, 0)],
     decode: (frame) => {
       const configuration = decodeConfiguration(frame.bytes, numberOffset(1));
       return { kind: 'membersNews', index: frame.number(0), configuration };
@@ -235,7 +242,7 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
     /** `FLAG_BOOLEAN` indicates that a digest is present. It is sent as two 32-bit halves. */
     encode: ({ index, digest }) => {
       const halves = [digest.slice(0, 8), digest.slice(8)].map((hex) => Number.parseInt(hex || '0', 16));
-      return [head(flagsOf({ yes: digest !== '' }), 0, [index, ...halves])];
+      return [encodeHeader(flagsOf({ yes: digest !== '' }), 0, [index, ...halves])];
     },
     decode: (frame) => {
       const digest = readDigest(frame);
@@ -244,12 +251,12 @@ const CODECS: { readonly [K in Kind]: Codec<Extract<PeerMessage, { readonly kind
   },
   sampleRequest: {
     code: 19,
-    encode: () => [head(0, 0, [])],
+    encode: () => [encodeHeader(0, 0, [])],
     decode: () => ({ kind: 'sampleRequest' }),
   },
   sampleReply: {
     code: 20,
-    encode: ({ bytes }) => [head(0, 0, []), bytes],
+    encode: ({ bytes }) => [encodeHeader(0, 0, []), bytes],
     decode: ({ from, bytes: all }) => {
       const bytes = all.subarray(HEADER_BYTES);
       if (bytes.length > SAMPLE_BYTES_MAX) throw invalidMessageError(from, `has a sample of ${bytes.length} bytes`);
@@ -262,7 +269,7 @@ function voteReplyCodec<K extends 'preVoteReply' | 'voteReply'>(kind: K, code: n
   return {
     code,
     encode({ term, granted, withoutRights, directoryId }: PreVoteReply | VoteReply) {
-      return [head(flagsOf({ yes: granted, withoutRights }), term, [directoryId])];
+      return [encodeHeader(flagsOf({ yes: granted, withoutRights }), term, [directoryId])];
     },
     decode(frame: MessageReader) {
       const { from, to, term, yes: granted, withoutRights } = frame;
@@ -283,7 +290,7 @@ for (const codec of Object.values(CODECS)) CODECS_BY_CODE[codec.code] = codec as
  * Encodes and sends a message. Returns false if it was dropped because the peer is disconnected or its send buffer is
  * full.
  */
-export function sendMessage({ transport }: Parts, to: NodeId, message: PeerMessage): boolean {
+export function sendMessage({ transport }: ReplicaContext, to: NodeId, message: PeerMessage): boolean {
   return transport.send(to, encodeMessage(message));
 }
 
@@ -309,7 +316,7 @@ function flagsOf({ yes = false, withoutRights = false, full = false }): number {
 }
 
 /** Encodes a message header, leaving the code byte for `encodeMessage` to fill in. */
-function head(flags: number, term: number, numbers: readonly number[]): Buffer {
+function encodeHeader(flags: number, term: number, numbers: readonly number[]): Buffer {
   return encodeNumbers(flags << 8, term, numbers);
 }
 
@@ -388,7 +395,7 @@ function readEntries(
     at += entry.bytes.length;
   }
   const last = entries.at(-1);
-  if (last !== undefined) expectChecksumOf(last.bytes, bytes);
+  if (last !== undefined) cacheSuffixChecksum(last.bytes, bytes);
   return entries;
 }
 

@@ -1,7 +1,7 @@
 import type { Input, NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
+import type { ReplicaContext } from '../context.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
 import type { Expiry } from '../time/expiry.ts';
 
 /**
@@ -20,8 +20,8 @@ export class ReadGate extends Component {
    */
   readonly #heldReads = new Map<NodeId, Input>();
 
-  constructor(parts: Parts, loop: Loop, expiry: Pick<Expiry, 'expireDue'>) {
-    super(parts, loop);
+  constructor(context: ReplicaContext, loop: Loop, expiry: Pick<Expiry, 'expireDue'>) {
+    super(context, loop);
     this.#expiry = expiry;
   }
 
@@ -31,7 +31,7 @@ export class ReadGate extends Component {
    */
   expireThenRead(reader: NodeId, input: Input): void {
     // Until a leader has applied the first entry of its term, its state machine may be missing items.
-    const knowsAllItems = this.parts.stateMachine.appliedIndex >= (this.core.leading?.firstIndex ?? 0);
+    const knowsAllItems = this.context.stateMachine.appliedIndex >= (this.core.leading?.firstIndex ?? 0);
     if (knowsAllItems && this.#expiry.expireDue() === 'done') this.loop.step(input);
     else this.#heldReads.set(reader, input);
   }

@@ -4,9 +4,9 @@
 import { type Effects, NO_NODE } from '../../raft/state/types.ts';
 import { BatchDelay } from '../batch-delay.ts';
 import { Component, NEVER } from '../component.ts';
+import type { ReplicaContext } from '../context.ts';
 import type { Failure } from '../failure.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
 import type { ReadCompletion } from '../replica.ts';
 import type { ReadGate } from './read-gate.ts';
 
@@ -53,10 +53,10 @@ export class ReadPath extends Component {
    * The next request id. Its random prefix keeps a response meant for an earlier process of this node from matching a
    * read.
    */
-  #nextId = Math.floor(this.parts.random() * ID_PREFIXES) * 2 ** 32 + 1;
+  #nextId = Math.floor(this.context.random() * ID_PREFIXES) * 2 ** 32 + 1;
 
-  constructor(parts: Parts, loop: Loop, gate: Pick<ReadGate, 'expireThenRead'>) {
-    super(parts, loop);
+  constructor(context: ReplicaContext, loop: Loop, gate: Pick<ReadGate, 'expireThenRead'>) {
+    super(context, loop);
     this.#gate = gate;
   }
 
@@ -87,8 +87,8 @@ export class ReadPath extends Component {
 
   #requestReadIndex(groups: ReadGroup[], nowMs: number): void {
     const id = this.#nextId++;
-    this.#inflight = { groups, id, retryAtMs: nowMs + this.parts.timing.electionTimeoutMs };
-    this.#gate.expireThenRead(this.parts.nodeId, { kind: 'read', id });
+    this.#inflight = { groups, id, retryAtMs: nowMs + this.context.timing.electionTimeoutMs };
+    this.#gate.expireThenRead(this.context.nodeId, { kind: 'read', id });
   }
 
   /** Handles the ReadIndex requests that the core confirmed or rejected in one step. */
@@ -120,7 +120,7 @@ export class ReadPath extends Component {
 
   /** Serves the confirmed batches whose read index has been applied. */
   #serve(): void {
-    const { appliedIndex } = this.parts.stateMachine;
+    const { appliedIndex } = this.context.stateMachine;
     // Read indexes never decrease from one batch to the next, so the batches that are ready form a prefix.
     const waiting = this.#confirmed.findIndex(({ index }) => index > appliedIndex);
     if (waiting === 0 || this.#confirmed.length === 0) return;
@@ -128,7 +128,7 @@ export class ReadPath extends Component {
     const batches = this.#confirmed.splice(0, waiting < 0 ? this.#confirmed.length : waiting);
     for (const { groups } of batches)
       for (const { completions } of groups) for (const completion of completions) completion.readable();
-    this.parts.metrics.readsServed(batches);
+    this.context.metrics.readsServed(batches);
   }
 
   /**
@@ -136,7 +136,7 @@ export class ReadPath extends Component {
    * immediately against a node that has stepped down would be a busy loop.
    */
   #scheduleRetry(): void {
-    const { clock, timing } = this.parts;
+    const { clock, timing } = this.context;
     if (this.#inflight !== null)
       this.#inflight.retryAtMs = Math.min(this.#inflight.retryAtMs, clock.monotonicMs() + timing.tickMs);
   }
@@ -144,7 +144,7 @@ export class ReadPath extends Component {
   override deadlineMs(): number {
     const oldest = this.#confirmed[0]?.groups[0] ?? this.#inflight?.groups[0] ?? this.#queued[0];
     if (oldest === undefined) return NEVER;
-    return Math.min(oldest.arrivedAtMs + this.parts.timing.requestTimeoutMs, this.#retryAtMs());
+    return Math.min(oldest.arrivedAtMs + this.context.timing.requestTimeoutMs, this.#retryAtMs());
   }
 
   /** When to retry the in-flight request, or `NEVER` if there is no request or no leader to send it to. */
@@ -154,7 +154,7 @@ export class ReadPath extends Component {
 
   override onTimer(nowMs: number): void {
     if (this.#inflight !== null && nowMs >= this.#retryAtMs()) this.#requestReadIndex(this.#inflight.groups, nowMs);
-    this.#failOlderThan(nowMs - this.parts.timing.requestTimeoutMs, 'timeout');
+    this.#failOlderThan(nowMs - this.context.timing.requestTimeoutMs, 'timeout');
   }
 
   override replicaStopped(failure: Failure): void {

@@ -5,8 +5,8 @@ import { encodeSnapshotTrailer, readSnapshotTrailer, SNAPSHOT_TRAILER_BYTES } fr
 import { snapshotCorruptError } from '../../storage/snapshots/reader.ts';
 import type { SnapshotInfo, Snapshots } from '../../storage/snapshots/types.ts';
 import { Component } from '../component.ts';
+import type { ContextWithMutable } from '../context.ts';
 import type { Loop } from '../node-loop.ts';
-import type { ContextWithMutable } from '../parts.ts';
 import type { Backup, Replica } from '../replica.ts';
 import type { Snapshotter } from './snapshotter.ts';
 
@@ -24,11 +24,11 @@ export class Backups extends Component<ContextWithMutable<'snapshots'>> {
   readonly #requests = new Set<BackupRequest>();
 
   constructor(
-    parts: ContextWithMutable<'snapshots'>,
+    context: ContextWithMutable<'snapshots'>,
     loop: Loop,
     snapshotter: Pick<Snapshotter, 'canStart' | 'start'>,
   ) {
-    super(parts, loop);
+    super(context, loop);
     this.#snapshotter = snapshotter;
   }
 
@@ -39,7 +39,7 @@ export class Backups extends Component<ContextWithMutable<'snapshots'>> {
    * false
    */
   async create(isWanted = () => true): Promise<Backup> {
-    const { stateMachine, snapshots } = this.parts;
+    const { stateMachine, snapshots } = this.context;
     const request = { index: stateMachine.appliedIndex, isWanted, wasTried: false };
     this.#requests.add(request);
     this.loop.run(() => this.#startIfRequested());
@@ -76,7 +76,7 @@ export class Backups extends Component<ContextWithMutable<'snapshots'>> {
    * leader.
    */
   #isSatisfied({ index }: BackupRequest): boolean {
-    return (this.parts.snapshots.newest?.index ?? -1) >= index;
+    return (this.context.snapshots.newest?.index ?? -1) >= index;
   }
 
   #isPending(request: BackupRequest): boolean {

@@ -7,9 +7,9 @@ import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { SnapshotReceiver } from '../../storage/snapshots/types.ts';
 import type { Applier } from '../applying/applier.ts';
 import { Component } from '../component.ts';
+import type { ContextWithMutable, ReplicaContext } from '../context.ts';
 import type { Loop } from '../node-loop.ts';
-import type { ContextWithMutable, Parts } from '../parts.ts';
-import { encodeBulk, type SnapshotChunkMessage, type SnapshotGone } from './bulk-wire.ts';
+import { encodeSnapshotMessage, type SnapshotChunkMessage, type SnapshotGone } from './snapshot-wire.ts';
 import { StateLoader } from './state-loader.ts';
 
 /** Delay before retrying a transfer that failed because the disk was full or the file did not pass verification. */
@@ -39,8 +39,8 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
   #partialFileSender: NodeId = NO_NODE;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
 
-  constructor(parts: ContextWithMutable<'snapshots'>, loop: Loop, applier: Pick<Applier, 'install'>) {
-    super(parts, loop);
+  constructor(context: ContextWithMutable<'snapshots'>, loop: Loop, applier: Pick<Applier, 'install'>) {
+    super(context, loop);
     this.#applier = applier;
   }
 
@@ -58,13 +58,13 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
   handleOffer(wanted: WantSnapshot): void {
     if (this.#fetching !== null && !isSameOffer(this.#fetching.wanted, wanted)) this.#fetching.close();
     const isBusy = this.#transfer !== null && this.#transfer.phase !== 'over';
-    if (isBusy || this.parts.clock.monotonicMs() < this.#notBeforeMs) return;
-    const transfer = new SnapshotTransfer(this.parts, wanted);
+    if (isBusy || this.context.clock.monotonicMs() < this.#notBeforeMs) return;
+    const transfer = new SnapshotTransfer(this.context, wanted);
     this.#transfer = transfer;
     const fetched = this.#work.then(() => this.#fetch(transfer));
     this.#work = this.loop.runInBackground(fetched, (outcome) => {
       transfer.close();
-      if (outcome === 'failed') this.#notBeforeMs = this.parts.clock.monotonicMs() + RETRY_DELAY_MS;
+      if (outcome === 'failed') this.#notBeforeMs = this.context.clock.monotonicMs() + RETRY_DELAY_MS;
       else if (outcome !== 'abandoned') this.#install(outcome);
     });
   }
@@ -81,7 +81,7 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
   }
 
   async #fetch(transfer: SnapshotTransfer): Promise<Outcome> {
-    const { logger } = this.parts;
+    const { logger } = this.context;
     let file: SnapshotReceiver | null = null;
     try {
       file = await this.#openFile(transfer.wanted);
@@ -106,7 +106,7 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
 
   /** Opens the file that receives the snapshot, keeping any chunks previously received from the same node. */
   async #openFile({ from, index, term }: WantSnapshot): Promise<SnapshotReceiver> {
-    const { snapshots } = this.parts;
+    const { snapshots } = this.context;
     let file = await snapshots.receive(index, term);
     if (file.byteLength > 0 && this.#partialFileSender !== from) {
       await file.abandon();
@@ -118,7 +118,7 @@ export class SnapshotFetcher extends Component<ContextWithMutable<'snapshots'>> 
 
   /** Verifies the file, makes it durable, and loads its state. */
   async #load(file: SnapshotReceiver, wanted: WantSnapshot): Promise<Outcome> {
-    const { meta, clock, logger } = this.parts;
+    const { meta, clock, logger } = this.context;
     const startedMs = clock.monotonicMs();
     const loader = new StateLoader(meta.clusterId);
     const { index, term, logDigest, byteLength } = await file.finish({
@@ -192,7 +192,7 @@ class SnapshotTransfer {
    * `over`.
    */
   phase: 'opening' | 'fetching' | 'complete' | 'over' = 'opening';
-  readonly #parts: Parts;
+  readonly #context: ReplicaContext;
   /** Offsets in the file: `#writtenTo ≤ #receivedTo ≤ #requestedTo`. */
   #writtenTo = 0;
   #receivedTo = 0;
@@ -205,8 +205,8 @@ class SnapshotTransfer {
   /** When a chunk was last received or written, or a probe was last sent. */
   #lastActivityMs = 0;
 
-  constructor(parts: Parts, wanted: WantSnapshot) {
-    this.#parts = parts;
+  constructor(context: ReplicaContext, wanted: WantSnapshot) {
+    this.#context = context;
     this.wanted = wanted;
   }
 
@@ -248,7 +248,7 @@ class SnapshotTransfer {
   }
 
   receive({ offset, bytes, byteLength }: SnapshotChunkMessage): void {
-    const { clock, limits } = this.#parts;
+    const { clock, limits } = this.#context;
     // Even a duplicate chunk shows that responses are flowing, so resending requests would only cause more duplicates.
     this.#lastActivityMs = clock.monotonicMs();
     if (bytes.length === 0) {
@@ -258,7 +258,7 @@ class SnapshotTransfer {
     // A chunk at any other offset is the response to a request sent before a connection was lost.
     if (offset !== this.#receivedTo) return;
     // Drop oversized or excess chunks, so that a sender that ignores flow control cannot exhaust memory.
-    if (bytes.length > limits.transferPieceBytes || this.#chunks.length >= limits.transferPiecesMax) return;
+    if (bytes.length > limits.transferChunkBytes || this.#chunks.length >= limits.transferChunksMax) return;
     this.#chunks.push(bytes);
     this.#fileBytes = byteLength;
     this.#receivedTo += bytes.length;
@@ -274,14 +274,14 @@ class SnapshotTransfer {
   }
 
   #fillRequestWindow(): void {
-    const { clock, limits } = this.#parts;
+    const { clock, limits } = this.#context;
     this.#lastActivityMs = clock.monotonicMs();
     // Request only one chunk until the first response reveals the file size.
     const fileEnd = this.#fileBytes ?? this.#writtenTo + 1;
-    const close = Math.min(fileEnd, this.#writtenTo + limits.transferPiecesMax * limits.transferPieceBytes);
+    const close = Math.min(fileEnd, this.#writtenTo + limits.transferChunksMax * limits.transferChunkBytes);
     while (this.phase === 'fetching' && this.#requestedTo < close) {
-      this.#requestChunk(this.#requestedTo, limits.transferPieceBytes);
-      this.#requestedTo += limits.transferPieceBytes;
+      this.#requestChunk(this.#requestedTo, limits.transferChunkBytes);
+      this.#requestedTo += limits.transferChunkBytes;
     }
   }
 
@@ -291,13 +291,16 @@ class SnapshotTransfer {
    */
   onTimer(nowMs: number): void {
     if (this.phase === 'opening' || this.phase === 'over') return;
-    if (nowMs - this.#lastActivityMs < this.#parts.timing.electionTimeoutMs) return;
+    if (nowMs - this.#lastActivityMs < this.#context.timing.electionTimeoutMs) return;
     this.#lastActivityMs = nowMs;
     this.#requestChunk(Math.min(this.#requestedTo, this.#fileBytes ?? this.#requestedTo), 0);
   }
 
   #requestChunk(offset: number, length: number): void {
     const { from, index, term } = this.wanted;
-    this.#parts.transport.sendBulk(from, encodeBulk({ kind: 'read', index, term, offset, length }));
+    this.#context.transport.sendSnapshotFrame(
+      from,
+      encodeSnapshotMessage({ kind: 'read', index, term, offset, length }),
+    );
   }
 }

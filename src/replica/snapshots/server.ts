@@ -1,8 +1,8 @@
 import type { NodeId } from '../../raft/state/types.ts';
 import type { SnapshotRange } from '../../storage/snapshots/types.ts';
 import { Component } from '../component.ts';
-import type { ContextWithMutable } from '../parts.ts';
-import { encodeBulk, type SnapshotRead } from './bulk-wire.ts';
+import type { ContextWithMutable } from '../context.ts';
+import { encodeSnapshotMessage, type SnapshotRead } from './snapshot-wire.ts';
 
 /**
  * The leader's side of a snapshot transfer: serves requests for chunks of a snapshot file, and keeps the file from
@@ -40,7 +40,7 @@ interface Reader {
 const QUEUED_REQUESTS_MAX = 1024;
 
 export class SnapshotServer extends Component<ContextWithMutable<'snapshots'>> {
-  readonly #stalledMs = STALLED_ELECTION_TIMEOUTS * this.parts.timing.electionTimeoutMs;
+  readonly #stalledMs = STALLED_ELECTION_TIMEOUTS * this.context.timing.electionTimeoutMs;
   readonly #readers = new Map<NodeId, Reader>();
   /** Number of requests whose disk read has not started yet. */
   #queuedRequests = 0;
@@ -49,7 +49,7 @@ export class SnapshotServer extends Component<ContextWithMutable<'snapshots'>> {
     // Dropping the request is safe, because the follower requests missing chunks again.
     if (this.#queuedRequests >= QUEUED_REQUESTS_MAX) return;
     this.#queuedRequests++;
-    const reader = this.#pinSnapshotFor(from, request.index, request.term, this.parts.clock.monotonicMs());
+    const reader = this.#pinSnapshotFor(from, request.index, request.term, this.context.clock.monotonicMs());
     const isRestart = request.offset === 0 && reader.wasLastChunkSent;
     if (isRestart) reader.wasLastChunkSent = false;
     const chunk = reader.work.then(() => this.#read(request, isRestart));
@@ -58,26 +58,26 @@ export class SnapshotServer extends Component<ContextWithMutable<'snapshots'>> {
 
   /** Reads the requested chunk. Resolves to null if the snapshot no longer exists. */
   async #read({ index, term, offset, length }: SnapshotRead, isRestart: boolean): Promise<SnapshotRange | null> {
-    const { snapshots, limits } = this.parts;
+    const { snapshots, limits } = this.context;
     this.#queuedRequests--;
     if (this.loop.stopReason !== null) return null;
     // A follower that restarts after receiving every chunk must have failed to verify the file. If our copy is corrupt,
     // `verify` moves it aside and the snapshotter takes a new snapshot.
     if (isRestart) await snapshots.verify(index, term);
-    return snapshots.read(index, term, offset, Math.min(length, limits.transferPieceBytes));
+    return snapshots.read(index, term, offset, Math.min(length, limits.transferChunkBytes));
   }
 
   #send(to: NodeId, { index, term, offset }: SnapshotRead, reader: Reader, chunk: SnapshotRange | null): void {
-    const { transport } = this.parts;
+    const { transport } = this.context;
     if (chunk === null) {
-      transport.sendBulk(to, encodeBulk({ kind: 'gone', index, term }));
+      transport.sendSnapshotFrame(to, encodeSnapshotMessage({ kind: 'gone', index, term }));
       // Otherwise the leader would keep offering the missing snapshot.
       this.#reportStalled(to);
       return;
     }
     const { bytes, byteLength } = chunk;
     if (bytes.length > 0 && offset + bytes.length >= byteLength) reader.wasLastChunkSent = true;
-    transport.sendBulk(to, encodeBulk({ kind: 'piece', index, term, offset, byteLength, bytes }));
+    transport.sendSnapshotFrame(to, encodeSnapshotMessage({ kind: 'piece', index, term, offset, byteLength, bytes }));
   }
 
   /** Makes the core probe a follower again after it has gone silent or requested a deleted snapshot. */
@@ -92,7 +92,7 @@ export class SnapshotServer extends Component<ContextWithMutable<'snapshots'>> {
       return known;
     }
     known?.release?.();
-    const release = this.parts.snapshots.hold(index, term);
+    const release = this.context.snapshots.hold(index, term);
     const reader = {
       index,
       term,

@@ -3,8 +3,8 @@ import { isDiskFull } from '../../storage/disk/disk.ts';
 import type { SnapshotInfo, SnapshotWriter } from '../../storage/snapshots/types.ts';
 import type { Applier } from '../applying/applier.ts';
 import { Component } from '../component.ts';
+import type { ContextWithMutable } from '../context.ts';
 import type { Loop } from '../node-loop.ts';
-import type { ContextWithMutable } from '../parts.ts';
 
 /**
  * Decides when this node takes a snapshot, writes it, and then compacts the log, keeping a tail and any entries that a
@@ -38,12 +38,12 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
 
   /** @param bytesSince size of the log after the newest snapshot */
   constructor(
-    parts: ContextWithMutable<'snapshots' | 'stateMachine' | 'wal'>,
+    context: ContextWithMutable<'snapshots' | 'stateMachine' | 'wal'>,
     loop: Loop,
     applier: Pick<Applier, 'bytesApplied'>,
     bytesSince: number,
   ) {
-    super(parts, loop);
+    super(context, loop);
     this.#applier = applier;
     this.#bytesAtSnapshot = -bytesSince;
   }
@@ -54,7 +54,7 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
 
   /** Whether a snapshot can start now: no other is being written, and no entry is partially applied. */
   get canStart(): boolean {
-    return !this.#isWriting && this.parts.stateMachine.isWhole;
+    return !this.#isWriting && this.context.stateMachine.isAtEntryBoundary;
   }
 
   override entriesApplied(): void {
@@ -65,7 +65,7 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
     if (!this.canStart) return;
     const bytesSince = this.#applier.bytesApplied - this.#bytesAtSnapshot;
     const isNeeded = this.#isNewestMissing() || bytesSince >= this.#thresholdBytes();
-    if (isNeeded && this.parts.clock.monotonicMs() >= this.#notBeforeMs) this.start(() => true);
+    if (isNeeded && this.context.clock.monotonicMs() >= this.#notBeforeMs) this.start(() => true);
   }
 
   /** Compacts periodically, because followers may need less of the log by now or a lagging WAL may have caught up. */
@@ -76,7 +76,7 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
 
   /** Has the core discard its log up to the newest snapshot, except for a tail, and then compacts the WAL to match. */
   #compact(): void {
-    const { wal, limits, clock, snapshots } = this.parts;
+    const { wal, limits, clock, snapshots } = this.context;
     this.#compactedAtMs = clock.monotonicMs();
     const newest = snapshots.newest?.index ?? 0;
     const isDone = newest <= this.core.log.snapshotIndex;
@@ -90,11 +90,11 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
    * even without new entries.
    */
   #isNewestMissing(): boolean {
-    return (this.parts.snapshots.newest?.index ?? 0) < (this.core.snapshot?.index ?? 0);
+    return (this.context.snapshots.newest?.index ?? 0) < (this.core.snapshot?.index ?? 0);
   }
 
   #thresholdBytes(): number {
-    const { limits, snapshots } = this.parts;
+    const { limits, snapshots } = this.context;
     const { core } = this;
     const { voters } = core.configurations.current;
     const position = Math.max(0, voters.indexOf(core.id));
@@ -110,11 +110,11 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
 
   /** Starts a snapshot; requires `canStart`. It is canceled once `isWanted` returns false. `onEnd` is always called. */
   start(isWanted: () => boolean, onEnd = () => {}): void {
-    const index = this.parts.stateMachine.appliedIndex;
+    const index = this.context.stateMachine.appliedIndex;
     const bytesAtStart = this.#applier.bytesApplied;
-    const startedMs = this.parts.clock.monotonicMs();
+    const startedMs = this.context.clock.monotonicMs();
     this.#isWriting = true;
-    this.loop.runInBackground(writeState(this.parts, this.loop, isWanted), (outcome) => {
+    this.loop.runInBackground(writeState(this.context, this.loop, isWanted), (outcome) => {
       this.#isWriting = false;
       onEnd();
       if (outcome === 'diskFull') this.#postpone();
@@ -125,7 +125,7 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
   }
 
   #finishSnapshot({ index, term, byteLength }: SnapshotInfo, bytesAtStart: number, startedMs: number): void {
-    const { clock, metrics, logger } = this.parts;
+    const { clock, metrics, logger } = this.context;
     const tookMs = Math.round(clock.monotonicMs() - startedMs);
     metrics.snapshots.recordMs(tookMs);
     logger.info({ index, bytes: byteLength, tookMs }, 'took a snapshot');
@@ -135,8 +135,8 @@ export class Snapshotter extends Component<ContextWithMutable<'snapshots' | 'sta
   }
 
   #postpone(): void {
-    this.#notBeforeMs = this.parts.clock.monotonicMs() + RETRY_MS;
-    this.parts.logger.warn({ retryMs: RETRY_MS }, 'disk full: no snapshot taken; retrying later');
+    this.#notBeforeMs = this.context.clock.monotonicMs() + RETRY_MS;
+    this.context.logger.warn({ retryMs: RETRY_MS }, 'disk full: no snapshot taken; retrying later');
   }
 }
 
@@ -148,11 +148,11 @@ type WriteOutcome = SnapshotInfo | 'abandoned' | 'diskFull';
  * applied. Everything needed from the core is captured before the first `await`.
  */
 async function writeState(
-  parts: ContextWithMutable<'snapshots' | 'stateMachine'>,
+  context: ContextWithMutable<'snapshots' | 'stateMachine'>,
   loop: Loop,
   isWanted: () => boolean,
 ): Promise<WriteOutcome> {
-  const { stateMachine, snapshots, observer, limits } = parts;
+  const { stateMachine, snapshots, observer, limits } = context;
   const { log, configurations } = loop.core;
   const index = stateMachine.appliedIndex;
   const term = log.termAt(index);
@@ -160,7 +160,7 @@ async function writeState(
   // A new node may not have received a configuration entry yet.
   if (members.voters.length === 0) return 'abandoned';
   const head = { index, term, configuration: encodeConfiguration(members, 0), logDigest: log.digestAt(index) };
-  observer?.snapshotBegins(index);
+  observer?.snapshotStarting(index);
   // This cancels any digest that `StateCheck` is computing, because the state supports only one iterator at a time.
   const iterator = stateMachine.beginSnapshot();
   let writer: SnapshotWriter | null = null;

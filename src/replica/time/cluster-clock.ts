@@ -2,7 +2,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import { createRateLimitedLog } from '../../base/logger.ts';
 import type { Heartbeat, NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
-import type { Parts } from '../parts.ts';
+import type { ReplicaContext } from '../context.ts';
 import type { TimedHeartbeatReply } from '../peers/messages.ts';
 
 /**
@@ -39,8 +39,8 @@ interface Comparison {
 }
 
 export class ClusterClock extends Component {
-  readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
-  readonly #peers = new PeerClocks(this.parts);
+  readonly #rateLimitedLog = createRateLimitedLog(this.context.clock, this.context.logger);
+  readonly #peers = new PeerClocks(this.context);
   /** The most recent comparison of the voters' clocks. */
   #comparison: Comparison = { samples: new Map(), ownOffsetMs: 0, majority: null };
   /** The monotonic time of this leader's last clock skew check. */
@@ -62,7 +62,7 @@ export class ClusterClock extends Component {
   }
 
   handleHeartbeatReply(reply: Pick<TimedHeartbeatReply, 'from' | 'round' | 'wallMs'>): void {
-    const nowMs = this.parts.clock.monotonicMs();
+    const nowMs = this.context.clock.monotonicMs();
     this.#detectClockJump(nowMs);
     // A peer's first sample may reveal that this node's clock is slow. Compare now, or items stored until the next
     // comparison would expire early.
@@ -84,9 +84,9 @@ export class ClusterClock extends Component {
 
   /** Resumes cluster time from the state machine's time. */
   override leaderChanged(): void {
-    const nowMs = this.parts.clock.monotonicMs();
+    const nowMs = this.context.clock.monotonicMs();
     this.#skewWarnings = [];
-    this.#last = { timeMs: this.parts.stateMachine.timeMs, atMs: nowMs };
+    this.#last = { timeMs: this.context.stateMachine.timeMs, atMs: nowMs };
     this.#detectClockJump(nowMs);
     this.#compare(nowMs);
   }
@@ -96,7 +96,7 @@ export class ClusterClock extends Component {
    * decreases. Returns null while the leader lacks clock samples from a majority.
    */
   advance(): number | null {
-    const atMs = this.parts.clock.monotonicMs();
+    const atMs = this.context.clock.monotonicMs();
     this.#detectClockJump(atMs);
     const known = this.#comparison.majority;
     const { ownOffsetMs, majority } =
@@ -115,17 +115,17 @@ export class ClusterClock extends Component {
    * only its wall clock advances, so old responses (already processed or still in the sockets) would look fresh.
    */
   #detectClockJump(nowMs: number): void {
-    if (Math.abs(this.parts.clock.wallMs() - nowMs - this.#comparison.ownOffsetMs) <= SKEW_MS_MAX) return;
+    if (Math.abs(this.context.clock.wallMs() - nowMs - this.#comparison.ownOffsetMs) <= SKEW_MS_MAX) return;
     this.#peers.reset(nowMs);
     this.#compare(nowMs);
   }
 
   #compare(nowMs: number): Comparison {
     const { voters } = this.core.configurations.current;
-    const own = { offsetMs: this.parts.clock.wallMs() - nowMs, validUntilMs: Number.POSITIVE_INFINITY };
+    const own = { offsetMs: this.context.clock.wallMs() - nowMs, validUntilMs: Number.POSITIVE_INFINITY };
     const samples = new Map<NodeId, ClockSample>();
     for (const id of voters) {
-      const sample = id === this.parts.nodeId ? own : this.#peers.sampleOf(id, nowMs);
+      const sample = id === this.context.nodeId ? own : this.#peers.sampleOf(id, nowMs);
       if (sample !== undefined) samples.set(id, sample);
     }
     this.#comparison = {
@@ -166,7 +166,7 @@ interface ClockSample {
  * `heartbeatIntervalMs`, and only one heartbeat per peer is timed at once.
  */
 class PeerClocks {
-  readonly #parts: Parts;
+  readonly #context: ReplicaContext;
   /**
    * Maximum sample age. It grows with the election timeout, because heartbeats and thus samples are then less frequent.
    */
@@ -182,10 +182,10 @@ class PeerClocks {
   /** When `reset` was last called. Responses to heartbeats sent before then are ignored. */
   #resetAtMs = 0;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
-    this.#sampleAgeMsMax = Math.max(SAMPLE_AGE_MS_MAX, 2 * parts.timing.electionTimeoutMs);
-    this.#roundTripMsMax = Math.max(SKEW_MS_MAX, parts.timing.electionTimeoutMs);
+  constructor(context: ReplicaContext) {
+    this.#context = context;
+    this.#sampleAgeMsMax = Math.max(SAMPLE_AGE_MS_MAX, 2 * context.timing.electionTimeoutMs);
+    this.#roundTripMsMax = Math.max(SKEW_MS_MAX, context.timing.electionTimeoutMs);
   }
 
   /** Returns the peer's clock sample, or undefined if it is missing or has expired. */
@@ -196,7 +196,7 @@ class PeerClocks {
 
   heartbeatSent({ to, term, round }: Pick<Heartbeat, 'to' | 'term' | 'round'>): void {
     if (this.#timedHeartbeats.get(to)?.term === term) return;
-    this.#timedHeartbeats.set(to, { term, round, sentAtMs: this.#parts.clock.monotonicMs() });
+    this.#timedHeartbeats.set(to, { term, round, sentAtMs: this.#context.clock.monotonicMs() });
   }
 
   /**
@@ -213,7 +213,7 @@ class PeerClocks {
     // Responses arrive in order, so a response to a later heartbeat means that the timed heartbeat was lost.
     if (round > timed.round) return false;
     const roundTripMs = nowMs - timed.sentAtMs;
-    this.#parts.metrics.recordRoundTrip(from, roundTripMs);
+    this.#context.metrics.recordRoundTrip(from, roundTripMs);
     // A late response carries a stale time. It may have been waiting in the socket while this process was paused.
     if (roundTripMs > this.#roundTripMsMax) return false;
     if (timed.sentAtMs < this.#resetAtMs) return false;

@@ -1,12 +1,12 @@
 // Makes items expire on time when there are no writes to advance cluster time.
 
 import { clockBatch, stampBatchTime } from '../../kv/operations/batch.ts';
-import { acceptsProposals } from '../../raft/own-log.ts';
+import { acceptsProposals } from '../../raft/local-log.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { Component, NEVER } from '../component.ts';
+import type { ReplicaContext } from '../context.ts';
 import { LeaderEntry } from '../leader-entry.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
 import type { ClusterClock } from './cluster-clock.ts';
 
 /**
@@ -21,13 +21,13 @@ const CLOCK_ENTRY_INTERVAL_MS = 10;
  */
 export class Expiry extends Component {
   readonly #clusterClock: Pick<ClusterClock, 'advance'>;
-  readonly #entry = new LeaderEntry(this.parts, this.loop);
+  readonly #entry = new LeaderEntry(this.context, this.loop);
   /** The monotonic times at which the last clock entry was appended and the next is due. */
   #appendedAtMs = Number.NEGATIVE_INFINITY;
   #dueAtMs = NEVER;
 
-  constructor(parts: Parts, loop: Loop, clusterClock: Pick<ClusterClock, 'advance'>) {
-    super(parts, loop);
+  constructor(context: ReplicaContext, loop: Loop, clusterClock: Pick<ClusterClock, 'advance'>) {
+    super(context, loop);
     this.#clusterClock = clusterClock;
   }
 
@@ -49,7 +49,7 @@ export class Expiry extends Component {
    */
   expireDue(): 'done' | 'blocked' {
     const { core } = this;
-    const { clock, stateMachine } = this.parts;
+    const { clock, stateMachine } = this.context;
     this.#dueAtMs = NEVER;
     // Cluster time stops while the disks are full, because clock entries would use up the remaining space.
     if (core.leading === null || core.clusterFull || this.#entry.isPending) return 'done';

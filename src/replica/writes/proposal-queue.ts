@@ -1,12 +1,12 @@
 import { REGISTRATION_SEQUENCE, readBatchHeader, stampBatchTime } from '../../kv/operations/batch.ts';
 import type { LeaderPlacement } from '../../placement/leader-placement.ts';
-import { acceptsProposals, proposalRoomBytes } from '../../raft/own-log.ts';
+import { acceptsProposals, proposalCapacityBytes } from '../../raft/local-log.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { entryCost } from '../../raft/state/log.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
+import type { ReplicaContext } from '../context.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
 import type { Proposal } from '../peers/messages.ts';
 import type { ClusterClock } from '../time/cluster-clock.ts';
 
@@ -34,12 +34,12 @@ export class ProposalQueue extends Component {
   readonly #lastIndexAtConnect = new Map<NodeId, number>();
 
   constructor(
-    parts: Parts,
+    context: ReplicaContext,
     loop: Loop,
     clusterClock: Pick<ClusterClock, 'advance'>,
     placement: Pick<LeaderPlacement, 'countBatch'>,
   ) {
-    super(parts, loop);
+    super(context, loop);
     this.#clusterClock = clusterClock;
     this.#placement = placement;
   }
@@ -56,7 +56,7 @@ export class ProposalQueue extends Component {
   }
 
   /** Drops the peer's queued batches, because it will resend them on the new connection. */
-  override linkUp(peer: NodeId): void {
+  override peerConnected(peer: NodeId): void {
     this.#batches = this.#batches.filter((bytes) => readBatchHeader(bytes, ENTRY_HEADER_BYTES).proposer !== peer);
     this.#lastIndexAtConnect.set(peer, this.core.log.lastIndex);
   }
@@ -83,8 +83,8 @@ export class ProposalQueue extends Component {
     const { core } = this;
     // All batches wait during a leadership transfer.
     if (this.#batches.length === 0 || !acceptsProposals(core)) return;
-    if (this.parts.stateMachine.appliedIndex < this.#duplicatesUpTo) return;
-    const capacityBytes = proposalRoomBytes(core);
+    if (this.context.stateMachine.appliedIndex < this.#duplicatesUpTo) return;
+    const capacityBytes = proposalCapacityBytes(core);
     if (capacityBytes <= 0) return;
     const timeMs = this.#clusterClock.advance();
     if (timeMs === null) return;
@@ -112,7 +112,7 @@ export class ProposalQueue extends Component {
   /** Whether the batch has already been applied, or never will be because its session has ended. */
   #isObsolete(bytes: Buffer): boolean {
     const { proposer, sessionId, sequence } = readBatchHeader(bytes, ENTRY_HEADER_BYTES);
-    const session = this.parts.stateMachine.session(proposer);
+    const session = this.context.stateMachine.session(proposer);
     if (session === undefined || sequence === REGISTRATION_SEQUENCE) return false;
     return sessionId < session.sessionId || (sessionId === session.sessionId && sequence <= session.lastSequence);
   }

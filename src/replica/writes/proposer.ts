@@ -7,9 +7,9 @@ import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { Queue } from '../../raft/state/queue.ts';
 import { type Entry, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { Component, NEVER } from '../component.ts';
+import type { ReplicaContext } from '../context.ts';
 import type { Failure } from '../failure.ts';
 import type { Loop } from '../node-loop.ts';
-import type { Parts } from '../parts.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { WriteCompletion } from '../replica.ts';
 import type { ProposalQueue } from './proposal-queue.ts';
@@ -25,13 +25,13 @@ export class Proposer extends Component {
   readonly #batches: SessionQueue;
   /** Receives the batches directly while this node is the leader. */
   readonly #proposals: Pick<ProposalQueue, 'add'>;
-  readonly #rateLimitedLog = createRateLimitedLog(this.parts.clock, this.parts.logger);
+  readonly #rateLimitedLog = createRateLimitedLog(this.context.clock, this.context.logger);
   /** The leader and term to which batches were last sent. */
   #leader: NodeId = NO_NODE;
   #term = 0;
 
-  constructor(parts: Parts, loop: Loop, batches: SessionQueue, proposals: Pick<ProposalQueue, 'add'>) {
-    super(parts, loop);
+  constructor(context: ReplicaContext, loop: Loop, batches: SessionQueue, proposals: Pick<ProposalQueue, 'add'>) {
+    super(context, loop);
     this.#batches = batches;
     this.#proposals = proposals;
   }
@@ -42,14 +42,14 @@ export class Proposer extends Component {
    */
   override deadlineMs(): number {
     const { registerAtMs } = this.#batches;
-    return registerAtMs !== null && registerAtMs > this.parts.clock.monotonicMs() ? registerAtMs : NEVER;
+    return registerAtMs !== null && registerAtMs > this.context.clock.monotonicMs() ? registerAtMs : NEVER;
   }
 
   /** Sends unsent batches to the leader until the send buffer is full. The remainder is sent in a later iteration. */
   sendToLeader(nowMs: number): void {
-    const { leader, term, rights } = this.core;
+    const { leader, term, eligibility } = this.core;
     // Only a node that is eligible to vote may register a session and propose batches.
-    if (leader === NO_NODE || rights.lifecycle !== 'normal') return;
+    if (leader === NO_NODE || eligibility.lifecycle !== 'normal') return;
     // Losing and rediscovering the same leader within a term needs no resend, because the leader still has the batches.
     if (leader !== this.#leader || term !== this.#term) this.#batches.rewind();
     this.#leader = leader;
@@ -58,17 +58,17 @@ export class Proposer extends Component {
     this.#batches.sendNew(this.#send);
   }
 
-  override linkUp(peer: NodeId): void {
+  override peerConnected(peer: NodeId): void {
     if (peer === this.#leader) this.#batches.rewind();
   }
 
   readonly #sendRegistration = (): boolean =>
-    this.#send(registrationBatch(ENTRY_HEADER_BYTES, this.parts.nodeId, this.parts.incarnation));
+    this.#send(registrationBatch(ENTRY_HEADER_BYTES, this.context.nodeId, this.context.incarnation));
 
   /** Sends one batch to the leader. Returns false if the connection is down or its send buffer is full. */
   readonly #send = (bytes: Buffer): boolean => {
     const proposal = { kind: 'proposal', term: this.#term, bytes } as const;
-    if (this.#leader !== this.parts.nodeId) return sendMessage(this.parts, this.#leader, proposal);
+    if (this.#leader !== this.context.nodeId) return sendMessage(this.context, this.#leader, proposal);
     this.#proposals.add(this.#leader, proposal);
     return true;
   };
@@ -80,12 +80,12 @@ export class Proposer extends Component {
   beginApplying(entry: Entry): OwnBatch | null {
     if (entry.kind !== 'data') return null;
     const { proposer, sessionId, sequence } = readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES);
-    return proposer === this.parts.nodeId ? this.#batches.beginApplying(sessionId, sequence) : null;
+    return proposer === this.context.nodeId ? this.#batches.beginApplying(sessionId, sequence) : null;
   }
 
   /** Call after applying `entry`, with the batch that `beginApplying` returned. */
   endApplying(entry: Entry, ownBatch: OwnBatch | null, outcome: ApplyOutcome): void {
-    const { nodeId, metrics } = this.parts;
+    const { nodeId, metrics } = this.context;
     if (outcome === 'registered' && readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES).proposer === nodeId)
       this.#adoptSession();
     if (ownBatch === null) return;
@@ -100,7 +100,7 @@ export class Proposer extends Component {
   }
 
   override snapshotInstalled(): void {
-    const { stateMachine, nodeId, metrics } = this.parts;
+    const { stateMachine, nodeId, metrics } = this.context;
     const record = stateMachine.session(nodeId);
     if (record !== undefined) metrics.writesOvertaken += this.#batches.dropCoveredBySnapshot(record);
     this.#adoptSession();
@@ -112,7 +112,7 @@ export class Proposer extends Component {
    * again, so that each holds the session for a while and registrations do not flood the log.
    */
   #adoptSession(): void {
-    const { stateMachine, nodeId, incarnation, clock, timing } = this.parts;
+    const { stateMachine, nodeId, incarnation, clock, timing } = this.context;
     const record = stateMachine.session(nodeId);
     const { sessionId } = this.#batches;
     if (record === undefined || record.sessionId === sessionId) return;

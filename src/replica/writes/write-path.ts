@@ -36,9 +36,9 @@ export class WritePath extends Component {
       this.#rejected.push(completion);
       return;
     }
-    const isFull = this.#builder.length >= this.parts.limits.batchBytesMax;
+    const isFull = this.#builder.length >= this.context.limits.batchBytesMax;
     // Keep the commands of one request in the same batch, so that no other command is applied between them.
-    if (isFull && this.#completions.at(-1) !== completion) this.#closeBatch(this.parts.clock.monotonicMs());
+    if (isFull && this.#completions.at(-1) !== completion) this.#closeBatch(this.context.clock.monotonicMs());
     this.#delay.requestAdded(completion.owner, this.#builder.count === 0);
     this.#builder.add(command);
     this.#completions.push(completion);
@@ -66,7 +66,7 @@ export class WritePath extends Component {
 
   #closeBatch(nowMs: number): void {
     if (this.#builder.count === 0) return;
-    const { nodeId, limits } = this.parts;
+    const { nodeId, limits } = this.context;
     // The session id and sequence number are filled in when the batch is sent.
     const bytes = this.#builder.seal(nodeId, 0, 0, limits.itemBytesMax, limits.storeBytesMax);
     this.batches.add(new OwnBatch(bytes, Math.min(this.#openSinceMs, nowMs), this.#completions));
@@ -80,7 +80,7 @@ export class WritePath extends Component {
   }
 
   get hasCapacity(): boolean {
-    return this.batches.bytes + this.#builder.length < this.parts.limits.pendingWriteBytesMax;
+    return this.batches.bytes + this.#builder.length < this.context.limits.pendingWriteBytesMax;
   }
 
   /** Calls `callback` once more writes can be accepted or the replica has stopped. */
@@ -94,11 +94,11 @@ export class WritePath extends Component {
   }
 
   override deadlineMs(): number {
-    return (this.batches.oldestAwaited?.acceptedAtMs ?? NEVER) + this.parts.timing.requestTimeoutMs;
+    return (this.batches.oldestAwaited?.acceptedAtMs ?? NEVER) + this.context.timing.requestTimeoutMs;
   }
 
   override onTimer(nowMs: number): void {
-    this.batches.failOlderThan(nowMs - this.parts.timing.requestTimeoutMs, 'timeout');
+    this.batches.failOlderThan(nowMs - this.context.timing.requestTimeoutMs, 'timeout');
   }
 
   override replicaStopped(failure: Failure): void {

@@ -1,14 +1,14 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { PeerCertificate, TLSSocket } from 'node:tls';
-import { isFromWebPage, isOwnName } from '../../base/addresses.ts';
+import { isFromWebPage, isOwnHostHeader } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { printable } from '../../base/logger.ts';
 import { isOperatorCertificate, operatorUri } from '../../base/node-names.ts';
 import type { PortTls } from '../../base/tls.ts';
 import { authenticateHeader, type Credentials } from '../access/credentials.ts';
 import { DENIAL_REMEDY, type Denials } from '../access/denials.ts';
-import { type AdminResponse, errorResponse, responseFromError } from './answers.ts';
+import { type AdminResponse, errorResponse, responseFromError } from './responses.ts';
 
 /** Access control for the admin port: cross-site protection, a client certificate or password, and permissions. */
 
@@ -57,7 +57,7 @@ export function createAccessCheck({ cluster, host, tls, credentials, denials }: 
     if (isFromWebPage(headers.origin, headers['sec-fetch-site']) && !isPageNavigation(request)) {
       return errorResponse(403, 'requests from web pages are not allowed');
     }
-    if (!isOwnName(headers.host, host)) {
+    if (!isOwnHostHeader(headers.host, host)) {
       return errorResponse(
         403,
         'the Host header names another server',

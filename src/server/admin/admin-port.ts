@@ -6,10 +6,10 @@ import { createRateLimitedLog, type Logger } from '../../base/logger.ts';
 import {
   CLIENT_TLS_VERSION_MIN,
   listenerOptions,
-  PLAIN,
+  NO_PORT_SECURITY,
   type PortSecurity,
   type PortTls,
-  secure,
+  secureServer,
 } from '../../base/tls.ts';
 import type { Replica, ReplicaStatus } from '../../replica/replica.ts';
 import type { Credentials } from '../access/credentials.ts';
@@ -23,12 +23,12 @@ import {
   createAccessCheck,
   unidentifiedCaller,
 } from './access.ts';
-import { type AdminResponse, errorResponse, REPLICA_UNAVAILABLE, send } from './answers.ts';
 import { limitConnections } from './connections.ts';
 import { createEventsHandler } from './events.ts';
 import { type LeaderContext, type LeaderReplica, leaderResponse, raiseLevel, readMemberChange } from './members.ts';
 import { pageResponse } from './page.ts';
 import type { Readiness, ReadinessWatch } from './readiness.ts';
+import { type AdminResponse, errorResponse, REPLICA_UNAVAILABLE, send } from './responses.ts';
 import { createSnapshotHandler } from './snapshot.ts';
 
 /**
@@ -95,7 +95,7 @@ export interface AdminPortOptions extends Pick<ListenOptions, 'host' | 'port' | 
   /** Reads the HTML file of the live page or the lessons. Called on every request, so neither stays in memory. */
   readonly page: (name: 'page' | 'learn') => Promise<Buffer>;
   /** Returns the replica for the routes that need it, or null before it exists and during shutdown. */
-  readonly door: () => AdminReplica | null;
+  readonly getReplica: () => AdminReplica | null;
   /** If null or omitted, the port serves plain HTTP. */
   readonly tls?: PortTls | null;
   /** Users for HTTP Basic authentication; see `createAccessCheck`. If null or omitted, no password is required. */
@@ -191,21 +191,21 @@ const HTTP_LIMITS = {
 };
 
 async function createHttpServer({ tls, clock, logger }: AdminPortOptions) {
-  if (!tls) return { server: createServer(HTTP_LIMITS), security: PLAIN };
+  if (!tls) return { server: createServer(HTTP_LIMITS), security: NO_PORT_SECURITY };
   const https = await import('node:https');
   const server = https.createServer({ ...HTTP_LIMITS, ...listenerOptions(tls, CLIENT_TLS_VERSION_MIN) });
   const rateLimitedLog = createRateLimitedLog(clock, logger);
-  return { server, security: secure(server, { clock, rateLimitedLog, portName: 'the admin port' }) };
+  return { server, security: secureServer(server, { clock, rateLimitedLog, portName: 'the admin port' }) };
 }
 
 function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
-  const { identity, listedNodes, logger, readiness, door, tls } = options;
+  const { identity, listedNodes, logger, readiness, getReplica, tls } = options;
   const { cluster, nodeId } = identity;
   const context = { cluster, nodeId, listedNodes, scheme: tls ? 'https' : 'http' } as const;
   const withReplica =
     (handle: (replica: AdminReplica, ...handlerArgs: Parameters<Handler>) => void | Promise<void>): Handler =>
     (request, response, caller) => {
-      const replica = door();
+      const replica = getReplica();
       return replica === null
         ? send(request, response, REPLICA_UNAVAILABLE)
         : handle(replica, request, response, caller);
@@ -380,10 +380,10 @@ function clientErrorResponse({ code, message }: NodeJS.ErrnoException): AdminRes
 }
 
 /** Stops listening and closes every connection. */
-function close(server: Server, { endHandshakes }: PortSecurity): Promise<void> {
+function close(server: Server, { abortHandshakes }: PortSecurity): Promise<void> {
   return new Promise((resolve) => {
     server.close(() => resolve());
-    endHandshakes();
+    abortHandshakes();
     server.closeAllConnections();
   });
 }

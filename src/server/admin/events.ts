@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { ClusterFeed } from '../feed/feed.ts';
 import type { ClusterView } from '../feed/types.ts';
-import { errorResponse, send } from './answers.ts';
+import { errorResponse, send } from './responses.ts';
 
 /**
  * `GET /events`: streams views of the whole cluster as server-sent events named `cluster`. An event is sent on connect,

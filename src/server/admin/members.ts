@@ -4,9 +4,9 @@ import { hostAndPort, isHost, isWildcard } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { NODE_ID_MAX } from '../../base/node-names.ts';
 import type { MemberChange } from '../../raft/state/types.ts';
-import { NotLeaderError, type Refusal, RefusedError } from '../../replica/operators/leader-requests.ts';
+import { NotLeaderError, RejectedError, type RejectionReason } from '../../replica/admin/leader-requests.ts';
 import type { CheckOutcome, MembersView, Replica } from '../../replica/replica.ts';
-import { type AdminResponse, errorResponse, type FailureBody, readBody, responseFromError } from './answers.ts';
+import { type AdminResponse, errorResponse, type FailureBody, readBody, responseFromError } from './responses.ts';
 
 /**
  * The admin routes that only the leader serves:
@@ -145,14 +145,14 @@ export async function leaderResponse(
   } catch (error) {
     if (error instanceof NotLeaderError) return redirectToLeader(error, replica, context, path);
     if (!(error instanceof RaftkvError)) return responseFromError(500, error);
-    return error instanceof RefusedError && TRANSIENT_REJECTIONS.has(error.refusal)
+    return error instanceof RejectedError && TRANSIENT_REJECTIONS.has(error.refusal)
       ? responseFromError(503, withHealthProblem(error, replica))
       : responseFromError(409, error);
   }
 }
 
 /** Rejections for which a retry after a short wait may succeed. */
-const TRANSIENT_REJECTIONS: ReadonlySet<Refusal> = new Set([
+const TRANSIENT_REJECTIONS: ReadonlySet<RejectionReason> = new Set([
   'NOT_LEADER',
   'LEADER_NOT_READY',
   'TIMEOUT',

@@ -107,7 +107,7 @@ const GAUGES: MetricTable<number> = {
     read: ({ clients }) => clients?.subscribers.lagBytes,
   },
   raftkv_recent_changes_bytes: {
-    help: 'Memory used to track recently changed keys for subscribers. At most 8 MiB.',
+    help: 'Memory used to track the latest changed keys for subscribers. At most 8 MiB.',
     read: ({ clients }) => clients?.subscribers.changesBytes,
   },
   raftkv_key_order_bytes: {

@@ -1,4 +1,4 @@
-import { type AdminResponse, responseFromError } from './answers.ts';
+import { type AdminResponse, responseFromError } from './responses.ts';
 
 /**
  * `GET /` and `GET /learn`: serve the live page and the lessons, each a single HTML file built from src/page. Neither

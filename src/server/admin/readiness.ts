@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts';
 import type { ReadCompletion, Replica, ReplicaStatus } from '../../replica/replica.ts';
-import { notConnected } from '../../transport/link-problems.ts';
+import { describeMissingPeers } from '../../transport/connection-problems.ts';
 
 /** Decides whether this node is ready to serve requests, for `/readyz` and `/status`, and explains why if it is not. */
 
@@ -29,18 +29,18 @@ const MB = 1_000_000;
  * Readiness during startup, before the replica exists. `readBytes` returns how much of the log and snapshot has been
  * read so far.
  */
-export function recovering(readBytes: () => number): ReadinessWatch {
+export function recoveryReadiness(readBytes: () => number): ReadinessWatch {
   const current = () => notReady(`recovering the log: it has read ${(readBytes() / MB).toFixed(1)} MB`);
   return { current, confirm: async () => current() };
 }
 
-export const STOPPING = always(notReady('stopping'));
+export const STOPPING = fixedReadiness(notReady('stopping'));
 
 /**
  * Wraps `watch` to report not ready while `isLeaving` is true, that is, once a committed membership change removes this
  * node.
  */
-export function unlessLeaving(watch: () => ReadinessWatch, isLeaving: () => boolean): ReadinessWatch {
+export function notReadyWhileLeaving(watch: () => ReadinessWatch, isLeaving: () => boolean): ReadinessWatch {
   return {
     current: () => (isLeaving() ? LEAVING : watch().current()),
     confirm: async () => (isLeaving() ? LEAVING : watch().confirm()),
@@ -114,7 +114,7 @@ function notReadyReason(status: ReplicaStatus): string {
   if (isWaitingToBeAdded(status))
     return `this node is not a member of the cluster; to add it: raftkv member add ${nodeId}`;
   if (leader !== 0) return describeCatchUp(status);
-  return peersMissing.length === 0 ? 'no leader' : `no leader; ${notConnected(peersMissing)}`;
+  return peersMissing.length === 0 ? 'no leader' : `no leader; ${describeMissingPeers(peersMissing)}`;
 }
 
 function describeCatchUp({ catchingUp, appliedIndex, commitIndex, lastLogIndex }: ReplicaStatus): string {
@@ -135,6 +135,6 @@ function notReady(reason: string): Readiness {
 }
 
 /** Returns a watch that always reports the given readiness. */
-export function always(readiness: Readiness): ReadinessWatch {
+export function fixedReadiness(readiness: Readiness): ReadinessWatch {
   return { current: () => readiness, confirm: async () => readiness };
 }

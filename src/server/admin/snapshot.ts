@@ -3,7 +3,7 @@ import type { Clock } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import type { Backup, Replica } from '../../replica/replica.ts';
-import { errorResponse, responseFromError, send } from './answers.ts';
+import { errorResponse, responseFromError, send } from './responses.ts';
 
 /**
  * `GET /snapshot` downloads a backup file that contains every write acknowledged before the request. `GET

@@ -9,9 +9,9 @@ import { newCounters } from '../requests/counters.ts';
 import { PrefixCounts } from '../requests/prefix-counts.ts';
 import type { ConnectionInfo } from '../requests/protocol.ts';
 import { SlotPool } from '../requests/slots.ts';
+import { CommandSplitter } from '../sharing/command-splitter.ts';
 import { LargeWrites } from '../sharing/large-writes.ts';
 import type { ClientLimits } from '../sharing/limits.ts';
-import { LongCommands } from '../sharing/long-commands.ts';
 import { type MemoryHolder, PortMemory } from '../sharing/memory.ts';
 import { Subscribers } from '../streams/subscribers.ts';
 import { Watchers } from '../streams/watchers.ts';
@@ -68,9 +68,9 @@ export function createSharedState(options: ClientPortOptions, limits: ClientLimi
     denials: options.denials ?? new Denials(rateLimitedLog),
     slots: new SlotPool(replica, memory, largeWrites),
     memory,
-    longWork: replica.longWork,
+    scheduler: replica.scheduler,
     largeWrites,
-    longCommands: new LongCommands(replica, limits),
+    commandSplitter: new CommandSplitter(replica, limits),
   };
   const protocols = createProtocols(
     { ...options, ...state, clients, credentials: options.credentials ?? null, startedAtMs: clock.monotonicMs() },

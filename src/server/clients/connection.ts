@@ -100,13 +100,13 @@ export class Connection implements ReplyContext, MemoryHolder {
 
   /** Writes the replies that are ready, retries a waiting request, and sends all output in one write. */
   serve(): void {
-    const { clock, longWork, memory } = this.#host;
-    if (this.#outputState === 'closed' || longWork.isPostponed(this)) return;
+    const { clock, scheduler, memory } = this.#host;
+    if (this.#outputState === 'closed' || scheduler.isPostponed(this)) return;
     this.lastProgressAt = memory.chunks;
     this.nowMs = clock.wallMs();
     if (this.#writer.isMidValue) this.#writer.send();
     this.#writeReplies();
-    while (hasWaitingRequest(this.#inputState) && !longWork.isPostponed(this) && this.#submitRequests()) {
+    while (hasWaitingRequest(this.#inputState) && !scheduler.isPostponed(this) && this.#submitRequests()) {
       this.#writeReplies();
     }
     const { stream } = this.#pipeline;
@@ -177,15 +177,15 @@ export class Connection implements ReplyContext, MemoryHolder {
   }
 
   mayContinue(): boolean {
-    return this.#host.longWork.mayGoOn(this);
+    return this.#host.scheduler.canContinue(this);
   }
 
   mayWriteMore(): boolean {
-    return this.#writer.hasCapacity() && this.#host.longWork.mayDoKey(this);
+    return this.#writer.hasCapacity() && this.#host.scheduler.canProcessKey(this);
   }
 
   mayWriteValue(bytes: number): boolean {
-    return this.#host.longWork.mayDoValue(bytes, this);
+    return this.#host.scheduler.canWriteValue(bytes, this);
   }
 
   #raiseInput(event: InputEvent): void {
@@ -323,7 +323,7 @@ export class Connection implements ReplyContext, MemoryHolder {
       this.#host.serveSoon(this);
     } else if (this.#pipeline.head === null) {
       // Waits one more event loop iteration, to read the requests that arrived while this process was busy.
-      clock.after(limits.shutdownGraceMs, () => clock.endOfTurn(() => this.#endInput()));
+      clock.after(limits.shutdownGraceMs, () => clock.endOfIteration(() => this.#endInput()));
     } else return;
     this.#raiseOutput('scheduleClose');
   }

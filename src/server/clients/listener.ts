@@ -6,9 +6,9 @@ import {
   CLIENT_TLS_VERSION_MIN,
   type HandshakeGuard,
   listenerOptions,
-  PLAIN,
+  NO_PORT_SECURITY,
   type PortTls,
-  secure,
+  secureServer,
 } from '../../base/tls.ts';
 
 export type ListenerOptions = Omit<ListenOptions, 'clock' | 'logger'> & {
@@ -48,7 +48,7 @@ export async function openListener(options: ListenerOptions, accept: (socket: So
     close() {
       return new Promise<void>((resolve) => {
         server.close(() => resolve());
-        security.endHandshakes();
+        security.abortHandshakes();
       });
     },
   };
@@ -56,8 +56,8 @@ export async function openListener(options: ListenerOptions, accept: (socket: So
 
 /** `event` is emitted for sockets that have completed their handshake, including any certificate check. */
 async function createListener(tls: PortTls | null, guard: HandshakeGuard) {
-  if (tls === null) return { server: createServer(SERVER_OPTIONS), event: 'connection', security: PLAIN };
+  if (tls === null) return { server: createServer(SERVER_OPTIONS), event: 'connection', security: NO_PORT_SECURITY };
   const { createServer: createTlsServer } = await import('node:tls');
   const server = createTlsServer({ ...listenerOptions(tls, CLIENT_TLS_VERSION_MIN), ...SERVER_OPTIONS });
-  return { server, event: 'secureConnection', security: secure(server, guard) };
+  return { server, event: 'secureConnection', security: secureServer(server, guard) };
 }

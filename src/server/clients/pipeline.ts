@@ -1,4 +1,4 @@
-import type { Job } from '../../base/long-work.ts';
+import type { Job } from '../../base/background-scheduler.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { ReadCompletion } from '../../replica/replica.ts';
 import { Command, kindOf, specOf } from '../../requests/commands.ts';
@@ -55,7 +55,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
   constructor(owner: Owner, host: ConnectionHost<Owner>) {
     this.#owner = owner;
     this.#host = host;
-    this.#session = new ConnectionSession(host.replica, host.longCommands);
+    this.#session = new ConnectionSession(host.replica, host.commandSplitter);
     this.#transaction = new ConnectionTransaction(this, host);
   }
 
@@ -134,10 +134,10 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
   writeReplies(context: ReplyContext, sink: StreamSink): void {
     // The client would mistake a reply in the middle of a stream's message for a part of that message.
     if (this.#stream?.isMidMessage) return;
-    const { slots, longWork } = this.#host;
+    const { slots, scheduler } = this.#host;
     for (let slot = this.#queue.head; slot !== null && slot.awaited === 0; slot = this.#queue.head) {
       // A small reply is always written to its end, even if that overruns the time slice. The next one waits.
-      if (!sink.hasCapacity() || longWork.isPostponed(this.#owner)) return;
+      if (!sink.hasCapacity() || scheduler.isPostponed(this.#owner)) return;
       this.#settle(slot);
       if (!this.#owner.protocol.writeReply(slot, context)) return;
       this.#reads.remove(slot);
@@ -218,7 +218,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     }
     if (parser.command === Command.session || parser.command === Command.begin) this.#barrier = slot;
     // A later write would overtake the remaining parts.
-    if (this.#host.longCommands.isInParts(slot)) this.#barrier = slot;
+    if (this.#host.commandSplitter.isInParts(slot)) this.#barrier = slot;
     return true;
   }
 
@@ -267,7 +267,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     if (command === Command.transact) slot.argument = parser.subject;
     const source = command === Command.commit ? this.#transaction.commit(slot, parser) : input;
     if (parser.number === 0 && command !== Command.session) {
-      propose(slot, parser, source, this.#host.longCommands);
+      propose(slot, parser, source, this.#host.commandSplitter);
       return;
     }
     const status = this.#session.submit(slot, parser, source);

@@ -1,4 +1,4 @@
-import { Op, type SessionPlace, WriteCommand } from '../../kv/operations/operations.ts';
+import { Op, type SessionPosition, WriteCommand } from '../../kv/operations/operations.ts';
 import type { Replica, WriteCompletion } from '../../replica/replica.ts';
 import { Command } from '../../requests/commands.ts';
 import { NOTHING, type Request, type SessionRequest } from '../../requests/request.ts';
@@ -16,7 +16,7 @@ export class ConnectionSession {
   readonly #replica: Replica;
   readonly #writes: Pick<Replica, 'propose'>;
   /** Null until the client has opened or resumed a session on this connection. */
-  #place: { sessionId: number; way: number; number: number } | null = null;
+  #position: { sessionId: number; epoch: number; number: number } | null = null;
 
   constructor(replica: Replica, writes: Pick<Replica, 'propose'>) {
     this.#writes = writes;
@@ -24,14 +24,14 @@ export class ConnectionSession {
   }
 
   get isOpen(): boolean {
-    return this.#place !== null;
+    return this.#position !== null;
   }
 
   /** Proposes a numbered write or a `session` command. Returns a status instead if there is nothing to propose. */
   submit(slot: Slot, parser: Request, input: Buffer): Status | null {
     if (parser.command === Command.session) return this.#submitChange(slot, parser.session);
-    if (this.#place === null) return 'noSession';
-    this.#place.number = parser.number;
+    if (this.#position === null) return 'noSession';
+    this.#position.number = parser.number;
     propose(slot, parser, input, this);
     // A retry gets the remembered result, which has no item, and its reply must be the same.
     slot.found = null;
@@ -39,7 +39,7 @@ export class ConnectionSession {
   }
 
   propose(write: WriteCommand, completion: WriteCompletion): void {
-    write.session = this.#place;
+    write.session = this.#position;
     this.#writes.propose(write, completion);
   }
 
@@ -49,11 +49,11 @@ export class ConnectionSession {
     if (slot.ownsConfirmation) return this.#replica.mayPropose(Op.beginSession) ? 'retry' : 'sessionsUnavailable';
     if (slot.code !== 'number' && slot.code !== 'ok') return slot.code;
     if (slot.detail?.kind !== 'session') {
-      this.#place = null;
+      this.#position = null;
       return 'ok';
     }
     const { sessionId, epoch, last } = slot.detail;
-    this.#place = { sessionId, way: epoch, number: 0 };
+    this.#position = { sessionId, epoch, number: 0 };
     return { kind: 'sessionOpened', clusterTag: clusterTagOf(this.#replica), sessionId, last };
   }
 
@@ -64,16 +64,16 @@ export class ConnectionSession {
       case 'resume': {
         const { clusterTag, sessionId, next } = request;
         if (clusterTag !== clusterTagOf(this.#replica)) return 'sessionEnded';
-        return this.#proposeChange(slot, Op.resumeSession, { sessionId, way: 0, number: next });
+        return this.#proposeChange(slot, Op.resumeSession, { sessionId, epoch: 0, number: next });
       }
       case 'end':
-        return this.#place === null ? 'sessionEnded' : this.#proposeChange(slot, Op.endSession, this.#place);
+        return this.#position === null ? 'sessionEnded' : this.#proposeChange(slot, Op.endSession, this.#position);
       case 'malformed':
         return 'malformed';
     }
   }
 
-  #proposeChange(slot: Slot, op: Op, place: SessionPlace | null): null {
+  #proposeChange(slot: Slot, op: Op, place: SessionPosition | null): null {
     command.begin(op, NOTHING, 0, 0);
     command.session = place;
     slot.awaited = 1;

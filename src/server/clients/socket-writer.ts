@@ -1,11 +1,11 @@
 import type { Socket } from 'node:net';
-import type { Job } from '../../base/long-work.ts';
+import type { Job } from '../../base/background-scheduler.ts';
 import type { LargeValue } from '../../requests/output.ts';
 import type { ConnectionHost } from './connection-host.ts';
 
 type WriterHost = Pick<
   ConnectionHost<unknown>,
-  'clock' | 'replica' | 'limits' | 'output' | 'counters' | 'memory' | 'longWork'
+  'clock' | 'replica' | 'limits' | 'output' | 'counters' | 'memory' | 'scheduler'
 >;
 
 /**
@@ -50,17 +50,17 @@ export class SocketWriter {
    * too many unread replies, or when the time slice is used up; the connection is then served again later.
    */
   hasCapacity(): boolean {
-    const { output, longWork, limits } = this.#host;
+    const { output, scheduler, limits } = this.#host;
     if (output.isFull) {
       this.send();
-      if (!longWork.mayGoOn(this.#connection)) return false;
+      if (!scheduler.canContinue(this.#connection)) return false;
     }
     return this.#large === null && this.#socket.writableLength <= limits.unsentBytesMax;
   }
 
   /** Flushes the output buffer, or continues with the large value that is being sent. */
   send(): void {
-    const { output, longWork } = this.#host;
+    const { output, scheduler } = this.#host;
     if (!output.isEmpty) {
       const large = output.takeLarge();
       if (large === null) {
@@ -70,7 +70,7 @@ export class SocketWriter {
       this.#setLarge(large);
       this.#sendPiece(large);
     }
-    while (this.#large !== null && this.#socket.writableLength === 0 && longWork.mayGoOn(this.#connection)) {
+    while (this.#large !== null && this.#socket.writableLength === 0 && scheduler.canContinue(this.#connection)) {
       this.#sendPiece(this.#large);
     }
   }
@@ -143,7 +143,7 @@ export class SocketWriter {
   /** The memory that closing the connection would free. */
   heldBytes(): number {
     const large = this.#large;
-    if (large === null || this.#host.replica.get(large.key)?.lastingValue === large.value) return this.count();
+    if (large === null || this.#host.replica.get(large.key)?.stableValue === large.value) return this.count();
     return this.count() + this.#largeBytes();
   }
 

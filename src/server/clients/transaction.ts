@@ -156,5 +156,5 @@ function validate({ command, reply, noreply, number }: Request): Status | null {
 /** Returns null if the command is not allowed in a transaction. */
 function transactionOpOf(command: Command): Op | null {
   const { op, isMeta } = specOf(command);
-  return op !== null && !isMeta && opTraits(op).isInTransaction ? op : null;
+  return op !== null && !isMeta && opTraits(op).isAllowedInTransaction ? op : null;
 }

@@ -5,7 +5,7 @@
  * restart or by `stats reset`, so its current value is the increase.
  */
 export function counterDeltas(counts: readonly number[], earlier: readonly number[]): number[] {
-  return counts.map((count, i) => increase(count, earlier[i] ?? 0));
+  return counts.map((count, i) => counterDelta(count, earlier[i] ?? 0));
 }
 
-export const increase = (count: number, earlier: number): number => (count >= earlier ? count - earlier : count);
+export const counterDelta = (count: number, earlier: number): number => (count >= earlier ? count - earlier : count);

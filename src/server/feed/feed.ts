@@ -14,7 +14,7 @@ import {
   nodeSampleSchema,
   PAST_STEP_MS,
 } from './types.ts';
-import { type ListedNode, listNodeIds, type PeerState, viewOf } from './view.ts';
+import { buildClusterView, type ListedNode, listNodeIds, type PeerState } from './view.ts';
 
 /**
  * The cluster feed: any node can publish views of the whole cluster to its watchers, such as the live page and `raftkv
@@ -108,7 +108,7 @@ export class ClusterFeed implements SampleHandler {
     const monitor = this.#monitor;
     if (monitor === null) return new Map();
     const others = members(monitor.configuration).filter((id) => id !== this.#options.nodeId);
-    return new Map(others.map((id) => [id, monitor.isLinked(id)]));
+    return new Map(others.map((id) => [id, monitor.isConnected(id)]));
   }
 
   /**
@@ -176,7 +176,7 @@ export class ClusterFeed implements SampleHandler {
     this.#hasChanged = false;
     const { nodeId, listedNodes } = this.#options;
     const nodes = listNodeIds({ nodeId, listedNodes, configuration: this.#monitor?.configuration ?? null });
-    this.#pendingPeers = new Set(this.#monitor?.ask(nodes.filter((id) => id !== nodeId)));
+    this.#pendingPeers = new Set(this.#monitor?.requestSamples(nodes.filter((id) => id !== nodeId)));
     this.#schedule(this.#pendingPeers.size === 0 ? 0 : SAMPLE_WAIT_MS_MAX, this.#publishView);
   };
 
@@ -197,7 +197,7 @@ export class ClusterFeed implements SampleHandler {
   #buildView(): ClusterView {
     const { cluster, nodeId, clock, listedNodes, read } = this.#options;
     const reading = read();
-    const view = viewOf({
+    const view = buildClusterView({
       ...{ cluster, nodeId, listedNodes },
       atMs: clock.wallMs(),
       own: this.#buildOwnSample(reading),
@@ -219,7 +219,7 @@ export class ClusterFeed implements SampleHandler {
   #peerState(id: NodeId): PeerState {
     const received = this.#peerSamples.get(id);
     return {
-      isLinked: this.#monitor?.isLinked(id) ?? false,
+      isLinked: this.#monitor?.isConnected(id) ?? false,
       silentMs: Math.round(this.#options.clock.monotonicMs() - (received?.atMs ?? this.#watchedSinceMs)),
       sample: received?.sample ?? null,
       problem: this.#monitor?.problemOf(id) ?? '',

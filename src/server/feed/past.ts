@@ -1,5 +1,5 @@
 import type { NodeId } from '../../raft/state/types.ts';
-import { counterDeltas, increase } from './counts.ts';
+import { counterDelta, counterDeltas } from './counts.ts';
 import { type NodeSample, PAST_POINTS_MAX, PAST_STEP_MS } from './types.ts';
 
 /**
@@ -67,8 +67,8 @@ export class PastRecorder {
     const durations = (kind: 'reads' | 'writes') =>
       trimTrailingZeros(counterDeltas(last.requestDurations[kind], first.requestDurations[kind]));
     return {
-      reads: increase(reads, readsBefore),
-      writes: increase(sum(writes), sum(writesBefore)),
+      reads: counterDelta(reads, readsBefore),
+      writes: counterDelta(sum(writes), sum(writesBefore)),
       readDurations: durations('reads'),
       writeDurations: durations('writes'),
       lagEntries: last.role === 'leader' ? Math.max(0, ...last.followers.map(reachableLag)) : null,

@@ -1,4 +1,4 @@
-import { type MissingPeer, reasonOf } from '../../transport/link-problems.ts';
+import { formatReasonSuffix, type MissingPeer } from '../../transport/connection-problems.ts';
 
 /**
  * Derives health problems from what the nodes report about themselves. Shared by `raftkv status` and the live view, so
@@ -28,7 +28,7 @@ interface NodeReport {
  * Returns the problems of one node. `commitIndex` is the highest known to any node; lagging behind it by up to `lagMax`
  * entries is not a problem.
  */
-export function problemsOfNode(
+export function findNodeProblems(
   report: NodeReport,
   commitIndex: number,
   nowMs: number,
@@ -48,7 +48,7 @@ export function problemsOfNode(
   return problems;
 }
 
-export function problemsOfStore(storeBytes: number, storeBytesMax: number): string[] {
+export function findStoreProblems(storeBytes: number, storeBytesMax: number): string[] {
   const usageRatio = storeBytes / storeBytesMax;
   return usageRatio > STORE_USAGE_RATIO_MAX
     ? [`the store is ${Math.floor(usageRatio * 100)}% full; a full store rejects writes`]
@@ -65,14 +65,14 @@ interface NodeConnectivity {
 /**
  * Reports pairs of responding nodes that are not connected to each other. Unreachable nodes are reported separately.
  */
-export function missingLinks(nodes: readonly NodeConnectivity[]): string[] {
+export function findMissingConnections(nodes: readonly NodeConnectivity[]): string[] {
   return nodes.flatMap((node) =>
     nodes
       .filter(({ id }) => id > node.id)
       .filter((other) => !(node.peersConnected.includes(other.id) && other.peersConnected.includes(node.id)))
       .map((other) => {
         const reasons = [...connectionProblems(other.id, node), ...connectionProblems(node.id, other)];
-        return `nodes ${node.id} and ${other.id} are not connected to each other${reasonOf(reasons)}`;
+        return `nodes ${node.id} and ${other.id} are not connected to each other${formatReasonSuffix(reasons)}`;
       }),
   );
 }

@@ -24,7 +24,7 @@ export interface Reading {
   /** Null if this node is not the leader. */
   readonly members: MembersView | null;
   readonly transport: ReturnType<TcpTransport['stats']> | null;
-  readonly clients: MeasuredParts['clients'];
+  readonly clients: MeasuredComponents['clients'];
   /** When the node's certificate expires, in milliseconds since the Unix epoch; null without TLS. */
   readonly certificateExpiryMs: number | null;
   /** Space on the data directory's file system; null if the query has not completed yet or has failed. */
@@ -38,7 +38,7 @@ interface DiskSpace {
 }
 
 /** The components of the node that keep statistics. Each is null until it has started. */
-export interface MeasuredParts {
+export interface MeasuredComponents {
   replica: { readonly replica: Pick<Replica, 'status' | 'members'>; readonly metrics: ReplicaMetrics } | null;
   transport: Pick<TcpTransport, 'stats'> | null;
   clients: Pick<ClientPort, 'counters' | 'connections' | 'connectionsMax' | 'subscribers'> | null;
@@ -53,7 +53,7 @@ export interface ReadingSources extends Pick<Reading, 'version' | 'build' | 'sto
   readonly diskSpace: () => Promise<DiskSpace>;
 }
 
-export function createReader(parts: Readonly<MeasuredParts>, sources: ReadingSources): () => Reading {
+export function createReader(parts: Readonly<MeasuredComponents>, sources: ReadingSources): () => Reading {
   const { clock, readiness, diskSpace, ...constants } = sources;
   const startedAtMs = clock.monotonicMs();
   let disk: DiskSpace | null = null;

@@ -12,7 +12,7 @@ export interface Tracers {
   readonly writes: WriteTracer;
 }
 
-export function trace(replica: Pick<NodeReplica, 'core' | 'tickMs' | 'observeSteps'>, clock: Clock): Tracers {
+export function attachTracers(replica: Pick<NodeReplica, 'core' | 'tickMs' | 'observeSteps'>, clock: Clock): Tracers {
   const elections = new ElectionTracer(clock, replica.core, replica.tickMs);
   const writes = new WriteTracer(clock, replica.core);
   replica.observeSteps(elections);

@@ -1,4 +1,4 @@
-import { listed } from '../../base/node-names.ts';
+import { formatNodeList } from '../../base/node-names.ts';
 import type { NextLevel } from '../../replica/replica.ts';
 
 /** Describes an upgrade in progress, for `raftkv status` and the live view. */
@@ -19,7 +19,7 @@ const MINUTE_MS = 60_000;
  * Describes the state of the upgrade. Returns an empty string if all nodes run the same build and the cluster level is
  * up to date.
  */
-export function upgradeOf(nodes: readonly UpgradeReport[]): string {
+export function describeUpgrade(nodes: readonly UpgradeReport[]): string {
   for (const { level, nextLevel } of nodes) {
     if (!nextLevel) continue;
     const { level: next, dueInMs, obstacle } = nextLevel;
@@ -33,5 +33,5 @@ export function upgradeOf(nodes: readonly UpgradeReport[]): string {
   const builds = new Map<string, number[]>();
   for (const { id, version, build = version } of nodes) builds.set(build, [...(builds.get(build) ?? []), id]);
   if (builds.size < 2) return '';
-  return `the nodes run different builds: ${[...builds].map(([build, ids]) => `${build} on ${listed(ids)}`).join(', ')}`;
+  return `the nodes run different builds: ${[...builds].map(([build, ids]) => `${build} on ${formatNodeList(ids)}`).join(', ')}`;
 }

@@ -1,10 +1,10 @@
 import { hostAndPort } from '../../base/addresses.ts';
 import { detailOf, members } from '../../raft/state/configuration.ts';
 import type { Configuration, NodeAddress, NodeId } from '../../raft/state/types.ts';
-import { memberChangeOf } from '../../replica/health/health.ts';
-import { missingLinks, problemsOfNode, problemsOfStore } from './problems.ts';
+import { describePendingMemberChange } from '../../replica/health/health.ts';
+import { findMissingConnections, findNodeProblems, findStoreProblems } from './problems.ts';
 import type { ClusterView, NodeSample, NodeView } from './types.ts';
-import { upgradeOf } from './upgrade.ts';
+import { describeUpgrade } from './upgrade.ts';
 
 /** Combines the samples from all nodes into a `ClusterView`, including the cluster's health problems. */
 
@@ -18,7 +18,7 @@ const SILENT_MS_MAX = 2500;
 const RECONNECT_GRACE_MS = 1000;
 
 /** Everything the watched node knows, from which a view is built. */
-export interface Knowledge {
+export interface ViewInputs {
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly atMs: number;
@@ -46,7 +46,7 @@ export interface PeerState {
 }
 
 /** Returns the ids of all members and of the nodes in the configuration file, in ascending order. */
-export function listNodeIds({ nodeId, configuration, listedNodes }: Pick<Knowledge, NodeListFields>): NodeId[] {
+export function listNodeIds({ nodeId, configuration, listedNodes }: Pick<ViewInputs, NodeListFields>): NodeId[] {
   const memberIds = configuration === null ? [] : members(configuration);
   const ids = new Set([nodeId, ...memberIds, ...listedNodes.map(({ id }) => id)]);
   return [...ids].sort((a, b) => a - b);
@@ -54,7 +54,7 @@ export function listNodeIds({ nodeId, configuration, listedNodes }: Pick<Knowled
 
 type NodeListFields = 'nodeId' | 'configuration' | 'listedNodes';
 
-export function viewOf(inputs: Knowledge): ClusterView {
+export function buildClusterView(inputs: ViewInputs): ClusterView {
   const { cluster, nodeId, atMs, own, configuration } = inputs;
   const memberIds = configuration === null ? [] : members(configuration);
   const nodes = listNodeIds(inputs).map((id) => describeNode(id, inputs));
@@ -74,7 +74,9 @@ export function viewOf(inputs: Knowledge): ClusterView {
     leader: own?.leader ?? null,
     term: own?.term ?? 0,
     memberChange: configuration === null ? '' : describeMemberChange(configuration, healing),
-    upgrade: upgradeOf(nodes.flatMap(({ id, reachable, sample }) => (reachable && sample ? [{ id, ...sample }] : []))),
+    upgrade: describeUpgrade(
+      nodes.flatMap(({ id, reachable, sample }) => (reachable && sample ? [{ id, ...sample }] : [])),
+    ),
     healthProblems: distinct(collectHealthProblems(healthChecked, inputs)),
     warnings: distinct(nodes.flatMap(({ sample }) => sample?.warnings ?? [])),
     nodes,
@@ -97,7 +99,7 @@ function joiningNodeIds(configuration: Configuration | null): NodeId[] {
  * peers. The problems they report in the meantime need no operator action. Healing requires a leader and a majority
  * with intact data.
  */
-function findHealingNodes(nodes: readonly NodeView[], { own, configuration, hadVote }: Knowledge): NodeId[] {
+function findHealingNodes(nodes: readonly NodeView[], { own, configuration, hadVote }: ViewInputs): NodeId[] {
   if (configuration === null || !own?.leader) return [];
   const hasNoData = ({ sample }: NodeView) => sample?.role === 'uninitialized' || sample?.role === 'recovering';
   const { voters } = configuration;
@@ -120,10 +122,10 @@ function describeMemberChange(configuration: Configuration, healing: readonly No
   const joining = configuration.details.filter(({ joins }) => joins).map(({ id }) => id);
   const isOnlyHealing = [...joining, ...changingVoters(configuration)].every((id) => healing.includes(id));
   const texts = healing.map((id) => `node ${id} lost its data and is restoring it from its peers; no action is needed`);
-  return [...texts, ...(isOnlyHealing ? [] : [memberChangeOf(configuration)])].join('; ');
+  return [...texts, ...(isOnlyHealing ? [] : [describePendingMemberChange(configuration)])].join('; ');
 }
 
-function describeNode(id: NodeId, { nodeId, own, configuration, listedNodes, peerOf }: Knowledge): NodeView {
+function describeNode(id: NodeId, { nodeId, own, configuration, listedNodes, peerOf }: ViewInputs): NodeView {
   const logged = configuration === null ? null : detailOf(configuration, id)?.address;
   const addresses = addressesOf(listedNodes.find((node) => node.id === id) ?? logged ?? null);
   if (id === nodeId) return { id, addresses, reachable: true, silentMs: 0, sample: own };
@@ -142,7 +144,7 @@ function addressesOf(address: NodeAddress | null): NodeView['addresses'] {
 }
 
 /** Returns the health problems of `nodes`, which are the members, or all nodes if the membership is unknown. */
-function collectHealthProblems(nodes: readonly NodeView[], inputs: Knowledge): string[] {
+function collectHealthProblems(nodes: readonly NodeView[], inputs: ViewInputs): string[] {
   const responding = nodes.flatMap(({ id, reachable, sample }) =>
     reachable && sample !== null ? [{ id, ...sample }] : [],
   );
@@ -153,12 +155,12 @@ function collectHealthProblems(nodes: readonly NodeView[], inputs: Knowledge): s
   return [
     ...responding.map(({ healthProblem }) => healthProblem),
     ...nodes.flatMap((node) => collectNodeProblems(node, commitIndex, inputs)),
-    ...(own === null ? [] : problemsOfStore(own.storeBytes, own.storeBytesMax)),
-    ...missingLinks(settled),
+    ...(own === null ? [] : findStoreProblems(own.storeBytes, own.storeBytesMax)),
+    ...findMissingConnections(settled),
   ];
 }
 
-function collectNodeProblems({ id, reachable, sample }: NodeView, commitIndex: number, inputs: Knowledge): string[] {
+function collectNodeProblems({ id, reachable, sample }: NodeView, commitIndex: number, inputs: ViewInputs): string[] {
   const { nodeId, atMs, ownReason, peerOf } = inputs;
   if (!reachable) {
     const { problem } = peerOf(id);
@@ -172,7 +174,7 @@ function collectNodeProblems({ id, reachable, sample }: NodeView, commitIndex: n
     appliedIndex: sample?.appliedIndex ?? null,
     certificateExpiryMs: sample?.certificateExpiryMs ?? null,
   };
-  return problemsOfNode(report, commitIndex, atMs);
+  return findNodeProblems(report, commitIndex, atMs);
 }
 
 function distinct(texts: readonly string[]): string[] {

@@ -1,4 +1,4 @@
-import { isFromWebPage, isOwnName } from '../../base/addresses.ts';
+import { isFromWebPage, isOwnHostHeader } from '../../base/addresses.ts';
 import type { Head } from '../../http/head.ts';
 import type { AccessGuard } from '../../http/parser.ts';
 import { problem } from '../../http/replies.ts';
@@ -49,7 +49,7 @@ export function createAccessGuard(
     const isOfPage = isFromWebPage(fields.get('origin'), fields.get('sec-fetch-site'));
     if (isOfPage && originOf(head) === '') return PAGE_REFUSED;
     const host = fields.get('host');
-    if (!names.some((name) => isOwnName(host, name))) return HOST_REFUSED;
+    if (!names.some((name) => isOwnHostHeader(host, name))) return HOST_REFUSED;
     // Browsers send no credentials with a CORS preflight.
     if (credentials === null || method === 'OPTIONS') return null;
     const header = fields.get('authorization');

@@ -32,11 +32,11 @@ const LINE_SEPARATOR_END = 0xa8;
 /** Encodes items as JSON directly from their bytes. A string per key and value would dominate the cost. */
 abstract class JsonItems extends Page {
   /** The CAS value is a string, because it may exceed the precision of a JavaScript number. */
-  protected writeJson({ segment, keyAt, valueAt, valueLength, longValue, cas }: StoredItem): void {
+  protected writeJson({ segment, keyAt, valueAt, valueLength, largeValue, cas }: StoredItem): void {
     this.write('{');
     this.writeField('key', segment.bytes, keyAt, valueAt);
     this.write(`,"cas":"${cas}",`);
-    if (longValue !== null) this.writeField('value', longValue.bytes, 0, valueLength);
+    if (largeValue !== null) this.writeField('value', largeValue.bytes, 0, valueLength);
     else this.writeField('value', segment.bytes, valueAt, valueAt + valueLength);
     this.write('}');
   }

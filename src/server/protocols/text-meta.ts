@@ -179,14 +179,14 @@ function writeCounted(slot: Slot, context: ReplyContext): void {
   if (optionsOf(slot).isQuiet) return;
   const number = slot.text;
   const found = slot.found?.[0] ?? NO_ITEM;
-  const item: FoundItem = { ...found, lastingValue: number, valueLength: number.length, tokens: 0 };
+  const item: FoundItem = { ...found, stableValue: number, valueLength: number.length, tokens: 0 };
   const result = { ...resultOf(item, slot.detail, false), won: false };
   writeMetaHit(output, withoutReadFlags(optionsOf(slot).flags), key, item, result, freshNowMs(context));
 }
 
 /** A placeholder for replies that contain only the number. */
 const NO_ITEM: FoundItem = {
-  lastingValue: '',
+  stableValue: '',
   valueLength: 0,
   flags: 0,
   cas: 0,

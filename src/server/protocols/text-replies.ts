@@ -1,4 +1,4 @@
-import type { ResultCode, SessionRefusal } from '../../kv/operations/operations.ts';
+import type { ResultCode, SessionRejection } from '../../kv/operations/operations.ts';
 import * as replies from '../../memcached/replies.ts';
 import { NOTHING } from '../../requests/request.ts';
 import type { FailureReplies, Status } from '../requests/protocol.ts';
@@ -6,7 +6,7 @@ import type { FailureReplies, Status } from '../requests/protocol.ts';
 /** The text protocol's lines for results, statuses and failures. */
 
 /** Why a numbered write was not applied, or why no session was opened. */
-export const SESSION_REFUSALS: Readonly<Record<SessionRefusal, Buffer>> = {
+export const SESSION_REFUSALS: Readonly<Record<SessionRejection, Buffer>> = {
   sessionEnded: replies.SESSION_ENDED,
   sessionMoved: replies.SESSION_MOVED,
   outOfOrder: replies.OUT_OF_ORDER,

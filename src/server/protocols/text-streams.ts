@@ -57,7 +57,7 @@ export class LinePage extends Page {
   /** A large value is not copied. */
   #writeValue(item: StoredItem): void {
     this.count(item.valueLength);
-    const lasting = item.valueLength > WHOLE_VALUE_BYTES_MAX ? item.lastingValue : '';
+    const lasting = item.valueLength > WHOLE_VALUE_BYTES_MAX ? item.stableValue : '';
     if (typeof lasting === 'string') this.output.value('', item);
     else this.insert(item.key, lasting);
     this.output.bytes(LINE_END);

@@ -1,4 +1,4 @@
-import { goOnBehind, isOrdered, writeItems } from '../../kv/items/copy.ts';
+import { ensureKeyOrder, findResumeKey, writeItems } from '../../kv/items/mirror-cursor.ts';
 import type { ListingRequest } from '../../requests/request.ts';
 import { type Page, type Part, partBytes } from './page.ts';
 import type { ReplyContext } from './protocol.ts';
@@ -21,11 +21,11 @@ export function gatherPage(
   // A single key is no more work than a `get`.
   if (!listing.isExact) {
     do if (!context.mayContinue()) return null;
-    while (!isOrdered(store, listing));
+    while (!ensureKeyOrder(store, listing));
   }
   const page = createPage(listing, Math.max(timeMs, context.nowMs));
   const from =
-    progress?.kind === 'scan' ? goOnBehind(store, listing, listing.from, timeMs, progress.passed) : listing.from;
+    progress?.kind === 'scan' ? findResumeKey(store, listing, listing.from, timeMs, progress.passed) : listing.from;
   const next = writeItems(store, listing, from, timeMs, page);
   // A page may cover only expired items. The scan continues, because the client needs a key to request the next page.
   if (next !== null && page.isEmpty) {

@@ -116,7 +116,7 @@ function proposeWithBlock(
 }
 
 function fillBlock(meta: MetaFlags, command: Command): void {
-  block.asked =
+  block.flagBits =
     (meta.has('T') ? MetaFlag.exptime : 0) |
     (meta.has('N') ? MetaFlag.vivify : 0) |
     (meta.has('R') ? MetaFlag.recache : 0) |

@@ -1,4 +1,4 @@
-import type { CopyWriter } from '../../kv/items/copy.ts';
+import type { ItemWriter } from '../../kv/items/mirror-cursor.ts';
 import type { StoredItem } from '../../kv/items/stored-item.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { Output } from '../../requests/output.ts';
@@ -23,7 +23,7 @@ export function partBytes(parts: readonly Part[]): number {
 
 /** Returns how many of these bytes the store also references. */
 export function sharedBytes(parts: readonly Part[], replica: Pick<Replica, 'get'>): number {
-  return partBytes(parts.filter(({ key, bytes }) => key !== '' && replica.get(key)?.lastingValue === bytes));
+  return partBytes(parts.filter(({ key, bytes }) => key !== '' && replica.get(key)?.stableValue === bytes));
 }
 
 /** How a protocol encodes the items of a subscription. */
@@ -41,7 +41,7 @@ export interface PageFormat {
 const text = new Output();
 
 /** A batch of items or changes, encoded at a single moment. Each protocol's subclass provides the encoding. */
-export abstract class Page implements CopyWriter {
+export abstract class Page implements ItemWriter {
   /** Whether no item has been listed. */
   isEmpty = true;
   bytesMax = PAGE_BYTES_MAX;
@@ -72,7 +72,7 @@ export abstract class Page implements CopyWriter {
     this.bytesMax = Math.min(this.bytesMax, bytes);
   }
 
-  passed(): void {
+  skipped(): void {
     this.#bytes += ITEM_COST_BYTES;
   }
 

@@ -29,9 +29,9 @@ export function propose(slot: Slot, parser: Request, input: Buffer, replica: Pro
 
 /** Returns the classic write that the parser holds. The object is valid until the next call. */
 export function writeOf(op: Op, parser: Request, input: Buffer): WriteCommand {
-  const { hasKey, stores, hasExptime } = opTraits(op);
+  const { hasKey, storesValue, hasExptime } = opTraits(op);
   command.begin(op, input, hasKey ? parser.keyStart : 0, hasKey ? parser.keyEnd : 0);
-  if (stores) command.store(parser.flags, parser.exptimeSeconds, parser.valueStart, parser.valueEnd);
+  if (storesValue) command.store(parser.flags, parser.exptimeSeconds, parser.valueStart, parser.valueEnd);
   // A transaction's value is its commands. The parser's other fields are left over from an earlier request, and must
   // not reach the log.
   else if (op === Op.transaction) command.store(0, 0, parser.valueStart, parser.valueEnd);

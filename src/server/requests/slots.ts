@@ -1,4 +1,4 @@
-import type { Passed } from '../../kv/items/copy.ts';
+import type { ScanProgress } from '../../kv/items/mirror-cursor.ts';
 import type { Cas, Item, ResultCode, ResultDetail } from '../../kv/operations/operations.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { ReadCompletion, Replica, WriteCompletion } from '../../replica/replica.ts';
@@ -37,7 +37,7 @@ type ReplyProgress =
   | { readonly kind: 'values'; readonly keyCount: number; readonly valueBytes: number }
   | { readonly kind: 'dump'; readonly entries: Iterator<[string, Item]>; itemCount: number }
   /** A listing has found only expired items so far. */
-  | { readonly kind: 'scan'; readonly passed: Passed }
+  | { readonly kind: 'scan'; readonly passed: ScanProgress }
   | { readonly kind: 'page'; readonly parts: readonly Part[]; partCount: number };
 
 /**
@@ -167,7 +167,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
     for (const item of this.found) {
       const key = keys === null ? this.key : keys.next();
       if (item === null) continue;
-      const isOwn = typeof item.lastingValue === 'string' || replica.get(key)?.lastingValue !== item.lastingValue;
+      const isOwn = typeof item.stableValue === 'string' || replica.get(key)?.stableValue !== item.stableValue;
       if (isOwn) bytes += item.valueLength;
     }
     return bytes;
@@ -230,8 +230,8 @@ export class Slot implements WriteCompletion, ReadCompletion {
 }
 
 /** Copies an item, because the next command may change it. */
-function copyOf({ lastingValue, valueLength, flags, expiresAtMs, cas, tokens, accessedAtSeconds }: Item): FoundItem {
-  return { lastingValue, valueLength, flags, expiresAtMs, cas, tokens, accessedAtSeconds };
+function copyOf({ stableValue, valueLength, flags, expiresAtMs, cas, tokens, accessedAtSeconds }: Item): FoundItem {
+  return { stableValue: stableValue, valueLength, flags, expiresAtMs, cas, tokens, accessedAtSeconds };
 }
 
 export class SlotPool {

@@ -1,5 +1,5 @@
-import { endOfCallback } from '../../base/clock.ts';
-import { type Job, Line } from '../../base/long-work.ts';
+import { type Job, JobQueue } from '../../base/background-scheduler.ts';
+import { coalesceInMicrotask } from '../../base/clock.ts';
 import type { Failure } from '../../replica/failure.ts';
 import type { Replica } from '../../replica/replica.ts';
 
@@ -13,7 +13,7 @@ export class LargeWrites {
   readonly #replica: Pick<Replica, 'accepting' | 'onceAccepting'>;
   readonly #bytesMax: number;
   readonly #isUnderPressure: () => boolean;
-  readonly #queue = new Line();
+  readonly #queue = new JobQueue();
   #inFlightBytes = 0;
   /**
    * Whether the last large write timed out. Until one succeeds, large writes are admitted at once, so that they time
@@ -36,8 +36,8 @@ export class LargeWrites {
   /** Whether the connection may submit a request to the replica. If not, it is queued and served again later. */
   maySubmit(connection: Job, isLarge: boolean): boolean {
     if (!isLarge && this.#replica.accepting()) return true;
-    if (this.#queue.admits(connection) || (this.#queue.isEmpty && this.#hasCapacity())) return true;
-    this.#queue.join(connection);
+    if (this.#queue.consumeAdmission(connection) || (this.#queue.isEmpty && this.#hasCapacity())) return true;
+    this.#queue.enqueue(connection);
     if (this.#isUnderPressure()) this.#resumeSoon();
     else this.#waitForReplica();
     return false;
@@ -79,8 +79,8 @@ export class LargeWrites {
     this.#replica.accepting() && (this.#hasTimedOut || this.#inFlightBytes < this.#bytesMax || this.#isUnderPressure());
 
   /** Deferred, because the replica must not be called from within its own callback. */
-  readonly #resumeSoon = endOfCallback(() => {
-    this.#queue.serve(this.#hasCapacity);
+  readonly #resumeSoon = coalesceInMicrotask(() => {
+    this.#queue.runJobs(this.#hasCapacity);
     if (!this.#queue.isEmpty) this.#waitForReplica();
   });
 }

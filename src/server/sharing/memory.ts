@@ -1,4 +1,4 @@
-import { type Clock, endOfCallback } from '../../base/clock.ts';
+import { type Clock, coalesceInMicrotask } from '../../base/clock.ts';
 import { THRESHOLDS } from './limits.ts';
 
 /** A connection, as the memory accounting sees it. */
@@ -34,7 +34,7 @@ export class PortMemory {
   readonly #onClosed: (count: number) => void;
   /** The usage above which all connections are scanned. */
   #scanAtBytes: number;
-  readonly #reclaimAtEndOfCallback = endOfCallback(() => this.reclaim());
+  readonly #reclaimAtEndOfCallback = coalesceInMicrotask(() => this.reclaim());
   #isRescanScheduled = false;
 
   constructor(bytesMax: number, clock: Clock, holders: Iterable<MemoryHolder>, onClosed: (count: number) => void) {

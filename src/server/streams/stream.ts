@@ -1,4 +1,4 @@
-import type { Selection } from '../../kv/items/copy.ts';
+import type { Selection } from '../../kv/items/mirror-cursor.ts';
 import type { ReplyContext } from '../requests/protocol.ts';
 
 export interface StreamSink {

@@ -1,4 +1,4 @@
-import type { Copy } from '../../kv/items/copy.ts';
+import type { MirrorCursor } from '../../kv/items/mirror-cursor.ts';
 import type { ChangeOffset } from '../../kv/items/recent-changes.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { type PageFormat, type Part, partBytes, sharedBytes } from '../requests/page.ts';
@@ -46,7 +46,7 @@ interface Source {
  * built only when it has read the previous one, from the items as they are then.
  */
 export class Subscriber {
-  readonly copy: Copy;
+  readonly copy: MirrorCursor;
   readonly group: Group;
   readonly format: PageFormat;
   readonly wake: () => void;
@@ -65,7 +65,14 @@ export class Subscriber {
   #partsSent = 0;
   #isFinishing = false;
 
-  constructor(source: Source, group: Group, copy: Copy, format: PageFormat, mustReset: boolean, wake: () => void) {
+  constructor(
+    source: Source,
+    group: Group,
+    copy: MirrorCursor,
+    format: PageFormat,
+    mustReset: boolean,
+    wake: () => void,
+  ) {
     this.#source = source;
     this.group = group;
     this.copy = copy;

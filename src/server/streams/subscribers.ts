@@ -1,5 +1,5 @@
-import { type Clock, endOfCallback } from '../../base/clock.ts';
-import { Copy, type Selection } from '../../kv/items/copy.ts';
+import { type Clock, coalesceInMicrotask } from '../../base/clock.ts';
+import { MirrorCursor, type Selection } from '../../kv/items/mirror-cursor.ts';
 import type { ChangeOffset } from '../../kv/items/recent-changes.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { ListingRequest } from '../../requests/request.ts';
@@ -77,10 +77,10 @@ export class Subscribers {
   }
 
   summary(): SubscribersSummary {
-    const { changes, orderBytes } = this.#replica.view.store;
+    const { changes, keyOrderBytes: orderBytes } = this.#replica.view.store;
     let lagBytes = 0;
     for (const { copy, group } of this.#subscribers) {
-      const unscannedBytes = copy.at < group.changedTo ? changes.bytesBehind(copy.at) : 0;
+      const unscannedBytes = copy.changeOffset < group.changedTo ? changes.bytesSince(copy.changeOffset) : 0;
       lagBytes = Math.max(lagBytes, unscannedBytes + copy.pendingBytes);
     }
     return { clients: this.size, lagBytes, changesBytes: changes.bytes, orderBytes };
@@ -93,7 +93,7 @@ export class Subscribers {
     this.#scanChanges();
     const since = position === null ? null : this.#changesSince(position);
     const group = this.#joinGroup({ key, isExact });
-    const copy = new Copy({ key, isExact }, store, since);
+    const copy = new MirrorCursor({ key, isExact }, store, since);
     const mustReset = since === null && (position !== null || format.startsWithReset);
     const subscriber = new Subscriber(this, group, copy, format, mustReset, wake);
     group.subscribers.add(subscriber);
@@ -124,12 +124,12 @@ export class Subscribers {
       return null;
     }
     this.#skipUnrelated(subscriber);
-    if (subscriber.isComplete && !subscriber.owesPosition && copy.at >= group.changedTo) return null;
-    const from = copy.at;
+    if (subscriber.isComplete && !subscriber.owesPosition && copy.changeOffset >= group.changedTo) return null;
+    const from = copy.changeOffset;
     const last = this.#cached;
     const isSame = last?.subscriber.group === group && last.subscriber.format.id === format.id;
     if (isSame && subscriber.isComplete && last.from === from && last.index === index) {
-      copy.at = store.changes.end;
+      copy.changeOffset = store.changes.end;
       subscriber.owesPosition = false;
       last.step.referenceCount++;
       return last.step;
@@ -174,13 +174,13 @@ export class Subscribers {
     const [, clusterTag, index] = POSITION.exec(position) ?? [];
     const { appliedIndex } = this.#replica.status();
     if (clusterTag !== clusterTagOf(this.#replica) || Number(index) > appliedIndex) return null;
-    return this.#replica.view.store.changes.behind(Number(index));
+    return this.#replica.view.store.changes.offsetAfter(Number(index));
   }
 
   #startObserving(): void {
     const { view } = this.#replica;
     this.#scannedTo = view.store.changes.end;
-    view.onApplied = endOfCallback(() => {
+    view.onApplied = coalesceInMicrotask(() => {
       this.#scanChanges();
       if (view.index !== null && this.#waiting.size > 0) {
         this.#wakeAll(this.#waiting);
@@ -198,7 +198,7 @@ export class Subscribers {
         for (const subscriber of this.#subscribers) {
           subscriber.owesPosition = true;
           // Resetting an empty mirror changes nothing, but shows that the node is alive.
-          if (!subscriber.copy.isBegun) subscriber.mustReset = true;
+          if (!subscriber.copy.hasStarted) subscriber.mustReset = true;
         }
         this.#wakeAll(this.#subscribers);
       },
@@ -237,7 +237,7 @@ export class Subscribers {
 
   /** Advances a subscriber past scanned changes to other items, so that it is unaffected when they are discarded. */
   #skipUnrelated({ copy, group }: Subscriber): void {
-    if (copy.at >= group.changedTo) copy.at = Math.max(copy.at, this.#scannedTo);
+    if (copy.changeOffset >= group.changedTo) copy.changeOffset = Math.max(copy.changeOffset, this.#scannedTo);
   }
 
   #wakeAll(subscribers: Iterable<Subscriber>): void {
@@ -250,7 +250,7 @@ export class Subscribers {
     let left = WAKEUPS_PER_ITERATION;
     for (const subscriber of this.#woken) {
       if (left-- === 0) {
-        this.#clock.endOfTurn(this.#wakeSome);
+        this.#clock.endOfIteration(this.#wakeSome);
         return;
       }
       this.#woken.delete(subscriber);

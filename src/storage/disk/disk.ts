@@ -110,7 +110,7 @@ const DIRECTORY_MODE = 0o700;
 /** The real file system. A durable write is one O_DSYNC write on Linux, and a write plus fdatasync elsewhere. */
 export const fileDisk = createFileDisk(thisPlatform);
 
-export function createFileDisk({ durableBy }: Platform): Disk {
+export function createFileDisk({ syncMethod }: Platform): Disk {
   return {
     async makeDirectory(path) {
       const topmost = (await fs.promises.mkdir(path, { recursive: true, mode: DIRECTORY_MODE })) ?? path;
@@ -133,9 +133,9 @@ export function createFileDisk({ durableBy }: Platform): Disk {
       const { O_RDWR, O_CREAT, O_EXCL, O_DSYNC } = fs.constants;
       let flags = O_RDWR;
       if (create) flags |= O_CREAT | O_EXCL;
-      if (dataSync && durableBy === 'dataSync') flags |= O_DSYNC;
+      if (dataSync && syncMethod === 'dataSync') flags |= O_DSYNC;
       const descriptor = await promisify(fs.open)(path, flags, FILE_MODE);
-      return new OpenFile(descriptor, dataSync && durableBy === 'sync');
+      return new OpenFile(descriptor, dataSync && syncMethod === 'sync');
     },
 
     rename: (from, to) => fs.promises.rename(from, to),

@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
-import { faultOfVersion } from '../../base/versions.ts';
+import { findVersionError } from '../../base/versions.ts';
 import {
   assessHolder,
   describeHolder,
@@ -91,7 +91,7 @@ export function* acquire(contender: Contender): Steps<Acquisition> {
       observedText = yield* read(highest);
       // The holder of a higher generation removed the file after we listed it.
       if (observedText === null) continue;
-      const versionError = faultOfVersion(
+      const versionError = findVersionError(
         contender.lockDirectory,
         'lock format',
         versionOfRecord(observedText),

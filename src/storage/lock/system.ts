@@ -23,16 +23,16 @@ export interface SystemInfo {
   stateOf(pid: number): ProcessState;
 }
 
-export function systemInfo({ processesBy }: Platform = thisPlatform): SystemInfo {
+export function systemInfo({ processInfoSource }: Platform = thisPlatform): SystemInfo {
   const { pid } = process;
-  const place = PID_SCOPE_READERS[processesBy]();
-  const detailsOf = processesBy === 'proc' ? readStat : () => null;
+  const place = PID_SCOPE_READERS[processInfoSource]();
+  const detailsOf = processInfoSource === 'proc' ? readStat : () => null;
   const ownState = place === null ? null : detailsOf(pid);
   const started = ownState?.kind === 'alive' ? ownState.started : null;
   return { pid, host: hostname(), place, started, stateOf: (otherPid) => stateOf(otherPid, detailsOf) };
 }
 
-const PID_SCOPE_READERS: Readonly<Record<Platform['processesBy'], () => PidScope>> = {
+const PID_SCOPE_READERS: Readonly<Record<Platform['processInfoSource'], () => PidScope>> = {
   proc: linuxPidScope,
   sysctl: macosPidScope,
   nothing: () => null,

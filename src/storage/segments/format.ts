@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import { checksumOfFinal, checksumOfShort } from '../../base/checksum.ts';
+import { checksumOfImmutable, checksumOfSmallRange } from '../../base/checksum.ts';
 import { readUint64, writeUint64 } from '../../base/uint64.ts';
 import type { FormatVersions } from '../../base/versions.ts';
 
@@ -155,7 +155,7 @@ export function encodeBlockHeader(
   buffer.writeUInt32LE(block.blankSectors, 36);
   buffer.writeUInt32LE(block.chainBefore, 40);
   buffer.writeUInt32LE(block.seal ? FLAG_SEAL : 0, 44);
-  buffer.writeUInt32LE(checksumOfShort(buffer, 8, BLOCK_HEADER_BYTES, saltCrc), 4);
+  buffer.writeUInt32LE(checksumOfSmallRange(buffer, 8, BLOCK_HEADER_BYTES, saltCrc), 4);
 }
 
 /** Returns the block header at `buffer[offset]`, or null unless it is valid and names this segment and position. */
@@ -195,7 +195,7 @@ export function encodeRecordHeader(
   buffer.writeUInt32LE(body.length, offset + 4);
   buffer.writeUInt32LE(type, offset + 8);
   writeUint64(buffer, index, offset + 12);
-  const crc = checksumOfFinal(body, checksumOfShort(buffer, offset + 4, offset + RECORD_HEADER_BYTES, chain));
+  const crc = checksumOfImmutable(body, checksumOfSmallRange(buffer, offset + 4, offset + RECORD_HEADER_BYTES, chain));
   buffer.writeUInt32LE(crc, offset);
   return crc;
 }

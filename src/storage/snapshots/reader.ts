@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib';
 import { RaftkvError } from '../../base/errors.ts';
-import { faultOfVersion } from '../../base/versions.ts';
+import { findVersionError } from '../../base/versions.ts';
 import { type Disk, type DiskFile, withFile } from '../disk/disk.ts';
 import {
   CHUNK_HEADER_BYTES,
@@ -144,7 +144,7 @@ function headOf(header: SnapshotHeader, configuration: Buffer, trailer: Snapshot
 function readHeader(bytes: Buffer, path: string): SnapshotHeader {
   const header = readSnapshotHeader(bytes);
   if (header === null) throw snapshotCorruptError(path, 0, 'the header is corrupt');
-  const versionError = faultOfVersion(path, 'snapshot format', header.version, SNAPSHOT_FILE_VERSIONS, header.writer);
+  const versionError = findVersionError(path, 'snapshot format', header.version, SNAPSHOT_FILE_VERSIONS, header.writer);
   if (versionError !== null) throw versionError;
   if (header.configurationBytes > SNAPSHOT_CONFIGURATION_BYTES_MAX)
     throw snapshotCorruptError(path, 0, 'the length of the configuration is invalid');

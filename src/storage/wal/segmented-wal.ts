@@ -1,4 +1,4 @@
-import { endOfCallback } from '../../base/clock.ts';
+import { coalesceInMicrotask } from '../../base/clock.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { DurationHistogram } from '../../base/metrics.ts';
 import { closeSegment, type Segment } from '../segments/files.ts';
@@ -220,7 +220,7 @@ export class SegmentedWal implements Wal {
    * Defers the block write until the callback that called `append` has returned. All of that callback's writes then
    * share one block, and its messages to peers go out first, so that the peers' disk writes overlap with ours.
    */
-  readonly #scheduleFlush = endOfCallback(() => {
+  readonly #scheduleFlush = coalesceInMicrotask(() => {
     if (!this.#isWriting) this.#flush();
   });
 

@@ -468,9 +468,9 @@ describe('raftkv member update', () => {
 
   it('is not implied by `member add` with a new address, which the cluster rejects', async () => {
     const [leader] = await cluster(
-      serves([membersBody([...three, memberView(9)])], [refusal('node 9 is a voter already')]),
+      serves([membersBody([...three, memberView(9)])], [refusal('node 9 is already a voter')]),
     );
-    await expect(memberAddCommand(9, options())).rejects.toThrow('node 9 is a voter already');
+    await expect(memberAddCommand(9, options())).rejects.toThrow('node 9 is already a voter');
     expect(leader?.posted).toHaveLength(1);
   });
 });

@@ -37,7 +37,7 @@ import type { MachineState } from '../../../src/kv/machine-state.ts';
 import { registrationBatch, stampBatchTime } from '../../../src/kv/operations/batch.ts';
 import { BatchBuilder, CommandList } from '../../../src/kv/operations/command-list.ts';
 import { Op, type WriteCommand } from '../../../src/kv/operations/operations.ts';
-import { ClientSessions, Sessions } from '../../../src/kv/sessions.ts';
+import { ClientSessions, ProposerSessions } from '../../../src/kv/sessions.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { buildDataDirectory } from '../../../src/offline/bootstrap.ts';
 import { lockForTool, readOnlyDisk } from '../../../src/offline/directory.ts';
@@ -323,8 +323,8 @@ describe('raftkv snapshot', () => {
     };
     return new StateMachine({
       store: new Store(),
-      sessions: new Sessions(),
-      clients: new ClientSessions(),
+      sessions: new ProposerSessions(),
+      clientSessions: new ClientSessions(),
       ...counters,
       ...changes,
     });
@@ -393,7 +393,7 @@ describe('raftkv snapshot', () => {
     ]);
     expect(configuration.details[0]?.directoryId).toBe(meta?.directoryId);
     const restored = (await readBackup(snapshot?.path ?? '')).state;
-    state.beginHistory(restored.casCounter);
+    state.resetForNewCluster(restored.casCounter);
     expect(restored.hash()).toBe(state.hash());
   });
 
@@ -594,7 +594,7 @@ describe('raftkv snapshot', () => {
     writeConfig('demo', [1, 2], admin.port);
     await expect(snapshotSaveCommand(join(folder, 'none', 'a'), { config, stale: false })).rejects.toMatchObject({
       code: 'FILE_MISSING',
-      message: `the folder ${join(folder, 'none')} does not exist`,
+      message: `the directory ${join(folder, 'none')} does not exist`,
     });
   });
 

@@ -106,7 +106,7 @@ export function createNetwork(nodes: readonly ScriptedNode[], overrides: Partial
     timeoutMs: 15_000,
     nodeTimeoutMs: 3_000,
     hasSession: true,
-    clock: { ...time.clock, endOfTurn: (callback: () => void) => void immediates.push(callback) },
+    clock: { ...time.clock, endOfIteration: (callback: () => void) => void immediates.push(callback) },
     random: () => 0,
     observer: {
       onConnect: (node: string) => void events.push(`connect ${node}`),

@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
 import { type ChangeOffset, RecentChanges } from '../../../src/kv/items/recent-changes.ts';
-import { RECORD_HEADER_BYTES, Segment, Word } from '../../../src/kv/records/segment.ts';
+import { RECORD_HEADER_BYTES, Segment, WordField } from '../../../src/kv/records/segment.ts';
 import { Random } from '../../support/random.ts';
 
 /** Holds one item record at a time, for passing keys to `add`. */
 const segment = new Segment(0, 1024);
 
 function add(changes: RecentChanges, key: string): void {
-  segment.setWord(16, Word.lengths, key.length);
+  segment.setWord(16, WordField.lengths, key.length);
   segment.bytes.write(`${key}value`, 16 + RECORD_HEADER_BYTES, 'latin1');
   changes.add(segment, 16);
 }
@@ -40,7 +40,7 @@ describe('the ring of recent changes', () => {
       log[index] = keys;
       if (below(150) > 0) continue;
       const position = Math.max(0, index - below(1200));
-      const offset = changes.behind(position);
+      const offset = changes.offsetAfter(position);
       if (offset === null) {
         forgottenOnce = true;
         continue;
@@ -65,18 +65,18 @@ describe('the ring of recent changes', () => {
     const key = 'k'.repeat(250);
     for (let i = 0; changes.has(offset); i++) add(changes, `${i}`.padStart(250, key));
     // Most of entry 2 is still in the ring.
-    expect(changes.behind(1)).toBeNull();
-    expect(changes.behind(2)).toBe(changes.end);
+    expect(changes.offsetAfter(1)).toBeNull();
+    expect(changes.offsetAfter(2)).toBe(changes.end);
     changes.startEntry(3);
     add(changes, 'last');
-    expect(keysFrom(changes, changes.behind(2) ?? Number.NaN)).toEqual(['last']);
+    expect(keysFrom(changes, changes.offsetAfter(2) ?? Number.NaN)).toEqual(['last']);
   });
 
   it('resumes at the change where the visitor stopped', () => {
     const changes = new RecentChanges();
     changes.startEntry(5);
     for (const key of ['a', 'b', 'c']) add(changes, key);
-    let at = changes.behind(4) ?? Number.NaN;
+    let at = changes.offsetAfter(4) ?? Number.NaN;
     for (const key of ['a', 'b', 'c']) {
       const taken: string[] = [];
       at = changes.read(at, (block, start, end) => {
@@ -94,12 +94,12 @@ describe('the ring of recent changes', () => {
     changes.startEntry(1);
     add(changes, 'a');
     const { end } = changes;
-    changes.forget();
+    changes.invalidate();
     expect(changes.has(end)).toBe(false);
     expect(changes.has(changes.end)).toBe(true);
     changes.startEntry(9);
     add(changes, 'b');
-    expect(changes.behind(7)).toBeNull();
-    expect(keysFrom(changes, changes.behind(8) ?? Number.NaN)).toEqual(['b']);
+    expect(changes.offsetAfter(7)).toBeNull();
+    expect(keysFrom(changes, changes.offsetAfter(8) ?? Number.NaN)).toEqual(['b']);
   });
 });

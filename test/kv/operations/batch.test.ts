@@ -6,7 +6,7 @@ import {
   BATCH_HEADER_BYTES,
   COMMAND_HEADER_BYTES,
   clockBatch,
-  INCARNATIONS,
+  INCARNATION_LIMIT,
   readBatchHeader,
   registrationBatch,
   setBatchSession,
@@ -49,7 +49,7 @@ const command: fc.Arbitrary<Required<Command>> = fc
     exptime: fc.oneof(fc.constant(0), fc.maxSafeInteger()),
     arg: fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }),
   })
-  .map((one) => (one.op <= Op.flushAll ? one : { ...one, value: metaValue({ asked: 5 }, one.value) }));
+  .map((one) => (one.op <= Op.flushAll ? one : { ...one, value: metaValue({ flagBits: 5 }, one.value) }));
 
 function commandsIn(bytes: Buffer, offset: number): Required<Command>[] {
   const reader = new CommandReader();
@@ -148,9 +148,9 @@ describe('a batch', () => {
   });
 
   it('can register an incarnation', () => {
-    const bytes = registrationBatch(HEADROOM_BYTES, 3, INCARNATIONS - 1);
+    const bytes = registrationBatch(HEADROOM_BYTES, 3, INCARNATION_LIMIT - 1);
     const header = validateBatch(bytes, HEADROOM_BYTES);
-    expect(header).toMatchObject({ timeMs: 0, proposer: 3, sessionId: INCARNATIONS - 1, sequence: 0, count: 0 });
+    expect(header).toMatchObject({ timeMs: 0, proposer: 3, sessionId: INCARNATION_LIMIT - 1, sequence: 0, count: 0 });
   });
 
   it('can be reassigned to another session and sequence number', () => {
@@ -171,7 +171,7 @@ describe('a batch', () => {
 });
 
 describe('a transaction', () => {
-  const inner = command.filter(({ op }) => opTraits(op).isInTransaction);
+  const inner = command.filter(({ op }) => opTraits(op).isAllowedInTransaction);
   const fieldsOf = (commands: Command[]) => validateBatch(batchOf(commands, FIELDS), HEADROOM_BYTES);
 
   it('encodes its commands like a batch, and requires cluster level 5', () => {
@@ -187,7 +187,7 @@ describe('a transaction', () => {
   });
 
   it('is rejected if it contains a forbidden command', () => {
-    const forbidden = Object.values(Op).filter((op) => !opTraits(op).isInTransaction);
+    const forbidden = Object.values(Op).filter((op) => !opTraits(op).isAllowedInTransaction);
     expect(forbidden).toEqual(expect.arrayContaining([Op.append, Op.prepend, Op.get, Op.inSession, Op.transaction]));
     for (const op of forbidden) {
       const commands = [
@@ -238,7 +238,7 @@ describe('a malformed batch is rejected', () => {
     'with a session but no proposer': () => registrationBatch(HEADROOM_BYTES, 0, 7),
     'that registers a session and has commands': (b) => void b.writeUInt32LE(0, HEADROOM_BYTES + 16),
     'that registers incarnation 0': () => registrationBatch(HEADROOM_BYTES, 3, 0),
-    'that registers an incarnation of more than 48 bits': () => registrationBatch(HEADROOM_BYTES, 3, INCARNATIONS),
+    'that registers an incarnation of more than 48 bits': () => registrationBatch(HEADROOM_BYTES, 3, INCARNATION_LIMIT),
   };
   for (const [name, mutate] of Object.entries(mutations)) {
     it(`${name}, before it has any effect`, () => {

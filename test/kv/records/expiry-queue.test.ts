@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { ExpiryQueue, UNQUEUED } from '../../../src/kv/records/expiry-queue.ts';
 import { locationOf, offsetOf, RecordAllocator } from '../../../src/kv/records/record-allocator.ts';
-import { DoubleField, RECORD_HEADER_BYTES, recordSize, Word } from '../../../src/kv/records/segment.ts';
+import { DoubleField, RECORD_HEADER_BYTES, recordSize, WordField } from '../../../src/kv/records/segment.ts';
 import { sampleOf } from '../../support/sweep.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
@@ -17,9 +17,9 @@ class Queued {
     const size = recordSize(key.length);
     const segment = this.#memory.reserve(size);
     const at = segment.end;
-    segment.setWord(at, Word.size, size);
-    segment.setWord(at, Word.lengths, key.length);
-    segment.setWord(at, Word.queueIndex, UNQUEUED);
+    segment.setWord(at, WordField.size, size);
+    segment.setWord(at, WordField.lengths, key.length);
+    segment.setWord(at, WordField.queueIndex, UNQUEUED);
     segment.doubles[at / 8 + DoubleField.expiresAtMs] = NEVER;
     segment.bytes.write(key, at + RECORD_HEADER_BYTES, 'latin1');
     this.#memory.commit(segment, size);
@@ -27,7 +27,7 @@ class Queued {
       key,
       schedule: (expiresAtMs: number) => queue.schedule(segment, at, locationOf(segment, at), expiresAtMs),
       remove: () => queue.remove(segment, at),
-      isQueued: () => segment.word(at, Word.queueIndex) !== UNQUEUED,
+      isQueued: () => segment.word(at, WordField.queueIndex) !== UNQUEUED,
     };
   }
 
@@ -39,7 +39,7 @@ class Queued {
       const segment = this.#memory.segmentOf(location);
       const at = offsetOf(location);
       const keyAt = at + RECORD_HEADER_BYTES;
-      due.push(segment.bytes.toString('latin1', keyAt, keyAt + segment.word(at, Word.lengths)));
+      due.push(segment.bytes.toString('latin1', keyAt, keyAt + segment.word(at, WordField.lengths)));
       this.queue.remove(segment, at);
     }
     return due;

@@ -29,7 +29,7 @@ describe('the lessons', () => {
 
   it.each(lessons)('produce the same output for $transcript in the browser build as in the tests', ({ transcript }) => {
     const text = transcriptText(transcript);
-    expect(player.played(text)).toBe(text);
+    expect(player.replayTranscript(text)).toBe(text);
   });
 
   it('have a description for every command', () => {
@@ -115,20 +115,20 @@ describe('the lessons', () => {
   });
 
   it.each([
-    ['help', 'there is no command help'],
+    ['help', 'unknown command: help'],
     ['add', 'a number is missing'],
     ['crash 7', 'there is no node 7'],
-    ['tick 1 x', 'x is no number from 1 to 1000'],
-    ['cluster 100000', '100000 is no number from 1 to 1000'],
-    ['cluster 3 newcomer=x', 'x is no number from 1 to 1000'],
-    ['ask-vote 1->2 term=x', 'x is no number from 1 to 1000'],
-    ['deliver 1->2 apend', 'there is no such message under way'],
-    ['drop', 'there is no such message under way'],
-    ['partition 1 2', 'write: partition 1 2 | 3'],
-    ['partition 1 |', 'write: partition 1 2 | 3'],
+    ['tick 1 x', 'x is not a number from 1 to 1000'],
+    ['cluster 100000', '100000 is not a number from 1 to 1000'],
+    ['cluster 3 newcomer=x', 'x is not a number from 1 to 1000'],
+    ['ask-vote 1->2 term=x', 'x is not a number from 1 to 1000'],
+    ['deliver 1->2 apend', 'no such message is in flight'],
+    ['drop', 'no such message is in flight'],
+    ['partition 1 2', 'usage: partition 1 2 | 3'],
+    ['partition 1 |', 'usage: partition 1 2 | 3'],
     ['partition 1->7', 'there is no node 7'],
-    ['restart 1', 'node 1 runs'],
-    ['wipe 1', 'node 1 runs'],
+    ['restart 1', 'node 1 is running'],
+    ['wipe 1', 'node 1 is running'],
   ])('reject the command "%s" with an explanation', (command, answer) => {
     const { steps } = player.play(['cluster 3', command, 'state'], 0);
     expect(steps.map(({ isRejected }) => isRejected)).toEqual([false, true, false]);
@@ -157,7 +157,7 @@ describe('the lessons', () => {
     const { steps } = player.play(['cluster 3', ...both, ...votes, 'deliver *->2 heartbeat', 'stabilize', 'state'], 1);
     const output = steps.flatMap(({ lines }) => lines.flatMap(({ text, is }) => (is === 'gone' ? [] : [text])));
     expect(output).toContain('!! election safety: 1 and 3 lead in term 1');
-    expect(output).toContain('  refuses it, because node 1 leads in term 1');
+    expect(output).toContain('  rejects it, because node 1 leads in term 1');
     expect(output.slice(-3).map((text) => text.replace(/, terms.*/, ''))).toEqual([
       '1 leader of term 1, leader 1',
       '2 follower of term 1, leader 1',

@@ -12,7 +12,7 @@ import { changed, root } from '../../sim/mutants/patched.ts';
 /** The logic of the lessons page, without the rendering. */
 export interface Player {
   readonly lessons: readonly Lesson[];
-  played(text: string): string;
+  replayTranscript(text: string): string;
   play(commands: readonly string[], deletedLesson: number): Run;
   describeCommand(command: string): string;
   fromUrlHash(hash: string): Position;

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { headlineOf } from '../../../src/page/model/headline.ts';
+import { buildHeadline } from '../../../src/page/model/headline.ts';
 import { sampleWith } from '../../server/feed/samples.ts';
 import { type TestNode, viewWith } from '../views.ts';
 
@@ -15,7 +15,7 @@ describe('the headline names the leader and the number of tolerated failures', (
     ['three, one not ready', [leader, follower, { sample: sampleWith({ ready: false }) }], /^2 of 3 /],
     ['a single node', [leader], 'It is the only node, so its data is on one disk.'],
   ])('%s', (_what, nodes, detail) => {
-    const headline = headlineOf(viewWith({}, nodes));
+    const headline = buildHeadline(viewWith({}, nodes));
     expect(headline.title).toBe('Node 1 is the leader.');
     expect(headline.detail).toMatch(detail);
     expect(headline.tone).toBe(
@@ -26,38 +26,38 @@ describe('the headline names the leader and the number of tolerated failures', (
 
 it('a node that is restoring its data counts toward the total', () => {
   const nodes = [leader, { sample: sampleWith({ role: 'learner', ready: false }) }, follower];
-  const { detail, tone } = headlineOf(viewWith({ voters: [1, 3], joining: [2] }, nodes));
+  const { detail, tone } = buildHeadline(viewWith({ voters: [1, 3], joining: [2] }, nodes));
   expect(detail).toBe('2 of 3 nodes are serving. The cluster is available, but cannot tolerate another failure.');
   expect(tone).toBe('degraded');
 });
 
 describe('without a leader', () => {
   it('an election is reported if a majority is reachable', () => {
-    const headline = headlineOf(viewWith({ leader: null }, [follower, follower, down]));
+    const headline = buildHeadline(viewWith({ leader: null }, [follower, follower, down]));
     expect(headline).toMatchObject({ title: 'There is no leader.', tone: 'down' });
     expect(headline.detail).toMatch(/^An election is in progress/);
   });
 
   it('the unreachable nodes are named if there is no majority', () => {
-    const headline = headlineOf(viewWith({ leader: null }, [follower, down, down]));
+    const headline = buildHeadline(viewWith({ leader: null }, [follower, down, down]));
     expect(headline.detail).toMatch(/^An election needs 2 of 3 nodes, but nodes 2 and 3 cannot be reached/);
   });
 
   it('no election is reported if the reachable nodes have lost their data', () => {
     const empty: TestNode = { sample: sampleWith({ role: 'recovering' }) };
-    const headline = headlineOf(viewWith({ leader: null }, [follower, empty, empty]));
+    const headline = buildHeadline(viewWith({ leader: null }, [follower, empty, empty]));
     expect(headline.detail).toBe('An election needs 2 of 3 nodes, but nodes 2 and 3 lost their data.');
-    expect(headlineOf(viewWith({ leader: null }, [follower, empty, down])).detail).toBe(
+    expect(buildHeadline(viewWith({ leader: null }, [follower, empty, down])).detail).toBe(
       'An election needs 2 of 3 nodes, but node 3 cannot be reached, and node 2 lost its data. Start the nodes that are down.',
     );
   });
 
   it('an unreachable leader does not count as a leader', () => {
     const dead: TestNode = { sample: sampleWith({ role: 'leader' }), reachable: false };
-    expect(headlineOf(viewWith({ leader: 2 }, [follower, dead, follower])).title).toBe('There is no leader.');
+    expect(buildHeadline(viewWith({ leader: 2 }, [follower, dead, follower])).title).toBe('There is no leader.');
   });
 });
 
 it('a node that is recovering its log is shown as starting', () => {
-  expect(headlineOf(viewWith({ voters: [] }, [{ sample: null }])).title).toBe('Node 1 is starting.');
+  expect(buildHeadline(viewWith({ voters: [] }, [{ sample: null }])).title).toBe('Node 1 is starting.');
 });

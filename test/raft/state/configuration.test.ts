@@ -10,7 +10,7 @@ import {
   leaveJoint,
   MEMBERS_MAX,
   members,
-  simple,
+  simpleChange,
   withDetail,
 } from '../../../src/raft/state/configuration.ts';
 import type { Configuration } from '../../../src/raft/state/types.ts';
@@ -73,11 +73,11 @@ describe('a configuration', () => {
   it('lists a bounded number of removed members, newest last', () => {
     let configuration = configurationOf([1]);
     for (let id = 2; id < 100; id++) {
-      configuration = simple(simple(configuration, [{ op: 'learner', id }]), [{ op: 'remove', id }]);
+      configuration = simpleChange(simpleChange(configuration, [{ op: 'learner', id }]), [{ op: 'remove', id }]);
     }
     expect(configuration.removed).toHaveLength(64);
     expect(configuration.removed.at(-1)).toBe(99);
-    expect(simple(configuration, [{ op: 'learner', id: 99 }]).removed).not.toContain(99);
+    expect(simpleChange(configuration, [{ op: 'learner', id: 99 }]).removed).not.toContain(99);
   });
 
   it('fails to decode from invalid input', () => {

@@ -226,7 +226,7 @@ describe('RaftLog', () => {
     const firstWith = (heldByFollowers: number, persisted: number, applied: number) => {
       log.persistedTo(persisted);
       log.commitIndex = log.appliedIndex = applied;
-      log.heldByFollowersTo(heldByFollowers);
+      log.evictReplicated(heldByFollowers);
       return log.firstCachedIndex;
     };
     expect(firstWith(1, 5, 5)).toBe(2);

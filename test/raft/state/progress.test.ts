@@ -6,7 +6,7 @@ const LIMITS: FlowLimits = { inflightMessagesMax: 3, inflightBytesMax: 100 };
 /** A follower that has acknowledged entries up to `matchIndex`. */
 function replicating(matchIndex: number): Progress {
   const progress = new Progress(matchIndex + 1, LIMITS, 0);
-  progress.acknowledged(matchIndex, 0);
+  progress.recordAck(matchIndex, 0);
   return progress;
 }
 
@@ -29,7 +29,7 @@ describe('follower progress', () => {
   it('pipelines appends after the first acknowledgment', () => {
     const progress = new Progress(5, LIMITS, 0);
     progress.recordSent(6, 10);
-    expect(progress.acknowledged(6, 0)).toBe(true);
+    expect(progress.recordAck(6, 0)).toBe(true);
     expect(progress).toMatchObject({ state: 'replicate', matchIndex: 6, nextIndex: 7 });
     progress.recordSent(9, 10);
     expect(progress).toMatchObject({ matchIndex: 6, nextIndex: 10, canSend: true });
@@ -39,7 +39,7 @@ describe('follower progress', () => {
     const progress = replicating(0);
     for (const last of [1, 2, 3]) progress.recordSent(last, 1);
     expect(progress.canSend).toBe(false);
-    progress.acknowledged(1, 0);
+    progress.recordAck(1, 0);
     expect(progress.canSend).toBe(true);
   });
 
@@ -48,14 +48,14 @@ describe('follower progress', () => {
     progress.recordSent(1, 60);
     progress.recordSent(2, 60);
     expect(progress.canSend).toBe(false);
-    progress.acknowledged(1, 0);
+    progress.recordAck(1, 0);
     expect(progress.canSend).toBe(true);
   });
 
   it('treats acknowledgments as cumulative', () => {
     const progress = replicating(0);
     for (const last of [1, 2, 3]) progress.recordSent(last, 40);
-    progress.acknowledged(3, 0);
+    progress.recordAck(3, 0);
     for (const last of [4, 5, 6]) {
       expect(progress.canSend).toBe(true);
       progress.recordSent(last, 30);
@@ -71,7 +71,7 @@ describe('follower progress', () => {
 
   it('never lowers matchIndex on a stale response', () => {
     const progress = replicating(7);
-    expect(progress.acknowledged(3, 0)).toBe(false);
+    expect(progress.recordAck(3, 0)).toBe(false);
     expect(progress.recordRejection(5, 2)).toBe(false);
     expect(progress).toMatchObject({ matchIndex: 7, nextIndex: 8, state: 'replicate' });
   });
@@ -130,7 +130,7 @@ describe('follower progress', () => {
   it('sends no appends in the snapshot state, regardless of responses', () => {
     const progress = replicating(4);
     progress.recordSent(9, 50);
-    progress.needsSnapshot(20, 0);
+    progress.becomeSnapshot(20, 0);
     expect(progress).toMatchObject({ state: 'snapshot', pendingSnapshot: 20, nextIndex: 21, matchIndex: 4 });
     progress.recordHeartbeatReply();
     expect(progress.canSend).toBe(false);
@@ -142,31 +142,31 @@ describe('follower progress', () => {
   it('resumes after an acknowledged snapshot, with nothing in flight', () => {
     const progress = replicating(4);
     for (const last of [5, 6, 7]) progress.recordSent(last, 40);
-    progress.needsSnapshot(20, 0);
-    expect(progress.acknowledged(20, 15)).toBe(true);
+    progress.becomeSnapshot(20, 0);
+    expect(progress.recordAck(20, 15)).toBe(true);
     expect(progress).toMatchObject({ state: 'replicate', pendingSnapshot: 0, nextIndex: 21, matchIndex: 20 });
     expect(progress.canSend).toBe(true);
   });
 
   it('skips the snapshot if the follower reaches the start of the log some other way', () => {
     const progress = new Progress(5, LIMITS, 0);
-    progress.needsSnapshot(20, 0);
-    expect(progress.acknowledged(14, 15)).toBe(true);
+    progress.becomeSnapshot(20, 0);
+    expect(progress.recordAck(14, 15)).toBe(true);
     expect(progress).toMatchObject({ state: 'snapshot', matchIndex: 14, nextIndex: 21 });
-    expect(progress.acknowledged(15, 15)).toBe(true);
+    expect(progress.recordAck(15, 15)).toBe(true);
     expect(progress).toMatchObject({ state: 'replicate', matchIndex: 15, nextIndex: 16 });
   });
 
   it('resumes past the snapshot if the follower has more entries', () => {
     const progress = new Progress(5, LIMITS, 0);
-    progress.needsSnapshot(20, 0);
-    expect(progress.acknowledged(30, 15)).toBe(true);
+    progress.becomeSnapshot(20, 0);
+    expect(progress.recordAck(30, 15)).toBe(true);
     expect(progress).toMatchObject({ state: 'replicate', matchIndex: 30, nextIndex: 31 });
   });
 
   it('probes from the start of the log after a disconnect during a snapshot transfer', () => {
     const progress = replicating(4);
-    progress.needsSnapshot(20, 0);
+    progress.becomeSnapshot(20, 0);
     progress.recordDisconnect(15);
     expect(progress).toMatchObject({ state: 'probe', pendingSnapshot: 0, nextIndex: 16, canSend: false });
     progress.recordConnect(15);
@@ -175,76 +175,76 @@ describe('follower progress', () => {
 
   it('probes again after a stalled transfer, but never below matchIndex', () => {
     const progress = replicating(17);
-    progress.needsSnapshot(20, 0);
+    progress.becomeSnapshot(20, 0);
     progress.probeAgain(15);
     expect(progress).toMatchObject({ state: 'probe', pendingSnapshot: 0, nextIndex: 18, canSend: true });
   });
 
   it('retains the log after a snapshot until a catch-up phase takes less than an election timeout', () => {
     const progress = replicating(4);
-    expect(progress.keepsLogFrom).toBe(Infinity);
-    progress.needsSnapshot(20, 100);
+    expect(progress.retainLogAfter).toBe(Infinity);
+    progress.becomeSnapshot(20, 100);
     progress.tickCatchUp(160, 70, 10);
-    expect(progress.keepsLogFrom).toBe(20);
-    progress.acknowledged(20, 15);
-    expect(progress.keepsLogFrom).toBe(20);
+    expect(progress.retainLogAfter).toBe(20);
+    progress.recordAck(20, 15);
+    expect(progress.retainLogAfter).toBe(20);
     // The snapshot took 60 ticks, so the first catch-up phase can take as long.
     progress.tickCatchUp(160, 70, 10);
-    progress.acknowledged(69, 20);
+    progress.recordAck(69, 20);
     progress.tickCatchUp(220, 110, 10);
-    expect(progress.keepsLogFrom).toBe(69);
-    progress.acknowledged(70, 20);
+    expect(progress.retainLogAfter).toBe(69);
+    progress.recordAck(70, 20);
     progress.tickCatchUp(220, 110, 10);
-    progress.acknowledged(110, 20);
+    progress.recordAck(110, 20);
     progress.tickCatchUp(230, 115, 10);
-    expect(progress.keepsLogFrom).toBe(110);
-    progress.acknowledged(115, 20);
+    expect(progress.retainLogAfter).toBe(110);
+    progress.recordAck(115, 20);
     progress.tickCatchUp(239, 116, 10);
-    expect(progress.keepsLogFrom).toBe(Infinity);
+    expect(progress.retainLogAfter).toBe(Infinity);
   });
 
   it('stops retaining the log when a catch-up phase takes longer than the previous one', () => {
     const progress = replicating(4);
-    progress.needsSnapshot(20, 100);
-    progress.acknowledged(20, 15);
+    progress.becomeSnapshot(20, 100);
+    progress.recordAck(20, 15);
     progress.tickCatchUp(130, 50, 10);
-    progress.acknowledged(50, 20);
+    progress.recordAck(50, 20);
     progress.tickCatchUp(150, 90, 10);
-    progress.acknowledged(89, 20);
+    progress.recordAck(89, 20);
     progress.tickCatchUp(170, 110, 10);
-    expect(progress.keepsLogFrom).toBe(89);
+    expect(progress.retainLogAfter).toBe(89);
     progress.tickCatchUp(171, 110, 10);
-    expect(progress.keepsLogFrom).toBe(Infinity);
+    expect(progress.retainLogAfter).toBe(Infinity);
   });
 
   it('allows each phase at least an election timeout, however fast the snapshot was', () => {
     const progress = replicating(4);
-    progress.needsSnapshot(20, 100);
-    progress.acknowledged(20, 15);
+    progress.becomeSnapshot(20, 100);
+    progress.recordAck(20, 15);
     progress.tickCatchUp(101, 50, 10);
     progress.tickCatchUp(111, 50, 10);
-    expect(progress.keepsLogFrom).toBe(20);
+    expect(progress.retainLogAfter).toBe(20);
     progress.tickCatchUp(112, 50, 10);
-    expect(progress.keepsLogFrom).toBe(Infinity);
+    expect(progress.retainLogAfter).toBe(Infinity);
   });
 
   it('stops retaining the log if the follower disconnects or is probed again while catching up', () => {
     for (const lose of [(lost: Progress) => lost.recordDisconnect(15), (lost: Progress) => lost.probeAgain(15)]) {
       const progress = replicating(4);
-      progress.needsSnapshot(20, 100);
-      progress.acknowledged(20, 15);
+      progress.becomeSnapshot(20, 100);
+      progress.recordAck(20, 15);
       progress.tickCatchUp(130, 50, 10);
       lose(progress);
-      expect(progress.keepsLogFrom).toBe(Infinity);
+      expect(progress.retainLogAfter).toBe(Infinity);
     }
   });
 
   it('abandons a disk read when the follower needs a snapshot instead', () => {
     const progress = replicating(4);
     progress.readingBack = true;
-    progress.needsSnapshot(20, 0);
+    progress.becomeSnapshot(20, 0);
     expect(progress).toMatchObject({ readingBack: false, canSend: false });
-    progress.acknowledged(20, 20);
+    progress.recordAck(20, 20);
     expect(progress.canSend).toBe(true);
   });
 });

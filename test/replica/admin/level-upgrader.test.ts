@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { NotLeaderError } from '../../../src/replica/operators/leader-requests.ts';
+import { NotLeaderError } from '../../../src/replica/admin/leader-requests.ts';
 import { playProgram } from '../../support/program.ts';
 import { Cluster, ELECTION_MS } from '../cluster.ts';
 
@@ -56,7 +56,7 @@ describe('the cluster level', () => {
     await upgrade(cluster, 3);
     await cluster.run(DELAY_MS * 0.7);
     const before = cluster.leader();
-    const handingOver = cluster.replica(before).handOver();
+    const handingOver = cluster.replica(before).transferLeadership();
     await cluster.run(ELECTION_MS);
     await handingOver;
     expect(cluster.leader()).not.toBe(before);
@@ -148,7 +148,7 @@ describe('the cluster level', () => {
     await raising;
     cluster.rejoin(asked);
     for (let attempt = 0; attempt < 10 && cluster.leader() !== asked; attempt++) {
-      const handingOver = cluster.replica(cluster.leader()).handOver();
+      const handingOver = cluster.replica(cluster.leader()).transferLeadership();
       await cluster.run(ELECTION_MS / 2);
       await handingOver;
     }

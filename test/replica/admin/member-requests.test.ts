@@ -3,12 +3,12 @@ import { configurationOf } from '../../../src/raft/state/configuration.ts';
 import { type Core, emptyEffects } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts';
 import { type ChangeRefusal, type Input, type MemberChange, NO_NODE } from '../../../src/raft/state/types.ts';
+import { NotLeaderError } from '../../../src/replica/admin/leader-requests.ts';
+import { MemberRequests } from '../../../src/replica/admin/member-requests.ts';
 import type { Loop } from '../../../src/replica/node-loop.ts';
-import { NotLeaderError } from '../../../src/replica/operators/leader-requests.ts';
-import { MemberRequests } from '../../../src/replica/operators/member-requests.ts';
 import { PendingRequests } from '../../../src/replica/pending-requests.ts';
 import { coreOf } from '../cores.ts';
-import { loopOf, ManualClock, microtasks, partsOf } from '../support.ts';
+import { contextOf, loopOf, ManualClock, microtasks } from '../support.ts';
 
 const SELF = 2;
 const TIMEOUT_MS = 2000;
@@ -29,9 +29,9 @@ describe('membership requests', () => {
     stepped = [];
     outcomes = [];
     changeRefused = null;
-    const parts = partsOf({ clock: clock.forProcess(() => true), timing: { requestTimeoutMs: TIMEOUT_MS } });
-    loop = loopOf(core, { step, pendingRequests: new PendingRequests(parts.clock) });
-    requests = new MemberRequests(parts, loop);
+    const context = contextOf({ clock: clock.forProcess(() => true), timing: { requestTimeoutMs: TIMEOUT_MS } });
+    loop = loopOf(core, { step, pendingRequests: new PendingRequests(context.clock) });
+    requests = new MemberRequests(context, loop);
   });
 
   function lead(): void {

@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
 import { configurationOf } from '../../../src/raft/state/configuration.ts';
-import { NotLeaderError } from '../../../src/replica/operators/leader-requests.ts';
-import { compareDigests } from '../../../src/replica/operators/state-check.ts';
+import { NotLeaderError } from '../../../src/replica/admin/leader-requests.ts';
+import { compareDigests } from '../../../src/replica/admin/state-check.ts';
 import { decodeMessage, encodeMessage } from '../../../src/replica/peers/wire.ts';
 import type { CheckOutcome } from '../../../src/replica/replica.ts';
 import { flipBitOfValue } from '../../support/corrupted-item.ts';
@@ -105,7 +105,7 @@ describe('a consistency check', () => {
     expect(cluster.replica(victim).status()).toMatchObject({ role: 'follower', leader: 0 });
     expect(() => cluster.replica(victim).members()).toThrow(NotLeaderError);
     // It is not the leader, so there is no leadership transfer to wait for.
-    await cluster.replica(victim).handOver();
+    await cluster.replica(victim).transferLeadership();
     const others = cluster.ids.filter((id) => id !== victim);
     const [one = 0] = others;
     expect(others).toContain(cluster.replica(one).status().leader);
@@ -215,7 +215,7 @@ describe('a consistency check', () => {
     const leader = cluster.replica(cluster.leader());
     cluster.replica(follower(cluster)).stateMachine.beginSnapshot();
     // Starve the leader's background work.
-    vi.spyOn(leader.longWork, 'turn').mockReturnValue(new Promise(() => {}));
+    vi.spyOn(leader.scheduler, 'waitForSlice').mockReturnValue(new Promise(() => {}));
     await cluster.run(INTERVAL_MS);
     const { lastIndex } = leader.core.log;
     await cluster.run(INTERVAL_MS / 2);
@@ -277,7 +277,7 @@ describe('a consistency check', () => {
     const cluster = await start();
     const { network } = cluster;
     network.admits = (from, to, bytes) => decodeMessage(bytes, from, to).kind !== 'timeoutNow';
-    void cluster.replica(cluster.leader()).handOver();
+    void cluster.replica(cluster.leader()).transferLeadership();
     const { digest, nodes } = await checked(cluster, 5 * ELECTION_MS);
     expect(nodes.map((node) => node.digest)).toEqual([digest, digest, digest]);
   });

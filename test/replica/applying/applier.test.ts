@@ -13,12 +13,12 @@ import { commandOf } from '../../support/write-command.ts';
 import {
   batchOf,
   beginSession,
+  contextOf,
   FakeWal,
   INCARNATION,
   LIMITS,
   loopOf,
   newMetrics,
-  partsOf,
   Request,
   TIMING,
 } from '../support.ts';
@@ -63,7 +63,7 @@ describe('the applier', () => {
     let sliceMs = 0;
     const clock = { monotonicMs: () => (sliceMs += lookMs) };
     turns = 0;
-    const loop = loopOf({ log, leader: SELF, rights: { lifecycle: 'normal' } } as Core, {
+    const loop = loopOf({ log, leader: SELF, eligibility: { lifecycle: 'normal' } } as Core, {
       scheduleIterationEnd: () => void turns++,
       run(action: () => void) {
         try {
@@ -75,12 +75,12 @@ describe('the applier', () => {
       },
       fail: (error: unknown) => fatal.push(error),
     });
-    const parts = partsOf({ clock, wal, stateMachine, metrics });
+    const context = contextOf({ clock, wal, stateMachine, metrics });
     proposed = [];
-    writes = new WritePath(parts, loop);
-    proposer = new Proposer(parts, loop, writes.batches, { add: (_, { bytes }) => proposed.push(bytes) });
+    writes = new WritePath(context, loop);
+    proposer = new Proposer(context, loop, writes.batches, { add: (_, { bytes }) => proposed.push(bytes) });
     proposer.snapshotInstalled();
-    applier = new Applier(parts, loop, proposer, {
+    applier = new Applier(context, loop, proposer, {
       checkpointApplied: (index) => checkpoints.push(index),
     });
   }
@@ -302,14 +302,14 @@ describe('the applier', () => {
     const outcomes = () => requests.map((request) => request.outcomes.join());
 
     it('applies it in order over several iterations and ends at an entry boundary', () => {
-      expect([stateMachine.appliedIndex, stateMachine.isWhole]).toEqual([0, false]);
+      expect([stateMachine.appliedIndex, stateMachine.isAtEntryBoundary]).toEqual([0, false]);
       let before = completed();
       expect(before).toBeGreaterThan(0);
       expect(stateMachine.get(`key ${before - 1}`)?.value).toBe(`${before - 1}`);
       expect(stateMachine.get(`key ${before}`)).toBeUndefined();
       applier.applyCommitted();
       expect(completed()).toBe(before);
-      while (!stateMachine.isWhole) {
+      while (!stateMachine.isAtEntryBoundary) {
         applyInNextTurn();
         expect(completed()).toBeGreaterThan(before);
         before = completed();

@@ -3,7 +3,7 @@ import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { emptyEffects } from '../../../src/raft/state/core.ts';
 import { EffectHandler } from '../../../src/replica/assembly/effect-handler.ts';
 import { raftOf } from '../cores.ts';
-import { loopOf, partsOf } from '../support.ts';
+import { contextOf, loopOf } from '../support.ts';
 
 type Components = ConstructorParameters<typeof EffectHandler>[2];
 
@@ -32,7 +32,7 @@ describe('the effects of a step', () => {
       onStep: ({ kind }) => events.push(`input ${kind}`),
       scheduleIterationEnd: says('turn'),
     });
-    handler = new EffectHandler(partsOf({ stateMachine, onLeaderChanged() {} }), loop, components);
+    handler = new EffectHandler(contextOf({ stateMachine, onLeaderChanged() {} }), loop, components);
     handler.notify(emptyEffects());
     events = [];
   });

@@ -13,7 +13,7 @@ describe('a leadership transfer', () => {
     let over = false;
     void cluster
       .replica(1)
-      .handOver()
+      .transferLeadership()
       .then(() => {
         over = true;
       });
@@ -31,7 +31,7 @@ describe('a leadership transfer', () => {
     let over = false;
     void cluster
       .replica(1)
-      .handOver()
+      .transferLeadership()
       .then(() => {
         over = true;
       });
@@ -46,9 +46,9 @@ describe('a leadership transfer', () => {
 
   it('finishes immediately on a non-leader or the only node', async () => {
     const cluster = await Cluster.start();
-    await cluster.replica(2).handOver();
+    await cluster.replica(2).transferLeadership();
     const alone = await Cluster.start({ nodes: 1 });
-    await alone.replica(1).handOver();
+    await alone.replica(1).transferLeadership();
     expect([cluster.leader(), alone.leader()]).toEqual([1, 1]);
   });
 });
@@ -331,7 +331,7 @@ describe('a replica whose WAL fails', () => {
     cluster.network.admits = (from) => senders.add(from).size > 0;
     const later = [cluster.set(1, 'b', 'y'), cluster.read(1, 'a')];
     await cluster.run(2 * TIMING.requestTimeoutMs);
-    replica.peerEvents.onLinkUp(2, replica.status().clusterId, thisProgram.newestSpoken);
+    replica.peerEvents.onPeerConnected(2, replica.status().clusterId, thisProgram.newestSpoken);
     replica.stop();
     expect([fatal.length, [...senders].sort()]).toEqual([1, [2, 3]]);
     expect([write, ...later].map(({ outcomes }) => outcomes)).toEqual(Array(3).fill(['failed: stopping']));

@@ -12,7 +12,7 @@ import { SMALL } from '../../storage/wal/harness.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
 import { seededRandom } from '../../support/random.ts';
 import { coreOf } from '../cores.ts';
-import { batchOf, beginSession, loopOf, ManualClock, partsOf } from '../support.ts';
+import { batchOf, beginSession, contextOf, loopOf, ManualClock } from '../support.ts';
 
 const FIRST_VOTERS = [1, 2, 3];
 
@@ -52,7 +52,7 @@ export class Past {
       ...{ newSink: async () => recovery, onDamage: null, onFull() {}, onFatal: fail, logger: silentLogger },
     });
     const loop = loopOf(coreOf(1), { onStep: () => void this.#durable++ });
-    const persister = new Persister(partsOf({ wal }), loop, { send() {} });
+    const persister = new Persister(contextOf({ wal }), loop, { send() {} });
     for (let step = 0; step < steps; step++) await this.#step(persister, wal);
     this.#written++;
     persister.writeHardState(this.#hardState());

@@ -5,7 +5,7 @@ import type { AppendReply, Effects, HardState, Input, Message } from '../../../s
 import { decodeHardState, encodeHardState } from '../../../src/replica/log/hard-state.ts';
 import { Persister } from '../../../src/replica/log/persister.ts';
 import { coreOf } from '../cores.ts';
-import { batchOf, FakeWal, loopOf, partsOf } from '../support.ts';
+import { batchOf, contextOf, FakeWal, loopOf } from '../support.ts';
 
 const HARD_STATE: HardState = { term: 3, vote: 2, commitIndex: 4 };
 
@@ -27,7 +27,7 @@ function setUp() {
   /** The messages sent and the inputs passed to the core, in order. */
   const events: (Message | Input)[] = [];
   const loop = loopOf(coreOf(1), { onStep: (input) => events.push(input) });
-  const persister = new Persister(partsOf({ wal }), loop, { send: (message) => events.push(message) });
+  const persister = new Persister(contextOf({ wal }), loop, { send: (message) => events.push(message) });
   return { wal, events, persister };
 }
 

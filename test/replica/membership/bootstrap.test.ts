@@ -40,11 +40,11 @@ describe('a new cluster', () => {
   });
 
   it('is bootstrapped immediately if its addresses have never been used', async () => {
-    for (const isUnknown of [true, false]) {
-      const cluster = Cluster.empty({ isUnknown });
+    for (const hasFreshAddresses of [true, false]) {
+      const cluster = Cluster.empty({ hasFreshAddresses });
       for (const id of cluster.ids) await cluster.startEmpty(id);
       await cluster.run(LISTEN_MS / 2);
-      expect(withoutRights(cluster)).toEqual(isUnknown ? [] : cluster.ids);
+      expect(withoutRights(cluster)).toEqual(hasFreshAddresses ? [] : cluster.ids);
     }
   });
 
@@ -63,7 +63,7 @@ describe('a new cluster', () => {
     cluster.heal(1, 4);
     for (let ms = 0; ms < ELECTION_MS && cluster.leader() === 0; ms += 10) await cluster.run(10);
     const { current } = cluster.replica(1).core.configurations;
-    const directories = cluster.ids.map((id) => cluster.replica(id).core.rights.directoryId);
+    const directories = cluster.ids.map((id) => cluster.replica(id).core.eligibility.directoryId);
     expect(current.details.map(({ directoryId }) => directoryId)).toEqual(directories);
     expect(current.voters).toEqual(cluster.ids);
     cluster.kill(cluster.leader());

@@ -14,7 +14,7 @@ import type { MetaState } from '../../../src/storage/meta.ts';
 import { NO_PROBLEM, type PeerAddress } from '../../../src/transport/types.ts';
 import { addressOf } from '../cluster.ts';
 import { coreOf } from '../cores.ts';
-import { loopOf, ManualClock, microtasks, partsOf, sendTo } from '../support.ts';
+import { contextOf, loopOf, ManualClock, microtasks, sendTo } from '../support.ts';
 
 const SELF = 2;
 const ELECTION_MS = 300;
@@ -117,7 +117,7 @@ describe('a node', () => {
   ) {
     const configuration = lifecycle === 'uninitialized' ? EMPTY_CONFIGURATION : configurationOf(initialMembers ?? []);
     core = coreOf(SELF, { lifecycle, term, configuration });
-    core.rights.directoryId = lifecycle === 'uninitialized' ? directoryOf(SELF) : 0;
+    core.eligibility.directoryId = lifecycle === 'uninitialized' ? directoryOf(SELF) : 0;
     const persist = (what: string) => {
       persisted.push(what);
       return new Promise<void>((resolve, reject) => disk.push({ resolve, reject }));
@@ -125,7 +125,7 @@ describe('a node', () => {
     const durable = { clusterId: lifecycle === 'uninitialized' ? '' : CLUSTER, first };
     const listed = [...(initialMembers ?? []), ...(lifecycle === 'uninitialized' ? [] : [NOT_A_MEMBER])];
     const nodes = listed.map((id) => ({ id, address: (id === SELF && ownAddress) || addressOf(id) }));
-    const parts = partsOf({
+    const context = contextOf({
       clock: clock.forProcess(() => true),
       logger: silentLogger,
       initial: { kind: initialMembers === null ? 'join' : 'bootstrap', nodes },
@@ -172,18 +172,18 @@ describe('a node', () => {
     const loop = loopOf(core, {
       onStep(input: Input) {
         stepped.push(input);
-        if (input.kind === 'lifecycle') core.rights.lifecycle = input.lifecycle;
-        if (input.kind === 'begin') core.rights.lifecycle = 'normal';
+        if (input.kind === 'lifecycle') core.eligibility.lifecycle = input.lifecycle;
+        if (input.kind === 'begin') core.eligibility.lifecycle = 'normal';
       },
       fail: (error: unknown) => fatal.push(error),
     });
-    connectedPeers = new ConnectedPeers(parts, loop);
-    peers = new PeerSelection(parts, loop);
-    const bootstrap = new Bootstrap(parts, core, peers, connectedPeers);
-    metaWriter = new MetaWriter(parts, loop);
-    membership = new Membership(parts, loop, { connectedPeers, peers, bootstrap, metaWriter });
-    removal = new RemovalDetector(parts, loop);
-    health = new HealthReporter(parts, loop, bootstrap, connectedPeers);
+    connectedPeers = new ConnectedPeers(context, loop);
+    peers = new PeerSelection(context, loop);
+    const bootstrap = new Bootstrap(context, core, peers, connectedPeers);
+    metaWriter = new MetaWriter(context, loop);
+    membership = new Membership(context, loop, { connectedPeers, peers, bootstrap, metaWriter });
+    removal = new RemovalDetector(context, loop);
+    health = new HealthReporter(context, loop, bootstrap, connectedPeers);
     membership.listen();
   }
 
@@ -196,10 +196,10 @@ describe('a node', () => {
   }
 
   function linkUp(peer: number, clusterId: string): void {
-    health.linkUp(peer);
-    removal.linkUp(peer);
-    connectedPeers.linkUp(peer, { clusterId, newestSpoken: 5 });
-    membership.linkUp(peer);
+    health.peerConnected(peer);
+    removal.peerConnected(peer);
+    connectedPeers.peerConnected(peer, { clusterId, newestSpoken: 5 });
+    membership.peerConnected(peer);
   }
 
   /** Advances time by this many election timeouts. */
@@ -243,7 +243,7 @@ describe('a node', () => {
       expect(input.first.details.map(({ directoryId }) => directoryId)).toEqual(LIST.map(directoryOf));
       expect(input.first.details.map(({ address }) => address)).toEqual(LIST.map(addressOf));
       expect(clusterIds).toEqual([input.first.clusterId]);
-      expect(core.rights.lifecycle).toBe('normal');
+      expect(core.eligibility.lifecycle).toBe('normal');
       // From now on it sends the first configuration on each new connection.
       linkUp(3, '');
       expect([sent.at(-1), firstsSent.at(-1)]).toEqual(['3 normal', input.first]);
@@ -306,7 +306,7 @@ describe('a node', () => {
         expect([persisted, stepped, clusterIds]).toEqual([[`recovering ${CLUSTER} ${NEW_DIRECTORY}`], [], []]);
         await written();
         expect(stepped).toEqual([{ kind: 'lifecycle', lifecycle: 'recovering', directoryId: NEW_DIRECTORY }]);
-        expect([clusterIds, core.rights.lifecycle]).toEqual([[CLUSTER], 'recovering']);
+        expect([clusterIds, core.eligibility.lifecycle]).toEqual([[CLUSTER], 'recovering']);
         expect(membership.admit(fromLeader(kind))).toBe(true);
         expect(persisted).toHaveLength(1);
       },
@@ -450,7 +450,7 @@ describe('a node', () => {
       expect(sent.length).toBeGreaterThanOrEqual(3);
       expect(new Set(sent)).toEqual(new Set(['1 uninitialized']));
       sent.splice(0);
-      core.rights.lifecycle = 'normal';
+      core.eligibility.lifecycle = 'normal';
       core.term = 1;
       core.leader = 1;
       for (let ms = 1000; ms <= 2000; ms += 10) tick(ms);
@@ -520,7 +520,7 @@ describe('a node', () => {
   describe('that is a member', () => {
     it('may propose immediately', () => {
       begin('normal', { term: 3 });
-      expect([core.rights.lifecycle, persisted]).toEqual(['normal', []]);
+      expect([core.eligibility.lifecycle, persisted]).toEqual(['normal', []]);
     });
 
     it('exits only when a majority of the others report its removal, since a single node may be out of date', () => {

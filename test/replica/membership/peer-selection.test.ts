@@ -2,13 +2,13 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { configurationOf } from '../../../src/raft/state/configuration.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
 import type { Configuration } from '../../../src/raft/state/types.ts';
+import type { InitialMember } from '../../../src/replica/context.ts';
 import { PeerSelection } from '../../../src/replica/membership/peer-selection.ts';
-import type { InitialMember } from '../../../src/replica/parts.ts';
 import type { PeerMessage } from '../../../src/replica/peers/messages.ts';
 import type { PeerAddress } from '../../../src/transport/types.ts';
 import { addressOf } from '../cluster.ts';
 import { coreOf } from '../cores.ts';
-import { loopOf, partsOf, sendTo, TIMING } from '../support.ts';
+import { contextOf, loopOf, sendTo, TIMING } from '../support.ts';
 
 const detail = (id: number) => ({ id, address: addressOf(id), directoryId: 0, joins: false, replaces: 0 });
 const of = (ids: number[], changes: Partial<Configuration> = {}): Configuration => ({
@@ -33,7 +33,7 @@ describe('the selected peers', () => {
       setPeers: (peers: readonly PeerAddress[], removed: readonly number[]) => told.push({ peers, removed }),
       send: sendTo((to, news) => said.push({ to, news }) > 0),
     };
-    const peers = new PeerSelection(partsOf({ transport, initial: { nodes } }), loopOf(core));
+    const peers = new PeerSelection(contextOf({ transport, initial: { nodes } }), loopOf(core));
     peers.updatePeers();
     return peers;
   }
@@ -123,7 +123,7 @@ describe('the selected peers', () => {
     const core = coreOf(4, { configuration: of([1, 2, 4], { removed: [3] }), lifecycle: 'recovering' });
     const peers = peersOf(core, addressesOf(1, 2));
     expect(told.at(-1)?.removed).toEqual([]);
-    core.rights.lifecycle = 'normal';
+    core.eligibility.lifecycle = 'normal';
     peers.updatePeers();
     expect(told.at(-1)?.removed).toEqual([3]);
   });

@@ -8,7 +8,7 @@ import { checkProposal, ENTRY_BYTES_MAX, PeerGuard } from '../../../src/replica/
 import { encodeMessage } from '../../../src/replica/peers/wire.ts';
 import { Cluster } from '../cluster.ts';
 import { coreOf, raftOf } from '../cores.ts';
-import { batchOf, partsOf } from '../support.ts';
+import { batchOf, contextOf } from '../support.ts';
 
 const INVALID = expect.objectContaining({ code: 'MESSAGE_INVALID' });
 const FOREIGN_CLUSTER_ID = 'f'.repeat(32);
@@ -137,7 +137,7 @@ describe('a peer message', () => {
 
   it('may be ahead by as many terms as a node could miss in years, but no more', () => {
     const core = coreOf(1, { term: 7 });
-    const guard = new PeerGuard(partsOf({ meta: { clusterId: '' } }), core);
+    const guard = new PeerGuard(contextOf({ meta: { clusterId: '' } }), core);
     const hear = (term: number) => guard.decode(2, Buffer.concat(encodeMessage({ ...heartbeat, term })));
     expect(hear(7 + 2 ** 32)).toMatchObject({ term: 7 + 2 ** 32 });
     expect(() => hear(8 + 2 ** 32)).toThrow(INVALID);
@@ -148,7 +148,7 @@ describe('a peer message', () => {
     const { core } = raft;
     while (core.role !== 'candidate') raft.step({ kind: 'tick' });
     raft.step({ kind: 'persisted', term: 0, index: 0, hardState: core.emitted });
-    const guard = new PeerGuard(partsOf({ meta: { clusterId: '' } }), core);
+    const guard = new PeerGuard(contextOf({ meta: { clusterId: '' } }), core);
     const question = {
       kind: 'readIndex',
       to: 0,

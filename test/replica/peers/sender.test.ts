@@ -2,7 +2,7 @@ import { beforeEach, expect, it } from 'vitest';
 import { Sender } from '../../../src/replica/peers/sender.ts';
 import { decodeMessage } from '../../../src/replica/peers/wire.ts';
 import { coreOf } from '../cores.ts';
-import { loopOf, partsOf } from '../support.ts';
+import { contextOf, loopOf } from '../support.ts';
 
 let linkTakes: boolean;
 let sent: Buffer[];
@@ -14,9 +14,9 @@ beforeEach(() => {
   linkTakes = true;
   sent = [];
   told = [];
-  const send = (_: number, parts: readonly Buffer[]) => linkTakes && sent.push(Buffer.concat(parts)) > 0;
-  const parts = partsOf({ transport: { send }, clock: { wallMs: () => 5100 } });
-  sender = new Sender(parts, loopOf(coreOf(1)), () => true, { heartbeatSent: ({ round }) => told.push(round) });
+  const send = (_: number, context: readonly Buffer[]) => linkTakes && sent.push(Buffer.concat(context)) > 0;
+  const context = contextOf({ transport: { send }, clock: { wallMs: () => 5100 } });
+  sender = new Sender(context, loopOf(coreOf(1)), () => true, { heartbeatSent: ({ round }) => told.push(round) });
 });
 
 it('a heartbeat response carries the wall time and whether this node wants every commit notice', () => {

@@ -7,7 +7,7 @@ import { ENTRY_HEADER_BYTES, sealEntry } from '../../../src/raft/state/entry.ts'
 import type { Entry, EntryKind, Message } from '../../../src/raft/state/types.ts';
 import type { PeerMessage } from '../../../src/replica/peers/messages.ts';
 import { decodeMessage, encodeMessage } from '../../../src/replica/peers/wire.ts';
-import { isPeersFault } from '../../../src/transport/connection.ts';
+import { isPeerProtocolError } from '../../../src/transport/peer-socket.ts';
 
 const FROM = 2;
 const TO = 3;
@@ -166,7 +166,7 @@ function decodesOrRefuses(frame: Buffer): void {
   try {
     decodeMessage(frame, FROM, TO);
   } catch (error) {
-    if (!isPeersFault(error)) throw error;
+    if (!isPeerProtocolError(error)) throw error;
   }
 }
 

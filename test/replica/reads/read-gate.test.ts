@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import type { Core } from '../../../src/raft/state/core.ts';
 import { ReadGate } from '../../../src/replica/reads/read-gate.ts';
 import { Expiry } from '../../../src/replica/time/expiry.ts';
-import { loopOf, partsOf } from '../support.ts';
+import { contextOf, loopOf } from '../support.ts';
 
 /**
  * Sets up a leader that receives a read while an item is due to expire. `transfer` is non-null during a leadership
@@ -10,10 +10,10 @@ import { loopOf, partsOf } from '../support.ts';
  */
 function readAtDueItem(transfer: object | null) {
   const leading = { firstIndex: 1, transfer };
-  const parts = partsOf({ stateMachine: { nextEventMs: () => 1000, appliedIndex: 1 } });
+  const context = contextOf({ stateMachine: { nextEventMs: () => 1000, appliedIndex: 1 } });
   const inputs: string[] = [];
   const loop = loopOf({ term: 1, leading, log: { lastIndex: 2 } } as Core, { onStep: ({ kind }) => inputs.push(kind) });
-  const gate = new ReadGate(parts, loop, new Expiry(parts, loop, { advance: () => 2000 }));
+  const gate = new ReadGate(context, loop, new Expiry(context, loop, { advance: () => 2000 }));
   gate.expireThenRead(1, { kind: 'read', id: 1 });
   return { leading, gate, inputs };
 }

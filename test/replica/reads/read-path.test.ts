@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { emptyEffects } from '../../../src/raft/state/core.ts';
 import { ReadPath } from '../../../src/replica/reads/read-path.ts';
 import { coreOf } from '../cores.ts';
-import { loopOf, partsOf, Request } from '../support.ts';
+import { contextOf, loopOf, Request } from '../support.ts';
 
 const ELECTION_TIMEOUT_MS = 100;
 
@@ -22,7 +22,7 @@ describe('read batches', () => {
       onStep: (input) => void (input.kind === 'read' && asked.push(input.id)),
     });
     const timing = { electionTimeoutMs: ELECTION_TIMEOUT_MS, requestTimeoutMs: 1000 };
-    reads = new ReadPath(partsOf({ random: () => random, timing, stateMachine }), loop, {
+    reads = new ReadPath(contextOf({ random: () => random, timing, stateMachine }), loop, {
       expireThenRead: (_, input) => loop.step(input),
     });
   }

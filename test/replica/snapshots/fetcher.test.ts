@@ -6,12 +6,12 @@ import { configurationOf, encodeConfiguration } from '../../../src/raft/state/co
 import { type Core, emptyEffects, type Leadership } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
 import type { Loop } from '../../../src/replica/node-loop.ts';
-import { decodeBulk, type SnapshotRead } from '../../../src/replica/snapshots/bulk-wire.ts';
 import { SnapshotFetcher } from '../../../src/replica/snapshots/fetcher.ts';
+import { decodeSnapshotMessage, type SnapshotRead } from '../../../src/replica/snapshots/snapshot-wire.ts';
 import { openSnapshots } from '../../../src/storage/snapshots/files.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
 import { coreOf } from '../cores.ts';
-import { batchOf, beginSession, loopOf, ManualClock, microtasks, partsOf } from '../support.ts';
+import { batchOf, beginSession, contextOf, loopOf, ManualClock, microtasks } from '../support.ts';
 
 const LEADER = 1;
 const WANTED = { from: LEADER, index: 9, term: 3 };
@@ -80,16 +80,16 @@ describe('fetching a snapshot', () => {
     fatal = [];
     core = coreOf(2);
     core.leader = LEADER;
-    const parts = partsOf({
+    const context = contextOf({
       // End iterations immediately, so that `microtasks` waits for a whole file.
-      clock: { ...clock.forProcess(() => true), endOfTurn: queueMicrotask },
+      clock: { ...clock.forProcess(() => true), endOfIteration: queueMicrotask },
       snapshots: await stores(disk),
       meta: { clusterId: CLUSTER_ID },
       timing: { electionTimeoutMs: RETRY_MS },
-      limits: { transferPieceBytes: PIECE_BYTES, transferPiecesMax: IN_FLIGHT },
+      limits: { transferChunkBytes: PIECE_BYTES, transferChunksMax: IN_FLIGHT },
       transport: {
-        sendBulk(to, frame) {
-          const message = decodeBulk(Buffer.concat(frame), 2);
+        sendSnapshotFrame(to, frame) {
+          const message = decodeSnapshotMessage(Buffer.concat(frame), 2);
           return message.kind === 'read' && asked.push({ ...message, to }) > 0;
         },
       },
@@ -106,7 +106,7 @@ describe('fetching a snapshot', () => {
       },
       fail: (error) => fatal.push(error),
     });
-    fetcher = new SnapshotFetcher(parts, loop, { install: (state) => loaded.push(`${received} ${state.hash()}`) });
+    fetcher = new SnapshotFetcher(context, loop, { install: (state) => loaded.push(`${received} ${state.hash()}`) });
   });
 
   const offsets = () => asked.splice(0).map(({ offset }) => offset);

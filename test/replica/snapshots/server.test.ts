@@ -1,9 +1,9 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { Core } from '../../../src/raft/state/core.ts';
-import { type BulkMessage, decodeBulk } from '../../../src/replica/snapshots/bulk-wire.ts';
 import { SnapshotServer } from '../../../src/replica/snapshots/server.ts';
+import { decodeSnapshotMessage, type SnapshotMessage } from '../../../src/replica/snapshots/snapshot-wire.ts';
 import type { Snapshots } from '../../../src/storage/snapshots/types.ts';
-import { loopOf, ManualClock, microtasks, partsOf } from '../support.ts';
+import { contextOf, loopOf, ManualClock, microtasks } from '../support.ts';
 
 const STALLED_MS = 3000;
 const PIECE_BYTES_MAX = 100;
@@ -43,7 +43,7 @@ describe('serving a snapshot', () => {
   let clock: ManualClock;
   let snapshots: FakeSnapshots;
   let progress: Map<number, { state: string }>;
-  let sent: { to: number; message: BulkMessage }[];
+  let sent: { to: number; message: SnapshotMessage }[];
   let stalled: number[];
   let fatal: unknown[];
   let loop: ReturnType<typeof loopOf>;
@@ -57,12 +57,15 @@ describe('serving a snapshot', () => {
     sent = [];
     stalled = [];
     fatal = [];
-    const parts = partsOf({
+    const context = contextOf({
       clock: clock.forProcess(() => true),
       snapshots,
       timing: { electionTimeoutMs: STALLED_MS / 10 },
-      limits: { transferPieceBytes: PIECE_BYTES_MAX },
-      transport: { sendBulk: (to, frame) => sent.push({ to, message: decodeBulk(Buffer.concat(frame), 1) }) > 0 },
+      limits: { transferChunkBytes: PIECE_BYTES_MAX },
+      transport: {
+        sendSnapshotFrame: (to, frame) =>
+          sent.push({ to, message: decodeSnapshotMessage(Buffer.concat(frame), 1) }) > 0,
+      },
     });
     loop = loopOf({ leading: { progress } } as unknown as Core, {
       onStep(input) {
@@ -73,7 +76,7 @@ describe('serving a snapshot', () => {
         Object.assign(loop, { stopReason: { kind: 'failed' } });
       },
     });
-    server = new SnapshotServer(parts, loop);
+    server = new SnapshotServer(context, loop);
   });
 
   const ask = (from: number, offset: number, index = 9, length = PIECE_BYTES_MAX) =>

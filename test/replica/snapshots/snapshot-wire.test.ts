@@ -2,7 +2,11 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { RaftkvError } from '../../../src/base/errors.ts';
 import { COUNT_MAX } from '../../../src/base/uint64.ts';
-import { type BulkMessage, decodeBulk, encodeBulk } from '../../../src/replica/snapshots/bulk-wire.ts';
+import {
+  decodeSnapshotMessage,
+  encodeSnapshotMessage,
+  type SnapshotMessage,
+} from '../../../src/replica/snapshots/snapshot-wire.ts';
 
 const FROM = 2;
 const number = fc.oneof(
@@ -12,18 +16,18 @@ const number = fc.oneof(
 const which = { index: number, term: number };
 const bytes = fc.uint8Array({ maxLength: 80 }).map((all) => Buffer.from(all));
 
-const MESSAGES: { [Kind in BulkMessage['kind']]: fc.Arbitrary<Extract<BulkMessage, { kind: Kind }>> } = {
+const MESSAGES: { [Kind in SnapshotMessage['kind']]: fc.Arbitrary<Extract<SnapshotMessage, { kind: Kind }>> } = {
   read: fc.record({ kind: fc.constant('read'), ...which, offset: number, length: number }),
   piece: fc.record({ kind: fc.constant('piece'), ...which, offset: number, byteLength: number, bytes }),
   gone: fc.record({ kind: fc.constant('gone'), ...which }),
 };
-const anyMessage = fc.oneof(...Object.values(MESSAGES)) as fc.Arbitrary<BulkMessage>;
+const anyMessage = fc.oneof(...Object.values(MESSAGES)) as fc.Arbitrary<SnapshotMessage>;
 
 describe('snapshot messages', () => {
   it.each(Object.entries(MESSAGES))('survive a round trip: %s', (_, arbitrary) => {
     fc.assert(
-      fc.property(arbitrary as fc.Arbitrary<BulkMessage>, (message) => {
-        expect(decodeBulk(Buffer.concat(encodeBulk(message)), FROM)).toEqual(message);
+      fc.property(arbitrary as fc.Arbitrary<SnapshotMessage>, (message) => {
+        expect(decodeSnapshotMessage(Buffer.concat(encodeSnapshotMessage(message)), FROM)).toEqual(message);
       }),
     );
   });
@@ -32,14 +36,14 @@ describe('snapshot messages', () => {
     const garbled = fc
       .record({ message: anyMessage, at: fc.nat(), to: fc.nat({ max: 255 }), end: fc.nat() })
       .map(({ message, at, to, end }) => {
-        const frame = Buffer.concat(encodeBulk(message));
+        const frame = Buffer.concat(encodeSnapshotMessage(message));
         frame[at % frame.length] = to;
         return frame.subarray(0, end % (frame.length + 1));
       });
     fc.assert(
       fc.property(fc.oneof(bytes, garbled), (frame) => {
         try {
-          const message = decodeBulk(frame, FROM);
+          const message = decodeSnapshotMessage(frame, FROM);
           for (const value of Object.values(message)) {
             if (typeof value === 'number') expect(Number.isSafeInteger(value) && value >= 0).toBe(true);
           }
@@ -52,11 +56,11 @@ describe('snapshot messages', () => {
   });
 
   it('are rejected if truncated or of an unknown kind', () => {
-    const [whole = Buffer.alloc(0)] = encodeBulk({ kind: 'read', index: 1, term: 1, offset: 0, length: 9 });
+    const [whole = Buffer.alloc(0)] = encodeSnapshotMessage({ kind: 'read', index: 1, term: 1, offset: 0, length: 9 });
     for (let end = 0; end < whole.length; end++) {
-      expect(() => decodeBulk(whole.subarray(0, end), FROM)).toThrow('is truncated');
+      expect(() => decodeSnapshotMessage(whole.subarray(0, end), FROM)).toThrow('is truncated');
     }
     whole.writeUInt32LE(4, 0);
-    expect(() => decodeBulk(whole, FROM)).toThrow('unknown kind');
+    expect(() => decodeSnapshotMessage(whole, FROM)).toThrow('unknown kind');
   });
 });

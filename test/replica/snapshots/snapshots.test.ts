@@ -17,7 +17,7 @@ import { microtasks, type Request } from '../support.ts';
 /** Limits that cause a snapshot about every thirty writes, written and transferred in several chunks. */
 const SMALL: Partial<ReplicaLimits> = {
   ...{ snapshotLogBytes: 4000, logTailBytes: 0, snapshotChunkBytes: 512 },
-  ...{ transferPieceBytes: 512, transferPiecesMax: 2 },
+  ...{ transferChunkBytes: 512, transferChunksMax: 2 },
 };
 const BULK_KIND = { read: 1, piece: 2 };
 /** Size of the header that precedes a chunk's bytes. */
@@ -315,7 +315,7 @@ describe('a follower that was offline for too long', () => {
   });
 
   it('cancels a snapshot of its own that was being written', async () => {
-    const cluster = await start({ transferPieceBytes: 256 * 1024, transferPiecesMax: 4 });
+    const cluster = await start({ transferChunkBytes: 256 * 1024, transferChunksMax: 4 });
     // Write enough that the snapshot needs more than one file write.
     await write(cluster, 1, 30, 15_000);
     const own = holdBack(cluster, 3, ({ kind, path }) => kind === 'write' && isSnapshotBegun(path));
@@ -339,7 +339,7 @@ describe('a follower that was offline for too long', () => {
   });
 
   it('uses the received snapshot for a backup whose state it replaced', async () => {
-    const cluster = await start({ transferPieceBytes: 256 * 1024, transferPiecesMax: 4 });
+    const cluster = await start({ transferChunkBytes: 256 * 1024, transferChunksMax: 4 });
     await write(cluster, 1, 30, 15_000);
     const own = holdBack(cluster, 3, ({ kind, path }) => kind === 'write' && isSnapshotBegun(path));
     const asked = cluster.replica(3).backup({ isStale: true });

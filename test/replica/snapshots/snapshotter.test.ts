@@ -8,7 +8,7 @@ import { Snapshotter } from '../../../src/replica/snapshots/snapshotter.ts';
 import { openSnapshots } from '../../../src/storage/snapshots/files.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
 import { coreOf } from '../cores.ts';
-import { loopOf, ManualClock, microtasks, newMetrics, partsOf } from '../support.ts';
+import { contextOf, loopOf, ManualClock, microtasks, newMetrics } from '../support.ts';
 
 const LAST_INDEX = 10;
 
@@ -27,15 +27,15 @@ it('compacts further once the WAL has caught up, without taking another snapshot
   const store = { disk, directory: '/s', clusterName: 'test', logger: silentLogger, onDamage: null };
   const clock = new ManualClock();
   const metrics = newMetrics();
-  const parts = partsOf({
+  const context = contextOf({
     metrics,
     clock: clock.forProcess(() => true),
     wal: { indexBeforeTail: () => tailBegin, compact: async () => {} },
     snapshots: await openSnapshots(store),
   });
-  parts.stateMachine.appliedIndex = LAST_INDEX;
+  context.stateMachine.appliedIndex = LAST_INDEX;
   const applier = { bytesApplied: Number.POSITIVE_INFINITY } as Applier;
-  const snapshotter = new Snapshotter(parts, loopOf(core, { onStep }), applier, 0);
+  const snapshotter = new Snapshotter(context, loopOf(core, { onStep }), applier, 0);
   snapshotter.entriesApplied();
   while (snapshotter.isRunning) {
     await microtasks();

@@ -4,7 +4,7 @@ import { configurationOf } from '../../../src/raft/state/configuration.ts';
 import type { Core, Leadership } from '../../../src/raft/state/core.ts';
 import type { ReplicaMetrics } from '../../../src/replica/metrics.ts';
 import { ClusterClock } from '../../../src/replica/time/cluster-clock.ts';
-import { loopOf, newMetrics, partsOf } from '../support.ts';
+import { contextOf, loopOf, newMetrics } from '../support.ts';
 
 const SELF = 1;
 const START_MS = 1_000_000_000;
@@ -27,17 +27,22 @@ function create(voters: readonly number[], timeMs = 0, leads = true): void {
   warnings = [];
   metrics = newMetrics();
   const warn: Logger['warn'] = (...line) => void warnings.push(line);
-  const clock = { monotonicMs: () => monotonicMs, wallMs: () => wallOf(SELF), after: () => () => {}, endOfTurn() {} };
+  const clock = {
+    monotonicMs: () => monotonicMs,
+    wallMs: () => wallOf(SELF),
+    after: () => () => {},
+    endOfIteration() {},
+  };
   const configurations = { current: configurationOf([...voters]) };
   core = { configurations, leading: leads ? {} : null } as unknown as Core;
-  const parts = partsOf({
+  const context = contextOf({
     nodeId: SELF,
     clock,
     metrics,
     logger: { debug() {}, info() {}, error() {}, warn },
     stateMachine: { timeMs },
   });
-  clusterClock = new ClusterClock(parts, loopOf(core));
+  clusterClock = new ClusterClock(context, loopOf(core));
   clusterClock.leaderChanged();
 }
 

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import type { Core } from '../../../src/raft/state/core.ts';
 import { Expiry } from '../../../src/replica/time/expiry.ts';
 import { Cluster, ELECTION_MS, FRAME_KIND } from '../cluster.ts';
-import { loopOf, partsOf } from '../support.ts';
+import { contextOf, loopOf } from '../support.ts';
 
 it('no node returns an expired item, even without writes', async () => {
   const cluster = await Cluster.start();
@@ -58,7 +58,7 @@ it('a leader returns no item that expires during a leadership transfer', async (
   cluster.set(1, 'a', 'x', 1);
   await cluster.run(950);
   cluster.network.admits = (_from, _to, bytes) => bytes[0] !== FRAME_KIND.timeoutNow;
-  const handingOver = cluster.replica(1).handOver();
+  const handingOver = cluster.replica(1).transferLeadership();
   await cluster.run(100);
   const reads = cluster.ids.map((id) => cluster.read(id, 'a'));
   await cluster.run(ELECTION_MS);
@@ -67,9 +67,12 @@ it('a leader returns no item that expires during a leadership transfer', async (
 });
 
 it('a leader uses the clocks of the majority during a transfer, even if its own is slow', () => {
-  const parts = partsOf({ clock: { wallMs: () => 1000 }, stateMachine: { nextEventMs: () => 5000, appliedIndex: 0 } });
+  const context = contextOf({
+    clock: { wallMs: () => 1000 },
+    stateMachine: { nextEventMs: () => 5000, appliedIndex: 0 },
+  });
   const loop = loopOf({ leading: { transfer: {} } } as Core);
-  const outcomeAt = (timeMs: number | null) => new Expiry(parts, loop, { advance: () => timeMs }).expireDue();
+  const outcomeAt = (timeMs: number | null) => new Expiry(context, loop, { advance: () => timeMs }).expireDue();
   expect([4999, 5000, null].map(outcomeAt)).toEqual(['done', 'blocked', 'done']);
 });
 
@@ -108,8 +111,8 @@ it('has a deadline at the next expiration, at least 10 ms after its last entry, 
   const stateMachine = { nextEventMs: () => eventMs, appliedIndex: 0 };
   const core = { log: { lastIndex: 0 }, leading: { transfer: null } } as Core;
   const loop = loopOf(core, { onStep: () => (stateMachine.appliedIndex = ++core.log.lastIndex) });
-  const parts = partsOf({ clock: { monotonicMs: () => nowMs }, stateMachine });
-  const expiry = new Expiry(parts, loop, { advance: () => 5000 + nowMs });
+  const context = contextOf({ clock: { monotonicMs: () => nowMs }, stateMachine });
+  const expiry = new Expiry(context, loop, { advance: () => 5000 + nowMs });
   const at = (ms: number) => {
     nowMs = ms;
     expiry.onTimer();

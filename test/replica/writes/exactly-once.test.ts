@@ -13,7 +13,7 @@ import { seededRandom } from '../../support/random.ts';
 import { sampleOf } from '../../support/sweep.ts';
 import { commandOf } from '../../support/write-command.ts';
 import { coreOf } from '../cores.ts';
-import { loopOf, partsOf, Request, sendTo } from '../support.ts';
+import { contextOf, loopOf, Request, sendTo } from '../support.ts';
 
 const NODE = 1;
 const LEADER = 9;
@@ -76,19 +76,19 @@ class Process {
         return true;
       }),
     };
-    const parts = partsOf({ nodeId: NODE, incarnation, stateMachine: this.#machine, clock, transport });
+    const context = contextOf({ nodeId: NODE, incarnation, stateMachine: this.#machine, clock, transport });
     Object.assign(this.#core, { role: 'follower', leader: LEADER, log: this.#log });
     const loop = loopOf(this.#core);
-    this.writes = new WritePath(parts, loop);
-    this.proposer = new Proposer(parts, loop, this.writes.batches, { add() {} });
-    this.#applier = new Applier(parts, loop, this.proposer, { checkpointApplied() {} });
+    this.writes = new WritePath(context, loop);
+    this.proposer = new Proposer(context, loop, this.writes.batches, { add() {} });
+    this.#applier = new Applier(context, loop, this.proposer, { checkpointApplied() {} });
     this.follow();
   }
 
   /** Connects to the current leader. */
   follow(): void {
     this.#core.term = this.#history.term;
-    this.proposer.linkUp(LEADER);
+    this.proposer.peerConnected(LEADER);
   }
 
   write(key: string): void {

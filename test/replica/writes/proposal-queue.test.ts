@@ -7,7 +7,7 @@ import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
 import { entryCost } from '../../../src/raft/state/log.ts';
 import { ProposalQueue } from '../../../src/replica/writes/proposal-queue.ts';
 import { coreOf } from '../cores.ts';
-import { batchOf, loopOf, partsOf } from '../support.ts';
+import { batchOf, contextOf, loopOf } from '../support.ts';
 
 const SELF = 2;
 const PEER = 3;
@@ -35,7 +35,7 @@ describe('proposals to a leader', () => {
     });
     stateMachine = { session: (id: number) => rows.get(id), appliedIndex: 0 };
     queue = new ProposalQueue(
-      partsOf({ stateMachine }),
+      contextOf({ stateMachine }),
       loop,
       { advance: () => timeMs },
       { countBatch: (from) => counted.push(from) },
@@ -122,7 +122,7 @@ describe('proposals to a leader', () => {
     lead();
     add([1], { from: SELF });
     for (let links = 0; links < 3; links++) {
-      queue.linkUp(PEER);
+      queue.peerConnected(PEER);
       add([1, 2]);
     }
     expect(append()).toEqual([1, 1, 2]);
@@ -135,7 +135,7 @@ describe('proposals to a leader', () => {
         lead();
         core.log.lastIndex = 5;
         if (what === 'its term') lead(core.term + 1);
-        else queue.linkUp(PEER);
+        else queue.peerConnected(PEER);
         add([1, 2, 3]);
         core.log.lastIndex = 6;
         stateMachine.appliedIndex = 4;
@@ -150,14 +150,14 @@ describe('proposals to a leader', () => {
     it('do not delay others if a peer that proposes nothing keeps reconnecting', () => {
       lead();
       core.log.lastIndex = 5;
-      queue.linkUp(PEER);
+      queue.peerConnected(PEER);
       add([1], { from: SELF });
       expect(append()).toEqual([1]);
     });
 
     it('do not wait for entries that were truncated before its term', () => {
       core.log.lastIndex = 5;
-      queue.linkUp(PEER);
+      queue.peerConnected(PEER);
       core.log.lastIndex = 2;
       stateMachine.appliedIndex = 2;
       lead();

@@ -10,7 +10,7 @@ import { Proposer } from '../../../src/replica/writes/proposer.ts';
 import { WritePath } from '../../../src/replica/writes/write-path.ts';
 import { commandOf } from '../../support/write-command.ts';
 import { coreOf } from '../cores.ts';
-import { batchOf, INCARNATION, loopOf, partsOf, Request, sendTo, TIMING } from '../support.ts';
+import { batchOf, contextOf, INCARNATION, loopOf, Request, sendTo, TIMING } from '../support.ts';
 
 const SELF = 2;
 const SESSION = 7;
@@ -40,14 +40,14 @@ beforeEach(() => {
     return true;
   };
   const clock = { monotonicMs: () => nowMs };
-  const parts = partsOf({
+  const context = contextOf({
     nodeId: SELF,
     clock,
     transport: { send: sendTo(send) },
     stateMachine: { session: () => row },
   });
-  writes = new WritePath(parts, loopOf(core));
-  proposer = new Proposer(parts, loopOf(core), writes.batches, { add: send });
+  writes = new WritePath(context, loopOf(core));
+  proposer = new Proposer(context, loopOf(core), writes.batches, { add: send });
   follow(1);
 });
 
@@ -119,7 +119,7 @@ describe('a proposer without a session', () => {
     onIterationEnd();
     follow(3, core.term + 1);
     expect([onIterationEnd(), sent[0]?.to]).toEqual([[REGISTRATION], 3]);
-    proposer.linkUp(3);
+    proposer.peerConnected(3);
     expect(onIterationEnd()).toEqual([REGISTRATION]);
   });
 
@@ -186,11 +186,11 @@ describe('a proposer with an open session', () => {
     onIterationEnd();
     follow(0);
     onIterationEnd();
-    proposer.linkUp(3);
+    proposer.peerConnected(3);
     follow(1);
     expect(onIterationEnd()).toEqual([]);
     follow(0);
-    proposer.linkUp(1);
+    proposer.peerConnected(1);
     follow(1);
     expect(onIterationEnd()).toEqual(['7:1', '7:2']);
   });
@@ -211,7 +211,7 @@ describe('a proposer with an open session', () => {
   });
 
   it('waits before registering again if another process ended its session, so that the two do not flood the log', () => {
-    proposer.linkUp(1);
+    proposer.peerConnected(1);
     onIterationEnd();
     register(9, OTHER);
     nowMs += PAUSE_MS - 1;
@@ -256,7 +256,7 @@ describe('a proposer with an open session', () => {
     (_, incarnation, sessionId) => {
       const requests = accept();
       onIterationEnd();
-      proposer.linkUp(1);
+      proposer.peerConnected(1);
       requests.push(...accept());
       install(40, incarnation);
       expect([outcomesOf(requests), writes.batches.sessionId]).toEqual([['failed: overtaken', ''], sessionId]);

@@ -11,7 +11,7 @@ import { sampleOf } from '../../support/sweep.ts';
 import { commandOf } from '../../support/write-command.ts';
 import { Cluster, ELECTION_MS, FRAME_KIND } from '../cluster.ts';
 import { coreOf } from '../cores.ts';
-import { LIMITS, loopOf, partsOf, Request, TIMING } from '../support.ts';
+import { contextOf, LIMITS, loopOf, Request, TIMING } from '../support.ts';
 
 const SELF = 3;
 
@@ -23,7 +23,7 @@ describe('the writes of a node', () => {
   function start(limits: Partial<ReplicaLimits> = {}): void {
     core = coreOf(SELF);
     writes = new WritePath(
-      partsOf({ nodeId: SELF, limits }),
+      contextOf({ nodeId: SELF, limits }),
       loopOf(core, { scheduleIterationEnd: () => turnsScheduled++ }),
     );
     writes.batches.adopt({ sessionId: 8, incarnation: 1, lastSequence: 0 }, true, 0);

@@ -182,7 +182,7 @@ describe('a probe succeeds', () => {
   });
 
   it('while slow requests have reached the concurrency limit', async () => {
-    const port = await open({ door: () => ({ ...UNUSED_REPLICA, check: () => new Promise(() => {}) }) });
+    const port = await open({ getReplica: () => ({ ...UNUSED_REPLICA, check: () => new Promise(() => {}) }) });
     await holdConnections(port, 'POST /check HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-length: 0\r\n\r\n');
     expect(await statusOf(port, '/readyz')).toBe(200);
     expect(await statusOf(port, '/status')).toBe(503);

@@ -8,7 +8,7 @@ import { type Logger, silentLogger } from '../../../src/base/logger.ts';
 import { configurationOf } from '../../../src/raft/state/configuration.ts';
 import { ConfigurationTracker } from '../../../src/raft/state/configuration-tracker.ts';
 import type { MemberChange, NodeAddress } from '../../../src/raft/state/types.ts';
-import { NotLeaderError, RefusedError } from '../../../src/replica/operators/leader-requests.ts';
+import { NotLeaderError, RejectedError } from '../../../src/replica/admin/leader-requests.ts';
 import type { BackupOptions, MembersView, ReplicaStatus } from '../../../src/replica/replica.ts';
 import {
   type AdminPort,
@@ -16,7 +16,7 @@ import {
   type AdminReplica,
   openAdminPort,
 } from '../../../src/server/admin/admin-port.ts';
-import { recovering } from '../../../src/server/admin/readiness.ts';
+import { recoveryReadiness } from '../../../src/server/admin/readiness.ts';
 import { adminPortOptions, readingWith } from '../../support/admin-port.ts';
 import { createSignal } from '../../support/manual-clock.ts';
 
@@ -53,7 +53,7 @@ const replicaStatus: ReplicaStatus = {
   healthProblem: '',
   warnings: [],
 };
-const clock: Clock = { wallMs: () => 0, monotonicMs: () => 0, after: () => () => {}, endOfTurn() {} };
+const clock: Clock = { wallMs: () => 0, monotonicMs: () => 0, after: () => () => {}, endOfIteration() {} };
 
 /** Shorter than the port's request timeout, which would close an incomplete request anyway. */
 const HALF_REQUEST_MS_MAX = 4_500;
@@ -104,7 +104,7 @@ async function sendRaw({ port }: AdminPort, bytes: string): Promise<string> {
 
 describe('the admin port', () => {
   it('is live before the replica exists', async () => {
-    const port = await open({ read: () => readingWith({}), readiness: recovering(() => 0) });
+    const port = await open({ read: () => readingWith({}), readiness: recoveryReadiness(() => 0) });
     expect(await sendRequest(port, '/livez')).toMatchObject({ status: 200, body: '{"live":true}\n' });
   });
 
@@ -121,7 +121,7 @@ describe('the admin port', () => {
   });
 
   it('responds with 503 and the reason when it is not ready', async () => {
-    const response = await sendRequest(await open({ readiness: recovering(() => 0) }), '/readyz');
+    const response = await sendRequest(await open({ readiness: recoveryReadiness(() => 0) }), '/readyz');
     expect(response.status).toBe(503);
     expect(JSON.parse(response.body)).toEqual({ ready: false, reason: 'recovering the log: it has read 0.0 MB' });
   });
@@ -304,7 +304,7 @@ describe('the host in a membership change', () => {
   it.each(['0.0.0.0', '::', '0', '0:0:0:0:0:0:0:0', '::0', '00.0.0.0'])(
     'must not be the wildcard address %s',
     async (host) => {
-      const port = await open({ door: fakeReplica });
+      const port = await open({ getReplica: fakeReplica });
       for (const op of ['add', 'update']) {
         const body = JSON.stringify({ op, id: 4, address: { ...address, host } });
         const response = await sendRequest(port, '/members', 'POST', JSON_BODY, body);
@@ -318,15 +318,15 @@ describe('the host in a membership change', () => {
 
   it.each(['::1', '10.0.0.0', 'node-0', '0a.example', 'fe80::1'])('may be %s', async (host) => {
     const body = JSON.stringify({ op: 'update', id: 4, address: { ...address, host } });
-    expect((await sendRequest(await open({ door: fakeReplica }), '/members', 'POST', JSON_BODY, body)).status).toBe(
-      200,
-    );
+    expect(
+      (await sendRequest(await open({ getReplica: fakeReplica }), '/members', 'POST', JSON_BODY, body)).status,
+    ).toBe(200);
   });
 });
 
 describe('/check', () => {
   it('makes the leader compare the state of the replicas', async () => {
-    const response = await sendRequest(await open({ door: fakeReplica }), '/check', 'POST');
+    const response = await sendRequest(await open({ getReplica: fakeReplica }), '/check', 'POST');
     expect([response.status, JSON.parse(response.body)]).toEqual([
       200,
       { cluster: 'demo', nodeId: 2, ...CHECK_OUTCOME },
@@ -335,16 +335,16 @@ describe('/check', () => {
 
   it('redirects to the leader from other nodes', async () => {
     const error = new NotLeaderError({ id: 2, leader: 3, configurations: configurationsOf(address) });
-    const port = await open({ door: () => fakeReplica({ check: () => Promise.reject(error) }) });
+    const port = await open({ getReplica: () => fakeReplica({ check: () => Promise.reject(error) }) });
     const response = await sendRequest(port, '/check', 'POST');
     expect([response.status, response.headers['location']]).toEqual([307, 'http://10.0.0.4:3/check']);
     expect(JSON.parse(response.body)).toMatchObject({ code: 'NOT_LEADER', leader: { id: 3 } });
   });
 
   it('responds with 503 while too many checks are running', async () => {
-    const error = new RefusedError('CHECK_REFUSED', 'BUSY', 'too many checks are running', 'Wait for one of them.');
+    const error = new RejectedError('CHECK_REFUSED', 'BUSY', 'too many checks are running', 'Wait for one of them.');
     const response = await sendRequest(
-      await open({ door: () => fakeReplica({ check: () => Promise.reject(error) }) }),
+      await open({ getReplica: () => fakeReplica({ check: () => Promise.reject(error) }) }),
       '/check',
       'POST',
     );
@@ -352,7 +352,7 @@ describe('/check', () => {
   });
 
   it('cannot be triggered by GET or by a web page', async () => {
-    const port = await open({ door: fakeReplica });
+    const port = await open({ getReplica: fakeReplica });
     expect((await sendRequest(port, '/check')).status).toBe(405);
     expect((await sendRequest(port, '/check', 'POST', { origin: 'http://evil.example' })).status).toBe(403);
   });
@@ -365,7 +365,7 @@ describe('/upgrade', () => {
     const raiseLevel = async () => {
       level = await raise();
     };
-    return open({ door: () => fakeReplica({ raiseLevel, status: () => ({ ...replicaStatus, level }) }) });
+    return open({ getReplica: () => fakeReplica({ raiseLevel, status: () => ({ ...replicaStatus, level }) }) });
   };
 
   it.each([
@@ -395,7 +395,7 @@ describe('/upgrade', () => {
   });
 
   it('cannot be triggered by GET or by a web page', async () => {
-    const port = await open({ door: fakeReplica });
+    const port = await open({ getReplica: fakeReplica });
     expect((await sendRequest(port, '/upgrade')).status).toBe(405);
     expect((await sendRequest(port, '/upgrade', 'POST', { origin: 'http://evil.example' })).status).toBe(403);
   });
@@ -408,7 +408,7 @@ describe('/members', () => {
     Promise.reject(new RaftkvError('MEMBER_CHANGE_REFUSED', 'node 4 is a member already', 'Remove it first.'));
 
   it('returns the members and the id of the responding node on the leader', async () => {
-    const response = await sendRequest(await open({ door: () => fakeReplica() }), '/members');
+    const response = await sendRequest(await open({ getReplica: () => fakeReplica() }), '/members');
     expect([response.status, JSON.parse(response.body)]).toEqual([200, { cluster: 'demo', nodeId: 2, ...view }]);
   });
 
@@ -435,7 +435,7 @@ describe('/members', () => {
   ];
 
   it('redirects to the leader, with its id and admin address', async () => {
-    const port = await open({ door: () => followerReplica(3, address) });
+    const port = await open({ getReplica: () => followerReplica(3, address) });
     for (const response of await getAndPostMembers(port)) {
       expect([response.status, response.headers['location']]).toEqual([307, 'http://10.0.0.4:3/members']);
       expect(JSON.parse(response.body)).toEqual({
@@ -453,7 +453,7 @@ describe('/members', () => {
   it('redirects to the address that its configuration file lists, if it lists the leader', async () => {
     const listedNodes = [{ id: 3, host: '::1', adminPort: 4 }];
     for (const response of await getAndPostMembers(
-      await open({ listedNodes, door: () => followerReplica(3, address) }),
+      await open({ listedNodes, getReplica: () => followerReplica(3, address) }),
     )) {
       expect([response.status, response.headers['location']]).toEqual([307, 'http://[::1]:4/members']);
       // The configuration file may be out of date, so the CLI tries both addresses.
@@ -468,7 +468,7 @@ describe('/members', () => {
 
   it('responds with 503 if the leader or its address is unknown', async () => {
     for (const leader of [3, 0]) {
-      for (const response of await getAndPostMembers(await open({ door: () => followerReplica(leader) }))) {
+      for (const response of await getAndPostMembers(await open({ getReplica: () => followerReplica(leader) }))) {
         expect([response.status, response.headers['location']]).toEqual([503, undefined]);
         expect(JSON.parse(response.body)).toMatchObject({
           code: 'NOT_LEADER',
@@ -480,7 +480,9 @@ describe('/members', () => {
 
   it('explains why there is no leader, if the reason is known', async () => {
     const status = { ...replicaStatus, leader: 0, healthProblem: 'nodes 1 and 2 lost data' };
-    for (const response of await getAndPostMembers(await open({ door: () => followerReplica(0, null, status) }))) {
+    for (const response of await getAndPostMembers(
+      await open({ getReplica: () => followerReplica(0, null, status) }),
+    )) {
       expect([response.status, JSON.parse(response.body).error]).toEqual([
         503,
         'no leader is known: nodes 1 and 2 lost data',
@@ -497,8 +499,8 @@ describe('/members', () => {
     [409, 'CHANGE_RUNNING'],
     [409, 'WOULD_LOSE_QUORUM'],
   ] as const)('responds with %d to the rejection %s, regardless of its message', async (status, refusal) => {
-    const error = new RefusedError('MEMBER_CHANGE_REFUSED', refusal, 'node (BUSY) says no', 'Try again.');
-    const port = await open({ door: () => fakeReplica({ changeMembers: () => Promise.reject(error) }) });
+    const error = new RejectedError('MEMBER_CHANGE_REFUSED', refusal, 'node (BUSY) says no', 'Try again.');
+    const port = await open({ getReplica: () => fakeReplica({ changeMembers: () => Promise.reject(error) }) });
     expect((await post(port, { op: 'remove', id: 1 })).status).toBe(status);
   });
 
@@ -522,7 +524,7 @@ describe('/members', () => {
   ])('accepts the change %j', async (sent, parsed) => {
     const changes: MemberChange[] = [];
     const port = await open({
-      door: () => fakeReplica({ changeMembers: async (change) => void changes.push(change) }),
+      getReplica: () => fakeReplica({ changeMembers: async (change) => void changes.push(change) }),
     });
     const response = await post(port, sent, { 'content-type': 'application/json; charset=utf-8' });
     expect([response.status, JSON.parse(response.body)]).toEqual([
@@ -534,7 +536,7 @@ describe('/members', () => {
 
   it('reports every validation error in a change', async () => {
     const sent = { op: 'add', id: 0, address: { ...address, host: '0.0.0.0', clientPort: 'x' }, force: true };
-    const { error } = JSON.parse((await post(await open({ door: () => fakeReplica({}) }), sent)).body);
+    const { error } = JSON.parse((await post(await open({ getReplica: () => fakeReplica({}) }), sent)).body);
     expect(error).toBe(
       'the body is not a valid member change: id: must be an integer from 1 to 65535; address.host: must not be a wildcard address, ' +
         'because other nodes cannot connect to it; address.clientPort: must be an integer from 1 to 65535; the change: has an unknown field',
@@ -542,7 +544,7 @@ describe('/members', () => {
   });
 
   it('responds to a rejected change with 409, the reason and a remedy', async () => {
-    const response = await post(await open({ door: () => fakeReplica({ changeMembers: refused }) }), {
+    const response = await post(await open({ getReplica: () => fakeReplica({ changeMembers: refused }) }), {
       op: 'remove',
       id: 3,
     });
@@ -566,7 +568,7 @@ describe('/members', () => {
     ['an oversized body', 413, 'x'.repeat(5000), JSON_BODY],
   ])('rejects %s with %i and changes nothing', async (_what, status, body, headers) => {
     let changes = 0;
-    const port = await open({ door: () => fakeReplica({ changeMembers: async () => void changes++ }) });
+    const port = await open({ getReplica: () => fakeReplica({ changeMembers: async () => void changes++ }) });
     const response = await post(port, body, headers);
     expect([response.status, response.headers['connection'] ?? 'close', changes]).toEqual([status, 'close', 0]);
   });
@@ -623,7 +625,7 @@ describe('/snapshot', () => {
 
   it('sends the whole file in chunks with its length, then releases the backup', async () => {
     const { log, backup } = backups();
-    const response = await sendRequest(await open({ door: () => fakeReplica({ backup }) }), '/snapshot');
+    const response = await sendRequest(await open({ getReplica: () => fakeReplica({ backup }) }), '/snapshot');
     expect(response.headers).toMatchObject({
       'content-length': '3000000',
       'x-raftkv-index': '41',
@@ -637,7 +639,7 @@ describe('/snapshot', () => {
     const { log, large } = backups();
     const lines = warnings();
     const response = await startDownload(
-      await open({ logger: lines.logger, door: () => fakeReplica({ backup: large }) }),
+      await open({ logger: lines.logger, getReplica: () => fakeReplica({ backup: large }) }),
     );
     const released = new Promise<void>((resolve) => {
       log.onReleased = resolve;
@@ -681,7 +683,7 @@ describe('/snapshot', () => {
       },
     };
     const response = await sendRequest(
-      await open({ clock: expiringClock, door: () => fakeReplica({ backup }) }),
+      await open({ clock: expiringClock, getReplica: () => fakeReplica({ backup }) }),
       '/snapshot',
     );
     expect([response.body.length, log.released]).toEqual([INFO.byteLength, 1]);
@@ -698,7 +700,7 @@ describe('/snapshot', () => {
       });
       return backup();
     };
-    const port = await open({ door: () => fakeReplica({ backup: slow }) });
+    const port = await open({ getReplica: () => fakeReplica({ backup: slow }) });
     const callers = [1, 2].map(() =>
       get({ host: '127.0.0.1', port: port.port, path: '/snapshot', agent: false }).on('error', () => {}),
     );
@@ -716,7 +718,7 @@ describe('/snapshot', () => {
     const { backup } = backups();
     const staleFlags: (boolean | undefined)[] = [];
     const port = await open({
-      door: () =>
+      getReplica: () =>
         fakeReplica({
           backup: ({ isStale }: BackupOptions = {}) => {
             staleFlags.push(isStale);
@@ -734,7 +736,7 @@ describe('/snapshot', () => {
       const made = await large();
       return { ...made, info: { ...made.info, index: log.requested } };
     };
-    const port = await open({ door: () => fakeReplica({ backup }) });
+    const port = await open({ getReplica: () => fakeReplica({ backup }) });
     const readers = [await startDownload(port), await startDownload(port)];
     expect((await sendRequest(port, '/snapshot')).status).toBe(429);
     expect(log.requested).toBe(2);
@@ -744,14 +746,14 @@ describe('/snapshot', () => {
   it('aborts the response if reading the file fails', async () => {
     const { log, backup } = backups();
     const broken = async () => ({ ...(await backup()), read: () => Promise.reject(new Error('EIO')) });
-    const pendingResponse = sendRequest(await open({ door: () => fakeReplica({ backup: broken }) }), '/snapshot');
+    const pendingResponse = sendRequest(await open({ getReplica: () => fakeReplica({ backup: broken }) }), '/snapshot');
     await expect(pendingResponse).rejects.toThrow();
     expect(log.released).toBe(1);
   });
 
   it('responds with 503 and the reason if no snapshot can be taken', async () => {
     const backup = () => Promise.reject(new RaftkvError('QUORUM_LOST', 'no leader answers', 'Wait.'));
-    const response = await sendRequest(await open({ door: () => fakeReplica({ backup }) }), '/snapshot');
+    const response = await sendRequest(await open({ getReplica: () => fakeReplica({ backup }) }), '/snapshot');
     expect([response.status, JSON.parse(response.body)]).toEqual([
       503,
       { error: 'no leader answers', code: 'QUORUM_LOST', remedy: 'Wait.' },
@@ -759,7 +761,7 @@ describe('/snapshot', () => {
   });
 
   it('rejects HEAD', async () => {
-    const response = await sendRequest(await open({ door: () => fakeReplica() }), '/snapshot', 'HEAD');
+    const response = await sendRequest(await open({ getReplica: () => fakeReplica() }), '/snapshot', 'HEAD');
     expect([response.status, response.headers['allow']]).toEqual([405, 'GET']);
   });
 });

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { createEventsHandler } from '../../../src/server/admin/events.ts';
 import type { Watcher } from '../../../src/server/feed/feed.ts';
-import { type Knowledge, viewOf } from '../../../src/server/feed/view.ts';
+import { buildClusterView, type ViewInputs } from '../../../src/server/feed/view.ts';
 import { hasPythonRequests, readWithRequests } from '../../support/python-requests.ts';
 import { sampleWith } from '../feed/samples.ts';
 
@@ -13,12 +13,12 @@ afterEach(() => {
   for (const end of cleanups.splice(0)) end();
 });
 
-const known: Omit<Knowledge, 'atMs'> = {
+const known: Omit<ViewInputs, 'atMs'> = {
   ...{ cluster: 'test', nodeId: 1, own: sampleWith(), ownReason: '', configuration: null, listedNodes: [] },
   hadVote: () => false,
   peerOf: () => ({ isLinked: false, silentMs: 0, sample: null, problem: '' }),
 };
-const viewAt = (atMs: number) => viewOf({ ...known, atMs });
+const viewAt = (atMs: number) => buildClusterView({ ...known, atMs });
 
 /** Starts a server with a fake feed and connects one client to its event stream. */
 async function watch() {
@@ -112,6 +112,6 @@ it.skipIf(!hasPythonRequests)("delivers each event to Python's requests library 
   await vi.waitUntil(() => watchers.size === 0, 60_000);
   const python = readWithRequests(`http://127.0.0.1:${port}/events`);
   await python.next('retry');
-  for (const watcher of watchers) watcher(viewOf({ ...known, cluster: 'Åland', atMs: 1 }));
+  for (const watcher of watchers) watcher(buildClusterView({ ...known, cluster: 'Åland', atMs: 1 }));
   expect(await python.next('data')).toContain('"Åland"');
 });

@@ -4,14 +4,14 @@ import { DurationHistogram } from '../../../src/base/metrics.ts';
 import { configurationOf } from '../../../src/raft/state/configuration.ts';
 import type { MembersView, ReplicaStatus } from '../../../src/replica/replica.ts';
 import { formatMetrics } from '../../../src/server/admin/metric-table.ts';
-import { createReader, type MeasuredParts, type ReadingSources } from '../../../src/server/feed/reading.ts';
+import { createReader, type MeasuredComponents, type ReadingSources } from '../../../src/server/feed/reading.ts';
 import { newCounters } from '../../../src/server/requests/counters.ts';
 import { newMetrics } from '../../replica/support.ts';
 import { newAuthority } from '../../support/certificates.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 
-const NO_PARTS: MeasuredParts = { replica: null, transport: null, clients: null, identity: null };
+const NO_PARTS: MeasuredComponents = { replica: null, transport: null, clients: null, identity: null };
 
 function sourcesWith(changes: Partial<ReadingSources> = {}): ReadingSources {
   return {

@@ -26,7 +26,7 @@ async function open(credentials = credentialsOf(USERS)) {
   const admin = await openAdminPort({
     ...adminPortOptions(),
     ...{ credentials, denials: new Denials({ warn() {} }), logger: { ...silentLogger, info } },
-    ...{ door: () => replica, feed: { watch: () => () => {} } },
+    ...{ getReplica: () => replica, feed: { watch: () => () => {} } },
   });
   onTestFinished(() => admin.close());
   const send = (user: string | null, what: string) =>

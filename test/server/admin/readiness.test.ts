@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { ReadCompletion, ReplicaStatus } from '../../../src/replica/replica.ts';
-import { recovering, unlessLeaving, watchReadiness } from '../../../src/server/admin/readiness.ts';
+import { notReadyWhileLeaving, recoveryReadiness, watchReadiness } from '../../../src/server/admin/readiness.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 
@@ -118,7 +118,7 @@ describe('readiness', () => {
 
   it('reports how much of the log has been read during startup', async () => {
     let bytes = 0;
-    const readiness = recovering(() => bytes);
+    const readiness = recoveryReadiness(() => bytes);
     expect(readiness.current()).toEqual({ ready: false, reason: 'recovering the log: it has read 0.0 MB' });
     bytes = 123_456_789;
     expect((await readiness.confirm()).reason).toBe('recovering the log: it has read 123.5 MB');
@@ -126,8 +126,8 @@ describe('readiness', () => {
 
   it('is not ready while the node is being removed from the cluster', async () => {
     let isLeaving = false;
-    const readiness = unlessLeaving(
-      () => recovering(() => 0),
+    const readiness = notReadyWhileLeaving(
+      () => recoveryReadiness(() => 0),
       () => isLeaving,
     );
     expect(readiness.current().reason).toContain('recovering the log');

@@ -50,7 +50,7 @@ describe('follow', () => {
     await heard(live);
     await converse(port, `flush_all\r\n${set('a4')}`);
     expect(await heard(live)).toBe('RS\r\nHD ka4\r\nEN\r\n');
-    expect(replica.view.store.changes.behind(1)).toBeNull();
+    expect(replica.view.store.changes.offsetAfter(1)).toBeNull();
   });
 
   it('follows one key, or keys that no line can carry', async () => {

@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { expect, it } from 'vitest';
+import type { BackgroundScheduler } from '../../../src/base/background-scheduler.ts';
 import { systemClock } from '../../../src/base/clock.ts';
-import type { LongWork } from '../../../src/base/long-work.ts';
 import { Output } from '../../../src/requests/output.ts';
 import { SocketWriter } from '../../../src/server/clients/socket-writer.ts';
 import { newCounters } from '../../../src/server/requests/counters.ts';
@@ -41,9 +41,9 @@ function serveInTurns(seed: number) {
   const random = new Random(seed);
   const output = new Output();
   const memory = new PortMemory(1e9, systemClock, [], () => {});
-  const longWork = { mayGoOn: () => random.below(3) > 0 } as unknown as LongWork;
+  const scheduler = { canContinue: () => random.below(3) > 0 } as unknown as BackgroundScheduler;
   const shared = { clock: systemClock, limits: DEFAULT_CLIENT_LIMITS, output, counters: newCounters(), memory };
-  const host = { ...shared, replica: new FakeReplica(), longWork };
+  const host = { ...shared, replica: new FakeReplica(), scheduler };
   const clients = ['a', 'b', 'c'].map((letter) => {
     const reader = new SlowReader(random);
     return {
@@ -89,7 +89,11 @@ it('resumes a large value when the client has read, however few bytes were buffe
   const output = new Output();
   const memory = new PortMemory(1e9, systemClock, [], () => {});
   const shared = { clock: systemClock, limits: DEFAULT_CLIENT_LIMITS, output, counters: newCounters(), memory };
-  const host = { ...shared, replica: new FakeReplica(), longWork: { mayGoOn: () => true } as unknown as LongWork };
+  const host = {
+    ...shared,
+    replica: new FakeReplica(),
+    scheduler: { canContinue: () => true } as unknown as BackgroundScheduler,
+  };
   // Nothing listens for 'drain', which does not come for a few bytes.
   const writer = new SocketWriter(socket, host, { serve() {} }, () => writer.send());
   const value = Buffer.alloc(32 * 1024 * 1024, 'value');

@@ -37,7 +37,7 @@ describe('the election tracer', () => {
 
   it('records the leader that transferred leadership', async () => {
     const cluster = await Cluster.start();
-    void cluster.replica(1).handOver();
+    void cluster.replica(1).transferLeadership();
     await cluster.run(ELECTION_MS);
     expect(lastOf(cluster, cluster.leader())[0]).toBe('invited 1/1');
     expect(lastOf(cluster, 1)[0]).toMatch(/^chosen/);
@@ -61,7 +61,7 @@ describe('the election tracer', () => {
   it('bounds its trace during a long loss of quorum, and keeps the initial cause', async () => {
     const cluster = await Cluster.start();
     for (let i = 0; i < ELECTIONS_TRACED_MAX + 1; i++) {
-      void cluster.replica(cluster.leader()).handOver();
+      void cluster.replica(cluster.leader()).transferLeadership();
       await cluster.run(ELECTION_MS);
     }
     expect(electionsOf(cluster, 1).length).toBeLessThan(ELECTIONS_TRACED_MAX);

@@ -4,7 +4,7 @@ import { ClusterFeed } from '../../../src/server/feed/feed.ts';
 import { createReader } from '../../../src/server/feed/reading.ts';
 import type { ClusterView } from '../../../src/server/feed/types.ts';
 import { addressOf, Cluster, ELECTION_MS, FRAME_KIND } from '../../replica/cluster.ts';
-import { loopOf, partsOf } from '../../replica/support.ts';
+import { contextOf, loopOf } from '../../replica/support.ts';
 
 interface Watched {
   readonly views: ClusterView[];
@@ -143,7 +143,7 @@ describe('the cluster feed', () => {
     };
     replica.monitor.receive(1, { kind: 'sampleReply', bytes: Buffer.from('unasked') });
     expect(received).toEqual([]);
-    replica.monitor.ask([1]);
+    replica.monitor.requestSamples([1]);
     replica.monitor.receive(1, { kind: 'sampleReply', bytes: Buffer.from('not JSON') });
     replica.monitor.receive(1, { kind: 'sampleReply', bytes: Buffer.from('again') });
     expect(received).toEqual(['1: not JSON']);
@@ -157,7 +157,7 @@ describe('the cluster feed', () => {
     let described = 0;
     const { clock } = all.cluster;
     const { core } = all.cluster.replica(1);
-    const parts = partsOf({ clock: clock.forProcess(() => true) });
+    const parts = contextOf({ clock: clock.forProcess(() => true) });
     const monitor = new PeerMonitor(parts, loopOf(core));
     monitor.handler = {
       describe() {

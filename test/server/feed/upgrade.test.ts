@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { upgradeOf } from '../../../src/server/feed/upgrade.ts';
+import { describeUpgrade } from '../../../src/server/feed/upgrade.ts';
 
 const nodes = (...builds: string[]) => builds.map((build, i) => ({ id: i + 1, version: '0.2.0', build, level: 4 }));
 const finished = nodes('0.2.0 (b)', '0.2.0 (b)', '0.2.0 (b)');
@@ -7,25 +7,29 @@ const withNext = (level: number, dueInMs: number, obstacle = '') =>
   finished.map((node) => ({ ...node, nextLevel: node.id === 2 ? { level, dueInMs, obstacle } : null }));
 
 it('reports nothing once all nodes run the same build and the cluster level is up to date', () => {
-  expect(upgradeOf(finished)).toBe('');
-  expect(upgradeOf([])).toBe('');
+  expect(describeUpgrade(finished)).toBe('');
+  expect(describeUpgrade([])).toBe('');
 });
 
 it('lists the nodes that run each build, including nodes that report only their version', () => {
   expect(
-    upgradeOf([{ id: 1, version: '0.1.0' }, ...nodes('0.1.0', '0.2.0 (b)').slice(1), { id: 3, version: '0.1.0' }]),
+    describeUpgrade([
+      { id: 1, version: '0.1.0' },
+      ...nodes('0.1.0', '0.2.0 (b)').slice(1),
+      { id: 3, version: '0.1.0' },
+    ]),
   ).toBe('the nodes run different builds: 0.1.0 on nodes 1 and 3, 0.2.0 (b) on node 2');
 });
 
 it('reports how long rollback remains possible and how to finish the upgrade', () => {
-  expect(upgradeOf(withNext(5, 40 * 60_000 - 1))).toBe(
+  expect(describeUpgrade(withNext(5, 40 * 60_000 - 1))).toBe(
     'the cluster level will be raised from 4 to 5 in 40 min, or with `raftkv upgrade finish`; until then, any node can be rolled back to the previous release',
   );
-  expect(upgradeOf(withNext(5, 0))).toContain('in 1 min');
+  expect(describeUpgrade(withNext(5, 0))).toContain('in 1 min');
 });
 
 it('names a node that blocks the upgrade', () => {
-  expect(upgradeOf(withNext(4, 3_600_000, 'node 3 runs an older program'))).toBe(
+  expect(describeUpgrade(withNext(4, 3_600_000, 'node 3 runs an older program'))).toBe(
     'the cluster level stays at 4: node 3 runs an older program',
   );
 });

@@ -2,14 +2,14 @@ import { describe, expect, it } from 'vitest';
 import { configurationOf } from '../../../src/raft/state/configuration.ts';
 import type { Configuration } from '../../../src/raft/state/types.ts';
 import type { NodeSample } from '../../../src/server/feed/types.ts';
-import { type Knowledge, viewOf } from '../../../src/server/feed/view.ts';
+import { buildClusterView, type ViewInputs } from '../../../src/server/feed/view.ts';
 import { addressOf } from '../../replica/cluster.ts';
 import { sampleWith } from './samples.ts';
 
 const detail = (id: number) => ({ id, address: addressOf(id), directoryId: 0, joins: false, replaces: 0 });
 
-function buildView(changes: Partial<Knowledge> = {}) {
-  return viewOf({
+function buildView(changes: Partial<ViewInputs> = {}) {
+  return buildClusterView({
     ...{ cluster: 'test', nodeId: 1, atMs: 0, own: sampleWith(), ownReason: '' },
     configuration: configurationOf([1, 2], [1, 2].map(detail)),
     listedNodes: [{ id: 1, ...addressOf(1) }],

@@ -1,7 +1,7 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { CHANGES_PER_STEP } from '../../../src/kv/items/copy.ts';
+import { CHANGES_PER_STEP } from '../../../src/kv/items/mirror-cursor.ts';
 import { NewValue } from '../../../src/kv/items/new-value.ts';
-import type { ItemInPlace } from '../../../src/kv/items/stored-item.ts';
+import type { ItemView } from '../../../src/kv/items/stored-item.ts';
 import { eventFormat } from '../../../src/server/protocols/http-pages.ts';
 import { lineFormat } from '../../../src/server/protocols/text-streams.ts';
 import { Subscribers, Subscription } from '../../../src/server/streams/subscribers.ts';
@@ -107,7 +107,7 @@ describe('the steps of a subscription', () => {
     const { replica, store, subscriber, next } = newSubscribers(3000, 10);
     while (!subscriber.isComplete) next();
     for (let round = 1; round <= 3; round++) {
-      for (const [, item] of store.entries()) store.setCas(item as ItemInPlace, round);
+      for (const [, item] of store.entries()) store.setCas(item as ItemView, round);
       replica.view.onApplied?.();
       await turn();
       expect(next()?.parts.at(-1)?.bytes.toString()).toMatch(/\r\nEN \S+\r\n$/);

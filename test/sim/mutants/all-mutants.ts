@@ -1,10 +1,10 @@
 import { nextRelease } from '../../releases/next.ts';
 import { accessMutants } from './access-mutants.ts';
 import { clientMutants } from './client-mutants.ts';
-import { followerMutants } from './follower-mutants.ts';
 import { keepMutants } from './keep-mutants.ts';
 import { levelMutants } from './level-mutants.ts';
 import { memberMutants } from './member-mutants.ts';
+import { mirrorMutants } from './mirror-mutants.ts';
 import type { Change, Mutant } from './mutant.ts';
 import { nodeMutants } from './node-mutants.ts';
 import { partMutants } from './part-mutants.ts';
@@ -27,7 +27,7 @@ export const allMutants: readonly Mutant[] = [
   ...keepMutants,
   ...partMutants,
   ...levelMutants,
-  ...followerMutants,
+  ...mirrorMutants,
   ...serverMutants,
   ...accessMutants,
   ...clientMutants,

@@ -33,22 +33,22 @@ if (log.lastIndex > Math.max(log.commitIndex, log.snapshotIndex)) log.truncateFr
     test: 'test/replica/log/persister.test.ts',
     file: 'replica/log/persister.ts',
     within: '#write',
-    find: 'this.parts.wal.append({',
+    find: 'this.context.wal.append({',
     replace: `if (hardState !== null && append.length > 0) {
   const entries = append.map((entry) => entry.bytes);
-  this.parts.wal.append({ reset, hardState: null, firstIndex: append[0]?.index ?? 0, entries, done: () => {} });
+  this.context.wal.append({ reset, hardState: null, firstIndex: append[0]?.index ?? 0, entries, done: () => {} });
   const alone = { reset: null, firstIndex: 0, entries: [], done: () => this.#complete() };
-  this.parts.wal.append({ hardState: encodeHardState(hardState), ...alone });
+  this.context.wal.append({ hardState: encodeHardState(hardState), ...alone });
   return;
 }
-this.parts.wal.append({`,
+this.context.wal.append({`,
   },
   {
     name: 'unbounded-disk-queue',
     fault: 'a leader accepts unlimited writes even though its disk is slower than the quorum',
     file: 'replica/writes/proposal-queue.ts',
     within: 'appendToLog',
-    find: 'const capacityBytes = proposalRoomBytes(core);',
+    find: 'const capacityBytes = proposalCapacityBytes(core);',
     replace: 'const capacityBytes = Number.POSITIVE_INFINITY;',
   },
   {
@@ -78,7 +78,7 @@ this.parts.wal.append({`,
   {
     name: 'verdict-not-heeded',
     fault: 'keeps serving even though a majority has a different state',
-    file: 'replica/operators/state-check.ts',
+    file: 'replica/admin/state-check.ts',
     within: '#compare',
     find: 'this.#takeOutOfService(',
     replace: 'if (this.#checkpointIndex < 0) this.#takeOutOfService(',
@@ -95,9 +95,9 @@ this.parts.wal.append({`,
     name: 'digest-of-later-state',
     fault: 'digests an item as it is when the digest reaches it, not as it was at the checkpoint',
     file: 'kv/items/store.ts',
-    within: '#keepCopy',
-    find: `if (this.#iterator?.isOpen) this.#iterator.keep(item);
-item.snapshotNumber = this.#snapshotNumber;`,
+    within: '#preserveForSnapshot',
+    find: `if (this.#iterator?.isOpen) this.#iterator.preserve(item);
+    item.snapshotNumber = this.#snapshotNumber;`,
     replace: '',
   },
   {
@@ -130,7 +130,7 @@ item.snapshotNumber = this.#snapshotNumber;`,
     name: 'goes-on-over-new-link',
     fault: 'does not resend batches after a reconnect',
     file: 'replica/writes/proposer.ts',
-    within: 'linkUp',
+    within: 'peerConnected',
     find: 'peer === this.#leader',
     replace: 'peer < 0',
   },
@@ -139,7 +139,7 @@ item.snapshotNumber = this.#snapshotNumber;`,
     fault: 'appends resent batches before knowing which are already in the log',
     file: 'replica/writes/proposal-queue.ts',
     within: 'appendToLog',
-    find: 'if (this.parts.stateMachine.appliedIndex < this.#duplicatesUpTo) return;',
+    find: 'if (this.context.stateMachine.appliedIndex < this.#duplicatesUpTo) return;',
     replace: '',
   },
   {

@@ -84,7 +84,7 @@ else this.#host.slots.release(slot);`,
     fault: 'proposes a request before all parts of the write in front of it',
     file: 'server/clients/pipeline.ts',
     within: '#execute',
-    find: 'if (this.#host.longCommands.isInParts(slot)) this.#barrier = slot;',
+    find: 'if (this.#host.commandSplitter.isInParts(slot)) this.#barrier = slot;',
     replace: '',
   },
   {

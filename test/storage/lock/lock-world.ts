@@ -166,7 +166,7 @@ export class LockProcess {
         const event = world.at(delayMs / machine.rate, this, callback);
         return () => world.cancel(event);
       },
-      endOfTurn: (callback) => void world.at(0, this, callback),
+      endOfIteration: (callback) => void world.at(0, this, callback),
     };
   }
 

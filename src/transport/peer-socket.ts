@@ -220,7 +220,7 @@ export class PeerSocket {
     try {
       this.#decoder.push(chunk);
     } catch (error) {
-      if (!isPeersFault(error)) throw error;
+      if (!isPeerProtocolError(error)) throw error;
       this.close(error);
     }
   }
@@ -384,7 +384,7 @@ export class PeerSocket {
  * Whether the error was caused by the peer sending invalid bytes or a format that only a newer release understands.
  * Such errors close the connection. Any other error is a bug and terminates the process.
  */
-export function isPeersFault(error: unknown): error is RaftkvError {
+export function isPeerProtocolError(error: unknown): error is RaftkvError {
   return error instanceof RaftkvError && PEER_PROTOCOL_ERROR_CODES.includes(error.code);
 }
 

@@ -14,7 +14,7 @@ const part = new WriteCommand();
  * committed in between (docs/why/raft.md, "A long command comes in parts"). Only one command is split at a time. Others
  * are proposed whole, as are all commands while the cluster level is too low for parts.
  */
-export class LongCommands implements WriteCompletion {
+export class CommandSplitter implements WriteCompletion {
   readonly #replica: Pick<Replica, 'propose' | 'mayPropose'>;
   readonly #limits: Pick<ClientLimits, 'longCommandBytes' | 'partBytesMax'>;
   /** The encoded command that is being split. The buffer is reused for the next one. */

@@ -1,19 +1,19 @@
 import { checkpointBatch } from '../../kv/operations/batch.ts';
 import type { StateDigest } from '../../kv/state-digest.ts';
-import { acceptsProposals } from '../../raft/own-log.ts';
+import { acceptsProposals } from '../../raft/local-log.ts';
 import { members } from '../../raft/state/configuration.ts';
 import { isQuorumOf } from '../../raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import type { Configuration, NodeId } from '../../raft/state/types.ts';
 import { isDiskFull } from '../../storage/disk/disk.ts';
 import { Component } from '../component.ts';
+import type { ContextWithMutable, MutableContext } from '../context.ts';
 import { LeaderEntry } from '../leader-entry.ts';
 import type { Loop } from '../node-loop.ts';
-import type { ContextWithMutable, MutableContext } from '../parts.ts';
 import type { StateDigestMessage } from '../peers/messages.ts';
 import { sendMessage } from '../peers/wire.ts';
 import type { CheckOutcome } from '../replica.ts';
-import { assertLeader, RefusedError, runLeaderRequest } from './leader-requests.ts';
+import { assertLeader, RejectedError, runLeaderRequest } from './leader-requests.ts';
 
 /**
  * Detects diverged replicas (docs/why/storage.md, "Replicas compare their states"). At each checkpoint entry, every
@@ -38,21 +38,21 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
   #runningDigest: StateDigest | null = null;
   /** The index of the checkpoint being compared (the newest applied on this replica), and when it was applied. */
   #checkpointIndex = 0;
-  #appliedAtMs = this.parts.clock.monotonicMs();
+  #appliedAtMs = this.context.clock.monotonicMs();
   readonly #digests = new ReportedDigests();
   /** Pending check requests, each waiting for a checkpoint at or after `sinceIndex`. */
   readonly #requests = new Set<{ readonly sinceIndex: number }>();
   /** Tracks the most recent checkpoint entry appended by this leader. */
-  readonly #entry = new LeaderEntry(this.parts, this.loop);
+  readonly #entry = new LeaderEntry(this.context, this.loop);
   /** The mismatch last logged for the current checkpoint, to avoid duplicate log lines. */
   #lastLogged = '';
 
-  constructor(parts: ContextWithMutable<'stateMachine'>, loop: Loop, takeOutOfService: (reason: string) => void) {
-    super(parts, loop);
+  constructor(context: ContextWithMutable<'stateMachine'>, loop: Loop, takeOutOfService: (reason: string) => void) {
+    super(context, loop);
     this.#takeOutOfService = takeOutOfService;
     // WAL replay may have applied a checkpoint without computing its digest.
-    const index = parts.stateMachine.appliedIndex;
-    if (index > 0) this.#digests.add(parts.nodeId, { kind: 'stateDigest', index, digest: NO_DIGEST });
+    const index = context.stateMachine.appliedIndex;
+    if (index > 0) this.#digests.add(context.nodeId, { kind: 'stateDigest', index, digest: NO_DIGEST });
   }
 
   /** Names the replicas whose states differ when no digest has a majority. Otherwise empty. */
@@ -74,15 +74,15 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
     const request = { sinceIndex };
     this.#requests.add(request);
     return runLeaderRequest(this.loop, {
-      start: () => this.#appendIfDue(this.parts.clock.monotonicMs()),
+      start: () => this.#appendIfDue(this.context.clock.monotonicMs()),
       poll: () => this.#outcomeSince(sinceIndex),
-      timeoutMs: CHECK_MS_MAX + this.parts.stateMachine.items * CHECK_MS_PER_ITEM,
+      timeoutMs: CHECK_MS_MAX + this.context.stateMachine.items * CHECK_MS_PER_ITEM,
       onAbort: (reason, text) => {
         // Do not return the digests of an earlier checkpoint, which would be mistaken for the current state.
         if (this.#checkpointIndex >= sinceIndex) return this.#outcome();
         const what =
           reason === 'BUSY' ? text : 'no states were compared, because the checkpoint was not committed in time';
-        throw new RefusedError('CHECK_REFUSED', reason, what, 'Try again; `raftkv status` shows what is missing.');
+        throw new RejectedError('CHECK_REFUSED', reason, what, 'Try again; `raftkv status` shows what is missing.');
       },
     }).finally(() => this.#requests.delete(request));
   }
@@ -97,7 +97,7 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
   }
 
   #isDue(ageMs: number): boolean {
-    const { checkpointIntervalMs } = this.parts.limits;
+    const { checkpointIntervalMs } = this.context.limits;
     if (ageMs >= checkpointIntervalMs) return true;
     for (const { sinceIndex } of this.#requests) if (sinceIndex > this.#checkpointIndex) return true;
     // A new checkpoint would cancel the digest computations in progress.
@@ -111,7 +111,7 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
    */
   checkpointApplied(index: number): void {
     this.#switchToCheckpoint(index);
-    const digest = this.parts.stateMachine.beginDigest();
+    const digest = this.context.stateMachine.beginDigest();
     if (digest === null) {
       // No digest can be computed while a snapshot is being written.
       this.#broadcastDigest(NO_DIGEST);
@@ -127,7 +127,7 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
 
   /** The installed snapshot may have skipped a checkpoint, so report that this replica has no digest. */
   override snapshotInstalled(): void {
-    this.#switchToCheckpoint(this.parts.stateMachine.appliedIndex);
+    this.#switchToCheckpoint(this.context.stateMachine.appliedIndex);
     this.#broadcastDigest(NO_DIGEST);
   }
 
@@ -135,7 +135,7 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
     this.#runningDigest?.close();
     this.#runningDigest = null;
     this.#checkpointIndex = index;
-    this.#appliedAtMs = this.parts.clock.monotonicMs();
+    this.#appliedAtMs = this.context.clock.monotonicMs();
     this.#lastLogged = '';
   }
 
@@ -150,13 +150,13 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
   #broadcastDigest(digest: string): void {
     const { core } = this;
     const message = { kind: 'stateDigest', index: this.#checkpointIndex, digest } as const;
-    for (const id of members(core.configurations.current)) if (id !== core.id) sendMessage(this.parts, id, message);
+    for (const id of members(core.configurations.current)) if (id !== core.id) sendMessage(this.context, id, message);
     this.receive(core.id, message);
   }
 
-  override linkUp(peer: NodeId): void {
+  override peerConnected(peer: NodeId): void {
     const reported = this.#digests.lastOf(this.core.id);
-    if (reported !== undefined) sendMessage(this.parts, peer, reported);
+    if (reported !== undefined) sendMessage(this.context, peer, reported);
   }
 
   /**
@@ -188,7 +188,7 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
     const named = differing.map((id) => `node ${id}: ${digests.get(id)}`).join(', ');
     if (this.#lastLogged === named) return;
     this.#lastLogged = named;
-    this.parts.logger.error(
+    this.context.logger.error(
       {
         code: 'DIVERGED',
         index: this.#checkpointIndex,
@@ -210,7 +210,7 @@ export class StateCheck extends Component<ContextWithMutable<'stateMachine'>> {
     assertLeader(this.loop);
     if (this.#runningDigest !== null) return undefined;
     // Do not wait for disconnected nodes, which cannot report a digest.
-    const isDisconnected = (id: NodeId) => id !== core.id && !this.parts.transport.isUp(id);
+    const isDisconnected = (id: NodeId) => id !== core.id && !this.context.transport.isUp(id);
     const isComplete = outcome.nodes.every(({ id, digest }) => digest !== null || isDisconnected(id));
     return this.#checkpointIndex >= sinceIndex && isComplete ? outcome : undefined;
   }

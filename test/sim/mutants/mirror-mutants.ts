@@ -1,9 +1,9 @@
 import type { Mutant } from './mutant.ts';
 
-/** Planted bugs that make a subscriber's mirror (`kv/items/copy.ts`) differ from the store. */
-const test = 'test/kv/items/copy.test.ts';
+/** Planted bugs that make a subscriber's mirror (`kv/items/mirror-cursor.ts`) differ from the store. */
+const test = 'test/kv/items/mirror-cursor.test.ts';
 
-export const followerMutants: readonly Mutant[] = [
+export const mirrorMutants: readonly Mutant[] = [
   {
     name: 'removal-without-trace',
     fault: 'does not notify mirrors that an item expired, was deleted or was removed by a rejected set',
@@ -17,7 +17,7 @@ export const followerMutants: readonly Mutant[] = [
     fault: 'does not notify mirrors that the store was flushed',
     file: 'kv/items/store.ts',
     within: 'clear',
-    find: 'this.changes.forget();',
+    find: 'this.changes.invalidate();',
     replace: '',
     test,
   },
@@ -26,7 +26,7 @@ export const followerMutants: readonly Mutant[] = [
     fault: 'assumes that it has seen all changes even though it has since installed a snapshot',
     file: 'kv/state-machine.ts',
     within: 'adopt',
-    find: 'changes.forget();',
+    find: 'changes.invalidate();',
     replace: '',
     test: 'test/kv/snapshot.test.ts',
   },
@@ -35,31 +35,31 @@ export const followerMutants: readonly Mutant[] = [
     fault: 'reports a mirror as complete while an entry is partially applied',
     file: 'replica/store-view.ts',
     within: 'index',
-    find: 'this.#stateMachine.isWhole ? this.#stateMachine.appliedIndex : null',
+    find: 'this.#stateMachine.isAtEntryBoundary ? this.#stateMachine.appliedIndex : null',
     replace: 'this.#stateMachine.appliedIndex',
   },
   {
     name: 'forgotten-change-known',
     fault: 'resumes from an entry whose first changes were overwritten',
     file: 'kv/items/recent-changes.ts',
-    within: '#nextBlock',
-    find: 'this.#blockOf(this.#oldest).entryAt(0)',
-    replace: 'this.#blockOf(this.#oldest).entryAt(0) - 1',
+    within: '#startBlock',
+    find: 'this.#blockOf(this.#oldestBlock).entryAt(0)',
+    replace: 'this.#blockOf(this.#oldestBlock).entryAt(0) - 1',
     test: 'test/kv/items/recent-changes.test.ts',
   },
   {
     name: 'copied-item-changes',
     fault: 'omits changes to items already sent while the mirror is incomplete',
-    file: 'kv/items/copy.ts',
-    within: '#isCopied',
-    find: 'return this.#next === null || this.#next.compare(block, start, end) > 0;',
-    replace: 'return this.#next === null;',
+    file: 'kv/items/mirror-cursor.ts',
+    within: '#isMirrored',
+    find: 'return this.#nextKey === null || this.#nextKey.compare(block, start, end) > 0;',
+    replace: 'return this.#nextKey === null;',
     test,
   },
   {
     name: 'pending-change-ignored',
     fault: 'reports a mirror as complete while changed keys are still waiting to be written',
-    file: 'kv/items/copy.ts',
+    file: 'kv/items/mirror-cursor.ts',
     within: 'step',
     find: ' || this.#pending.size > 0',
     replace: '',

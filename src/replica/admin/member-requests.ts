@@ -2,7 +2,7 @@ import { detailOf, members } from '../../raft/state/configuration.ts';
 import { type MemberChange, NO_NODE, type NodeId } from '../../raft/state/types.ts';
 import { Component } from '../component.ts';
 import type { MembersView, MemberView } from '../replica.ts';
-import { assertLeader, type Refusal, RefusedError, runLeaderRequest } from './leader-requests.ts';
+import { assertLeader, RejectedError, type RejectionReason, runLeaderRequest } from './leader-requests.ts';
 
 /**
  * Handles admin requests to list and change the cluster's members. A change is passed to the core, and the request
@@ -10,7 +10,7 @@ import { assertLeader, type Refusal, RefusedError, runLeaderRequest } from './le
  */
 
 /** The core's response to a membership change: a rejection, or the position of the new entry in the leader's log. */
-type AppendResult = RefusedError | { readonly index: number; readonly term: number };
+type AppendResult = RejectedError | { readonly index: number; readonly term: number };
 
 export class MemberRequests extends Component {
   /** Resolves once the change is committed. @throws RaftkvError NOT_LEADER (`NotLeaderError`), MEMBER_CHANGE_REFUSED */
@@ -21,7 +21,7 @@ export class MemberRequests extends Component {
         result = this.#append(change);
       },
       poll: () => (result !== null && this.#isCommitted(result)) || undefined,
-      timeoutMs: this.parts.timing.requestTimeoutMs,
+      timeoutMs: this.context.timing.requestTimeoutMs,
       onAbort(reason, text) {
         throw changeRejectedError(reason, text);
       },
@@ -35,7 +35,7 @@ export class MemberRequests extends Component {
   }
 
   #isCommitted(result: AppendResult): boolean {
-    if (result instanceof RefusedError) throw result;
+    if (result instanceof RejectedError) throw result;
     const { log, leading, term } = this.core;
     if (log.commitIndex >= result.index && log.termAt(result.index) === result.term) return true;
     // A node that is stopping reports STOPPING instead, through `onAbort`.
@@ -79,15 +79,15 @@ export class MemberRequests extends Component {
       joins: detail?.joins ?? false,
       replaces: detail?.replaces ?? NO_NODE,
       matchIndex: isSelf ? log.lastIndex : (progress?.matchIndex ?? 0),
-      state: isSelf ? 'leader' : this.parts.transport.isUp(id) ? (progress?.state ?? 'probe') : 'unreachable',
-      hasRights: isSelf || progress?.hasRights === true,
-      problem: isSelf ? '' : this.parts.transport.problemOf(id).problem,
+      state: isSelf ? 'leader' : this.context.transport.isUp(id) ? (progress?.state ?? 'probe') : 'unreachable',
+      hasRights: isSelf || progress?.canVote === true,
+      problem: isSelf ? '' : this.context.transport.problemOf(id).problem,
     };
   }
 }
 
 const DEFAULT_REMEDY = 'Try again in a moment.';
-const REMEDIES: Partial<Record<Refusal, string>> = {
+const REMEDIES: Partial<Record<RejectionReason, string>> = {
   NOT_LEADER: 'Try again in a moment; `raftkv member list` shows whether a change took place.',
   CHANGE_RUNNING: 'Wait until the current change is complete; `raftkv member list` shows it.',
   MEMBER_UNKNOWN: '`raftkv member list` shows the members.',
@@ -101,6 +101,6 @@ const REMEDIES: Partial<Record<Refusal, string>> = {
   TIMEOUT: '`raftkv member list` shows whether the change took place.',
 };
 
-function changeRejectedError(code: Refusal, text: string): RefusedError {
-  return new RefusedError('MEMBER_CHANGE_REFUSED', code, `${text} (${code})`, REMEDIES[code] ?? DEFAULT_REMEDY);
+function changeRejectedError(code: RejectionReason, text: string): RejectedError {
+  return new RejectedError('MEMBER_CHANGE_REFUSED', code, `${text} (${code})`, REMEDIES[code] ?? DEFAULT_REMEDY);
 }

@@ -13,13 +13,13 @@ export interface Selection {
 }
 
 /** Receives the items of a listing or a mirror. An item replaces any earlier item with the same key. */
-export interface CopyWriter {
+export interface ItemWriter {
   /** Whether the writer has used up its budget for this step. */
   readonly isFull: boolean;
   /** The byte budget of one step. It also limits the memory for changed keys that are waiting to be written. */
   readonly bytesMax: number;
   /** Reports that an expired item was skipped, so that the time spent on it counts against the step's budget. */
-  passed(): void;
+  skipped(): void;
   item(item: StoredItem): void;
   /** Reports a changed item, or a removed one (null). Within a step, changes come before all other items. */
   changed(key: string, item: StoredItem | null): void;
@@ -45,12 +45,12 @@ const PENDING_KEY_OVERHEAD_BYTES = 64;
  *            already scanned ──┴── not scanned yet                written ──┘    still to write: a, b
  * ```
  */
-export class Copy {
+export class MirrorCursor {
   readonly selection: Selection;
   /** All changes before this offset have been written to the mirror or are in `#pending`. */
-  at: ChangeOffset;
+  changeOffset: ChangeOffset;
   /** The key at which the initial scan resumes; all lower keys are mirrored. Null once the scan is complete. */
-  #next: Buffer | null;
+  #nextKey: Buffer | null;
   /** Keys whose changes were scanned but not yet written, oldest first. Empty whenever the mirror is up to date. */
   readonly #pending = new Set<string>();
   #pendingBytes = 0;
@@ -58,13 +58,13 @@ export class Copy {
   /** @param since the offset of the first change that an existing mirror is missing; null for an empty mirror */
   constructor(selection: Selection, store: Store, since: ChangeOffset | null) {
     this.selection = selection;
-    this.at = since ?? store.changes.end;
-    this.#next = since === null ? FIRST_KEY : null;
+    this.changeOffset = since ?? store.changes.end;
+    this.#nextKey = since === null ? FIRST_KEY : null;
   }
 
   /** Whether the initial scan may have written items. Before it can, the key order may have to be built. */
-  get isBegun(): boolean {
-    return this.#next === null || this.#next.length > 0;
+  get hasStarted(): boolean {
+    return this.#nextKey === null || this.#nextKey.length > 0;
   }
 
   /** The approximate memory used by the pending keys. */
@@ -76,33 +76,33 @@ export class Copy {
    * Writes changed items, then continues the initial scan, until `writer` is full. Returns true if the mirror now
    * matches the store, apart from items that have expired by `timeMs`. Must be called between log entries.
    */
-  step(store: Store, timeMs: number, writer: CopyWriter): boolean {
+  step(store: Store, timeMs: number, writer: ItemWriter): boolean {
     const { changes } = store;
-    if (!changes.has(this.at)) {
+    if (!changes.has(this.changeOffset)) {
       writer.restart();
-      this.at = changes.end;
-      this.#next = FIRST_KEY;
+      this.changeOffset = changes.end;
+      this.#nextKey = FIRST_KEY;
       this.#pending.clear();
       this.#pendingBytes = 0;
     }
     this.#scanChanges(store, writer.bytesMax);
     // Write nothing until the scan of changes has caught up. Otherwise a slow subscriber would never catch up: while it
     // reads the items of one partial scan, they change again and the backlog grows by more than a scan covers.
-    if (this.at < changes.end && this.#pendingBytes < writer.bytesMax) return false;
+    if (this.changeOffset < changes.end && this.#pendingBytes < writer.bytesMax) return false;
     this.#writePending(store, timeMs, writer);
-    if (this.at < changes.end || this.#pending.size > 0) return false;
-    if (this.#next !== null && isOrdered(store, this.selection)) {
-      this.#next = writeItems(store, this.selection, this.#next, timeMs, writer);
+    if (this.changeOffset < changes.end || this.#pending.size > 0) return false;
+    if (this.#nextKey !== null && ensureKeyOrder(store, this.selection)) {
+      this.#nextKey = writeItems(store, this.selection, this.#nextKey, timeMs, writer);
     }
-    return this.#next === null;
+    return this.#nextKey === null;
   }
 
   /** Collects changed keys in a set, so that each item is written once no matter how often it has changed. */
   #scanChanges(store: Store, pendingBytesMax: number): void {
     let remaining = CHANGES_PER_STEP;
-    this.at = store.changes.read(this.at, (block, start, end) => {
+    this.changeOffset = store.changes.read(this.changeOffset, (block, start, end) => {
       if (remaining-- === 0 || this.#pendingBytes >= pendingBytesMax) return false;
-      if (!this.#isCopied(block, start, end)) return true;
+      if (!this.#isMirrored(block, start, end)) return true;
       const key = block.toString('latin1', start, end);
       if (!this.#pending.has(key)) this.#pendingBytes += key.length + PENDING_KEY_OVERHEAD_BYTES;
       this.#pending.add(key);
@@ -110,7 +110,7 @@ export class Copy {
     });
   }
 
-  #writePending(store: Store, timeMs: number, writer: CopyWriter): void {
+  #writePending(store: Store, timeMs: number, writer: ItemWriter): void {
     for (const key of this.#pending) {
       if (writer.isFull) return;
       this.#pending.delete(key);
@@ -120,9 +120,9 @@ export class Copy {
     }
   }
 
-  #isCopied(block: Buffer, start: number, end: number): boolean {
+  #isMirrored(block: Buffer, start: number, end: number): boolean {
     if (!isSelected(this.selection, block, start, end)) return false;
-    return this.#next === null || this.#next.compare(block, start, end) > 0;
+    return this.#nextKey === null || this.#nextKey.compare(block, start, end) > 0;
   }
 }
 
@@ -133,8 +133,8 @@ const INDEXED_RECORDS_PER_STEP = 256;
  * Builds a little more of the key order if `selection` needs it. Returns true once `writeItems` may be called; until
  * then, call it again in a later step.
  */
-export function isOrdered(store: Store, selection: Selection): boolean {
-  return selection.isExact || store.order(INDEXED_RECORDS_PER_STEP);
+export function ensureKeyOrder(store: Store, selection: Selection): boolean {
+  return selection.isExact || store.buildKeyOrder(INDEXED_RECORDS_PER_STEP);
 }
 
 /**
@@ -146,7 +146,7 @@ export function writeItems(
   selection: Selection,
   from: Buffer,
   timeMs: number,
-  writer: CopyWriter,
+  writer: ItemWriter,
 ): Buffer | null {
   const { key, isExact } = selection;
   if (isExact) {
@@ -163,14 +163,14 @@ export function writeItems(
       return false;
     }
     if (item.expiresAtMs > timeMs) writer.item(item);
-    else writer.passed();
+    else writer.skipped();
     return true;
   });
   return next;
 }
 
 /** The progress of an interrupted scan: as of change offset `at`, there was no matching item before key `next`. */
-export interface Passed {
+export interface ScanProgress {
   readonly next: Buffer;
   readonly at: ChangeOffset;
 }
@@ -179,12 +179,12 @@ export interface Passed {
  * Returns the key at which an interrupted scan should resume to give the same result as restarting at `from`. That is
  * `next`, unless a matching item with a lower key has been written in the meantime.
  */
-export function goOnBehind(
+export function findResumeKey(
   store: Store,
   selection: Selection,
   from: Buffer,
   timeMs: number,
-  { next, at }: Passed,
+  { next, at }: ScanProgress,
 ): Buffer {
   if (!store.changes.has(at)) return from;
   let first = next;

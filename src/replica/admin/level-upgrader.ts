@@ -1,14 +1,14 @@
 // Raises the cluster level (the cluster's feature version) once all members run a release that supports the new level.
 
 import { RaftkvError } from '../../base/errors.ts';
-import { listed } from '../../base/node-names.ts';
+import { formatNodeList } from '../../base/node-names.ts';
 import { highestLevel, levelFor, thisProgram } from '../../base/versions.ts';
-import { acceptsProposals } from '../../raft/own-log.ts';
+import { acceptsProposals } from '../../raft/local-log.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import { Component, type PeerHello } from '../component.ts';
+import type { ContextWithMutable } from '../context.ts';
 import { LeaderEntry } from '../leader-entry.ts';
 import type { Loop } from '../node-loop.ts';
-import type { ContextWithMutable } from '../parts.ts';
 import type { NextLevel } from '../replica.ts';
 import { assertLeader, runLeaderRequest } from './leader-requests.ts';
 
@@ -25,25 +25,25 @@ interface PeerVersion {
  */
 export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
   readonly #peerVersions = new Map<NodeId, PeerVersion>();
-  readonly #startedAtMs = this.parts.clock.monotonicMs();
+  readonly #startedAtMs = this.context.clock.monotonicMs();
   /** Whether any member has reconnected with a different version. */
   #hasSeenUpgrade = false;
   #level = 0;
   /** Tracks the most recent level entry appended by this leader. */
-  readonly #entry = new LeaderEntry(this.parts, this.loop);
+  readonly #entry = new LeaderEntry(this.context, this.loop);
   /** Number of operator requests to raise the level that are still pending. */
   #pendingRequests = 0;
 
-  constructor(parts: ContextWithMutable<'transport'>, loop: Loop) {
-    super(parts, loop);
+  constructor(context: ContextWithMutable<'transport'>, loop: Loop) {
+    super(context, loop);
     this.#updateTransportLevel();
   }
 
-  override linkUp(peer: NodeId, { newestSpoken }: PeerHello): void {
+  override peerConnected(peer: NodeId, { newestSpoken }: PeerHello): void {
     const known = this.#peerVersions.get(peer)?.newestSpoken;
     if (known === newestSpoken) return;
     if (known !== undefined) this.#hasSeenUpgrade = true;
-    this.#peerVersions.set(peer, { newestSpoken, sinceMs: this.parts.clock.monotonicMs() });
+    this.#peerVersions.set(peer, { newestSpoken, sinceMs: this.context.clock.monotonicMs() });
   }
 
   override entriesApplied(): void {
@@ -52,10 +52,10 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
 
   /** Passes the current cluster level to the transport, which refuses peers that do not support it. */
   #updateTransportLevel(): void {
-    const { level } = this.parts.stateMachine;
+    const { level } = this.context.stateMachine;
     if (level === this.#level) return;
     this.#level = level;
-    this.parts.transport.setLevel(level);
+    this.context.transport.setLevel(level);
   }
 
   override onTimer(nowMs: number): void {
@@ -80,7 +80,7 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
     await runLeaderRequest(this.loop, {
       start: () => this.#propose(to),
       poll: () => this.#level >= to || undefined,
-      timeoutMs: this.parts.timing.requestTimeoutMs,
+      timeoutMs: this.context.timing.requestTimeoutMs,
       onAbort(_, text) {
         throw upgradeRejectedError(text);
       },
@@ -90,7 +90,7 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
   /** Returns the value of `ReplicaStatus.nextLevel`. */
   nextLevel(): NextLevel | null {
     if (this.core.leading === null) return null;
-    const { clock, limits } = this.parts;
+    const { clock, limits } = this.context;
     const { to, obstacle } = this.#planUpgrade();
     if (to > this.#level)
       return { level: to, dueInMs: Math.ceil(this.#dueInMs(clock.monotonicMs())), obstacle: obstacle ?? '' };
@@ -107,7 +107,7 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
     const others = this.#otherMembers().map((id) => {
       return {
         id,
-        isConnected: this.parts.transport.isUp(id),
+        isConnected: this.context.transport.isUp(id),
         newestSpoken: this.#peerVersions.get(id)?.newestSpoken ?? 0,
       };
     });
@@ -124,7 +124,7 @@ export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
     // to.
     if (this.core.leading?.firstIndex === 1 && !this.#hasSeenUpgrade) return 0;
     const othersSinceMs = this.#otherMembers().map((id) => this.#peerVersions.get(id)?.sinceMs ?? nowMs);
-    return Math.max(0, Math.max(this.#startedAtMs, ...othersSinceMs) + this.parts.limits.levelDelayMs - nowMs);
+    return Math.max(0, Math.max(this.#startedAtMs, ...othersSinceMs) + this.context.limits.levelDelayMs - nowMs);
   }
 
   #propose(level: number): void {
@@ -169,13 +169,13 @@ function planUpgrade(level: number, members: readonly MemberVersion[]): UpgradeP
 
   const disconnected = idsOf(members.filter(({ isConnected }) => !isConnected));
   if (disconnected.length > 0)
-    return { to, obstacle: `${listed(disconnected)} ${disconnected.length > 1 ? 'are' : 'is'} not connected` };
+    return { to, obstacle: `${formatNodeList(disconnected)} ${disconnected.length > 1 ? 'are' : 'is'} not connected` };
 
   const isOlder = ({ newestSpoken }: MemberVersion) =>
     isAnyNewer ? newestSpoken < newest : levelFor(newestSpoken) < highestLevel();
   const older = idsOf(members.filter(isOlder));
   if (to > level || older.length === 0) return { to, obstacle: null };
-  return { to, obstacle: `${listed(older)} ${older.length > 1 ? 'run' : 'runs'} an older version` };
+  return { to, obstacle: `${formatNodeList(older)} ${older.length > 1 ? 'run' : 'runs'} an older version` };
 }
 
 function idsOf(members: readonly MemberVersion[]): NodeId[] {

@@ -1,21 +1,21 @@
 // Formats messages that explain which peers are not connected and why.
 
-import { listed } from '../base/node-names.ts';
+import { formatNodeList } from '../base/node-names.ts';
 import type { ConnectionProblem } from './types.ts';
 
 /** A peer that is not connected, with the reason. */
 export type MissingPeer = ConnectionProblem & { readonly id: number };
 
 /** Returns a message stating that `peers` are not connected. The list must not be empty. */
-export function notConnected(peers: readonly MissingPeer[]): string {
-  return `${listed(peers.map(({ id }) => id))} ${peers.length > 1 ? 'are' : 'is'} not connected${reasonOf(peers)}`;
+export function describeMissingPeers(peers: readonly MissingPeer[]): string {
+  return `${formatNodeList(peers.map(({ id }) => id))} ${peers.length > 1 ? 'are' : 'is'} not connected${formatReasonSuffix(peers)}`;
 }
 
 /**
  * Returns ": <reason>" for appending to a message about missing connections, or an empty string if no reason is known.
  * A refusal takes priority over other reasons, because waiting will not resolve it.
  */
-export function reasonOf(problems: readonly ConnectionProblem[]): string {
+export function formatReasonSuffix(problems: readonly ConnectionProblem[]): string {
   const known = problems.filter(({ problem }) => problem !== '');
   const [first] = [...known.filter(({ refused }) => refused), ...known];
   return first === undefined ? '' : `: ${first.problem}`;

@@ -29,7 +29,7 @@ const CONNECTIONS_PER_ITERATION = 4;
  * A round-robin queue of jobs. A job does one step when it reaches the front, and enqueues itself again if it has more
  * to do. Each job therefore waits for only one step of every other job, however large they are.
  */
-export class Line {
+export class JobQueue {
   #waiting = new Set<Job>();
   /** The job that was just dequeued. It may do one step even if the time slice is used up. */
   #admitted: Job | null = null;
@@ -47,18 +47,18 @@ export class Line {
   }
 
   /** Returns whether `job` was just dequeued, and clears the admission so that it is used only once. */
-  admits(job: Job): boolean {
+  consumeAdmission(job: Job): boolean {
     const isAdmitted = this.isAdmitted(job);
     this.#admitted = null;
     return isAdmitted;
   }
 
-  join(job: Job): void {
+  enqueue(job: Job): void {
     this.#waiting.add(job);
   }
 
   /** Resumes the queued jobs in order, for as long as `hasBudget` returns true before each one. */
-  serve(hasBudget: () => boolean): void {
+  runJobs(hasBudget: () => boolean): void {
     if (this.isEmpty) return;
     for (const job of this.#waiting) {
       if (!hasBudget()) return;
@@ -78,7 +78,7 @@ export class Line {
  * so small requests are served in between regardless of the backlog. Internal jobs such as snapshots get a step in
  * every slice; otherwise they would slow down in proportion to the number of waiting clients.
  */
-export class LongWork {
+export class BackgroundScheduler {
   readonly #clock: Clock;
   readonly #sliceMsMax: number;
   readonly #isWriting: () => boolean;
@@ -91,9 +91,9 @@ export class LongWork {
   /** The number of postponed connections resumed in this iteration. */
   #resumedConnections = 0;
   /** The connections waiting for a later time slice. */
-  readonly #postponed = new Line();
+  readonly #postponed = new JobQueue();
   /** The node's internal jobs, such as snapshots and digests, that are waiting for the next time slice. */
-  readonly #internalJobs = new Line();
+  readonly #internalJobs = new JobQueue();
 
   /** @param isWriting returns whether any client is waiting for a write to complete */
   constructor(clock: Clock, sliceMsMax: number, isWriting: () => boolean) {
@@ -103,37 +103,37 @@ export class LongWork {
   }
 
   /** Must be called for each accepted connection. */
-  accepted(): void {
+  noteAcceptedConnection(): void {
     this.#isAccepting = true;
   }
 
   /** Resolves when an internal job, such as a snapshot, may do its next step. */
-  turn(): Promise<void> {
+  waitForSlice(): Promise<void> {
     return new Promise((resolve) => {
-      if (this.#isSliceUsedUp()) this.#internalJobs.join({ serve: resolve });
+      if (this.#isSliceUsedUp()) this.#internalJobs.enqueue({ serve: resolve });
       else resolve();
     });
   }
 
   /** Call after each key. Returns false if `job` must yield, in which case it is queued and resumed later. */
-  mayDoKey(job: Job): boolean {
+  canProcessKey(job: Job): boolean {
     this.#keys++;
-    return this.#keys % KEYS_PER_CLOCK_CHECK !== 0 || this.mayGoOn(job);
+    return this.#keys % KEYS_PER_CLOCK_CHECK !== 0 || this.canContinue(job);
   }
 
   /** Call before writing a value of this size. Returns false if `job` must yield; see `canProcessKey`. */
-  mayDoValue(bytes: number, job: Job): boolean {
-    return bytes < LARGE_VALUE_BYTES || this.mayGoOn(job);
+  canWriteValue(bytes: number, job: Job): boolean {
+    return bytes < LARGE_VALUE_BYTES || this.canContinue(job);
   }
 
   /** Call before or after a larger step. Returns false if `job` must yield; see `canProcessKey`. */
-  mayGoOn(job: Job): boolean {
-    if (this.#postponed.admits(job)) {
+  canContinue(job: Job): boolean {
+    if (this.#postponed.consumeAdmission(job)) {
       this.#resumedConnections++;
       return true;
     }
     if (!this.#isSliceUsedUp()) return true;
-    this.#postponed.join(job);
+    this.#postponed.enqueue(job);
     return false;
   }
 
@@ -146,7 +146,7 @@ export class LongWork {
     const nowMs = this.#clock.monotonicMs();
     if (this.#sliceStartMs !== null) return nowMs - this.#sliceStartMs >= this.#sliceMsMax;
     this.#sliceStartMs = nowMs;
-    this.#clock.endOfTurn(this.#startNextSlice);
+    this.#clock.endOfIteration(this.#startNextSlice);
     return false;
   }
 
@@ -164,7 +164,7 @@ export class LongWork {
     this.#resumedConnections = 0;
     // The first time check starts the new slice, which lasts until the end of the next iteration. Internal jobs only
     // have their promises resolved here, so they run after the connections have used their time.
-    this.#internalJobs.serve(() => !this.#isSliceUsedUp());
-    this.#postponed.serve(() => !this.#isSliceUsedUp() && this.#resumedConnections < CONNECTIONS_PER_ITERATION);
+    this.#internalJobs.runJobs(() => !this.#isSliceUsedUp());
+    this.#postponed.runJobs(() => !this.#isSliceUsedUp() && this.#resumedConnections < CONNECTIONS_PER_ITERATION);
   };
 }

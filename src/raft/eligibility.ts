@@ -34,13 +34,13 @@ import { type Configuration, NO_NODE, type NodeId, type SenderStatus } from './s
  */
 
 /** Whether this node knows that its votes, acknowledgments and read requests must not count toward a quorum. */
-export function withoutRights({ rights }: Core): boolean {
-  return rights.lifecycle !== 'normal' || rights.isSuperseded;
+export function isIneligible({ eligibility }: Core): boolean {
+  return eligibility.lifecycle !== 'normal' || eligibility.isSuperseded;
 }
 
 /** The directory id and eligibility that this node includes in every message that can count toward a quorum. */
 export function senderStatusOf(core: Core): SenderStatus {
-  return { directoryId: core.rights.directoryId, withoutRights: withoutRights(core) };
+  return { directoryId: core.eligibility.directoryId, withoutRights: isIneligible(core) };
 }
 
 /** The directory id of node `id` in the latest configuration that includes it. */
@@ -50,16 +50,16 @@ export function configuredDirectoryOf({ configurations }: Pick<CoreView, 'config
 }
 
 /** Recomputes `isSuperseded`. Call when the configurations, the commit index or the directory id change. */
-export function updateRights(core: Core): void {
-  const { configurations, id, rights } = core;
-  rights.isSuperseded = false;
+export function updateEligibility(core: Core): void {
+  const { configurations, id, eligibility } = core;
+  eligibility.isSuperseded = false;
   for (const { index, configuration } of configurations.entries.toReversed()) {
     const detail = detailOf(configuration, id);
     // After a restart the commit index can lag, so an entry that lists this directory may be committed without this
     // node knowing. Such an entry takes precedence over all older ones.
-    if (detail?.directoryId === rights.directoryId) return;
+    if (detail?.directoryId === eligibility.directoryId) return;
     if (index > configurations.committed.index) continue;
-    rights.isSuperseded = detail !== undefined;
+    eligibility.isSuperseded = detail !== undefined;
     return;
   }
 }
@@ -70,11 +70,11 @@ export function updateRights(core: Core): void {
  * the status and leave the cluster with a voter that considers itself ineligible.
  */
 export function reportRecovery(core: Core): void {
-  const { configurations, id, rights, log } = core;
+  const { configurations, id, eligibility, log } = core;
   const { committed } = configurations;
-  if (rights.recoveryReported || committed.index > log.persistedIndex) return;
-  if (detailOf(committed.configuration, id)?.directoryId !== rights.directoryId) return;
-  rights.recoveryReported = true;
+  if (eligibility.recoveryReported || committed.index > log.persistedIndex) return;
+  if (detailOf(committed.configuration, id)?.directoryId !== eligibility.directoryId) return;
+  eligibility.recoveryReported = true;
   core.effects.recovered = true;
 }
 
@@ -83,21 +83,21 @@ export function reportRecovery(core: Core): void {
  * voted or acknowledged entries could otherwise do so a second time.
  */
 export function bootstrapCluster(core: Core, first: Configuration): void {
-  const { configurations, log, rights } = core;
-  if (rights.lifecycle !== 'uninitialized' || core.term > 0 || log.lastIndex > 0)
+  const { configurations, log, eligibility } = core;
+  if (eligibility.lifecycle !== 'uninitialized' || core.term > 0 || log.lastIndex > 0)
     throw new RaftkvError('INVARIANT_BROKEN', `node ${core.id} cannot bootstrap: it already belongs to a cluster`);
   configurations.install(0, first, 0);
-  rights.lifecycle = 'normal';
-  updateRights(core);
+  eligibility.lifecycle = 'normal';
+  updateEligibility(core);
 }
 
 /**
  * Applies a persisted lifecycle change: an uninitialized node has found its cluster, or a recovering node is normal.
  */
 export function setLifecycle(core: Core, lifecycle: 'recovering' | 'normal', directoryId: number): void {
-  core.rights.lifecycle = lifecycle;
-  core.rights.directoryId = directoryId;
-  updateRights(core);
+  core.eligibility.lifecycle = lifecycle;
+  core.eligibility.directoryId = directoryId;
+  updateEligibility(core);
   requestRecovery(core);
 }
 
@@ -106,25 +106,25 @@ export function setLifecycle(core: Core, lifecycle: 'recovering' | 'normal', dir
  * per election timeout, because the request or the resulting configuration change can be lost.
  */
 export function requestRecovery(core: Core): void {
-  const { rights, leader } = core;
-  if (rights.lifecycle === 'uninitialized' || !withoutRights(core)) return;
+  const { eligibility, leader } = core;
+  if (eligibility.lifecycle === 'uninitialized' || !isIneligible(core)) return;
   if (leader === NO_NODE || leader === core.id) return;
-  rights.nextRecoveryRequestAt = core.now + core.options.electionTimeoutTicks;
+  eligibility.nextRecoveryRequestAt = core.now + core.options.electionTimeoutTicks;
   const { id: from, term } = core;
-  send(core, { kind: 'recovering', from, to: leader, term, directoryId: rights.directoryId });
+  send(core, { kind: 'recovering', from, to: leader, term, directoryId: eligibility.directoryId });
 }
 
 /**
  * Whether this node is an eligible voter in the committed configuration or any later one. A node whose removal is not
  * yet committed can still campaign, because it may have the most up-to-date log (§4.2.2).
  */
-export function mayCampaign(core: Core): boolean {
-  if (withoutRights(core)) return false;
-  const { configurations, id, rights } = core;
+export function canCampaign(core: Core): boolean {
+  if (isIneligible(core)) return false;
+  const { configurations, id, eligibility } = core;
   // If the current configuration lists another directory for this node, its own vote would not count. Either the others
   // form a quorum without it, or there is no quorum.
   const detail = detailOf(configurations.current, id);
-  if (detail !== undefined && detail.directoryId !== rights.directoryId) return false;
+  if (detail !== undefined && detail.directoryId !== eligibility.directoryId) return false;
   return configurations.entries.some(
     ({ index, configuration }) => index >= configurations.committed.index && isVoter(configuration, id),
   );

@@ -1,5 +1,5 @@
 import { RaftkvError } from '../base/errors.ts';
-import { syncWithConfigurations } from './followers.ts';
+import { syncWithConfigurations } from './progress-tracker.ts';
 import { decodeConfiguration } from './state/configuration.ts';
 import type { Core } from './state/core.ts';
 import type { CoreView } from './state/core-view.ts';
@@ -49,7 +49,7 @@ export function acceptsProposals({ leading }: Pick<CoreView, 'leading'>): boolea
  * that are already applied and that no limit on pending writes covers. The backlog therefore has the same limit as the
  * bytes in flight to a follower. The few entries that the leader creates itself are exempt.
  */
-export function proposalRoomBytes({ log, options }: CoreView): number {
+export function proposalCapacityBytes({ log, options }: CoreView): number {
   return options.flow.inflightBytesMax - log.unpersistedBytes;
 }
 

@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import {
-  Copy,
-  type CopyWriter,
-  goOnBehind,
-  isOrdered,
+  ensureKeyOrder,
+  findResumeKey,
+  type ItemWriter,
+  MirrorCursor,
   type Selection,
   writeItems,
-} from '../../../src/kv/items/copy.ts';
+} from '../../../src/kv/items/mirror-cursor.ts';
 import type { Store } from '../../../src/kv/items/store.ts';
 import type { StoredItem } from '../../../src/kv/items/stored-item.ts';
 import { Random } from '../../support/random.ts';
@@ -16,7 +16,7 @@ import { StoreWriter } from './store-writer.ts';
 const select = (key: string, isExact = false): Selection => ({ key: Buffer.from(key, 'latin1'), isExact });
 
 /** A subscriber's mirror, which accepts a limited number of items per step. */
-class Mirror implements CopyWriter {
+class Mirror implements ItemWriter {
   readonly items = new Map<string, string>();
   restarts = 0;
   budget = 0;
@@ -26,7 +26,7 @@ class Mirror implements CopyWriter {
     return this.budget <= 0;
   }
 
-  passed(): void {
+  skipped(): void {
     this.budget -= 0.1;
   }
 
@@ -82,20 +82,20 @@ describe('a mirror', () => {
       const { store } = writer;
       const begin = () => {
         const selection = below(4) === 0 ? select('b5', true) : select(['', 'a', 'b', 'c\xff', 'x'][below(5)] ?? '');
-        return { copy: new Copy(selection, store, null), items: new Mirror() };
+        return { copy: new MirrorCursor(selection, store, null), items: new Mirror() };
       };
       const copies = Array.from({ length: 5 }, begin);
       for (let nowMs = 1; nowMs < 2500; nowMs++) {
         store.changes.startEntry(nowMs);
         for (let i = below(4); i > 0; i--) change(writer, below, nowMs);
-        if (below(200) === 0) store.dropUnusedOrder();
+        if (below(200) === 0) store.dropUnusedKeyOrder();
         const index = below(5);
         const { copy, items } = copies[index] ?? begin();
         if (below(3) > 0) continue;
         items.budget = below(50);
         if (!copy.step(store, nowMs, items)) continue;
         completions++;
-        expect(copy.at).toBe(store.changes.end);
+        expect(copy.changeOffset).toBe(store.changes.end);
         // The mirror may still contain expired items.
         for (const [key] of items.items) if ((store.get(key)?.expiresAtMs ?? 0) <= nowMs) items.items.delete(key);
         const sorted = [...items.items].toSorted(([a], [b]) => (a < b ? -1 : 1));
@@ -117,7 +117,7 @@ describe('a mirror', () => {
     const items = new Mirror();
     items.budget = 100;
     for (const key of ['a', 'b', 'c']) items.items.set(key, '1');
-    const copy = new Copy(select(''), store, store.changes.behind(1));
+    const copy = new MirrorCursor(select(''), store, store.changes.offsetAfter(1));
     expect(copy.step(store, 0, items)).toBe(true);
     expect([...items.items]).toEqual([
       ['a', '1'],
@@ -131,7 +131,7 @@ describe('a mirror', () => {
 
   it('receives an item once per step, no matter how often it has changed', () => {
     const writer = new StoreWriter();
-    const copy = new Copy(select('hot', true), writer.store, null);
+    const copy = new MirrorCursor(select('hot', true), writer.store, null);
     const items = new Mirror();
     items.budget = 10;
     expect(copy.step(writer.store, 0, items)).toBe(true);
@@ -150,7 +150,7 @@ describe('the key order', () => {
       const length = 1 + Math.floor(random.next() * 14);
       writer.set(Array.from({ length }, () => random.pick(['\0', '\0', 'a', '\xff'])).join(''), '\0a');
     }
-    while (!writer.store.order(100));
+    while (!writer.store.buildKeyOrder(100));
     const keys: string[] = [];
     writer.store.forEachInKeyOrder(Buffer.alloc(0), (item) => keys.push(item.key) > 0);
     expect(keys).toEqual([...writer.content().keys()].toSorted());
@@ -168,7 +168,7 @@ describe('the key order', () => {
         if (below(10) < (i < 20_000 ? 7 : 2)) writer.set(key, 'x'.repeat(below(500)));
         else writer.remove(key);
         if (i === 15_000 && below(2) === 0) store.clear();
-        if (i > 10_000 && below(50) === 0) isComplete = store.order(below(100));
+        if (i > 10_000 && below(50) === 0) isComplete = store.buildKeyOrder(below(100));
         if (!isComplete || below(1000) > 0) continue;
         const keys: string[] = [];
         const from = `${below(5000)}`;
@@ -177,7 +177,7 @@ describe('the key order', () => {
         expect(keys).toEqual(all.filter((name) => name >= from).toSorted());
       }
       expect(isComplete).toBe(true);
-      expect(store.orderBytes).toBeLessThan(20 * store.items + 4096);
+      expect(store.keyOrderBytes).toBeLessThan(20 * store.items + 4096);
     }
   });
 });
@@ -188,7 +188,7 @@ describe('a page of a listing', () => {
     const { store } = writer;
     for (const key of ['b2', 'a', 'b1', 'b', 'b3', 'c', 'b\xff']) writer.set(key, key, key === 'b1' ? 5 : 100);
     const selection = select('b');
-    while (!isOrdered(store, selection));
+    while (!ensureKeyOrder(store, selection));
     const pages: string[][] = [];
     for (let from: Buffer | null = Buffer.alloc(0); from !== null; ) {
       const page = new Mirror();
@@ -209,7 +209,7 @@ describe('a page of a listing', () => {
     for (const key of ['b1', 'b2', 'b3', 'b9']) writer.set(key, '', key === 'b9' ? 100 : 5);
     const from = Buffer.from('b2');
     const passed = { next: Buffer.from('b9'), at: store.changes.end };
-    const place = () => goOnBehind(store, select('b'), from, 5, passed).toString();
+    const place = () => findResumeKey(store, select('b'), from, 5, passed).toString();
     // None of these count: expired, removed, outside the prefix, before the start, or not scanned yet.
     writer.set('b4', '', 5);
     for (const key of ['b2', 'a5']) writer.remove(key);

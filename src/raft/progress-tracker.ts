@@ -1,4 +1,4 @@
-import { configuredDirectoryOf, updateRights } from './rights.ts';
+import { configuredDirectoryOf, updateEligibility } from './eligibility.ts';
 import type { Core, Leadership } from './state/core.ts';
 import { Progress } from './state/progress.ts';
 import type { NodeId } from './state/types.ts';
@@ -10,7 +10,7 @@ import type { NodeId } from './state/types.ts';
 
 /** Updates voting eligibility and follower tracking. Call whenever the current or committed configuration changes. */
 export function syncWithConfigurations(core: Core): void {
-  updateRights(core);
+  updateEligibility(core);
   if (core.leading !== null) syncProgress(core, core.leading);
 }
 

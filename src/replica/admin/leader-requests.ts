@@ -37,13 +37,13 @@ export function assertLeader({ core }: Loop): void {
 }
 
 /** Why an admin request failed. `BUSY` means that it was not started because too many requests are pending. */
-export type Refusal = MemberRefusal | AbortReason | 'BUSY';
+export type RejectionReason = MemberRefusal | AbortReason | 'BUSY';
 
 /** A rejected admin request. Callers should branch on `refusal`, not on the message text. */
-export class RefusedError extends RaftkvError {
-  readonly refusal: Refusal;
+export class RejectedError extends RaftkvError {
+  readonly refusal: RejectionReason;
 
-  constructor(code: ErrorCode, refusal: Refusal, message: string, remedy: string) {
+  constructor(code: ErrorCode, refusal: RejectionReason, message: string, remedy: string) {
     super(code, message, remedy);
     this.refusal = refusal;
   }

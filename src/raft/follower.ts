@@ -1,5 +1,5 @@
-import { appendToLog, commitTo, truncateLog } from './own-log.ts';
-import { requestRecovery, senderStatusOf } from './rights.ts';
+import { requestRecovery, senderStatusOf } from './eligibility.ts';
+import { appendToLog, commitTo, truncateLog } from './local-log.ts';
 import { becomeFollower, type Core, send, sendAfterPersist } from './state/core.ts';
 import { digestBefore, digestOf, NO_DIGEST } from './state/entry.ts';
 import {
@@ -36,7 +36,7 @@ export function followLeader(core: Core, leader: NodeId): void {
   core.timerStartedAt = core.now;
   core.quickCampaignsLeft = 0;
   core.difference = null;
-  if (senderStatusOf(core).withoutRights && core.now >= core.rights.nextRecoveryRequestAt) requestRecovery(core);
+  if (senderStatusOf(core).withoutRights && core.now >= core.eligibility.nextRecoveryRequestAt) requestRecovery(core);
 }
 
 /**
@@ -49,7 +49,7 @@ export function followLeader(core: Core, leader: NodeId): void {
  * For the same reason, the follower acknowledges at least its commit index. A leader that probes at entry 10 of a
  * follower with 50 committed entries continues at 51 instead of resending 40 entries.
  */
-export function handleAppend(core: Core, message: Append): void {
+export function handleAppendEntries(core: Core, message: Append): void {
   const { log } = core;
   const { prevIndex, prevTerm, entries } = message;
   const matches = prevIndex < log.commitIndex || log.termAt(prevIndex) === prevTerm;
@@ -160,8 +160,8 @@ export function handleCommit(core: Core, message: Commit): void {
 export function handleHeartbeat(core: Core, message: Heartbeat): void {
   const { directoryId, withoutRights } = senderStatusOf(core);
   // The leader capped the commit index at the match index of one data directory, so it is not valid for any other.
-  const isMeant = message.directoryId === directoryId && !withoutRights;
-  if (isMeant) commitTo(core, Math.min(message.commitIndex, core.log.lastIndex));
+  const isForThisDirectory = message.directoryId === directoryId && !withoutRights;
+  if (isForThisDirectory) commitTo(core, Math.min(message.commitIndex, core.log.lastIndex));
   core.clusterFull = message.clusterFull;
   const { id: from, term, diskFull } = core;
   const { from: to, round } = message;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { Op } from '../../../src/kv/operations/operations.ts';
-import { LongCommands } from '../../../src/server/sharing/long-commands.ts';
+import { CommandSplitter } from '../../../src/server/sharing/command-splitter.ts';
 import { Request } from '../../replica/support.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
@@ -14,7 +14,7 @@ function hold(level?: number) {
   const replica = new FakeReplica(level === undefined ? {} : { level });
   replica.hold = true;
   replica.proposals = [];
-  const commands = new LongCommands(replica, LIMITS);
+  const commands = new CommandSplitter(replica, LIMITS);
   const propose = (key: string, value = LONG) => {
     const request = new Request();
     commands.propose(commandOf(Op.set, key, value), request);

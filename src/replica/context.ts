@@ -1,6 +1,6 @@
+import type { BackgroundScheduler } from '../base/background-scheduler.ts';
 import type { Clock } from '../base/clock.ts';
 import type { Logger } from '../base/logger.ts';
-import type { LongWork } from '../base/long-work.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { NodeAddress, NodeId } from '../raft/state/types.ts';
 import type { Meta } from '../storage/meta.ts';
@@ -15,7 +15,7 @@ import type { ReplicaObserver } from './observer.ts';
  * The dependencies shared by all components of a replica: storage, transport, clock and settings. Assembled by
  * `assembly/open-replica.ts`.
  */
-export interface Parts {
+export interface ReplicaContext {
   readonly nodeId: NodeId;
   /** A random number that identifies this run of the process; see `INCARNATIONS`. */
   readonly incarnation: number;
@@ -28,7 +28,7 @@ export interface Parts {
    * for a long time from acting on stale state, since another process may have voted under the same node id.
    */
   readonly mayAct: () => boolean;
-  readonly longWork: LongWork;
+  readonly scheduler: BackgroundScheduler;
   /** Returns a uniformly distributed random number in [0, 1). */
   readonly random: () => number;
   readonly logger: Logger;
@@ -38,7 +38,7 @@ export interface Parts {
   readonly meta: Omit<Meta, 'persist'>;
   readonly stateMachine: StateView;
   readonly wal: Pick<Wal, 'firstIndex' | 'byteLength' | 'read' | 'indexBeforeTail'>;
-  readonly transport: Pick<Transport, 'send' | 'sendBulk' | 'isUp' | 'problemOf'>;
+  readonly transport: Pick<Transport, 'send' | 'sendSnapshotFrame' | 'isUp' | 'problemOf'>;
   readonly metrics: ReplicaMetrics;
   /** Hooks for tests and the simulator. */
   readonly observer?: ReplicaObserver;
@@ -59,7 +59,7 @@ export interface Parts {
 }
 
 /** The context with full access to every dependency, for the code that assembles and closes a replica. */
-export interface MutableContext extends Parts {
+export interface MutableContext extends ReplicaContext {
   readonly snapshots: Snapshots;
   readonly meta: Meta;
   readonly stateMachine: StateMachine;
@@ -68,11 +68,12 @@ export interface MutableContext extends Parts {
 }
 
 /** A context with write access to the named dependencies, such as `ContextWithMutable<'wal'>` for writing the log. */
-export type ContextWithMutable<Name extends keyof MutableContext> = Omit<Parts, Name> & Pick<MutableContext, Name>;
+export type ContextWithMutable<Name extends keyof MutableContext> = Omit<ReplicaContext, Name> &
+  Pick<MutableContext, Name>;
 
 /** The read-only subset of the state machine that is available to all components. */
 type StateView = Readonly<
-  Pick<StateMachine, 'appliedIndex' | 'isWhole' | 'level' | 'timeMs' | 'nextEventMs' | 'session'> &
+  Pick<StateMachine, 'appliedIndex' | 'isAtEntryBoundary' | 'level' | 'timeMs' | 'nextEventMs' | 'session'> &
     Pick<StateMachine, 'items' | 'totalItems' | 'storeBytes'>
 >;
 
@@ -99,7 +100,7 @@ export interface InitialCluster {
    * first listens for an election timeout, since it may be a wiped member with an outdated configuration file that the
    * other members are trying to reach.
    */
-  readonly isUnknown?: boolean;
+  readonly hasFreshAddresses?: boolean;
 }
 
 export interface InitialMember {

@@ -30,12 +30,12 @@ export interface SnapshotChunkMessage extends SnapshotMark {
 export interface SnapshotGone extends SnapshotMark {
   readonly kind: 'gone';
 }
-export type BulkMessage = SnapshotRead | SnapshotChunkMessage | SnapshotGone;
+export type SnapshotMessage = SnapshotRead | SnapshotChunkMessage | SnapshotGone;
 
 const KIND = { read: 1, piece: 2, gone: 3 } as const;
 const HEADER_BYTES = 36;
 
-export function encodeBulk(message: BulkMessage): Buffer[] {
+export function encodeSnapshotMessage(message: SnapshotMessage): Buffer[] {
   const { index, term } = message;
   switch (message.kind) {
     case 'read':
@@ -52,7 +52,7 @@ export function encodeBulk(message: BulkMessage): Buffer[] {
  *
  * @throws RaftkvError MESSAGE_INVALID if the frame is not a valid message
  */
-export function decodeBulk(frame: Buffer, from: NodeId): BulkMessage {
+export function decodeSnapshotMessage(frame: Buffer, from: NodeId): SnapshotMessage {
   if (frame.length < HEADER_BYTES) throw invalidMessageError(from, 'is truncated');
   const [index, term, offset, length] = [4, 12, 20, 28].map((at) => readUint64(frame, at)) as Numbers;
   for (const number of [index, term, offset, length]) {
