@@ -22,6 +22,16 @@ import {
 import type { CachedResult } from './sessions.ts';
 import { Transactions } from './transactions.ts';
 
+/** The listeners of a state machine, which may be replaced at any time. Not part of the replicated state. */
+export interface ExecutionHooks {
+  readonly observer: ChangeObserver | null;
+  /**
+   * Called just before a command executes, so that a replay can read the items that it is about to change. A command in
+   * parts is reported once it is complete, and a duplicate is not reported. Always null on a node.
+   */
+  readonly beforeCommand: ((command: Readonly<CommandReader>, payload: Buffer) => void) | null;
+}
+
 /**
  * Executes the commands of a write batch one at a time, dispatching each to the code for its kind of operation. Its own
  * fields describe only the most recent command.
@@ -32,17 +42,16 @@ export class CommandExecutor {
   text = '';
   detail: ResultDetail | null = null;
   readonly #state: MachineState;
-  readonly #observerHolder: { readonly observer: ChangeObserver | null };
+  readonly #hooks: ExecutionHooks;
   readonly #command = new CommandReader();
   readonly #classic: ClassicCommands;
   readonly #meta: MetaCommands;
   readonly #transactions: Transactions;
 
-  /** @param observerHolder holds the change observer, which may be replaced at any time */
-  constructor(state: MachineState, observerHolder: { readonly observer: ChangeObserver | null }) {
+  constructor(state: MachineState, hooks: ExecutionHooks) {
     const value = new NewValue();
     this.#state = state;
-    this.#observerHolder = observerHolder;
+    this.#hooks = hooks;
     this.#classic = new ClassicCommands(state, this.#command, value);
     this.#meta = new MetaCommands(state, this.#command, value);
     this.#transactions = new Transactions(state, this.#command, this.#classic, this.#notifyObserver);
@@ -65,6 +74,7 @@ export class CommandExecutor {
       return this.#setResult(clientSessions.execute(op, sessionId, number, nextCas(this.#state), timeMs));
     const cached = sessionId === 0 ? null : clientSessions.admitWrite(sessionId, epoch, number, timeMs);
     if (cached !== null) return this.#replayCachedResult(cached);
+    this.#hooks.beforeCommand?.(this.#command, payload);
     let code: ResultCode;
     if (op === Op.transaction) code = this.#setResult(this.#transactions.execute(payload, limits));
     else if (op === Op.flushAll) code = this.#flushAll();
@@ -121,7 +131,7 @@ export class CommandExecutor {
 
   /** Reports the change made by the current command to the observer, if there is one; see `changeOf`. */
   readonly #notifyObserver = (payload: Buffer, code: ResultCode, bytesBefore: number): void => {
-    const { observer } = this.#observerHolder;
+    const { observer } = this.#hooks;
     if (observer === null) return;
     const change = changeOf(this.#command, payload, code, this.#state, this.#meta.block, bytesBefore);
     if (change !== null) observer.changed(change);

@@ -1,6 +1,6 @@
 import { RaftkvError } from '../base/errors.ts';
 import type { ChangeObserver } from './changes.ts';
-import { CommandExecutor } from './command-executor.ts';
+import { CommandExecutor, type ExecutionHooks } from './command-executor.ts';
 import type { Store } from './items/store.ts';
 import { emptyState, type MachineState } from './machine-state.ts';
 import {
@@ -41,6 +41,7 @@ import { digestOf, StateDigest } from './state-digest.ts';
 export class StateMachine {
   /** Receives every applied change. Not part of the replicated state. */
   observer: ChangeObserver | null = null;
+  beforeCommand: ExecutionHooks['beforeCommand'] = null;
   /** The index of the last fully applied log entry. */
   appliedIndex: number;
   #state: MachineState;
