@@ -3,9 +3,9 @@ import { dirname, join, relative, resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
 
 /**
- * Enforces the architecture (docs/architecture.md). Each top-level directory of `src` is a module in a layer, and a
- * file imports only from its own module and from lower layers. There are no import cycles between files, or between
- * the subdirectories of a module, so the code can be read from the bottom up.
+ * Enforces the architecture (docs/internals/architecture.md). Each top-level directory of `src` is a module in a layer,
+ * and a file imports only from its own module and from lower layers. There are no import cycles between files, or
+ * between the subdirectories of a module, so the code can be read from the bottom up.
  */
 const LAYERS: Record<string, number> = {
   base: -1,
@@ -229,12 +229,11 @@ describe('tidy', () => {
     }
   });
 
-  it('has no directory that docs/architecture.md leaves out', () => {
-    const lines = readFileSync(join(root, 'docs/architecture.md'), 'utf8').split('\n');
+  it('has no directory that docs/internals/architecture.md leaves out', () => {
+    const lines = readFileSync(join(root, 'docs/internals/architecture.md'), 'utf8').split('\n');
     const isDescribed = (folder: string) => {
       const [top = '', subdirectory] = folder.split('/');
-      // The main file of the core describes its only subdirectory.
-      if (subdirectory === undefined || top === 'raft') return lines.some((line) => line.includes(` ${top}/ `));
+      if (subdirectory === undefined) return lines.some((line) => line.includes(` | \`${top}/\` | `));
       return lines.some((line) => line.startsWith(`| \`${top}/\` |`) && line.includes(`\`${subdirectory}\``));
     };
     const folders = new Set(files.map(({ name }) => dirname(name)));
