@@ -10,9 +10,9 @@ describe('a platform', () => {
   });
 
   it('uses /proc only on Linux', () => {
-    expect(platformOf('linux')).toMatchObject({ processesBy: 'proc', openFilesLimitSource: 'proc' });
-    expect(platformOf('darwin')).toMatchObject({ processesBy: 'sysctl', openFilesLimitSource: 'shell' });
-    expect(platformOf('freebsd')).toMatchObject({ processesBy: 'nothing', openFilesLimitSource: 'shell' });
+    expect(platformOf('linux')).toMatchObject({ processInfoSource: 'proc', openFilesLimitSource: 'proc' });
+    expect(platformOf('darwin')).toMatchObject({ processInfoSource: 'sysctl', openFilesLimitSource: 'shell' });
+    expect(platformOf('freebsd')).toMatchObject({ processInfoSource: 'nothing', openFilesLimitSource: 'shell' });
     for (const name of ['darwin', 'freebsd'] as const) expect(platformOf(name).hasDescriptorPaths).toBe(false);
   });
 

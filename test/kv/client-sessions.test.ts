@@ -47,8 +47,8 @@ class Store {
 
   /** Resumes the session on a new connection. `last` is the last write number that the response reports. */
   resume(session: SessionPosition, next: number): { readonly session: SessionPosition; readonly last: number } {
-    const [, way, last] = this.run(Op.resumeSession, { ...session, number: next }).split(' ');
-    return { session: { ...session, epoch: Number(way) }, last: Number(last) };
+    const [, epoch, last] = this.run(Op.resumeSession, { ...session, number: next }).split(' ');
+    return { session: { ...session, epoch: Number(epoch) }, last: Number(last) };
   }
 }
 

@@ -43,7 +43,7 @@ describe('recache tokens', () => {
 
   it('are won by one reader when the remaining TTL is below its threshold', () => {
     const driver = filled();
-    const low = (seconds: number) => driver.run(get('k', { asked: MetaFlag.recache, recacheSeconds: seconds })).text;
+    const low = (seconds: number) => driver.run(get('k', { flagBits: MetaFlag.recache, recacheSeconds: seconds })).text;
     expect(low(100)).toBe(`,,${START_MS + 100_000},${START_MS + 100_000}`);
     expect(low(101)).toContain('W');
     expect(low(101)).not.toContain('W');
@@ -62,9 +62,9 @@ describe('recache tokens', () => {
   it('are part of the state that replicas compare', () => {
     const [one, other] = [filled(), filled()];
     expect(one.machine.hash()).toBe(other.machine.hash());
-    const asked = MetaFlag.recache;
-    one.run(get('k', { asked, recacheSeconds: 200 }));
-    other.run(get('k', { asked, recacheSeconds: 1 }));
+    const flagBits = MetaFlag.recache;
+    one.run(get('k', { flagBits, recacheSeconds: 200 }));
+    other.run(get('k', { flagBits, recacheSeconds: 1 }));
     expect(one.machine.hash()).not.toBe(other.machine.hash());
   });
 });
@@ -72,11 +72,11 @@ describe('recache tokens', () => {
 describe('a 64-bit CAS value', () => {
   it.each([2n ** 53n - 1n, 2n ** 53n, 2n ** 53n + 1n, 2n ** 64n - 1n])('is stored and compared exactly: %s', (cas) => {
     const driver = new Driver();
-    const block = { asked: MetaFlag.newCas, newCasHigh: Number(cas >> 32n), newCasLow: Number(cas & 0xffff_ffffn) };
+    const block = { flagBits: MetaFlag.newCas, newCasHigh: Number(cas >> 32n), newCasLow: Number(cas & 0xffff_ffffn) };
     const stored = driver.run(set('k', 'v', block));
     expect(BigInt(stored.item?.cas ?? 0)).toBe(cas);
     expect(typeof stored.item?.cas).toBe(cas < 2n ** 53n ? 'number' : 'bigint');
-    const compare = { asked: MetaFlag.cas };
+    const compare = { flagBits: MetaFlag.cas };
     expect(driver.outcomeOf(set('k', 'w', compare, cas - 1n))).toBe('exists');
     expect(driver.outcomeOf({ op: Op.cas, key: 'k', value: 'x', arg: cas - 1n })).toBe('exists');
     expect(driver.outcomeOf({ op: Op.cas, key: 'k', value: 'x', arg: cas })).toBe('stored');
@@ -86,7 +86,7 @@ describe('a 64-bit CAS value', () => {
   it('affects the digest', () => {
     const [one, other] = [2 ** 21, 2 ** 21 + 1].map((newCasHigh) => {
       const driver = new Driver();
-      driver.run(set('k', 'v', { asked: MetaFlag.newCas, newCasHigh }));
+      driver.run(set('k', 'v', { flagBits: MetaFlag.newCas, newCasHigh }));
       return driver.machine.hash();
     });
     expect(one).not.toBe(other);
@@ -96,7 +96,7 @@ describe('a 64-bit CAS value', () => {
 describe('metaSet', () => {
   it('stores a value with an older CAS as stale, keeping the remaining TTL', () => {
     const driver = filled();
-    const late = { asked: MetaFlag.cas | MetaFlag.invalidate };
+    const late = { flagBits: MetaFlag.cas | MetaFlag.invalidate };
     driver.run({ op: Op.set, key: 'k', value: 'new', exptime: 100 });
     expect(driver.outcomeOf(set('k', 'late', late, 0n))).toBe('exists');
     expect(driver.outcomeOf(set('k', 'late', late, 1n))).toBe('stored');
@@ -109,8 +109,12 @@ describe('metaSet', () => {
     const driver = new Driver();
     const { append } = MetaMode;
     expect(driver.outcomeOf(set('k', 'a', { mode: append }))).toBe('notStored');
-    expect(driver.outcomeOf(set('k', 'a', { mode: append, asked: MetaFlag.vivify, vivifySeconds: 5 }))).toBe('stored');
-    expect(driver.outcomeOf(set('k', 'b', { mode: append, asked: MetaFlag.vivify, vivifySeconds: 9 }))).toBe('stored');
+    expect(driver.outcomeOf(set('k', 'a', { mode: append, flagBits: MetaFlag.vivify, vivifySeconds: 5 }))).toBe(
+      'stored',
+    );
+    expect(driver.outcomeOf(set('k', 'b', { mode: append, flagBits: MetaFlag.vivify, vivifySeconds: 9 }))).toBe(
+      'stored',
+    );
     expect(driver.item('k')).toMatchObject({ value: 'ab', expiresAtMs: START_MS + 5000 });
   });
 
@@ -118,7 +122,7 @@ describe('metaSet', () => {
     const driver = filled();
     driver.itemBytesMax = 64;
     expect(driver.outcomeOf(set('k', 'x'.repeat(5), { mode: MetaMode.replace }))).toBe('tooLarge');
-    expect(driver.outcomeOf(set('k', 'x'.repeat(5), { asked: MetaFlag.cas }, 1n))).toBe('tooLarge');
+    expect(driver.outcomeOf(set('k', 'x'.repeat(5), { flagBits: MetaFlag.cas }, 1n))).toBe('tooLarge');
     expect(driver.value('k')).toBe('old');
     expect(driver.outcomeOf(set('k', 'x'.repeat(4)))).toBe('stored');
     expect(driver.outcomeOf(set('k', 'x'.repeat(5)))).toBe('tooLarge');
@@ -140,10 +144,10 @@ describe('metaDelete', () => {
 describe('metaArithmetic', () => {
   it('creates a missing counter, and updates its TTL', () => {
     const driver = new Driver();
-    const made = { asked: MetaFlag.vivify, vivifySeconds: 30, initialHigh: 0xffff_ffff, initialLow: 0xffff_ffff };
+    const made = { flagBits: MetaFlag.vivify, vivifySeconds: 30, initialHigh: 0xffff_ffff, initialLow: 0xffff_ffff };
     expect(driver.run(count('n'))).toMatchObject({ code: 'notFound' });
     expect(driver.run(count('n', made)).text).toBe(`18446744073709551615,W,Infinity,${START_MS + 30_000}`);
-    expect(driver.run(count('n', { asked: MetaFlag.exptime }, 60)).text).toBe(
+    expect(driver.run(count('n', { flagBits: MetaFlag.exptime }, 60)).text).toBe(
       `0,,${START_MS + 30_000},${START_MS + 60_000}`,
     );
     expect(driver.item('n').expiresAtMs).toBe(START_MS + 60_000);
@@ -152,7 +156,7 @@ describe('metaArithmetic', () => {
   it('compares the CAS value before checking whether an overlong value is numeric', () => {
     const driver = new Driver();
     driver.run({ op: Op.set, key: 'k', value: 'x'.repeat(100) });
-    const compared = count('k', { asked: MetaFlag.cas });
+    const compared = count('k', { flagBits: MetaFlag.cas });
     expect(driver.outcomeOf({ ...compared, arg: 9n })).toBe('exists');
     expect(driver.outcomeOf({ ...compared, arg: 1n })).toBe('nonNumeric');
   });
@@ -160,8 +164,8 @@ describe('metaArithmetic', () => {
 
 describe('an item that a meta command expires immediately', () => {
   it.each([
-    ['vivified', get('none', { asked: MetaFlag.vivify, vivifySeconds: -1 })],
-    ['touched', get('k', { asked: MetaFlag.exptime }, -1)],
+    ['vivified', get('none', { flagBits: MetaFlag.vivify, vivifySeconds: -1 })],
+    ['touched', get('k', { flagBits: MetaFlag.exptime }, -1)],
     ['invalidated', invalidate('k', -1)],
   ])('is removed: %s', (_, command) => {
     const driver = filled();

@@ -124,7 +124,7 @@ describe('replicas', () => {
     arg: fc.constantFrom(0n, 1n, 2n, 5n),
   });
   const meta = fc.record({
-    asked: fc.nat(1023),
+    flagBits: fc.nat(1023),
     mode: fc.constantFrom(...Object.values(MetaMode)),
     vivifySeconds: fc.constantFrom(0, 1, 5),
     recacheSeconds: fc.constantFrom(0, 1, 2),

@@ -81,7 +81,7 @@ const word = fc.constantFrom(0, 1, 2, 0x20_0000, 0xffff_ffff);
 const MASK = 1023;
 
 const metaBlock = fc.record({
-  asked: fc.nat(MASK),
+  flagBits: fc.nat(MASK),
   mode: fc.constantFrom(0, 1, 2, 3, 4),
   vivifySeconds: exptime,
   recacheSeconds: fc.constantFrom(0, 1, 3, 1000),

@@ -132,14 +132,14 @@ describe('a snapshot iterator', () => {
   });
 
   it('returns the original item even if it is deleted and recreated, touched or invalidated', () => {
-    const asked = MetaFlag.invalidate | MetaFlag.exptime;
+    const flagBits = MetaFlag.invalidate | MetaFlag.exptime;
     const changes: Command[][] = [
       [{ op: Op.delete, key: 'key 3' }, set('key 3', 'made again')],
       [set('key 3', 'new'), { op: Op.delete, key: 'key 3' }, set('key 3', 'made again')],
       [{ op: Op.touch, key: 'key 3', exptime: 77 }],
       [{ op: Op.touch, key: 'key 3', exptime: -1 }],
       [{ op: Op.metaDelete, key: 'key 3', value: metaValue({ flagBits: MetaFlag.invalidate }) }],
-      [{ op: Op.metaDelete, key: 'key 3', value: metaValue({ flagBits: asked }), exptime: 9 }],
+      [{ op: Op.metaDelete, key: 'key 3', value: metaValue({ flagBits }), exptime: 9 }],
       [{ op: Op.metaDelete, key: 'key 3', value: metaValue({ flagBits: MetaFlag.removeValue }) }],
       [{ op: Op.metaGet, key: 'key 3', value: metaValue({ flagBits: MetaFlag.recache, recacheSeconds: 9999 }) }],
       [{ op: Op.metaGet, key: 'key 3', value: metaValue({ flagBits: MetaFlag.exptime }), exptime: -1 }],

@@ -36,13 +36,13 @@ const operation: readonly Change[] = [
     file: 'kv/classic-commands.ts',
     within: 'prepare',
     find: 'case Op.incr:',
-    replace: 'case Op.applyDelta: return this.#prepareArithmetic(Op.incr, item, limits); case Op.incr:',
+    replace: 'case Op.count: return this.#prepareArithmetic(Op.incr, item, limits); case Op.incr:',
   },
   {
     file: 'kv/classic-commands.ts',
     within: 'perform',
     find: 'case Op.incr:',
-    replace: 'case Op.applyDelta: case Op.incr:',
+    replace: 'case Op.count: case Op.incr:',
   },
   { file: 'kv/changes.ts', find: "[Op.incr]: 'incr',", replace: "[Op.count]: 'incr', [Op.incr]: 'incr'," },
   {

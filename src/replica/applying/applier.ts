@@ -21,7 +21,7 @@ import { applyEntry } from './apply-entry.ts';
  * A slice may end between two commands of an entry, because applying a one-megabyte batch takes longer than heartbeats
  * can wait. The commands are independent writes, so a read may observe only some of them. `appliedIndex` counts only
  * fully applied entries. Snapshots, digests and listings need the state at an entry boundary, so they wait for
- * `stateMachine.isWhole`.
+ * `stateMachine.isAtEntryBoundary`.
  */
 
 /**
