@@ -664,7 +664,7 @@ describe('/snapshot', () => {
       },
     };
     const lines = warnings();
-    const options = { clock: manual, logger: lines.logger, door: () => fakeReplica({ backup: large }) };
+    const options = { clock: manual, logger: lines.logger, getReplica: () => fakeReplica({ backup: large }) };
     const response = await startDownload(await open(options));
     response.on('error', () => {});
     await released;
