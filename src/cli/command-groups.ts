@@ -146,6 +146,7 @@ export function addCopyCommand(program: Command): void {
       '--from-tls [file]',
       'connect to the source over TLS, trusting the CA in this file (default: the CA in the configuration)',
     )
+    .option('--prefix <prefix>', 'copy only the keys that start with this prefix')
     .option('--overwrite', 'also replace items that clients have written to the cluster', false)
     .option('--dry-run', 'report what would be copied without changing anything', false)
     .option('--json', 'print the output as JSON', false)

@@ -9,7 +9,7 @@ import type { TextRequest } from './text-request.ts';
 /** The commands `list` and `follow`, which memcached does not have, and the lines of their replies. */
 
 /** As in `mg`, k and c may be asked for, but they are always shown. */
-const LETTERS = 'vfstbkco';
+const LETTERS = 'vfstebkco';
 const EVERYTHING = '*';
 const NO_KEY = Buffer.alloc(0);
 const ZERO = Buffer.alloc(1);
@@ -74,6 +74,7 @@ export function writeListedItem(output: Output, shown: string, item: NamedItem, 
     if (letter === 'f') output.flagAndNumber('f', item.flags);
     else if (letter === 's') output.flagAndNumber('s', item.valueLength);
     else if (letter === 't') writeTimeToLive(output, item.expiresAtMs, nowMs);
+    else if (letter === 'e') output.latin1(Number.isFinite(item.expiresAtMs) ? ` e${item.expiresAtMs}` : ' e-1');
   }
 }
 
