@@ -7,7 +7,7 @@ it.each([
   ['get a', 'cli get'],
   ['set a 1 --ttl 5', 'cli set'],
   ['backup file', 'snapshot save'],
-  ['export', 'snapshot save'],
+  ['dump', 'snapshot save'],
   ['restore file', 'snapshot restore'],
 ])('`raftkv %s` suggests `raftkv %s`', async (line, command) => {
   const { code, stderr } = await runCommandInProcess(line.split(' '));
