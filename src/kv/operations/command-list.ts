@@ -13,9 +13,9 @@ import { Op, type SessionPosition, type WriteCommand } from './operations.ts';
 /** Encoders for command sequences: `CommandList` for transactions, and `BatchBuilder` for write batches. */
 
 /** The maximum number of commands in a transaction. All are applied without yielding to the event loop. */
-const TRANSACTION_COMMANDS_MAX = 1000;
+export const TRANSACTION_COMMANDS_MAX = 1000;
 /** How far a transaction's keys and values may exceed the item size limit, so that others fit with a full item. */
-const TRANSACTION_EXTRA_BYTES_MAX = 64 * 1024;
+export const TRANSACTION_EXTRA_BYTES_MAX = 64 * 1024;
 
 /** Whether `write` can be added to the transaction in `commands` without exceeding its limits. */
 export function fitsTransaction(commands: CommandList, write: WriteCommand, itemBytesMax: number): boolean {
