@@ -175,6 +175,9 @@ commands.append(renderCommandList());
 requireElement('next').addEventListener('click', () =>
   position.userCommands === null ? advance() : runUserCommand('stabilize'),
 );
+answer.addEventListener('click', () => {
+  if (position.isAtQuestion) advance();
+});
 requireElement('back').addEventListener('click', () => navigateTo(stepBack(position)));
 requireElement('free').addEventListener('click', () =>
   navigateTo(position.userCommands === null ? enterFreePlay(position) : { ...position, userCommands: null }),

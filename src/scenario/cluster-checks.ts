@@ -74,6 +74,11 @@ export class ClusterChecks {
     this.minReadIndexes.set(id, this.committed.length);
   }
 
+  /** Whether serving read `id` at `index` would miss an entry that was committed before the read was requested. */
+  isStaleRead(id: number, index: number): boolean {
+    return index < (this.minReadIndexes.get(id) ?? 0);
+  }
+
   /** Checks an outgoing message against the durable state on its sender's `disk`. */
   checkSent(message: Message, disk: SimulatedDisk): void {
     const { from, term } = message;
@@ -247,8 +252,8 @@ export class ClusterChecks {
   }
 
   private checkRead(node: CheckedNode, id: number, index: number): void {
-    const minIndex = this.minReadIndexes.get(id) ?? 0;
-    if (index < minIndex)
+    const minIndex = this.minReadIndexes.get(id);
+    if (this.isStaleRead(id, index))
       fail(`stale read: node ${node.id} may serve read #${id} at ${index}; ${minIndex} was committed before`);
     if (index > this.committed.length)
       fail(`node ${node.id} may serve read #${id} at ${index}, which no node has committed`);

@@ -57,6 +57,8 @@ export class Transcript {
   private isVerbose = true;
   private copies: Message[] = [];
   readonly stalled = new Set<NodeId>();
+  /** The reads started so far, each with the core that received it. A restarted node has a new core. */
+  readonly reads: { readonly id: number; readonly core: Core | null }[] = [];
   /** Violations already printed, so that a persistent one is not repeated on every step. */
   private readonly reportedViolations = new Set<string>();
 
@@ -91,7 +93,10 @@ export class Transcript {
     propose: ([id, ...payloads]) => {
       if (!this.cluster.propose(numberOf(id), ...payloads)) this.print('  rejects the proposal');
     },
-    read: ([id]) => void this.cluster.read(numberOf(id)),
+    read: ([id]) => {
+      const node = this.cluster.node(numberOf(id));
+      this.reads.push({ id: this.cluster.read(node.id), core: node.core });
+    },
     transfer: ([id, to]) =>
       void this.cluster.step(numberOf(id), {
         kind: 'transferLeadership',
@@ -178,6 +183,7 @@ export class Transcript {
     const { voters } = votersOf(numberOf(args[0]));
     const appendBytesMax = optionOf(args, 'append-bytes', 1000);
     this.stalled.clear();
+    this.reads.length = 0;
     this.copies = [];
     this.isVerbose = false;
     return smallCluster(configurationWith({ voters, learners }), {

@@ -97,7 +97,16 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
 
   it('have sufficient contrast in light and dark mode', async () => {
     await open('#1');
-    for (const address of ['#1.9', '#3.5.3', '#8.2', '#10.1', '#0.0.2;campaign%201;stabilize;crash%202;stall%201']) {
+    for (const address of [
+      '#1.4',
+      '#3.5.3',
+      '#7.3',
+      '#7.4.7',
+      '#7.5',
+      '#8.2',
+      '#10.1',
+      '#0.0.2;campaign%201;stabilize;crash%202;stall%201',
+    ]) {
       await navigate(address);
       await page.locator('#lessons [aria-current]').hover();
       if (!address.startsWith('#0')) await page.locator('#next').press('Enter');

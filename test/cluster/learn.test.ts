@@ -16,7 +16,10 @@ const SCHEMES = ['light', 'dark'] as const;
 const wantsScreenshots = process.env['RAFTKV_SCREENSHOTS'] === '1';
 /** For each screenshot, the URL hash to open and the number of steps to advance. */
 const SCREENSHOTS = {
-  election: { address: '#1.6', steps: 1 },
+  'hidden-answer': { address: '#1', steps: 0 },
+  'two-leaders': { address: '#1.2.1', steps: 1 },
+  'pending-read': { address: '#7.3', steps: 1 },
+  'stale-read': { address: '#7.4.7', steps: 1 },
   'figure-8': { address: '#3.5', steps: 1 },
   'wiped-disk': { address: '#10.1', steps: 1 },
 };
@@ -45,12 +48,21 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     await open('#1');
     const next = page.getByRole('button', { name: 'What happens next?' });
     await next.press('Enter');
-    await page.getByText('1 is now preCandidate of term 0').first().waitFor();
-    expect(await page.locator('[data-role="preCandidate"] h2').textContent()).toContain('Node 1');
+    await page.getByText('1 persisted term 1').first().waitFor();
+    expect(await page.locator('#board [data-id="2"] .chip').allTextContents()).toEqual(['1 ▸ vote', '3 ▸ vote']);
     await page.keyboard.press('ArrowLeft');
     await next.waitFor();
-    expect(await page.locator('[data-role="follower"]').count()).toBe(3);
+    expect(await page.locator('#board .chip').allTextContents()).toEqual(['disk: term 1', 'disk: term 1']);
     expect(tab.faults).toEqual([]);
+  });
+
+  it('label the hidden answer, and reveal it on a click', async () => {
+    await open('#7');
+    const label = () => page.evaluate('getComputedStyle(document.getElementById("answer"), "::after").content');
+    expect(await label()).toContain('Answer hidden');
+    await page.locator('#answer').click();
+    expect(await label()).toBe('none');
+    expect(await page.locator('#board .read').textContent()).toBe('read #1: waiting');
   });
 
   it('keep their position when the reader skips to the question', async () => {
@@ -58,7 +70,7 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     await page.getByRole('link', { name: 'Skip to the question' }).press('Enter');
     await page.locator('#next:focus').waitFor();
     await expect.poll(() => page.evaluate('location.hash')).toBe('#2');
-    expect(await page.locator('#place').textContent()).toContain('Lesson 2: Figure 7');
+    expect(await page.locator('#place').textContent()).toContain('Lesson 2: Log repair');
   });
 
   it('let the reader delete a line and violate a Raft safety property', async () => {
@@ -66,7 +78,7 @@ describe.skipIf(!hasBrowser)(`the lessons (skipped without ${CHROMIUM})`, () => 
     await page.getByRole('combobox').selectOption('1');
     await page.getByRole('button', { name: 'Time out' }).first().press('Enter');
     await page.getByRole('button', { name: 'Run until idle' }).click();
-    await page.locator('#steps [data-is="broken"]', { hasText: 'a vote that its sender may forget' }).first().waitFor();
+    await page.locator('#steps [data-is="broken"]', { hasText: 'a vote that is not persisted' }).first().waitFor();
     const field = page.getByLabel('Enter a command');
     await field.fill('hello');
     await page.keyboard.press('Enter');

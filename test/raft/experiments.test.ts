@@ -14,7 +14,7 @@ import { root } from '../sim/mutants/patched.ts';
 const EXPERIMENT =
   /Delete this line of `(?<file>[\w/-]+\.ts): (?<within>\w+)`, and play `(?<transcript>[\w-]+)\.txt` again:\n+```ts\n(?<line>.+)\n```\n+(?:<details>\n<summary>What changes<\/summary>\n+)?```diff\n(?<diff>[\s\S]+?)\n```/g;
 
-const pages = ['docs/raft-tour.md', 'docs/internals/raft-reference.md'];
+const pages = ['docs/internals/raft-lessons.md', 'docs/internals/raft-reference.md'];
 const text = pages.map((page) => readFileSync(join(root, page), 'utf8')).join('\n');
 const experiments = [...text.matchAll(EXPERIMENT)].map(({ groups = {} }) => {
   const { file = '', within = '', transcript = '', line = '', diff = '' } = groups;

@@ -11,7 +11,7 @@ import { allMutants } from '../sim/mutants/all-mutants.ts';
 const root = resolve(import.meta.dirname, '../..');
 const TRANSCRIPTS = 'test/raft/transcripts';
 const RAFT = 'src/raft';
-const pages = ['docs/raft-tour.md', 'docs/internals/raft-reference.md'];
+const pages = ['docs/internals/raft-lessons.md', 'docs/internals/raft-reference.md'];
 const text = pages.map((page) => readFileSync(join(root, page), 'utf8').replace(/```[\s\S]*?```/g, '')).join('\n');
 const codes = [...new Set([...text.matchAll(/`([^`\n]+)`/g)].map(([, code = '']) => code))];
 
@@ -93,7 +93,7 @@ describe('the Raft lessons and reference', () => {
   it.each(lessons)(
     'match the interactive lesson: $question',
     ({ question, answer, then, read: functions, delete: { within } }) => {
-      const page = read('docs/raft-tour.md');
+      const page = read('docs/internals/raft-lessons.md');
       const start = page.indexOf(`. ${question}\n`);
       const section = page.slice(start, page.indexOf('\n## ', start));
       const words = section.replaceAll('`', '').replaceAll(/\s+/g, ' ');

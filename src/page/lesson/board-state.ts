@@ -44,6 +44,13 @@ export interface NodeRow {
   readonly pendingWrites: string | null;
   /** Messages in flight to this node, oldest first. */
   readonly inbox: readonly InFlightMessage[];
+  /** The node's pending client reads, and its latest read even if that has finished, oldest first. */
+  readonly reads: readonly ClientRead[];
+}
+
+export interface ClientRead {
+  readonly status: 'pending' | 'served' | 'stale' | 'rejected';
+  readonly label: string;
 }
 
 export interface EntryBox {
@@ -66,7 +73,8 @@ export interface InFlightMessage {
 const COLUMNS_MIN = 5;
 const COLUMNS_MAX = 12;
 
-export function buildBoardState({ cluster, stalled }: Transcript): BoardState {
+export function buildBoardState(transcript: Transcript): BoardState {
+  const { cluster, stalled } = transcript;
   const nodes = [...cluster.nodes.values()];
   const to = Math.max(COLUMNS_MIN, ...nodes.map(({ core, disk }) => core?.log.lastIndex ?? disk.lastIndex));
   const from = Math.max(1, to - COLUMNS_MAX + 1);
@@ -87,6 +95,7 @@ export function buildBoardState({ cluster, stalled }: Transcript): BoardState {
       isStalled: stalled.has(node.id),
       pendingWrites: describePendingWrites([...node.disk.completed, ...node.disk.pending]),
       inbox: messages.filter(({ to }) => to === node.id),
+      reads: readsOf(node, transcript),
     };
   });
   const committed = Array.from({ length: to - from + 1 }, (_, i) => {
@@ -132,6 +141,33 @@ function boxesOf({ core, disk }: ClusterNode, from: number): EntryBox[] {
   });
 }
 
+function readsOf(node: ClusterNode, { reads, cluster }: Transcript): ClientRead[] {
+  const { core } = node;
+  if (core === null) return [];
+  const describe = (id: number): ClientRead => {
+    const index = node.readResults.get(id);
+    if (index === undefined) return { status: 'pending', label: `read #${id}: waiting` };
+    if (index < 0) return { status: 'rejected', label: `read #${id}: rejected` };
+    if (index > core.log.commitIndex) return { status: 'pending', label: `read #${id}: waiting for entry ${index}` };
+    const label = `read #${id}: returns ${valueAt(node, index)}`;
+    return cluster.checks.isStaleRead(id, index)
+      ? { status: 'stale', label: `${label} (stale)` }
+      : { status: 'served', label };
+  };
+  const all = reads.filter((read) => read.core === core).map(({ id }) => describe(id));
+  return all.filter((read) => read.status === 'pending' || read === all.at(-1));
+}
+
+/** The last write at or before `index`. The lessons treat the store as a single value that each write replaces. */
+function valueAt({ core, disk }: ClusterNode, index: number): string {
+  for (let at = index; at > 0; at--) {
+    const entry = core?.log.cached(at) ?? disk.entryAt(at);
+    if (entry === undefined) return 'a value from the snapshot';
+    if (entry.kind === 'data') return payloadOf(entry) || `entry ${at}`;
+  }
+  return 'nothing';
+}
+
 function payloadText(entry: Entry): string {
   return entry.kind === 'configuration' ? 'config' : payloadOf(entry);
 }
@@ -173,8 +209,10 @@ function shortLabel(message: Message): string {
       return `commit ${message.commitIndex}`;
     case 'snapshotOffer':
       return `snapshot ${message.snapshotIndex}@${message.snapshotTerm}`;
+    case 'heartbeat':
+      return `heartbeat ${message.round}`;
     case 'heartbeatReply':
-      return 'heartbeat: ack';
+      return `heartbeat ${message.round}: ack`;
     case 'readIndexReply':
       return `read at ${message.index}`;
     default:

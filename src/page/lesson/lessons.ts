@@ -20,7 +20,7 @@ interface Deletion {
   readonly line: string;
 }
 
-/** One lesson. Its text matches docs/raft-tour.md. */
+/** One lesson. Its text matches docs/internals/raft-lessons.md. */
 export interface Lesson {
   readonly title: string;
   readonly question: string;

@@ -1,4 +1,3 @@
-import { describeCommand } from './command-text.ts';
 import { lessons } from './lessons.ts';
 import { hasDiff } from './play.ts';
 import {
@@ -29,11 +28,11 @@ export function buildNarration(position: Position): Narration {
   if (position.userCommands !== null || scene === undefined)
     return { question: FREE_PLAY_PROMPT, answer: '', isAnswerHidden: false };
   const hasDiverged = position.deletedLesson > 0 && lastSteps(after, replay(after)).some(hasDiff);
-  const isFirstDivergence = hasDiverged && withLineDeleted(position).commandsPlayed === after.commandsPlayed;
-  const answer = hasDiverged && scene.after !== '' ? `With the line: ${scene.after}` : scene.after;
+  const showsConsequence = hasDiverged && withLineDeleted(position).commandsPlayed === after.commandsPlayed;
+  const answer = hasDiverged ? `With the line: ${scene.after}` : scene.after;
   return {
-    question: scene.before || scene.commands.map(describeCommand).join(' '),
-    answer: isFirstDivergence ? (lessons[position.deletedLesson - 1]?.then ?? '') : answer,
+    question: scene.before,
+    answer: showsConsequence ? (lessons[position.deletedLesson - 1]?.then ?? '') : answer,
     isAnswerHidden: position.isAtQuestion,
   };
 }

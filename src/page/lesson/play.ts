@@ -23,6 +23,9 @@ export interface OutputLine {
 /** Whether a step's output differs from that of the unmodified code. */
 export const hasDiff = ({ lines }: Step): boolean => lines.some(({ is }) => is !== 'same');
 
+/** Whether a step violates a Raft safety property. */
+export const hasViolation = ({ lines }: Step): boolean => lines.some(({ text }) => text.startsWith('!!'));
+
 export interface Run {
   readonly steps: readonly Step[];
   /** Holds the state of the cluster after the last step. */

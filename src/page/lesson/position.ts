@@ -1,5 +1,5 @@
 import { type Lesson, lessons, type Scene, sceneStartIndex } from './lessons.ts';
-import { hasDiff, play, type Run, type Step } from './play.ts';
+import { hasDiff, hasViolation, play, type Run, type Step } from './play.ts';
 
 /**
  * Navigation within the lessons: the reader's position, the moves between positions, and their encoding in the URL
@@ -119,7 +119,8 @@ export function enterFreePlay(position: Position): Position {
 }
 
 /**
- * Returns the position with the lesson's line deleted, at the end of the first scene whose output differs as a result.
+ * Returns the position with the lesson's line deleted, at the end of the scene that shows the consequence: the first
+ * safety violation or, if there is none, the first difference in the output.
  */
 export function withLineDeleted(position: Position): Position {
   const lesson = lessonOf(position);
@@ -131,7 +132,8 @@ export function withLineDeleted(position: Position): Position {
     deletedLesson: position.lesson,
     commandsPlayed: sceneStartIndex(lesson, lesson.scenes.length),
   };
-  const first = replay(changed).steps.findIndex(hasDiff);
+  const { steps } = replay(changed);
+  const first = steps.findIndex(steps.some(hasViolation) ? hasViolation : hasDiff);
   const scene = lesson.scenes.findIndex((_, i) => sceneStartIndex(lesson, i + 1) > first);
   return { ...changed, commandsPlayed: sceneStartIndex(lesson, scene + 1) };
 }

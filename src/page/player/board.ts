@@ -2,8 +2,8 @@ import type { BoardState, EntryBox, InFlightMessage, NodeRow } from '../lesson/b
 import { createElement, prefersReducedMotion } from '../view/elements.ts';
 
 /**
- * Renders the lesson board: one row per node, with its log entries as boxes and, below them, its pending disk writes
- * and incoming messages. In free play, these are clickable.
+ * Renders the lesson board: one row per node, with its log entries as boxes and, below them, its client reads,
+ * pending disk writes and incoming messages. In free play, the writes and messages are clickable.
  */
 
 /** Duration of the animation for a new message. */
@@ -56,13 +56,14 @@ function renderIndexRow({ from, committed }: BoardState): HTMLElement {
 }
 
 function renderNodeRow(node: NodeRow, runCommand: RunCommand | null): HTMLElement {
-  const { id, role, details, state, boxes, inbox, pendingWrites, isStalled } = node;
+  const { id, role, details, state, boxes, inbox, reads, pendingWrites, isStalled } = node;
   const name = createElement('h2', {}, `Node ${id} `, ...details.map((text) => createElement('small', {}, text)));
   const log = createElement('div', { class: 'log', role: 'img', 'aria-label': state }, ...boxes.map(renderEntry));
   const disk = isStalled || pendingWrites !== null ? [diskChip(node, runCommand)] : [];
   const pending = createElement(
     'div',
     { class: 'pending' },
+    ...reads.map(({ status, label }) => createElement('span', { class: 'chip read', 'data-status': status }, label)),
     ...disk,
     ...inbox.map((message) => messageChip(message, id, runCommand)),
   );

@@ -5,11 +5,12 @@ import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { buildLessons } from '../../../scripts/page.js';
 import list from '../../../src/page/lesson/lessons.json' with { type: 'json' };
+import type { OutputLine } from '../../../src/page/lesson/play.ts';
 import type { Position } from '../../../src/page/lesson/position.ts';
 import { root } from '../../sim/mutants/patched.ts';
 import { loadPlayer, type Player, transcriptText } from './player.ts';
 
-const PAGE_BYTES_MAX = 155_000;
+const PAGE_BYTES_MAX = 160_000;
 const lessons = list.map((lesson, i) => ({ ...lesson, number: i + 1 }));
 
 async function withTempDirectory(use: (directory: string) => Promise<void> | void): Promise<void> {
@@ -61,14 +62,64 @@ describe('the lessons', () => {
     expect(player.fromUrlHash(address)).toEqual(player.fromUrlHash('#1'));
   });
 
-  it.each(lessons)('jump to the first difference when the line of lesson $number is deleted', ({ number }) => {
+  it('have a question and an answer for every scene', () => {
+    const scenes = player.lessons.flatMap((lesson) => lesson.scenes);
+    expect(scenes.filter(({ before, after }) => !before.includes('?') || after === '')).toEqual([]);
+  });
+
+  it.each(lessons)('jump to the consequence when the line of lesson $number is deleted', ({ number }) => {
+    const linesAt = (position: Position) => player.replay(position).steps.flatMap(({ lines }) => lines);
+    const isViolation = ({ text }: OutputLine) => text.startsWith('!!');
+    const isDifference = ({ is }: OutputLine) => is !== 'same';
     const position = player.withLineDeleted(player.fromUrlHash(`#${number}`));
-    const { steps } = player.replay(position);
-    const differs = steps.map(({ lines }) => lines.some(({ is }) => is !== 'same'));
-    expect([position.deletedLesson, position.isAtQuestion, differs.includes(true)]).toEqual([number, false, true]);
-    expect(
-      player.replay(player.stepBack(position)).steps.every(({ lines }) => lines.every(({ is }) => is === 'same')),
-    ).toBe(true);
+    const isConsequence = linesAt({ ...position, commandsPlayed: Infinity }).some(isViolation)
+      ? isViolation
+      : isDifference;
+    expect([position.deletedLesson, position.isAtQuestion]).toEqual([number, false]);
+    expect(linesAt(position).some(isConsequence)).toBe(true);
+    expect(linesAt(player.stepBack(position)).some(isConsequence)).toBe(false);
+  });
+
+  const nodesAt = (position: Position) => player.buildBoardState(player.replay(position).transcript).nodes;
+
+  it('show two leaders in one term when the line of lesson 1 is deleted', () => {
+    const position = player.withLineDeleted(player.fromUrlHash('#1'));
+    const leadersAt = (at: Position) =>
+      nodesAt(at).flatMap(({ role, state }) => (role === 'leader' ? [state.split(',')[0]] : []));
+    expect(leadersAt(position)).toEqual(['1 leader of term 1', '3 leader of term 1']);
+    expect(leadersAt({ ...position, deletedLesson: 0 })).toEqual(['1 leader of term 1']);
+  });
+
+  it('show a stale read when the line of lesson 7 is deleted', () => {
+    const position = player.withLineDeleted(player.fromUrlHash('#7'));
+    expect(nodesAt(position)[0]?.reads).toEqual([{ status: 'stale', label: 'read #2: returns x (stale)' }]);
+    expect(nodesAt({ ...position, deletedLesson: 0 })[0]?.reads).toEqual([
+      { status: 'pending', label: 'read #2: waiting' },
+    ]);
+  });
+
+  it.each([
+    [['read 2'], ['read #1: waiting']],
+    [['read 2', 'stabilize'], ['read #1: returns nothing']],
+    [['propose 1 x y', 'stabilize', 'read 2', 'stabilize'], ['read #1: returns y']],
+    [
+      [
+        'propose 1 x',
+        'disk 1',
+        'deliver 1->3',
+        'disk 3',
+        'deliver 3->1',
+        'read 2',
+        'deliver readIndex',
+        'deliver readIndexReply',
+      ],
+      ['read #1: waiting for entry 2'],
+    ],
+    [['link-lost 2 1', 'read 2'], ['read #1: rejected']],
+    [['read 2', 'crash 2', 'restart 2'], []],
+  ])('draw the reads of a follower after %j', (commands, labels) => {
+    const { transcript } = player.play(['cluster 3', 'elect 1', 'stabilize', ...commands], 0);
+    expect(player.buildBoardState(transcript).nodes[1]?.reads.map(({ label }) => label)).toEqual(labels);
   });
 
   it.each(lessons)(

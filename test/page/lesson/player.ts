@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { createContext, runInContext } from 'node:vm';
 import { build, type Plugin } from 'esbuild';
 import { playerOptions } from '../../../scripts/page.js';
+import type { BoardState } from '../../../src/page/lesson/board-state.ts';
 import type { Lesson } from '../../../src/page/lesson/lessons.ts';
 import type { Narration } from '../../../src/page/lesson/narration.ts';
 import type { Run } from '../../../src/page/lesson/play.ts';
@@ -22,12 +23,13 @@ export interface Player {
   enterFreePlay(position: Position): Position;
   withLineDeleted(position: Position): Position;
   replay(position: Position): Run;
+  buildBoardState(transcript: Run['transcript']): BoardState;
   buildNarration(position: Position): Narration;
 }
 
 const MODULES = [
   'scenario/blocks',
-  ...['lessons', 'play', 'position', 'narration', 'command-text'].map((name) => `page/lesson/${name}`),
+  ...['lessons', 'play', 'position', 'narration', 'command-text', 'board-state'].map((name) => `page/lesson/${name}`),
 ];
 
 /**
