@@ -15,7 +15,7 @@ if (!existsSync(program)) {
   );
   process.exitCode = 1;
 } else if (isNode) {
-  // `import` would take longer (docs/why/speed.md, "The program is a few files").
+  // `import` would take longer (docs/internals/design/performance.md, "Bundling").
   require(program);
 } else {
   import(pathToFileURL(program).href).catch((error) => {

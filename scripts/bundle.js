@@ -6,7 +6,7 @@ import { buildLessons, buildPage } from './page.js';
 
 /**
  * Joins the modules in `build/`, and the packages that they use, to a few files, because Node.js needs longer to find
- * and open 250 modules than to compile them (docs/why/speed.md, "The program is a few files"). What a command imports
+ * and open 250 modules than to compile them (docs/internals/design/performance.md, "Bundling"). What a command imports
  * only when it runs stays a file of its own.
  */
 const [, , OUT] = process.argv;
@@ -90,7 +90,7 @@ const commonJs = {
   define: { ...options.define, 'import.meta.url': '__filename', 'import.meta.dirname': '__dirname' },
 };
 // A node runs from a single file. Modules that it loads with `import()` run slower, so the hot path must be imported
-// statically (docs/why/speed.md, "The hot path is imported at the start").
+// statically (docs/internals/design/performance.md, "The hot path is imported statically").
 await build({
   ...commonJs,
   stdin: {

@@ -14,7 +14,7 @@ const LARGE_VALUE_BYTES = 16 * 1024;
 /**
  * How long background work pauses after a slice if a write is in flight or a client has just connected. The pause frees
  * the CPU for the threads that write the log, and lets the node accept waiting clients, which Node.js does one per
- * event loop iteration (docs/why/speed.md, "Long work has half a millisecond in a turn").
+ * event loop iteration (docs/internals/design/performance.md, "Time slicing for background work").
  */
 const PAUSE_MS = 1;
 
@@ -67,7 +67,8 @@ export class JobQueue {
       job.serve();
       this.#admitted = null;
     }
-    // V8 would keep deleted jobs reachable from the old set (docs/why/speed.md, "Closed connections leave no trace").
+    // V8 would keep deleted jobs reachable from the old set (docs/internals/design/performance.md, "Connection sets are
+    // recreated").
     if (this.isEmpty) this.#waiting = new Set();
   }
 }

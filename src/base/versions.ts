@@ -3,7 +3,8 @@ import { printable } from './logger.ts';
 
 /**
  * Version numbers and compatibility checks. Peer protocol versions and cluster levels (feature versions) share one
- * numbering, in which 4 is the first release. `docs/versions.md` explains how different versions work together.
+ * numbering, in which 4 is the first release. `docs/internals/formats.md` explains how different versions work
+ * together.
  */
 
 /** The cluster level in effect until a log entry raises it. */

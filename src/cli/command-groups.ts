@@ -18,7 +18,7 @@ export function addMemberCommands(program: Command): void {
   $ raftkv member update 3 --host 10.0.0.9
   $ raftkv member remove 3
 
-See docs/operations.md for step-by-step instructions.`);
+See docs/guides/membership.md for step-by-step instructions.`);
 
   withMemberOptions(member.command('list'))
     .summary('list the members')
@@ -84,7 +84,7 @@ export function addUpgradeCommands(program: Command): void {
     .examples(`
   $ raftkv upgrade finish
 
-Fails if a member is unreachable or still runs an older release. See docs/deployment.md for the upgrade procedure.`)
+Fails if a member is unreachable or still runs an older release. See docs/guides/upgrading.md for the upgrade procedure.`)
     .action(lazyAction(async () => (await import('./commands/member.ts')).upgradeFinishCommand));
 }
 
@@ -154,7 +154,7 @@ export function addCopyCommand(program: Command): void {
   $ raftkv copy --from 10.0.0.7:11211
   $ raftkv copy --from 10.0.0.7:11211 --dry-run    show what has changed since the last copy
 
-Exits with 0 if the cluster has all items, otherwise 1. See docs/deployment.md for migrating from memcached.`)
+Exits with 0 if the cluster has all items, otherwise 1. See docs/guides/migrating-from-memcached.md.`)
     .action(lazyAction(async () => (await import('./commands/copy.ts')).copyCommand));
 }
 
@@ -259,6 +259,6 @@ function addRecoverCommand(program: Command): void {
   $ raftkv log verify data/node-1                              on each surviving node, to find the newest log
   $ raftkv recover --force-new-cluster --id 1
 
-See docs/operations.md for step-by-step instructions.`)
+See docs/guides/troubleshooting.md, "The cluster has lost its majority".`)
     .action(lazyAction(async () => (await import('./commands/recover.ts')).recoverCommand));
 }

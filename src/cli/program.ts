@@ -198,7 +198,7 @@ function addBenchCommand(program: Command): void {
   $ raftkv bench --server 127.0.0.1:11211          benchmark a memcached server
 
 With --rate, latency includes the time that a request waits to be sent because the servers are slow.
-Exits with 1 if any request failed. See docs/benchmarks.md for the methodology.`)
+Exits with 1 if any request failed. See docs/reference/benchmarks.md for the methodology.`)
     .action(lazyAction(async () => (await import('./commands/bench.ts')).benchCommand));
 }
 
@@ -254,7 +254,7 @@ function addSetupCommands(program: Command): void {
   $ raftkv certs --missing                         after adding a node to cluster.json
   $ raftkv certs --renew                           before the certificates expire
 
-The output shows what to add to the configuration. To use your own certificates, see docs/security.md.`)
+The output shows what to add to the configuration. To use your own certificates, see docs/guides/security.md.`)
     .action(lazyAction(async () => (await import('./commands/certs.ts')).certsCommand));
 }
 

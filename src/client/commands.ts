@@ -1,6 +1,6 @@
 /**
  * The commands on individual items: validates the arguments, applies the key prefix, encodes the request and decodes
- * the response (docs/protocol.md). Retries and failover happen below, in `nodes/`.
+ * the response (docs/reference/memcached-protocol.md). Retries and failover happen below, in `nodes/`.
  */
 import type { Clock } from '../base/clock.ts';
 import { previewValue, RaftkvError } from '../base/errors.ts';

@@ -1,6 +1,7 @@
 /**
- * Subscriptions (`Client.follow`): applies a node's `follow` stream to a local mirror (docs/protocol.md, Listing and
- * following). `nodes/subscriber.ts` keeps the stream connected, and `mirror.ts` holds the items.
+ * Subscriptions (`Client.follow`): applies a node's `follow` stream to a local mirror
+ * (docs/reference/memcached-protocol.md, Listing and following). `nodes/subscriber.ts` keeps the stream connected, and
+ * `mirror.ts` holds the items.
  */
 import type { RaftkvError } from '../base/errors.ts';
 import type { Copy } from './api.ts';

@@ -197,7 +197,7 @@ function tlsFileError(file: string, problem: string, cause?: unknown): RaftkvErr
   return new RaftkvError(
     'TLS_INVALID',
     `${file} ${problem}`,
-    'List PEM files in tls: `raftkv certs` creates a set, and with --missing the files of added nodes; docs/security.md says what your own must contain.',
+    'List PEM files in tls: `raftkv certs` creates a set, and with --missing the files of added nodes; docs/guides/security.md says what your own must contain.',
     cause,
   );
 }

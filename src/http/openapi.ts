@@ -23,7 +23,7 @@ const CONTENTS = {
       items: { type: 'array', items: { type: 'object', properties: { ...KEY, cas: CAS, ...VALUE } } },
       next: { type: ['string', 'null'], description: 'Where the next page is; null at the end.' },
     }),
-    'text/event-stream': { schema: text('See docs/http.md.') },
+    'text/event-stream': { schema: text('See docs/reference/http-api.md.') },
   },
   transaction: json({
     operations: {

@@ -10,7 +10,7 @@ export interface MachineState {
   readonly store: Store;
   sessions: ProposerSessions;
   clientSessions: ClientSessions;
-  /** The cluster level (feature version), which selects the rules for applying entries (docs/versions.md). */
+  /** The cluster level (feature version), which selects the rules for applying entries (docs/internals/formats.md). */
   level: number;
   /** Cluster time: the latest timestamp of any applied batch. Items with `expiresAtMs <= timeMs` count as absent. */
   timeMs: number;

@@ -41,13 +41,13 @@ export interface UnfinishedCommand {
 
 /**
  * The proposer session table, which ensures that each batch takes effect at most once (dissertation §6.3; the proof is
- * in docs/why/raft.md, "Why a write takes effect once"). A batch is applied only if it is the next in its proposer's
+ * in docs/internals/design/raft.md, "Exactly-once writes"). A batch is applied only if it is the next in its proposer's
  * current session. A proposer resends every batch that it has not seen applied, oldest first, so skipping duplicates
  * and batches after a gap loses nothing.
  */
 export class ProposerSessions {
   readonly #byProposer = new Map<number, SessionRow>();
-  /** Reused for the next multi-part command (docs/why/speed.md, "New memory costs more than a copy"). */
+  /** Reused for the next multi-part command (docs/internals/design/performance.md, "Buffer reuse"). */
   #spareBuffer: Buffer | null = null;
 
   /**

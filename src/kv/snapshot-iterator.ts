@@ -19,7 +19,7 @@ import { encodeClientSessions, type UnfinishedCommand } from './sessions.ts';
  * ```
  * the first chunk:
  *  0  u32 crc           CRC-32 of the rest of the chunk
- *  4  u32 version       2 at the first cluster level; otherwise the cluster level (docs/versions.md)
+ *  4  u32 version       2 at the first cluster level; otherwise the cluster level (docs/internals/formats.md)
  *  8  f64 timeMs        cluster time
  * 16  f64 flushAtMs     when the pending delayed flush is due; Infinity for none
  * 24  u64 casCounter    the most recently generated CAS value

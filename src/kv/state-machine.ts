@@ -22,8 +22,8 @@ import { digestOf, StateDigest } from './state-digest.ts';
  * - Replicas that have applied the same log have the same state, except for item access times. The state depends on no
  *   local clock, randomness or configuration.
  * - A batch that appears in the log several times takes effect once. A malformed batch has no effect at all.
- * - An item expires at the same log entry on every node, for both commands and reads (docs/why/time.md, "Expired items
- *   leave memory with later entries").
+ * - An item expires at the same log entry on every node, for both commands and reads (docs/internals/design/time.md,
+ *   "Expired items are freed incrementally").
  *
  * ```
  *    client commands ────▶ BatchBuilder ─▶ log entry ─ ─ ─ ▶ apply

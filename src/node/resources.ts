@@ -24,7 +24,7 @@ const CLIENT_FRACTION_MIN = 1 / 8;
 const HEAP_GROWTH_PERCENT = 400;
 
 /**
- * Makes full garbage collections less frequent (docs/why/speed.md, "Full garbage collections are rare"). V8 schedules
+ * Makes full garbage collections less frequent (docs/internals/design/performance.md, "Heap growth"). V8 schedules
  * them by heap size, which is small here, but also counts the buffers of requests and messages. The flag is
  * process-wide, so call this only in a process dedicated to one node.
  */

@@ -25,7 +25,7 @@ import { chooseCasStart } from './cas-counter.ts';
 
 /**
  * Builds the data directory of the first node of a new cluster, from a restored backup or recovered data
- * (docs/why/members.md, "A restore fills one node").
+ * (docs/internals/design/membership.md, "A restore seeds one node").
  */
 
 export interface InitialState {

@@ -7,8 +7,8 @@ import { COUNT_MAX } from '../base/uint64.ts';
  *
  * Two restores of the same backup share nothing but the time of day, so the start depends on the clock alone: it is the
  * current value of a ceiling that rises faster than any cluster issues CAS values. Adding a margin to the restored
- * counter would not work: it starts both restores at the same value. See docs/why/members.md, "CAS values keep rising
- * across restores", for the proof and its assumptions.
+ * counter would not work: it starts both restores at the same value. See docs/internals/design/membership.md,
+ * "CAS values increase across restores", for the proof and its assumptions.
  */
 
 /** How fast the ceiling rises. A million writes per second is far beyond what a cluster sustains. */

@@ -21,10 +21,10 @@ import {
  * Whether this node can follow the leader of its term. If their logs have diverged, it ignores that leader, because it
  * would otherwise acknowledge entries that it does not have.
  *
- * A single follower cannot tell which log is wrong (docs/why/raft.md, "A node whose log differs only stops following").
- * If the leader's log is wrong, the leader loses its quorum and steps down, and the others elect a new one. If this
- * node's log is wrong, the others continue without it. The message may have been forged, so this node resumes following
- * in a later term, or when the connection that delivered the message closes.
+ * A single follower cannot tell which log is wrong (docs/internals/design/raft.md, "A follower with a diverged log
+ * stops following"). If the leader's log is wrong, the leader loses its quorum and steps down, and the others elect a
+ * new one. If this node's log is wrong, the others continue without it. The message may have been forged, so this node
+ * resumes following in a later term, or when the connection that delivered the message closes.
  */
 export function canFollow({ difference, term }: Core): boolean {
   return difference === null || difference.term !== term;

@@ -77,10 +77,10 @@ export interface RaftStart extends CoreOptions {
  * The commit index is not an effect: the caller reads `RaftLog.commitIndex` after each step. The policy for which node
  * should lead is in src/placement.
  *
- * To learn Raft, start with docs/raft-tour.md. Section numbers (§) refer to Ongaro's dissertation, "Consensus: Bridging
- * Theory and Practice"; docs/raft-reference.md maps them to the paper. A citation such as "(etcd 8243)" is an issue in
- * another implementation that had the bug in question. To see why a check exists, look for it in test/sim/mutants,
- * where each planted bug removes one.
+ * To learn Raft, start with docs/internals/raft-lessons.md. Section numbers (§) refer to Ongaro's dissertation,
+ * "Consensus: Bridging Theory and Practice"; docs/internals/raft-reference.md maps them to the paper. A citation such
+ * as "(etcd 8243)" is an issue in another implementation that had the bug in question. To see why a check exists, look
+ * for it in test/sim/mutants, where each planted bug removes one.
  *
  * The files, each of which imports only from those above it:
  *

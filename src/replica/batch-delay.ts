@@ -13,8 +13,8 @@ export const CONNECTING_MS_MAX = 2;
 
 /**
  * Decides whether a batch of reads or writes stays open for another event loop iteration. Every batch costs messages,
- * so a batch waits while more requests are likely to arrive (docs/why/raft.md, "A batch waits for those who ask
- * together"). Correctness does not depend on this. The first matching rule wins:
+ * so a batch waits while more requests are likely to arrive (docs/internals/design/raft.md,
+ * "Batch delay"). Correctness does not depend on this. The first matching rule wins:
  *
  * 1. A client has just connected: wait. Node.js accepts one connection per iteration, so more may be queued.
  * 2. A single client sent the whole batch and the preceding request: close, since no other client is active.

@@ -46,7 +46,8 @@ export interface LoopHandler {
  * 5. Pending admin requests are polled, and the timer is rearmed.
  *
  * `step` is therefore not reentrant: when it returns, the core has changed, but no component has been notified or has
- * stepped the core again (docs/why/raft.md, "A step notifies no component"). Actions have four triggers:
+ * stepped the core again (docs/internals/design/raft.md, "Components are notified after a step"). Actions have four
+ * triggers:
  *
  *   `run`                   an external event: a frame, a completed WAL write or an admin request
  *   `runInBackground`       background file I/O has completed

@@ -72,7 +72,7 @@ export interface Replica {
    */
   changeMembers(change: MemberChange): Promise<void>;
   /**
-   * Raises the cluster level (docs/versions.md) to the highest level that all members support.
+   * Raises the cluster level (docs/internals/formats.md) to the highest level that all members support.
    *
    * @throws RaftkvError NOT_LEADER (`NotLeaderError`), UPGRADE_REFUSED
    */
@@ -145,7 +145,7 @@ export interface MemberView {
   readonly problem: string;
 }
 
-/** The leader's plan for raising the cluster level (docs/versions.md). */
+/** The leader's plan for raising the cluster level (docs/internals/formats.md). */
 export interface NextLevel {
   /** The highest level that all members support. Equal to the current level while any member runs an older release. */
   readonly level: number;
@@ -170,7 +170,7 @@ export interface ReplicaStatus {
   readonly storeBytes: number;
   /** Number of items ever stored, like memcached's `total_items`. */
   readonly totalItems: number;
-  /** The cluster level (feature version) as of the last applied entry (docs/versions.md). */
+  /** The cluster level (feature version) as of the last applied entry (docs/internals/formats.md). */
   readonly level: number;
   /** The upcoming cluster level. Null if this node is not the leader or no member supports a higher level. */
   readonly nextLevel: NextLevel | null;

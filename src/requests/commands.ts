@@ -3,7 +3,7 @@ import { Op } from '../kv/operations/operations.ts';
 
 /**
  * The commands of all client protocols, and the table that describes them. The server looks up how to order, admit,
- * propose, count and reply to a request here. See docs/architecture.md, "To add a command".
+ * propose, count and reply to a request here. See docs/internals/architecture.md, "Add a command".
  */
 
 /** The kind of a request, after the parser has decided everything that depends on its bytes alone. */
@@ -75,7 +75,7 @@ export const Command = {
   transact: 40,
   /**
    * A `set` that leaves the existing item in place if it is rejected; memcached's own `set` removes it
-   * (docs/protocol.md, "Keeping the old value or the TTL").
+   * (docs/reference/memcached-protocol.md, "Keeping the old value or the TTL").
    */
   put: 41,
   /** Like `put` and `cas`, but an existing item keeps its expiration time. */
@@ -165,8 +165,9 @@ export interface CommandSpec {
 }
 
 /**
- * The cluster level that a command needs (docs/versions.md). Every node skips a batch that contains an operation above
- * the cluster level, including the writes of other clients, so such an operation must never be proposed.
+ * The cluster level that a command needs (docs/internals/formats.md). Every node skips a batch that contains an
+ * operation above the cluster level, including the writes of other clients, so such an operation must never be
+ * proposed.
  */
 interface LevelRule {
   readonly min: number;

@@ -54,8 +54,8 @@ export interface MetaState {
   /** `uninitialized` for a new directory; `recovering` for one that starts over empty after corruption. */
   readonly lifecycle: LifecycleStatus;
   /**
-   * The id of this data directory. It changes when the directory loses data (docs/why/members.md, "Rights belong to a
-   * data directory") or joins a cluster.
+   * The id of this data directory. It changes when the directory loses data (docs/internals/design/membership.md,
+   * "Voting eligibility belongs to a data directory") or joins a cluster.
    */
   readonly directoryId: number;
   /** The id of the cluster that this directory belongs to; empty until it bootstraps or joins one. */

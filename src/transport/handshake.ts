@@ -19,7 +19,7 @@ import { thisProgram } from '../base/versions.ts';
  *
  * The hello payload is little-endian. The magic number and `newestSpoken` have the same offsets in every protocol
  * version, so that any two versions can recognize each other. Later versions may append fields, which this version
- * ignores. Both sides use the newest version that they have in common (docs/versions.md).
+ * ignores. Both sides use the newest version that they have in common (docs/internals/formats.md).
  *
  * ```
  *  0  u32 magic            "RKVP"
@@ -81,7 +81,7 @@ const REMEDIES = {
   removed: 'Stop that node, or add it to the cluster again.',
   channel: 'Run the same version of raftkv on both nodes.',
   history:
-    'The two data directories belong to different clusters, for example after a restore. `raftkv log verify` shows the cluster id of each. "Two histories" in docs/operations.md explains how to choose the right one.',
+    'The two data directories belong to different clusters, for example after a restore. `raftkv log verify` shows the cluster id of each. To choose the right one, see docs/guides/troubleshooting.md, "Cluster id mismatch".',
   cloned:
     'Stop one of the two processes. If it belongs to another cluster, give that cluster a different name. If its machine was cloned, give the clone its own node id and move its copy of the data directory away.',
 };
@@ -108,12 +108,12 @@ export interface LocalIdentity extends Identity {
   isPeer(id: number): boolean;
   /** Whether the node was removed from the cluster. */
   isRemoved(id: number): boolean;
-  /** The cluster level as of this node's last applied entry; see docs/versions.md. */
+  /** The cluster level as of this node's last applied entry; see docs/internals/formats.md. */
   readonly level: number;
   /**
-   * Whether a process with a different incarnation is already connected as node `id` (docs/why/members.md, "The second
-   * process under a number is refused"). The id is freed immediately when that process exits, or after
-   * `silentKeepAlivesMax` intervals if its machine or the network fails.
+   * Whether a process with a different incarnation is already connected as node `id`
+   * (docs/internals/design/membership.md, "Duplicate node ids are refused"). The id is freed immediately when that
+   * process exits, or after `silentKeepAlivesMax` intervals if its machine or the network fails.
    */
   isIdInUse(id: number, incarnation: number): boolean;
 }

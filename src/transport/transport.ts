@@ -50,7 +50,7 @@ export interface TcpTransportOptions {
   readonly clusterName: string;
   /** The cluster id of this node's data directory, or empty if it has none. */
   readonly clusterId: string;
-  /** The random number that identifies this process (docs/why/raft.md, "A session begins with an entry of the log"). */
+  /** The random number that identifies this process (docs/internals/design/raft.md, "Proposer sessions"). */
   readonly incarnation: number;
   /** The address to listen on. With port 0, the system chooses a free port; see `TcpTransport.port`. */
   readonly listen: { readonly host: string; readonly port: number };

@@ -17,7 +17,7 @@ export interface TransportEvents {
    * Called when both sides have accepted the handshake. Frames sent on earlier connections may have been lost.
    *
    * @param clusterId the peer's cluster id for the lifetime of this connection, or empty if it has none
-   * @param newestSpoken the newest protocol version that the peer supports (docs/versions.md)
+   * @param newestSpoken the newest protocol version that the peer supports (docs/internals/formats.md)
    */
   onPeerConnected(peer: number, clusterId: string, newestSpoken: number): void;
   /** Called when the connection is lost. If a new connection replaces it, this is called before `onPeerConnected`. */
@@ -88,7 +88,7 @@ export interface Transport {
    * of each know the other's cluster id.
    */
   setClusterId(clusterId: string): void;
-  /** Sets the cluster level (docs/versions.md). Peers that do not support it are disconnected and refused. */
+  /** Sets the cluster level (docs/internals/formats.md). Peers that do not support it are disconnected and refused. */
   setLevel(level: number): void;
   /**
    * Stops listening and closes all connections after flushing queued frames, for at most `stopMsMax`. Reports no

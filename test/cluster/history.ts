@@ -5,7 +5,7 @@ import { type Cluster, createCluster, startCluster, until, untilAllVote } from '
 
 /**
  * Data directories of two histories that meet under one name, one configuration file and the same node ids
- * (docs/why/members.md, "A history has a random id"): after a restore, after a start on volumes that were not mounted,
+ * (docs/internals/design/membership.md, "Cluster id"): after a restore, after a start on volumes that were not mounted,
  * and when two nodes were restored. `use` is given each cluster, to stop it.
  */
 

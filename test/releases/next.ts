@@ -7,7 +7,7 @@ import { changed, root } from '../sim/mutants/patched.ts';
 
 /**
  * The release after the present one, as changes of the source. It has what the first new rule for the log brings with
- * it, so that tests can run both releases in one cluster (docs/versions.md):
+ * it, so that tests can run both releases in one cluster (docs/internals/formats.md):
  *
  * - version 7 of the links, with a message that only nodes of this version understand;
  * - level 7 of the cluster, with an operation, `count`, in which `incr` goes into the log;

@@ -12,7 +12,7 @@ import type { Program } from './programs.ts';
 import type { World } from './world.ts';
 
 /**
- * Two programs in one cluster (docs/versions.md): a program has neither the entry of a level that it does not know, nor
+ * Two programs in one cluster (docs/internals/formats.md): a program has neither the entry of a level that it does not know, nor
  * a state of it, nor a new link to a node that has; and a leader raises the level when all members have known it for
  * long, or an operator says so.
  */

@@ -18,7 +18,7 @@ export const older = program as unknown as typeof import('./program.ts');
 `;
 
 /**
- * Makes a copy of this project in which the simulator runs clusters of two programs (docs/versions.md):
+ * Makes a copy of this project in which the simulator runs clusters of two programs (docs/internals/formats.md):
  *
  * ```
  *   src/              the next release. The checks use it, too, because it understands what both say

@@ -7,8 +7,8 @@ import type { Plan } from './plan.ts';
 import type { World } from './world.ts';
 
 /**
- * The time in the log is that of a majority of the clocks (docs/why/time.md, "The time is that of a majority of the
- * clocks"): no single clock that jumps can take it ahead. And it never stands still: items expire after at most twice
+ * The time in the log is that of a majority of the clocks (docs/internals/design/time.md,
+ * "Cluster time follows the majority of clocks"): no single clock that jumps can take it ahead. And it never stands still: items expire after at most twice
  * their time.
  */
 

@@ -2,8 +2,8 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { cleanUp, NO_PORT, startNode, type TestNode } from './support.ts';
 
 /**
- * Tests connections between nodes with the same, different or no cluster ids (docs/why/members.md, "A history has a
- * random id").
+ * Tests connections between nodes with the same, different or no cluster ids (docs/internals/design/membership.md,
+ * "Cluster id").
  */
 
 afterEach(cleanUp);

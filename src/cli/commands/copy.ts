@@ -101,6 +101,6 @@ function targetTooSmallError(neededBytes: number, storeBytesMax: number): Raftkv
   return new RaftkvError(
     'REQUEST_REFUSED',
     `the items need ${bytesText(neededBytes)}, and the target holds at most ${bytesText(storeBytesMax)}; nothing was copied`,
-    'Raise limits.storeBytesMax on all nodes, and give them enough memory: see docs/sizing.md.',
+    'Raise limits.storeBytesMax on all nodes, and give them enough memory: see docs/guides/sizing.md.',
   );
 }

@@ -77,7 +77,7 @@ async function findFreePort(first: number, taken: ReadonlySet<number>): Promise<
   throw new RaftkvError(
     'PORT_UNAVAILABLE',
     `no port from ${first} to ${first + PORTS_TRIED_MAX - 1} is free on ${LOOPBACK}`,
-    'Write a cluster.json with other ports; docs/configuration.md has an example.',
+    'Write a cluster.json with other ports; docs/reference/configuration.md has an example.',
   );
 }
 

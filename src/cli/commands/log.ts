@@ -189,7 +189,7 @@ function describe(directory: string, examination: Examination): string {
   const verdict =
     faults.length === 0
       ? 'All files are intact.'
-      : 'Nothing was changed. A cluster member repairs itself automatically when it starts: see docs/operations.md.';
+      : 'Nothing was changed. A cluster member repairs itself automatically when it starts: see docs/guides/troubleshooting.md, "A disk was lost or corrupted".';
   return `${lines.join('\n')}\n\n${verdict}\n`;
 }
 

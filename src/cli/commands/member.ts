@@ -72,7 +72,7 @@ export async function memberReplaceCommand(
 ): Promise<void> {
   if (oldId === id) {
     throw new UsageError(
-      `node ${id} cannot replace itself; to replace its disk, see "A lost or damaged disk" in docs/operations.md`,
+      `node ${id} cannot replace itself; to replace its disk, see docs/guides/troubleshooting.md, "A disk was lost or corrupted"`,
     );
   }
   const connection = await connect(options);
@@ -302,7 +302,7 @@ function summarizeCheck(body: CheckBody): string {
   if (differing.length > 0)
     return (
       `The state of node ${differing.join(', ')} differs from that of the majority. It takes itself out of service; ` +
-      'see docs/operations.md for what to do.'
+      'see docs/guides/troubleshooting.md, "Replicas have diverged".'
     );
   const unresponsive = nodes.filter((node) => node.digest === null).map(({ id }) => id);
   return `No difference was found, but node ${unresponsive.join(', ')} did not report a digest. \`raftkv status\` shows which nodes are up.`;

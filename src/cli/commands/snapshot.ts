@@ -189,8 +189,8 @@ async function sortByAppliedIndex(
 
 /**
  * `raftkv snapshot restore`: creates a cluster with a new cluster id from a backup
- * (docs/why/members.md, "A restore fills one node"). The backup is restored to one node, which starts as the only
- * voter. The other nodes start empty, and that node replicates the data to them and promotes them.
+ * (docs/internals/design/membership.md, "A restore seeds one node"). The backup is restored to one node, which starts
+ * as the only voter. The other nodes start empty, and that node replicates the data to them and promotes them.
  *
  *   verify FILE ─▶ node-N/unfinished: snapshot, empty log after it, meta with the new cluster id ─▶ node-N
  */

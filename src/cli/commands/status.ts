@@ -48,7 +48,7 @@ interface Overview {
   readonly leader: number;
   /** Whether the cluster rejects writes because too many disks are full. */
   readonly refusesWrites: boolean;
-  /** The cluster level, which is its feature version (docs/versions.md); null if no node reported it. */
+  /** The cluster level, which is its feature version (docs/internals/formats.md); null if no node reported it. */
   readonly level: number | null;
   /** A description of the upgrade in progress; empty if there is none. */
   readonly upgrade: string;
@@ -247,7 +247,7 @@ function nodeProblems(response: StatusBody, clusterId: string, newest: ReplicaSt
   const { nodeId: id, ready, reason, replica, certificateExpiryMs } = response;
   if (replica !== null && replica.clusterId !== '' && replica.clusterId !== clusterId) {
     return [
-      `node ${id} belongs to a different cluster (cluster id ${replica.clusterId}) and is not participating; see "Two histories" in docs/operations.md`,
+      `node ${id} belongs to a different cluster (cluster id ${replica.clusterId}) and is not participating; see docs/guides/troubleshooting.md, "Cluster id mismatch"`,
     ];
   }
   const reported = replica === null ? [] : [replica.healthProblem, ...replica.warnings].filter((text) => text !== '');

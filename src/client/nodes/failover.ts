@@ -1,5 +1,5 @@
 /**
- * Failover with exactly-once writes (docs/protocol.md, Sessions).
+ * Failover with exactly-once writes (docs/reference/memcached-protocol.md, Sessions).
  *
  * Every node serves every key, so the client uses one node at a time. If that node dies or stops responding, the client
  * fails over to the next one and resends all pending requests. In a session, writes carry sequence numbers, so each

@@ -9,9 +9,10 @@ export interface Numbered {
 const CACHED_RESPONSES_MAX = 256;
 
 /**
- * The calls of a session that have no response yet, in the order in which they were sent (docs/protocol.md, Sessions).
- * After a failure they are all resent in this order. An abandoned write therefore stays here
- * while an older write is pending: the cluster would reject writes after a gap in the sequence.
+ * The calls of a session that have no response yet, in the order in which they were sent
+ * (docs/reference/memcached-protocol.md, Sessions). After a failure they are all resent in this order. An abandoned
+ * write therefore stays here while an older write is pending: the cluster would reject writes after a gap in the
+ * sequence.
  */
 export class SessionWindow<Call extends Numbered> {
   /** The session id; empty if there is none. */

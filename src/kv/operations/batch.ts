@@ -40,7 +40,7 @@ import { FIRST_LEVEL } from '../../base/versions.ts';
  * The value of a `transaction` is a sequence of commands in the same encoding, and `argLow` is their count.
  *
  * The value of a `part` is one chunk of a large encoded command. `argHigh` is the total length of that command, and
- * `argLow` is the chunk's offset in it (docs/why/raft.md, "A long command comes in parts").
+ * `argLow` is the chunk's offset in it (docs/internals/design/raft.md, "Large commands are sent in parts").
  *
  * Three kinds of batches have no commands. A clock batch (proposer 0, session id 0, sequence 0) only advances cluster
  * time. A checkpoint (proposer 0, session id 0, sequence 1) makes every replica compute a digest of its state. A
@@ -78,7 +78,10 @@ export interface BatchHeader {
   readonly count: number;
   readonly itemBytesMax: number;
   readonly storeBytesMax: number;
-  /** The highest cluster level (docs/versions.md) that any of its commands requires. Set only by `validateBatch`. */
+  /**
+   * The highest cluster level (docs/internals/formats.md) that any of its commands requires. Set only by
+   * `validateBatch`.
+   */
   level: number;
 }
 

@@ -64,7 +64,7 @@ export interface OpTraits {
   /** Where the operation may appear: directly in a batch, inside a transaction (transactions.ts), or both. */
   readonly isAllowedStandalone: boolean;
   readonly isAllowedInTransaction: boolean;
-  /** The minimum cluster level at which the operation may appear in the log (docs/versions.md). */
+  /** The minimum cluster level at which the operation may appear in the log (docs/internals/formats.md). */
   readonly level: number;
 }
 

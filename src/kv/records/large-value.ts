@@ -25,7 +25,7 @@ const UNUSED_FRACTION_MAX = 0.25;
 
 /**
  * A large value in its own off-heap allocation. The item's next value reuses the allocation if it fits, because the
- * page faults of fresh memory cost far more than copying (docs/why/speed.md, "New memory costs more than a copy").
+ * page faults of fresh memory cost far more than copying (docs/internals/design/performance.md, "Buffer reuse").
  */
 export class LargeValue {
   readonly #allocation: Allocation;

@@ -17,7 +17,7 @@ import type { Entry, EntryKind } from './types.ts';
  * 28  payload       for a level entry: u64 cluster level
  * ```
  *
- * The digests form a hash chain (docs/why/raft.md, "Each entry names the digest of the one before"): two logs that
+ * The digests form a hash chain (docs/internals/design/raft.md, "Log digest chain"): two logs that
  * contain the same entry also contain the same earlier entries.
  *
  * A proposer leaves the first `ENTRY_HEADER_BYTES` of its buffer free, and the leader fills in the header in place.

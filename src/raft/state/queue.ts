@@ -1,6 +1,7 @@
 /**
  * A FIFO queue with random access, backed by a ring buffer that grows but never shrinks. With a plain array, `shift`
- * would move every item, and removed items would stay in memory longer (docs/why/speed.md, "Entries die young").
+ * would move every item, and removed items would stay in memory longer (docs/internals/design/performance.md, "Entries
+ * are kept in a ring buffer").
  */
 export class Queue<T> {
   /** The ring buffer, whose length is always a power of two. */

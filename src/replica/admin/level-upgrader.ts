@@ -20,8 +20,8 @@ interface PeerVersion {
 }
 
 /**
- * Raises the cluster level, which determines the rules by which all replicas apply the log (docs/versions.md). Every
- * node tracks its peers' versions, so that the upgrade delay does not restart when the leader changes.
+ * Raises the cluster level, which determines the rules by which all replicas apply the log (docs/internals/formats.md).
+ * Every node tracks its peers' versions, so that the upgrade delay does not restart when the leader changes.
  */
 export class LevelUpgrader extends Component<ContextWithMutable<'transport'>> {
   readonly #peerVersions = new Map<NodeId, PeerVersion>();

@@ -16,10 +16,10 @@ import type { CheckOutcome } from '../replica.ts';
 import { assertLeader, RejectedError, runLeaderRequest } from './leader-requests.ts';
 
 /**
- * Detects diverged replicas (docs/why/storage.md, "Replicas compare their states"). At each checkpoint entry, every
- * replica computes a digest of its state in time slices and sends it to all members. A replica whose digest differs
- * from that of a majority of voters takes itself out of service. Digests are accepted only from the node that computed
- * them, so no single node can force another out of service. The leader also reports the result.
+ * Detects diverged replicas (docs/internals/design/storage.md, "Replicas compare state digests"). At each checkpoint
+ * entry, every replica computes a digest of its state in time slices and sends it to all members. A replica whose
+ * digest differs from that of a majority of voters takes itself out of service. Digests are accepted only from the node
+ * that computed them, so no single node can force another out of service. The leader also reports the result.
  */
 
 /**
@@ -233,7 +233,8 @@ class ReportedDigests {
 
   /**
    * Records a digest. Two different digests in a row for the same checkpoint mean that two processes are running under
-   * one node id, so neither counts. This guards against accidents; only TLS keeps out attackers (docs/security.md).
+   * one node id, so neither counts. This guards against accidents; only TLS keeps out attackers
+   * (docs/guides/security.md).
    */
   add(from: NodeId, message: StateDigestMessage): void {
     const before = this.#latestByNode.get(from);

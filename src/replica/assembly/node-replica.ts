@@ -43,7 +43,7 @@ import { describeStatus } from './status.ts';
  * - *voting eligibility*: whether a data directory's votes and acknowledgments count. A wiped directory is ineligible.
  * - *cluster id*: a random id generated at bootstrap. Restoring a backup creates a cluster with a new id.
  *
- * For a suggested reading order, see docs/architecture.md, "How to read `replica/`".
+ * For a suggested reading order, see docs/internals/architecture.md, "How to read `replica/`".
  */
 export class NodeReplica implements Replica {
   /** Read-only view of the Raft core, for tests and the simulator. */

@@ -22,8 +22,8 @@ const NODE_LIST_MISMATCH_REMEDY =
 const LOG_MISMATCH_REMEDY =
   'Start all voters. If the others serve, this node has a different log from the majority: restart it, because its disk may still hold the ' +
   'right one. If the error persists, check its memory and disk, move its data directory away, for analysis, and start it: ' +
-  'it will resync from the other nodes. If the others do not serve, keep this data directory: it may be right. See "Replicas that differ" in ' +
-  'docs/operations.md.';
+  'it will resync from the other nodes. If the others do not serve, keep this data directory: it may be right. See ' +
+  'docs/guides/troubleshooting.md, "Replicas have diverged".';
 
 /**
  * How long to remember a node from a different cluster. A running node reconnects every second, so after this much

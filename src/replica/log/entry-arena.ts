@@ -10,7 +10,7 @@ interface Slab {
 
 /**
  * Holds copies of the entries read from the WAL at startup. Most are applied right away and evicted from the log cache,
- * so their slabs are reused for later entries. See docs/why/speed.md, "New memory costs more than a copy".
+ * so their slabs are reused for later entries. See docs/internals/design/performance.md, "Buffer reuse".
  */
 export class EntryArena {
   /** The slabs in use, oldest first. */

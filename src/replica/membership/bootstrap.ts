@@ -8,8 +8,9 @@ import { newClusterId } from './new-ids.ts';
 import type { ConnectedPeers, PeerSelection } from './peer-selection.ts';
 
 /**
- * Decides whether a node with an empty data directory should bootstrap a new cluster (docs/why/members.md, "One node
- * begins the cluster"). Connected nodes exchange their lifecycle status, directory id and list of known nodes. Then:
+ * Decides whether a node with an empty data directory should bootstrap a new cluster
+ * (docs/internals/design/membership.md, "One node bootstraps the cluster"). Connected nodes exchange their lifecycle
+ * status, directory id and list of known nodes. Then:
  *
  * - The node with the lowest id creates the first configuration once all nodes on its list are connected, uninitialized
  *   and report the same list.

@@ -32,8 +32,9 @@ interface Collaborators {
 }
 
 /**
- * Manages how this data directory joins a cluster and becomes eligible to vote (docs/why/members.md, "Rights belong to
- * a data directory"). Each transition is persisted in `meta` before the core is told about it:
+ * Manages how this data directory joins a cluster and becomes eligible to vote (docs/internals/design/membership.md,
+ * "Voting eligibility belongs to a data directory"). Each transition is persisted in `meta` before the core is told
+ * about it:
  *
  *   uninitialized ── first configuration created or received (`Bootstrap`) ──▶ normal
  *        └── message from an existing cluster's leader ──▶ recovering ── in a committed configuration ──▶ normal

@@ -91,6 +91,6 @@ export function invalidMessageError(from: NodeId, what: string): RaftkvError {
   return new RaftkvError(
     'MESSAGE_INVALID',
     `a message from node ${from} ${what}`,
-    'Run the same version of raftkv on all nodes, and let only them reach the peer ports (docs/security.md).',
+    'Run the same version of raftkv on all nodes, and let only them reach the peer ports (docs/guides/security.md).',
   );
 }

@@ -24,7 +24,7 @@ import { decodeMessage } from './wire.ts';
  *   frame ─▶ format and ranges (wire.ts) ─▶ entry payloads ─▶ consistency with local state ─▶ core or component
  *
  * These checks protect against bugs and accidents. Without TLS, anyone who can reach the peer port can impersonate a
- * peer, and can then write and vote (docs/security.md).
+ * peer, and can then write and vote (docs/guides/security.md).
  */
 
 /** Maximum size of a log entry, matching the WAL's limit (`WalLimits.walEntryBytesMax`). */

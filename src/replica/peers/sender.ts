@@ -78,7 +78,7 @@ export class Sender extends Component {
 
 /**
  * Tracks which followers need immediate notice when the commit index advances. The others learn it from the next append
- * or heartbeat (docs/why/raft.md, "A commit is told at once to those who wait"). A follower is considered to be waiting
+ * or heartbeat (docs/internals/design/raft.md, "Commit notifications"). A follower is considered to be waiting
  * for:
  *
  * - entries that it proposed, because its clients are waiting for the results;

@@ -7,15 +7,15 @@ import type { TimedHeartbeatReply } from '../peers/messages.ts';
 
 /**
  * Computes the cluster time that a leader stamps on its entries. It is the leader's own clock unless a majority of the
- * voters' clocks disagree, so one wrong clock has no effect while the others form a majority (docs/why/time.md, "The
- * time is that of a majority of the clocks"). Without such a majority, a slow clock makes items live longer, but none
- * expires early.
+ * voters' clocks disagree, so one wrong clock has no effect while the others form a majority
+ * (docs/internals/design/time.md, "Cluster time follows the majority of clocks"). Without such a majority, a slow clock
+ * makes items live longer, but none expires early.
  *
  *   heartbeat ─▶ response with the voter's time ─▶ `PeerClocks` ─▶ latest time that a majority has reached
  *
  * Writes wait until the leader has clock samples from a majority. This happens at the start of a term and after a long
  * process pause, when the leader's own clock may be wrong and the responses in its sockets may be as old as the pause
- * (docs/why/time.md, "A leader waits until it knows a majority of the clocks").
+ * (docs/internals/design/time.md, "A leader waits for a majority of clocks").
  */
 
 /** How often the leader checks for clock skew. */

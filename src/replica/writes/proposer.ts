@@ -148,7 +148,7 @@ interface OpenSession {
 
 /**
  * This node's unapplied write batches, with their session and sequence numbers. This is all the state needed to apply
- * each batch exactly once for the lifetime of the process (§6.3; docs/why/raft.md, "Why a write takes effect once").
+ * each batch exactly once for the lifetime of the process (§6.3; docs/internals/design/raft.md, "Exactly-once writes").
  * The class performs no I/O: `WritePath` adds batches, and `Proposer` sends them and reports applied entries.
  *
  *   none ─ register ─▶ registering ─ adopt ─▶ open ─ adopt (another process has registered) ─▶ none
@@ -255,9 +255,9 @@ export class SessionQueue {
   }
 
   /**
-   * Handles a new session for this node in the session table (docs/why/raft.md, "A session begins with an entry of the
-   * log"). If this process registered it, the pending batches are renumbered into it. Otherwise this process registers
-   * again at `registerAtMs`.
+   * Handles a new session for this node in the session table (docs/internals/design/raft.md,
+   * "Proposer sessions"). If this process registered it, the pending batches are renumbered into it. Otherwise this
+   * process registers again at `registerAtMs`.
    */
   adopt(record: SessionProgress, isOwn: boolean, registerAtMs: number): void {
     const oldestSequence = record.lastSequence + 1;

@@ -15,7 +15,7 @@ import { type AdminResponse, errorResponse, type FailureBody, readBody, response
  *   POST /members  makes one membership change, given as JSON; responds with 200 once it is committed
  *   POST /check    returns each replica's state digest as of a new log entry, once all connected nodes have reported
  *                  theirs or after a timeout that grows with the size of the store
- *   POST /upgrade  raises the cluster level to the highest that all members support (docs/versions.md)
+ *   POST /upgrade  raises the cluster level to the highest that all members support (docs/internals/formats.md)
  *
  * A request that the cluster rejects gets 409, or 503 if a retry may succeed shortly. A node that is not the leader
  * responds with 307 and the leader's address, or with 503 if it knows of no leader.

@@ -9,8 +9,8 @@ import type { Slot } from '../requests/slots.ts';
 const command = new WriteCommand();
 
 /**
- * The client session of one connection (docs/protocol.md). This class only labels each write with its session and
- * sequence number. The state machine decides whether the write is applied.
+ * The client session of one connection (docs/reference/memcached-protocol.md). This class only labels each write with
+ * its session and sequence number. The state machine decides whether the write is applied.
  */
 export class ConnectionSession {
   readonly #replica: Replica;

@@ -20,9 +20,9 @@ type TransactionHost = Pick<
 >;
 
 /**
- * The open transaction of one connection (docs/protocol.md). Its commands get neither slots nor replies: they are
- * buffered until `commit` proposes them as one write. An invalid command is also reported only at `commit`, because a
- * client may send the whole transaction at once and expects a single reply.
+ * The open transaction of one connection (docs/reference/memcached-protocol.md). Its commands get neither slots nor
+ * replies: they are buffered until `commit` proposes them as one write. An invalid command is also reported only at
+ * `commit`, because a client may send the whole transaction at once and expects a single reply.
  */
 export class ConnectionTransaction {
   readonly #client: Client;

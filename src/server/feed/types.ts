@@ -56,8 +56,8 @@ export const nodeSampleSchema = z.object({
   /** The output of `raftkv --version`. Version 0.1.0 omits this and all other optional fields. */
   build: z.optional(text),
   /**
-   * The cluster level (feature version) as of the last applied entry; see docs/versions.md. `nextLevel` is the pending
-   * upgrade, reported only by the leader.
+   * The cluster level (feature version) as of the last applied entry; see docs/internals/formats.md. `nextLevel` is the
+   * pending upgrade, reported only by the leader.
    */
   level: z.optional(number),
   nextLevel: z.optional(z.nullable(z.object({ level: number, dueInMs: number, obstacle: text }))),

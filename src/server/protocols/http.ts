@@ -34,7 +34,7 @@ import type { FoundItem, Slot } from '../requests/slots.ts';
 import { THRESHOLDS } from '../sharing/limits.ts';
 import { eventFormat, JsonPage } from './http-pages.ts';
 
-/** The HTTP API (docs/http.md). */
+/** The HTTP API (docs/reference/http-api.md). */
 
 const DISK_FULL = notDone('the disks are full');
 

@@ -22,7 +22,10 @@ import { optionsOf, ReplyOptions, writeMetaReply } from './text-meta.ts';
 import { encodeStatus, REPLIES, SESSION_REFUSALS, TEXT_FAILURES } from './text-replies.ts';
 import { LinePage, lineFormat } from './text-streams.ts';
 
-/** memcached's text protocol, including its meta commands and raftkv's extensions (docs/protocol.md). */
+/**
+ * memcached's text protocol, including its meta commands and raftkv's extensions
+ * (docs/reference/memcached-protocol.md).
+ */
 
 const LINE_END = Buffer.from('\r\n', 'latin1');
 const NO_PROGRESS = { kind: 'values', keyCount: 0, valueBytes: 0 } as const;

@@ -11,8 +11,8 @@ const part = new WriteCommand();
 
 /**
  * Proposes the writes of a node's clients. A large command is split into parts, so that other clients' writes can be
- * committed in between (docs/why/raft.md, "A long command comes in parts"). Only one command is split at a time. Others
- * are proposed whole, as are all commands while the cluster level is too low for parts.
+ * committed in between (docs/internals/design/raft.md, "Large commands are sent in parts"). Only one command is split
+ * at a time. Others are proposed whole, as are all commands while the cluster level is too low for parts.
  */
 export class CommandSplitter implements WriteCompletion {
   readonly #replica: Pick<Replica, 'propose' | 'mayPropose'>;

@@ -11,7 +11,7 @@ import { lockFiles, type SystemInfo, systemInfo } from './system.ts';
 
 /**
  * Ensures that only one process uses a data directory, even if its volume is shared across containers or hosts. Under
- * the assumptions in docs/why/storage.md, "What the lock of a data directory can't prevent", the guarantees are:
+ * the assumptions in docs/internals/design/storage.md, "Limits of the lock", the guarantees are:
  *
  * - Two processes never act as the holder at the same time. A process that loses the lock is notified through `onLost`
  *   and must exit.

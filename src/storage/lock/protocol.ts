@@ -14,7 +14,7 @@ import {
 } from './record.ts';
 
 /**
- * The lock protocol (docs/why/storage.md, "Two processes never act on one data directory"). A process acquires the lock
+ * The lock protocol (docs/internals/design/storage.md, "Why the lock is exclusive"). A process acquires the lock
  * by creating a file named after the next *generation* number; the highest generation owns the lock.
  *
  * The protocol is written as generators that yield file operations and receive their results, so that it can run

@@ -6,7 +6,7 @@ import type { FormatVersions } from '../../base/versions.ts';
 /**
  * The WAL segment format. All integers are little-endian. A *sector* is 512 bytes, the largest unit that a disk is
  * trusted to write atomically. The operating system may rewrite neighboring sectors with their existing content; see
- * docs/why/storage.md, "The log assumes powersafe overwrite".
+ * docs/internals/design/storage.md, "Powersafe overwrite".
  *
  * ```
  * sector 0     segment header

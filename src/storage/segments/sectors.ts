@@ -3,7 +3,7 @@ import { isZero, SECTOR_BYTES } from './format.ts';
 
 /**
  * Maps a segment's blocks onto its sectors, and detects sectors that this segment has never written. Recovery relies on
- * the latter to tell a torn write from corruption (docs/why/storage.md, "The log is written over old segments").
+ * the latter to tell a torn write from corruption (docs/internals/design/storage.md, "Segment recycling").
  *
  * - Version 1: the file starts out zeroed. Blocks use whole sectors, and an all-zero sector counts as unwritten.
  * - Version 2: the file may be recycled from an older segment, so each sector ends with an 8-byte stamp: the number of

@@ -77,7 +77,7 @@ describe('writes', () => {
     expect(first.outcomes).toEqual(['stored']);
     await cluster.run(ELECTION_MS);
     expect(cluster.leader()).not.toBe(1);
-    // These fields are documented in docs/operations.md.
+    // These fields are documented in docs/reference/admin-api.md.
     const fields = { code: 'DISK_SLOW', to: cluster.leader(), waitingBytes: expect.any(Number) };
     expect(warnings).toContainEqual(expect.objectContaining(fields));
     const second = cluster.set(3, 'a', 'y');

@@ -1,7 +1,7 @@
 import { NEXT_VERSION } from '../../releases/next.ts';
 import type { Mutant } from './mutant.ts';
 
-/** Planted bugs in the cluster level and in communication between different versions (docs/versions.md). */
+/** Planted bugs in the cluster level and in communication between different versions (docs/internals/formats.md). */
 export const levelMutants: readonly Mutant[] = [
   {
     name: 'rule-before-level',

@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts';
 
-/** Bugs in commands that are split into parts (docs/why/raft.md, "A long command comes in parts"). */
+/** Bugs in commands that are split into parts (docs/internals/design/raft.md, "Large commands are sent in parts"). */
 const test = 'test/kv/commands-in-parts.test.ts';
 
 export const partMutants: readonly Mutant[] = [
