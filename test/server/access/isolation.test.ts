@@ -9,7 +9,14 @@ import { packet } from '../../support/binary-packets.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { connectText, converse, turn } from '../../support/text-client.ts';
 import { basicAuth, credentialsOf, passwordOf, textLogin } from '../../support/users.ts';
-import { binaryRequests, httpRequests, ITEM_BYTES_MAX, type Target, TEXT_REQUESTS } from './sample-requests.ts';
+import {
+  binaryRequests,
+  httpRequests,
+  ITEM_BYTES_MAX,
+  percentEncoded,
+  type Target,
+  TEXT_REQUESTS,
+} from './sample-requests.ts';
 
 /**
  * A user who is confined to the prefix `shop:` can neither read, change nor detect a key under `bank:`. Each request
@@ -151,7 +158,8 @@ describe.each(PROTOCOLS)('over %s', { timeout: 120_000 }, (protocol) => {
     for (const [index, request] of own.entries()) {
       const confined = await runOn(STORES[0], protocol, LOGINS[protocol]('shop') + request);
       if (confined.isDenied) {
-        expect(request, 'a denied request names no key of the user').not.toContain('shop:k');
+        for (const key of [target.key, btoa(target.key), percentEncoded(target.key)])
+          expect(request).not.toContain(key);
         continue;
       }
       const operator = await runOn(STORES[0], protocol, LOGINS[protocol]('ops') + unconfined[index]);

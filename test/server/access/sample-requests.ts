@@ -155,7 +155,7 @@ const HTTP_REQUESTS: Readonly<Record<OperationId, (target: Target) => readonly H
 const EVENTS = 'accept: text/event-stream\r\n';
 const RESUMED = `${EVENTS}last-event-id: 01234567-1\r\n`;
 
-function percentEncoded(text: string): string {
+export function percentEncoded(text: string): string {
   return Buffer.from(text).toString('hex').replace(/../g, '%$&');
 }
 
