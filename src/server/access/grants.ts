@@ -34,23 +34,32 @@ export class Grants {
 export class PrefixSet {
   /** In UTF-8 and sorted. None starts with another, so at most one matches a key, and a binary search finds it. */
   readonly prefixes: readonly Buffer[];
+  /** The number of bytes that all prefixes start with, such as an application's name. They are compared only once. */
+  readonly #sharedBytes: number;
 
   constructor(prefixes: readonly string[]) {
     const kept: Buffer[] = [];
     for (const prefix of prefixes.map((text) => Buffer.from(text)).sort(Buffer.compare)) {
       const previous = kept.at(-1);
-      if (previous === undefined || compareStart(prefix, 0, prefix.length, previous) !== 0) kept.push(prefix);
+      if (previous === undefined || compareStart(prefix, 0, prefix.length, previous, 0, previous.length) !== 0)
+        kept.push(prefix);
     }
     this.prefixes = kept;
+    const mismatch = kept[0]?.findIndex((byte, i) => byte !== kept.at(-1)?.[i]) ?? 0;
+    this.#sharedBytes = Math.max(0, mismatch);
   }
 
   /** Whether the bytes from `start` to `end` begin with one of the prefixes. */
   covers(bytes: Buffer, start: number, end: number): boolean {
+    const { prefixes } = this;
+    const shared = this.#sharedBytes;
+    if (shared > 0 && compareStart(bytes, start, end, prefixes[0] as Buffer, 0, shared) !== 0) return false;
     let low = 0;
-    let high = this.prefixes.length;
+    let high = prefixes.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      const order = compareStart(bytes, start, end, this.prefixes[middle] as Buffer);
+      const prefix = prefixes[middle] as Buffer;
+      const order = compareStart(bytes, start, end, prefix, shared, prefix.length);
       if (order === 0) return true;
       if (order < 0) high = middle;
       else low = middle + 1;
@@ -59,9 +68,12 @@ export class PrefixSet {
   }
 }
 
-/** Returns 0 if the key begins with the prefix, and otherwise a negative number if the key sorts before it. */
-function compareStart(bytes: Buffer, start: number, end: number, prefix: Buffer): number {
-  for (let i = 0; i < prefix.length; i++) {
+/**
+ * Compares the bytes `from` to `to` of a key and a prefix. Returns 0 if they are equal, and a negative number if the
+ * key sorts first.
+ */
+function compareStart(bytes: Buffer, start: number, end: number, prefix: Buffer, from: number, to: number): number {
+  for (let i = from; i < to; i++) {
     if (start + i === end) return -1;
     const difference = (bytes[start + i] as number) - (prefix[i] as number);
     if (difference !== 0) return difference;
