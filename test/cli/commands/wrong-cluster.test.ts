@@ -50,7 +50,7 @@ const COMMAND_LINES = [
   'snapshot save -',
 ];
 /** These read a configuration, but send no requests to a running cluster. */
-const LOCAL_COMMANDS = ['spawn', 'node', 'certs', 'snapshot restore', 'recover'];
+const LOCAL_COMMANDS = ['spawn', 'node', 'permissions check', 'certs', 'snapshot restore', 'recover'];
 
 describe('a command whose configuration has the ports of another cluster', () => {
   let cluster: Cluster;
