@@ -220,6 +220,7 @@ function addSetupCommands(program: Command): void {
     .option('--cluster <name>', 'name of the cluster; nodes reject peers with a different cluster name', CLUSTER_NAME)
     .option('--tls', 'encrypt every port and require certificates', false)
     .option('--http', 'give each node a port for HTTP clients', false)
+    .option('--archive', 'enable continuous backup to a directory next to the data', false)
     .option('-o, --out <file>', 'output file; it must not exist', CONFIG_FILE)
     .examples(`
   $ raftkv init --nodes 5 && raftkv spawn

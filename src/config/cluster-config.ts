@@ -51,6 +51,22 @@ export interface ClusterConfig {
      */
     readonly peers?: 'mutual' | 'plain';
   };
+  /** Enables continuous backup by `raftkv archive run`, which `raftkv spawn` also starts. The nodes ignore it. */
+  readonly archive?: {
+    /** The archive's directory, preferably on a different disk than the nodes' data. Relative to this file. */
+    readonly dir: string;
+    /** How many days back the archive can restore. Older files are pruned. Default: 7. */
+    readonly keepDays?: number;
+    /**
+     * The size above which the oldest files are pruned, even if they are newer than `keepDays`. The newest base
+     * snapshot and the log after it are always kept. Default: 21474836480.
+     */
+    readonly bytesMax?: number;
+    /** An optional port on which the archiver serves `/metrics`, without TLS or authentication. */
+    readonly metricsPort?: number;
+    /** The address to listen on for `metricsPort`; for example, 0.0.0.0 in a container. Default: 127.0.0.1. */
+    readonly metricsListenHost?: string;
+  };
   /** The initial members. Add more later with `raftkv member add`. */
   readonly nodes: readonly {
     /** The node's id. It never changes, and must never be reused for another node. */

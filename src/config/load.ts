@@ -106,7 +106,7 @@ const TLS_PATHS = ['ca', 'cert', 'key', 'clientCert', 'clientKey'];
 type Parsed = ReturnType<typeof configSchema.parse>;
 
 function withAbsolutePaths(parsed: Parsed, resolvePath: (field: string, value: string) => string): Parsed {
-  const { authFile, permissionsFile, tls } = parsed;
+  const { authFile, permissionsFile, tls, archive } = parsed;
   const files = Object.entries(tls ?? {}).filter(([name]) => TLS_PATHS.includes(name));
   const tlsPaths = Object.fromEntries(files.map(([name, value]) => [name, resolvePath(`tls.${name}`, String(value))]));
   return {
@@ -115,6 +115,7 @@ function withAbsolutePaths(parsed: Parsed, resolvePath: (field: string, value: s
     ...(authFile !== undefined && { authFile: resolvePath('authFile', authFile) }),
     ...(permissionsFile !== undefined && { permissionsFile: resolvePath('permissionsFile', permissionsFile) }),
     ...(tls !== undefined && { tls: { ...tls, ...tlsPaths } }),
+    ...(archive !== undefined && { archive: { ...archive, dir: resolvePath('archive.dir', archive.dir) } }),
   };
 }
 

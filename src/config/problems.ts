@@ -57,8 +57,8 @@ export function formatPath(path: readonly (string | number)[]): string {
 function fieldsAt(path: readonly (string | number)[]): string[] {
   if (path.length === 0) return Object.keys(configSchema.shape);
   if (path[0] === 'nodes') return Object.keys(nodeSchema.shape);
-  const { limits, tls } = configSchema.shape;
-  const object = path[0] === 'tls' ? tls.def.innerType : limits.def.innerType;
+  const { limits, tls, archive } = configSchema.shape;
+  const object = (path[0] === 'tls' ? tls : path[0] === 'archive' ? archive : limits).def.innerType;
   return object instanceof z.ZodMiniObject ? Object.keys(object.shape) : [];
 }
 

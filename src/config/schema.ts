@@ -183,6 +183,35 @@ const tlsSchema = z.strictObject(
   { error: 'must be an object with ca, cert and key' },
 );
 
+/** A week covers a mistake that is noticed after a weekend. 20 GiB holds a daily base of a full default store. */
+export const ARCHIVE_DEFAULTS = { keepDays: 7, bytesMax: 20 * GIB, metricsListenHost: '127.0.0.1' };
+
+const archiveSchema = z.strictObject(
+  {
+    /** The archive's directory, preferably on a different disk than the nodes' data. Relative to this file. */
+    dir: path('directory'),
+    /** How many days back the archive can restore. Older files are pruned. */
+    keepDays: boundedIntegerWithDefault(ARCHIVE_DEFAULTS.keepDays, 'a whole number of days', { min: 1, max: 36_500 }),
+    /**
+     * The size above which the oldest files are pruned, even if they are newer than `keepDays`. The newest base
+     * snapshot and the log after it are always kept.
+     */
+    bytesMax: boundedIntegerWithDefault(ARCHIVE_DEFAULTS.bytesMax, 'a whole number of bytes', {
+      min: MIB,
+      max: 1024 * 1024 * GIB,
+      reason: 'a smaller limit causes constant base snapshots',
+    }),
+    /** An optional port on which the archiver serves `/metrics`, without TLS or authentication. */
+    metricsPort: z.optional(port()),
+    /** The address to listen on for `metricsPort`; for example, 0.0.0.0 in a container. */
+    metricsListenHost: z._default(
+      checkedString('a host name or an IP address', isHost),
+      ARCHIVE_DEFAULTS.metricsListenHost,
+    ),
+  },
+  { error: 'must be an object with dir' },
+);
+
 export const configSchema = z.strictObject(
   {
     /**
@@ -211,6 +240,8 @@ export const configSchema = z.strictObject(
     flushEnabled: z._default(z.boolean({ error: 'must be true or false' }), true),
     /** Enables TLS on the node's ports. The files are reloaded when they change. */
     tls: z.optional(tlsSchema),
+    /** Enables continuous backup by `raftkv archive run`, which `raftkv spawn` also starts. The nodes ignore it. */
+    archive: z.optional(archiveSchema),
     /** The initial members. Add more later with `raftkv member add`. */
     nodes: z.array(nodeSchema, { error: 'must be a list of nodes' }).check(
       z.minLength(1, { error: 'must name at least one node' }),

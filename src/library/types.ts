@@ -46,7 +46,7 @@ export interface ClusterOptions {
   /** The number of nodes, from 1 to 7. Default: 3. */
   readonly nodes?: number;
   /** Settings for all nodes, as in cluster.json. */
-  readonly settings?: Omit<ClusterConfig, 'cluster' | 'dataDir' | 'nodes' | 'tls' | 'authFile'>;
+  readonly settings?: Omit<ClusterConfig, 'cluster' | 'dataDir' | 'nodes' | 'tls' | 'authFile' | 'archive'>;
 }
 
 /** A cluster of local processes with temporary data, for tests. */

@@ -31,12 +31,12 @@ import {
   InterruptedDownloadError,
   incompleteBackupError,
 } from '../admin/download.ts';
+import { fetchAllStatuses, filterByClusterId, mainClusterId } from '../admin/node-status.ts';
 import { requireNode, selectNodes } from '../terminal/options.ts';
 import { jsonText, pluralize, print, printError, UsageError, withRemedy } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
 import { beforeInterruption } from '../terminal/signals.ts';
 import { bootstrapSettings } from './recover.ts';
-import { fetchAllStatuses, filterByClusterId, mainClusterId } from './status.ts';
 
 /** `raftkv snapshot save`, `restore` and `inspect`. A backup is a byte-for-byte copy of a node's snapshot file. */
 

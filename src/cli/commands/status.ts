@@ -1,22 +1,21 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { hostAndPort } from '../../base/addresses.ts';
 import { findNode } from '../../config/load.ts';
-import type { Config, NodeConfig } from '../../config/schema.ts';
+import type { Config } from '../../config/schema.ts';
 import { bytesText } from '../../page/model/text.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
 import { findMissingConnections, findNodeProblems, findStoreProblems } from '../../server/feed/problems.ts';
 import { describeUpgrade } from '../../server/feed/upgrade.ts';
-import {
-  createMembersClient,
-  explainFailure,
-  isBody,
-  isFailureBody,
-  loadOperatorAccess,
-  type OperatorAccess,
-  requestAdminJson,
-} from '../admin/admin-client.ts';
+import { createMembersClient, loadOperatorAccess, type OperatorAccess } from '../admin/admin-client.ts';
 import { loadClientConfig } from '../admin/client-config.ts';
+import {
+  fetchAllStatuses,
+  filterByClusterId,
+  mainClusterId,
+  type NodeReport,
+  type StatusTarget,
+} from '../admin/node-status.ts';
 import { EXIT_FAILURE, EXIT_OK, formatTable, jsonText, print } from '../terminal/output.ts';
 
 /**
@@ -137,24 +136,6 @@ async function waitForCatchUp(
     const nodes = lagging.map(({ node }) => node);
     known = mergeReports(known, await fetchAllStatuses(access, nodes));
   }
-}
-
-export function filterByClusterId(reports: readonly NodeReport[], clusterId: string): readonly NodeReport[] {
-  return reports.filter(({ response }) => (response?.replica?.clusterId ?? '') === clusterId);
-}
-
-/**
- * Picks the cluster id to report on, preferring one with a leader, then the most common. Nodes in one configuration can
- * have data directories from different clusters, which know nothing about each other.
- */
-export function mainClusterId(reports: readonly NodeReport[]): string {
-  const ids = new Set(reports.map(({ response }) => response?.replica?.clusterId ?? ''));
-  const weightOf = (clusterId: string) => {
-    const same = filterByClusterId(reports, clusterId);
-    const hasLeader = same.some(({ response }) => response?.replica?.leader);
-    return (clusterId === '' ? 0 : same.length) + (hasLeader ? reports.length : 0);
-  };
-  return [...ids].sort((a, b) => weightOf(b) - weightOf(a))[0] ?? '';
 }
 
 function newestStatus(reports: readonly NodeReport[]): ReplicaStatus | null {
@@ -329,36 +310,3 @@ function roleOf({ role, nodeId, lifecycle, learners }: ReplicaStatus): string {
 /** A node that needs longer to catch up is a health problem: writes would stall if the quorum came to depend on it. */
 const CATCH_UP_MS_MAX = 1_000;
 const POLL_MS = 50;
-/** Status request timeout. A slower node is effectively unreachable, and a user is waiting. */
-const RESPONSE_MS_MAX = 2_000;
-
-/** A node to query. Its address comes from `cluster.json` or from the cluster's membership. */
-export type StatusTarget = Pick<NodeConfig, 'id' | 'host' | 'clientPort' | 'adminPort'>;
-
-export interface NodeReport {
-  readonly node: StatusTarget;
-  /** Null if the node was unreachable or its response was not valid for this node and cluster. */
-  readonly response: StatusBody | null;
-  /** Why the request failed; empty on success. */
-  readonly failure: string;
-}
-
-export function fetchAllStatuses(access: OperatorAccess, nodes: readonly StatusTarget[]): Promise<NodeReport[]> {
-  return Promise.all(nodes.map((node) => fetchStatus(access, node)));
-}
-
-/** Fetches one node's status from its admin port. Never rejects: failures are recorded in the report. */
-export async function fetchStatus(access: OperatorAccess, node: StatusTarget): Promise<NodeReport> {
-  const failed = (failure: string): NodeReport => ({ node, response: null, failure });
-  try {
-    const { status, body } = await requestAdminJson(access, node, { path: '/status', msMax: RESPONSE_MS_MAX });
-    if (status !== 200 && isFailureBody(body)) return failed(body.error);
-    if (!isBody<StatusBody>(body, 'cluster', 'nodeId', 'replica') || typeof body.replica !== 'object')
-      return failed('the server is not a raftkv node');
-    if (body.cluster !== access.cluster || body.nodeId !== node.id)
-      return failed(`the server is node ${body.nodeId} of cluster ${body.cluster}`);
-    return { node, response: body, failure: '' };
-  } catch (error) {
-    return failed(explainFailure(error, RESPONSE_MS_MAX));
-  }
-}

@@ -32,6 +32,7 @@ type LogView = Readonly<
     | 'termAt'
     | 'digestAt'
     | 'cached'
+    | 'slice'
   >
 >;
 

@@ -20,6 +20,7 @@ import type {
   WriteCompletion,
 } from '../replica.ts';
 import { awaitReadBarrier, markStale } from '../snapshots/backup.ts';
+import { createLogExport, type LogExport } from '../snapshots/log-export.ts';
 import type { StoreView } from '../store-view.ts';
 import { type Components, createComponents } from './components.ts';
 import { EffectHandler } from './effect-handler.ts';
@@ -57,6 +58,8 @@ export class NodeReplica implements Replica {
   readonly tickMs: number;
   /** The callbacks that the transport invokes. */
   readonly peerEvents: PeerEvents;
+  /** Serves the log and the snapshot to archivers. */
+  readonly logExport: LogExport;
   readonly #context: MutableContext;
   readonly #loop: NodeLoop;
   readonly #components: Components;
@@ -75,6 +78,7 @@ export class NodeReplica implements Replica {
     this.#components = createComponents(context, this.#loop, bytesSinceSnapshot);
     const effectHandler = new EffectHandler(context, this.#loop, this.#components);
     this.peerEvents = new PeerEvents(context, this.#loop, this.#components);
+    this.logExport = createLogExport(context, this.#loop);
     const { view, monitor, writes } = this.#components;
     this.view = view;
     this.monitor = monitor;

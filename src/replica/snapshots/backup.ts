@@ -107,7 +107,7 @@ export function awaitReadBarrier(replica: Pick<Replica, 'read'>): Promise<void> 
  * Protects a snapshot from deletion until the backup is released. @throws RaftkvError BACKUP_INVALID if there is no
  * snapshot
  */
-function pinSnapshot(snapshots: Snapshots, info: SnapshotInfo | null): Backup {
+export function pinSnapshot(snapshots: Snapshots, info: SnapshotInfo | null): Backup {
   const release = info && snapshots.hold(info.index, info.term);
   if (info === null || release === null) throw noSnapshotError();
   return {

@@ -12,6 +12,7 @@ import {
   secureServer,
 } from '../../base/tls.ts';
 import type { Replica, ReplicaStatus } from '../../replica/replica.ts';
+import type { LogExport } from '../../replica/snapshots/log-export.ts';
 import type { Credentials } from '../access/credentials.ts';
 import { Denials } from '../access/denials.ts';
 import type { ClusterFeed } from '../feed/feed.ts';
@@ -23,6 +24,7 @@ import {
   createAccessCheck,
   unidentifiedCaller,
 } from './access.ts';
+import { createArchivingHandlers } from './archiving.ts';
 import { limitConnections } from './connections.ts';
 import { createEventsHandler } from './events.ts';
 import { type LeaderContext, type LeaderReplica, leaderResponse, raiseLevel, readMemberChange } from './members.ts';
@@ -45,6 +47,7 @@ import { createSnapshotHandler } from './snapshot.ts';
  *   POST /check     compares the state of all replicas; leader only (admin/members.ts)
  *   POST /upgrade   raises the cluster level (the cluster's feature version); leader only (admin/members.ts)
  *   GET  /snapshot  downloads a backup of the whole store (admin/snapshot.ts)
+ *   GET  /log       streams the log to an archiver, which gets its base from /snapshot/stored (admin/archiving.ts)
  *
  * The port can be opened before the replica exists. Until then, the replica status is null and the node is live but not
  * ready.
@@ -82,7 +85,7 @@ interface NodeIdentity {
   readonly addresses: { readonly client: string; readonly peer: string; readonly admin: string };
 }
 
-export type AdminReplica = LeaderReplica & Pick<Replica, 'backup'>;
+export type AdminReplica = LeaderReplica & Pick<Replica, 'backup'> & { readonly logExport: LogExport };
 
 export interface AdminPortOptions extends Pick<ListenOptions, 'host' | 'port' | 'signal'> {
   readonly clock: Clock;
@@ -239,6 +242,16 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
     audit(logger, 'backup', caller);
     return sendBackup(replica, request, response);
   });
+  const { sendLog, sendStoredSnapshot } = createArchivingHandlers(cluster, options.clock, logger);
+  const archivingRoute = (action: 'log' | 'backup', handle: typeof sendLog): Route => ({
+    GET: {
+      permission: 'admin',
+      handle: withReplica((replica, request, response, caller) => {
+        audit(logger, action, caller);
+        return handle(replica.logExport, request, response);
+      }),
+    },
+  });
   const probeReadiness = { permission: 'none', handle: createReadinessHandler(readiness) } as const;
   return new Map<string, Route>([
     ['/', readOnlyRoute('monitor', () => pageResponse(() => options.page('page')))],
@@ -259,6 +272,8 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
     ['/check', { POST: { permission: 'admin', handle: leaderHandler('/check', (replica) => replica.check()) } }],
     ['/upgrade', { POST: { permission: 'admin', handle: upgrade } }],
     ['/snapshot', { GET: { permission: 'admin', handle: backup } }],
+    ['/snapshot/stored', archivingRoute('backup', sendStoredSnapshot)],
+    ['/log', archivingRoute('log', sendLog)],
   ]);
 }
 
@@ -266,6 +281,7 @@ const AUDIT_MESSAGES = {
   membership: 'a client requested a membership change',
   upgrade: 'a client requested to finish the upgrade',
   backup: 'a client requested a backup',
+  log: 'a client requested the log',
 };
 
 /** Logs before the action starts, so that there is a record even if the node dies during it. */

@@ -78,7 +78,7 @@ export function createSnapshotHandler(cluster: string, clock: Clock, logger: Log
   };
 }
 
-function writeHead(response: ServerResponse, { info }: Backup, cluster: string): void {
+export function writeHead(response: ServerResponse, { info }: Backup, cluster: string): void {
   response.writeHead(200, {
     'content-type': 'application/octet-stream',
     'content-length': info.byteLength,
@@ -90,7 +90,7 @@ function writeHead(response: ServerResponse, { info }: Backup, cluster: string):
 }
 
 /** Writes the backup to the response. Resolves once all bytes are handed to the kernel or the client is gone. */
-async function streamBackup(backup: Backup, response: ServerResponse, clock: Clock) {
+export async function streamBackup(backup: Backup, response: ServerResponse, clock: Clock) {
   const { byteLength } = backup.info;
   let sentBytes = 0;
   let hasStalled = false;
@@ -118,7 +118,7 @@ async function streamBackup(backup: Backup, response: ServerResponse, clock: Clo
 /**
  * Resolves when `event` fires or the connection closes. Calls `onStalled` if neither happens within `STALLED_MS_MAX`.
  */
-function waitForEvent(
+export function waitForEvent(
   response: ServerResponse,
   event: 'drain' | 'finish',
   clock: Clock,

@@ -203,6 +203,8 @@ describe('the admin port', () => {
         '/check',
         '/upgrade',
         '/snapshot',
+        '/snapshot/stored',
+        '/log',
       ],
     });
   });
@@ -296,6 +298,7 @@ function fakeReplica(changes: Partial<AdminReplica> = {}): AdminReplica {
     backup: () => Promise.reject(new Error('unexpected')),
     raiseLevel: () => Promise.reject(new Error('unexpected')),
     status: () => replicaStatus,
+    logExport: { bounds: () => expect.unreachable(), read: () => expect.unreachable(), storedSnapshot: () => null },
     ...changes,
   };
 }

@@ -18,11 +18,21 @@ const MONITORING = ['/', '/learn', '/status', '/metrics', '/members'].flatMap((p
   `GET ${path}`,
   `HEAD ${path}`,
 ]);
-const ADMINISTRATION = ['POST /members', 'POST /check', 'POST /upgrade', 'GET /snapshot', 'GET /snapshot?stale'];
+const ADMINISTRATION = [
+  'POST /members',
+  'POST /check',
+  'POST /upgrade',
+  'GET /snapshot',
+  'GET /snapshot?stale',
+  'GET /snapshot/stored',
+  'GET /log',
+];
 
 async function open(credentials = credentialsOf(USERS)) {
   const info = vi.fn();
-  const replica = new FakeReplica();
+  const bounds = () => ({ clusterId: '', firstIndex: 1, lastIndex: 0 });
+  const logExport = { bounds, read: () => expect.unreachable(), storedSnapshot: () => null };
+  const replica = Object.assign(new FakeReplica(), { logExport });
   const admin = await openAdminPort({
     ...adminPortOptions(),
     ...{ credentials, denials: new Denials({ warn() {} }), logger: { ...silentLogger, info } },
@@ -107,12 +117,22 @@ describe('with permissions, the admin port', () => {
 describe('the audit log', () => {
   it('has one line for each membership change, upgrade and backup, even without permissions', async () => {
     const { send, info } = await open(createCredentials(loginsOf(USERS)));
-    for (const what of ['POST /members', 'POST /upgrade', 'GET /snapshot', 'GET /members']) await send('shop', what);
+    for (const what of [
+      'POST /members',
+      'POST /upgrade',
+      'GET /snapshot',
+      'GET /snapshot/stored',
+      'GET /log',
+      'GET /members',
+    ])
+      await send('shop', what);
     const caller = { user: 'shop', client: expect.stringMatching(/^127\.0\.0\.1:\d+$/) };
     expect(info.mock.calls.map(([fields]) => fields)).toEqual([
       { audit: 'membership', ...caller, change: { op: 'remove', id: 3 } },
       { audit: 'upgrade', ...caller },
       { audit: 'backup', ...caller },
+      { audit: 'backup', ...caller },
+      { audit: 'log', ...caller },
     ]);
   });
 

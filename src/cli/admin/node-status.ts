@@ -1,0 +1,57 @@
+import type { NodeConfig } from '../../config/schema.ts';
+import type { StatusBody } from '../../server/admin/admin-port.ts';
+import { explainFailure, isBody, isFailureBody, type OperatorAccess, requestAdminJson } from './admin-client.ts';
+
+/** Fetches the nodes' statuses from their admin ports, and determines which cluster id they have. */
+
+/** Status request timeout. A slower node is effectively unreachable, and a user is waiting. */
+const RESPONSE_MS_MAX = 2_000;
+
+/** A node to query. Its address comes from `cluster.json` or from the cluster's membership. */
+export type StatusTarget = Pick<NodeConfig, 'id' | 'host' | 'clientPort' | 'adminPort'>;
+
+export interface NodeReport {
+  readonly node: StatusTarget;
+  /** Null if the node was unreachable or its response was not valid for this node and cluster. */
+  readonly response: StatusBody | null;
+  /** Why the request failed; empty on success. */
+  readonly failure: string;
+}
+
+export function fetchAllStatuses(access: OperatorAccess, nodes: readonly StatusTarget[]): Promise<NodeReport[]> {
+  return Promise.all(nodes.map((node) => fetchStatus(access, node)));
+}
+
+/** Fetches one node's status from its admin port. Never rejects: failures are recorded in the report. */
+export async function fetchStatus(access: OperatorAccess, node: StatusTarget): Promise<NodeReport> {
+  const failed = (failure: string): NodeReport => ({ node, response: null, failure });
+  try {
+    const { status, body } = await requestAdminJson(access, node, { path: '/status', msMax: RESPONSE_MS_MAX });
+    if (status !== 200 && isFailureBody(body)) return failed(body.error);
+    if (!isBody<StatusBody>(body, 'cluster', 'nodeId', 'replica') || typeof body.replica !== 'object')
+      return failed('the server is not a raftkv node');
+    if (body.cluster !== access.cluster || body.nodeId !== node.id)
+      return failed(`the server is node ${body.nodeId} of cluster ${body.cluster}`);
+    return { node, response: body, failure: '' };
+  } catch (error) {
+    return failed(explainFailure(error, RESPONSE_MS_MAX));
+  }
+}
+
+export function filterByClusterId(reports: readonly NodeReport[], clusterId: string): readonly NodeReport[] {
+  return reports.filter(({ response }) => (response?.replica?.clusterId ?? '') === clusterId);
+}
+
+/**
+ * Picks the cluster id to report on, preferring one with a leader, then the most common. Nodes in one configuration can
+ * have data directories from different clusters, which know nothing about each other.
+ */
+export function mainClusterId(reports: readonly NodeReport[]): string {
+  const ids = new Set(reports.map(({ response }) => response?.replica?.clusterId ?? ''));
+  const weightOf = (clusterId: string) => {
+    const same = filterByClusterId(reports, clusterId);
+    const hasLeader = same.some(({ response }) => response?.replica?.leader);
+    return (clusterId === '' ? 0 : same.length) + (hasLeader ? reports.length : 0);
+  };
+  return [...ids].sort((a, b) => weightOf(b) - weightOf(a))[0] ?? '';
+}
