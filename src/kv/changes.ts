@@ -81,6 +81,7 @@ const VERBS: Readonly<Record<Op, ChangeVerb | 'byFlags' | null>> = {
   [Op.transaction]: null,
   [Op.check]: null,
   [Op.part]: null,
+  [Op.author]: null,
 };
 
 const VERBS_BY_MODE: Readonly<Record<MetaMode, ChangeVerb>> = ['set', 'add', 'replace', 'append', 'prepend'];

@@ -4,6 +4,7 @@ import { ClassicCommands } from './classic-commands.ts';
 import { NewValue } from './items/new-value.ts';
 import { type MachineState, maintainStore, nextCas, removeIfExpired } from './machine-state.ts';
 import { MetaCommands } from './meta-commands.ts';
+import type { CurrentAuthor } from './operations/author.ts';
 import type { BatchHeader } from './operations/batch.ts';
 import { levelOfAssembledCommand } from './operations/batch-validation.ts';
 import { CommandReader } from './operations/command-reader.ts';
@@ -27,7 +28,8 @@ export interface ExecutionHooks {
   readonly observer: ChangeObserver | null;
   /**
    * Called just before a command executes, so that a replay can read the items that it is about to change. A command in
-   * parts is reported once it is complete, and a duplicate is not reported. Always null on a node.
+   * parts is reported once it is complete, and a duplicate is not reported. `command.author.name` is the user who sent
+   * it. Always null on a node.
    */
   readonly beforeCommand: ((command: Readonly<CommandReader>, payload: Buffer) => void) | null;
 }
@@ -57,6 +59,16 @@ export class CommandExecutor {
     this.#transactions = new Transactions(state, this.#command, this.#classic, this.#notifyObserver);
   }
 
+  get author(): CurrentAuthor {
+    return this.#command.author;
+  }
+
+  /** Call after the last command of a batch. An author never carries over to the next batch. */
+  endBatch(): void {
+    this.item = null;
+    this.#command.author.clear();
+  }
+
   /** Decodes the command at offset `at` for the next call to `execute`. Returns the offset of the next command. */
   read(payload: Buffer, at: number): number {
     maintainStore(this.#state);
@@ -64,15 +76,15 @@ export class CommandExecutor {
   }
 
   execute(payload: Buffer, limits: BatchHeader): ResultCode {
-    const { op, sessionId, epoch, number } = this.#command;
+    const { op, sessionId, epoch, number, author } = this.#command;
     const { clientSessions, timeMs } = this.#state;
     this.item = null;
     this.text = '';
     this.detail = null;
     if (op === Op.part) return this.#addPart(payload, limits);
     if (isSessionOp(op))
-      return this.#setResult(clientSessions.execute(op, sessionId, number, nextCas(this.#state), timeMs));
-    const cached = sessionId === 0 ? null : clientSessions.admitWrite(sessionId, epoch, number, timeMs);
+      return this.#setResult(clientSessions.execute(op, sessionId, number, nextCas(this.#state), timeMs, author));
+    const cached = sessionId === 0 ? null : clientSessions.admitWrite(sessionId, epoch, number, timeMs, author);
     if (cached !== null) return this.#replayCachedResult(cached);
     this.#hooks.beforeCommand?.(this.#command, payload);
     let code: ResultCode;
@@ -142,9 +154,10 @@ export class CommandExecutor {
     const state = this.#state;
     const delaySeconds = this.#command.arg();
     const atMs = delaySeconds === 0 ? state.timeMs : expiryOf(delaySeconds, state.timeMs);
-    state.flushAtMs = Number.POSITIVE_INFINITY;
-    if (atMs > state.timeMs) state.flushAtMs = atMs;
-    else state.store.clear();
+    const isDelayed = atMs > state.timeMs;
+    state.flushAtMs = isDelayed ? atMs : Number.POSITIVE_INFINITY;
+    state.flushAuthor = isDelayed ? this.author.toByteString() : '';
+    if (!isDelayed) state.store.clear();
     return 'ok';
   }
 }

@@ -16,6 +16,8 @@ export interface MachineState {
   timeMs: number;
   /** When the pending delayed `flush_all` takes effect; `Infinity` if there is none. Always after `timeMs`. */
   flushAtMs: number;
+  /** The author of the pending delayed flush, as a byte string; empty if there is no such flush or it has no author. */
+  flushAuthor: string;
   /** The most recently generated CAS value. */
   casCounter: number;
   /** The total number of times that an item has been stored. */
@@ -30,6 +32,7 @@ export function emptyState(): MachineState {
     level: FIRST_LEVEL,
     timeMs: 0,
     flushAtMs: Number.POSITIVE_INFINITY,
+    flushAuthor: '',
     casCounter: 0,
     totalItems: 0,
   };

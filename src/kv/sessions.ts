@@ -1,5 +1,7 @@
 import { COUNT_MAX, readUint64, writeUint64 } from '../base/uint64.ts';
-import { Op, type Result, type ResultCode, type SessionOp } from './operations/operations.ts';
+import type { CurrentAuthor } from './operations/author.ts';
+import { AUTHOR_BYTES_MAX } from './operations/batch.ts';
+import { AUTHOR_LEVEL, Op, type Result, type ResultCode, type SessionOp } from './operations/operations.ts';
 
 /**
  * Deduplication at two levels. Proposer sessions make each write batch take effect at most once, even if a node resends
@@ -166,6 +168,8 @@ export interface CachedResult {
 export interface ClientSession {
   /** Unique within the cluster and never reused. */
   readonly id: number;
+  /** The author who may use the session, as a byte string. Empty until a command with an author has used it. */
+  owner: string;
   /** Increases each time the client resumes the session on a new connection. Only the current epoch may write. */
   epoch: number;
   /** The number of the last write that was applied or abandoned. */
@@ -186,6 +190,8 @@ export interface ClientSession {
  * - Only `beginSession` creates a session. If any write could, a late duplicate would revive an expired session.
  * - Resuming on another connection is also a log entry, and starts a new epoch. From then on, writes from earlier
  *   connections, or from a clone of the application, are rejected.
+ * - Session ids can be guessed, so a session belongs to the first author who opens, resumes or writes in it. To anyone
+ *   else, it looks like a session that has ended.
  */
 export class ClientSessions {
   readonly #sessions = new Map<number, ClientSession>();
@@ -200,18 +206,26 @@ export class ClientSessions {
    * @param next on resume, the first write that the client may still send; earlier unapplied writes are abandoned
    * @param freshId a number that has never been used before, for the new session id or epoch
    */
-  execute(op: SessionOp, id: number, next: number, freshId: number, nowMs: number): Result {
+  execute(op: SessionOp, id: number, next: number, freshId: number, nowMs: number, author: CurrentAuthor): Result {
     switch (op) {
       case Op.beginSession:
         if (this.#sessions.size >= CLIENT_SESSIONS_MAX && !this.#evictIdlest(nowMs)) return TOO_MANY_SESSIONS;
-        this.#sessions.set(freshId, { id: freshId, epoch: freshId, last: 0, lastUsedMs: nowMs, cachedResults: [] });
+        this.#sessions.set(freshId, {
+          id: freshId,
+          owner: author.toByteString(),
+          epoch: freshId,
+          last: 0,
+          lastUsedMs: nowMs,
+          cachedResults: [],
+        });
         return openedResult(freshId, freshId, 0);
       case Op.resumeSession: {
         const session = this.#find(id, nowMs);
-        if (session === undefined) return SESSION_ENDED;
+        if (session === undefined || !mayUse(session, author)) return SESSION_ENDED;
         // With a larger number, later write numbers could exceed the safe integer range.
         if (next > COUNT_MAX) return OUT_OF_ORDER;
         const { last, cachedResults } = session;
+        session.owner ||= author.toByteString();
         session.epoch = freshId;
         session.lastUsedMs = nowMs;
         session.last = Math.max(last, next - 1);
@@ -219,9 +233,12 @@ export class ClientSessions {
           cachedResults[n % CACHED_RESULTS_MAX] = undefined;
         return openedResult(id, freshId, last);
       }
-      case Op.endSession:
+      case Op.endSession: {
+        const session = this.#sessions.get(id);
+        if (session !== undefined && !mayUse(session, author)) return SESSION_ENDED;
         this.#sessions.delete(id);
         return { code: 'ok', text: '', detail: null };
+      }
     }
   }
 
@@ -229,10 +246,11 @@ export class ClientSessions {
    * Returns null and records the write if it is the next in its session; the caller must then execute it and call
    * `cacheResult`. Otherwise returns the write's cached result or a rejection.
    */
-  admitWrite(id: number, epoch: number, number: number, nowMs: number): CachedResult | null {
+  admitWrite(id: number, epoch: number, number: number, nowMs: number, author: CurrentAuthor): CachedResult | null {
     const session = this.#find(id, nowMs);
-    if (session === undefined) return SESSION_ENDED;
+    if (session === undefined || !mayUse(session, author)) return SESSION_ENDED;
     if (epoch !== session.epoch) return SESSION_MOVED;
+    session.owner ||= author.toByteString();
     session.lastUsedMs = nowMs;
     if (number === session.last + 1) {
       session.last = number;
@@ -272,6 +290,18 @@ export class ClientSessions {
   }
 }
 
+/** The author of clients that have not logged in, on a node that has logins but does not require them. */
+const ANONYMOUS = 'anonymous';
+
+/**
+ * A command without an author may use the sessions of `anonymous`: while logins are being enabled node by node, the
+ * same client is `anonymous` on some nodes and has no author on the others. It may not use anyone else's, because a
+ * node that has not applied the latest level entry omits the authors of all its users.
+ */
+function mayUse({ owner }: ClientSession, author: CurrentAuthor): boolean {
+  return owner === '' || (author.isNone ? owner === ANONYMOUS : author.equals(owner));
+}
+
 function openedResult(sessionId: number, epoch: number, last: number): Result {
   return { code: 'number', text: `${sessionId}`, detail: { kind: 'session', sessionId, epoch, last } };
 }
@@ -299,11 +329,30 @@ const CACHED_RESULT_CODES: readonly (ResultCode | undefined)[] = [
   'notCommitted',
 ];
 const SESSION_BYTES = 36;
+const AUTHOR_LENGTH_BYTES = 2;
 
-/** Encodes all client sessions for a snapshot, after `headroomBytes`. For the format, see snapshot-iterator.ts. */
-export function encodeClientSessions(clients: ClientSessions, headroomBytes: number): Buffer {
-  const parts = [Buffer.alloc(headroomBytes)];
-  for (const { id, epoch, last, lastUsedMs, cachedResults } of clients.values()) {
+/** Encodes an author's byte string for a snapshot at cluster level `level`. Below `AUTHOR_LEVEL`, it takes no space. */
+export function encodeAuthor(author: string, level: number): Buffer {
+  if (level < AUTHOR_LEVEL) return Buffer.alloc(0);
+  const bytes = Buffer.alloc(AUTHOR_LENGTH_BYTES + author.length);
+  bytes.write(author, bytes.writeUInt16LE(author.length), 'latin1');
+  return bytes;
+}
+
+/** Decodes what `encodeAuthor` wrote at offset `at`. Returns null if it is malformed. */
+export function decodeAuthor(bytes: Buffer, at: number, level: number): { author: string; end: number } | null {
+  if (level < AUTHOR_LEVEL) return { author: '', end: at };
+  const start = at + AUTHOR_LENGTH_BYTES;
+  if (start > bytes.length) return null;
+  const end = start + bytes.readUInt16LE(at);
+  if (end > bytes.length || end - start > AUTHOR_BYTES_MAX) return null;
+  return { author: bytes.toString('latin1', start, end), end };
+}
+
+/** Encodes all client sessions for a snapshot at cluster level `level`. For the format, see snapshot-iterator.ts. */
+export function encodeClientSessions(clients: ClientSessions, level: number): Buffer {
+  const parts: Buffer[] = [];
+  for (const { id, owner, epoch, last, lastUsedMs, cachedResults } of clients.values()) {
     const first = Math.max(1, last - CACHED_RESULTS_MAX + 1);
     const head = Buffer.alloc(SESSION_BYTES);
     writeUint64(head, id, 0);
@@ -311,7 +360,7 @@ export function encodeClientSessions(clients: ClientSessions, headroomBytes: num
     writeUint64(head, last, 16);
     head.writeDoubleLE(lastUsedMs, 24);
     head.writeUInt32LE(last - first + 1, 32);
-    parts.push(head);
+    parts.push(head, encodeAuthor(owner, level));
     let text = '';
     for (let n = first; n <= last; n++) {
       const cached = cachedResults[n % CACHED_RESULTS_MAX];
@@ -324,7 +373,7 @@ export function encodeClientSessions(clients: ClientSessions, headroomBytes: num
 }
 
 /** Decodes the client sessions from offset `at` to the end of `bytes`. Returns null if they are malformed. */
-export function decodeClientSessions(bytes: Buffer, at: number): ClientSessions | null {
+export function decodeClientSessions(bytes: Buffer, at: number, level: number): ClientSessions | null {
   const clients = new ClientSessions();
   let position = at;
   while (position < bytes.length) {
@@ -335,7 +384,9 @@ export function decodeClientSessions(bytes: Buffer, at: number): ClientSessions 
     const isValid =
       [id, epoch, last].every(Number.isSafeInteger) && id > 0 && epoch >= id && Number.isFinite(lastUsedMs);
     if (!isValid || count !== Math.min(last, CACHED_RESULTS_MAX)) return null;
-    position += SESSION_BYTES;
+    const owner = decodeAuthor(bytes, position + SESSION_BYTES, level);
+    if (owner === null) return null;
+    position = owner.end;
     const cachedResults: (CachedResult | undefined)[] = [];
     for (let n = last - count + 1; n <= last; n++) {
       const code = bytes[position] ?? CACHED_RESULT_CODES.length;
@@ -346,7 +397,7 @@ export function decodeClientSessions(bytes: Buffer, at: number): ClientSessions 
         cachedResults[n % CACHED_RESULTS_MAX] = { code: resultCode, text: bytes.toString('latin1', position + 2, end) };
       position = end;
     }
-    clients.load({ id, epoch, last, lastUsedMs, cachedResults });
+    clients.load({ id, owner: owner.author, epoch, last, lastUsedMs, cachedResults });
   }
   return clients;
 }

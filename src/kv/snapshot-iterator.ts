@@ -8,7 +8,7 @@ import type { StoredItem } from './items/stored-item.ts';
 import type { MachineState } from './machine-state.ts';
 import { KEY_BYTES_MAX } from './operations/batch.ts';
 import { WordField } from './records/segment.ts';
-import { encodeClientSessions, type UnfinishedCommand } from './sessions.ts';
+import { encodeAuthor, encodeClientSessions, type UnfinishedCommand } from './sessions.ts';
 
 /**
  * Encodes the state machine as a snapshot, which is a sequence of chunks. All fields are little-endian. The enclosing
@@ -37,13 +37,15 @@ import { encodeClientSessions, type UnfinishedCommand } from './sessions.ts';
  *
  * from version 5 on, the second chunk:
  *  0  u32 zero
- *  4  client sessions, each:
+ *  4  from version 6 on, the author of the pending delayed flush: u16 length (0: none), user name
+ *  …  client sessions, each:
  *      0  u64 id
  *      8  u64 epoch
  *     16  u64 last
  *     24  f64 lastUsedMs
  *     32  u32 count         number of cached results; they are stored oldest first and end with write `last`
- *     36  cached results, each: u8 code (0: none), u8 length of the text, text
+ *     36  from version 6 on, the owner: u16 length (0: none), user name
+ *      …  cached results, each: u8 code (0: none), u8 length of the text, text
  *
  * all remaining chunks:
  *  0  u32 crc           CRC-32 of the rest of the chunk, seeded with the previous chunk's crc
@@ -125,8 +127,7 @@ export class SnapshotIterator {
     this.#unfinished = state.sessions.unfinished();
     this.#header = headerOf(state, this.#iterator);
     this.#crc = state.level === FIRST_LEVEL ? 0 : null;
-    this.#clientSessionsChunk =
-      state.level === FIRST_LEVEL ? null : encodeClientSessions(state.clientSessions, CHECKSUM_BYTES);
+    this.#clientSessionsChunk = state.level === FIRST_LEVEL ? null : secondChunkOf(state);
   }
 
   /** True until `next` returns null or `close` is called. */
@@ -240,6 +241,11 @@ function headerOf(state: MachineState, iterator: StoreIterator): Buffer {
     at += SESSION_BYTES;
   }
   return bytes;
+}
+
+function secondChunkOf({ flushAuthor, clientSessions, level }: MachineState): Buffer {
+  const checksum = Buffer.alloc(CHECKSUM_BYTES);
+  return Buffer.concat([checksum, encodeAuthor(flushAuthor, level), encodeClientSessions(clientSessions, level)]);
 }
 
 function writeItemHeader(view: DataView, at: number, item: StoredItem): void {

@@ -13,7 +13,7 @@ import {
 } from './operations/batch.ts';
 import { casOf, STALE, WON } from './operations/meta.ts';
 import { LargeValue } from './records/large-value.ts';
-import { ClientSessions, decodeClientSessions, ProposerSessions } from './sessions.ts';
+import { ClientSessions, decodeAuthor, decodeClientSessions, ProposerSessions } from './sessions.ts';
 import {
   CHECKSUM_BYTES,
   HEADER_BYTES,
@@ -37,7 +37,7 @@ import { StateMachine } from './state-machine.ts';
 export type { SnapshotIterator };
 
 /** The fields of the first chunk, except the sessions. */
-interface Header extends Omit<MachineState, 'store' | 'sessions' | 'clientSessions'> {
+interface Header extends Omit<MachineState, 'store' | 'sessions' | 'clientSessions' | 'flushAuthor'> {
   readonly items: number;
   readonly itemBytes: number;
 }
@@ -50,6 +50,7 @@ export class SnapshotLoader {
   readonly #sessions = new ProposerSessions();
   /** Null until the chunk with the client sessions has been loaded. */
   #clientSessions: ClientSessions | null = null;
+  #flushAuthor = '';
   #header: Header | null = null;
   readonly #value = new NewValue();
   /**
@@ -75,8 +76,7 @@ export class SnapshotLoader {
       this.#header = this.#readHeader(chunk);
       if (this.#header.level === FIRST_LEVEL) this.#clientSessions = new ClientSessions();
     } else if (this.#clientSessions === null) {
-      this.#clientSessions = decodeClientSessions(chunk, CHECKSUM_BYTES);
-      if (this.#clientSessions === null) throw corruptError('has an invalid client session');
+      this.#readSecondChunk(chunk, this.#header);
     } else {
       this.#readItems(chunk);
     }
@@ -96,7 +96,13 @@ export class SnapshotLoader {
       throw corruptError(`should have ${items} items of ${itemBytes} bytes but has ${this.items} of ${loadedBytes}`);
     }
     return new StateMachine(
-      { store: this.#store, sessions: this.#sessions, clientSessions: clients, ...scalars },
+      {
+        store: this.#store,
+        sessions: this.#sessions,
+        flushAuthor: this.#flushAuthor,
+        clientSessions: clients,
+        ...scalars,
+      },
       index,
     );
   }
@@ -135,6 +141,15 @@ export class SnapshotLoader {
       this.#sessions.load(proposer, { sessionId, incarnation, lastSequence });
     }
     if (this.#sessions.size !== count) throw corruptError('has two sessions for the same node');
+  }
+
+  #readSecondChunk(chunk: Buffer, { level, flushAtMs }: Header): void {
+    const flush = decodeAuthor(chunk, CHECKSUM_BYTES, level);
+    if (flush === null || (flush.author !== '' && flushAtMs === Number.POSITIVE_INFINITY))
+      throw corruptError('has an invalid author of a delayed flush');
+    this.#flushAuthor = flush.author;
+    this.#clientSessions = decodeClientSessions(chunk, flush.end, level);
+    if (this.#clientSessions === null) throw corruptError('has an invalid client session');
   }
 
   #readItems(chunk: Buffer): void {

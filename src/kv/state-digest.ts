@@ -15,6 +15,8 @@ const KIND_COUNTERS = 3;
 const KIND_LEVEL = 4;
 const KIND_CLIENT_SESSION = 5;
 const KIND_UNFINISHED = 6;
+const KIND_SESSION_OWNER = 7;
+const KIND_FLUSH_AUTHOR = 8;
 
 /** The maximum number of items per call to `next`. This many small items take about as long as `BYTES_PER_SLICE`. */
 const STEPS_PER_SLICE = 2048;
@@ -142,10 +144,13 @@ function beginUnfinished(digest: SetDigest, { proposer, totalBytes, bytes }: Unf
 
 /** Digests everything except items and unfinished commands. */
 function addMetadata(digest: SetDigest, state: MachineState): void {
-  const { sessions, clientSessions: clients, level, timeMs, flushAtMs, casCounter, totalItems } = state;
+  const { sessions, clientSessions: clients, level, timeMs, flushAtMs, flushAuthor, casCounter, totalItems } = state;
   // Omitted at the first level, where the digest must match that of nodes running the first release.
   if (level > FIRST_LEVEL) digest.begin(KIND_LEVEL).number(level).end();
-  for (const { id, epoch, last, lastUsedMs, cachedResults } of clients.values()) {
+  // Authors are separate members, so that a state without any has the same digest as in versions that lack them.
+  if (flushAuthor !== '') digest.begin(KIND_FLUSH_AUTHOR).text(flushAuthor).end();
+  for (const { id, owner, epoch, last, lastUsedMs, cachedResults } of clients.values()) {
+    if (owner !== '') digest.begin(KIND_SESSION_OWNER).number(id).text(owner).end();
     digest.begin(KIND_CLIENT_SESSION).number(id).number(epoch).number(last).number(lastUsedMs);
     // Only the latest cached result is digested. Like `last`, all of them are determined by the log.
     const cached = cachedResults[last % CACHED_RESULTS_MAX];

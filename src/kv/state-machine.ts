@@ -3,6 +3,7 @@ import type { ChangeObserver } from './changes.ts';
 import { CommandExecutor, type ExecutionHooks } from './command-executor.ts';
 import type { Store } from './items/store.ts';
 import { emptyState, type MachineState } from './machine-state.ts';
+import { userNameOf } from './operations/author.ts';
 import {
   BATCH_HEADER_BYTES,
   type BatchHeader,
@@ -98,6 +99,16 @@ export class StateMachine {
   /** When the pending delayed flush takes effect, in cluster time; `Infinity` if there is none. */
   get flushAtMs(): number {
     return this.#state.flushAtMs;
+  }
+
+  /** The user who requested the pending delayed flush; null if there is no such flush or it has no author. */
+  get flushAuthor(): string | null {
+    return userNameOf(this.#state.flushAuthor);
+  }
+
+  /** For observers: the user who sent the command being executed; null if it has no author, and between batches. */
+  get author(): string | null {
+    return this.#executor.author.name;
   }
 
   get casCounter(): number {
@@ -208,7 +219,7 @@ export class StateMachine {
       const code = executor.execute(payload, header);
       if (sink !== null) sink.result(position, code, executor.item, executor.text, executor.detail);
     }
-    executor.item = null;
+    executor.endBatch();
     return 'applied';
   }
 
@@ -272,6 +283,7 @@ export class StateMachine {
     this.#state.timeMs = timeMs;
     if (this.#state.flushAtMs > timeMs) return;
     this.#state.flushAtMs = Number.POSITIVE_INFINITY;
+    this.#state.flushAuthor = '';
     this.#state.store.clear();
   }
 }

@@ -24,6 +24,8 @@ import type { StoreView } from './store-view.ts';
 export interface WriteCompletion {
   /** Identifies the client. When a single client is writing, its batches are not delayed to wait for other clients. */
   readonly owner?: unknown;
+  /** The user who sent the commands, which the log records if the cluster level allows it. Null without logins. */
+  readonly author?: string | null;
   written(code: ResultCode, item: Item | null, text: string, detail: ResultDetail | null): void;
   writeFailed(failure: Failure): void;
 }

@@ -8,6 +8,7 @@ import {
   type ResultCode,
   type ResultDetail,
   type ResultSink,
+  type SessionPosition,
   type Item as StoredItem,
   type TimeSlice,
 } from '../../src/kv/operations/operations.ts';
@@ -22,6 +23,8 @@ export interface Command {
   readonly flags?: number;
   readonly exptime?: number;
   readonly arg?: bigint;
+  readonly author?: string;
+  readonly session?: SessionPosition;
 }
 
 /** The fields of an item that classic commands use. */
@@ -57,7 +60,10 @@ export function addTo(builder: BatchBuilder | CommandList, command: Command): vo
   const { op, key = '', value = '', flags = 0, exptime = 0, arg = 0n } = command;
   const high = Number(arg >> 32n);
   const low = Number(arg & 0xffff_ffffn);
-  builder.add(commandOf(op, key, value, { flags, exptimeSeconds: exptime, high, low }));
+  const write = commandOf(op, key, value, { flags, exptimeSeconds: exptime, high, low });
+  write.session = command.session ?? null;
+  if (builder instanceof BatchBuilder) builder.setAuthor(command.author ?? null);
+  builder.add(write);
 }
 
 export function transactionOf(commands: readonly Command[]): Command {

@@ -4,7 +4,7 @@ import { RaftkvError } from '../../src/base/errors.ts';
 import { highestLevel } from '../../src/base/versions.ts';
 import { registrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder } from '../../src/kv/operations/command-list.ts';
-import {
+import { AUTHOR_LEVEL,
   type Item,
   Op,
   opTraits,
@@ -92,6 +92,7 @@ export class FakeReplica implements Replica {
   propose(command: WriteCommand, completion: WriteCompletion): void {
     const { op, source, keyStart, keyEnd } = command;
     this.proposals?.push(`${nameOf(op)} ${source.toString('latin1', keyStart, keyEnd)}`.trimEnd());
+    if (this.machine.level >= AUTHOR_LEVEL) this.#builder.setAuthor(completion.author ?? null);
     this.#builder.add(command);
     this.#writers.push(completion);
     this.#schedule();

@@ -37,6 +37,8 @@ interface CommandSummary {
   readonly op: string;
   readonly key: string;
   readonly valueBytes: number;
+  /** The user who sent the command; absent if the log does not record one. */
+  readonly author?: string;
 }
 
 const OP_NAMES = new Map<number, string>(Object.entries(Op).map(([name, code]) => [code, name]));
@@ -120,14 +122,18 @@ function detailsOf(entry: Entry): string {
   if (isRegistration(proposer, sequence))
     return `  ${time}  node ${proposer} incarnation ${sessionId} begins a session`;
   const commands = commandsOf(bytes);
-  const shown = commands.slice(0, COMMANDS_SHOWN_MAX).map(({ op, key, valueBytes }) => {
+  const shown = commands.slice(0, COMMANDS_SHOWN_MAX).map(({ op, key, valueBytes, author }) => {
     const value = valueBytes === 0 ? '' : ` (${valueBytes} bytes)`;
-    // Keys may contain any byte except spaces, so escape control characters before they reach a terminal.
-    return `${op}${key === '' ? '' : ` ${/^[!-~]+$/.test(key) ? key : JSON.stringify(key)}`}${value}`;
+    return `${op}${key === '' ? '' : ` ${quoteIfNeeded(key)}`}${value}${author === undefined ? '' : ` by ${quoteIfNeeded(author)}`}`;
   });
   const more = commands.length - shown.length;
   const rest = more > 0 ? `, and ${more} more` : '';
   return `  ${time}  node ${proposer} session ${sessionId} batch ${sequence}  ${shown.join(', ')}${rest}`;
+}
+
+/** Keys and user names may contain control characters, which must be escaped before they reach a terminal. */
+function quoteIfNeeded(text: string): string {
+  return /^[!-~]+$/.test(text) ? text : JSON.stringify(text);
 }
 
 function isRegistration(proposer: number, sequence: number): boolean {
@@ -141,7 +147,9 @@ function commandsOf(bytes: Buffer): CommandSummary[] {
   while (offset + COMMAND_HEADER_BYTES <= bytes.length) {
     offset = reader.read(bytes, offset);
     const op = OP_NAMES.get(reader.op) ?? `op ${reader.op}`;
-    commands.push({ op, key: keyText(reader.key(bytes)), valueBytes: reader.valueLength });
+    const command = { op, key: keyText(reader.key(bytes)), valueBytes: reader.valueLength };
+    const author = reader.author.name;
+    commands.push(author === null ? command : { ...command, author });
     // A transaction's value contains its commands in the same encoding, so continue reading inside it.
     if (reader.op === Op.transaction) offset = reader.valueStart;
   }

@@ -1,6 +1,8 @@
 import { cachedViewOf } from '../../base/bytes.ts';
 import { FIRST_LEVEL } from '../../base/versions.ts';
 import {
+  AUTHOR_BYTES_MAX,
+  AUTHOR_HEADER_BYTES,
   BATCH_HEADER_BYTES,
   type BatchHeader,
   COMMAND_BYTES_MAX,
@@ -11,7 +13,7 @@ import {
   SESSION_BLOCK_BYTES,
 } from './batch.ts';
 import { findMetaBlockProblem, META_BLOCK_BYTES } from './meta.ts';
-import { Op, opTraits, traitsOfNumber } from './operations.ts';
+import { AUTHOR_LEVEL, Op, opTraits, traitsOfNumber } from './operations.ts';
 
 /** Validates the structure of a write batch before any of it is applied, so that a malformed batch has no effect. */
 
@@ -33,7 +35,7 @@ export function validateBatch(bytes: Buffer, offset: number): BatchHeader {
  * that the command requires, or null if it is malformed.
  */
 export function levelOfAssembledCommand(bytes: Buffer): number | null {
-  if (bytes[0] === Op.part) return null;
+  if (bytes[0] === Op.part || bytes[0] === Op.author) return null;
   try {
     return validateCommands(bytes, 0, bytes.length, 1, false, 0);
   } catch {
@@ -54,6 +56,13 @@ function validateCommands(
   let level = FIRST_LEVEL;
   let at = start;
   for (let remaining = count; remaining > 0; remaining--) {
+    if (at + AUTHOR_HEADER_BYTES <= end && bytes[at] === Op.author && !isInTransaction) {
+      // The length includes the 8 reserved bits, so this also rejects a marker in which they are not zero.
+      const authorLength = view.getUint32(at, true) >>> 8;
+      if (authorLength > AUTHOR_BYTES_MAX) throw invalidBatch('has an author that is too long', offset);
+      level = Math.max(level, AUTHOR_LEVEL);
+      at += AUTHOR_HEADER_BYTES + authorLength;
+    }
     if (at + COMMAND_HEADER_BYTES > end) throw invalidBatch('ends in the middle of a command', offset);
     const head = view.getUint32(at, true);
     const op = head & 0xff;

@@ -37,6 +37,17 @@ import { FIRST_LEVEL } from '../../base/versions.ts';
  *     52  u8  op         the actual operation
  * ```
  *
+ * A command may be preceded by one author marker, which names the user who sent it and the following commands, up to
+ * the next marker or the end of the batch. Commands before the first marker have no author. Markers are not included in
+ * `count`, and do not appear inside a transaction or a command in parts, whose author is that of its last part.
+ *
+ * ```
+ *      0  u8  op         `author`
+ *      1  u16 length     0: the commands have no author
+ *      3  u8  zero
+ *      4  the user name, in UTF-8
+ * ```
+ *
  * The value of a `transaction` is a sequence of commands in the same encoding, and `argLow` is their count.
  *
  * The value of a `part` is one chunk of a large encoded command. `argHigh` is the total length of that command, and
@@ -50,6 +61,9 @@ export const BATCH_HEADER_BYTES = 44;
 export const COMMAND_HEADER_BYTES = 28;
 /** The size of the block between the command header and the key of a write in a client session. */
 export const SESSION_BLOCK_BYTES = 25;
+export const AUTHOR_HEADER_BYTES = 4;
+/** The maximum length of an author, which is that of a user name in `authFile`. */
+export const AUTHOR_BYTES_MAX = 256;
 
 /** The maximum key length, which is the same as in memcached. */
 export const KEY_BYTES_MAX = 250;

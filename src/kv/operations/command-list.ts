@@ -2,12 +2,15 @@ import { copyBytes, viewOf } from '../../base/bytes.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import { writeUint64 } from '../../base/uint64.ts';
 import {
+  AUTHOR_BYTES_MAX,
+  AUTHOR_HEADER_BYTES,
   BATCH_HEADER_BYTES,
   COMMAND_HEADER_BYTES,
   KEY_BYTES_MAX,
   SESSION_BLOCK_BYTES,
   writeBatchHeader,
 } from './batch.ts';
+import { CommandReader } from './command-reader.ts';
 import { Op, type SessionPosition, type WriteCommand } from './operations.ts';
 
 /** Encoders for command sequences: `CommandList` for transactions, and `BatchBuilder` for write batches. */
@@ -74,6 +77,19 @@ export class CommandList {
     this.count++;
   }
 
+  /** @throws RaftkvError INVARIANT_BROKEN if the name is too long, which reading `authFile` should have rejected */
+  protected addAuthorMarker(name: string): void {
+    const nameAt = this.length + AUTHOR_HEADER_BYTES;
+    // A UTF-16 code unit takes up to three bytes in UTF-8.
+    const endMax = nameAt + 3 * name.length;
+    if (endMax > this.bytes.length) this.#grow(endMax);
+    const length = this.bytes.write(name, nameAt);
+    if (length > AUTHOR_BYTES_MAX)
+      throw new RaftkvError('INVARIANT_BROKEN', `an author of ${length} bytes was proposed`);
+    this.#view.setUint32(this.length, Op.author | (length << 8), true);
+    this.length = nameAt + length;
+  }
+
   /** Removes all commands and keeps the buffer. */
   clear(): void {
     this.length = this.#headroomBytes;
@@ -107,12 +123,29 @@ const SCRATCH_BYTES_KEPT_MAX = 1024 * 1024;
 
 /** Builds one write batch at a time in a reusable scratch buffer. */
 export class BatchBuilder extends CommandList {
+  /** Whether the open batch has an author marker. */
+  hasAuthors = false;
   readonly #headroomBytes: number;
+  #author: string | null = null;
 
   /** @param headroomBytes the number of zero bytes before each batch, for the header of the log entry */
   constructor(headroomBytes: number) {
     super(headroomBytes + BATCH_HEADER_BYTES, SCRATCH_BYTES_INITIAL);
     this.#headroomBytes = headroomBytes;
+  }
+
+  /** Sets the author of the following commands of this batch. At least one command must be added next. */
+  setAuthor(name: string | null): void {
+    if (name === this.#author) return;
+    this.addAuthorMarker(name ?? '');
+    this.#author = name;
+    this.hasAuthors = true;
+  }
+
+  override clear(): void {
+    super.clear();
+    this.#author = null;
+    this.hasAuthors = false;
   }
 
   /** Finishes the batch and returns it, with its headroom, in a buffer that the caller owns. Resets the builder. */
@@ -129,4 +162,19 @@ export class BatchBuilder extends CommandList {
     if (!keepsScratch) this.setBuffer(Buffer.allocUnsafeSlow(SCRATCH_BYTES_INITIAL));
     return bytes;
   }
+}
+
+/** Returns a copy of a sealed batch, including its headroom, that has no author markers. */
+export function withoutAuthors(batch: Buffer, headroomBytes: number): Buffer {
+  const copy = Buffer.allocUnsafeSlow(batch.length);
+  const reader = new CommandReader();
+  let length = 0;
+  let runStart = 0;
+  for (let at = headroomBytes + BATCH_HEADER_BYTES; at < batch.length; at = reader.read(batch, at)) {
+    if (batch[at] !== Op.author) continue;
+    length += batch.copy(copy, length, runStart, at);
+    runStart = reader.author.read(batch, at);
+  }
+  length += batch.copy(copy, length, runStart);
+  return copy.subarray(0, length);
 }

@@ -1,5 +1,6 @@
 import { cachedViewOf } from '../../base/bytes.ts';
 import { readUint64 } from '../../base/uint64.ts';
+import { CurrentAuthor } from './author.ts';
 import { COMMAND_HEADER_BYTES, SESSION_BLOCK_BYTES } from './batch.ts';
 import { casOf } from './meta.ts';
 import { type AppliedOp, type Cas, Op } from './operations.ts';
@@ -18,11 +19,14 @@ export class CommandReader {
   sessionId = 0;
   epoch = 0;
   number = 0;
+  /** Carries over from one command to the next. Clear it before reusing the reader for another batch. */
+  readonly author = new CurrentAuthor();
 
-  /** Reads the command at `offset` and returns the offset of the next command. */
+  /** Reads the command at `offset`, with its author marker if it has one, and returns the offset of the next command. */
   read(bytes: Buffer, offset: number): number {
     const view = cachedViewOf(bytes);
     const head = view.getUint32(offset, true);
+    if ((head & 0xff) === Op.author) return this.read(bytes, this.author.read(bytes, offset));
     const keyLength = (head >>> 8) & 0xff;
     this.op = (head & 0xff) as AppliedOp;
     this.flags = view.getUint32(offset + 4, true);

@@ -36,12 +36,14 @@ export const Op = {
   /** Like `put` and `cas`, but an existing item keeps its expiration time. The exptime applies only to a new item. */
   putKeepTtl: 26,
   casKeepTtl: 27,
+  /** Not a command, but a marker that names the user who sent the commands after it (batch.ts). */
+  author: 28,
 } as const;
 export type Op = (typeof Op)[keyof typeof Op];
 /** The operations of the meta commands, which carry a block of extra arguments (meta.ts). */
 export type MetaOp = typeof Op.metaGet | typeof Op.metaSet | typeof Op.metaDelete | typeof Op.metaArithmetic;
-/** Any operation except `inSession`, which is only a wrapper around a write in a client session (batch.ts). */
-export type AppliedOp = Exclude<Op, typeof Op.inSession>;
+/** Any operation except `inSession` and `author`, which only add information to a command (batch.ts). */
+export type AppliedOp = Exclude<Op, typeof Op.inSession | typeof Op.author>;
 /** The operations that open, resume and close client sessions. */
 export type SessionOp = typeof Op.beginSession | typeof Op.resumeSession | typeof Op.endSession;
 /** The non-meta operations that act on a single item. */
@@ -67,6 +69,9 @@ export interface OpTraits {
   /** The minimum cluster level at which the operation may appear in the log (docs/internals/formats.md). */
   readonly level: number;
 }
+
+/** The cluster level from which the log records authors, and client sessions belong to them. */
+export const AUTHOR_LEVEL = 6;
 
 const STORES: OpTraits = {
   hasKey: true,
@@ -114,6 +119,7 @@ const TRAITS: Readonly<Record<Op, OpTraits>> = {
   [Op.put]: { ...STORES, level: 6 },
   [Op.putKeepTtl]: { ...STORES, level: 6 },
   [Op.casKeepTtl]: { ...STORES, level: 6 },
+  [Op.author]: { ...NO_KEY, isAllowedStandalone: false, level: AUTHOR_LEVEL },
 };
 
 export function opTraits(op: Op): OpTraits {
@@ -160,7 +166,7 @@ export type ResultCode =
   | SessionRejection;
 
 export type SessionRejection =
-  /** The session never existed, or has expired or been closed. */
+  /** The session never existed, has expired or been closed, or belongs to another user. */
   | 'sessionEnded'
   /** The client has resumed the session on another connection. */
   | 'sessionMoved'

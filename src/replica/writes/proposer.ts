@@ -1,7 +1,15 @@
 import { RaftkvError } from '../../base/errors.ts';
 import { createRateLimitedLog } from '../../base/logger.ts';
 import { readBatchHeader, registrationBatch, setBatchSession } from '../../kv/operations/batch.ts';
-import type { ApplyOutcome, Item, ResultCode, ResultDetail, ResultSink } from '../../kv/operations/operations.ts';
+import { withoutAuthors } from '../../kv/operations/command-list.ts';
+import {
+  type ApplyOutcome,
+  AUTHOR_LEVEL,
+  type Item,
+  type ResultCode,
+  type ResultDetail,
+  type ResultSink,
+} from '../../kv/operations/operations.ts';
 import type { SessionProgress } from '../../kv/sessions.ts';
 import { ENTRY_HEADER_BYTES } from '../../raft/state/entry.ts';
 import { Queue } from '../../raft/state/queue.ts';
@@ -55,7 +63,7 @@ export class Proposer extends Component {
     this.#leader = leader;
     this.#term = term;
     this.#batches.register(nowMs, this.#sendRegistration);
-    this.#batches.sendNew(this.#send);
+    this.#batches.sendNew(this.#send, this.context.stateMachine.level);
   }
 
   override peerConnected(peer: NodeId): void {
@@ -205,12 +213,15 @@ export class SessionQueue {
       this.#session = { kind: 'registering' };
   }
 
-  /** Passes each batch not yet sent to the current leader to `send`, stopping when `send` returns false. */
-  sendNew(send: (bytes: Buffer) => boolean): void {
+  /**
+   * Passes each batch not yet sent to the current leader to `send`, stopping when `send` returns false.
+   * @param level the cluster level that this node has applied
+   */
+  sendNew(send: (bytes: Buffer) => boolean, level: number): void {
     const session = this.#session;
     if (session.kind !== 'open') return;
     let sequence = Math.max(session.sentUpTo + 1, session.oldestSequence);
-    while (this.#batches.at(sequence - session.oldestSequence)?.send(session.id, sequence, send))
+    while (this.#batches.at(sequence - session.oldestSequence)?.send(session.id, sequence, send, level))
       session.sentUpTo = sequence++;
     session.everSentUpTo = Math.max(session.everSentUpTo, session.sentUpTo);
   }
@@ -317,6 +328,7 @@ export class OwnBatch implements ResultSink {
   completions: readonly WriteCompletion[];
   /** Number of commands that have received their results. */
   resultCount = 0;
+  readonly #hasAuthors: boolean;
   #bytes: Buffer;
   /**
    * Whether `#bytes` has been handed to the transport or the log. They keep the buffer and a leader writes into it, so
@@ -324,7 +336,8 @@ export class OwnBatch implements ResultSink {
    */
   #isShared = false;
 
-  constructor(bytes: Buffer, acceptedAtMs: number, completions: WriteCompletion[]) {
+  constructor(bytes: Buffer, acceptedAtMs: number, completions: WriteCompletion[], hasAuthors = false) {
+    this.#hasAuthors = hasAuthors;
     this.byteLength = bytes.length;
     this.acceptedAtMs = acceptedAtMs;
     this.completions = completions;
@@ -334,8 +347,16 @@ export class OwnBatch implements ResultSink {
   /**
    * Stamps the batch with a session id and sequence number and passes it to `trySend`. Returns whether `trySend`
    * accepted it.
+   *
+   * Authors are removed here if `level` is too low for them, and not when the batch is built. A node that has just
+   * started accepts writes before it knows the cluster level, but sends them only after it has caught up.
    */
-  send(sessionId: number, sequence: number, trySend: (bytes: Buffer) => boolean): boolean {
+  send(sessionId: number, sequence: number, trySend: (bytes: Buffer) => boolean, level: number): boolean {
+    if (this.#hasAuthors && level < AUTHOR_LEVEL) {
+      const bytes = withoutAuthors(this.#bytes, ENTRY_HEADER_BYTES);
+      setBatchSession(bytes, ENTRY_HEADER_BYTES, sessionId, sequence);
+      return trySend(bytes);
+    }
     if (this.#isShared) this.#bytes = Buffer.from(this.#bytes);
     setBatchSession(this.#bytes, ENTRY_HEADER_BYTES, sessionId, sequence);
     this.#isShared = trySend(this.#bytes);

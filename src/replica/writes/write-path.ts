@@ -40,6 +40,7 @@ export class WritePath extends Component {
     // Keep the commands of one request in the same batch, so that no other command is applied between them.
     if (isFull && this.#completions.at(-1) !== completion) this.#closeBatch(this.context.clock.monotonicMs());
     this.#delay.requestAdded(completion.owner, this.#builder.count === 0);
+    this.#builder.setAuthor(completion.author ?? null);
     this.#builder.add(command);
     this.#completions.push(completion);
   }
@@ -67,9 +68,10 @@ export class WritePath extends Component {
   #closeBatch(nowMs: number): void {
     if (this.#builder.count === 0) return;
     const { nodeId, limits } = this.context;
+    const { hasAuthors } = this.#builder;
     // The session id and sequence number are filled in when the batch is sent.
     const bytes = this.#builder.seal(nodeId, 0, 0, limits.itemBytesMax, limits.storeBytesMax);
-    this.batches.add(new OwnBatch(bytes, Math.min(this.#openSinceMs, nowMs), this.#completions));
+    this.batches.add(new OwnBatch(bytes, Math.min(this.#openSinceMs, nowMs), this.#completions, hasAuthors));
     this.#openSinceMs = NEVER;
     this.#completions = [];
   }

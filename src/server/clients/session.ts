@@ -1,4 +1,4 @@
-import { Op, type SessionPosition, WriteCommand } from '../../kv/operations/operations.ts';
+import { AUTHOR_LEVEL, Op, type SessionPosition, WriteCommand } from '../../kv/operations/operations.ts';
 import type { Replica, WriteCompletion } from '../../replica/replica.ts';
 import { Command } from '../../requests/commands.ts';
 import { NOTHING, type Request, type SessionRequest } from '../../requests/request.ts';
@@ -17,6 +17,8 @@ export class ConnectionSession {
   readonly #writes: Pick<Replica, 'propose'>;
   /** Null until the client has opened or resumed a session on this connection. */
   #position: { sessionId: number; epoch: number; number: number } | null = null;
+  /** Whether the pending `session` command has a user, but may reach the log without an author. */
+  #mayLackAuthor = false;
 
   constructor(replica: Replica, writes: Pick<Replica, 'propose'>) {
     this.#writes = writes;
@@ -47,6 +49,9 @@ export class ConnectionSession {
   finishChange(slot: Slot): Status {
     // The command ran as a read, to catch up. If the cluster turns out to have sessions, the client should retry.
     if (slot.ownsConfirmation) return this.#replica.mayPropose(Op.beginSession) ? 'retry' : 'sessionsUnavailable';
+    // If this node had not applied the level entry yet, even the session's owner was rejected. A retry has an author.
+    if (slot.code === 'sessionEnded' && this.#mayLackAuthor && this.#replica.status().level >= AUTHOR_LEVEL)
+      return 'retry';
     if (slot.code !== 'number' && slot.code !== 'ok') return slot.code;
     if (slot.detail?.kind !== 'session') {
       this.#position = null;
@@ -76,6 +81,7 @@ export class ConnectionSession {
   #proposeChange(slot: Slot, op: Op, place: SessionPosition | null): null {
     command.begin(op, NOTHING, 0, 0);
     command.session = place;
+    this.#mayLackAuthor = slot.user !== null && !this.#replica.mayPropose(Op.author);
     slot.awaited = 1;
     this.#replica.propose(command, slot);
     return null;

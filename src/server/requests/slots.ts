@@ -94,6 +94,10 @@ export class Slot implements WriteCompletion, ReadCompletion {
     this.#pool = pool;
   }
 
+  get author(): string | null {
+    return this.user === null ? null : this.user.name;
+  }
+
   /** The keys of a request with several. */
   get keys(): KeyList | null {
     return this.argument instanceof KeyList ? this.argument : null;

@@ -33,6 +33,11 @@ export class CommandSplitter implements WriteCompletion {
     this.#limits = limits;
   }
 
+  /** Every part has the author of the command that is being split. */
+  get author(): string | null {
+    return this.#completion?.author ?? null;
+  }
+
   propose(command: WriteCommand, completion: WriteCompletion): void {
     const isLarge = command.valueEnd - command.valueStart >= this.#limits.longCommandBytes;
     const isIdle = this.#completion === null && this.#partsInFlight === 0;

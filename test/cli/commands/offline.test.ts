@@ -277,6 +277,25 @@ describe('raftkv log dump', () => {
     );
   });
 
+  it('prints the author of each command, with control characters escaped', async () => {
+    const builder = new BatchBuilder(ENTRY_HEADER_BYTES);
+    for (const author of ['shop', 'zoë\u001b[2J\u202e', null]) {
+      builder.setAuthor(author);
+      builder.add(commandOf(Op.delete, 'k'));
+    }
+    const directory = await makeNode(1, { last: builder.seal(2, 5, 3, 1024, 1e9) });
+    await logDumpCommand(directory, { json: false, from: 13 });
+    expect(output).toContain('batch 3  delete k by shop, delete k by "zoë\\u001b[2J\\u202e", delete k\n');
+    output = '';
+    await logDumpCommand(directory, { json: true, from: 13 });
+    const command = { op: 'delete', key: 'k', valueBytes: 0 };
+    expect(JSON.parse(output).commands).toEqual([
+      { ...command, author: 'shop' },
+      { ...command, author: 'zoë\u001b[2J\u202e' },
+      command,
+    ]);
+  });
+
   it('prints a range as JSON', async () => {
     await logDumpCommand(await makeNode(1), { json: true, from: 12, to: 12 });
     expect(output.split('\n')).toHaveLength(2);
@@ -318,6 +337,7 @@ describe('raftkv snapshot', () => {
       level: FIRST_LEVEL,
       timeMs: 0,
       flushAtMs: Number.POSITIVE_INFINITY,
+      flushAuthor: '',
       casCounter: 0,
       totalItems: 0,
     };

@@ -38,9 +38,11 @@ const FIELDS: BatchFields = {
   storeBytesMax: 2 ** 40,
 };
 
+type PlainCommand = Required<Omit<Command, 'author' | 'session'>>;
+
 const latin1 = (constraints: { minLength?: number; maxLength: number }) =>
   fc.uint8Array(constraints).map((bytes) => Buffer.from(bytes).toString('latin1'));
-const command: fc.Arbitrary<Required<Command>> = fc
+const command: fc.Arbitrary<PlainCommand> = fc
   .record({
     op: fc.constantFrom(...Object.values(Op).filter((one) => one < Op.inSession)),
     key: latin1({ minLength: 1, maxLength: 250 }),
@@ -51,9 +53,9 @@ const command: fc.Arbitrary<Required<Command>> = fc
   })
   .map((one) => (one.op <= Op.flushAll ? one : { ...one, value: metaValue({ flagBits: 5 }, one.value) }));
 
-function commandsIn(bytes: Buffer, offset: number): Required<Command>[] {
+function commandsIn(bytes: Buffer, offset: number): PlainCommand[] {
   const reader = new CommandReader();
-  const commands: Required<Command>[] = [];
+  const commands: PlainCommand[] = [];
   let at = offset + BATCH_HEADER_BYTES;
   while (at < bytes.length) {
     at = reader.read(bytes, at);
@@ -83,7 +85,7 @@ const codeOf = (act: () => unknown): string => {
 
 describe('a batch', () => {
   it('decodes to the commands that it was built from', () => {
-    const roundTrip = (commands: Required<Command>[]) => {
+    const roundTrip = (commands: PlainCommand[]) => {
       const bytes = batchOf(commands, FIELDS);
       const level = Math.max(FIRST_LEVEL, ...commands.map(({ op }) => opTraits(op).level));
       expect(validateBatch(bytes, HEADROOM_BYTES)).toEqual({ ...FIELDS, count: commands.length, level });

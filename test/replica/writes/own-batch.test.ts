@@ -1,4 +1,5 @@
 import { beforeEach, expect, it } from 'vitest';
+import { FIRST_LEVEL } from '../../../src/base/versions.ts';
 import { readBatchHeader } from '../../../src/kv/operations/batch.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
 import { OwnBatch } from '../../../src/replica/writes/proposer.ts';
@@ -18,7 +19,7 @@ function send(sessionId = 7, sequence = 3, hasRoom = true): Buffer {
   const isTaken = batch.send(sessionId, sequence, (its) => {
     offered = its;
     return hasRoom;
-  });
+  }, FIRST_LEVEL);
   expect(isTaken).toBe(hasRoom);
   return offered;
 }

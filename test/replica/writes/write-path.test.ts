@@ -1,7 +1,8 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { FIRST_LEVEL } from '../../../src/base/versions.ts';
 import { readBatchHeader } from '../../../src/kv/operations/batch.ts';
-import { Op } from '../../../src/kv/operations/operations.ts';
+import { validateBatch } from '../../../src/kv/operations/batch-validation.ts';
+import { AUTHOR_LEVEL, Op } from '../../../src/kv/operations/operations.ts';
 import type { Core } from '../../../src/raft/state/core.ts';
 import { ENTRY_HEADER_BYTES } from '../../../src/raft/state/entry.ts';
 import { CONNECTING_MS_MAX } from '../../../src/replica/batch-delay.ts';
@@ -59,7 +60,7 @@ describe('the writes of a node', () => {
     writes.closeBatchIfReady(5);
     addBatch(6);
     const bytes: Buffer[] = [];
-    for (const position of [0, 1]) writes.batches.at(position)?.send(8, 1, (sent) => bytes.push(sent) > 0);
+    for (const position of [0, 1]) writes.batches.at(position)?.send(8, 1, (sent) => bytes.push(sent) > 0, FIRST_LEVEL);
     const { itemBytesMax, storeBytesMax } = LIMITS;
     const common = { timeMs: 0, proposer: SELF, sessionId: 8, sequence: 1, itemBytesMax, storeBytesMax };
     expect(bytes.map((each) => readBatchHeader(each, ENTRY_HEADER_BYTES))).toEqual([
@@ -67,6 +68,22 @@ describe('the writes of a node', () => {
       { ...common, level: FIRST_LEVEL, count: 1 },
     ]);
     expect([writes.batches.length, writes.deadlineMs()]).toEqual([2, 5 + TIMING.requestTimeoutMs]);
+  });
+
+  it('have their authors if the cluster level allows it when they are sent or resent', () => {
+    for (const nowMs of [5, 6]) {
+      writes.propose(commandOf(Op.set, 'k', 'v'), Object.assign(new Request(), { author: 'shop' }));
+      writes.closeBatchIfReady(nowMs);
+    }
+    const sendAt = (level: number) => {
+      const sent: Buffer[] = [];
+      writes.batches.rewind();
+      writes.batches.sendNew((bytes) => sent.push(bytes) > 0, level);
+      return sent.map((bytes) => ({ ...validateBatch(bytes, ENTRY_HEADER_BYTES), isNamed: bytes.includes('shop') }));
+    };
+    const batches = (level: number, isNamed: boolean) => [1, 2].map((sequence) => ({ sequence, count: 1, level, isNamed }));
+    expect(sendAt(AUTHOR_LEVEL - 1)).toMatchObject(batches(FIRST_LEVEL, false));
+    expect(sendAt(AUTHOR_LEVEL)).toMatchObject(batches(AUTHOR_LEVEL, true));
   });
 
   it('share a batch while clients keep connecting, timed from the first write', () => {

@@ -61,9 +61,9 @@ export const sessionMutants: readonly Mutant[] = [
     name: 'snapshot-without-client-sessions',
     fault: 'loses client sessions when it loads a snapshot',
     file: 'kv/snapshot.ts',
-    within: 'push',
-    find: 'this.#clientSessions = decodeClientSessions(chunk, CHECKSUM_BYTES);',
-    replace: 'this.#clientSessions = decodeClientSessions(chunk, chunk.length);',
+    within: '#readSecondChunk',
+    find: 'this.#clientSessions = decodeClientSessions(chunk, flush.end, level);',
+    replace: 'this.#clientSessions = decodeClientSessions(chunk, chunk.length, level);',
     test,
   },
 ];
