@@ -4,7 +4,8 @@ import { RaftkvError } from '../../src/base/errors.ts';
 import { highestLevel } from '../../src/base/versions.ts';
 import { registrationBatch, stampBatchTime } from '../../src/kv/operations/batch.ts';
 import { BatchBuilder } from '../../src/kv/operations/command-list.ts';
-import { AUTHOR_LEVEL,
+import {
+  AUTHOR_LEVEL,
   type Item,
   Op,
   opTraits,

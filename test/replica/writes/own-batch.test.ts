@@ -16,10 +16,15 @@ beforeEach(() => {
 /** Returns the bytes that were passed to the transport. */
 function send(sessionId = 7, sequence = 3, hasRoom = true): Buffer {
   let offered: Buffer = Buffer.alloc(0);
-  const isTaken = batch.send(sessionId, sequence, (its) => {
-    offered = its;
-    return hasRoom;
-  }, FIRST_LEVEL);
+  const isTaken = batch.send(
+    sessionId,
+    sequence,
+    (its) => {
+      offered = its;
+      return hasRoom;
+    },
+    FIRST_LEVEL,
+  );
   expect(isTaken).toBe(hasRoom);
   return offered;
 }

@@ -81,7 +81,8 @@ describe('the writes of a node', () => {
       writes.batches.sendNew((bytes) => sent.push(bytes) > 0, level);
       return sent.map((bytes) => ({ ...validateBatch(bytes, ENTRY_HEADER_BYTES), isNamed: bytes.includes('shop') }));
     };
-    const batches = (level: number, isNamed: boolean) => [1, 2].map((sequence) => ({ sequence, count: 1, level, isNamed }));
+    const batches = (level: number, isNamed: boolean) =>
+      [1, 2].map((sequence) => ({ sequence, count: 1, level, isNamed }));
     expect(sendAt(AUTHOR_LEVEL - 1)).toMatchObject(batches(FIRST_LEVEL, false));
     expect(sendAt(AUTHOR_LEVEL)).toMatchObject(batches(AUTHOR_LEVEL, true));
   });
