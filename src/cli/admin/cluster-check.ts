@@ -1,5 +1,4 @@
-import { connect as connectTcp, type Socket } from 'node:net';
-import { connect as connectTls } from 'node:tls';
+import type { Socket } from 'node:net';
 import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import type { Config, NodeConfig } from '../../config/schema.ts';
@@ -13,7 +12,14 @@ import {
   loadOperatorAccess,
   requestAdminJson,
 } from './admin-client.ts';
-import { connectServer, readStats, requestLine, type ServerAccess, type TextConnection } from './text-connection.ts';
+import {
+  connectServer,
+  openSocket,
+  readStats,
+  requestLine,
+  type ServerAccess,
+  type TextConnection,
+} from './text-connection.ts';
 
 /**
  * Verifies that a client port belongs to the cluster named in the configuration.
@@ -159,6 +165,6 @@ export function createVerifyingDial(nodes: readonly ServerAccess[]): (address: S
   return (address) => {
     const node = nodes.find((each) => each.address.host === address.host && each.address.port === address.port);
     if (node === undefined) throw new RaftkvError('INVARIANT_BROKEN', `${address.host} is not a configured node`);
-    return holdUntilVerified(node.tls === null ? connectTcp(address) : connectTls({ ...node.tls, ...address }), node);
+    return holdUntilVerified(openSocket(node), node);
   };
 }

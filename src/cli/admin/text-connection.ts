@@ -1,4 +1,4 @@
-import { connect as connectTcp, type Socket } from 'node:net';
+import { connect as connectTcp, isIP, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { hostAndPort } from '../../base/addresses.ts';
 import { RaftkvError } from '../../base/errors.ts';
@@ -109,12 +109,22 @@ export async function readStats(server: TextConnection, command: string): Promis
   return stats;
 }
 
+/** Connects to a client port. Like the client library, it sends the host as the TLS server name, for proxies. */
+export function openSocket({ address, tls }: Pick<ServerAccess, 'address' | 'tls'>): Socket {
+  return tls === null ? connectTcp({ ...address }) : connectTls({ ...serverNameOf(address), ...tls, ...address });
+}
+
+/** Node.js sends no server name by default. RFC 6066 allows neither an IP address nor a trailing dot in it. */
+function serverNameOf({ host }: NodeAddress): Pick<ConnectionOptions, 'servername'> {
+  return isIP(host) === 0 ? { servername: host.replace(/\.$/, '') } : {};
+}
+
 function openConnection({ address, tls }: ServerAccess): TextConnection {
   const endpoint = hostAndPort(address.host, address.port);
   let pending: { readonly onLine: OnLine; resolve(): void; reject(error: unknown): void } | null = null;
   let failure: unknown = null;
   let closeReason = 'it closed the connection';
-  const socket: Socket = tls === null ? connectTcp({ ...address }) : connectTls({ ...tls, ...address });
+  const socket = openSocket({ address, tls });
   const fail = (error: unknown) => {
     failure ??= error;
     socket.destroy();

@@ -1,4 +1,8 @@
-import { describe, expect, it } from 'vitest';
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
+import { createServer } from 'node:tls';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { createVerifyingDial } from '../../../src/cli/admin/cluster-check.ts';
 import { connectServer, type ServerAccess } from '../../../src/cli/admin/text-connection.ts';
 import { createGenerator } from '../../../src/cli/bench/generator.ts';
 import { serveScript } from '../copy/scripted-server.ts';
@@ -28,5 +32,28 @@ describe.each([
 
   it('is reported as missing if the server requires one', async () => {
     await expect(received('CLIENT_ERROR unauthenticated', null)).rejects.toMatchObject({ code: 'ACCESS_REFUSED' });
+  });
+});
+
+describe('the TLS server name', () => {
+  it.each([
+    ['a text connection', (access: ServerAccess) => void connectServer(access).catch(() => {})],
+    [
+      "the client library's connection",
+      (access: ServerAccess) => void createVerifyingDial([access])(access.address).on('error', () => {}),
+    ],
+  ])('is sent on %s', async (_, open) => {
+    let name = '';
+    const server = createServer({
+      SNICallback(servername, done) {
+        name = servername;
+        done(new Error('no certificate'));
+      },
+    });
+    onTestFinished(() => void server.close());
+    await once(server.listen(0, 'localhost'), 'listening');
+    open({ address: { host: 'localhost', port: (server.address() as AddressInfo).port }, tls: {}, login: null });
+    await once(server, 'tlsClientError');
+    expect(name).toBe('localhost');
   });
 });
