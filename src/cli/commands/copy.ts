@@ -1,8 +1,11 @@
+import { randomUUID } from 'node:crypto';
 import { RaftkvError } from '../../base/errors.ts';
+import { KEY_BYTES_MAX } from '../../kv/operations/batch.ts';
 import { bytesText } from '../../page/model/text.ts';
 import { loadNodeAccess } from '../admin/client-access.ts';
 import { loadClientConfig } from '../admin/client-config.ts';
 import { verifyCluster } from '../admin/cluster-check.ts';
+import { parsePrefix } from '../admin/listing.ts';
 import type { ServerAccess } from '../admin/text-connection.ts';
 import { connectNodes, loadSourceAccess, readLimits, type SourceOptions } from '../copy/access.ts';
 import { openItemReader } from '../copy/item-reader.ts';
@@ -22,6 +25,7 @@ import { createProgressLine } from '../terminal/progress-line.ts';
 
 export interface CopyOptions extends SourceOptions {
   readonly config: string;
+  readonly prefix?: string;
   readonly overwrite: boolean;
   readonly dryRun: boolean;
   readonly json: boolean;
@@ -29,6 +33,7 @@ export interface CopyOptions extends SourceOptions {
 
 /** Returns the exit code, which indicates failure if the target is missing any item that it should have. */
 export async function copyCommand(options: CopyOptions): Promise<number> {
+  const prefix = parsePrefix(options.prefix);
   const config = loadClientConfig(options.config);
   const source = await loadSourceAccess(options, config);
   const nodes = await loadNodeAccess(config);
@@ -43,9 +48,9 @@ export async function copyCommand(options: CopyOptions): Promise<number> {
     const target = createTarget(sender, options.overwrite, options.dryRun);
     const { itemBytesMax, storeBytesMax } = await readLimits(nodes);
     if (!options.dryRun)
-      await rejectSelfCopy(source, target, `${options.from} belongs to cluster ${config.cluster} itself`);
+      await rejectSelfCopy(source, target, prefix, `${options.from} belongs to cluster ${config.cluster} itself`);
     const logins = [source, ...nodes].flatMap(({ login }) => login ?? []);
-    const job = { source, file, itemBytesMax, logins, signal: stop.signal };
+    const job = { source, prefix, file, itemBytesMax, logins, signal: stop.signal };
     const run = await copy(job, target, storeBytesMax, options, config.cluster);
     return isComplete(run) ? EXIT_OK : EXIT_FAILURE;
   } finally {
@@ -85,11 +90,17 @@ async function copy(
 }
 
 /** @throws UsageError if the source is the target, where --overwrite would copy each item onto itself */
-async function rejectSelfCopy(source: ServerAccess, target: Target, what: string): Promise<void> {
+async function rejectSelfCopy(source: ServerAccess, target: Target, prefix: string, what: string): Promise<void> {
+  // The user may have access to the prefix only.
+  const key = `${prefix}raftkv-copy:${randomUUID()}`;
+  // Without the check, the worst case is a copy that rewrites the items with their own contents.
+  if (key.length > KEY_BYTES_MAX) return;
   const reader = await openItemReader(source);
   try {
-    await target.withProbe(async (name, value) => {
-      const [found] = await reader.read([{ key: name.word, name, expiresAt: null, itemBytes: 0 }]);
+    const name = reader.encodeKey(key);
+    if (name === null) return;
+    await target.withProbe(name, async (value) => {
+      const [found] = await reader.read([{ key, name, expiresAt: null, itemBytes: 0 }]);
       if (found?.value.toString() === value) throw new UsageError(what);
     });
   } finally {

@@ -1,13 +1,13 @@
 import { type ConnectionOptions, checkServerIdentity } from 'node:tls';
 import { systemClock, systemRandom } from '../../base/clock.ts';
-import { RaftkvError } from '../../base/errors.ts';
 import { parseAddress } from '../../client/arguments.ts';
 import type { NodeAddress } from '../../client/nodes/connection.ts';
 import { createSender, type Sender } from '../../client/nodes/failover.ts';
 import type { Config } from '../../config/schema.ts';
 import { identityCheck, readLogin } from '../admin/admin-client.ts';
+import { withAnyNode } from '../admin/any-node.ts';
 import { createVerifyingDial } from '../admin/cluster-check.ts';
-import { connectServer, readStats, type ServerAccess } from '../admin/text-connection.ts';
+import { readStats, type ServerAccess } from '../admin/text-connection.ts';
 import { UsageError } from '../terminal/output.ts';
 
 /** Connection setup for the source and the target of `raftkv copy`. */
@@ -76,28 +76,18 @@ export function connectNodes(nodes: readonly ServerAccess[]): Sender {
 }
 
 /**
- * Reads the size limits from a running node, because the operator's configuration file may have different values.
- * @throws RaftkvError PEER_UNREACHABLE if no node responds
+ * Reads the size limits and the store's size from a running node, because the operator's configuration file may have
+ * different values.
+ * @throws RaftkvError see `withAnyNode`
  */
-export async function readLimits(nodes: readonly ServerAccess[]) {
-  let reason = '';
-  for (const node of nodes) {
-    try {
-      const server = await connectServer(node);
-      const stats = await readStats(server, 'stats');
-      const settings = await readStats(server, 'stats settings');
-      server.close();
-      return {
-        storeBytesMax: Number(stats.get('limit_maxbytes')),
-        itemBytesMax: Number(settings.get('item_size_max')),
-      };
-    } catch (error) {
-      reason = error instanceof Error ? error.message : String(error);
-    }
-  }
-  throw new RaftkvError(
-    'PEER_UNREACHABLE',
-    `the target is unavailable: ${reason}`,
-    'Run `raftkv status` to diagnose the problem.',
-  );
+export function readLimits(nodes: readonly ServerAccess[]) {
+  return withAnyNode(nodes, async (server) => {
+    const stats = await readStats(server, 'stats');
+    const settings = await readStats(server, 'stats settings');
+    return {
+      storeBytes: Number(stats.get('bytes')),
+      storeBytesMax: Number(stats.get('limit_maxbytes')),
+      itemBytesMax: Number(settings.get('item_size_max')),
+    };
+  });
 }

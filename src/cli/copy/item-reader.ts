@@ -1,4 +1,6 @@
 import { RaftkvError } from '../../base/errors.ts';
+import { isDenial } from '../../client/nodes/outcomes.ts';
+import { base64Key } from '../admin/listing.ts';
 import {
   connectServer,
   readStats,
@@ -43,7 +45,7 @@ const WORD_BYTES_MAX = 250;
 /** Characters that terminate a token in a request, at least in some memcached versions. */
 const NEEDS_ENCODING = /[\0-\x20\x7f]/;
 /** A base64 key that no client uses, for testing whether the server supports base64 keys. */
-const PROBE_KEY = toBase64('raftkv copy');
+const PROBE_KEY = base64Key('raftkv copy');
 
 /** @throws RaftkvError see `TextConnection.send` */
 export async function openItemReader(access: ServerAccess): Promise<ItemReader> {
@@ -52,8 +54,9 @@ export async function openItemReader(access: ServerAccess): Promise<ItemReader> 
     const time = (await readStats(server, 'stats')).get('time') ?? nowSeconds();
     return classicReader(server, Number(time) - nowSeconds());
   }
-  // memcached supports base64 keys since 1.6.10.
-  return metaReader(server, (await requestLine(server, `mg ${PROBE_KEY} b s u`)) === 'EN');
+  // memcached supports base64 keys since 1.6.10. Only raftkv denies keys, and it has always supported them.
+  const reply = await requestLine(server, `mg ${PROBE_KEY} b s u`);
+  return metaReader(server, reply === 'EN' || isDenial(reply));
 }
 
 /**
@@ -65,7 +68,7 @@ function metaReader(server: TextConnection, decodesKeys: boolean): ItemReader {
   return {
     encodeKey(key) {
       if (!NEEDS_ENCODING.test(key)) return { word: key, flag: '' };
-      const word = toBase64(key);
+      const word = base64Key(key);
       return decodesKeys && word.length <= WORD_BYTES_MAX ? { word, flag: ' b' } : null;
     },
     async read(items) {
@@ -124,10 +127,6 @@ function classicReader(server: TextConnection, clockOffsetSeconds: number): Item
     },
     close: () => server.close(),
   };
-}
-
-function toBase64(key: string): string {
-  return Buffer.from(key, 'latin1').toString('base64');
 }
 
 function nowSeconds(): number {

@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { appendFileSync, closeSync, ftruncateSync, openSync, readSync, unlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { explainFileError } from '../../base/file-errors.ts';
 
 /** The size of each read and write. */
 const BLOCK_BYTES = 64 * 1024;
@@ -45,7 +46,9 @@ export class LineFile {
     let partialLine = '';
     for (let position = 0, length = -1; length !== 0; position += length) {
       length = readSync(this.#fd, block, 0, BLOCK_BYTES, position);
-      const lines = (partialLine + block.toString('latin1', 0, length)).split(LINE_BREAK);
+      // Split only the new block, so that a line of many blocks is not searched again for each of them.
+      const lines = block.toString('latin1', 0, length).split(LINE_BREAK);
+      lines[0] = partialLine + lines[0];
       partialLine = lines.pop() ?? '';
       yield* lines;
     }
@@ -56,7 +59,11 @@ export class LineFile {
   }
 
   #write(): void {
-    appendFileSync(this.#fd, this.#unwritten, 'latin1');
+    try {
+      appendFileSync(this.#fd, this.#unwritten, 'latin1');
+    } catch (error) {
+      throw explainFileError(error, `the temporary directory ${tmpdir()} (TMPDIR)`) ?? error;
+    }
     this.#unwritten = '';
   }
 }

@@ -1,11 +1,13 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { RaftkvError } from '../../base/errors.ts';
 import { STORE_OVERHEAD_BYTES } from '../../kv/items/store.ts';
+import { encodeKey } from '../../memcached/items.ts';
 import { ITEM_OVERHEAD_BYTES } from '../../requests/request.ts';
-import { connectServer, requestLine, type ServerAccess } from '../admin/text-connection.ts';
+import { FLAG_UNSUPPORTED, listPage, MORE_PAGES } from '../admin/listing.ts';
+import { connectServer, readStats, requestLine, type ServerAccess } from '../admin/text-connection.ts';
 import type { LineFile } from './line-file.ts';
 
-/** Lists the keys of the source of `raftkv copy` with `lru_crawler metadump`, and spools them to a temporary file. */
+/** Lists the keys of the source of `raftkv copy`, and spools them to a temporary file. */
 
 /** An item's metadata from the key listing. */
 export interface ListedItem {
@@ -35,6 +37,7 @@ const PROGRESS_ITEMS = 10_000;
 
 const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/lru crawler disabled/, 'Send it the command `lru_crawler enable`, then try again.'],
+  [/permission denied/, 'Pass --prefix with a prefix that this user may read, or use another --from-auth-file.'],
   [
     /not allowed/,
     'It was started with -X (--disable-dumping). Listing its keys requires a restart without that option.',
@@ -46,6 +49,8 @@ const REMEDY =
 /** The inputs shared by the listing and copying stages. */
 export interface CopyJob {
   readonly source: ServerAccess;
+  /** Only keys that start with this latin1 string are copied. */
+  readonly prefix: string;
   /** Receives one line per item, in the format that `parseListed` reads. */
   readonly file: LineFile;
   /** The largest item that the target accepts: key, value and `ITEM_OVERHEAD_BYTES`. */
@@ -65,6 +70,8 @@ export interface CopyJob {
  */
 export async function listItems(job: CopyJob, onProgress: (what: string) => void): Promise<number> {
   const { file, signal } = job;
+  const prefixBytes = job.prefix === '' ? null : await listPrefix(job, onProgress);
+  if (prefixBytes !== null) return prefixBytes;
   const scopes = await supportedScopes(job.source);
   let scope = 0;
   let waitedMs = 0;
@@ -79,8 +86,7 @@ export async function listItems(job: CopyJob, onProgress: (what: string) => void
     } else if (scope + 1 < scopes.length) {
       scope++;
     } else if (!signal.aborted) {
-      const [, remedy = REMEDY] = REMEDIES.find(([pattern]) => pattern.test(lastLine)) ?? [];
-      throw new RaftkvError('REQUEST_REFUSED', `cannot list the source's keys: it replied "${lastLine}"`, remedy);
+      throw listingError(lastLine);
     }
   }
   return 0;
@@ -101,10 +107,11 @@ async function supportedScopes(source: ServerAccess): Promise<readonly string[]>
 
 /** Requests one listing. `lastLine` is the final reply line, which shows whether the listing is complete. */
 async function listOnce(
-  { source, file, itemBytesMax, signal }: CopyJob,
+  job: CopyJob,
   scope: string,
   onProgress: (what: string) => void,
 ): Promise<{ readonly lastLine: string; readonly storeBytes: number }> {
+  const { source, prefix, signal } = job;
   const server = await connectServer(source);
   let lastLine = '';
   let storeBytes = 0;
@@ -115,16 +122,65 @@ async function listOnce(
         lastLine = line;
         return line !== 'OK';
       }
-      file.add(`${key} ${expiresAt} ${itemBytes}`);
-      const bytes = Number(itemBytes) - LISTED_EXTRA_BYTES_MAX;
-      if (bytes <= itemBytesMax) storeBytes += bytes - ITEM_OVERHEAD_BYTES + STORE_OVERHEAD_BYTES;
-      if (file.count % PROGRESS_ITEMS === 0) onProgress(`listing the items: ${file.count}`);
+      if (prefix === '' || decodeKey(key).startsWith(prefix))
+        storeBytes += addListed(job, key, Number(expiresAt), Number(itemBytes), onProgress);
       return false;
     });
   } finally {
     server.close();
   }
   return { lastLine, storeBytes };
+}
+
+/**
+ * Lists a prefix with `list`, which skips all other keys and needs no permission for them. Returns like `listItems`, or
+ * null unless the source is raftkv 0.3.0 or later.
+ */
+async function listPrefix(job: CopyJob, onProgress: (what: string) => void): Promise<number | null> {
+  const server = await connectServer(job.source);
+  try {
+    if (!(await readStats(server, 'stats')).has('raftkv_version')) return null;
+    let storeBytes = 0;
+    let lastLine = MORE_PAGES;
+    for (let after = ''; lastLine === MORE_PAGES && !job.signal.aborted; ) {
+      lastLine = await listPage(server, job.prefix, after, 's e', ({ key, valueBytes, expiresAtMs }) => {
+        // These are the numbers of `metadump`, so that copies with and without a prefix recognize each other's items.
+        const expiresAt = Number.isFinite(expiresAtMs) ? Math.floor(expiresAtMs / 1000) : -1;
+        storeBytes += addListed(
+          job,
+          encodeKey(key),
+          expiresAt,
+          key.length + valueBytes + ITEM_OVERHEAD_BYTES,
+          onProgress,
+        );
+        after = key;
+      });
+    }
+    if (lastLine.startsWith('EN')) return storeBytes;
+    if (lastLine === 'ERROR' || lastLine === FLAG_UNSUPPORTED) return null;
+    throw listingError(lastLine);
+  } finally {
+    server.close();
+  }
+}
+
+/** Adds an item to the job's file, and returns a lower bound on the space that it needs in the target. */
+function addListed(
+  { file, itemBytesMax }: CopyJob,
+  encodedKey: string,
+  expiresAt: number,
+  itemBytes: number,
+  onProgress: (what: string) => void,
+): number {
+  file.add(`${encodedKey} ${expiresAt} ${itemBytes}`);
+  if (file.count % PROGRESS_ITEMS === 0) onProgress(`listing the items: ${file.count}`);
+  const bytes = itemBytes - LISTED_EXTRA_BYTES_MAX;
+  return bytes <= itemBytesMax ? bytes - ITEM_OVERHEAD_BYTES + STORE_OVERHEAD_BYTES : 0;
+}
+
+function listingError(line: string): RaftkvError {
+  const [, remedy = REMEDY] = REMEDIES.find(([pattern]) => pattern.test(line)) ?? [];
+  return new RaftkvError('REQUEST_REFUSED', `cannot list the source's keys: it replied "${line}"`, remedy);
 }
 
 /** Decodes a percent-encoded key from a listing into a latin1 string (one character per byte). */

@@ -116,7 +116,7 @@ function skipItem(counts: Counts, reason: 'tooLarge' | 'unreadable', key: string
 }
 
 /** Waits for all tasks to settle, then throws the first failure, if any. */
-async function settleAll(tasks: readonly Promise<void>[]): Promise<void> {
+export async function settleAll(tasks: readonly Promise<void>[]): Promise<void> {
   const results = await Promise.allSettled(tasks);
   const failure = results.find((result) => result.status === 'rejected');
   if (failure !== undefined) throw failure.reason;

@@ -22,7 +22,7 @@ export interface Target {
   /** @throws RaftkvError as `Sender.send`, for example if the store is full */
   store(item: SourceItem): Promise<Outcome>;
   /** Stores a temporary item, runs the callback, and deletes the item. Used to detect that source and target match. */
-  withProbe<T>(use: (name: WireKey, value: string) => Promise<T>): Promise<T>;
+  withProbe<T>(name: WireKey, use: (value: string) => Promise<T>): Promise<T>;
 }
 
 /**
@@ -39,6 +39,12 @@ const FULL_REMEDY =
   'Other clients cannot store items either. Raise limits.storeBytesMax on all nodes, or remove items. Then run ' +
   'the command again.';
 
+/** A `catch` handler for a write, which adds the remedy if the store is full. */
+export function explainFullStore(error: unknown): never {
+  if (!(error instanceof RaftkvError) || !error.message.includes('out of memory')) throw error;
+  throw new RaftkvError('REQUEST_REFUSED', 'the target is full (limits.storeBytesMax)', FULL_REMEDY, error);
+}
+
 /**
  * @param shouldOverwrite also replace items that the target's clients have written
  * @param isDryRun report each outcome without changing anything
@@ -54,12 +60,7 @@ export function createTarget(sender: Sender, shouldOverwrite: boolean, isDryRun:
   };
   const write = async ({ word }: WireKey, line: string, value?: Buffer): Promise<string> => {
     const parts = value === undefined ? [latin1(line)] : [latin1(line), value, latin1('\r\n')];
-    try {
-      return (await sender.send([word], Buffer.concat(parts), 'repeatable')).line;
-    } catch (error) {
-      if (!(error instanceof RaftkvError) || !error.message.includes('out of memory')) throw error;
-      throw new RaftkvError('REQUEST_REFUSED', 'the target is full (limits.storeBytesMax)', FULL_REMEDY, error);
-    }
+    return (await sender.send([word], Buffer.concat(parts), 'repeatable').catch(explainFullStore)).line;
   };
 
   return {
@@ -82,14 +83,13 @@ export function createTarget(sender: Sender, shouldOverwrite: boolean, isDryRun:
       if (isStale) await write(name, `md ${name.word}${name.flag} I C${stored} E${cas}\r\n`);
       return outcome;
     },
-    async withProbe(use) {
+    async withProbe(name, use) {
       const value = randomUUID();
-      const name = { word: `raftkv-copy:${value}`, flag: '' } as const;
-      await write(name, `ms ${name.word} ${value.length} T${PROBE_TTL_SECONDS}\r\n`, latin1(value));
+      await write(name, `ms ${name.word} ${value.length}${name.flag} T${PROBE_TTL_SECONDS}\r\n`, latin1(value));
       try {
-        return await use(name, value);
+        return await use(value);
       } finally {
-        await write(name, `md ${name.word}\r\n`);
+        await write(name, `md ${name.word}${name.flag}\r\n`);
       }
     },
   };

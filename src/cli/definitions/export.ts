@@ -1,4 +1,43 @@
-import type { Command } from '../terminal/command.ts';
+import { type Command, lazyAction } from '../terminal/command.ts';
+import { withConfigOption } from '../terminal/options.ts';
 
 /** Defines `raftkv export` and `raftkv import`. */
-export function addExportCommands(_program: Command): void {}
+export function addExportCommands(program: Command): void {
+  withConfigOption(program.command('export'))
+    .summary('write items to a JSON Lines file')
+    .description(
+      'Writes the items of one consistent moment as JSON Lines, sorted by key, with their flags and expiration times. ' +
+        'It needs only read access to the exported keys.',
+    )
+    .argument('[file]', 'output file, which must not exist; - for standard output', '-')
+    .option('--prefix <prefix>', 'export only the keys that start with this prefix')
+    .option(
+      '--backup <file>',
+      'read a file written by `raftkv snapshot save` instead of the cluster; - for standard input',
+    )
+    .examples(`
+  $ raftkv export items.jsonl
+  $ raftkv export --prefix config: > config.jsonl
+  $ raftkv export --backup monday.snapshot --prefix orders: | gzip > orders.jsonl.gz
+
+See docs/guides/export-and-import.md for the file format.`)
+    .action(lazyAction(async () => (await import('../export/export-command.ts')).exportCommand));
+
+  withConfigOption(program.command('import'))
+    .summary('load items from a JSON Lines file')
+    .description(
+      'Loads items into a running cluster. It validates the whole file before the first write, keeps existing items ' +
+        'unless you pass --overwrite, and is safe to run again.',
+    )
+    .argument('<file>', 'a file in the format of `raftkv export`; - for standard input')
+    .option('--overwrite', 'replace existing items that have different contents', false)
+    .option('--dry-run', 'report what would be imported without changing anything', false)
+    .option('--json', 'print the output as JSON', false)
+    .examples(`
+  $ raftkv import items.jsonl --dry-run
+  $ raftkv import config.jsonl --overwrite
+  $ gunzip -c orders.jsonl.gz | raftkv import -
+
+Exits with 0 if every item was processed, otherwise 1. See docs/guides/export-and-import.md.`)
+    .action(lazyAction(async () => (await import('../export/import-command.ts')).importCommand));
+}

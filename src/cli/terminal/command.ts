@@ -13,3 +13,15 @@ export class Command extends PlainCommand {
     return this.addHelpText('after', `\nExamples:${text}`);
   }
 }
+
+/**
+ * Wraps a command's implementation so that it is imported only when it runs, which keeps `--help` fast. If the
+ * implementation returns a number, that becomes the exit code.
+ */
+export function lazyAction<Args extends unknown[]>(load: () => Promise<(...args: Args) => unknown>) {
+  return async (...args: Args): Promise<void> => {
+    const command = await load();
+    const result = await command(...args);
+    if (typeof result === 'number') process.exitCode = result;
+  };
+}

@@ -2,6 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import { type ErrorCode, RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
 import { printable } from '../../base/logger.ts';
+import { countText } from '../../page/model/text.ts';
 
 /** Output helpers for all commands: exit codes, error formatting, terminal-safe printing and tables. */
 
@@ -83,6 +84,11 @@ export function jsonText(value: unknown): string {
 /** Formats a count with its noun: `1 item`, `2 items`. */
 export function pluralize(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`;
+}
+
+/** Like `pluralize`, with grouped digits: `1,000 items`. */
+export function countOf(count: number, noun: string): string {
+  return `${countText(count)} ${noun}${count === 1 ? '' : 's'}`;
 }
 
 /** Decodes a stored key (latin1, one character per byte) as UTF-8. A key that is not valid UTF-8 is returned as is. */

@@ -20,6 +20,21 @@ export const SILENT: ProgressLine = { show() {}, end() {} };
 /** Returns a progress line on stderr if that is a terminal, and a silent one otherwise. */
 export const terminalProgressLine = () => (process.stderr.isTTY ? createProgressLine(process.stderr) : SILENT);
 
+/** Progress is shown only after this delay, so quick commands print nothing. */
+export const QUIET_MS = 1_000;
+
+/** Returns a progress line on stderr that stays silent for the first `QUIET_MS`. */
+export function createDelayedProgressLine(): ProgressLine {
+  const line = createProgressLine(process.stderr);
+  const startedMs = performance.now();
+  return {
+    show(name, text) {
+      if (performance.now() - startedMs > QUIET_MS) line.show(name, text);
+    },
+    end: line.end,
+  };
+}
+
 export function createProgressLine(
   stream: Pick<NodeJS.WriteStream, 'write'> & { readonly isTTY?: boolean },
 ): ProgressLine {

@@ -3,12 +3,9 @@ import { join } from 'node:path';
 import { createReadOnlyDisk } from '../../offline/directory.ts';
 import { bytesText } from '../../page/model/text.ts';
 import type { Disk } from '../../storage/disk/disk.ts';
-import { createProgressLine, type ProgressLine } from './progress-line.ts';
+import { createProgressLine, type ProgressLine, QUIET_MS } from './progress-line.ts';
 
 /** Shows progress while an offline command reads a backup or a data directory. */
-
-/** Progress is shown only after this delay, so quick reads print nothing. */
-const QUIET_MS = 1_000;
 
 /**
  * Runs `work` with a read-only disk. If it takes a while, shows on stderr how much of `path` (a file or directory) has

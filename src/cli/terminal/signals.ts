@@ -56,14 +56,21 @@ export function watchNpm(environment: NodeJS.ProcessEnv, clock: Clock, onExit: (
 
 /** Runs `callback` before SIGINT, SIGTERM or SIGHUP terminates the process. Returns a function that unregisters it. */
 export function beforeInterruption(callback: () => void): () => void {
+  return onFirstInterruption((signal) => {
+    callback();
+    process.kill(process.pid, signal);
+  });
+}
+
+/** Like `beforeInterruption`, but the first signal only runs `callback`, and does not terminate the process. */
+export function onFirstInterruption(callback: (signal: NodeJS.Signals) => void): () => void {
   const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
   const unwatch = () => {
     for (const signal of signals) process.off(signal, interrupted);
   };
   const interrupted = (signal: NodeJS.Signals) => {
     unwatch();
-    callback();
-    process.kill(process.pid, signal);
+    callback(signal);
   };
   for (const signal of signals) process.on(signal, interrupted);
   return unwatch;

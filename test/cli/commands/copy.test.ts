@@ -1,12 +1,13 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { createCredentials } from '../../../src/server/access/credentials.ts';
 import { newClient, type ServedStore, serveStore } from '../../support/client-port.ts';
 import { closedPort } from '../../support/closed-port.ts';
 import { runCommandInProcess } from '../../support/command-in-process.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
+import { credentialsOf, passwordOf } from '../../support/users.ts';
 import { serveScript } from '../copy/scripted-server.ts';
 import { createFakeAdmin } from './fake-admin.ts';
 
@@ -81,6 +82,39 @@ describe('raftkv copy', () => {
     // The remaining TTLs differ by the test's run time, which affects at most their last three digits.
     const timeless = (text: string) => text.replace(/ t(\d*)\d{3}/g, ' t$1…');
     expect(timeless(await sendRequests(target, ...READS))).toBe(timeless(replies));
+  });
+
+  it('copies only the prefix, in pages, and recognizes the items later without a prefix', async () => {
+    const [source, target] = [await serveStore(), await serveStore()];
+    const sets = Array.from({ length: 1_200 }, (_, i) => `ms a:${i} 1 T3000 q\r\nx`);
+    await sendRequests(source, ...sets, 'ms a 1\r\nx', 'ms b:1 1\r\nx');
+    expect((await copy(source.port, target, '--prefix', 'a:')).result).toMatchObject({ listed: 1_200, added: 1_200 });
+    expect((await copy(source.port, target)).result).toMatchObject({ added: 2, unchanged: 1_200 });
+  });
+
+  it('filters the keys of a memcached server by prefix', async () => {
+    const port = await serveScript((line) => {
+      if (line.startsWith('lru_crawler'))
+        return 'key=a%3A1 exp=-1 la=1 size=63\nkey=b%3A1 exp=-1 la=1 size=63\nEND\r\n';
+      if (line.startsWith('mg a:1 ')) return 'VA 1 f0 t-1 c1\r\nx\r\n';
+      return `${{ version: 'VERSION 1.6.21', stats: 'END', mn: 'MN' }[line] ?? 'EN'}\r\n`;
+    });
+    expect((await copy(port, await serveStore(), '--prefix', 'a:')).result).toMatchObject({ listed: 1, added: 1 });
+  });
+
+  it('needs access to the prefix only, in both clusters', async () => {
+    const credentials = credentialsOf({ shop: { write: ['a b'] } });
+    const replica = new FakeReplica();
+    await sendRequests(await serveStore({}, replica), `ms ${BINARY_KEY} 1 b\r\ny`, 'ms other 1\r\nx');
+    const source = await serveStore({}, replica, { credentials });
+    const target = await serveStore({}, undefined, { credentials });
+    const authFile = join(folder, 'shop-login');
+    writeFileSync(authFile, `shop:${passwordOf('shop')}\n`, { mode: 0o600 });
+    vi.stubEnv('RAFTKV_AUTH_FILE', authFile);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const flags = ['--from-auth-file', authFile, '--prefix', 'a b'];
+    expect((await copy(source.port, target, ...flags)).result).toMatchObject({ added: 1, complete: true });
+    expect((await copy(source.port, source, ...flags)).stderr).toContain('belongs to cluster shop itself');
   });
 
   it('skips the placeholder for a value that a client is computing', async () => {

@@ -20,6 +20,7 @@ async function list(script: Script, version = '1.6.9') {
     {
       source: { address: { host: '127.0.0.1', port }, tls: null, login: null },
       file,
+      prefix: '',
       itemBytesMax: 1_000_000,
       signal: new AbortController().signal,
     },

@@ -1,0 +1,54 @@
+import { hostAndPort } from '../../base/addresses.ts';
+import { RaftkvError } from '../../base/errors.ts';
+import { isDenial, isNodeFailure } from '../../client/nodes/outcomes.ts';
+import { keyText, withRemedy } from '../terminal/output.ts';
+import { connectServer, type ServerAccess, type TextConnection } from './text-connection.ts';
+
+/** Runs a read-only task on the client port of the first node that can complete it. */
+
+const LOGIN_REMEDY = 'Set RAFTKV_AUTH_FILE to a file containing one line, user:password.';
+
+/**
+ * Calls `use` with a connection to one node after another, until a call does not fail with PEER_UNREACHABLE.
+ * @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED, WRONG_CLUSTER; any other error of `use`
+ */
+export async function withAnyNode<T>(
+  nodes: readonly ServerAccess[],
+  use: (server: TextConnection) => Promise<T>,
+): Promise<T> {
+  const failures: string[] = [];
+  for (const node of nodes) {
+    let server: TextConnection | undefined;
+    try {
+      server = await connectNode(node);
+      return await use(server);
+    } catch (error) {
+      if (!(error instanceof RaftkvError) || error.code !== 'PEER_UNREACHABLE') throw error;
+      const endpoint = hostAndPort(node.address.host, node.address.port);
+      failures.push(`  ${error.message.startsWith(endpoint) ? '' : `${endpoint}: `}${error.message}`);
+    } finally {
+      server?.close();
+    }
+  }
+  throw new RaftkvError(
+    'PEER_UNREACHABLE',
+    `no node could complete the request:\n${failures.join('\n')}`,
+    'Run `raftkv status` to see which nodes are up and ready.',
+  );
+}
+
+/** Connects to a configured node. @throws RaftkvError see `connectServer` */
+export function connectNode(node: ServerAccess): Promise<TextConnection> {
+  return connectServer(node).catch(withRemedy('ACCESS_REFUSED', LOGIN_REMEDY));
+}
+
+/**
+ * Creates the error for an unexpected reply line. Its code is PEER_UNREACHABLE if another node may do better.
+ * @param deniedRemedy what to do if the user lacks a permission
+ */
+export function replyError(line: string, deniedRemedy: string): RaftkvError {
+  const text = keyText(line);
+  if (isDenial(line)) return new RaftkvError('ACCESS_REFUSED', text.slice(text.indexOf('permission')), deniedRemedy);
+  if (line === 'ERROR') return new RaftkvError('PEER_UNREACHABLE', 'this command needs raftkv 0.2.0 or later');
+  return new RaftkvError(isNodeFailure(line) ? 'PEER_UNREACHABLE' : 'REQUEST_REFUSED', `the node replied "${text}"`);
+}

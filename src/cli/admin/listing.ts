@@ -1,0 +1,78 @@
+import { wordsOf } from '../../client/items.ts';
+import { KEY_BYTES_MAX } from '../../kv/operations/batch.ts';
+import { UsageError } from '../terminal/output.ts';
+import type { TextConnection } from './text-connection.ts';
+
+/**
+ * Helpers for the `list` and `follow` commands. Keys are latin1 strings (one character per byte), which sort in byte
+ * order, and are sent in base64, because they may contain any bytes.
+ */
+
+/** How a node before 0.3.0 rejects the flag `e`. The flag `t` then gives the expiration time to within a second. */
+export const FLAG_UNSUPPORTED = 'CLIENT_ERROR invalid flag';
+
+/** An item line of a reply. Fields that were not requested are NaN. */
+export interface ListingEntry {
+  readonly key: string;
+  readonly cas: string;
+  readonly flags: number;
+  readonly valueBytes: number;
+  /** Unix time in milliseconds; `Infinity` if the item never expires. */
+  readonly expiresAtMs: number;
+}
+
+/** The last line of a page that is not the last one. */
+export const MORE_PAGES = 'EN m';
+
+/**
+ * Requests one page of keys, without values. Returns its last line: `EN`, `MORE_PAGES` or an error.
+ * @param after the last key of the previous page; empty for the first page
+ * @throws RaftkvError see `TextConnection.send`
+ */
+export async function listPage(
+  server: TextConnection,
+  prefix: string,
+  after: string,
+  flags: string,
+  onEntry: (entry: ListingEntry) => void,
+): Promise<string> {
+  let lastLine = '';
+  const cursor = after === '' ? '' : ` A${base64Key(after)}`;
+  await server.send(`list ${prefixArgument(prefix)} b ${flags}${cursor}\r\n`, (line) => {
+    const isItem = line.startsWith('HD ');
+    if (isItem) onEntry(parseListingLine(line));
+    else lastLine = line;
+    return !isItem;
+  });
+  return lastLine;
+}
+
+/** Parses a line of a listing that was requested with the flag `b`. */
+export function parseListingLine(line: string): ListingEntry {
+  const words = wordsOf(line);
+  const time = words.get('e') ?? words.get('t');
+  const expiresAtMs = words.has('e') ? Number(time) : Date.now() + Number(time) * 1000;
+  return {
+    key: Buffer.from(words.get('k') ?? '', 'base64').toString('latin1'),
+    cas: words.get('c') ?? '',
+    flags: Number(words.get('f')),
+    valueBytes: Number(words.get('s')),
+    expiresAtMs: time === '-1' ? Number.POSITIVE_INFINITY : expiresAtMs,
+  };
+}
+
+export function base64Key(key: string): string {
+  return Buffer.from(key, 'latin1').toString('base64');
+}
+
+/** Encodes the prefix argument of `list` and `follow`. */
+export function prefixArgument(prefix: string): string {
+  return prefix === '' ? '*' : base64Key(prefix);
+}
+
+/** Converts a prefix from the command line to its bytes. @throws UsageError if no key could start with it */
+export function parsePrefix(text = ''): string {
+  const prefix = Buffer.from(text).toString('latin1');
+  if (prefix.length <= KEY_BYTES_MAX) return prefix;
+  throw new UsageError(`the prefix has ${prefix.length} bytes, but keys have at most ${KEY_BYTES_MAX}`);
+}

@@ -1,0 +1,141 @@
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { accessSync, constants, createWriteStream, existsSync, renameSync, rmSync } from 'node:fs';
+import { dirname, resolve } from 'node:path';
+import { pipeline } from 'node:stream/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
+import { RaftkvError } from '../../base/errors.ts';
+import { explainFileError } from '../../base/file-errors.ts';
+import type { StateMachine } from '../../kv/state-machine.ts';
+import { countText } from '../../page/model/text.ts';
+import { formatTime } from '../../replay/times.ts';
+import { fileDisk } from '../../storage/disk/disk.ts';
+import { loadNodeAccess } from '../admin/client-access.ts';
+import { loadClientConfig } from '../admin/client-config.ts';
+import { parsePrefix } from '../admin/listing.ts';
+import { readBackup } from '../commands/snapshot.ts';
+import { countOf, printBytes, printError } from '../terminal/output.ts';
+import { createDelayedProgressLine, type ProgressLine } from '../terminal/progress-line.ts';
+import { beforeInterruption } from '../terminal/signals.ts';
+import { ExportedItems } from './exported-items.ts';
+import { readCluster } from './live-source.ts';
+
+/**
+ * `raftkv export`: writes the items of one moment as JSON Lines. The output starts only once all items have been read,
+ * so a source that fails leaves no partial export.
+ *
+ *   cluster, backup or history ─▶ sorted temporary files ─▶ FILE or standard output
+ */
+
+export interface ExportOptions {
+  readonly config: string;
+  readonly prefix?: string;
+  readonly backup?: string;
+}
+
+const STANDARD_OUTPUT = '-';
+const CHUNK_BYTES = 64 * 1024;
+const PROGRESS_ITEMS = 1_000;
+const TEMP_NAME_BYTES = 8;
+/** Owner-only, like a backup. */
+const FILE_MODE = 0o600;
+
+/** @throws RaftkvError FILE_EXISTS, or any error of the source; UsageError */
+export async function exportCommand(file: string, options: ExportOptions): Promise<void> {
+  const prefix = parsePrefix(options.prefix);
+  if (file !== STANDARD_OUTPUT) requireNewFile(file);
+  const items = new ExportedItems();
+  const progress = createDelayedProgressLine();
+  try {
+    const source = await readSource(options, prefix, items, progress);
+    progress.end();
+    let count = 0;
+    const chunks = toChunks(items.lines(), (lines) => {
+      count = lines;
+      if (file !== STANDARD_OUTPUT) progress.show('writing', `writing: ${countText(count)} items`);
+    });
+    await (file === STANDARD_OUTPUT ? writeToStdout(chunks) : writeToFile(chunks, file));
+    progress.end();
+    printError(`Exported ${countOf(count, 'item')} from ${source}${file === STANDARD_OUTPUT ? '' : ` to ${file}`}.`);
+  } finally {
+    progress.end();
+    items.clear();
+  }
+}
+
+function requireNewFile(file: string): void {
+  accessSync(dirname(file), constants.W_OK);
+  if (!existsSync(file)) return;
+  const remedy = 'Choose another file name, or omit it and redirect the standard output.';
+  throw new RaftkvError('FILE_EXISTS', `${file} already exists; nothing was written`, remedy);
+}
+
+/** Reads the items, and returns a description of their source. */
+async function readSource(
+  options: ExportOptions,
+  prefix: string,
+  items: ExportedItems,
+  progress: ProgressLine,
+): Promise<string> {
+  const onProgress = () => {
+    if (items.received % PROGRESS_ITEMS === 0) progress.show('reading', `reading: ${countText(items.received)} items`);
+  };
+  if (options.backup !== undefined) {
+    const { head, state } = await readBackup(options.backup);
+    readState(state, prefix, items, onProgress);
+    const time = state.timeMs === 0 ? '' : `, ${formatTime(state.timeMs)}`;
+    return `a ${head.isStale ? 'stale ' : ''}backup of cluster ${head.clusterName} (entry ${head.index}${time})`;
+  }
+  const config = loadClientConfig(options.config);
+  await readCluster(await loadNodeAccess(config), prefix, items, onProgress);
+  return `cluster ${config.cluster}`;
+}
+
+function readState(state: StateMachine, prefix: string, items: ExportedItems, onProgress: () => void): void {
+  for (const [key, { value, flags, expiresAtMs }] of state.entries()) {
+    if (!key.startsWith(prefix)) continue;
+    items.set({ key, value: Buffer.from(value, 'latin1'), flags, expiresAtMs });
+    onProgress();
+  }
+}
+
+/** @param onChunk receives the number of lines so far */
+function* toChunks(lines: Iterable<string>, onChunk: (count: number) => void): Generator<Buffer, void> {
+  let chunk = '';
+  let count = 0;
+  for (const line of lines) {
+    chunk += `${line}\n`;
+    count++;
+    if (chunk.length < CHUNK_BYTES) continue;
+    onChunk(count);
+    yield Buffer.from(chunk, 'latin1');
+    chunk = '';
+  }
+  onChunk(count);
+  yield Buffer.from(chunk, 'latin1');
+}
+
+async function writeToStdout(chunks: Iterable<Buffer>): Promise<void> {
+  for (const chunk of chunks) {
+    printBytes(chunk);
+    // Yielding lets a failed write end the process before it reports success.
+    await (process.stdout.writableNeedDrain ? once(process.stdout, 'drain') : nextIteration());
+  }
+}
+
+/** The file gets its name only once it is complete, because a truncated export would still be a valid one. */
+async function writeToFile(chunks: Iterable<Buffer>, file: string): Promise<void> {
+  const tempFile = `${file}.part-${randomBytes(TEMP_NAME_BYTES).toString('hex')}`;
+  const removeTempFile = () => rmSync(tempFile, { force: true });
+  const unwatch = beforeInterruption(removeTempFile);
+  try {
+    await pipeline(chunks, createWriteStream(tempFile, { flags: 'wx', mode: FILE_MODE, flush: true }));
+    renameSync(tempFile, file);
+    await fileDisk.syncDirectory(dirname(resolve(file)));
+  } catch (error) {
+    throw explainFileError(error, file) ?? error;
+  } finally {
+    unwatch();
+    removeTempFile();
+  }
+}

@@ -1,0 +1,37 @@
+import { formatItem, type PortableItem } from './format.ts';
+import { LineSorter, type SortedRecord } from './line-sorter.ts';
+
+/** The text of a record that stands for a deleted item. */
+const DELETED = '';
+
+/** Collects the items of an export in any order, in bounded memory. The last change to a key wins. */
+export class ExportedItems {
+  readonly #sorter = new LineSorter();
+  /** The number of items received, including those that were replaced later. Read-only for callers. */
+  received = 0;
+
+  set(item: PortableItem): void {
+    this.received++;
+    this.#sorter.add(item.key, Buffer.from(formatItem(item)).toString('latin1'));
+  }
+
+  delete(key: string): void {
+    this.#sorter.add(key, DELETED);
+  }
+
+  /** Discards all items, and releases the temporary files. */
+  clear(): void {
+    this.received = 0;
+    this.#sorter.clear();
+  }
+
+  /** Yields the lines in key order, as latin1 strings without line breaks. */
+  *lines(): Generator<string, void> {
+    let last: SortedRecord = { key: '', text: DELETED };
+    for (const record of this.#sorter.read()) {
+      if (record.key !== last.key && last.text !== DELETED) yield last.text;
+      last = record;
+    }
+    if (last.text !== DELETED) yield last.text;
+  }
+}
