@@ -1,5 +1,4 @@
-import { lazyAction } from './run.ts';
-import type { Command } from './terminal/command.ts';
+import { type Command, lazyAction } from './terminal/command.ts';
 import { integerParser, nodeOption, parseId, withConfigOption } from './terminal/options.ts';
 
 /** Options and help texts of `member`, `upgrade`, `permissions`, `copy`, `log`, `snapshot` and `recover`. */

@@ -17,8 +17,8 @@ import { addUndoCommands } from './definitions/undo.ts';
 import { addUsageCommands } from './definitions/usage.ts';
 import { completionScript, SHELLS, type Shell } from './help/completion.ts';
 import { withNodeCommand } from './node-usage.ts';
-import { lazyAction, newProgram } from './run.ts';
-import type { Command } from './terminal/command.ts';
+import { newProgram } from './run.ts';
+import { type Command, lazyAction } from './terminal/command.ts';
 import {
   CLUSTER_NAME,
   CONFIG_FILE,

@@ -25,18 +25,6 @@ function describeOption(option: Option): string {
 }
 
 /**
- * Wraps a command's implementation so that it is imported only when it runs, which keeps `--help` fast. If the
- * implementation returns a number, that becomes the exit code.
- */
-export function lazyAction<Args extends unknown[]>(load: () => Promise<(...args: Args) => unknown>) {
-  return async (...args: Args): Promise<void> => {
-    const command = await load();
-    const result = await command(...args);
-    if (typeof result === 'number') process.exitCode = result;
-  };
-}
-
-/**
  * Runs the command line `args`. On failure, prints the error and returns the exit code; the caller must then exit,
  * because timers and connections may still be open. Otherwise returns null, and `process.exitCode` may be set.
  */
