@@ -36,6 +36,8 @@ export interface TextConnection {
    * @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED, MESSAGE_INVALID; any error thrown by `onLine`
    */
   send(request: string, onLine: OnLine): Promise<void>;
+  /** Turns off the reply timeout, for a stream that is silent while nothing happens. */
+  allowSilence(): void;
   close(): void;
 }
 
@@ -169,6 +171,7 @@ function openConnection({ address, tls }: ServerAccess): TextConnection {
         socket.write(request, 'latin1');
       });
     },
+    allowSilence: () => void socket.setTimeout(0),
     close: () => socket.destroy(),
   };
 }

@@ -36,6 +36,8 @@ const COMMAND_LINES = [
   'cli watch',
   'copy --from SOURCE',
   'copy --from SOURCE --dry-run',
+  'usage',
+  'usage --seconds 1',
   'export BACKUP',
   'import BACKUP',
   'bench --seconds 1 --warmup 0 --keys 1 --connections 1',
