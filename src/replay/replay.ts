@@ -26,6 +26,8 @@ export interface Replayed {
 export interface ReplayOptions {
   /** Start from a base at or before this moment, instead of the newest base that can reach the target. */
   readonly from?: Moment;
+  /** While this returns false for the state of a base, the next older base of the range is tried, if there is one. */
+  readonly acceptsBase?: (stateMachine: StateMachine) => boolean;
   /** Called with the state of the base. The returned function must apply each entry, and can observe its effects. */
   readonly createApplier?: (stateMachine: StateMachine) => (entry: Entry) => void;
   /** Called after each entry. */
@@ -34,15 +36,17 @@ export interface ReplayOptions {
 
 /**
  * Replays `history` up to `target`.
- * @throws RaftkvError BACKUP_INVALID if the target is not restorable or the log is broken; WRONG_CLUSTER,
- *   SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; errors from `history`
+ * @throws RaftkvError HISTORY_UNAVAILABLE if the target is not restorable; BACKUP_INVALID if the log is broken;
+ *   WRONG_CLUSTER, SNAPSHOT_DAMAGED, FORMAT_UNSUPPORTED; errors from `history`
  */
 export async function replay(history: History, target: Moment, options: ReplayOptions = {}): Promise<Replayed> {
-  const { from = target, createApplier, onProgress } = options;
+  const { from = target, acceptsBase, createApplier, onProgress } = options;
   const range = requireRange(history, target);
   if (requireRange(history, from).firstIndex !== range.firstIndex) throw gapError(history, from, target);
   const base = await history.baseAt(from);
   let { stateMachine, term, logDigest, configuration } = await loadBase(history, base.snapshotFile);
+  if (stateMachine.appliedIndex > range.firstIndex && acceptsBase?.(stateMachine) === false)
+    return replay(history, target, { ...options, from: { index: stateMachine.appliedIndex - 1 } });
   if ('index' in target ? stateMachine.appliedIndex > target.index : stateMachine.timeMs > target.timeMs)
     throw brokenLogError(`the base snapshot of entry ${stateMachine.appliedIndex} is after ${formatMoment(target)}`);
   const apply = createApplier?.(stateMachine) ?? ((entry: Entry) => applyEntry(stateMachine, entry));
@@ -75,7 +79,7 @@ async function loadBase(history: History, file: string | null): Promise<Replayed
 }
 
 /** Returns the entry's timestamp, or 0 for the kinds of entries that have none. */
-function timeOf(entry: Entry): number {
+export function timeOf(entry: Entry): number {
   return entry.kind === 'data' ? readBatchHeader(entry.bytes, ENTRY_HEADER_BYTES).timeMs : 0;
 }
 
@@ -103,13 +107,13 @@ function brokenLogError(problem: string): RaftkvError {
 
 /**
  * Returns the range that contains `moment`.
- * @throws RaftkvError BACKUP_INVALID if there is none
+ * @throws RaftkvError HISTORY_UNAVAILABLE if there is none
  */
 export function requireRange(history: History, moment: Moment): RestorableRange {
   const range = rangeAt(history, moment);
   if (range !== undefined) return range;
   throw new RaftkvError(
-    'BACKUP_INVALID',
+    'HISTORY_UNAVAILABLE',
     `${formatMoment(moment)} is outside the restorable range`,
     rangesRemedy(history),
   );
@@ -117,7 +121,7 @@ export function requireRange(history: History, moment: Moment): RestorableRange 
 
 function gapError(history: History, from: Moment, to: Moment): RaftkvError {
   const problem = `the history has a gap between ${formatMoment(from)} and ${formatMoment(to)}`;
-  return new RaftkvError('BACKUP_INVALID', problem, rangesRemedy(history));
+  return new RaftkvError('HISTORY_UNAVAILABLE', problem, rangesRemedy(history));
 }
 
 function rangesRemedy({ ranges }: History): string {

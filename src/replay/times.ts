@@ -50,8 +50,12 @@ function parseTimestamp(text: string, nowMs: number): number | null {
   return !Number.isNaN(timeMs) && wallClock(timeMs, offsetAt(timeMs)) === wanted ? timeMs : null;
 }
 
+/** Later times are shown as this one. A client can choose an expiration time that no `Date` can represent. */
+const FORMATTED_MS_MAX = Date.UTC(9999, 11, 31);
+
 /** Formats a time as ISO 8601 with the local UTC offset, such as `2026-03-14T14:02:11.250+01:00`. */
-export function formatTime(timeMs: number): string {
+export function formatTime(unlimitedMs: number): string {
+  const timeMs = Math.min(unlimitedMs, FORMATTED_MS_MAX);
   const offsetMs = localOffsetMs(timeMs);
   const offset = `${offsetMs < 0 ? '-' : '+'}${wallClock(Math.abs(offsetMs), 0).slice(11, 16)}`;
   return `${wallClock(timeMs, offsetMs)}${offsetMs === 0 ? 'Z' : offset}`;

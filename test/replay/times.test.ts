@@ -39,6 +39,10 @@ describe('parseTime', () => {
 });
 
 describe('formatTime', () => {
+  it('formats an expiration time beyond the range of Date', () => {
+    expect(formatTime(2 ** 45 * 1000)).toMatch(/^9999-12-3/);
+  });
+
   it.each([
     ['UTC', '2026-03-14T23:30:00.000Z'],
     ['Asia/Kolkata', '2026-03-15T05:00:00.000+05:30'],

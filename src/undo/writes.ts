@@ -1,0 +1,98 @@
+import { isTooLarge } from '../kv/items/store.ts';
+import { TRANSACTION_COMMANDS_MAX, TRANSACTION_EXTRA_BYTES_MAX } from '../kv/operations/command-list.ts';
+import { type Cas, RELATIVE_EXPTIME_SECONDS_MAX } from '../kv/operations/operations.ts';
+import type { SpillFile } from './spill-file.ts';
+
+/** The conditional writes of an undo, their size limits, and their encoding in the memcached text protocol. */
+
+/** An earlier state of an item, whose value is in the spill file. */
+export interface Target {
+  readonly valueOffset: number;
+  readonly valueBytes: number;
+  readonly flags: number;
+  /** See `exptimeOf`. */
+  readonly exptime: number;
+}
+
+export interface Write {
+  /** A latin1 string, one character per byte. */
+  readonly key: string;
+  /** The condition: the item's current CAS value, or null if the item must not exist. */
+  readonly cas: Cas | null;
+  /** The item to store. `keep` only checks the condition, for a key of a transaction that is already at its target. */
+  readonly action: Target | 'delete' | 'keep';
+}
+
+/** Writes that take effect together or not at all. */
+export type Group = readonly Write[];
+
+/** The text protocol reads the 30 days before this Unix time as negative numbers, which would expire the item. */
+const NEGATIVE_EXPTIMES_END = 2 ** 32;
+
+/** Converts an expiration time to a Unix time in seconds, rounded up; 0 means never. */
+export function exptimeOf(expiresAtMs: number): number {
+  if (expiresAtMs === Number.POSITIVE_INFINITY) return 0;
+  const seconds = Math.ceil(expiresAtMs / 1000);
+  const isReadAsNegative = seconds >= NEGATIVE_EXPTIMES_END - RELATIVE_EXPTIME_SECONDS_MAX;
+  return isReadAsNegative ? Math.max(seconds, NEGATIVE_EXPTIMES_END) : seconds;
+}
+
+/** Whether the key contains a separator of the text protocol. Only meta commands can send it, not transactions. */
+export function needsBase64({ key }: Write): boolean {
+  return /[ \r\n]/.test(key);
+}
+
+/** Adds up the size of a transaction, as a node does. */
+export class TransactionSize {
+  readonly #bytesMax: number;
+  #commands = 0;
+  #bytes = 0;
+
+  constructor(itemBytesMax: number) {
+    this.#bytesMax = itemBytesMax + TRANSACTION_EXTRA_BYTES_MAX;
+  }
+
+  /** Adds the group, and returns whether the transaction is still within its limits. */
+  add(group: Group): boolean {
+    for (const { key, action } of group) {
+      const commands = commandCount(action);
+      this.#commands += commands;
+      this.#bytes += commands * key.length + (typeof action === 'object' ? action.valueBytes : 0);
+    }
+    return this.#commands <= TRANSACTION_COMMANDS_MAX && this.#bytes <= this.#bytesMax;
+  }
+}
+
+/** Returns why the group cannot be written atomically, or null if it can. */
+export function obstacleOf(group: Group, itemBytesMax: number): 'tooLarge' | 'unsupportedKey' | null {
+  const hasLargeItem = group.some(
+    ({ key, action }) => typeof action === 'object' && isTooLarge(key.length + action.valueBytes, { itemBytesMax }),
+  );
+  if (hasLargeItem || !new TransactionSize(itemBytesMax).add(group)) return 'tooLarge';
+  return group.length > 1 && group.some(needsBase64) ? 'unsupportedKey' : null;
+}
+
+/** A conditional delete takes two commands in a transaction: `check` and `delete`. */
+export function commandCount(action: Write['action']): number {
+  return action === 'delete' ? 2 : 1;
+}
+
+/** Encodes a write as the commands of a transaction. */
+export function transactionCommands({ key, cas, action }: Write, values: SpillFile): string {
+  if (action === 'keep') return `check ${key} ${cas ?? 0}\r\n`;
+  if (action === 'delete') return `check ${key} ${cas}\r\ndelete ${key}\r\n`;
+  const fields = `${key} ${action.flags} ${action.exptime} ${action.valueBytes}`;
+  const line = cas === null ? `add ${fields}` : `cas ${fields} ${cas}`;
+  return `${line}\r\n${values.read(action.valueOffset, action.valueBytes)}\r\n`;
+}
+
+/** Encodes a store or a delete as a meta command, which accepts any key. */
+export function metaCommand({ key, cas, action }: Write, values: SpillFile): string {
+  if (typeof action !== 'object') return `md ${base64(key)} b C${cas}\r\n`;
+  const options = `b F${action.flags} T${action.exptime} ${cas === null ? 'ME' : `C${cas}`}`;
+  return `ms ${base64(key)} ${action.valueBytes} ${options}\r\n${values.read(action.valueOffset, action.valueBytes)}\r\n`;
+}
+
+export function base64(key: string): string {
+  return Buffer.from(key, 'latin1').toString('base64');
+}

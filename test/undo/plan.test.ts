@@ -1,0 +1,129 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, afterEach, describe, expect, it, vi } from 'vitest';
+import { Op } from '../../src/kv/operations/operations.ts';
+import { SpillFile } from '../../src/undo/spill-file.ts';
+import { exptimeOf } from '../../src/undo/writes.ts';
+import { type Command, START_MS, transactionOf } from '../kv/harness.ts';
+import { RecordedHistory } from '../replay/recorded-history.ts';
+import { undoIn } from './undo-in-history.ts';
+
+const directory = mkdtempSync(join(tmpdir(), 'raftkv-undo-'));
+afterAll(() => rmSync(directory, { recursive: true }));
+afterEach(() => {
+  vi.unstubAllEnvs();
+});
+
+const set = (key: string, value: string, exptime = 0): Command => ({ op: Op.set, key, value, exptime });
+const valuesOf = ({ machine }: RecordedHistory) =>
+  Object.fromEntries([...machine.entries()].map(([key, { value }]) => [key, value]));
+
+describe('planUndo', () => {
+  it('names the later change that causes a conflict, also for the other keys of a transaction', async () => {
+    const history = new RecordedHistory();
+    const mistake = history.write(transactionOf([set('a', 'bad'), set('b', 'bad')]));
+    history.timeMs += 5;
+    const later = history.write(set('c', 'unrelated'), { op: Op.append, key: 'b', value: '!' });
+    const cause = { id: `${later}.1`, key: 'b', operation: 'append', timeMs: START_MS + 5, user: null };
+    expect((await undoIn(history, { ids: [`${mistake}.0`] })).conflicts).toEqual([
+      { key: 'a', cause },
+      { key: 'b', cause },
+    ]);
+    expect(await undoIn(history, { ids: [`${mistake}.0`] }, true)).toMatchObject({ forced: 2, conflicts: [] });
+    expect(valuesOf(history)).toEqual({ c: 'unrelated' });
+  });
+
+  it('ignores a touch in a later transaction, but not a set that only changes the TTL', async () => {
+    const history = new RecordedHistory();
+    history.write(set('a', 'good'), set('b', 'good'));
+    history.timeMs++;
+    history.write(set('a', 'bad'), set('b', 'bad'));
+    history.timeMs++;
+    history.write(transactionOf([{ op: Op.touch, key: 'a', exptime: 60 }, set('b', 'bad', 60)]));
+    await undoIn(history, { sinceMs: START_MS + 1, untilMs: START_MS + 1 });
+    expect(valuesOf(history)).toEqual({ a: 'good', b: 'bad' });
+  });
+
+  it('skips a group that needs more commands than a transaction allows, and restores the rest', async () => {
+    const history = new RecordedHistory();
+    const creating = (prefix: string, length: number) =>
+      transactionOf(Array.from({ length }, (_, i) => set(`${prefix}${i}`, 'x')));
+    history.write(creating('fits', 500), creating('large', 501));
+    const { skipped } = await undoIn(history, { sinceMs: START_MS });
+    expect(skipped).toHaveLength(501);
+    expect(skipped[0]).toEqual({ key: 'large0', reason: 'tooLarge' });
+    expect(history.machine.items).toBe(501);
+  });
+
+  it('skips an item that exceeds the current item size limit, and a transaction with a space in a key', async () => {
+    const history = new RecordedHistory();
+    history.write(set('large', 'x'.repeat(2000)));
+    history.timeMs++;
+    history.itemBytesMax = 1024;
+    history.write({ op: Op.delete, key: 'large' }, transactionOf([set('a b', '1'), set('c', '1')]));
+    expect((await undoIn(history, { sinceMs: history.timeMs })).skipped).toEqual([
+      { key: 'large', reason: 'tooLarge' },
+      { key: 'a b', reason: 'unsupportedKey' },
+      { key: 'c', reason: 'unsupportedKey' },
+    ]);
+  });
+
+  it('leaves out items that have expired while the cluster was idle', async () => {
+    const history = new RecordedHistory();
+    const index = history.write(set('short', 'x', 10), set('long', 'x', 100), { op: Op.flushAll });
+    history.timeMs += 10_000;
+    expect(await undoIn(history, { ids: [`${index}.2`] })).toMatchObject({ expired: 1 });
+    expect(valuesOf(history)).toEqual({ long: 'x' });
+  });
+
+  it('reports a pending flush, and undoes it under the id of its command once it has fired', async () => {
+    const history = new RecordedHistory();
+    const index = history.write(set('a', '1'), { op: Op.flushAll, arg: 5n });
+    expect(await undoIn(history, { prefix: 'none' })).toMatchObject({ flushAtMs: START_MS + 5000 });
+    await expect(undoIn(history, { ids: [`${index}.1`] })).rejects.toMatchObject({ code: 'HISTORY_UNAVAILABLE' });
+    history.write(set('b', '2'));
+    history.advance(5000);
+    await undoIn(history, { ids: [`${index}.1`] });
+    expect(valuesOf(history)).toEqual({ a: '1', b: '2' });
+  });
+
+  it('undoes a delayed flush whose command is older than the history', async () => {
+    const history = new RecordedHistory();
+    history.write(set('a', '1'), { op: Op.flushAll, arg: 5n });
+    await history.takeBase(directory);
+    history.bases.shift();
+    history.advance(5000);
+    await undoIn(history, { ids: [`${history.log.length}.flush`] });
+    expect(valuesOf(history)).toEqual({ a: '1' });
+  });
+
+  it('refuses a selection that starts before the history', async () => {
+    const history = new RecordedHistory();
+    const index = history.write(set('a', '1'));
+    await history.takeBase(directory);
+    history.bases.shift();
+    history.advance(1000);
+    for (const selection of [{ sinceMs: START_MS - 1 }, { ids: [`${index}.0`] }])
+      await expect(undoIn(history, selection)).rejects.toMatchObject({ code: 'HISTORY_UNAVAILABLE' });
+  });
+
+  it('can undo an undo', async () => {
+    const history = new RecordedHistory();
+    const index = history.write(set('a', 'old'), set('a', 'new'));
+    await undoIn(history, { ids: [`${index}.1`] });
+    expect(valuesOf(history)).toEqual({ a: 'old' });
+    await undoIn(history, { ids: [`${history.log.length}.0`] });
+    expect(valuesOf(history)).toEqual({ a: 'new' });
+  });
+});
+
+it('rounds expiration times up, past the range that the text protocol reads as negative', () => {
+  const times = [Number.POSITIVE_INFINITY, START_MS, START_MS + 1, (2 ** 32 - 1) * 1000, 2 ** 33 * 1000];
+  expect(times.map(exptimeOf)).toEqual([0, START_MS / 1000, START_MS / 1000 + 1, 2 ** 32, 2 ** 33]);
+});
+
+it('explains an unusable temporary directory', () => {
+  vi.stubEnv('TMPDIR', join(directory, 'missing'));
+  expect(() => new SpillFile()).toThrow(expect.objectContaining({ remedy: expect.stringContaining('TMPDIR') }));
+});
