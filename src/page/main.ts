@@ -12,10 +12,10 @@ import { createTraceDiagram } from './view/trace-diagram.ts';
  * Entry point of the live page, which shows the whole cluster using the feed of the node that served it.
  *
  *   GET /events ─▶ connection ─▶ view ─┬─▶ summary, key metrics   cluster health, commit index and term
+ *                                      ├─▶ node table
+ *                                      ├─▶ timeline               incidents and charts of the last ten minutes
  *                                      ├─▶ trace diagram          the path of one write
- *                                      ├─▶ election diagram       the messages of the last election
- *                                      ├─▶ timeline               charts of the last ten minutes
- *                                      └─▶ node table
+ *                                      └─▶ election diagram       the messages of the last election
  *
  * `model/` turns cluster views into text and numbers and does not touch the DOM; `view/` renders them.
  */
@@ -24,10 +24,10 @@ const timeline = createTimeline();
 const renderers = [
   showSummary,
   showKeyMetrics,
+  createNodeTable(requireElement('table')),
+  timeline.show,
   createTraceDiagram(),
   createElectionDiagram(),
-  timeline.show,
-  createNodeTable(requireElement('table')),
 ];
 let lastView: ClusterView | null = null;
 let isDisconnected = false;

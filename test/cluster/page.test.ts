@@ -11,19 +11,22 @@ import { createFakeCluster, type FakeClusterOptions } from '../page/fake-cluster
 import { adminPortOptions } from '../support/admin-port.ts';
 import { CHROMIUM, hasBrowser, openTab, type Tab } from '../support/browser.ts';
 import { type Cluster, showLogOfFailure, startCluster, untilAllVote } from '../support/cluster.ts';
+import { connectText } from '../support/text-client.ts';
 
 /** Tests the live page in a real browser, first with a fake cluster feed and then with a real cluster. */
 
 const HOST = '127.0.0.1';
 /** `RAFTKV_SCREENSHOTS=1` regenerates the screenshots in the docs, plus others for manual review. */
 const wantsScreenshots = process.env['RAFTKV_SCREENSHOTS'] === '1';
-const FOR_REVIEW = { folder: 'build/pictures', widths: [1280, 360], minutes: 10, height: 1800 };
+const FOR_REVIEW = { folder: 'build/pictures', widths: [1280, 360], minutes: 10, height: 3600 };
 const SCREENSHOTS = {
-  'live-page': { folder: 'docs/images', widths: [1280], minutes: 10, height: 1920 },
+  'live-page': { folder: 'docs/images', widths: [1280], minutes: 10, height: 1540 },
   election: FOR_REVIEW,
   'split-vote': { ...FOR_REVIEW, isSplit: true },
   healing: { ...FOR_REVIEW, isWiped: true },
   'opened-later': { ...FOR_REVIEW, minutes: 0 },
+  'old-version': { ...FOR_REVIEW, minutes: 0, isOldVersion: true },
+  large: { ...FOR_REVIEW, widths: [2560, 800], height: 2000 },
 };
 const MINUTE_MS = 60_000;
 const WIDTHS = [360, 400, 1280, 3840];
@@ -57,7 +60,11 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     const nowMs = Date.now();
     const failureMs = nowMs - 4.2 * MINUTE_MS;
     const times = { startMs: nowMs - 121 * MINUTE_MS, failureMs, returnMs: failureMs + 40_000 };
-    const cluster = createFakeCluster({ ...times, ...options });
+    const incidents = {
+      2: [{ kind: 'stall', atMs: nowMs - 8.3 * MINUTE_MS, count: 1, durationMs: 912 }],
+      3: [{ kind: 'membership', atMs: nowMs - 6.6 * MINUTE_MS, node: 4, index: 70, change: 'removed' }],
+    };
+    const cluster = createFakeCluster({ ...times, incidents, flushMs: nowMs - 2.4 * MINUTE_MS, ...options });
     const publishViews = async (watcher: Watcher, signal: AbortSignal) => {
       let atMs = nowMs - minutes * MINUTE_MS;
       let isFirst = true;
@@ -104,6 +111,42 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
       ]);
       expect(tab.faults).toEqual([]);
       expect([...tab.hosts]).toEqual([new URL(page.url()).host]);
+    });
+
+    it('lists the incidents, newest first, and marks them on the time axis', async () => {
+      await page.getByText('sent flush_all').waitFor();
+      expect(await page.locator('.incidents span').allTextContents()).toEqual([
+        'A client of node 3 sent flush_all, which deletes all items.',
+        'Node 2 was elected leader for term 15, because the connection to node 1 was lost.',
+        'Node 4 was removed from the cluster.',
+        'Node 2 stalled for 912 ms.',
+      ]);
+      expect(await page.locator('.markers span').allTextContents()).toEqual([
+        'Stall',
+        'Membership',
+        'Election',
+        'Flush',
+      ]);
+      const offset = await page.evaluate<number>(`(() => {
+        const left = (selector) => document.querySelector(selector).getBoundingClientRect().left;
+        return left('.markers [data-incident="Election"]') - left('.band [title="Node 2 term 15"]');
+      })()`);
+      expect(Math.abs(offset)).toBeLessThan(2);
+    });
+
+    it.each([
+      { width: 375, height: 667 },
+      { width: 1280, height: 720 },
+    ])('starts with the node table and a link to the lessons at a width of $width', async (viewport) => {
+      await page.setViewportSize(viewport);
+      expect(await page.getByRole('heading', { level: 2 }).allTextContents()).toEqual([
+        ...['Nodes', 'The last ten minutes', 'The path of a write', 'The last election'],
+      ]);
+      const second = await page.getByRole('rowheader', { name: /^Node 2/ }).boundingBox();
+      expect(second && second.y + second.height).toBeLessThan(viewport.height);
+      expect(await page.getByRole('banner').getByRole('link', { name: 'Learn Raft' }).getAttribute('href')).toBe(
+        'learn',
+      );
     });
 
     it('exposes chart values to keyboard users', async () => {
@@ -177,6 +220,19 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     const slider = page.getByRole('slider');
     await slider.fill('-480');
     expect(await slider.getAttribute('aria-valuetext')).toMatch(/: reads \d,\d+, writes [\d,]+, reads p50 0\.\d+ ms/);
+    expect(await slider.getAttribute('aria-valuetext')).toMatch(/, items 18\d,\d+, used 59 MiB,/);
+  });
+
+  it('shows elections and the current store size for nodes that run version 0.2.0', async () => {
+    await tab.open((await openFakePort(0, null, { isOldVersion: true })).url);
+    await page.locator('.strip', { hasText: 'Store size' }).getByText('MiB').waitFor();
+    expect(await page.locator('.incidents span').allTextContents()).toEqual([
+      'Node 2 was elected leader for term 15, because the connection to node 1 was lost.',
+    ]);
+    const slider = page.getByRole('slider');
+    await slider.fill('-480');
+    expect(await slider.getAttribute('aria-valuetext')).toContain(', items –, used –,');
+    expect(tab.faults).toEqual([]);
   });
 
   describe.runIf(wantsScreenshots)('screenshots', () => {
@@ -210,6 +266,21 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
       await cluster?.stop();
     });
 
+    it('shows a flush that happened before it was opened, but no keys or values', async () => {
+      const [flushed = 0, watched = 0] = await cluster.followers();
+      const client = await connectText(cluster.node(flushed).clientPort);
+      onTestFinished(() => client.destroy());
+      client.send(
+        'set private-key 0 0 13\r\nprivate-value\r\nflush_all\r\nset private-key 0 0 13\r\nprivate-value\r\n',
+      );
+      await client.reply('OK\r\nSTORED\r\n');
+      const { host, adminPort } = cluster.node(watched);
+      await tab.open(`http://${host}:${adminPort}/`);
+      await page.getByText(`A client of node ${flushed} sent flush_all`).waitFor();
+      await page.locator('.strip', { hasText: 'Item count' }).getByText('1', { exact: true }).waitFor();
+      expect(await page.content()).not.toMatch(/private-(key|value)/);
+    });
+
     it('shows the new leader as soon as the old one is killed', async () => {
       const [watched = 0] = await cluster.followers();
       const old = await cluster.leader();
@@ -224,6 +295,7 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
       await page
         .getByText(new RegExp(`lost (its connection|their connections) to the leader, node ${old}\\.`))
         .waitFor();
+      await page.locator('.incidents li', { hasText: `because the connection to node ${old} was lost.` }).waitFor();
       expect(tab.faults).toEqual([]);
     });
 

@@ -7,6 +7,8 @@ import { failover, splitVote } from './elections.ts';
  * leader until it fails, and then node 2 takes over.
  */
 
+type Incident = NonNullable<NodeSample['incidents']>[number];
+
 export interface FakeCluster {
   /** With `isFirst`, the view includes each node's recorded past, like the first view that a watcher receives. */
   viewAt(atMs: number, isFirst?: boolean): ClusterView;
@@ -26,6 +28,12 @@ export interface FakeClusterOptions {
   readonly name?: string;
   /** Whether the cluster receives no requests. */
   readonly isIdle?: boolean;
+  /** When a client of node 3 flushes the store, which then fills up again. */
+  readonly flushMs?: number;
+  /** Other incidents, by the id of the node that reports them. */
+  readonly incidents?: Readonly<Record<number, readonly Omit<Incident, 'ageMs'>[]>>;
+  /** Whether the nodes run version 0.2.0, which reports neither incidents nor its past store size. */
+  readonly isOldVersion?: boolean;
 }
 
 const BOUNDS_MS = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000];
@@ -42,6 +50,18 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
   const isHealing = (id: number, atMs: number) => isWiped && id === 1 && atMs >= returnMs;
   const isUp = (id: number, atMs: number) => id !== 1 || atMs < failureMs || atMs >= returnMs;
 
+  const { flushMs = Number.POSITIVE_INFINITY, isOldVersion = false } = options;
+  const version = isOldVersion ? '0.2.0' : '0.3.0';
+  const storeAt = (atMs: number) => {
+    const refilled = atMs < flushMs ? 1 : 1 - Math.exp((flushMs - atMs) / 150_000);
+    const items = Math.round((150_000 + (atMs - startMs) / 200) * refilled);
+    return { items, storeBytes: items * 336 };
+  };
+  const incidentsAt = (id: number, atMs: number): Incident[] =>
+    [...(options.incidents?.[id] ?? []), ...(id === 3 ? [{ kind: 'flush', atMs: flushMs, count: 1 }] : [])]
+      .filter((incident) => incident.atMs <= atMs)
+      .map((incident) => ({ ...incident, ageMs: atMs - incident.atMs }));
+
   const sampleAt = (id: number, atMs: number): NodeSample => {
     const leader = leaderAt(atMs);
     const seconds = Math.floor((atMs - startMs) / 1000);
@@ -54,13 +74,14 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
       { atMs: failureMs + FAILOVER_MS, term: 15, leader: 2 },
     ];
     return {
-      ...sampleWith({ build: '0.1.0 (5f0c3e1a9b27)' }),
+      ...sampleWith({ version, build: `${version} (5f0c3e1a9b27)` }),
+      ...(isOldVersion ? {} : { incidents: incidentsAt(id, atMs) }),
       uptimeSeconds: id === 1 && atMs >= returnMs ? (atMs - returnMs) / 1000 : seconds,
       ...{ role: id === leader ? 'leader' : 'follower', term, leader },
       ...{ firstLogIndex: Math.max(1, index - 81_204), lastLogIndex: index, commitIndex: index, appliedIndex: index },
       ...{ logBytes: 134_217_728, snapshotIndex: Math.max(0, index - 61_204), snapshotBytes: 48_812_300 + id },
       ...{ snapshotting: false, diskFreeBytes: (412 - id * 31) * 1024 ** 3, diskSizeBytes: 512 * 1024 ** 3 },
-      ...{ items: 182_311, storeBytes: 61_203_456, storeBytesMax: 1_073_741_824 },
+      ...{ ...storeAt(atMs), storeBytesMax: 1_073_741_824 },
       ...{ connections: 24 + id * 3, connectionsMax: 16_384, pendingWrites: 2, pendingReads: id },
       memoryBytes: (210 + id * 7) * 1024 ** 2,
       operations: { get: reads / 3, set: writes / 3, delete: 0, arithmetic: 0, touch: 0, flush: 0 },
@@ -101,6 +122,7 @@ export function createFakeCluster(options: FakeClusterOptions): FakeCluster {
         writeDurations: WRITES.map((share) => Math.round(share * writes)),
         lagEntries: id === leaderAt(endMs) ? Math.max(0, Math.round(9 * Math.sin(endMs / 11_000))) : null,
         away: isWithoutNode1 ? [1] : [],
+        ...(isOldVersion ? {} : storeAt(endMs)),
       };
     });
     return { stepMs: 10_000, newestMs: 10_000, points };

@@ -86,14 +86,24 @@ function pointAt(atMs: number, stepMs: number, pasts: Pasts): HistoryPoint | nul
   const reads = sumHistograms(found.map(({ point }) => point.readDurations));
   const writes = sumHistograms(found.map(({ point }) => point.writeDurations));
   const lags = found.flatMap(({ point }) => (point.lagEntries === null ? [] : [point.lagEntries]));
+  const { items = null, storeBytes = null } = storeSizePoint(found.map(({ point }) => point)) ?? {};
   return {
-    ...{ atMs, isBackfilled: true, durations: { boundsMs, reads, writes } },
+    ...{ atMs, items, storeBytes, isBackfilled: true, durations: { boundsMs, reads, writes } },
     readsPerSecond: rate((point) => point.reads),
     writesPerSecond: rate((point) => point.writes),
     ...{ readMs: quantilesOf(boundsMs, reads), writeMs: quantilesOf(boundsMs, writes) },
     lagEntries: lags.length === 0 ? null : Math.max(...lags),
     away: unreachableBetween(pasts, atMs - stepMs, atMs),
   };
+}
+
+/**
+ * Chooses the point to take the store size from: the leader's if it has one, and otherwise the largest, because a new
+ * or wiped node starts out empty.
+ */
+function storeSizePoint(points: readonly NodePoint[]): NodePoint | undefined {
+  const sized = points.filter(({ items }) => items !== undefined).sort((a, b) => (b.items ?? 0) - (a.items ?? 0));
+  return sized.find(({ lagEntries }) => lagEntries !== null) ?? sized[0];
 }
 
 function findAt(id: number, { steps, boundsMs }: NodePast, momentMs: number): MatchedPoint[] {

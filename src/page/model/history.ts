@@ -30,6 +30,9 @@ export interface HistoryPoint {
   readonly writeMs: Quantiles;
   /** The number of entries that the slowest reachable follower has not persisted yet. Null if there is no leader. */
   readonly lagEntries: number | null;
+  /** The size of the store. Null in gaps, and in the recorded past of nodes older than version 0.3.0. */
+  readonly items: number | null;
+  readonly storeBytes: number | null;
   /** Nodes that were unreachable at any time since the previous point. */
   readonly away: readonly number[];
   /** Whether the point comes from the nodes' recorded past instead of from views that this page received live. */
@@ -91,6 +94,7 @@ function withUnreachable(history: History, last: HistoryPoint, away: readonly nu
 export function gapPoint(atMs: number): HistoryPoint {
   return {
     ...{ atMs, readsPerSecond: null, writesPerSecond: null, lagEntries: null, away: [], isBackfilled: false },
+    ...{ items: null, storeBytes: null },
     ...{ readMs: NO_QUANTILES, writeMs: NO_QUANTILES, durations: { boundsMs: [], reads: [], writes: [] } },
   };
 }
@@ -126,8 +130,9 @@ function buildPoint(
     writes: sumHistograms(pairs.map(({ now, then }) => histogramDeltas('writes', now, then))),
   };
   const recent = [...points.slice(1 - QUANTILE_POINTS).map((point) => point.durations), durations];
+  const { items = null, storeBytes = null } = mostAdvancedSample(view) ?? {};
   return {
-    atMs: view.atMs,
+    ...{ atMs: view.atMs, items, storeBytes },
     readsPerSecond: rate(({ operations }) => operations.get),
     writesPerSecond: rate(totalWrites),
     readMs: quantilesOf(durations.boundsMs, sumHistograms(recent.map(({ reads }) => reads))),
@@ -155,6 +160,12 @@ export function quantilesOf(boundsMs: readonly number[], counts: readonly number
 /** Returns the leader, or null if there is none or it is unreachable. */
 export function findLeader({ nodes, leader }: ClusterView): NodeView | null {
   return nodes.find(({ id, reachable, sample }) => id === leader && reachable && sample?.role === 'leader') ?? null;
+}
+
+/** The sample of the reachable node that has applied the most entries. A node that is catching up has an old store. */
+function mostAdvancedSample({ nodes }: ClusterView): NodeSample | undefined {
+  const samples = nodes.flatMap(({ reachable, sample }) => (reachable && sample !== null ? [sample] : []));
+  return samples.sort((a, b) => b.appliedIndex - a.appliedIndex)[0];
 }
 
 function maxFollowerLag(view: ClusterView): number | null {

@@ -3,8 +3,12 @@
 const wholeNumber = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
 const oneDigit = new Intl.NumberFormat('en', { maximumFractionDigits: 1 });
 const twoDigits = new Intl.NumberFormat('en', { maximumFractionDigits: 2 });
+const compactNumber = new Intl.NumberFormat('en', { notation: 'compact', maximumFractionDigits: 1 });
 
 export const countText = (count: number): string => wholeNumber.format(count);
+
+/** Formats a count in few characters: `950`, `12.5K`, `3M`. */
+export const shortCountText = (count: number): string => compactNumber.format(count);
 
 /** Placeholder shown when a value is not available. */
 export const UNKNOWN = '–';

@@ -1,5 +1,5 @@
 import type { HistoryPoint } from '../model/history.ts';
-import { countText, millisecondsText, rateText } from '../model/text.ts';
+import { bytesText, countText, millisecondsText, rateText, shortCountText, UNKNOWN } from '../model/text.ts';
 
 /** Defines the charts on the live page's timeline: their titles, series, colors and value formats. */
 
@@ -17,18 +17,26 @@ export interface Chart {
   readonly title: string;
   readonly series: readonly Series[];
   readonly format: (value: number | null) => string;
+  /** Formats the y axis labels, if `format` would make them too wide. */
+  readonly formatTick?: (value: number) => string;
+  /** The allowed distances between y axis labels, if not round decimal numbers. */
+  readonly tickSteps?: number[];
   /** Use a logarithmic axis, for values that span orders of magnitude. Linear axes start at 0. */
   readonly isLogarithmic?: boolean;
   /** The y axis extends at least to this value, so that small values do not look large. */
   readonly axisMaxAtLeast: number;
 }
 
-const entriesText = (entries: number | null): string => (entries === null ? rateText(null) : countText(entries));
+const orUnknown = (format: (value: number) => string) => (value: number | null) =>
+  value === null ? UNKNOWN : format(value);
+
+const POWERS_OF_TWO = Array.from({ length: 50 }, (_, i) => 2 ** i);
 
 export const CHARTS: readonly Chart[] = [
   {
     title: 'Requests per second',
     format: rateText,
+    formatTick: shortCountText,
     axisMaxAtLeast: 10,
     series: [
       { name: 'reads', color: 'reads', value: ({ readsPerSecond }) => readsPerSecond, isFilled: true },
@@ -48,8 +56,23 @@ export const CHARTS: readonly Chart[] = [
     ],
   },
   {
+    title: 'Item count',
+    format: orUnknown(countText),
+    formatTick: shortCountText,
+    axisMaxAtLeast: 10,
+    series: [{ name: 'items', color: 'soft', value: ({ items }) => items, isFilled: true }],
+  },
+  {
+    title: 'Store size',
+    format: orUnknown(bytesText),
+    tickSteps: POWERS_OF_TWO,
+    axisMaxAtLeast: 1024,
+    series: [{ name: 'used', color: 'soft', value: ({ storeBytes }) => storeBytes, isFilled: true }],
+  },
+  {
     title: 'Replication lag',
-    format: entriesText,
+    formatTick: shortCountText,
+    format: orUnknown(countText),
     axisMaxAtLeast: 100,
     series: [{ name: 'entries, slowest node', color: 'soft', value: ({ lagEntries }) => lagEntries, isFilled: true }],
   },

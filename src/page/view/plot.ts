@@ -9,7 +9,7 @@ import { remPixels, themeColor } from './elements.ts';
 
 /** These sizes are in rem. */
 const AXIS_HEIGHT = 1.75;
-const VALUE_AXIS_WIDTH = 3.5;
+const VALUE_AXIS_WIDTH = 3.75;
 const FONT_SIZE = 0.8125;
 const TIME_STEPS_SECONDS = [15, 60, 120];
 
@@ -17,8 +17,8 @@ export interface PlotOptions {
   readonly chart: Chart;
   /** Whether to label the time axis. Only the bottom chart does. */
   readonly hasTimeLabels: boolean;
-  /** The times of leader changes, in seconds relative to now. Each is drawn as a vertical line. */
-  readonly leaderChanges: () => readonly number[];
+  /** The times of incidents, in seconds relative to now. Each is drawn as a vertical line. */
+  readonly incidentTimes: () => readonly number[];
   /** The start of the visible range, in seconds relative to now. */
   readonly fromSeconds: () => number;
   /** Called with the index of the point under the cursor, or null when the cursor leaves the chart. */
@@ -48,7 +48,7 @@ export function createPlot(container: HTMLElement, options: PlotOptions): uPlot 
         series.isThin ? [{ series: [i + 1, i], fill: faintFill(series) }] : [],
       ),
       hooks: {
-        drawClear: [(self) => drawLeaderChanges(self, options.leaderChanges())],
+        drawClear: [(self) => drawIncidents(self, options.incidentTimes())],
         setCursor: [(self) => options.onHover(self.cursor.idx ?? null)],
       },
     },
@@ -104,14 +104,15 @@ function timeTicksSince(fromSeconds: number): number[] {
   return Array.from({ length: count + 1 }, (_, i) => (i - count) * step);
 }
 
-function valueAxis({ format, isLogarithmic }: Chart): uPlot.Axis {
+function valueAxis({ format, formatTick = format, tickSteps, isLogarithmic }: Chart): uPlot.Axis {
   return {
     ...{ side: 1, grid, ticks: { show: false }, stroke: () => themeColor('soft'), font: font() },
     size: VALUE_AXIS_WIDTH * remPixels(),
     gap: 0.5 * remPixels(),
     space: 1.75 * remPixels(),
     ...(isLogarithmic ? { splits: (_plot, _axis, min, max) => powersOfTen(min, max), filter: keepAll } : {}),
-    values: (_plot, splits) => splits.map(format),
+    ...(tickSteps === undefined ? {} : { incrs: tickSteps }),
+    values: (_plot, splits) => splits.map(formatTick),
   };
 }
 
@@ -123,12 +124,13 @@ function powersOfTen(min: number, max: number): number[] {
   return Array.from({ length: Math.round(Math.log10(max)) - first + 1 }, (_, i) => 10 ** (first + i));
 }
 
-function drawLeaderChanges(plot: uPlot, leaderChanges: readonly number[]): void {
+function drawIncidents(plot: uPlot, incidentTimes: readonly number[]): void {
   const { ctx, bbox } = plot;
   ctx.save();
   ctx.strokeStyle = themeColor('soft');
   ctx.lineWidth = devicePixelRatio;
-  for (const seconds of leaderChanges) {
+  ctx.setLineDash([2 * devicePixelRatio, 3 * devicePixelRatio]);
+  for (const seconds of incidentTimes) {
     const x = Math.round(plot.valToPos(seconds, 'x', true));
     if (x < bbox.left) continue;
     ctx.beginPath();

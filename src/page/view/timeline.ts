@@ -2,32 +2,37 @@ import type uPlot from 'uplot';
 import type { ClusterView } from '../../server/feed/types.ts';
 import { backfillHistory, type Pasts, recordPasts } from '../model/backfill.ts';
 import { EMPTY_HISTORY, HISTORY_MS, type History, type HistoryPoint, recordView } from '../model/history.ts';
+import { type Incident, listIncidents, NO_REPORTS, recordIncidents } from '../model/incidents.ts';
 import { findOutages, leadershipsBetween, recordElections } from '../model/leadership.ts';
 import { timeText } from '../model/text.ts';
 import { createBand, leaderSegment, outageSegment } from './bands.ts';
 import { CHARTS, type Chart } from './charts.ts';
 import { createElement, requireElement, setText } from './elements.ts';
+import { createIncidentStrips } from './incident-strips.ts';
 import { createPlot } from './plot.ts';
 
-/** The timeline of the last ten minutes: leadership and outage bands above a stack of charts, all on one time axis. */
+/** The timeline of the last ten minutes: incidents, leadership, outages and a stack of charts on one time axis. */
 
 /**
  * Minimum visible range. The range starts this short and grows, so that the first points are not squeezed against the
  * edge.
  */
 const SHOWN_MS_MIN = 60_000;
-const NOTE = 'Requests across all nodes. Hover over a chart to see the values at that time.';
+const NOTE = 'Point at a chart to see its values at that time.';
 
 export function createTimeline() {
   const container = requireElement('strips');
   let history: History = EMPTY_HISTORY;
   let elections: ReturnType<typeof recordElections> = [];
+  let reports = NO_REPORTS;
+  let incidents: readonly Incident[] = [];
   let nowMs = 0;
   let pasts: Pasts = new Map();
   let hovered: number | null = null;
 
   const fromMs = () => Math.max(nowMs - HISTORY_MS, Math.min(history.points[0]?.atMs ?? nowMs, nowMs - SHOWN_MS_MIN));
   const secondsAgo = (atMs: number) => (atMs - nowMs) / 1000;
+  const showIncidents = createIncidentStrips(container);
   const showLeaders = createBand(container, 'Leader');
   const showOutages = createBand(container, 'Unreachable', true);
   const charts = CHARTS.map((chart, i) => {
@@ -36,7 +41,7 @@ export function createTimeline() {
     const plot = createPlot(plotContainer, {
       chart,
       hasTimeLabels: i === CHARTS.length - 1,
-      leaderChanges: () => elections.map(({ atMs }) => secondsAgo(atMs)),
+      incidentTimes: () => incidents.map(({ atMs }) => secondsAgo(atMs)),
       fromSeconds: () => secondsAgo(fromMs()),
       onHover(index) {
         hovered = index;
@@ -52,17 +57,20 @@ export function createTimeline() {
     setText(requireElement('moment'), isPast ? `At ${timeText(point.atMs)}.` : NOTE);
   };
   const show = () => {
+    incidents = listIncidents(reports, elections, nowMs - HISTORY_MS);
     const xs = history.points.map(({ atMs }) => secondsAgo(atMs));
     for (const { chart, plot } of charts) {
       plot.setData([xs, ...chart.series.map(({ value }) => history.points.map(value))]);
     }
     const [from, to] = [fromMs(), nowMs];
+    showIncidents(incidents, from, to);
     showLeaders(leadershipsBetween(elections, from, to).map(leaderSegment), from, to);
     showOutages(findOutages(history.points).map(outageSegment), from, to);
     showValues();
   };
   connectSlider(charts[0]?.plot, () => history.points[hovered ?? history.points.length - 1]);
   matchMedia('(prefers-color-scheme: dark)').addEventListener('change', show);
+  addEventListener('resize', show);
   // Redraw once the font has loaded, because text already drawn on a canvas keeps the fallback font.
   void document.fonts.ready.then(show);
 
@@ -76,6 +84,7 @@ export function createTimeline() {
       if (updatedPasts !== pasts) history = backfillHistory(history, updatedPasts);
       pasts = updatedPasts;
       elections = recordElections(elections, view, nowMs - HISTORY_MS);
+      reports = recordIncidents(reports, view, nowMs - HISTORY_MS, elections[0]?.term ?? 0);
     },
   };
 }

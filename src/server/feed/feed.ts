@@ -33,6 +33,8 @@ const VIEW_INTERVAL_MS_MIN = 100;
  * next view.
  */
 const SAMPLE_WAIT_MS_MAX = 100;
+/** How often the flush and stall counters are polled, which is how accurately those incidents are dated. */
+const COUNTER_INTERVAL_MS = 1000;
 /**
  * Enough for operators and dashboards. Each watcher costs one socket write per second and counts against the admin
  * port's limit on concurrent requests.
@@ -73,6 +75,7 @@ export class ClusterFeed implements SampleHandler {
   readonly #knownVoters = new Set<NodeId>();
   readonly #past = new PastRecorder();
   #cancelPastTimer: () => void = () => {};
+  #cancelCounterTimer: () => void = () => {};
   /**
    * Nodes whose `past` has been sent since the latest watcher connected. Once is enough, because watchers see later
    * activity live.
@@ -90,17 +93,26 @@ export class ClusterFeed implements SampleHandler {
     monitor.handler = this;
     monitor.leaderChanged();
     this.#recordPastStep();
+    this.#pollCounters();
   }
 
   /** Stops recording this node's past, the only work that runs without watchers. */
   stop(): void {
     this.#cancelPastTimer();
+    this.#cancelCounterTimer();
   }
 
   readonly #recordPastStep = (): void => {
     const { clock, read } = this.#options;
     this.#past.step(buildSample(read(), { elections: [], lastWrite: null }), clock.monotonicMs());
     this.#cancelPastTimer = clock.after(PAST_STEP_MS, this.#recordPastStep);
+  };
+
+  readonly #pollCounters = (): void => {
+    const { clock, read } = this.#options;
+    const { clients } = read();
+    this.#tracers?.incidents.updateCounters({ flushes: clients?.counters.cmd_flush ?? 0, stalls: 0, stalledMs: 0 });
+    this.#cancelCounterTimer = clock.after(COUNTER_INTERVAL_MS, this.#pollCounters);
   };
 
   /** Returns, for every other member, whether this node is connected to it. */
@@ -190,7 +202,8 @@ export class ClusterFeed implements SampleHandler {
   #buildOwnSample(reading: Reading): NodeSample | null {
     const lastWrite = this.#tracers?.writes.poll() ?? null;
     const electionSteps = this.#tracers?.elections.elections ?? [];
-    const sample = buildSample(reading, { elections: this.#elections, electionSteps, lastWrite });
+    const incidents = this.#tracers?.incidents.report() ?? [];
+    const sample = buildSample(reading, { elections: this.#elections, electionSteps, incidents, lastWrite });
     return sample && { ...sample, past: this.#past.report(sample, this.#options.clock.monotonicMs()) };
   }
 

@@ -12,7 +12,10 @@ type PastReport = NonNullable<NodeSample['past']>;
 type Point = NonNullable<PastReport['points'][number]>;
 
 /** The fields of a sample from which points are computed. */
-type SampleCounters = Pick<NodeSample, 'operations' | 'requestDurations' | 'followers' | 'role' | 'peersMissing'>;
+type SampleCounters = Pick<
+  NodeSample,
+  'operations' | 'requestDurations' | 'followers' | 'role' | 'peersMissing' | 'items' | 'storeBytes'
+>;
 
 export class PastRecorder {
   readonly #points: PastReport['points'] = [];
@@ -75,6 +78,8 @@ export class PastRecorder {
       away: [...new Set([...this.#disconnectedInStep, ...(last.peersMissing ?? []).map(({ id }) => id)])].sort(
         (a, b) => a - b,
       ),
+      items: last.items,
+      storeBytes: last.storeBytes,
     };
   }
 }

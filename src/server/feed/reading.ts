@@ -70,7 +70,6 @@ export function createReader(parts: Readonly<MeasuredComponents>, sources: Readi
   };
   void refreshDiskSpace();
   return () => {
-    void refreshDiskSpace();
     const { transport, clients, identity } = parts;
     const status = parts.replica?.replica.status() ?? null;
     return {
@@ -83,7 +82,11 @@ export function createReader(parts: Readonly<MeasuredComponents>, sources: Readi
       transport: transport?.stats() ?? null,
       clients,
       certificateExpiryMs: identity && expiryMsOf(identity),
-      disk,
+      // A getter, so that readings taken only for their counters do not query the file system.
+      get disk() {
+        void refreshDiskSpace();
+        return disk;
+      },
     };
   };
 }

@@ -21,6 +21,8 @@ const BUCKETS_MAX = 64;
 const TEXT_LENGTH_MAX = 4096;
 /** More warnings than a node ever reports. */
 const WARNINGS_MAX = 128;
+/** More incidents than a node ever reports, with room for kinds that later versions add. */
+const INCIDENTS_MAX = 128;
 /** A traced write has one step per member (reaching that member's disk) and at most four others. */
 const WRITE_STEPS_MAX = MEMBERS_MAX + 4;
 
@@ -45,6 +47,9 @@ const pastPoint = z.object({
   lagEntries: z.nullable(number),
   /** Members that were disconnected from this node at some point during the step. */
   away: nodes,
+  /** The size of the store at the end of the step. Added in version 0.3.0. */
+  items: z.optional(number),
+  storeBytes: z.optional(number),
 });
 
 /**
@@ -170,6 +175,24 @@ export const nodeSampleSchema = z.object({
         term: number,
         afterMs: number,
       }),
+    }),
+  ),
+  /**
+   * This node's latest incidents; `src/server/feed/incident-log.ts` documents the fields of each kind. Added in version
+   * 0.3.0. Names are not validated, so that a new kind or reason from a later version does not invalidate the sample.
+   */
+  incidents: z.optional(
+    boundedObjectArray(INCIDENTS_MAX, {
+      kind: text,
+      atMs: number,
+      ageMs: number,
+      node: z.optional(node),
+      term: z.optional(number),
+      reason: z.optional(text),
+      index: z.optional(number),
+      change: z.optional(text),
+      count: z.optional(number),
+      durationMs: z.optional(number),
     }),
   ),
   /**

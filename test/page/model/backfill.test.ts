@@ -92,6 +92,22 @@ describe('a newly opened page', () => {
     expect(pointsOf(viewAt(NOW_MS, ...nodes)).at(-1)?.away).toEqual([3]);
   });
 
+  it('takes the store size from the leader, or else from any node whose version records it', () => {
+    const sized = (items: number, lagEntries: number | null = null) =>
+      pointWith({ items, storeBytes: 10 * items, lagEntries });
+    const [old, oldLeader] = [pointWith({}), pointWith({ lagEntries: 0 })];
+    const nodes = [
+      nodeWithPast(10_000, old, sized(0), sized(9)),
+      nodeWithPast(10_000, old, sized(5), sized(2, 0)),
+      nodeWithPast(10_000, oldLeader, oldLeader, old),
+    ];
+    expect(pointsOf(viewAt(NOW_MS, ...nodes)).map(({ items, storeBytes }) => [items, storeBytes])).toEqual([
+      [null, null],
+      [5, 50],
+      [2, 20],
+    ]);
+  });
+
   it('shows the first seconds of a cluster', () => {
     const points = pointsOf(viewAt(NOW_MS, nodeWithPast(2_000, pointWith({ reads: 10 }))));
     expect(points.map(({ readsPerSecond }) => readsPerSecond)).toEqual([5]);

@@ -86,6 +86,17 @@ describe('the history', () => {
     expect(points.at(-1)).toMatchObject({ readMs: { median: 0.5 }, writeMs: { median: 55 } });
   });
 
+  it('takes the store size from the most up-to-date reachable node', () => {
+    const { points } = historyOf(
+      viewAt(0, [
+        { sample: sampleWith({ appliedIndex: 90, items: 500, storeBytes: 5_000 }) },
+        { sample: sampleWith({ appliedIndex: 100, items: 0, storeBytes: 0 }) },
+        { sample: sampleWith({ appliedIndex: 101, items: 1, storeBytes: 10 }), reachable: false },
+      ]),
+    );
+    expect(points).toMatchObject([{ items: 0, storeBytes: 0 }]);
+  });
+
   it('reports the lag of the slowest reachable follower', () => {
     const followers = [
       { id: 2, lagEntries: 7, roundTripMs: 1 },

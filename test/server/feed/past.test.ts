@@ -18,12 +18,30 @@ describe("a node's recorded past", () => {
   it('has one point per completed step, plus one for the current step', () => {
     const past = new PastRecorder();
     past.step(sampleWithCounts(100, 10), 0);
-    past.step(sampleWithCounts(150, 10), PAST_STEP_MS);
+    past.step(sampleWithCounts(150, 10, { items: 7, storeBytes: 700 }), PAST_STEP_MS);
     const { newestMs, points } = past.report(sampleWithCounts(155, 13), PAST_STEP_MS + 2_000);
     expect(newestMs).toBe(2_000);
     expect(points).toEqual([
-      { reads: 50, writes: 0, readDurations: [50], writeDurations: [], lagEntries: null, away: [] },
-      { reads: 5, writes: 3, readDurations: [5], writeDurations: [0, 3], lagEntries: null, away: [] },
+      {
+        reads: 50,
+        writes: 0,
+        readDurations: [50],
+        writeDurations: [],
+        lagEntries: null,
+        away: [],
+        items: 7,
+        storeBytes: 700,
+      },
+      {
+        reads: 5,
+        writes: 3,
+        readDurations: [5],
+        writeDurations: [0, 3],
+        lagEntries: null,
+        away: [],
+        items: 10,
+        storeBytes: 1000,
+      },
     ]);
   });
 

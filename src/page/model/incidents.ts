@@ -1,0 +1,187 @@
+import type { TransferReason } from '../../raft/state/types.ts';
+import type { MemberEvent } from '../../server/feed/incident-log.ts';
+import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
+import { countText, millisecondsText } from './text.ts';
+
+/**
+ * The incidents on the live page's timeline. Each node reports only what it saw, and forgets it on restart, so the page
+ * accumulates the reports of all nodes and merges those that describe the same event. Elections are derived from fields
+ * that version 0.2.0 also sends; the other kinds need `NodeSample.incidents`.
+ */
+
+export interface Incident {
+  /** By the watched node's clock. */
+  readonly atMs: number;
+  readonly kind: 'Election' | 'Transfer' | 'Stall' | 'Flush' | 'Membership';
+  readonly text: string;
+}
+
+type Election = NodeSample['elections'][number];
+type TraceStep = NonNullable<NodeSample['electionSteps']>[number]['steps'][number];
+/** An incident as reported by node `by`, with `atMs` converted to the watched node's clock. */
+type Report = NonNullable<NodeSample['incidents']>[number] & { readonly by: number };
+
+export interface IncidentReports {
+  /** Keyed by the event, which several nodes may report. */
+  readonly reports: ReadonlyMap<string, Report>;
+  /** By term, the step that started its election. */
+  readonly causes: ReadonlyMap<number, TraceStep>;
+}
+
+export const NO_REPORTS: IncidentReports = { reports: new Map(), causes: new Map() };
+
+/** Why an election started. If the nodes disagree, the earliest cause in this list is shown. */
+const CAUSES: readonly TraceStep['what'][] = ['invited', 'linkLost', 'lastHeard', 'resigned'];
+
+/** Adds the reports in `view`, and drops those from before `sinceMs` and the causes of terms before `oldestTerm`. */
+export function recordIncidents(
+  known: IncidentReports,
+  view: ClusterView,
+  sinceMs: number,
+  oldestTerm: number,
+): IncidentReports {
+  const reports = new Map(known.reports);
+  const causes = new Map(known.causes);
+  for (const { id, sample, silentMs } of view.nodes) {
+    for (const incident of sample?.incidents ?? []) {
+      const { kind, index, node } = incident;
+      const key = kind === 'membership' ? `${kind} ${index} ${node}` : `${kind} ${id} ${incident.atMs}`;
+      const atMs = view.atMs - silentMs - incident.ageMs;
+      const earlier = reports.get(key);
+      // A node that was down learns of a membership change late, so the earliest report has the right time.
+      if (earlier === undefined || (earlier.by !== id && atMs < earlier.atMs))
+        reports.set(key, { ...incident, by: id, atMs });
+    }
+    for (const { term, leader, steps } of sample?.electionSteps ?? []) {
+      const [first] = steps;
+      if (leader === null || first === undefined || !CAUSES.includes(first.what)) continue;
+      if (CAUSES.indexOf(first.what) <= CAUSES.indexOf((causes.get(term) ?? first).what)) causes.set(term, first);
+    }
+  }
+  return {
+    reports: new Map([...reports].filter(([, { atMs }]) => atMs >= sinceMs)),
+    causes: new Map([...causes].filter(([term]) => term >= oldestTerm)),
+  };
+}
+
+/** Returns the incidents since `sinceMs`, oldest first. A successful transfer and its election are one incident. */
+export function listIncidents(known: IncidentReports, elections: readonly Election[], sinceMs: number): Incident[] {
+  const reports = new Set(known.reports.values());
+  const incidents: Incident[] = [];
+  let lastTerm = 0;
+  for (const { atMs, term, leader } of elections) {
+    // A node that reconnects to the same leader reports a leader change, although there was no election.
+    if (leader === null || term === lastTerm) continue;
+    lastTerm = term;
+    const cause = known.causes.get(term);
+    const isItsTransfer = (each: Report) => each.kind === 'transfer' && each.node === leader && each.term === term - 1;
+    const transfer = (cause?.what ?? 'invited') === 'invited' ? [...reports].findLast(isItsTransfer) : undefined;
+    if (transfer !== undefined) reports.delete(transfer);
+    incidents.push({ atMs, ...describeLeaderChange(leader, term, cause, transfer) });
+  }
+  for (const report of reports) {
+    const description = describeReport(report);
+    if (description !== null) incidents.push({ atMs: report.atMs, ...description });
+  }
+  return incidents.filter(({ atMs }) => atMs >= sinceMs).sort((a, b) => a.atMs - b.atMs);
+}
+
+type Description = Omit<Incident, 'atMs'>;
+
+function describeLeaderChange(leader: number, term: number, cause?: TraceStep, transfer?: Report): Description {
+  const transferred = (from: number) => `Node ${from} transferred leadership to node ${leader}`;
+  if (transfer !== undefined) return { kind: 'Transfer', text: `${transferred(transfer.by)}${reasonText(transfer)}.` };
+  if (cause?.what === 'invited')
+    return { kind: 'Transfer', text: `${transferred(cause.node)}. See the log of node ${cause.node} for the reason.` };
+  return { kind: 'Election', text: `Node ${leader} was elected leader for term ${term}${causeText(cause)}.` };
+}
+
+function causeText(cause: TraceStep | undefined): string {
+  if (cause === undefined) return '';
+  if (cause.what === 'linkLost') return `, because the connection to node ${cause.node} was lost`;
+  if (cause.what === 'lastHeard') return `, because node ${cause.node} stopped sending heartbeats`;
+  return `, because node ${cause.node} lost contact with a majority and stepped down`;
+}
+
+function reasonText({ by, node, reason }: Report): string {
+  const reasons: Record<TransferReason, string> = {
+    slowDisk: `the disk of node ${by} was slow`,
+    fullDisk: `the disk of node ${by} was full`,
+    writes: `node ${node} was receiving nearly all writes`,
+    shutdown: `node ${by} was shutting down`,
+    removed: `node ${by} was being removed`,
+    requested: 'an operator requested it',
+  };
+  const text = lookUp(reasons, reason);
+  return text === undefined ? '' : `, because ${text}`;
+}
+
+const MEMBER_EVENTS: Record<MemberEvent, string> = {
+  added: 'was added to the cluster',
+  promoted: 'was promoted to voter',
+  demoted: 'was demoted to learner',
+  removed: 'was removed from the cluster',
+  moved: 'moved to a new address',
+};
+
+/** Looks up a name from a sample, which may be unknown if the node runs a later version. */
+const lookUp = (texts: Readonly<Record<string, string>>, name: string | undefined): string | undefined =>
+  Object.entries(texts).find(([key]) => key === name)?.[1];
+
+/** Returns null for a kind that only a later version knows. */
+function describeReport(report: Report): Description | null {
+  const { kind, by, node, change, count = 1, durationMs = null } = report;
+  const times = count === 1 ? '' : ` ${countText(count)} times`;
+  switch (kind) {
+    case 'transfer':
+      return {
+        kind: 'Transfer',
+        text: `Node ${by} tried to transfer leadership to node ${node}${reasonText(report)}.`,
+      };
+    case 'membership':
+      return { kind: 'Membership', text: `Node ${node} ${lookUp(MEMBER_EVENTS, change) ?? 'was reconfigured'}.` };
+    case 'flush':
+      return { kind: 'Flush', text: `A client of node ${by} sent flush_all${times}, which deletes all items.` };
+    case 'stall': {
+      const duration = `${millisecondsText(durationMs)}${count === 1 ? '' : ' in total'}`;
+      return { kind: 'Stall', text: `Node ${by} stalled${times} for ${duration}.` };
+    }
+    default:
+      return null;
+  }
+}
+
+/** A label on the time axis for one or more nearby incidents of the same kind. */
+export interface Marker {
+  readonly atMs: number;
+  readonly kind: Incident['kind'];
+  readonly incidents: Incident[];
+  /** The row of the label, from 0. */
+  readonly row: number;
+  /** Whether the label is drawn to the left of its time, because it would not fit on the right. */
+  readonly isFlipped: boolean;
+}
+
+/**
+ * Lays out labels for `incidents` (oldest first) so that none overlap. Each label is as wide as `labelMs` on the time
+ * axis, which ends at `toMs`.
+ */
+export function layOutMarkers(incidents: readonly Incident[], labelMs: number, toMs: number): Marker[] {
+  const markers: Marker[] = [];
+  const startOf = ({ atMs, isFlipped }: Pick<Marker, 'atMs' | 'isFlipped'>) => (isFlipped ? atMs - labelMs : atMs);
+  for (const incident of incidents) {
+    const { atMs, kind } = incident;
+    const nearby = markers.find((marker) => marker.kind === kind && atMs - marker.atMs < labelMs);
+    if (nearby !== undefined) {
+      nearby.incidents.push(incident);
+      continue;
+    }
+    const isFlipped = atMs + labelMs > toMs;
+    const overlapping = markers.filter((marker) => Math.abs(startOf(marker) - startOf({ atMs, isFlipped })) < labelMs);
+    const takenRows = new Set(overlapping.map(({ row }) => row));
+    let row = 0;
+    while (takenRows.has(row)) row++;
+    markers.push({ atMs, kind, incidents: [incident], row, isFlipped });
+  }
+  return markers;
+}

@@ -1,0 +1,123 @@
+import { describe, expect, it } from 'vitest';
+import {
+  type Incident,
+  layOutMarkers,
+  listIncidents,
+  NO_REPORTS,
+  recordIncidents,
+} from '../../../src/page/model/incidents.ts';
+import type { ClusterView, NodeSample } from '../../../src/server/feed/types.ts';
+import { sampleWith } from '../../server/feed/samples.ts';
+import { tracedElection } from '../elections.ts';
+import { viewWith } from '../views.ts';
+
+const viewAt = (atMs: number, ...samples: readonly Partial<NodeSample>[]) =>
+  viewWith(
+    { atMs },
+    samples.map((changes) => ({ sample: sampleWith(changes) })),
+  );
+
+/** Returns the incidents of a page that received these views, each formatted as `time kind: text`. */
+function incidentsIn(views: readonly ClusterView[], elections: NodeSample['elections'] = [], sinceMs = 0): string[] {
+  const known = views.reduce((reports, view) => recordIncidents(reports, view, sinceMs, 0), NO_REPORTS);
+  return listIncidents(known, elections, sinceMs).map(({ atMs, kind, text }) => `${atMs} ${kind}: ${text}`);
+}
+
+const NODE_2_ELECTED = [{ atMs: 500, term: 5, leader: 2 }];
+const startedBy = (cause: string) => ({ electionSteps: [tracedElection(490, 5, 2, `0 ${cause} 1 4`)] });
+const transferTo = (node: number, reason: string, ageMs: number) => ({
+  kind: 'transfer',
+  node,
+  term: 4,
+  reason,
+  atMs: ageMs,
+  ageMs,
+});
+
+describe('the incidents', () => {
+  it.each([
+    ['linkLost', ', because the connection to node 1 was lost'],
+    ['lastHeard', ', because node 1 stopped sending heartbeats'],
+    ['resigned', ', because node 1 lost contact with a majority and stepped down'],
+    ['asked', ''],
+  ])('explain an election that started with %s', (cause, reason) => {
+    expect(incidentsIn([viewAt(1_000, {}, startedBy(cause))], NODE_2_ELECTED)).toEqual([
+      `500 Election: Node 2 was elected leader for term 5${reason}.`,
+    ]);
+  });
+
+  it('do not count reconnecting to the same leader as an election', () => {
+    const elections = [...NODE_2_ELECTED, { atMs: 600, term: 5, leader: null }, { atMs: 700, term: 5, leader: 2 }];
+    expect(incidentsIn([], elections)).toHaveLength(1);
+  });
+
+  it('merge a transfer with its election, list a failed attempt separately, and survive a restart', () => {
+    const incidents = [transferTo(3, 'slowDisk', 900), transferTo(2, 'writes', 510)];
+    const views = [viewAt(1_000, { incidents }, startedBy('invited')), viewAt(2_000, {}, {})];
+    expect(incidentsIn(views, NODE_2_ELECTED)).toEqual([
+      '100 Transfer: Node 1 tried to transfer leadership to node 3, because the disk of node 1 was slow.',
+      '500 Transfer: Node 1 transferred leadership to node 2, because node 2 was receiving nearly all writes.',
+    ]);
+  });
+
+  it('do not credit an election to a failed transfer', () => {
+    const view = viewAt(1_000, { incidents: [transferTo(2, 'fullDisk', 900)] }, startedBy('lastHeard'));
+    expect(incidentsIn([view], NODE_2_ELECTED)).toEqual([
+      '100 Transfer: Node 1 tried to transfer leadership to node 2, because the disk of node 1 was full.',
+      '500 Election: Node 2 was elected leader for term 5, because node 1 stopped sending heartbeats.',
+    ]);
+  });
+
+  it('show a transfer whose old leader has stopped or runs version 0.2.0', () => {
+    expect(incidentsIn([viewAt(1_000, {}, startedBy('invited'), startedBy('linkLost'))], NODE_2_ELECTED)).toEqual([
+      '500 Transfer: Node 1 transferred leadership to node 2. See the log of node 1 for the reason.',
+    ]);
+  });
+
+  it("are placed by their age, whatever the reporting node's clock says, and listed once", () => {
+    const stalled = (ageMs: number) => ({
+      incidents: [{ kind: 'stall', count: 2, durationMs: 1_500, atMs: 9e12, ageMs }],
+    });
+    expect(incidentsIn([viewAt(5_000, {}, stalled(2_000)), viewAt(6_000, {}, stalled(3_004))])).toEqual([
+      '3000 Stall: Node 2 stalled 2 times for 1.5 s in total.',
+    ]);
+  });
+
+  it('list a membership change once, at the time of its earliest report, until that is out of range', () => {
+    const saw = (ageMs: number) => ({
+      incidents: [{ kind: 'membership', node: 4, index: 9, change: 'added', atMs: 1, ageMs }],
+    });
+    const view = viewAt(5_000, saw(100), saw(4_000), saw(3_990));
+    expect(incidentsIn([view])).toEqual(['1000 Membership: Node 4 was added to the cluster.']);
+    expect(incidentsIn([view, view], [], 2_000)).toEqual([]);
+  });
+
+  it('skip kinds and reasons that only a later version knows', () => {
+    const incidents = [{ kind: 'eclipse', atMs: 1, ageMs: 1 }, transferTo(2, 'constructor', 510)];
+    expect(incidentsIn([viewAt(1_000, { incidents })], NODE_2_ELECTED)).toEqual([
+      '500 Transfer: Node 1 transferred leadership to node 2.',
+    ]);
+  });
+});
+
+describe('the incident markers', () => {
+  it('merge nearby incidents of one kind, stack other kinds, and flip at the right edge', () => {
+    const at = (atMs: number, kind: Incident['kind']): Incident => ({ atMs, kind, text: '' });
+    const incidents = [
+      at(0, 'Stall'),
+      at(2, 'Election'),
+      at(9, 'Stall'),
+      at(10, 'Stall'),
+      at(78, 'Flush'),
+      at(95, 'Stall'),
+    ];
+    const markers = layOutMarkers(incidents, 10, 100);
+    expect(markers.map(({ atMs, incidents, row, isFlipped }) => [atMs, incidents.length, row, isFlipped])).toEqual([
+      [0, 2, 0, false],
+      [2, 1, 1, false],
+      [10, 1, 0, false],
+      [78, 1, 0, false],
+      [95, 1, 1, true],
+    ]);
+  });
+});
