@@ -56,9 +56,12 @@ async function restartWith(settings: object): Promise<void> {
   for (const { id } of cluster.nodes) {
     await cluster.kill(id, 'SIGTERM');
     await cluster.start(id);
-    await cluster.serving(id);
+    const report = await until('a healthy cluster', async () => {
+      const { code, stdout } = await cluster.command('status', '--strict');
+      return code === 0 ? stdout : undefined;
+    });
+    expect(report.includes('Warning: the permissions differ'), report).toBe(id < cluster.nodes.length);
   }
-  await until('a healthy cluster', async () => (await cluster.command('status', '--strict')).code === 0 || undefined);
 }
 
 async function runCommands(text: string): Promise<void> {

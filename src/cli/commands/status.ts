@@ -197,11 +197,14 @@ function healthProblemsOf(
       ? [{ id: node.id, ...response.replica }]
       : [],
   );
-  return [...problems, ...findMissingConnections(connected), ...accessDifferences(reports)];
+  return [...problems, ...findMissingConnections(connected)];
 }
 
-/** Each node enforces its own copy of the files, so a client's access would depend on the node that it reaches. */
-function accessDifferences(reports: readonly NodeReport[]): string[] {
+/**
+ * Each node enforces its own copy of the files, so a client's access would depend on the node that it reaches. This is
+ * not a health problem, because a rolling restart that changes the files waits for `--strict` after each node.
+ */
+function findAccessDifferences(reports: readonly NodeReport[]): string[] {
   const describe = (subject: 'users' | 'passwords' | 'permissions', setting: string) => {
     const groups = new Map<string | null, number[]>();
     for (const { node, response } of reports) {
@@ -246,7 +249,8 @@ function describeAsJson(overview: Overview): string {
   const serves = leader !== 0;
   const acceptsWrites = serves && !refusesWrites;
   const state = { leader: serves ? leader : null, serves, acceptsWrites, healthProblems, upgrade };
-  return jsonText({ cluster, clusterId, ...state, voters, nodes });
+  const accessDifferences = findAccessDifferences(reports);
+  return jsonText({ cluster, clusterId, ...state, accessDifferences, voters, nodes });
 }
 
 const TABLE_HEADER = [
@@ -273,6 +277,7 @@ function describeAsTable(overview: Overview): string {
       ? `Cluster ${cluster} has no leader that a majority of its ${voters.length} voters follows.`
       : `Cluster ${cluster}: node ${leader} leads${refusesWrites ? ', but writes are rejected' : ''}.`,
     ...(upgrade === '' ? [] : [`Upgrade: ${upgrade}.`]),
+    ...findAccessDifferences(reports).map((difference) => `Warning: ${difference}.`),
     ...overview.healthProblems.map((problem) => `Health problem: ${problem}`),
   ];
   return `${formatTable([TABLE_HEADER, ...rows])}\n\n${lines.join('\n')}\n`;

@@ -139,8 +139,10 @@ describe('raftkv status', () => {
   ])('compares users and permissions if one node has %s', async (_what, changes, problems) => {
     const access = { users: 'a', passwords: 'b', permissions: 'c' };
     const third = answer(3, 3, 2, { access: changes && { ...access, ...changes } });
-    const { output } = await status([answer(1, 3, 2, { access }), answer(2, 3, 2, { access }), third], { json: true });
-    expect(JSON.parse(output).healthProblems).toEqual(problems);
+    const bodies = [answer(1, 3, 2, { access }), answer(2, 3, 2, { access }), third];
+    expect(JSON.parse((await status(bodies, { json: true })).output).accessDifferences).toEqual(problems);
+    const { code, output } = await status(bodies, { strict: true });
+    expect([code, output.match(/(?<=^Warning: ).*(?=\.$)/gm) ?? []]).toEqual([0, problems]);
   });
 
   it.each<[what: string, bodies: (string | null)[]]>([
