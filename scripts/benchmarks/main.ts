@@ -8,6 +8,7 @@ import { hostileClients, massDisconnect, noisyNeighbors } from './clients.ts';
 import { costs } from './costs.ts';
 import { costlyCommands, expiryDelay, failover, largeValues, massExpiry } from './replication.ts';
 import { largeStore, snapshots } from './storage.ts';
+import { exportAndImport, usage } from './usage.ts';
 
 interface Benchmark {
   readonly name: string;
@@ -30,6 +31,8 @@ const BENCHMARKS: readonly Benchmark[] = [
   { name: 'failover', summary: 'the pause in writes when the leader is killed or stopped', run: failover },
   { name: 'snapshots', summary: 'write latency during snapshots and between them', run: snapshots },
   { name: 'large-store', summary: 'memory, snapshot, restart and a new member with many items', run: largeStore },
+  { name: 'usage', summary: 'time and memory of raftkv usage, and latency meanwhile', run: usage },
+  { name: 'export-import', summary: 'time and memory of raftkv export and raftkv import', run: exportAndImport },
   { name: 'costs', summary: 'system calls and heap allocation per round trip', run: costs },
 ];
 

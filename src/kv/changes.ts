@@ -19,6 +19,8 @@ export interface Change {
   readonly expiresAtMs: number;
   /** The length of the stored value, of the command's value if nothing was stored, or of the deleted value. */
   readonly valueBytes: number;
+  /** The user who sent the command; null if the log does not name one. */
+  readonly author: string | null;
 }
 
 type ChangeVerb = 'set' | 'add' | 'replace' | 'append' | 'prepend' | 'cas' | 'incr' | 'decr' | 'delete';
@@ -49,7 +51,7 @@ export function changeOf(
   const written = code === 'stored' || code === 'number' ? item : undefined;
   const expiresAtMs = written?.expiresAtMs ?? expiryOf(command.exptimeSeconds, timeMs);
   const valueBytes = verb === 'delete' ? bytesBefore : (written?.valueLength ?? commandValueBytes(command));
-  return { timeMs, key, verb, code, expiresAtMs, valueBytes };
+  return { timeMs, key, verb, code, expiresAtMs, valueBytes, author: command.author.name };
 }
 
 /** The verb reported for each operation: `byFlags` if it depends on the meta flags, null if never reported. */

@@ -67,10 +67,11 @@ export class LinePage extends Page {
 /** memcached's log lines, which end in a bare newline. */
 export const WATCH_FORMAT: WatchFormat = {
   change: changeLine,
-  fetch(key, item, { id, nowMs }, number) {
+  fetch(key, item, { id, nowMs, user }, number) {
     const found = item === null ? 'status=not_found clsid=0' : 'status=found clsid=1';
     const size = item === null ? 0 : item.valueLength;
-    return `${linePrefix(nowMs, number)} type=item_get key=${encodeKey(key)} ${found} cfd=${id} size=${size}\n`;
+    const end = lineEnd(user?.name ?? null);
+    return `${linePrefix(nowMs, number)} type=item_get key=${encodeKey(key)} ${found} cfd=${id} size=${size}${end}`;
   },
   skipped: (count) => `skipped=${count}\n`,
 };
@@ -80,14 +81,20 @@ function linePrefix(timeMs: number, number: number): string {
   return `ts=${Math.floor(timeMs / 1000)}.${microseconds} gid=${number}`;
 }
 
+/** The user comes last, and only if there is one, so that all of memcached's fields keep their positions. */
+function lineEnd(user: string | null): string {
+  return user === null ? '\n' : ` user=${encodeKey(Buffer.from(user).toString('latin1'))}\n`;
+}
+
 /** A change comes from the log, not from a connection of this node, so cfd is 0. */
-function changeLine({ timeMs, key, verb, code, expiresAtMs, valueBytes }: Change, number: number): string {
+function changeLine({ timeMs, key, verb, code, expiresAtMs, valueBytes, author }: Change, number: number): string {
   const head = linePrefix(timeMs, number);
   const name = encodeKey(key);
-  if (verb === 'delete') return `${head} type=deleted key=${name} cmd=delete clsid=1 size=${valueBytes}\n`;
+  if (verb === 'delete')
+    return `${head} type=deleted key=${name} cmd=delete clsid=1 size=${valueBytes}${lineEnd(author)}`;
   const ttl = expiresAtMs === Number.POSITIVE_INFINITY ? 0 : secondsLeft(expiresAtMs, timeMs);
   const store = `status=${STATUSES[code] ?? 'stored'} cmd=${verb} ttl=${ttl} clsid=1 cfd=0 size=${valueBytes}`;
-  return `${head} type=item_store key=${name} ${store}\n`;
+  return `${head} type=item_store key=${name} ${store}${lineEnd(author)}`;
 }
 
 /** memcached's names for the results other than success. */

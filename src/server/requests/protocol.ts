@@ -118,6 +118,7 @@ export type ConnectionActivity = 'reading' | 'skipping' | 'waiting' | 'writing' 
 export interface ConnectionInfo {
   readonly id: number;
   readonly remoteAddress: string;
+  readonly user: User | null;
   readonly activity: ConnectionActivity;
   /** When it was last served, in Unix time. */
   readonly nowMs: number;

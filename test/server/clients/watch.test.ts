@@ -6,6 +6,7 @@ import { Watch, Watchers } from '../../../src/server/streams/watchers.ts';
 import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { converse, turn } from '../../support/text-client.ts';
+import { credentialsOf, textLogin } from '../../support/users.ts';
 
 async function watching(port: number, streams = ' mutations') {
   const client = await newClient(port);
@@ -21,6 +22,24 @@ function told(lines: string): string[] {
     .split('\n')
     .map((line) => line.replace(/^ts=\d{10}\.\d{3}000 /, ''));
 }
+
+describe('watch with users', () => {
+  it('ends each line with the user who sent the request', async () => {
+    const credentials = credentialsOf({ ops: { read: [''] }, 'shop@eu': { write: [''] } });
+    const { port } = await serveStore({}, undefined, { credentials });
+    const watcher = await newClient(port);
+    watcher.send(`${textLogin('ops')}watch mutations fetchers\r\n`);
+    await watcher.reply('OK\r\n');
+    const requests = ['set a 0 0 1\r\nx', 'begin\r\ndelete a\r\ncommit', 'get b'];
+    for (const request of requests) await converse(port, `${textLogin('shop@eu')}${request}\r\n`);
+    expect((await watcher.reply('size=0 user=shop%40eu\n')).split('\n')).toEqual([
+      expect.stringMatching(/ type=item_store key=a .* size=1 user=shop%40eu$/),
+      expect.stringMatching(/ type=deleted key=a .* size=1 user=shop%40eu$/),
+      expect.stringMatching(/ type=item_get key=b /),
+      '',
+    ]);
+  });
+});
 
 describe('watch mutations', () => {
   it('reports every store, increment and delete in order, whatever its result', async () => {
