@@ -72,6 +72,11 @@ export async function connectServer(access: ServerAccess, signal?: AbortSignal):
 export const LOGIN_REQUIRED = 'CLIENT_ERROR unauthenticated';
 export const LOGIN_KEY = 'login';
 
+/** The harmless request. After `mn login`, a node that admits anonymous clients requires the login too. */
+export function loginProbe(login: string | null): string {
+  return login === null ? 'version' : 'mn login';
+}
+
 /** Builds the login request as a latin1 string (one character per byte). */
 export function loginRequest(login: string): string {
   const token = Buffer.from(login).toString('latin1');
@@ -79,7 +84,7 @@ export function loginRequest(login: string): string {
 }
 
 async function logInIfRequired(server: TextConnection, { address, login }: ServerAccess): Promise<void> {
-  if (!(await requestLine(server, 'version')).startsWith(LOGIN_REQUIRED)) return;
+  if (!(await requestLine(server, loginProbe(login))).startsWith(LOGIN_REQUIRED)) return;
   const endpoint = hostAndPort(address.host, address.port);
   if (login === null) throw loginError(`${endpoint} requires a login`);
   await server.send(loginRequest(login), (line) => {

@@ -1,7 +1,7 @@
 import { connect as connectTcp, type Socket, type TcpNetConnectOpts } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { holdUntilVerified } from '../admin/cluster-check.ts';
-import { LOGIN_REQUIRED, loginRequest, type ServerAccess } from '../admin/text-connection.ts';
+import { LOGIN_REQUIRED, loginProbe, loginRequest, type ServerAccess } from '../admin/text-connection.ts';
 import { createReplyScanner, type Outcome } from './reply-scanner.ts';
 
 /** A low-overhead memcached text protocol connection for the load generator. */
@@ -54,7 +54,7 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
       socket.write(loginRequest(login), 'latin1');
       return;
     }
-    // Any other error in reply to `version` is fine: a server that lacks this command may support the rest.
+    // Any other error in reply to the probe is fine: a server that lacks this command may support the rest.
     isReady = hasSentLogin ? outcome === 'done' : !needsLogin;
     if (isReady) return;
     isLoginRejected = true;
@@ -87,8 +87,8 @@ export function openLoadConnection(access: ServerAccess, events: ConnectionEvent
     reason = `no reply within ${IDLE_MS_MAX / 1000} s`;
     socket.destroy();
   });
-  // A server at its connection limit accepts and then closes. A reply to `version` proves this connection is usable.
-  socket.write('version\r\n');
+  // A server at its connection limit accepts and then closes. A reply to the probe proves this connection is usable.
+  socket.write(`${loginProbe(login)}\r\n`);
   return {
     send: (text) => socket.write(text, 'latin1'),
     destroy: () => socket.destroy(),

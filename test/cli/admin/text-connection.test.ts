@@ -11,23 +11,23 @@ describe.each([
   ['copy', (access: ServerAccess) => connectServer(access)],
   ['bench', (access: ServerAccess) => createGenerator([access], 1)],
 ])('the login of %s', (_, open) => {
-  /** Returns the lines that a server with this response to `version` receives. */
+  /** Returns the lines that a server with this response to the first request receives. */
   async function received(response: string, login: string | null = 'ada lovelace') {
     const lines: string[] = [];
     const port = await serveScript((line) => {
       lines.push(line);
-      return line === 'version' ? `${response}\r\n` : line.startsWith('set ') ? '' : 'STORED\r\n';
+      return lines.length === 1 ? `${response}\r\n` : line.startsWith('set ') ? '' : 'STORED\r\n';
     });
     (await open({ address: { host: '127.0.0.1', port }, tls: null, login })).close();
     return lines;
   }
 
-  it.each(['VERSION 1.6.45', 'ERROR', 'CLIENT_ERROR bad command'])('is not sent after "%s"', async (response) => {
-    expect(await received(response)).toEqual(['version']);
+  it.each(['MN', 'ERROR', 'CLIENT_ERROR bad command'])('is not sent after "%s"', async (response) => {
+    expect(await received(response)).toEqual(['mn login']);
   });
 
   it('is sent once the server requires it', async () => {
-    expect(await received('CLIENT_ERROR unauthenticated')).toEqual(['version', 'set login 0 0 12', 'ada lovelace']);
+    expect(await received('CLIENT_ERROR unauthenticated')).toEqual(['mn login', 'set login 0 0 12', 'ada lovelace']);
   });
 
   it('is reported as missing if the server requires one', async () => {

@@ -199,6 +199,14 @@ describe('raftkv copy', () => {
     expect(stopped.stderr).toContain('the target is full (limits.storeBytesMax)');
   });
 
+  it('logs in to a source that also admits anonymous clients', async () => {
+    const credentials = credentialsOf({ ada: { read: [''] }, anonymous: {} });
+    const [source, target] = [await serveStore({}, undefined, { credentials }), await serveStore()];
+    const file = join(folder, 'users');
+    writeFileSync(file, `ada:${passwordOf('ada')}\n`, { mode: 0o600 });
+    expect(await copy(source.port, target, '--from-auth-file', file)).toMatchObject({ code: 0, result: { listed: 0 } });
+  });
+
   it('logs in to the source', async () => {
     const password = 'lövelace';
     const credentials = createCredentials([{ user: 'ada', password: Buffer.from(password).toString('latin1') }]);
