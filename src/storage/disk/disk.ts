@@ -17,13 +17,21 @@ export interface Disk {
   makeDirectory(path: string): Promise<void>;
   /** Returns the sorted names in a directory, or an empty array if it does not exist. */
   list(path: string): Promise<string[]>;
-  /** With `create`, fails with `EEXIST` if the file exists. With `dataSync`, each write is durable on completion. */
-  open(path: string, options: { readonly create: boolean; readonly dataSync: boolean }): Promise<DiskFile>;
+  open(path: string, options: OpenOptions): Promise<DiskFile>;
   /** Atomically moves a file, replacing any file at `to`. A crash leaves either the old or the new file there. */
   rename(from: string, to: string): Promise<void>;
   remove(path: string): Promise<void>;
   /** Makes file creations, renames and removals in a directory durable. */
   syncDirectory(path: string): Promise<void>;
+}
+
+interface OpenOptions {
+  /** Creates the file, and fails with `EEXIST` if it exists. */
+  readonly create: boolean;
+  /** Makes each write durable on completion. */
+  readonly dataSync: boolean;
+  /** Needs no write permission, so it also works on a read-only file system. */
+  readonly readOnly?: boolean;
 }
 
 export interface DiskFile {
@@ -69,9 +77,9 @@ export async function replaceFile(disk: Disk, directory: string, name: string, b
   await disk.syncDirectory(directory);
 }
 
-/** Opens an existing file, runs `work`, and closes the file. */
+/** Opens an existing file for reading, runs `work`, and closes the file. */
 export async function withFile<T>(disk: Disk, path: string, work: (file: DiskFile) => Promise<T>): Promise<T> {
-  const file = await disk.open(path, { create: false, dataSync: false });
+  const file = await disk.open(path, { create: false, dataSync: false, readOnly: true });
   try {
     return await work(file);
   } finally {
@@ -129,9 +137,9 @@ export function createFileDisk({ syncMethod }: Platform): Disk {
       }
     },
 
-    async open(path, { create, dataSync }) {
-      const { O_RDWR, O_CREAT, O_EXCL, O_DSYNC } = fs.constants;
-      let flags = O_RDWR;
+    async open(path, { create, dataSync, readOnly = false }) {
+      const { O_RDONLY, O_RDWR, O_CREAT, O_EXCL, O_DSYNC } = fs.constants;
+      let flags = readOnly ? O_RDONLY : O_RDWR;
       if (create) flags |= O_CREAT | O_EXCL;
       if (dataSync && syncMethod === 'dataSync') flags |= O_DSYNC;
       const descriptor = await promisify(fs.open)(path, flags, FILE_MODE);
