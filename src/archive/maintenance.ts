@@ -1,0 +1,83 @@
+import type { Clock } from '../base/clock.ts';
+import type { Logger } from '../base/logger.ts';
+import { isBaseDue, type Retention } from './retention.ts';
+import type { SourceNode } from './source.ts';
+import type { ArchiveWriter, StagedBase } from './writer.ts';
+
+/** A log file is finished at this age, which bounds what a tool that copies only finished files can miss. */
+const LOG_FILE_MS_MAX = 5 * 60_000;
+/** Delay after a failed base. Each attempt makes a node write its whole store to disk. */
+const BASE_RETRY_MS = 60_000;
+
+export interface MaintenanceOptions {
+  readonly writer: ArchiveWriter;
+  readonly retention: Retention;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Called if a new base fails. The log is still being archived. */
+  onError(error: unknown): void;
+}
+
+type NextBase =
+  | { readonly state: 'idle'; readonly notBeforeMs: number }
+  | { readonly state: 'downloading'; readonly done: Promise<void> }
+  | { readonly state: 'staged'; readonly staged: StagedBase };
+
+/** Finishes old log files, adds new bases and prunes. A base is downloaded in the background, beside the log. */
+export class Maintenance {
+  readonly #options: MaintenanceOptions;
+  readonly #stop = new AbortController();
+  #nextBase: NextBase = { state: 'idle', notBeforeMs: Number.NEGATIVE_INFINITY };
+  #openLog: { readonly path: string | null; readonly sinceMs: number } = { path: null, sinceMs: 0 };
+
+  constructor(options: MaintenanceOptions) {
+    this.#options = options;
+  }
+
+  /** Does whatever is due. Call it between appends. */
+  async step(node: SourceNode): Promise<void> {
+    const { writer, retention, clock, logger } = this.#options;
+    const { position } = writer;
+    if (position === null) return;
+    await this.#finishOldLog();
+    const next = this.#nextBase;
+    // Adding a base that is ahead of the log would skip the entries in between.
+    if (next.state === 'staged' && next.staged.base.position.index <= position.index) {
+      await writer.addBase(next.staged);
+      this.#nextBase = { state: 'idle', notBeforeMs: Number.NEGATIVE_INFINITY };
+      const { position: at, bytes } = next.staged.base;
+      logger.info({ index: at.index, bytes }, 'archived a base snapshot');
+    } else if (next.state === 'idle' && clock.monotonicMs() >= next.notBeforeMs) {
+      if (isBaseDue(writer.files, retention, position.timeMs))
+        this.#nextBase = { state: 'downloading', done: this.#download(node) };
+    }
+    if (!writer.isPruneDue) return;
+    await writer.prune();
+    logger.info({ firstIndex: writer.files.bases[0]?.position.index }, 'pruned the archive');
+  }
+
+  async #finishOldLog(): Promise<void> {
+    const { writer, clock } = this.#options;
+    const nowMs = clock.monotonicMs();
+    if (writer.openPath !== this.#openLog.path) this.#openLog = { path: writer.openPath, sinceMs: nowMs };
+    else if (nowMs - this.#openLog.sinceMs >= LOG_FILE_MS_MAX) await writer.finishLog();
+  }
+
+  async #download(node: SourceNode): Promise<void> {
+    const { writer, clock, onError } = this.#options;
+    try {
+      const staged = await writer.stageBase(node.downloadSnapshot('new', this.#stop.signal));
+      this.#nextBase = { state: 'staged', staged };
+    } catch (error) {
+      this.#nextBase = { state: 'idle', notBeforeMs: clock.monotonicMs() + BASE_RETRY_MS };
+      if (!this.#stop.signal.aborted) onError(error);
+    }
+  }
+
+  /** Abandons a base that has not been added yet. */
+  async stop(): Promise<void> {
+    this.#stop.abort();
+    if (this.#nextBase.state === 'downloading') await this.#nextBase.done;
+    if (this.#nextBase.state === 'staged') await this.#nextBase.staged.file.discard();
+  }
+}

@@ -1,0 +1,48 @@
+import type { LogFrame } from '../server/admin/log-frames.ts';
+
+/** The archiver's view of a cluster. The CLI implements it over the nodes' admin ports. */
+export interface Source {
+  /** Requests the status of every node. Never rejects. */
+  survey(): Promise<Survey>;
+}
+
+export interface Survey {
+  /** Empty if no node responded with one. */
+  readonly clusterId: string;
+  /** The nodes that responded and have this cluster id. */
+  readonly nodes: readonly SourceNode[];
+  /** One line for each of the other nodes, with the reason. */
+  readonly failures: readonly string[];
+}
+
+/** A node as of a survey. Its methods reject with `SourceError` for any failure of the node or the network. */
+export interface SourceNode {
+  readonly id: number;
+  readonly isLeader: boolean;
+  readonly commitIndex: number;
+  readonly appliedIndex: number;
+  readonly firstLogIndex: number;
+  readonly lastLogIndex: number;
+  /** 0 if the node has no snapshot. */
+  readonly snapshotIndex: number;
+  readonly clusterTimeMs: number;
+  /** Streams the log until `signal` is aborted. */
+  streamLog(fromIndex: number, signal: AbortSignal): AsyncIterable<LogFrame>;
+  /** Downloads the snapshot that the node has on disk, or has it take a new one. */
+  downloadSnapshot(which: 'stored' | 'new', signal: AbortSignal): AsyncIterable<Buffer>;
+}
+
+export class SourceError extends Error {
+  /** Whether retrying is pointless until the node is upgraded, because its version lacks the route. */
+  readonly isUnsupported: boolean;
+
+  constructor(message: string, isUnsupported = false) {
+    super(message);
+    this.isUnsupported = isUnsupported;
+  }
+}
+
+/** The highest index that any surveyed node knows to be committed. */
+export function commitIndexOf({ nodes }: Pick<Survey, 'nodes'>): number {
+  return Math.max(0, ...nodes.map(({ commitIndex }) => commitIndex));
+}

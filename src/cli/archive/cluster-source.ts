@@ -1,0 +1,157 @@
+import type { IncomingMessage } from 'node:http';
+import { type Source, SourceError, type SourceNode, type Survey } from '../../archive/source.ts';
+import type { Config } from '../../config/schema.ts';
+import { CLUSTER_ID_HEADER, decodeLogFrames } from '../../server/admin/log-frames.ts';
+import {
+  type AdminAddress,
+  createMembersClient,
+  explainFailure,
+  formatNodeFailure,
+  isFailureBody,
+  type OperatorAccess,
+  readJson,
+  requestAdmin,
+} from '../admin/admin-client.ts';
+import { createIdleTimeout } from '../admin/idle-timeout.ts';
+import { fetchAllStatuses, mainClusterId, type NodeReport, type StatusTarget } from '../admin/node-status.ts';
+
+/** Reads a cluster's log and snapshots through the nodes' admin ports. */
+
+/** A log stream has a heartbeat every second. */
+const LOG_IDLE_MS_MAX = 5_000;
+const DOWNLOAD_IDLE_MS_MAX = 60_000;
+/** A node sends nothing while it writes a new snapshot. This is enough for the largest store on a slow disk. */
+const NEW_SNAPSHOT_MS_MAX = 30 * 60_000;
+
+/**
+ * Creates a source that starts with the configured nodes and then tracks the membership, so it keeps working after
+ * members are replaced.
+ * @param currentAccess called for each survey, so that it can return reloaded credentials
+ */
+export function createClusterSource(config: Config, currentAccess: () => OperatorAccess): Source {
+  let discovered: readonly StatusTarget[] = [];
+  return {
+    async survey() {
+      const access = currentAccess();
+      const reports = await fetchAllStatuses(access, [...config.nodes, ...discovered]);
+      const responders = reports.filter(({ response }) => response !== null).map(({ node }) => node);
+      const isLocated = (id: number) => [...config.nodes, ...responders].some((node) => node.id === id);
+      if (memberIdsIn(reports).every(isLocated)) return surveyOf(access, reports);
+      discovered = (await unlistedMembers(config, access, responders)) ?? discovered;
+      const added = discovered.filter(({ id }) => !reports.some(({ node }) => node.id === id));
+      return surveyOf(access, [...reports, ...(await fetchAllStatuses(access, added))]);
+    },
+  };
+}
+
+/** Returns the members according to the node with the highest commit index. */
+function memberIdsIn(reports: readonly NodeReport[]): number[] {
+  const replicas = reports.flatMap(({ response }) => response?.replica ?? []);
+  const [newest] = replicas.sort((a, b) => b.commitIndex - a.commitIndex);
+  return [...(newest?.voters ?? []), ...(newest?.learners ?? [])];
+}
+
+/** Returns the members that the configuration does not list, or null if no leader responds. */
+async function unlistedMembers(config: Config, access: OperatorAccess, via: readonly AdminAddress[]) {
+  try {
+    const { members } = await createMembersClient(access, config, via, 0).view();
+    const unlisted = members.filter(({ id }) => !config.nodes.some((node) => node.id === id));
+    return unlisted.flatMap(({ id, address }) => (address === null ? [] : [{ id, ...address }]));
+  } catch {
+    return null;
+  }
+}
+
+function surveyOf(access: OperatorAccess, reports: readonly NodeReport[]): Survey {
+  const clusterId = mainClusterId(reports);
+  const nodes: SourceNode[] = [];
+  const failures: string[] = [];
+  for (const { node, response, failure } of reports) {
+    const replica = response?.replica;
+    if (!replica || replica.clusterId === '' || replica.clusterId !== clusterId) {
+      const reason = replica?.clusterId ? `it has the cluster id ${replica.clusterId}` : 'it is starting or empty';
+      failures.push(formatNodeFailure(node, failure || reason));
+      continue;
+    }
+    const { commitIndex, appliedIndex, firstLogIndex, lastLogIndex, snapshotIndex, clusterTimeMs } = replica;
+    const get = (path: string, signal: AbortSignal, idleMsMax: number, firstMsMax = idleMsMax) =>
+      download({ access, node, clusterId, path, signal, idleMsMax, firstMsMax });
+    nodes.push({
+      ...{ id: node.id, isLeader: replica.role === 'leader' },
+      ...{ commitIndex, appliedIndex, firstLogIndex, lastLogIndex, snapshotIndex, clusterTimeMs },
+      streamLog: (fromIndex, signal) =>
+        withSourceErrors(decodeLogFrames(get(`/log?from=${fromIndex}`, signal, LOG_IDLE_MS_MAX))),
+      downloadSnapshot: (which, signal) =>
+        which === 'stored'
+          ? get('/snapshot/stored', signal, DOWNLOAD_IDLE_MS_MAX)
+          : get('/snapshot', signal, DOWNLOAD_IDLE_MS_MAX, NEW_SNAPSHOT_MS_MAX),
+    });
+  }
+  return { clusterId, nodes, failures };
+}
+
+interface Download {
+  readonly access: OperatorAccess;
+  readonly node: AdminAddress;
+  readonly clusterId: string;
+  readonly path: string;
+  readonly signal: AbortSignal;
+  /** Timeouts for the response headers, and between two chunks. Time spent by the consumer does not count. */
+  readonly firstMsMax: number;
+  readonly idleMsMax: number;
+}
+
+async function* download({ access, node, clusterId, path, signal, firstMsMax, idleMsMax }: Download) {
+  const request = new AbortController();
+  const abort = () => request.abort();
+  const abortingAfter = (msMax: number) => {
+    const created = createIdleTimeout(msMax);
+    created.signal.addEventListener('abort', abort);
+    return { ...created, msMax };
+  };
+  signal.addEventListener('abort', abort);
+  let timeout = abortingAfter(firstMsMax);
+  try {
+    signal.throwIfAborted();
+    const response = await requestAdmin(access, node, { path, signal: request.signal });
+    await checkResponse(response, clusterId);
+    timeout.pause();
+    timeout = abortingAfter(idleMsMax);
+    for await (const chunk of response) {
+      timeout.pause();
+      yield chunk as Buffer;
+      timeout.reset();
+    }
+  } catch (error) {
+    if (error instanceof SourceError) throw error;
+    const hasTimedOut = timeout.signal.aborted;
+    throw new SourceError(
+      hasTimedOut ? `no response within ${timeout.msMax} ms` : explainFailure(error, timeout.msMax),
+    );
+  } finally {
+    signal.removeEventListener('abort', abort);
+    timeout.end();
+  }
+}
+
+async function checkResponse(response: IncomingMessage, clusterId: string): Promise<void> {
+  const { statusCode, headers } = response;
+  if (statusCode === 404) throw new SourceError('its version is older than 0.3.0, so it cannot send its log', true);
+  if (statusCode === 204) throw new SourceError('it has no snapshot');
+  if (statusCode !== 200) {
+    const body = await readJson(response);
+    throw new SourceError(isFailureBody(body) ? body.error : `HTTP status ${statusCode}`);
+  }
+  // A new snapshot has no such header, but every snapshot is checked by its content.
+  const found = headers[CLUSTER_ID_HEADER] ?? clusterId;
+  if (found !== clusterId) throw new SourceError(`it has the cluster id ${found}`);
+}
+
+/** A corrupt frame is a failure of this node's connection, so another node may do better. */
+async function* withSourceErrors<T>(items: AsyncIterable<T>): AsyncGenerator<T> {
+  try {
+    yield* items;
+  } catch (error) {
+    throw error instanceof SourceError ? error : new SourceError(explainFailure(error, LOG_IDLE_MS_MAX));
+  }
+}
