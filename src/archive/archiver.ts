@@ -41,6 +41,7 @@ export interface ArchiverStatus {
 
 /** Short, so that archiving resumes soon after the nodes do. */
 const RETRY_MS = 500;
+const DRAIN_POLL_MS = 20;
 /** After a disk error the delay doubles up to this limit, because each attempt verifies the newest base again. */
 const DISK_RETRY_MS_MAX = 30_000;
 
@@ -101,6 +102,17 @@ export class Archiver {
     } finally {
       await this.#closeWriter();
     }
+  }
+
+  /** Waits up to `msMax` until everything that is committed now has been archived. Call it before a shutdown. */
+  async drain(msMax: number): Promise<void> {
+    const { clock } = this.#options;
+    const timeout = new AbortController();
+    const cancel = clock.after(msMax, () => timeout.abort());
+    const commitIndex = commitIndexOf(await this.#survey());
+    while (!timeout.signal.aborted && (this.#writer?.position?.index ?? 0) < commitIndex)
+      await sleep(clock, DRAIN_POLL_MS, timeout.signal);
+    cancel();
   }
 
   async #archive(signal: AbortSignal): Promise<void> {

@@ -15,6 +15,8 @@ export interface Survey {
   readonly failures: readonly string[];
 }
 
+export const NO_SURVEY: Survey = { clusterId: '', nodes: [], failures: [] };
+
 /** A node as of a survey. Its methods reject with `SourceError` for any failure of the node or the network. */
 export interface SourceNode {
   readonly id: number;
@@ -25,7 +27,6 @@ export interface SourceNode {
   readonly lastLogIndex: number;
   /** 0 if the node has no snapshot. */
   readonly snapshotIndex: number;
-  readonly clusterTimeMs: number;
   /** Streams the log until `signal` is aborted. */
   streamLog(fromIndex: number, signal: AbortSignal): AsyncIterable<LogFrame>;
   /** Downloads the snapshot that the node has on disk, or has it take a new one. */

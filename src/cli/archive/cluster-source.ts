@@ -73,12 +73,12 @@ function surveyOf(access: OperatorAccess, reports: readonly NodeReport[]): Surve
       failures.push(formatNodeFailure(node, failure || reason));
       continue;
     }
-    const { commitIndex, appliedIndex, firstLogIndex, lastLogIndex, snapshotIndex, clusterTimeMs } = replica;
+    const { commitIndex, appliedIndex, firstLogIndex, lastLogIndex, snapshotIndex } = replica;
     const get = (path: string, signal: AbortSignal, idleMsMax: number, firstMsMax = idleMsMax) =>
       download({ access, node, clusterId, path, signal, idleMsMax, firstMsMax });
     nodes.push({
       ...{ id: node.id, isLeader: replica.role === 'leader' },
-      ...{ commitIndex, appliedIndex, firstLogIndex, lastLogIndex, snapshotIndex, clusterTimeMs },
+      ...{ commitIndex, appliedIndex, firstLogIndex, lastLogIndex, snapshotIndex },
       streamLog: (fromIndex, signal) =>
         withSourceErrors(decodeLogFrames(get(`/log?from=${fromIndex}`, signal, LOG_IDLE_MS_MAX))),
       downloadSnapshot: (which, signal) =>

@@ -1,10 +1,12 @@
-import { statSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { type Catalog, chainsOf, readCatalog } from '../../archive/catalog.ts';
 import { isClusterId } from '../../archive/names.ts';
 import { RaftkvError } from '../../base/errors.ts';
 import type { Config } from '../../config/schema.ts';
 import { fileDisk } from '../../storage/disk/disk.ts';
+import { loadClientConfig } from '../admin/client-config.ts';
+import type { Command } from '../terminal/command.ts';
 import { UsageError } from '../terminal/output.ts';
 
 /** Finds the archive that a command's options refer to. */
@@ -12,6 +14,20 @@ import { UsageError } from '../terminal/output.ts';
 export interface ArchiveFolder {
   readonly clusterId: string;
   readonly path: string;
+}
+
+export interface ArchiveOptions {
+  readonly config: string;
+  readonly archive?: string;
+}
+
+/**
+ * Loads the configuration. With `--archive`, the default file may be missing, so that an archive can be examined on a
+ * machine that has nothing else.
+ */
+export function loadOptionalConfig({ config, archive }: ArchiveOptions, command: Command): Config | null {
+  const isDefault = command.getOptionValueSource('config') === 'default';
+  return archive !== undefined && isDefault && !existsSync(config) ? null : loadClientConfig(config);
 }
 
 /** Returns the directory from `--archive` or the configuration. @throws UsageError if neither names one */

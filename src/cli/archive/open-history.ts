@@ -1,23 +1,17 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
-import { type Catalog, chainsOf, mergeCatalogs, problemsOf, readCatalog } from '../../archive/catalog.ts';
+import { resolve } from 'node:path';
+import { type Catalog, mergeCatalogs, problemsOf } from '../../archive/catalog.ts';
 import { ArchiveHistory, describeRange } from '../../archive/history.ts';
-import { copyLog, unreachableSourceError } from '../../archive/log-copier.ts';
-import { commitIndexOf, type Source, type Survey } from '../../archive/source.ts';
-import { ArchiveWriter } from '../../archive/writer.ts';
-import { systemClock } from '../../base/clock.ts';
+import { unreachableSourceError } from '../../archive/log-copier.ts';
+import { NO_SURVEY, type Source, type Survey } from '../../archive/source.ts';
 import { RaftkvError } from '../../base/errors.ts';
-import { explainFileError } from '../../base/file-errors.ts';
-import { silentLogger } from '../../base/logger.ts';
 import type { Config } from '../../config/schema.ts';
 import type { History } from '../../replay/history.ts';
 import { fileDisk } from '../../storage/disk/disk.ts';
 import { loadOperatorAccess } from '../admin/admin-client.ts';
 import { printError } from '../terminal/output.ts';
-import { beforeInterruption } from '../terminal/signals.ts';
 import { createClusterSource } from './cluster-source.ts';
 import { chooseFolder, listFolders } from './locate.ts';
+import { downloadRecent } from './temporary.ts';
 
 export interface HistoryOptions {
   /** May be null if `archive` is given; the cluster is then not contacted. */
@@ -47,7 +41,7 @@ export async function openHistory(options: HistoryOptions): Promise<OpenHistory>
   const { config, requirePresent = false, onNote = printError } = options;
   const startedAtMs = Date.now();
   const source = config && (await connectSource(config, options));
-  const survey = (await source?.survey()) ?? { clusterId: '', nodes: [], failures: [] };
+  const survey = (await source?.survey()) ?? NO_SURVEY;
   const archived = await readArchive(options, survey.clusterId);
   for (const problem of archived ? problemsOf(archived) : []) onNote(`Warning: ${problem}.`);
   const archiveOnly = (error: unknown): OpenHistory => {
@@ -61,18 +55,16 @@ export async function openHistory(options: HistoryOptions): Promise<OpenHistory>
     return archiveOnly(otherClusterError(archived, survey));
   const hasLeader = survey.nodes.some(({ isLeader }) => isLeader);
   if (requirePresent && !hasLeader) throw noLeaderError();
-  const temporary = createTemporaryDirectory();
   try {
-    const recent = await downloadRecent(source, survey, config.cluster, archived, temporary.path);
-    const catalog = { ...(archived ? mergeCatalogs(archived, recent) : recent), clusterName: config.cluster };
+    const recent = await downloadRecent(source, survey, config.cluster, archived);
+    const catalog = archived === null ? recent.catalog : mergeCatalogs(archived, recent.catalog);
     const history = new ArchiveHistory(fileDisk, catalog, hasLeader ? startedAtMs : 0);
     const range = history.ranges.at(-1);
     if (archived === null && range !== undefined)
       onNote(`There is no archive. The nodes' own files reach ${describeRange(range)}.`);
-    return { history, reachesPresent: hasLeader, close: temporary.remove };
+    return { history, reachesPresent: hasLeader, close: recent.remove };
   } catch (error) {
-    temporary.remove();
-    return archiveOnly(explainFileError(error, temporary.path) ?? error);
+    return archiveOnly(error);
   }
 }
 
@@ -96,46 +88,6 @@ async function readArchive({ config, archive }: HistoryOptions, runningId: strin
     if (!folders.some(({ clusterId }) => runningId === '' || clusterId === runningId)) return null;
   }
   return (await chooseFolder(directory, config?.cluster, runningId)).catalog;
-}
-
-/** Copies the entries that follow the archive, up to the surveyed commit index, into `folder`. */
-async function downloadRecent(
-  source: Source,
-  survey: Survey,
-  clusterName: string,
-  archived: Catalog | null,
-  folder: string,
-) {
-  const { clusterId } = survey;
-  const resumeAt = archived === null ? undefined : chainsOf(archived).at(-1)?.end;
-  const cluster = { clusterName, clusterId };
-  const writer = await ArchiveWriter.open({ disk: fileDisk, folder, cluster, retention: null, resumeAt });
-  const done = new AbortController();
-  // Wait for a frame even if the archive is up to date: only a node with the archived log can send one.
-  const onFrame = () => {
-    if ((writer.position?.index ?? 0) >= commitIndexOf(survey)) done.abort();
-  };
-  try {
-    await copyLog({ source, writer, clock: systemClock, logger: silentLogger, signal: done.signal, onFrame });
-    if (!done.signal.aborted) throw new RaftkvError('WRONG_CLUSTER', 'the cluster id has just changed', 'Try again.');
-    await writer.finishLog();
-  } finally {
-    await writer.close();
-  }
-  return readCatalog(fileDisk, folder, clusterId);
-}
-
-function createTemporaryDirectory() {
-  const path = mkdtempSync(join(tmpdir(), 'raftkv-history-'));
-  const remove = () => {
-    unwatch();
-    process.off('exit', remove);
-    rmSync(path, { recursive: true, force: true });
-  };
-  // It holds the cluster's data, so it must also go when the command is interrupted or its output is closed.
-  const unwatch = beforeInterruption(remove);
-  process.on('exit', remove);
-  return { path, remove };
 }
 
 function otherClusterError({ clusterId }: Catalog, survey: Survey): RaftkvError {

@@ -5,7 +5,7 @@ import { pathToFileURL } from 'node:url';
 import { RaftkvError, shellQuote } from '../../base/errors.ts';
 import { packageFile } from '../../base/package.ts';
 import { loadConfig } from '../../config/load.ts';
-import type { Config, NodeConfig } from '../../config/schema.ts';
+import { ARCHIVE_DEFAULTS, type Config, type NodeConfig } from '../../config/schema.ts';
 import { CLUSTER_NAME, LOCAL_CONFIG_FILE } from '../terminal/options.ts';
 import { formatTable, print, printError } from '../terminal/output.ts';
 
@@ -20,6 +20,7 @@ const FIRST_HTTP_PORT = 15_211;
 /** Limits the search for a free port, so that client ports do not run into the range of the peer ports. */
 const PORTS_TRIED_MAX = 300;
 const DATA_DIR = 'raftkv-data';
+const ARCHIVE_DIR = 'raftkv-archive';
 
 type Ports = Omit<NodeConfig, 'id' | 'host'>;
 const PORT_KINDS = ['clientPort', 'peerPort', 'adminPort', 'httpPort'] as const;
@@ -37,9 +38,9 @@ export async function createLocalCluster(file: string, firstPorts = FIRST_PORTS)
   writeFileSync(file, formatConfig({ $schema, cluster: CLUSTER_NAME, dataDir: '.' }, nodes), { flag: 'wx' });
 }
 
-/** Adds a .gitignore to a default-named data directory. A user-named one may contain other files, so it is skipped. */
+/** Adds a .gitignore to a default-named data or archive directory. One that the user named may contain other files. */
 export function ignoreInGit(dataDir: string): void {
-  if (basename(dataDir).replace(/-\d+$/, '') !== DATA_DIR) return;
+  if (![DATA_DIR, ARCHIVE_DIR].includes(basename(dataDir).replace(/-\d+$/, ''))) return;
   try {
     mkdirSync(dataDir, { recursive: true, mode: 0o700 });
     writeFileSync(join(dataDir, '.gitignore'), '*\n', { flag: 'wx' });
@@ -141,6 +142,8 @@ export interface InitOptions {
   readonly tls: boolean;
   /** Give each node an `httpPort`. */
   readonly http?: boolean;
+  /** Enable continuous backup. */
+  readonly archive?: boolean;
 }
 
 /** Commonly changed settings, written out with their default values as a starting point. */
@@ -159,9 +162,15 @@ export const tlsSettingsFor = (directory: string) => ({
   clientKey: join(directory, 'admin.key'),
 });
 
+/** The directory gets the same suffix as the data directory, so that two clusters never share an archive. */
+function archiveSettingsFor(dataDir: string) {
+  const { keepDays, bytesMax } = ARCHIVE_DEFAULTS;
+  return { dir: `./${dataDir.replace(DATA_DIR, ARCHIVE_DIR)}`, keepDays, bytesMax };
+}
+
 /** @throws RaftkvError CONFIG_INVALID if the options yield an invalid configuration; see also `createLocalCluster` */
 export async function initCommand(options: InitOptions, defaultPorts: Ports = FIRST_PORTS): Promise<void> {
-  const { out, cluster, nodes: count = NODES_DEFAULT, hosts, tls, http } = options;
+  const { out, cluster, nodes: count = NODES_DEFAULT, hosts, tls, http, archive = false } = options;
   const firstPorts = http === true ? { ...defaultPorts, httpPort: FIRST_HTTP_PORT } : defaultPorts;
   const directory = dirname(resolve(out));
   const others = findConfigs(directory);
@@ -177,6 +186,7 @@ export async function initCommand(options: InitOptions, defaultPorts: Ports = FI
     dataDir: `./${dataDir}`,
     ...EXAMPLE_SETTINGS,
     ...(tls && { tls: tlsSettingsFor('certs') }),
+    ...(archive && { archive: archiveSettingsFor(dataDir) }),
   };
   writeFileSync(out, formatConfig(settings, nodes), { flag: 'wx' });
   try {
@@ -188,7 +198,7 @@ export async function initCommand(options: InitOptions, defaultPorts: Ports = FI
   }
   if (hosts === undefined) print(describeMovedPorts(nodes, firstPorts));
   if (dataDir !== DATA_DIR) print(`The data directory ${DATA_DIR} is taken; using ${dataDir}.\n`);
-  print(describe(out, nodes, { isLocal: hosts === undefined, tls }));
+  print(describe(out, nodes, { isLocal: hosts === undefined, tls, archive }));
 }
 
 /** Returns a notice about non-default ports, or an empty string if every node got its default ports. */
@@ -204,13 +214,14 @@ function describeMovedPorts(nodes: readonly NodeConfig[], firstPorts: Ports): st
 function describe(
   out: string,
   nodes: readonly NodeConfig[],
-  { isLocal, tls }: { readonly isLocal: boolean; readonly tls: boolean },
+  { isLocal, tls, archive }: Readonly<Record<'isLocal' | 'tls' | 'archive', boolean>>,
 ): string {
   const config = out === 'cluster.json' ? '' : ` --config ${shellQuote(out)}`;
   const certs = `raftkv certs${config}${dirname(out) === '.' ? '' : ` --out ${shellQuote(join(dirname(out), 'certs'))}`}`;
   const commands = isLocal
     ? [[`raftkv spawn${config}`, '']]
     : nodes.map(({ id, host }) => [`raftkv node --id ${id}${config}`, `on ${host}`]);
+  if (archive && !isLocal) commands.push([`raftkv archive run${config}`, 'on one machine, preferably not a node']);
   const steps = tls
     ? [[certs, isLocal ? '' : "run once; each machine needs ca.crt and its own node's files"], ...commands]
     : commands;

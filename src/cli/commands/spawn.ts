@@ -8,6 +8,7 @@ import type { Config } from '../../config/schema.ts';
 import { holderOf } from '../../offline/directory.ts';
 import { describeCluster, pageAddress, type SpawnedCluster } from '../spawner/spawned-cluster.ts';
 import { jsonFormat, type LineFormat, prettyFormat, startSpawner } from '../spawner/spawner.ts';
+import { type ChildId, childName } from '../spawner/supervisor.ts';
 import { createLogger, createOutput, createPretty, reloadLogLevel, supportsColor } from '../terminal/log.ts';
 import { type CommonOptions, LOCAL_CONFIG_FILE, nodeArguments } from '../terminal/options.ts';
 import { EXIT_FAILURE, EXIT_OK } from '../terminal/output.ts';
@@ -43,11 +44,13 @@ export async function spawnCommand(given: CommonOptions, script: string, isDefau
   }
   await requireClusterStopped(config, systemClock, logger);
   ignoreInGit(config.dataDir);
+  if (config.archive !== undefined) ignoreInGit(config.archive.dir);
 
   const spawner = startSpawner({
     config,
     script,
-    argumentsFor: (nodeId) => nodeArguments({ ...options, config: file, id: nodeId }),
+    argumentsFor: (id) =>
+      id === 'archiver' ? archiverArguments(file, options) : nodeArguments({ ...options, config: file, id }),
     clock: systemClock,
     logger,
     onLine: (line, source) => write(format(line, source)),
@@ -81,6 +84,10 @@ export async function spawnCommand(given: CommonOptions, script: string, isDefau
   installSignalHandlers((reason) => void stop(reason), reload);
   // The reader has closed the pipe, as in `raftkv spawn | head`.
   process.stdout.once('error', () => void stop('closed output'));
+}
+
+function archiverArguments(file: string, { logLevel }: CommonOptions): string[] {
+  return ['archive', 'run', '--config', file, ...(logLevel === undefined ? [] : ['--log-level', logLevel])];
 }
 
 /** How long to wait for a previous cluster to exit. A node whose spawner was killed shuts down within 5 s. */
@@ -119,10 +126,11 @@ function servingFields(config: Config, view: SpawnedCluster): object {
   return { cluster: config.cluster, leader: view.leader, page: pageAddress(config, view), nodes };
 }
 
-async function terminalFormat({ nodes }: Config): Promise<LineFormat> {
+async function terminalFormat({ nodes, archive }: Config): Promise<LineFormat> {
   const useColors = supportsColor(process.stdout);
-  const nameOf = (nodeId: number) => (nodeId === 0 ? SPAWNER_NAME : `node ${nodeId}`);
-  const width = Math.max(...[0, ...nodes.map(({ id }) => id)].map((id) => nameOf(id).length));
+  const nameOf = (nodeId: ChildId) => (nodeId === 0 ? SPAWNER_NAME : childName(nodeId));
+  const ids: ChildId[] = [0, ...nodes.map(({ id }) => id), ...(archive ? ['archiver' as const] : [])];
+  const width = Math.max(...ids.map((id) => nameOf(id).length));
   const pretty = await createPretty(useColors);
   return prettyFormat(pretty, (nodeId) => {
     const prefix = `${nameOf(nodeId).padEnd(width)} | `;

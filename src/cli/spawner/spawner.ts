@@ -5,18 +5,18 @@ import type { Clock } from '../../base/clock.ts';
 import { type Logger, printable } from '../../base/logger.ts';
 import type { Config } from '../../config/schema.ts';
 import { SpawnedCluster } from './spawned-cluster.ts';
-import { Supervisor } from './supervisor.ts';
+import { type ChildId, childFields, Supervisor } from './supervisor.ts';
 
 /**
  * Runs every node of a cluster as a child process, and merges their output. Nodes report their state over the IPC
  * channel, so the spawner does not poll. A node exits when its channel closes, so none outlives the spawner, even after
- * kill -9.
+ * kill -9. If the configuration has an `archive`, the archiver runs as one more child.
  */
 interface SpawnerOptions {
   readonly config: Config;
-  /** The script that runs one node. `argumentsFor` supplies its arguments. */
+  /** The script that runs one node or the archiver. `argumentsFor` supplies its arguments. */
   readonly script: string;
-  readonly argumentsFor: (nodeId: number) => readonly string[];
+  readonly argumentsFor: (nodeId: ChildId) => readonly string[];
   readonly clock: Clock;
   readonly logger: Logger;
   onLine(line: string, source: LineSource): void;
@@ -49,19 +49,26 @@ export function startSpawner(options: SpawnerOptions): Spawner {
   );
   const supervisors = [...nodes.values()];
   const view: SpawnedCluster = new SpawnedCluster(nodes, clock, () => options.onServing(view));
-  for (const supervisor of supervisors) supervisor.start();
+  const archiver =
+    config.archive &&
+    new Supervisor({ nodeId: 'archiver', clock, logger, fork: () => forkNode(options, 'archiver'), onChange() {} });
+  const children = archiver ? [...supervisors, archiver] : supervisors;
+  for (const child of children) child.start();
   return {
     reload() {
-      for (const supervisor of supervisors) supervisor.reload();
+      for (const child of children) child.reload();
     },
     async stop() {
       view.close();
+      for (const child of children) child.disableRestart();
+      // The archiver goes first, because it needs the nodes to fetch the last entries.
+      const isArchiverClean = archiver === undefined || (await archiver.stop());
       // Stop all nodes at once, so that there is still a quorum to complete pending requests.
       const clean = await Promise.all(supervisors.map((supervisor) => supervisor.stop()));
-      return clean.every(Boolean);
+      return isArchiverClean && clean.every(Boolean);
     },
     kill() {
-      for (const supervisor of supervisors) supervisor.kill();
+      for (const child of children) child.kill();
     },
   };
 }
@@ -70,7 +77,7 @@ export function startSpawner(options: SpawnerOptions): Spawner {
 const NO_DEBUGGER = '--disable-sigusr1';
 const DEBUGGER_ARGUMENTS = process.allowedNodeEnvironmentFlags.has(NO_DEBUGGER) ? [NO_DEBUGGER] : [];
 
-function forkNode({ script, argumentsFor, onLine }: SpawnerOptions, nodeId: number) {
+function forkNode({ script, argumentsFor, onLine }: SpawnerOptions, nodeId: ChildId) {
   const child = fork(script, [...argumentsFor(nodeId)], {
     stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
     execArgv: [...process.execArgv, ...DEBUGGER_ARGUMENTS],
@@ -98,7 +105,7 @@ export type LineFormat = (line: string, source: LineSource) => string;
 
 export interface LineSource {
   /** 0 for the spawner itself. */
-  readonly nodeId: number;
+  readonly nodeId: ChildId;
   readonly stream: 'stdout' | 'stderr';
 }
 
@@ -125,11 +132,11 @@ export function forEachLine(stream: Readable, onLine: (line: string) => void): v
 /** Formats output as one JSON object per line. */
 export const jsonFormat: LineFormat = (line, { nodeId, stream }) => {
   if (isLogLine(line)) return `${line}\n`;
-  return `${JSON.stringify({ level: stream === 'stderr' ? 'error' : 'info', node: nodeId, stream, msg: line })}\n`;
+  return `${JSON.stringify({ level: stream === 'stderr' ? 'error' : 'info', ...childFields(nodeId), stream, msg: line })}\n`;
 };
 
 /** Formats output for a terminal. `pretty` renders a JSON log line; `prefix` returns the node's colored label. */
-export function prettyFormat(pretty: (line: string) => string, prefix: (nodeId: number) => string): LineFormat {
+export function prettyFormat(pretty: (line: string) => string, prefix: (nodeId: ChildId) => string): LineFormat {
   return (line, { nodeId }) => {
     const text = isLogLine(line) ? pretty(line) : `${printable(line)}\n`;
     const mark = prefix(nodeId);

@@ -30,8 +30,20 @@ export function restartDelayMs(failures: number): number {
   return Math.min(RESTART_DELAY_MS_MAX, RESTART_DELAY_MS_MIN * 2 ** (failures - 1));
 }
 
+/** A node's id, or the archiver, which is supervised like a node. */
+export type ChildId = number | 'archiver';
+
+export function childName(id: ChildId): string {
+  return id === 'archiver' ? id : `node ${id}`;
+}
+
+/** The field that identifies a child process in log lines. */
+export function childFields(id: ChildId): object {
+  return id === 'archiver' ? { process: id } : { node: id };
+}
+
 export interface SupervisorOptions {
-  readonly nodeId: number;
+  readonly nodeId: ChildId;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly fork: () => ChildProcess;
@@ -80,7 +92,7 @@ export class Supervisor {
     child.on('message', (message) => this.#handleMessage(message));
     child.on('error', (err) => {
       if (child.pid === undefined) this.#handleExit(child, false, { err }, 'could not be started');
-      else logger.error({ node: nodeId, err }, `communication with node ${nodeId} failed`);
+      else logger.error({ ...childFields(nodeId), err }, `communication with ${childName(nodeId)} failed`);
     });
     child.once('exit', (code, signal) => {
       const { fatal } = this.#status;
@@ -89,7 +101,7 @@ export class Supervisor {
       const clean = code === 0 || signal === 'SIGTERM' || signal === 'SIGINT';
       void drainOutput(child).then(() => this.#handleExit(child, clean, exitFields, 'exited'));
     });
-    logger.info({ node: nodeId, nodePid: child.pid }, `node ${nodeId} started`);
+    logger.info({ ...childFields(nodeId), nodePid: child.pid }, `${childName(nodeId)} started`);
   }
 
   get cannotStart(): boolean {
@@ -101,11 +113,16 @@ export class Supervisor {
     this.#child?.kill('SIGHUP');
   }
 
+  /** From now on, an exit is expected. */
+  disableRestart(): void {
+    this.#stopping = true;
+    this.#cancelRestart();
+  }
+
   /** Sends SIGTERM, then SIGKILL after a timeout. Resolves on exit, to false if the process was killed or failed. */
   async stop(): Promise<boolean> {
     const { nodeId, clock, logger } = this.#options;
-    this.#stopping = true;
-    this.#cancelRestart();
+    this.disableRestart();
     const child = this.#child;
     if (child === undefined) return true;
     const exited = new Promise<boolean>((resolve) => {
@@ -113,7 +130,10 @@ export class Supervisor {
     });
     child.kill('SIGTERM');
     const cancelKill = clock.after(STOP_MS_MAX, () => {
-      logger.error({ node: nodeId, stopMsMax: STOP_MS_MAX }, `node ${nodeId} did not stop in time; killing it`);
+      logger.error(
+        { ...childFields(nodeId), stopMsMax: STOP_MS_MAX },
+        `${childName(nodeId)} did not stop in time; killing it`,
+      );
       child.kill('SIGKILL');
     });
     const clean = await exited;
@@ -123,8 +143,7 @@ export class Supervisor {
 
   /** Sends SIGKILL immediately. */
   kill(): void {
-    this.#stopping = true;
-    this.#cancelRestart();
+    this.disableRestart();
     this.#child?.kill('SIGKILL');
   }
 
@@ -143,7 +162,7 @@ export class Supervisor {
     this.#status = { ...INITIAL_NODE_STATE, isRemoved };
     if (this.#stopping) this.#onStopped(clean);
     else if (isRemoved && clean)
-      logger.info({ node: nodeId }, `node ${nodeId} was removed from the cluster; not restarting it`);
+      logger.info(childFields(nodeId), `${childName(nodeId)} was removed from the cluster; not restarting it`);
     else this.#restartLater(exitFields, outcome);
     onChange();
   }
@@ -153,7 +172,10 @@ export class Supervisor {
     const wasStable = clock.monotonicMs() - this.#startedAtMs >= STABLE_MS;
     this.#failures = wasStable ? 1 : this.#failures + 1;
     const delayMs = restartDelayMs(this.#failures);
-    logger.warn({ node: nodeId, ...exitFields, delayMs }, `node ${nodeId} ${outcome}; restarting in ${delayMs} ms`);
+    logger.warn(
+      { ...childFields(nodeId), ...exitFields, delayMs },
+      `${childName(nodeId)} ${outcome}; restarting in ${delayMs} ms`,
+    );
     this.#cancelRestart = clock.after(delayMs, () => this.start());
   }
 }

@@ -51,7 +51,9 @@ export function createArchivingHandlers(cluster: string, clock: Clock, logger: L
         if (response.destroyed) return;
         if (!response.headersSent)
           return send(request, response, responseFromError(error instanceof RaftkvError ? 503 : 500, error));
-        logger.warn({ err: error }, 'a log stream or snapshot download failed');
+        // A node that is stopping ends its streams, which is not worth a warning.
+        if (!(error instanceof RaftkvError && error.code === 'BACKUP_INVALID'))
+          logger.warn({ err: error }, 'a log stream or snapshot download failed');
         response.destroy();
       } finally {
         activeResponses--;
