@@ -223,6 +223,13 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     expect(await slider.getAttribute('aria-valuetext')).toMatch(/, items 18\d,\d+, used 59 MiB,/);
   });
 
+  it('merges the markers of frequent stalls, and says that their list scrolls', async () => {
+    const stalls = Array.from({ length: 10 }, (_, i) => ({ kind: 'stall', atMs: Date.now() - 9 * MINUTE_MS + i * 1_000, count: 1, durationMs: 300 }));
+    await tab.open((await openFakePort(0, null, { incidents: { 2: stalls } })).url);
+    await page.getByText('Scroll to see all 12').waitFor();
+    expect(await page.locator('.markers span').allTextContents()).toEqual(['Stall ×10', 'Election', 'Flush']);
+  });
+
   it('shows elections and the current store size for nodes that run version 0.2.0', async () => {
     await tab.open((await openFakePort(0, null, { isOldVersion: true })).url);
     await page.locator('.strip', { hasText: 'Store size' }).getByText('MiB').waitFor();

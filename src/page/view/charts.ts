@@ -11,6 +11,8 @@ export interface Series {
   readonly isThin?: boolean;
   /** Whether the area below the line is shaded. */
   readonly isFilled?: boolean;
+  /** Holds each value until the next point. A slope would show a flush as a decline that starts before the flush. */
+  readonly isStepped?: boolean;
 }
 
 export interface Chart {
@@ -60,14 +62,14 @@ export const CHARTS: readonly Chart[] = [
     format: orUnknown(countText),
     formatTick: shortCountText,
     axisMaxAtLeast: 10,
-    series: [{ name: 'items', color: 'soft', value: ({ items }) => items, isFilled: true }],
+    series: [{ name: 'items', color: 'soft', value: ({ items }) => items, isFilled: true, isStepped: true }],
   },
   {
     title: 'Store size',
     format: orUnknown(bytesText),
     tickSteps: POWERS_OF_TWO,
     axisMaxAtLeast: 1024,
-    series: [{ name: 'used', color: 'soft', value: ({ storeBytes }) => storeBytes, isFilled: true }],
+    series: [{ name: 'used', color: 'soft', value: ({ storeBytes }) => storeBytes, isFilled: true, isStepped: true }],
   },
   {
     title: 'Replication lag',

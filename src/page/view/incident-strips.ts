@@ -1,6 +1,6 @@
 import { type Incident, layOutMarkers, type Marker } from '../model/incidents.ts';
 import { timeText } from '../model/text.ts';
-import { createElement, remPixels } from './elements.ts';
+import { createElement, remPixels, setText } from './elements.ts';
 
 /** Renders the timeline's incidents twice: as a list of sentences, newest first, and as labels on the time axis. */
 
@@ -10,9 +10,11 @@ const LABEL_WIDTH = 7;
 export function createIncidentStrips(container: HTMLElement) {
   // The list scrolls when it is long, so keyboard users must be able to focus it.
   const list = createElement('ol', { class: 'incidents', tabindex: 0, 'aria-label': 'Incidents' });
+  const overflowHint = createElement('small');
+  const heading = createElement('div', {}, createElement('h3', {}, 'Incidents'), overflowHint);
   const axis = createElement('div', { class: 'markers' });
   container.append(
-    createElement('div', { class: 'strip' }, createElement('h3', {}, 'Incidents'), list),
+    createElement('div', { class: 'strip' }, heading, list),
     createElement('div', { class: 'strip', 'aria-hidden': 'true' }, axis),
   );
   return (incidents: readonly Incident[], fromMs: number, toMs: number) => {
@@ -21,6 +23,7 @@ export function createIncidentStrips(container: HTMLElement) {
       items.push(createElement('li', { class: 'quiet' }, 'None recorded in the last ten minutes.'));
     // Update the list only if it changed, which preserves the user's selection.
     if (items.map(({ textContent }) => textContent).join('') !== list.textContent) list.replaceChildren(...items);
+    setText(overflowHint, list.scrollHeight > list.clientHeight ? `Scroll to see all ${incidents.length}` : '');
     const labelMs = ((toMs - fromMs) * LABEL_WIDTH * remPixels()) / axis.clientWidth;
     const visible = incidents.filter(({ atMs }) => atMs >= fromMs);
     const markers = layOutMarkers(visible, labelMs, toMs);

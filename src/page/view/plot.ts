@@ -61,8 +61,10 @@ export function createPlot(container: HTMLElement, options: PlotOptions): uPlot 
 
 function seriesOf(series: Series): uPlot.Series {
   const fill = series.isFilled ? { fill: faintFill(series) } : {};
+  const paths = series.isStepped ? uPlot.paths.stepped?.({ align: 1 }) : undefined;
   return {
     ...fill,
+    ...(paths === undefined ? {} : { paths }),
     stroke: () => themeColor(series.color),
     width: series.isThin ? 0.75 : 1.75,
     points: { show: false },
