@@ -4,20 +4,20 @@ import { resolve } from 'node:path';
 import { build } from 'esbuild';
 
 /**
- * Joins a page to one file: its HTML with its script, its styles and its font inside, and with a policy that lets the
- * browser run and load nothing else (docs/architecture.md, "The cluster as a whole").
+ * Bundles each page into one HTML file with its script, styles and font, and a content security policy that allows
+ * nothing else (docs/internals/architecture.md, "Cluster feed and live page").
  */
 const SOURCE = 'src/page';
 const FONT = '@fontsource-variable/atkinson-hyperlegible-next';
 /**
- * Fields of the core that are named often. In the page of the lessons they are shorter, which saves 5 kB. Those of
- * configurations are not among them, because configurations are written as JSON.
+ * Frequently used fields of the Raft core, which are mangled to make the lessons page smaller. The fields of a
+ * configuration must not be listed, because configurations are serialized as JSON.
  */
 const LONG_NAMES =
   /^((applied|commit|last|match|next|persisted|snapshot)Index|(higher|last|older|snapshot)Term|cacheBytesMax|configurations?|electionTimeoutTicks|hardState|progress|quickCampaignsLeft|sendAfterPersist|timerStartedAt|unpersistedBytes|withoutRights)$/;
 
 /**
- * The live page of a node.
+ * Builds the live page.
  * @param {string} file where to write the page
  */
 export const buildPage = (file) =>
@@ -29,7 +29,7 @@ export const buildPage = (file) =>
   });
 
 /**
- * Ten lessons about Raft, which need no server.
+ * Builds the Raft lessons, which need no server.
  * @param {string} file where to write the page
  */
 export const buildLessons = (file) =>
@@ -41,7 +41,7 @@ export const buildLessons = (file) =>
     ...playerOptions(),
   });
 
-/** Parts of the packages `licenses` are in the page, and their licenses ask for a copy of the text. */
+/** `licenses` names the bundled packages, whose license texts must be included in the page. */
 async function joinPage(file, { html, connect, licenses, ...options }) {
   const { outputFiles } = await build({
     outdir: '.',
@@ -50,7 +50,7 @@ async function joinPage(file, { html, connect, licenses, ...options }) {
     minify: true,
     format: 'iife',
     charset: 'utf8',
-    // The first that know all that the styles use.
+    // The oldest browsers that support every CSS feature in use.
     target: ['chrome111', 'firefox113', 'safari16.4'],
     loader: { '.woff2': 'dataurl' },
     legalComments: 'none',
@@ -70,7 +70,7 @@ async function joinPage(file, { html, connect, licenses, ...options }) {
     "base-uri 'none'",
     "form-action 'none'",
   ].join('; ');
-  // Functions, because `$` has a meaning in a text that replaces another.
+  // Use replacer functions, because `$` is special in a replacement string.
   const page = readFileSync(`${SOURCE}/${html}`, 'utf8')
     .replace(
       '<meta charset="utf-8">',
@@ -83,18 +83,18 @@ async function joinPage(file, { html, connect, licenses, ...options }) {
 
 const hashOf = (text) => `'sha256-${createHash('sha256').update(text).digest('base64')}'`;
 
-/** `--` would end the comment in which it stands. */
+/** Returns a package's license without `--`, which would end the enclosing HTML comment. */
 const licenseOf = (name) => {
   const text = readFileSync(`node_modules/${name}/LICENSE`, 'utf8').trim().replaceAll(/-{2,}/g, '');
   return `${name}\n\n${text}`;
 };
 
-/** What lets esbuild put the Raft core into a browser, with the transcripts of the lessons. */
+/** The esbuild options that bundle the Raft core and the lessons' transcripts for a browser. */
 export function playerOptions() {
   const lessons = JSON.parse(readFileSync(`${SOURCE}/lesson/lessons.json`, 'utf8'));
   const transcripts = lessons.map(({ transcript }) => {
     const text = readFileSync(`test/raft/transcripts/${transcript}.txt`, 'utf8');
-    // The page finds out by itself what comes of the commands.
+    // Strip the recorded output, because the page runs the commands itself.
     return text.replaceAll(/\n----\n[\s\S]*?(?=\n\n|$)/g, '').replaceAll(/(?<=^#.*)\n#/gm, '');
   });
   return {
@@ -106,7 +106,7 @@ export function playerOptions() {
   };
 }
 
-/** Puts a condition before the line of each lesson, so that a reader can play without it (`lesson/deleted-line.ts`). */
+/** Wraps each lesson's line in a condition, so that the reader can disable it (`lesson/deleted-line.ts`). */
 function linesToDelete(lessons) {
   const core = resolve('src/raft');
   return {

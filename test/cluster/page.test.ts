@@ -224,7 +224,12 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
   });
 
   it('merges the markers of frequent stalls, and says that their list scrolls', async () => {
-    const stalls = Array.from({ length: 10 }, (_, i) => ({ kind: 'stall', atMs: Date.now() - 9 * MINUTE_MS + i * 1_000, count: 1, durationMs: 300 }));
+    const stalls = Array.from({ length: 10 }, (_, i) => ({
+      kind: 'stall',
+      atMs: Date.now() - 9 * MINUTE_MS + i * 1_000,
+      count: 1,
+      durationMs: 300,
+    }));
     await tab.open((await openFakePort(0, null, { incidents: { 2: stalls } })).url);
     await page.getByText('Scroll to see all 12').waitFor();
     expect(await page.locator('.markers span').allTextContents()).toEqual(['Stall ×10', 'Election', 'Flush']);

@@ -48,7 +48,7 @@ export interface NodeRow {
   readonly reads: readonly ClientRead[];
 }
 
-export interface ClientRead {
+interface ClientRead {
   readonly status: 'pending' | 'served' | 'stale' | 'rejected';
   readonly label: string;
 }
