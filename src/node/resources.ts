@@ -32,6 +32,12 @@ export function reduceFullGcFrequency(): void {
   setFlagsFromString(`--heap-growing-percent=${HEAP_GROWTH_PERCENT}`);
 }
 
+/** The CPU time that all threads of this process have used. */
+export function processCpuMs(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1000;
+}
+
 export function resourceWarnings(config: Config, openFilesMax: number): string[] {
   const connectionsMax = clientConnectionsMax(config, openFilesMax);
   if (connectionsMax === config.limits.connectionsMax) return [];

@@ -23,6 +23,7 @@ import {
   watchReadiness,
 } from '../server/admin/readiness.ts';
 import { type ClientPort, openClientPort } from '../server/clients/client-port.ts';
+import { StallDetector } from '../server/diagnostics/stall-detector.ts';
 import { ClusterFeed } from '../server/feed/feed.ts';
 import { createReader, type MeasuredComponents } from '../server/feed/reading.ts';
 import { attachTracers } from '../server/feed/tracers.ts';
@@ -30,7 +31,7 @@ import type { ClientLimits } from '../server/sharing/limits.ts';
 import { diskSpace, fileDisk, retryingDisk } from '../storage/disk/disk.ts';
 import { guardedDisk, lockDataDir } from '../storage/lock/lock.ts';
 import { TcpTransport } from '../transport/transport.ts';
-import { clientConnectionsMax, readOpenFilesMax } from './resources.ts';
+import { clientConnectionsMax, processCpuMs, readOpenFilesMax } from './resources.ts';
 import { loadSecrets, type Secrets } from './secrets.ts';
 import type { NodeContext, RunNode, RunningNode } from './types.ts';
 
@@ -48,6 +49,7 @@ interface Assembly {
   readonly secrets: Secrets;
   /** Shared by the client port and the admin port. */
   readonly denials: Denials;
+  readonly stalls: StallDetector;
   /** This node's data directory. */
   readonly directory: string;
   /** The version of raftkv. */
@@ -73,6 +75,7 @@ export const runNode: RunNode = async (config, nodeId, context) => {
     context,
     secrets,
     denials: new Denials(createRateLimitedLog(systemClock, context.logger)),
+    stalls: new StallDetector({ clock: systemClock, logger: context.logger, cpuMs: processCpuMs }),
     directory: nodeDirectory(config, node.id),
     version: readVersion(),
     parts: { replica: null, transport: null, clients: null, identity: tlsIdentityOf(secrets) },
@@ -107,6 +110,8 @@ async function assemble(assembly: Assembly): Promise<RunningNode> {
     for (const port of [admin, transport, clients]) port?.replaceIdentity(identity);
   });
   closers.push(async () => secretsWatcher.stop());
+  assembly.stalls.start();
+  closers.push(async () => assembly.stalls.stop());
   context.onEvent({ kind: 'listening' });
   return {
     reload: () => void secretsWatcher.reload(),
@@ -154,6 +159,7 @@ async function openOperatorPorts(assembly: Assembly): Promise<{ admin: AdminPort
     listedNodes: config.nodes,
     read,
     denials: assembly.denials,
+    stalls: assembly.stalls,
     readiness,
     page: (name: string) => readFile(packageFile(`dist/${name}.html`)),
     getReplica: () => (assembly.readiness === STOPPING ? null : (parts.replica?.replica ?? null)),

@@ -15,6 +15,7 @@ import type { Replica, ReplicaStatus } from '../../replica/replica.ts';
 import type { LogExport } from '../../replica/snapshots/log-export.ts';
 import type { Credentials } from '../access/credentials.ts';
 import { Denials } from '../access/denials.ts';
+import type { StallDetector } from '../diagnostics/stall-detector.ts';
 import type { ClusterFeed } from '../feed/feed.ts';
 import type { Reading } from '../feed/reading.ts';
 import {
@@ -105,6 +106,7 @@ export interface AdminPortOptions extends Pick<ListenOptions, 'host' | 'port' | 
   readonly credentials?: Credentials | null;
   /** Records denied requests, together with those of the client port. */
   readonly denials?: Denials;
+  readonly stalls?: StallDetector;
 }
 
 export type AdminPort = Awaited<ReturnType<typeof openPort>>;
@@ -301,9 +303,9 @@ async function statusOf({ identity, read, credentials }: AdminPortOptions, calle
 }
 
 /** Loads the metric table and `prom-client` lazily, on the first request, so that they do not delay startup. */
-async function renderMetrics({ read, denials }: AdminPortOptions): Promise<string> {
+async function renderMetrics({ read, denials, stalls }: AdminPortOptions): Promise<string> {
   const { formatMetrics } = await import('./metric-table.ts');
-  return formatMetrics({ ...read(), denials });
+  return formatMetrics({ ...read(), denials, stalls });
 }
 
 /** Creates a route that serves GET and HEAD. */

@@ -5,6 +5,7 @@ import type { Failure } from '../../replica/failure.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { PeerStats } from '../../transport/peers.ts';
 import type { Denials } from '../access/denials.ts';
+import type { StallDetector } from '../diagnostics/stall-detector.ts';
 import type { Reading } from '../feed/reading.ts';
 
 /**
@@ -14,6 +15,7 @@ import type { Reading } from '../feed/reading.ts';
 
 interface MetricSources extends Reading {
   readonly denials?: Pick<Denials, 'counts'> | undefined;
+  readonly stalls?: Pick<StallDetector, 'count' | 'totalMs'> | undefined;
 }
 
 interface MetricDefinition<V> {
@@ -145,6 +147,14 @@ const GAUGES: MetricTable<number> = {
 const COUNTERS: MetricTable<number> = {
   raftkv_leader_changes_total: replicaMetric('leaderChanges', 'Number of leader changes seen by this node.'),
   raftkv_elections_total: replicaMetric('elections', 'Number of elections in which this node was a candidate.'),
+  raftkv_stalls_total: {
+    help: 'Number of times the process was paused, or its event loop was blocked, for 250 ms or more.',
+    read: ({ stalls }) => stalls?.count,
+  },
+  raftkv_stalled_seconds_total: {
+    help: 'Total duration of the stalls counted by raftkv_stalls_total.',
+    read: ({ stalls }) => stalls && stalls.totalMs / 1000,
+  },
   raftkv_proposals_committed_total: {
     help: "Number of writes from this node's clients that were committed.",
     read: ({ replica }) => replica && replica.writes.count + replica.writesOvertaken,
