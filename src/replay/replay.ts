@@ -20,6 +20,7 @@ export interface Replayed {
   readonly stateMachine: StateMachine;
   readonly term: number;
   readonly logDigest: number;
+  /** Empty until the first snapshot or membership change, because a cluster's first configuration is not in its log. */
   readonly configuration: Configuration;
 }
 

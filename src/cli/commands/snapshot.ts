@@ -3,12 +3,14 @@ import {
   createReadStream,
   createWriteStream,
   existsSync,
+  mkdtempSync,
   type ReadStream,
   renameSync,
   rmSync,
   statSync,
 } from 'node:fs';
-import { dirname, resolve } from 'node:path';
+import { tmpdir } from 'node:os';
+import { dirname, join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
@@ -32,13 +34,17 @@ import {
   incompleteBackupError,
 } from '../admin/download.ts';
 import { fetchAllStatuses, filterByClusterId, mainClusterId } from '../admin/node-status.ts';
+import { loadOptionalConfig } from '../archive/locate.ts';
+import type { HistoryOptions } from '../archive/open-history.ts';
+import { Command } from '../terminal/command.ts';
 import { requireNode, selectNodes } from '../terminal/options.ts';
 import { jsonText, pluralize, print, printError, UsageError, withRemedy } from '../terminal/output.ts';
 import { readWithProgress } from '../terminal/read-progress.ts';
 import { beforeInterruption } from '../terminal/signals.ts';
+import { saveBackupAt } from '../undo/backup-at.ts';
 import { bootstrapSettings } from './recover.ts';
 
-/** `raftkv snapshot save`, `restore` and `inspect`. A backup is a byte-for-byte copy of a node's snapshot file. */
+/** `raftkv snapshot save`, `restore` and `inspect`. A backup has the format of a node's snapshot file. */
 
 /** The file argument that means standard input or output. */
 const STANDARD_STREAM = '-';
@@ -63,6 +69,9 @@ export interface SnapshotSaveOptions {
   readonly node?: number;
   /** Save one node's applied state without confirming with a quorum that it is current. */
   readonly stale: boolean;
+  /** Save an earlier moment, in milliseconds since the Unix epoch, by replaying the history. */
+  readonly at?: number | 'latest';
+  readonly archive?: string;
 }
 
 const TEMP_NAME_BYTES = 8;
@@ -70,20 +79,28 @@ const TEMP_NAME_BYTES = 8;
 const BACKUP_MODE = 0o600;
 
 /** @throws RaftkvError FILE_EXISTS, OUTPUT_CLOSED, WRONG_CLUSTER, PEER_UNREACHABLE, SNAPSHOT_DAMAGED; UsageError */
-export async function snapshotSaveCommand(file: string, options: SnapshotSaveOptions): Promise<void> {
+export async function snapshotSaveCommand(
+  file: string,
+  options: SnapshotSaveOptions,
+  command = new Command(),
+): Promise<void> {
   const isStream = file === STANDARD_STREAM;
   if (isStream && process.stdout.isTTY)
     throw new UsageError(
       'cannot write a binary backup to a terminal: specify a file or use a pipe, as in `raftkv snapshot save - | gzip > FILE`',
     );
-  const config = loadClientConfig(options.config);
-  const access = await loadOperatorAccess(config);
-  const listed = selectNodes(config, options.node);
-  const nodes = options.stale ? await sortByAppliedIndex(access, listed) : listed;
+  if (options.at === undefined && options.archive !== undefined)
+    throw new UsageError('--archive needs --at; for the newest state in the archive, use --at latest');
   if (!isStream && existsSync(file)) {
     const remedy = 'Choose another file name, or use `-` for standard output.';
     throw new RaftkvError('FILE_EXISTS', `${printable(file)} already exists; nothing was written`, remedy);
   }
+  if (options.at !== undefined)
+    return saveMoment(file, options.at, { config: loadOptionalConfig(options, command), archive: options.archive });
+  const config = loadClientConfig(options.config);
+  const access = await loadOperatorAccess(config);
+  const listed = selectNodes(config, options.node);
+  const nodes = options.stale ? await sortByAppliedIndex(access, listed) : listed;
   const source = { access, nodes, path: options.stale ? '/snapshot?stale' : '/snapshot' };
   if (isStream) await saveToOutput(source);
   else await saveToFile(source, file);
@@ -115,6 +132,39 @@ async function saveToFile(source: BackupSource, file: string): Promise<void> {
   } finally {
     unwatch();
     removeTempFile();
+  }
+}
+
+/**
+ * `raftkv snapshot save --at`: the cluster takes no snapshot, and need not be running if there is an archive.
+ *
+ *   replay ─▶ temporary directory ─▶ read back and verify ─▶ rename to FILE, or copy to standard output
+ * @throws RaftkvError see `saveBackupAt`
+ */
+async function saveMoment(file: string, at: number | 'latest', source: HistoryOptions): Promise<void> {
+  const isStream = file === STANDARD_STREAM;
+  const directory = mkdtempSync(isStream ? join(tmpdir(), 'raftkv-backup-') : `${file}.part-`);
+  const removeDirectory = () => rmSync(directory, { recursive: true, force: true });
+  const unwatch = beforeInterruption(removeDirectory);
+  try {
+    const tempFile = join(directory, 'backup');
+    const contents = await saveBackupAt(tempFile, at, source).catch((error) => {
+      throw explainFileError(error, directory) ?? error;
+    });
+    const size = `${(await readSnapshotFile(fileDisk, tempFile, () => {})).byteLength} bytes, verified`;
+    if (isStream) {
+      // Errors are handled in each write's callback.
+      process.stdout.on('error', () => {});
+      for await (const chunk of createReadStream(tempFile)) await writeToStdout(chunk);
+      printError(`Sent ${contents}, to standard output (${size}).`);
+    } else {
+      renameSync(tempFile, file);
+      await fileDisk.syncDirectory(dirname(resolve(file)));
+      print(`Saved ${contents}, to ${printable(file)} (${size}).\n`);
+    }
+  } finally {
+    unwatch();
+    removeDirectory();
   }
 }
 

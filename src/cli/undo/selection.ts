@@ -1,0 +1,52 @@
+import { previewValue } from '../../base/errors.ts';
+import { indexOfChange } from '../../replay/change-tracer.ts';
+import type { Selection } from '../../replay/changes.ts';
+import { formatTime } from '../../replay/times.ts';
+import { UsageError } from '../terminal/output.ts';
+import { formatKey, formatUser } from './format.ts';
+
+/** Turns the options of `raftkv changes` and `raftkv undo` into a selection, and describes it back to the user. */
+
+export interface SelectionOptions {
+  readonly change?: readonly string[];
+  readonly prefix?: string;
+  readonly user?: string;
+  /** In milliseconds since the Unix epoch. */
+  readonly since?: number;
+  readonly until?: number;
+}
+
+/** @throws UsageError */
+export function selectionOf({ change: ids, prefix, user, since, until }: SelectionOptions, key?: string): Selection {
+  const invalidId = ids?.find((id) => indexOfChange(id) === null);
+  if (invalidId !== undefined)
+    throw new UsageError(
+      `--change: ${previewValue(invalidId)} is not a change id, such as 5512.0; see \`raftkv changes\``,
+    );
+  if (key !== undefined && prefix !== undefined) throw new UsageError('specify either a key or --prefix, not both');
+  if (since !== undefined && until !== undefined && since > until)
+    throw new UsageError(`--since (${formatTime(since)}) is later than --until (${formatTime(until)})`);
+  return { ids, user, sinceMs: since, untilMs: until, key: key && asStored(key), prefix: prefix && asStored(prefix) };
+}
+
+/** Encodes text as UTF-8, with one character per byte. */
+function asStored(text: string): string {
+  return Buffer.from(text).toString('latin1');
+}
+
+/** Describes the conditions, as in ` by deploy since 2026-03-14T14:02:00.000+01:00`. Empty if there are none. */
+export function describeSelection({ ids, user, key, prefix, sinceMs, untilMs }: Selection): string {
+  return [
+    ids === undefined ? '' : ` with id ${ids.join(' or ')}`,
+    user === undefined ? '' : ` by ${formatUser(user)}`,
+    key === undefined ? '' : ` to ${formatKey(key)}`,
+    prefix === undefined ? '' : ` to keys that start with ${formatKey(prefix)}`,
+    sinceMs === undefined ? '' : ` since ${formatTime(sinceMs)}`,
+    untilMs === undefined ? '' : ` until ${formatTime(untilMs)}`,
+  ].join('');
+}
+
+export function describeNoMatch({ user }: Selection): string {
+  const hint = ' Changes have a user only if their client logged in and the upgrade to 0.3.0 was finished.';
+  return `No changes match.${user === undefined ? '' : hint}`;
+}

@@ -1,0 +1,33 @@
+import { configurationOf, encodeConfiguration } from '../raft/state/configuration.ts';
+import type { NodeId } from '../raft/state/types.ts';
+import { fileDisk } from '../storage/disk/disk.ts';
+import { writeSnapshotFile } from '../storage/snapshots/writer.ts';
+import type { History } from './history.ts';
+import type { Replayed } from './replay.ts';
+
+/** How much state is serialized at a time. This only bounds memory, as no requests are being served. */
+const CHUNK_BYTES = 256 * 1024;
+
+/**
+ * Writes a replayed state as an ordinary backup. A failure leaves no file behind.
+ * @param defaultVoters recorded if the replay has not seen a configuration. A backup needs one, although only
+ *   `snapshot inspect` uses its members.
+ */
+export async function writeBackup(
+  path: string,
+  { clusterName, clusterId }: History,
+  replayed: Replayed,
+  defaultVoters: readonly NodeId[],
+): Promise<void> {
+  const { stateMachine, term, logDigest } = replayed;
+  const isKnown = replayed.configuration.voters.length > 0;
+  const configuration = encodeConfiguration(
+    isKnown ? replayed.configuration : configurationOf(defaultVoters, [], clusterId),
+    0,
+  );
+  const head = { index: stateMachine.appliedIndex, term, logDigest, configuration, clusterName };
+  await writeSnapshotFile(fileDisk, path, head, async (write) => {
+    const iterator = stateMachine.beginSnapshot();
+    for (let chunk = iterator.next(CHUNK_BYTES); chunk !== null; chunk = iterator.next(CHUNK_BYTES)) await write(chunk);
+  });
+}

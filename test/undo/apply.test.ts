@@ -1,0 +1,113 @@
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { connectNodes } from '../../src/cli/copy/access.ts';
+import type { Sender } from '../../src/client/nodes/failover.ts';
+import { applyUndo, isAtomic } from '../../src/undo/apply.ts';
+import { SpillFile } from '../../src/undo/spill-file.ts';
+import type { Group, Write } from '../../src/undo/writes.ts';
+import { type Cluster, startCluster, untilHighestLevel } from '../support/cluster.ts';
+import type { MemcachedClient } from '../support/memcached-client.ts';
+
+const ITEM_BYTES_MAX = 1024 * 1024;
+let cluster: Cluster;
+let client: MemcachedClient;
+let sender: Sender;
+let values: SpillFile;
+beforeAll(async () => {
+  cluster = await startCluster({
+    nodes: 1,
+    inProcess: true,
+    settings: { limits: { storeBytesMax: 4 * ITEM_BYTES_MAX } },
+  });
+  await untilHighestLevel(cluster);
+  client = await cluster.connect(1);
+  const { host, clientPort: port } = cluster.node(1);
+  sender = connectNodes([{ address: { host, port }, tls: null, login: null }]);
+  values = new SpillFile();
+});
+afterAll(async () => {
+  values?.close();
+  sender?.close();
+  await cluster?.stop();
+});
+
+function restore(key: string, cas: Write['cas'] = null, value = 'old'): Write {
+  const action = { valueOffset: values.add(value), valueBytes: value.length, flags: 0, exptime: 0 };
+  values.flush();
+  return { key, cas, action };
+}
+
+function start(groups: readonly Group[], stopsAtFirstOutcome = false) {
+  const stop = new AbortController();
+  const run = { restored: [] as string[], changed: [] as string[], transactions: 0 };
+  const done = applyUndo(groups, {
+    values,
+    itemBytesMax: ITEM_BYTES_MAX,
+    signal: stop.signal,
+    sender: {
+      send(keys, bytes, effect, shape) {
+        if (bytes.toString('latin1', 0, 5) === 'begin') run.transactions++;
+        return sender.send(keys, bytes, effect, shape);
+      },
+    },
+    onOutcome(group, outcome) {
+      run[outcome].push(...group.map(({ key }) => key));
+      if (stopsAtFirstOutcome) stop.abort();
+    },
+  });
+  return { run, done };
+}
+
+describe('applyUndo', () => {
+  it('leaves keys alone that changed after the plan, along with their groups, and retries only once', async () => {
+    const casOf = async (key: string) => {
+      await client.set(key, 'bad');
+      return Number((await client.gets(key))[0]?.unique);
+    };
+    const groups: Group[] = [
+      [{ key: 'unwanted', cas: await casOf('unwanted'), action: 'delete' }],
+      [restore('created')],
+      [restore('overwritten', await casOf('overwritten'))],
+      [restore('intact', await casOf('intact'))],
+      [{ key: 'rewritten', cas: await casOf('rewritten'), action: 'delete' }],
+      [restore('partner'), { key: 'checked', cas: null, action: 'keep' }],
+      [restore('with space')],
+    ];
+    const written = ['created', 'overwritten', 'rewritten', 'checked'];
+    for (const key of written) await client.set(key, 'newer');
+    await client.request(`ms ${btoa('with space')} 5 b\r\nnewer\r\n`);
+    const { run, done } = start(groups);
+    await done;
+    expect(run.restored).toEqual(['unwanted', 'intact']);
+    expect(run.changed.sort()).toEqual([...written, 'partner', 'with space'].sort());
+    expect(run.transactions).toBe(2);
+    const found = await client.gets(...written, 'unwanted', 'partner', 'intact');
+    expect(found.map(({ value }) => value)).toEqual(['newer', 'newer', 'newer', 'newer', 'old']);
+  });
+
+  it('uses one transaction up to its limits', async () => {
+    const groups = Array.from({ length: 1001 }, (_, i) => [restore(`atomic${i}`)]);
+    expect([isAtomic(groups, ITEM_BYTES_MAX), isAtomic(groups.slice(1), ITEM_BYTES_MAX)]).toEqual([false, true]);
+    const { run, done } = start(groups.slice(1));
+    await done;
+    expect([run.transactions, run.restored.length]).toEqual([1, 1000]);
+  });
+
+  it('stops when interrupted, and reports exactly the keys that it has written', async () => {
+    const keys = Array.from({ length: 4000 }, (_, i) => `stop${i}`);
+    const { run, done } = start(
+      keys.map((key) => [restore(key)]),
+      true,
+    );
+    await done;
+    expect(run.restored).toHaveLength(2000);
+    expect((await client.gets(...keys)).map(({ key }) => key)).toEqual(run.restored);
+  });
+
+  it('explains a full store, and reports the keys that it has written until then', async () => {
+    const keys = ['full1', 'full2', 'full3', 'full4', 'full5'];
+    const { run, done } = start(keys.map((key) => [restore(key, null, 'x'.repeat(1_000_000))]));
+    await expect(done).rejects.toMatchObject({ message: 'the store is full (limits.storeBytesMax)' });
+    expect(run.restored).toHaveLength(3);
+    expect((await client.gets(...keys)).map(({ key }) => key)).toEqual(run.restored);
+  });
+});
