@@ -108,6 +108,8 @@ export interface ClusterConfig {
   readonly electionTimeoutMs?: number;
   /** How long a request waits for a quorum before it fails. Default: 10000. */
   readonly requestTimeoutMs?: number;
+  /** Requests that take at least this long are recorded for `raftkv slowlog`. Default: 100. */
+  readonly slowRequestMs?: number;
   /** The size of each write-ahead log segment file. Default: 67108864. */
   readonly walSegmentBytes?: number;
   /**

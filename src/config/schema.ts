@@ -270,6 +270,12 @@ export const configSchema = z.strictObject(
       max: 600_000,
       reason: 'requests must survive an election',
     }),
+    /** Requests that take at least this long are recorded for `raftkv slowlog`. */
+    slowRequestMs: boundedIntegerWithDefault(100, 'a whole number of milliseconds', {
+      min: 20,
+      max: 600_000,
+      reason: 'requests are timed to within 10 ms',
+    }),
     /** The size of each write-ahead log segment file. */
     walSegmentBytes: boundedIntegerWithDefault(64 * MIB, 'a whole number of bytes, in steps of 4096,', {
       min: 32 * MIB,

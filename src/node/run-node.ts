@@ -11,10 +11,10 @@ import { type Config, listenHost, type NodeConfig } from '../config/schema.ts';
 import { setHashSecret } from '../kv/records/key-hash.ts';
 import { completeReplacement } from '../offline/directory.ts';
 import { checkFormatsSupported } from '../offline/formats.ts';
-import type { NodeReplica } from '../replica/assembly/node-replica.ts';
 import { type OpenedReplica, openReplica } from '../replica/assembly/open-replica.ts';
 import { Denials } from '../server/access/denials.ts';
 import { type AdminPort, openAdminPort, openProbePort } from '../server/admin/admin-port.ts';
+import type { Diagnostics } from '../server/admin/diagnostics.ts';
 import {
   notReadyWhileLeaving,
   type ReadinessWatch,
@@ -23,6 +23,8 @@ import {
   watchReadiness,
 } from '../server/admin/readiness.ts';
 import { type ClientPort, openClientPort } from '../server/clients/client-port.ts';
+import { reachesMajority } from '../server/diagnostics/delay-history.ts';
+import { SlowRequests } from '../server/diagnostics/slow-requests.ts';
 import { StallDetector } from '../server/diagnostics/stall-detector.ts';
 import { ClusterFeed } from '../server/feed/feed.ts';
 import { createReader, type MeasuredComponents } from '../server/feed/reading.ts';
@@ -56,6 +58,8 @@ interface Assembly {
   readonly version: string;
   /** The components that the admin port reports on. Each is null until it has started. */
   readonly parts: MeasuredComponents & { replica: OpenedReplica | null; clients: ClientPort | null };
+  /** Null until the client port is open. */
+  diagnostics: Diagnostics | null;
   readiness: ReadinessWatch;
   /** Whether a committed membership change is about to remove this node. */
   isLeaving: boolean;
@@ -79,6 +83,7 @@ export const runNode: RunNode = async (config, nodeId, context) => {
     directory: nodeDirectory(config, node.id),
     version: readVersion(),
     parts: { replica: null, transport: null, clients: null, identity: tlsIdentityOf(secrets) },
+    diagnostics: null,
     readiness: recoveryReadiness(() => 0),
     isLeaving: false,
     isRemoved: false,
@@ -104,7 +109,7 @@ async function assemble(assembly: Assembly): Promise<RunningNode> {
   parts.replica = opened;
   assembly.readiness = watchReadiness(replica, systemClock, () => context.onEvent({ kind: 'serving' }));
   feed.connect(replica.monitor, attachTracers(replica, systemClock));
-  const clients = await openClientPorts(assembly, replica);
+  const clients = await openClientPorts(assembly, opened);
   const secretsWatcher = secrets.watch((identity) => {
     parts.identity = identity;
     for (const port of [admin, transport, clients]) port?.replaceIdentity(identity);
@@ -160,6 +165,7 @@ async function openOperatorPorts(assembly: Assembly): Promise<{ admin: AdminPort
     read,
     denials: assembly.denials,
     stalls: assembly.stalls,
+    getDiagnostics: () => assembly.diagnostics,
     readiness,
     page: (name: string) => readFile(packageFile(`dist/${name}.html`)),
     getReplica: () => (assembly.readiness === STOPPING ? null : (parts.replica?.replica ?? null)),
@@ -242,8 +248,18 @@ async function openStorageAndReplica(
   return { opened, transport };
 }
 
-async function openClientPorts(assembly: Assembly, replica: NodeReplica) {
-  const { config, node, context, secrets, version, parts, closers } = assembly;
+async function openClientPorts(assembly: Assembly, { replica, metrics }: OpenedReplica) {
+  const { config, node, context, secrets, stalls, version, parts, closers } = assembly;
+  const slowRequests = new SlowRequests({
+    clock: systemClock,
+    stalls,
+    replica: {
+      core: replica.core,
+      logWrites: metrics.logWrites,
+      reachesMajority: () => reachesMajority(replica.status()),
+    },
+    thresholdMs: config.slowRequestMs,
+  });
   const clients = await openClientPort({
     host: listenHost(node, 'client'),
     port: node.clientPort,
@@ -256,6 +272,7 @@ async function openClientPorts(assembly: Assembly, replica: NodeReplica) {
     cluster: config.cluster,
     credentials: secrets.credentials,
     denials: assembly.denials,
+    slowRequests,
     tls: secrets.tls.clients,
     http: node.httpPort === undefined ? null : httpOptionsOf(config, node, node.httpPort),
     limits: clientLimits(config),
@@ -264,6 +281,7 @@ async function openClientPorts(assembly: Assembly, replica: NodeReplica) {
   // Stopping the replica fails its pending requests, so that their clients get a reply before the connection closes.
   closers.push(() => clients.stop(() => replica.stop(), assembly.isRemoved));
   parts.clients = clients;
+  assembly.diagnostics = { stalls, slowRequests, connections: clients.openConnections };
   clients.leave(assembly.isLeaving);
   return clients;
 }

@@ -136,6 +136,7 @@ export function fakeConfig(nodeCount: number): Config {
     walSegmentBytes: 64 * MIB,
     snapshotLogBytes: 64 * MIB,
     checkpointIntervalMs: 600_000,
+    slowRequestMs: 100,
     logLevel: 'info',
     flushEnabled: true,
     limits: {

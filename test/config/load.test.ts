@@ -60,6 +60,7 @@ describe('a valid configuration', () => {
       walSegmentBytes: 64 * 1024 * 1024,
       snapshotLogBytes: 128 * 1024 * 1024,
       checkpointIntervalMs: 600_000,
+      slowRequestMs: 100,
       logLevel: 'info',
       limits: { itemBytesMax: 1024 * 1024, storeBytesMax: 1024 ** 3, pendingWriteBytesMax: 64 * 1024 * 1024 },
     });

@@ -6,14 +6,19 @@ import { RaftkvError } from '../../base/errors.ts';
 import { printable } from '../../base/logger.ts';
 import { isOperatorCertificate, operatorUri } from '../../base/node-names.ts';
 import type { PortTls } from '../../base/tls.ts';
+import { checkSelection } from '../access/authorization.ts';
 import { authenticateHeader, type Credentials } from '../access/credentials.ts';
-import { DENIAL_REMEDY, type Denials } from '../access/denials.ts';
+import { DENIAL_REMEDY, type Denials, type MissingPermission } from '../access/denials.ts';
+import type { Grants } from '../access/grants.ts';
 import { type AdminResponse, errorResponse, responseFromError } from './responses.ts';
 
 /** Access control for the admin port: cross-site protection, a client certificate or password, and permissions. */
 
-/** The grant that a route requires if there is a permissions file. */
-export type AdminPermission = 'monitor' | 'admin';
+/**
+ * The grant that a route requires if there is a permissions file. `inspect` is for routes that show other clients' keys
+ * or addresses. It means `monitor` with read access to all keys, or `admin`, which can download all keys anyway.
+ */
+export type AdminPermission = 'monitor' | 'inspect' | 'admin';
 
 /** Who has sent a request that was allowed. */
 export interface Caller {
@@ -99,9 +104,9 @@ function checkUser(
   const { client } = unidentifiedCaller(request);
   const isAnonymous = user === credentials.anonymous;
   const authorize = () => {
-    if (user.grants === null || user.grants[permission]) return null;
     const target = `${request.method} ${printable(request.url?.split('?', 1)[0] ?? '')}`;
-    return denials.record(user, client, { permission, target });
+    const missing = user.grants && checkGrants(user.grants, permission, target);
+    return missing && denials.record(user, client, missing);
   };
   const denial = authorize();
   // A browser prompts for a password only after a 401.
@@ -119,6 +124,11 @@ function checkUser(
   response.once('close', release);
   request.socket.setMaxListeners(0).once('close', release);
   return { user: user.name, client, isAdmin: !isAnonymous && user.grants?.admin !== false };
+}
+
+function checkGrants(grants: Grants, permission: AdminPermission, target: string): MissingPermission | null {
+  if (permission !== 'inspect') return grants[permission] ? null : { permission, target };
+  return grants.admin ? null : (checkGrants(grants, 'monitor', target) ?? checkSelection(null, grants, 'read'));
 }
 
 /** The static HTML pages. They contain no cluster data, so other sites may link to them. */

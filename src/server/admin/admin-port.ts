@@ -27,6 +27,7 @@ import {
 } from './access.ts';
 import { createArchivingHandlers } from './archiving.ts';
 import { limitConnections } from './connections.ts';
+import { clientsBody, type Diagnostics, slowLogBody } from './diagnostics.ts';
 import { createEventsHandler } from './events.ts';
 import { type LeaderContext, type LeaderReplica, leaderResponse, raiseLevel, readMemberChange } from './members.ts';
 import { pageResponse } from './page.ts';
@@ -44,6 +45,8 @@ import { createSnapshotHandler } from './snapshot.ts';
  *   GET  /status    this node's status and its view of the cluster, as JSON
  *   GET  /events    a stream of cluster views, one per second and one per change (admin/events.ts)
  *   GET  /metrics   Prometheus metrics (admin/metric-table.ts)
+ *   GET  /slowlog   this node's slow requests and stalls (admin/diagnostics.ts)
+ *   GET  /clients   this node's busiest clients during the next second (admin/diagnostics.ts)
  *   GET  /members   lists the members, and POST changes them; leader only (admin/members.ts)
  *   POST /check     compares the state of all replicas; leader only (admin/members.ts)
  *   POST /upgrade   raises the cluster level (the cluster's feature version); leader only (admin/members.ts)
@@ -107,6 +110,8 @@ export interface AdminPortOptions extends Pick<ListenOptions, 'host' | 'port' | 
   /** Records denied requests, together with those of the client port. */
   readonly denials?: Denials;
   readonly stalls?: StallDetector;
+  /** Returns null until the client port is open. */
+  readonly getDiagnostics?: () => Diagnostics | null;
 }
 
 export type AdminPort = Awaited<ReturnType<typeof openPort>>;
@@ -254,6 +259,11 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
       }),
     },
   });
+  const diagnosticsRoute = (buildBody: (diagnostics: Diagnostics) => object | Promise<object>) =>
+    readOnlyRoute('inspect', async () => {
+      const diagnostics = options.getDiagnostics?.();
+      return diagnostics ? { status: 200, body: await buildBody(diagnostics) } : REPLICA_UNAVAILABLE;
+    });
   const probeReadiness = { permission: 'none', handle: createReadinessHandler(readiness) } as const;
   return new Map<string, Route>([
     ['/', readOnlyRoute('monitor', () => pageResponse(() => options.page('page')))],
@@ -263,6 +273,8 @@ function createRoutes(options: AdminPortOptions): ReadonlyMap<string, Route> {
     ['/status', readOnlyRoute('monitor', async (caller) => ({ status: 200, body: await statusOf(options, caller) }))],
     ['/events', { GET: { permission: 'monitor', handle: createEventsHandler(options.feed) } }],
     ['/metrics', readOnlyRoute('monitor', async () => ({ status: 200, body: await renderMetrics(options) }))],
+    ['/slowlog', diagnosticsRoute((diagnostics) => slowLogBody(identity, diagnostics))],
+    ['/clients', diagnosticsRoute((diagnostics) => clientsBody(identity, diagnostics, options.clock))],
     [
       '/members',
       {
@@ -303,9 +315,9 @@ async function statusOf({ identity, read, credentials }: AdminPortOptions, calle
 }
 
 /** Loads the metric table and `prom-client` lazily, on the first request, so that they do not delay startup. */
-async function renderMetrics({ read, denials, stalls }: AdminPortOptions): Promise<string> {
+async function renderMetrics({ read, denials, stalls, getDiagnostics }: AdminPortOptions): Promise<string> {
   const { formatMetrics } = await import('./metric-table.ts');
-  return formatMetrics({ ...read(), denials, stalls });
+  return formatMetrics({ ...read(), denials, stalls, slowRequests: getDiagnostics?.()?.slowRequests });
 }
 
 /** Creates a route that serves GET and HEAD. */

@@ -5,6 +5,7 @@ import type { Failure } from '../../replica/failure.ts';
 import type { ReplicaStatus } from '../../replica/replica.ts';
 import type { PeerStats } from '../../transport/peers.ts';
 import type { Denials } from '../access/denials.ts';
+import type { SlowRequests } from '../diagnostics/slow-requests.ts';
 import type { StallDetector } from '../diagnostics/stall-detector.ts';
 import type { Reading } from '../feed/reading.ts';
 
@@ -15,6 +16,7 @@ import type { Reading } from '../feed/reading.ts';
 
 interface MetricSources extends Reading {
   readonly denials?: Pick<Denials, 'counts'> | undefined;
+  readonly slowRequests?: Pick<SlowRequests, 'durations'> | undefined;
   readonly stalls?: Pick<StallDetector, 'count' | 'totalMs'> | undefined;
 }
 
@@ -252,6 +254,11 @@ const HISTOGRAMS: MetricTable<Histogram> = {
         ['read', replica.reads],
         ['write', replica.writes],
       ],
+  },
+  raftkv_slow_request_duration_seconds: {
+    help: 'Duration of the requests that took slowRequestMs or more, including time before this node could accept them.',
+    label: 'cause',
+    read: ({ slowRequests }) => slowRequests?.durations,
   },
   raftkv_commit_duration_seconds: replicaMetric(
     'commits',

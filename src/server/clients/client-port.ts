@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../../base/clock.ts';
 import type { TlsIdentity } from '../../base/tls.ts';
+import type { CountedConnection } from '../diagnostics/busiest-clients.ts';
 import type { Counters } from '../requests/counters.ts';
 import type { Protocol } from '../requests/protocol.ts';
 import { type ClientLimits, DEFAULT_CLIENT_LIMITS } from '../sharing/limits.ts';
@@ -49,6 +50,8 @@ export async function openClientPort(options: ClientPortOptions) {
     get connections() {
       return clients.connections.size;
     },
+    /** A live view of the open connections. */
+    openConnections: clients as Iterable<CountedConnection>,
     /** The memory held for all connections; see `PortMemory`. */
     get heldBytes() {
       return host.memory.bytes;

@@ -4,6 +4,7 @@ import { Output } from '../../requests/output.ts';
 import type { Credentials } from '../access/credentials.ts';
 import { Denials } from '../access/denials.ts';
 import { FlushGuard } from '../access/flush-guard.ts';
+import type { SlowRequests } from '../diagnostics/slow-requests.ts';
 import { createProtocols, type HttpAccess, WATCH_FORMAT } from '../protocols/protocols.ts';
 import { newCounters } from '../requests/counters.ts';
 import { PrefixCounts } from '../requests/prefix-counts.ts';
@@ -31,6 +32,8 @@ export interface ClientPortOptions extends Omit<ListenerOptions, 'portName' | 's
   readonly credentials?: Credentials | null;
   /** Records denied requests, together with those of the admin port. */
   readonly denials?: Denials;
+  /** If absent, requests are not timed. */
+  readonly slowRequests?: SlowRequests;
   /** Null or absent if HTTP is disabled. */
   readonly http?: (HttpAccess & { readonly host: string; readonly port: number }) | null;
   /** Limits that differ from the defaults. */
@@ -66,6 +69,7 @@ export function createSharedState(options: ClientPortOptions, limits: ClientLimi
     prefixes: new PrefixCounts(),
     flushGuard: new FlushGuard(options.flushEnabled ?? true, options.logger, rateLimitedLog),
     denials: options.denials ?? new Denials(rateLimitedLog),
+    slowRequests: options.slowRequests ?? null,
     slots: new SlotPool(replica, memory, largeWrites),
     memory,
     scheduler: replica.scheduler,

@@ -3,6 +3,8 @@ import type { Replica } from '../../replica/replica.ts';
 import { kindOf } from '../../requests/commands.ts';
 import type { Output } from '../../requests/output.ts';
 import type { User } from '../access/credentials.ts';
+import { ArrivalTimes } from '../diagnostics/arrival-times.ts';
+import type { Traffic } from '../diagnostics/busiest-clients.ts';
 import type { Counters } from '../requests/counters.ts';
 import type { ConnectionActivity, Protocol, ReplyContext } from '../requests/protocol.ts';
 import type { FoundItem } from '../requests/slots.ts';
@@ -45,6 +47,10 @@ export class Connection implements ReplyContext, MemoryHolder {
   /** Whether the port has already scheduled a call to `serve`. */
   isScheduled = false;
   lastProgressAt = 0;
+  /** When the connection was last read or served, by the `RequestClock`. */
+  activeAtMs = 0;
+  readonly arrivals = new ArrivalTimes();
+  readonly traffic: Traffic = { requests: 0, writes: 0, receivedBytes: 0 };
   readonly #socket: Socket;
   readonly #host: ConnectionHost<Connection>;
   readonly #reader: RequestReader;
@@ -100,10 +106,11 @@ export class Connection implements ReplyContext, MemoryHolder {
 
   /** Writes the replies that are ready, retries a waiting request, and sends all output in one write. */
   serve(): void {
-    const { clock, scheduler, memory } = this.#host;
+    const { clock, scheduler, memory, slowRequests } = this.#host;
     if (this.#outputState === 'closed' || scheduler.isPostponed(this)) return;
     this.lastProgressAt = memory.chunks;
     this.nowMs = clock.wallMs();
+    if (slowRequests !== null) this.activeAtMs = slowRequests.clock.nowMsAt(this.nowMs);
     if (this.#writer.isMidValue) this.#writer.send();
     this.#writeReplies();
     while (hasWaitingRequest(this.#inputState) && !scheduler.isPostponed(this) && this.#submitRequests()) {
@@ -210,10 +217,20 @@ export class Connection implements ReplyContext, MemoryHolder {
     if (hasInputEnded(this.#inputState) || !parsesRequests(this.#inputState)) return;
     const startsRequest = this.#reader.input.buffer === null;
     const chunks = ++this.#host.memory.chunks;
+    this.#noteArrival(chunk.length);
     this.#reader.append(chunk);
     if ((this.#inputState === 'reading' && this.#submitRequests()) || startsRequest) this.lastProgressAt = chunks;
     if (this.#pipeline.head?.awaited === 0) this.#host.serveSoon(this);
     this.#advanceStates();
+  }
+
+  #noteArrival(bytes: number): void {
+    this.traffic.receivedBytes += bytes;
+    if (this.#host.slowRequests === null) return;
+    const { clock } = this.#host.slowRequests;
+    const waitingBytes = hasWaitingRequest(this.#inputState) ? this.#reader.input.length : 0;
+    this.arrivals.received(clock.arrivalMs(this.activeAtMs), waitingBytes);
+    this.activeAtMs = clock.nowMs();
   }
 
   /** Thousands of clients may disconnect at once, so closing their connections is time-sliced. */
@@ -238,7 +255,9 @@ export class Connection implements ReplyContext, MemoryHolder {
     let outcome: 'consumed' | 'mustWait' | 'caughtUp' = 'consumed';
     this.#pipeline.beginPass();
     while (outcome === 'consumed' && input.buffer !== null && parsesRequests(this.#inputState)) {
+      const bufferedBytes = input.length;
       outcome = this.#maySubmit(count + 1) ? this.#submitNext(input.buffer) : 'mustWait';
+      this.arrivals.consumed(bufferedBytes - input.length);
       if (outcome === 'consumed') count++;
     }
     this.#raiseInput(outcome === 'mustWait' ? 'mustWait' : 'caughtUp');
@@ -282,6 +301,8 @@ export class Connection implements ReplyContext, MemoryHolder {
     }
     const isRefusing = this.#outputState === 'refusing' || this.#outputState === 'closing';
     if (!pipeline.submit(parser.source ?? buffer, this.#reader.requestBytes, isRefusing)) return false;
+    this.traffic.requests++;
+    if (kindOf(parser.command) === 'write') this.traffic.writes++;
     this.#reader.accept();
     if (pipeline.stream === null) {
       if (parser.isLast) this.#raiseInput('stop');

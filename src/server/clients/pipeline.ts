@@ -6,6 +6,7 @@ import { NOTHING, type Request } from '../../requests/request.ts';
 import { admit, type Client, type Verdict, wouldDeny } from '../access/admission.ts';
 import { checkSelection } from '../access/authorization.ts';
 import type { User } from '../access/credentials.ts';
+import type { ArrivalTimes } from '../diagnostics/arrival-times.ts';
 import { copyArguments, propose } from '../requests/proposals.ts';
 import { clusterTagOf, type Protocol, type ReplyContext, type Status } from '../requests/protocol.ts';
 import { type Slot, type SlotOwner, SlotQueue } from '../requests/slots.ts';
@@ -17,9 +18,13 @@ import { ConnectionSession } from './session.ts';
 import { ConnectionTransaction } from './transaction.ts';
 
 interface PipelineOwner extends Job {
+  readonly id: number;
   readonly protocol: Protocol;
   readonly remoteAddress: string;
   readonly user: User | null;
+  /** The current time by the `RequestClock`, while the connection is being read or served. */
+  readonly activeAtMs: number;
+  readonly arrivals: Pick<ArrivalTimes, 'frontMs'>;
   /** Called when the request that should have opened a stream has failed. */
   handleStreamFailure(): void;
 }
@@ -51,6 +56,8 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
   #levelRead: 'none' | 'pending' | 'done' | Failure = 'none';
   /** The memory that the queued requests hold, or will hold once their results arrive. */
   #queuedBytes = 0;
+  /** Since when replies that are ready have been held back, by the `RequestClock`; Infinity if none are. */
+  #replyBlockedAtMs = Number.POSITIVE_INFINITY;
 
   constructor(owner: Owner, host: ConnectionHost<Owner>) {
     this.#owner = owner;
@@ -136,15 +143,18 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     if (this.#stream?.isMidMessage) return;
     const { slots, scheduler } = this.#host;
     for (let slot = this.#queue.head; slot !== null && slot.awaited === 0; slot = this.#queue.head) {
+      this.#replyBlockedAtMs = Math.min(this.#replyBlockedAtMs, this.#owner.activeAtMs);
       // A small reply is always written to its end, even if that overruns the time slice. The next one waits.
       if (!sink.hasCapacity() || scheduler.isPostponed(this.#owner)) return;
       this.#settle(slot);
       if (!this.#owner.protocol.writeReply(slot, context)) return;
+      this.#recordIfSlow(slot, slot.failure ?? 'completed', this.#owner.activeAtMs);
       this.#reads.remove(slot);
       this.#queue.shift();
       this.#queuedBytes -= slot.heldBytes;
       slots.release(slot);
     }
+    this.#replyBlockedAtMs = Number.POSITIVE_INFINITY;
   }
 
   /**
@@ -166,6 +176,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     this.#stream?.close();
     this.#transaction.end();
     for (let slot = this.#queue.head; slot !== null; slot = this.#queue.head) {
+      this.#recordIfSlow(slot, 'disconnected', this.#host.slowRequests?.clock.nowMs() ?? 0);
       this.#queue.shift();
       // The replica still has a reference to such a slot, so it must not be reused before its last result arrives.
       if (slot.awaited > 0) slot.abandon();
@@ -205,8 +216,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     if (followsReads && !this.#reads.propose(this.#queue, replica, this.hasCapacity)) return false;
     const verdict = admit(parser, input, this, this.#host);
     if (verdict === 'levelUnknown') return this.#learnLevel(parser, input);
-    const slot = this.#addSlot(parser.command, input);
-    slot.noreply = parser.noreply;
+    const slot = this.#addRequest(parser, input);
     if (isWrite && prefixes.isCounting && verdict === 'admitted') prefixes.countWrite(parser, input);
     if (verdict !== 'admitted') this.#deny(slot, parser, verdict);
     else if (isWrite) this.#startWrite(slot, parser, input);
@@ -231,8 +241,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
       return false;
     }
     this.#levelRead = 'none';
-    const slot = this.#addSlot(parser.command, input);
-    slot.noreply = parser.noreply;
+    const slot = this.#addRequest(parser, input);
     slot.failure = state;
     return true;
   }
@@ -266,6 +275,7 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
     const { command } = parser;
     if (command === Command.transact) slot.argument = parser.subject;
     const source = command === Command.commit ? this.#transaction.commit(slot, parser) : input;
+    if (specOf(command).keys === 'nested') slot.trace.noteTransaction(parser, source);
     if (parser.number === 0 && command !== Command.session) {
       propose(slot, parser, source, this.#host.commandSplitter);
       return;
@@ -339,6 +349,20 @@ export class Pipeline<Owner extends PipelineOwner> implements SlotOwner, Client,
 
   #queueStatus(status: Status, { noreply }: Request): void {
     if (!noreply) this.queueReply(this.#owner.protocol.encodeStatus(status));
+  }
+
+  #recordIfSlow(slot: Slot, outcome: Failure | 'completed' | 'disconnected', nowMs: number): void {
+    const { slowRequests } = this.#host;
+    if (slowRequests?.isSlow(slot.trace, nowMs)) {
+      slowRequests.record(slot, this.#owner, outcome, nowMs, this.#replyBlockedAtMs);
+    }
+  }
+
+  #addRequest(parser: Request, input: Buffer): Slot {
+    const slot = this.#addSlot(parser.command, input);
+    slot.noreply = parser.noreply;
+    slot.trace.begin(parser, input, this.#owner.arrivals.frontMs, this.#owner.activeAtMs);
+    return slot;
   }
 
   #addSlot(command: Command, input: Buffer): Slot {

@@ -7,6 +7,7 @@ import { KeyList } from '../../requests/key-list.ts';
 import { MetaFlags } from '../../requests/meta-flags.ts';
 import { type ListingRequest, NOTHING } from '../../requests/request.ts';
 import type { User } from '../access/credentials.ts';
+import { RequestTrace } from '../diagnostics/request-trace.ts';
 import type { LargeWrites } from '../sharing/large-writes.ts';
 import type { PortMemory } from '../sharing/memory.ts';
 import { type Part, sharedBytes } from './page.ts';
@@ -60,6 +61,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
   argument: KeyList | MetaFlags | ListingRequest | Buffer | string | null = null;
   /** Survives `reset`, so that the protocol can reuse the object. */
   protocolData: ProtocolData | null = null;
+  readonly trace = new RequestTrace();
 
   // Its execution.
   /** The number of results that the replica still owes. */
@@ -131,6 +133,7 @@ export class Slot implements WriteCompletion, ReadCompletion {
   /** Prepares the slot for the next request. `written` always overwrites `text` and `cas`. */
   reset(): void {
     this.owner = null;
+    this.trace.command = Command.reply;
     this.noreply = false;
     this.key = '';
     this.argument = null;

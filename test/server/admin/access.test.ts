@@ -99,7 +99,18 @@ describe('with passwords and without certificates', () => {
 
   it('every route except the probes requires a username and password', async () => {
     const port = await open({ credentials });
-    for (const path of ['/status', '/members', '/snapshot', '/snapshot/stored', '/log', '/check', '/upgrade', '/']) {
+    for (const path of [
+      '/status',
+      '/slowlog',
+      '/clients',
+      '/members',
+      '/snapshot',
+      '/snapshot/stored',
+      '/log',
+      '/check',
+      '/upgrade',
+      '/',
+    ]) {
       const response = await sendRequest(port, path);
       expect([response.status, response.headers['www-authenticate']]).toEqual([401, expect.stringMatching(/^Basic /)]);
     }
@@ -155,7 +166,18 @@ it('the probe port serves only probes and metrics, to anyone, for any Host heade
   const headers = { host: 'metrics.example' };
   for (const path of ['/livez', '/readyz']) expect(await statusOf(port, path, { headers })).toBe(200);
   expect((await sendRequest(port, '/metrics', { headers })).body).toContain('\nraftkv_ready 1\n');
-  for (const path of ['/status', '/members', '/snapshot', '/snapshot/stored', '/log', '/check', '/upgrade', '/']) {
+  for (const path of [
+    '/status',
+    '/slowlog',
+    '/clients',
+    '/members',
+    '/snapshot',
+    '/snapshot/stored',
+    '/log',
+    '/check',
+    '/upgrade',
+    '/',
+  ]) {
     for (const method of ['GET', 'POST']) expect(await statusOf(port, path, { method })).toBe(404);
   }
 });

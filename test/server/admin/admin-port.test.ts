@@ -199,6 +199,8 @@ describe('the admin port', () => {
         '/status',
         '/events',
         '/metrics',
+        '/slowlog',
+        '/clients',
         '/members',
         '/check',
         '/upgrade',

@@ -12,12 +12,15 @@ import { basicAuth, credentialsOf, loginsOf, permissionsOf, type UserTable } fro
 const USERS: UserTable = {
   ops: { admin: 'full' },
   prometheus: { admin: 'monitor' },
+  oncall: { admin: 'monitor', read: [''] },
+  team: { admin: 'monitor', read: ['shop:'] },
   shop: { write: [''], flush: true },
 };
 const MONITORING = ['/', '/learn', '/status', '/metrics', '/members'].flatMap((path) => [
   `GET ${path}`,
   `HEAD ${path}`,
 ]);
+const INSPECTION = ['GET /slowlog', 'GET /clients'];
 const ADMINISTRATION = [
   'POST /members',
   'POST /check',
@@ -46,7 +49,7 @@ async function open(credentials = credentialsOf(USERS)) {
     });
   const deniedOf = async (user: string | null, status = 403) => {
     const denied: string[] = [];
-    for (const what of [...MONITORING, ...ADMINISTRATION])
+    for (const what of [...MONITORING, ...INSPECTION, ...ADMINISTRATION])
       if ((await send(user, what)).status === status) denied.push(what);
     return denied;
   };
@@ -57,15 +60,17 @@ describe('with permissions, the admin port', () => {
   it('allows each user the routes of their admin level, and everyone the probes', async () => {
     const { deniedOf, send } = await open();
     expect(await deniedOf('ops')).toEqual([]);
-    expect(await deniedOf('prometheus')).toEqual(ADMINISTRATION);
-    expect(await deniedOf('shop')).toEqual([...MONITORING, ...ADMINISTRATION]);
+    expect(await deniedOf('oncall')).toEqual(ADMINISTRATION);
+    expect(await deniedOf('team')).toEqual([...INSPECTION, ...ADMINISTRATION]);
+    expect(await deniedOf('prometheus')).toEqual([...INSPECTION, ...ADMINISTRATION]);
+    expect(await deniedOf('shop')).toEqual([...MONITORING, ...INSPECTION, ...ADMINISTRATION]);
     expect((await send('shop', 'GET /events')).status).toBe(403);
     expect([(await send(null, 'GET /livez')).status, (await send(null, 'GET /readyz')).status]).toEqual([200, 200]);
   });
 
   it('has no route that this test does not know', async () => {
     const { paths } = JSON.parse((await (await open()).send('ops', 'GET /unknown')).body);
-    const tested = [...MONITORING, ...ADMINISTRATION].map((what) => what.replace(/^\w+ |\?.*/g, ''));
+    const tested = [...MONITORING, ...INSPECTION, ...ADMINISTRATION].map((what) => what.replace(/^\w+ |\?.*/g, ''));
     expect(new Set(paths)).toEqual(new Set([...tested, '/events', '/livez', '/readyz']));
   });
 
@@ -89,7 +94,7 @@ describe('with permissions, the admin port', () => {
 
   it('asks an anonymous client to log in for what it may not do', async () => {
     const { deniedOf } = await open(credentialsOf({ ...USERS, anonymous: { admin: 'monitor' } }));
-    expect(await deniedOf(null, 401)).toEqual(ADMINISTRATION);
+    expect(await deniedOf(null, 401)).toEqual([...INSPECTION, ...ADMINISTRATION]);
   });
 
   it('shows the fingerprint of the passwords only to full administrators who have logged in', async () => {

@@ -1,0 +1,78 @@
+import { CommandReader } from '../../kv/operations/command-reader.ts';
+import { Command, specOf } from '../../requests/commands.ts';
+import type { Request } from '../../requests/request.ts';
+
+/** Enough to recognize a key. Each pooled request has a buffer of this size, which V8 keeps on its heap. */
+export const TRACED_KEY_BYTES_MAX = 64;
+
+const reader = new CommandReader();
+
+/**
+ * What the slow log needs to know about a request, in case it turns out to be slow. By then the input buffer has been
+ * reused. Each pooled slot owns one trace, so tracing allocates nothing.
+ */
+export class RequestTrace {
+  /** `Command.reply` if the request is not traced. Unlike the slot's command, it survives a failure. */
+  command: Command = Command.reply;
+  /** When the request's last byte arrived, and when it left the input buffer, by the `RequestClock`. */
+  receivedAtMs = 0;
+  submittedAtMs = 0;
+  readonly #key = new Uint8Array(TRACED_KEY_BYTES_MAX);
+  #keyLength = 0;
+
+  /** Notes the request that the parser holds. Its ranges refer to `input`. */
+  begin(parser: Request, input: Buffer, receivedAtMs: number, submittedAtMs: number): void {
+    this.command = parser.command;
+    this.receivedAtMs = receivedAtMs;
+    this.submittedAtMs = submittedAtMs;
+    const { keys } = specOf(parser.command);
+    if (keys === 'one' || keys === 'many') this.#copyKey(parser.decodedKey ?? input, parser.keyStart, parser.keyEnd);
+    else if (keys === 'prefix' && parser.listing) this.#copyKey(parser.listing.key, 0, parser.listing.key.length);
+    else this.#keyLength = 0;
+  }
+
+  /** Notes the first key of a transaction, whose encoded commands are the request's value in `source`. */
+  noteTransaction({ valueStart, valueEnd }: Request, source: Buffer): void {
+    if (valueStart === valueEnd) return;
+    reader.read(source, valueStart);
+    this.#copyKey(source, reader.keyStart, reader.valueStart);
+  }
+
+  describe() {
+    return {
+      command: commandName(this.command),
+      key: String.fromCharCode(...this.#key.subarray(0, this.#keyLength)),
+      isKeyTruncated: this.#keyLength > TRACED_KEY_BYTES_MAX,
+    };
+  }
+
+  #copyKey(bytes: Buffer, start: number, end: number): void {
+    this.#keyLength = end - start;
+    const key = this.#key;
+    const length = Math.min(end - start, TRACED_KEY_BYTES_MAX);
+    // For a short key, a loop is faster than a call into native code.
+    for (let i = 0; i < length; i++) key[i] = bytes[start + i] as number;
+  }
+}
+
+/** The commands that users know under another name than the one in `Command`. */
+const ALIASES: Readonly<Record<string, readonly Command[]>> = {
+  get: [Command.probe],
+  set: [Command.put, Command.putKeepTtl, Command.putKeepTtlOrFail, Command.setTooLarge],
+  cas: [Command.casKeepTtl, Command.casKeepTtlOrFail],
+  commit: [Command.transact],
+  flush_all: [Command.flushAll],
+  lru_crawler: [Command.listKeys, Command.listMetaGets],
+  stats: [Command.listSizes, Command.statsOfOthers, Command.statsControl],
+  mg: [Command.metaGet, Command.metaTouch, Command.metaRefresh, Command.metaPeek],
+  ms: [Command.metaSet, Command.metaSetTooLarge],
+  md: [Command.metaDelete],
+  ma: [Command.metaArithmetic],
+  me: [Command.metaDebug],
+  mn: [Command.noop, Command.notice, Command.current],
+};
+
+function commandName(command: Command): string {
+  const alias = Object.entries(ALIASES).find(([, commands]) => commands.includes(command));
+  return (alias ?? Object.entries(Command).find(([, value]) => value === command))?.[0] ?? '';
+}
