@@ -1,0 +1,105 @@
+import { RaftkvError } from '../../base/errors.ts';
+import type { Config } from '../../config/schema.ts';
+import {
+  type AdminAddress,
+  clusterMismatch,
+  createMembersClient,
+  explainFailure,
+  isBody,
+  isFailureBody,
+  type OperatorAccess,
+  requestAdminJson,
+} from '../admin/admin-client.ts';
+import { fetchAllStatuses } from '../admin/node-status.ts';
+import { selectNodes } from '../terminal/options.ts';
+
+/** Sends one admin request to every node, and tolerates nodes that are down or too old to know it. */
+
+/** Includes the second that `/clients` samples for. A frozen node delays the command by this much. */
+const RESPONSE_MS_MAX = 4_000;
+
+interface Scope {
+  readonly config: Config;
+  readonly access: OperatorAccess;
+  /** Undefined for all nodes. */
+  readonly node: number | undefined;
+}
+
+export interface MissingNode {
+  readonly node: number;
+  readonly reason: string;
+}
+
+export interface Responses<Body> {
+  readonly cluster: string;
+  readonly bodies: readonly Body[];
+  readonly missing: readonly MissingNode[];
+}
+
+type Outcome<Body> = { readonly body: Body } | (MissingNode & { readonly isDenied: boolean });
+
+/**
+ * @param field a field that every valid response has
+ * @throws RaftkvError ACCESS_REFUSED or PEER_UNREACHABLE if no node responds; UsageError for an unknown node
+ */
+export async function queryNodes<Body extends { readonly nodeId: number }>(
+  { config, access, node }: Scope,
+  path: string,
+  field: keyof Body & string,
+): Promise<Responses<Body>> {
+  const queryAll = (nodes: readonly AdminAddress[]) =>
+    Promise.all(nodes.map((each) => queryNode<Body>(access, each, path, field)));
+  const listed = queryAll(selectNodes(config, node));
+  const unlisted = node === undefined ? await queryAll(await findUnlistedMembers(config, access)) : [];
+  const outcomes = [...(await listed), ...unlisted];
+  const bodies = outcomes.flatMap((outcome) => ('body' in outcome ? [outcome.body] : []));
+  const failures = outcomes.flatMap((outcome) => ('body' in outcome ? [] : [outcome]));
+  if (bodies.length > 0) {
+    return { cluster: config.cluster, bodies, missing: failures.map(({ node, reason }) => ({ node, reason })) };
+  }
+  const reasons = failures.map(({ node, reason }) => `\n  node ${node}: ${reason}`).join('');
+  if (failures.some(({ isDenied }) => isDenied)) {
+    throw new RaftkvError(
+      'ACCESS_REFUSED',
+      `access to the slow log was denied:${reasons}`,
+      'Set RAFTKV_AUTH_FILE to the login of a user with monitor access and read access to all keys, or with full admin access.',
+    );
+  }
+  throw new RaftkvError(
+    'PEER_UNREACHABLE',
+    `no node could complete the request:${reasons}`,
+    'Run `raftkv status` to see which nodes are up, and their versions.',
+  );
+}
+
+/** Finds the members that were added after the configuration file was written. */
+async function findUnlistedMembers(config: Config, access: OperatorAccess): Promise<readonly AdminAddress[]> {
+  const replicas = (await fetchAllStatuses(access, config.nodes)).flatMap(({ response }) => response?.replica ?? []);
+  const members = new Set(replicas.flatMap(({ voters, learners }) => [...voters, ...learners]));
+  for (const { id } of config.nodes) members.delete(id);
+  if (members.size === 0) return [];
+  const view = await createMembersClient(access, config, config.nodes, 0)
+    .view()
+    .catch(() => null);
+  return view?.members.flatMap(({ id, address }) => (address && members.has(id) ? [{ ...address, id }] : [])) ?? [];
+}
+
+async function queryNode<Body extends { readonly nodeId: number }>(
+  access: OperatorAccess,
+  node: AdminAddress,
+  path: string,
+  field: keyof Body & string,
+): Promise<Outcome<Body>> {
+  const failed = (reason: string, isDenied = false) => ({ node: node.id, reason, isDenied });
+  try {
+    const { status, body } = await requestAdminJson(access, node, { path, msMax: RESPONSE_MS_MAX });
+    if (status === 404 && isFailureBody(body)) return failed('this command needs raftkv 0.3.0 or later on the node');
+    if (isFailureBody(body)) return failed(body.error, status === 401 || status === 403);
+    if (!isBody<Body>(body, 'nodeId', field)) return failed('the server is not a raftkv node');
+    const mismatch = clusterMismatch(body, access.cluster);
+    if (mismatch !== null) return failed(mismatch);
+    return body.nodeId === node.id ? { body } : failed(`the server is node ${body.nodeId}`);
+  } catch (error) {
+    return failed(explainFailure(error, RESPONSE_MS_MAX));
+  }
+}
