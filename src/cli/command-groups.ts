@@ -1,5 +1,6 @@
 import { type Command, lazyAction } from './terminal/command.ts';
 import { integerParser, nodeOption, parseId, withConfigOption } from './terminal/options.ts';
+import { archiveOption, atOption } from './undo/options.ts';
 
 /** Options and help texts of `member`, `upgrade`, `permissions`, `copy`, `log`, `snapshot` and `recover`. */
 
@@ -205,7 +206,10 @@ function addSnapshotCommands(program: Command): void {
 
   withConfigOption(snapshot.command('save'))
     .summary('back up a running cluster')
-    .description('Saves a backup that includes every write acknowledged so far, and verifies it.')
+    .description(
+      'Saves a backup that includes every write acknowledged so far, and verifies it. With --at, it saves an earlier ' +
+        "moment from the archive or the nodes' own files; with an archive, the cluster need not be running.",
+    )
     .argument('<file>', 'output file, which must not exist; - for standard output')
     .addOption(nodeOption())
     .option(
@@ -213,10 +217,19 @@ function addSnapshotCommands(program: Command): void {
       'back up one node without a quorum, possibly missing recent writes; uses the most up-to-date node unless --node is given',
       false,
     )
+    .addOption(
+      atOption('back up this moment: an ISO 8601 time, a duration ago such as 10m, or latest').conflicts([
+        'node',
+        'stale',
+      ]),
+    )
+    .addOption(archiveOption())
     .examples(`
   $ raftkv snapshot save backup-$(date +%F).snapshot
   $ raftkv snapshot save - | gzip > backup.gz
-  $ raftkv snapshot save --stale rescue.snapshot       after losing the majority`)
+  $ raftkv snapshot save --stale rescue.snapshot       after losing the majority
+  $ raftkv snapshot save --at 10m before.snapshot      the state of ten minutes ago
+  $ raftkv snapshot save --at latest --archive archive last.snapshot`)
     .action(lazyAction(async () => (await import('./commands/snapshot.ts')).snapshotSaveCommand));
 
   withConfigOption(snapshot.command('restore'))

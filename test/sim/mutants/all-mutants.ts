@@ -15,6 +15,7 @@ import { sessionMutants } from './session-mutants.ts';
 import { snapshotMutants } from './snapshot-mutants.ts';
 import { storageMutants } from './storage-mutants.ts';
 import { transactionMutants } from './transaction-mutants.ts';
+import { undoMutants } from './undo-mutants.ts';
 
 export const allMutants: readonly Mutant[] = [
   ...raftMutants,
@@ -31,6 +32,7 @@ export const allMutants: readonly Mutant[] = [
   ...serverMutants,
   ...accessMutants,
   ...clientMutants,
+  ...undoMutants,
 ];
 
 export function changesOf(mutant: Mutant): readonly Change[] {
