@@ -7,8 +7,11 @@ import { OPERATIONS } from './transactions.ts';
 const text = (description: string) => ({ type: 'string', description });
 const number = (description: string) => ({ type: 'integer', minimum: 1, description });
 
-const KEY = { key: text('The key, if it is text.'), keyBase64: text('The key in base64, if it is no text.') };
-const VALUE = { value: text('The value, if it is text.'), valueBase64: text('The value in base64, if it is no text.') };
+const KEY = { key: text('The key, if it is text.'), keyBase64: text('The key in base64, if it is not text.') };
+const VALUE = {
+  value: text('The value, if it is text.'),
+  valueBase64: text('The value in base64, if it is not text.'),
+};
 const CAS = text('The ETag without quotes.');
 
 /** A JSON object that has all these properties. */
@@ -21,7 +24,7 @@ const CONTENTS = {
   items: {
     ...json({
       items: { type: 'array', items: { type: 'object', properties: { ...KEY, cas: CAS, ...VALUE } } },
-      next: { type: ['string', 'null'], description: 'Where the next page is; null at the end.' },
+      next: { type: ['string', 'null'], description: 'The path of the next page, or null on the last page.' },
     }),
     'text/event-stream': { schema: text('See docs/reference/http-api.md.') },
   },
@@ -35,24 +38,24 @@ const CONTENTS = {
           op: { type: 'string', enum: Object.keys(OPERATIONS) },
           ...KEY,
           ...VALUE,
-          ttl: number('Seconds after which the item expires.'),
-          cas: text('For cas and check: the item must have this ETag, without quotes; 0: no item.'),
-          by: number('For incr and decr; 1 by default.'),
+          ttl: number('The TTL in seconds.'),
+          cas: text('For cas and check: the expected ETag without quotes, or 0 if the item must not exist.'),
+          by: number('For incr and decr: the delta. Defaults to 1.'),
         },
       },
     },
   }),
   committed: json({
     cas: CAS,
-    results: { type: 'array', items: text('Of each operation: a word, or the new number of a counter.') },
+    results: { type: 'array', items: text('The result of an operation: a status, or the new value of a counter.') },
   }),
   description: { 'application/json': { schema: { type: 'object' } } },
 };
 
 const PROBLEM = {
-  code: text('The kind of the error, for programs.'),
-  error: text('What happened, for people.'),
-  remedy: text('What to do.'),
+  code: text('A stable, machine-readable error code.'),
+  error: text('A human-readable description of the error.'),
+  remedy: text('How to resolve the error.'),
 };
 /** The additional properties of some errors, by status. */
 const PROBLEM_DETAILS: Readonly<Record<number, object>> = {
@@ -70,10 +73,10 @@ const ETAG = {
 };
 
 const EVERYWHERE: Readonly<Record<number, string>> = {
-  400: 'The request is wrong. Nothing was done.',
-  401: 'The nodes have an authFile: send a user and a password.',
-  403: 'The user lacks a permission, the origin is not allowed, or the Host header names another server. Nothing was done.',
-  503: 'Nothing was done. Try again, at another node if there is one.',
+  400: 'The request is invalid. Nothing was changed.',
+  401: 'Authentication is required, or the credentials are wrong.',
+  403: 'The user lacks a permission, the origin is not allowed, or the Host header names another server. Nothing was changed.',
+  503: 'Nothing was changed. Retry, preferably on another node.',
 };
 const AFTER_WRITES = { 504: 'The outcome is unknown: the write may have taken effect, or may still do so.' };
 
@@ -118,7 +121,7 @@ function describe(operation: Operation, method: string) {
 /** Every GET route also answers HEAD, but only for an item does that return something useful. */
 function describeHead(getItem: Operation) {
   const responses = { ...getItem.responses, 200: 'The item exists. Content-Length is the length of its value.' };
-  const summary = 'The ETag and length of an item';
+  const summary = 'Get the ETag and length of an item';
   return { ...describe({ ...getItem, summary, responses }, 'HEAD'), operationId: 'headItem' };
 }
 

@@ -354,28 +354,28 @@ function findOperation({ method, path }: Head): Operation | Buffer {
   const methods = Object.keys(route).join(', ');
   const allow = `allow: ${methods}${'GET' in route ? ', HEAD' : ''}, OPTIONS\r\n`;
   if (method === 'OPTIONS') return reply(204, `${allow}access-control-allow-methods: ${methods}\r\n${CORS_HEADERS}`);
-  const error = 'this method is not possible here';
-  return problem({ status: 405, error, remedy: `Possible are ${methods}.`, fields: allow });
+  const error = 'this method is not allowed for this path';
+  return problem({ status: 405, error, remedy: `Allowed methods: ${methods}.`, fields: allow });
 }
 
 const BAD_HEAD = invalid(
-  'this is no request of HTTP/1.1, or one that could be read in two ways',
-  'This port speaks HTTP. Percent-encode the key, end each line with CRLF, and send one Host and at most one length.',
+  'the request is not valid HTTP/1.1, or its framing is ambiguous',
+  'This port speaks HTTP. Percent-encode the key, end each line with CRLF, and send one Host header and at most one of Content-Length and Transfer-Encoding.',
 );
 const HEAD_TOO_LONG = problem({
   status: 431,
-  error: `the head of the request has more than ${HEAD_BYTES_MAX} bytes`,
-  remedy: 'Send fewer cookies and fields.',
+  error: `the request line and headers exceed ${HEAD_BYTES_MAX} bytes`,
+  remedy: 'Send fewer or smaller headers and cookies.',
 });
 const NO_ROUTE = problem({
   status: 404,
-  error: 'there is nothing at this path',
+  error: 'no route matches this path',
   remedy: 'GET /openapi.json describes all requests.',
 });
 const TOO_LARGE = problem({
   status: 413,
   error: 'the body is too large; nothing was changed',
-  remedy: 'Send less, or raise limits.itemBytesMax on every node.',
+  remedy: 'Send less data, or raise limits.itemBytesMax on every node.',
 });
 const TOO_MANY_CHUNKS = problem({
   status: 413,
@@ -387,20 +387,20 @@ const COMPRESSED = invalid(
   'Send the transaction as uncompressed JSON.',
 );
 const BAD_CHUNKS = invalid(
-  'the chunks of the body are wrong; nothing was changed',
+  'the chunked encoding of the body is invalid; nothing was changed',
   'Send the length of each chunk in hexadecimal, and end each line with CRLF.',
 );
-const UNWANTED_BODY = invalid('this request can not have a body');
+const UNWANTED_BODY = invalid('this request must not have a body');
 const BAD_KEY = invalid(
-  `a key has 1 to ${KEY_BYTES_MAX} bytes, and each % in a path two hexadecimal digits behind it`,
-  'Encode each byte that a URL can not have as % and two hexadecimal digits.',
+  `a key must be 1 to ${KEY_BYTES_MAX} bytes long, and each % in a path must be followed by two hexadecimal digits`,
+  'Percent-encode the key, as encodeURIComponent does.',
 );
 const BAD_CONDITION = invalid(
-  'this condition is not possible here',
-  'If-Match takes one ETag, in its quotes, or *. If-None-Match takes * with PUT, and ETags with GET.',
+  'the If-Match or If-None-Match header is invalid for this request',
+  'If-Match takes one quoted ETag, or *. If-None-Match takes * with PUT, and ETags with GET.',
 );
-const NO_PARTS = invalid('a part of a value can not be stored', 'Send the whole value, without Content-Range.');
+const NO_PARTS = invalid('partial writes are not supported', 'Send the whole value, without Content-Range.');
 const BAD_TTL = invalid(
-  'ttl must be a whole number of seconds from 1',
-  'Leave it out for an item that does not expire.',
+  'ttl must be a positive integer number of seconds',
+  'Omit it for an item that does not expire.',
 );

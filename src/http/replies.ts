@@ -61,23 +61,23 @@ export function invalid(error: string, remedy = 'GET /openapi.json describes all
 
 /** A temporary error: nothing was changed, and a retry may succeed, possibly at another node. */
 export function notDone(why: string, fields = ''): Buffer {
-  const remedy = 'Try again, at another node if there is one.';
-  return problem({ status: 503, error: `nothing was done: ${why}`, remedy, fields });
+  const remedy = 'Retry, preferably on another node.';
+  return problem({ status: 503, error: `nothing was changed: ${why}`, remedy, fields });
 }
 
 export function outcomeUnknown(why: string): Buffer {
-  const remedy = 'The write may have taken effect, or may still do so. Read the item before you try again.';
+  const remedy = 'The write may have taken effect, or may still do so. Read the item before retrying.';
   return problem({ status: 504, error: `the outcome is unknown: ${why}`, remedy });
 }
 
 /** The interim response to `Expect: 100-continue`. */
 export const CONTINUE = Buffer.from('HTTP/1.1 100 Continue\r\n\r\n');
 export const STOPPING = notDone('the node is stopping', 'connection: close\r\n');
-export const NO_ITEM = problem({ status: 404, error: 'there is no such item', remedy: '' });
+export const NO_ITEM = problem({ status: 404, error: 'the item does not exist', remedy: '' });
 const CONDITION_FAILED = problem({
   status: 412,
-  error: 'the item is not as If-Match or If-None-Match demands; nothing was changed',
-  remedy: 'Read it again.',
+  error: 'the If-Match or If-None-Match condition failed; nothing was changed',
+  remedy: 'Read the item again.',
 });
 /** Bounds how much of a request header an error message echoes. */
 const WEAK_ETAG = /W\/("[^"]{0,64}")/;

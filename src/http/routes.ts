@@ -27,9 +27,9 @@ export interface Operation {
 export type Method = 'GET' | 'PUT' | 'DELETE' | 'POST';
 
 const IF_MATCH: Parameter = {
-  description: 'Only if the item still has this ETag; with *, only if there is an item. A write takes one ETag.',
+  description: 'Requires the item to have this ETag or, with *, to exist. A write accepts only one ETag.',
 };
-const CONDITION_FAILED = 'The item is not as the condition demands. Nothing was changed.';
+const CONDITION_FAILED = 'The precondition failed. Nothing was changed.';
 
 export const ITEM_PATH = '/items/';
 
@@ -37,15 +37,15 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
   [`${ITEM_PATH}{key}`]: {
     GET: {
       id: 'getItem',
-      summary: 'The value of an item',
+      summary: 'Get the value of an item',
       fields: {
-        'If-None-Match': { description: 'Without the value if the item still has this ETag.' },
+        'If-None-Match': { description: 'Returns 304 if the item still has this ETag.' },
         'If-Match': IF_MATCH,
       },
       responses: {
-        200: 'The bytes of the value. The ETag changes with every write.',
-        304: 'The item still has the ETag of If-None-Match.',
-        404: 'There is no such item.',
+        200: 'The value. The ETag changes with every write.',
+        304: 'The item still has the ETag in If-None-Match.',
+        404: 'The item does not exist.',
         412: CONDITION_FAILED,
       },
       etagWith: [200, 304],
@@ -55,23 +55,26 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
       id: 'putItem',
       summary: 'Store an item',
       query: {
-        ttl: { description: 'Seconds after which the item expires. Without it, it never does.', isNumber: true },
+        ttl: { description: 'The TTL in seconds. By default, the item never expires.', isNumber: true },
       },
-      fields: { 'If-Match': IF_MATCH, 'If-None-Match': { description: 'With *, only if there is no item yet.' } },
+      fields: {
+        'If-Match': IF_MATCH,
+        'If-None-Match': { description: 'With *, requires that the item does not exist.' },
+      },
       takes: 'bytes',
       etagWith: [204],
       responses: {
-        204: 'Stored on a majority of the nodes. The ETag is that of the new value.',
+        204: 'Stored on a majority of the nodes. The response has the new ETag.',
         412: CONDITION_FAILED,
         413: 'The item is too large. Nothing was changed.',
-        507: 'The store is full. Nothing was changed, once the upgrade to 0.3.0 is finished.',
+        507: 'The store is full. Nothing was changed, except that an unconditional PUT removes the old value until the upgrade to 0.3.0 is finished.',
       },
     },
     DELETE: {
       id: 'deleteItem',
       summary: 'Delete an item',
       fields: { 'If-Match': IF_MATCH },
-      responses: { 204: 'Deleted.', 404: 'There was no such item.', 412: CONDITION_FAILED },
+      responses: { 204: 'Deleted.', 404: 'The item does not exist.', 412: CONDITION_FAILED },
     },
   },
   '/items': {
@@ -79,19 +82,19 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
       id: 'listItems',
       summary: 'List or follow the items whose keys start with a prefix',
       query: {
-        prefix: { description: 'The beginning of the keys. Without it, all items.' },
-        from: { description: 'Only from this key on, in the order of bytes. `next` of a page has it.' },
-        position: { description: 'For a stream: goes on from the id of an event, as Last-Event-ID does.' },
+        prefix: { description: 'The key prefix. By default, all items match.' },
+        from: { description: 'The key to start at, in byte order. The `next` path of a page includes it.' },
+        position: { description: 'For a stream: the event id to resume from, like Last-Event-ID.' },
       },
       fields: {
         Accept: {
           description:
-            'If text/event-stream is preferred to application/json: all items and then each change, until the connection ends.',
+            'If text/event-stream is preferred to application/json, the response streams the matching items and then every change.',
         },
-        'Last-Event-ID': { description: 'For a stream: the id of the last event that the client has.' },
+        'Last-Event-ID': { description: 'For a stream: the id of the last event that the client received.' },
       },
       responses: {
-        200: 'At most 1000 items, as of one moment, and where the next page is; or a stream of events.',
+        200: 'A snapshot of up to 1000 items and the path of the next page, or an event stream.',
       },
       gives: 'items',
     },
@@ -99,18 +102,23 @@ export const ROUTES: Readonly<Record<string, Readonly<Partial<Record<Method, Ope
   '/transactions': {
     POST: {
       id: 'transact',
-      summary: 'Write several items, all or none',
+      summary: 'Write several items atomically',
       takes: 'transaction',
       responses: {
-        200: 'All operations took effect at once. `cas` is the new ETag, without quotes, of all items that were written.',
-        409: 'One operation can not be done, so none was. `operation` counts from 1, and `reason` says why.',
+        200: 'The transaction was committed. `cas` is the new ETag, without quotes, of every written item.',
+        409: 'An operation failed, so nothing was changed. `operation` is its position, counted from 1, and `reason` says why.',
         413: 'The transaction is too large. Nothing was changed.',
       },
       gives: 'committed',
     },
   },
   '/openapi.json': {
-    GET: { id: 'describe', summary: 'This description', responses: { 200: 'As OpenAPI 3.1.' }, gives: 'description' },
+    GET: {
+      id: 'describe',
+      summary: 'Get this API description',
+      responses: { 200: 'An OpenAPI 3.1 document.' },
+      gives: 'description',
+    },
   },
 };
 

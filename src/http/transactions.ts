@@ -48,13 +48,13 @@ const write = new WriteCommand();
 
 /** Returns an error message if the body is not a valid transaction. */
 export function readTransaction(body: Buffer, itemBytesMax: number, nowMs: number): ReadTransaction | string {
-  if (!hasFewParts(body)) return 'the body has too many parts';
-  if (!isUtf8(body)) return 'the body is not in UTF-8';
+  if (!hasFewParts(body)) return 'the body has too many JSON elements';
+  if (!isUtf8(body)) return 'the body is not valid UTF-8';
   let content: unknown;
   try {
     content = JSON.parse(body.toString());
   } catch {
-    return 'the body is no JSON';
+    return 'the body is not valid JSON';
   }
   const operations: unknown = Object(content).operations;
   if (!Array.isArray(operations) || operations.length === 0) return 'the body must be {"operations": [ … ]}';
@@ -79,18 +79,18 @@ function fill(traits: OperationTraits, fields: Readonly<Record<string, unknown>>
   const { op, needs = [], may = [] } = traits;
   const known = ['op', 'key', ...needs, ...may];
   const unknown = Object.keys(fields).find((name) => !known.includes(name.replace(/^(key|value)Base64$/, '$1')));
-  if (unknown !== undefined) return `${previewValue(unknown)} has no meaning here`;
+  if (unknown !== undefined) return `${previewValue(unknown)} is not a field of this operation`;
   const key = bytesOf(fields, 'key');
   if (key === null || key.length === 0 || key.length > KEY_BYTES_MAX)
-    return `key must be text of 1 to ${KEY_BYTES_MAX} bytes`;
+    return `key must be a string of 1 to ${KEY_BYTES_MAX} bytes`;
   const value = needs.includes('value') ? bytesOf(fields, 'value') : NO_BYTES;
-  if (value === null) return 'value must be text, or valueBase64 the same in base64';
+  if (value === null) return 'exactly one of value (a string) and valueBase64 (a base64 string) is required';
   const isLasting = fields['ttl'] === undefined && !needs.includes('ttl');
   const ttl = isLasting ? 0 : readTimeToLive(digitsOf(fields['ttl']), nowMs);
-  if (ttl === null) return 'ttl must be a whole number of seconds from 1';
+  if (ttl === null) return 'ttl must be a positive integer number of seconds';
   const name = needs.includes('cas') ? 'cas' : 'by';
   const number = readUint64(digitsOf(fields[name] ?? (name === 'by' ? 1 : '')));
-  if (number === null) return `${name} must be a whole number from 0, as text if it is long`;
+  if (number === null) return `${name} must be an unsigned 64-bit integer; send large values as strings`;
   write.begin(op, Buffer.concat([key, value]), 0, key.length).store(0, ttl, key.length, key.length + value.length);
   if (needs.includes('cas') || may.includes('by')) write.arg(number.high, number.low);
   return null;

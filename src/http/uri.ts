@@ -25,11 +25,11 @@ export function readQuery(query: string, known: readonly string[]): ReadonlyMap<
     const name = decodeUri(equals === -1 ? pair : pair.slice(0, equals)) ?? pair;
     const value = equals === -1 ? '' : decodeUri(pair.slice(equals + 1).replaceAll('+', ' '));
     if (!known.includes(name)) {
-      const others = known.length === 0 ? 'there are none here' : `there are ${known.join(', ')}`;
+      const others = known.length === 0 ? 'this route has no parameters' : `valid parameters are ${known.join(', ')}`;
       return `the parameter ${previewValue(name)} is unknown: ${others}`;
     }
-    if (found.has(name)) return `the parameter ${name} is there twice`;
-    if (value === null) return `the parameter ${name} has a % without two hexadecimal digits`;
+    if (found.has(name)) return `the parameter ${name} appears more than once`;
+    if (value === null) return `the parameter ${name} has a % that is not followed by two hexadecimal digits`;
     found.set(name, value);
   }
   return found;

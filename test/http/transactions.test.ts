@@ -22,8 +22,10 @@ describe('the body of a transaction', () => {
   });
 
   it('is rejected if it has an unknown field', () => {
-    expect(read('{"op":"incr","key":"a","value":"1"}')).toBe('operation 1: "value" has no meaning here');
-    expect(read('{"op":"incr","key":"a","byBase64":5}')).toBe('operation 1: "byBase64" has no meaning here');
+    expect(read('{"op":"incr","key":"a","value":"1"}')).toBe('operation 1: "value" is not a field of this operation');
+    expect(read('{"op":"incr","key":"a","byBase64":5}')).toBe(
+      'operation 1: "byBase64" is not a field of this operation',
+    );
     expect(read('{"op":"set","keyBase64":"YQ==","valueBase64":"YQ==","ttlBase64":60}')).toMatch(
       /^operation 1: "ttlBase64"/,
     );
@@ -32,13 +34,13 @@ describe('the body of a transaction', () => {
   it('may have values of many MiB in base64', () => {
     const set = (value: string) => read(`{"op":"set","key":"a","valueBase64":"${value}"}`);
     for (const value of ['', 'QQ==', 'QUI=', 'QUJD'.repeat(2 * 1024 * 1024)]) expect(set(value)).toBe(1);
-    for (const value of ['*', 'A', '====', 'A===', 'A=AA']) expect(set(value)).toMatch(/the same in base64$/);
+    for (const value of ['*', 'A', '====', 'A===', 'A=AA']) expect(set(value)).toMatch(/valueBase64 \(a base64 string\) is required$/);
   });
 
   it('is refused if JSON would change a number or a text', () => {
-    expect(read('{"op":"incr","key":"a","by":9007199254740993}')).toMatch(/as text if it is long$/);
+    expect(read('{"op":"incr","key":"a","by":9007199254740993}')).toMatch(/send large values as strings$/);
     expect(read('{"op":"incr","key":"a","by":"9007199254740993"}')).toBe(1);
-    expect(read('{"op":"delete","key":"\xe9"}', 'latin1')).toBe('the body is not in UTF-8');
+    expect(read('{"op":"delete","key":"\xe9"}', 'latin1')).toBe('the body is not valid UTF-8');
     expect(read('{"op":"delete","key":"\xe9"}')).toBe(1);
   });
 });

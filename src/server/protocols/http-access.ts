@@ -14,19 +14,19 @@ export interface HttpAccess {
 
 const PAGE_REFUSED = problem({
   status: 403,
-  error: 'requests from web pages of this origin are refused',
+  error: 'cross-origin requests from this origin are not allowed',
   remedy: 'Add the origin of the page to httpOrigins in cluster.json.',
 });
 const HOST_REFUSED = problem({
   status: 403,
-  error: 'the Host field names another server',
+  error: 'the Host header names another server',
   remedy:
-    'Use an IP address, localhost or the host of the node, or add the origin with this name to httpOrigins in cluster.json. A proxy must forward the Host of the client.',
+    'Use an IP address, localhost or the configured host of the node, or add an origin with this name to httpOrigins in cluster.json. A proxy must forward the Host header unchanged.',
 });
 const NO_PASSWORD = problem({
   status: 401,
-  error: 'this port asks for a user and a password',
-  remedy: 'Send those of the authFile (HTTP Basic).',
+  error: 'this port requires a username and password',
+  remedy: 'Send a username and password from the authFile, using HTTP Basic authentication.',
   fields: 'www-authenticate: Basic realm="raftkv", charset="UTF-8"\r\n',
 });
 

@@ -40,14 +40,14 @@ const DISK_FULL = notDone('the disks are full');
 
 const FAILURES: Protocol['failures'] = {
   reads: {
-    timeout: notDone('no majority of the nodes has answered'),
+    timeout: notDone('a majority of the nodes did not respond in time'),
     stopping: STOPPING,
     overtaken: notDone('the node was behind'),
     outOfService: notDone('the node is out of service'),
     diskFull: DISK_FULL,
   },
   writes: {
-    timeout: outcomeUnknown('no majority of the nodes has answered'),
+    timeout: outcomeUnknown('a majority of the nodes did not respond in time'),
     stopping: outcomeUnknown('the node is stopping'),
     overtaken: outcomeUnknown('the node was behind'),
     outOfService: outcomeUnknown('the node is out of service'),
@@ -123,7 +123,7 @@ const EVENT_FIELDS =
   'content-type: text/event-stream; charset=utf-8\r\ncache-control: no-store\r\nx-accel-buffering: no\r\n';
 /** Browsers never reconnect after an error response, but they do after a stream ends, with this delay. */
 const RETRY = 'retry: 1000\n\n';
-const UNAVAILABLE = `: this node can not serve now\n${RETRY}`;
+const UNAVAILABLE = `: this node is temporarily unavailable\n${RETRY}`;
 
 /**
  * Writes a response that is already encoded. A temporary error for a stream request becomes an empty stream instead, so
@@ -218,7 +218,7 @@ function writeStreamHead(slot: Slot, context: ReplyContext): void {
 }
 
 const MAKE_ROOM = 'Delete items, or raise limits.storeBytesMax on every node.';
-const SEND_LESS = 'Send less, or raise limits.itemBytesMax on every node.';
+const SEND_LESS = 'Send less data, or raise limits.itemBytesMax on every node.';
 const NO_ROOM = problem({ status: 507, error: 'the store is full', remedy: MAKE_ROOM });
 const TOO_LARGE = problem({ status: 413, error: 'the item is too large', remedy: SEND_LESS });
 
@@ -269,7 +269,7 @@ function writeTransaction(slot: Slot, context: ReplyContext): void {
 /** Remedies for some of the reasons why an operation of a transaction can fail. */
 const REMEDIES: Readonly<Record<string, string>> = {
   writtenTwice: 'Write each item once.',
-  nonNumeric: 'Count only in items whose value is a number.',
+  nonNumeric: 'Use incr and decr only on items whose value is a number.',
   tooLarge: SEND_LESS,
   outOfMemory: MAKE_ROOM,
 };
@@ -277,7 +277,7 @@ const REMEDIES: Readonly<Record<string, string>> = {
 function notCommitted(operation: number, reason: string): Buffer {
   return problem({
     status: 409,
-    error: `nothing was changed: operation ${operation} can not be done (${reason})`,
+    error: `nothing was changed: operation ${operation} failed (${reason})`,
     remedy: REMEDIES[reason] ?? 'Read the items again.',
     details: { operation, reason },
   });
