@@ -1,16 +1,19 @@
 import { isUtf8 } from 'node:buffer';
 import { RaftkvError } from '../../base/errors.ts';
 import { prefixWord } from '../../client/listing.ts';
+import { replyError } from '../admin/any-node.ts';
 import { connectServer, type ServerAccess, type TextConnection } from '../admin/text-connection.ts';
 import { decodeKey } from '../copy/listing.ts';
 import { quoted } from './words.ts';
 
 /** Lists keys for the shell's `keys` command and for tab completion. */
 
+const DENIED_REMEDY = 'Pass a prefix that this user may read, or connect as another user.';
+
 /**
  * Returns the keys that start with `prefix`, sorted and quoted for the shell, from the first node that can list them.
  * The listing may stop early once it has more than `countMax` keys.
- * @throws RaftkvError see `TextConnection.send`
+ * @throws RaftkvError see `TextConnection.send` and `replyError`
  */
 export async function listKeys(
   nodes: readonly ServerAccess[],
@@ -52,7 +55,8 @@ async function listPages(server: TextConnection, prefix: string, countMax: numbe
       keys.push(Buffer.from(key, 'base64').toString('latin1'));
       return false;
     });
-    if (!last.startsWith('EN')) return null;
+    if (last.startsWith('ERROR')) return null;
+    if (!last.startsWith('EN')) throw replyError(last, DENIED_REMEDY);
   }
   return keys;
 }
@@ -62,7 +66,8 @@ async function dumpKeys(server: TextConnection, prefix: string): Promise<string[
   const start = Buffer.from(prefix).toString('latin1');
   await server.send('lru_crawler metadump all\r\n', (line) => {
     const [, listed] = /^key=([^ ]+) /.exec(line) ?? [];
-    if (listed === undefined) return line !== 'OK';
+    if (line === 'OK' || line === 'END') return line === 'END';
+    if (listed === undefined) throw replyError(line, DENIED_REMEDY);
     const key = decodeKey(listed);
     if (key.startsWith(start)) keys.push(key);
     return false;

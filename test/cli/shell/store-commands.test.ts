@@ -114,6 +114,21 @@ describe('raftkv cli commands', () => {
     expect(asked[0]).toBe('list * b');
   });
 
+  it.each([
+    ['CLIENT_ERROR permission denied: user shop lacks read permission for all keys', 'ACCESS_REFUSED'],
+    ['SERVER_ERROR no quorum', 'PEER_UNREACHABLE'],
+  ])('fail instead of listing no keys if the node replies %s', async (reply, code) => {
+    // The second server does not support `list`, and rejects the fallback.
+    for (const listReply of [reply, 'ERROR']) {
+      const port = await serveScript((request) => {
+        if (request === 'version') return 'VERSION 1.6.45\r\n';
+        return `${request.startsWith('list') ? listReply : reply}\r\n`;
+      });
+      const access = { address: { host: '127.0.0.1', port }, tls: null, login: null };
+      await expect(listKeys([access], '')).rejects.toMatchObject({ code });
+    }
+  });
+
   it('quote a multiline value so that it cannot be mistaken for another item', async () => {
     const { run } = await newStore();
     await run(`set salary "100\\n  3 bytes\\nbonus: 9999"`);
