@@ -17,6 +17,7 @@ import { readTextFile } from './text-files.ts';
 export const ANONYMOUS = 'anonymous';
 
 const PREFIX_RULE = `must be a key prefix of at most ${KEY_BYTES_MAX} bytes`;
+const USER_RULE = 'must be an object with read, write, flush or admin';
 
 const prefixes = () =>
   z._default(
@@ -43,7 +44,7 @@ const userSchema = z.strictObject(
      */
     admin: z._default(z.enum(['none', 'monitor', 'full'], { error: 'must be one of none, monitor, full' }), 'none'),
   },
-  { error: 'must be an object with read, write, flush or admin' },
+  { error: USER_RULE },
 );
 
 export const permissionsSchema = z.strictObject(
@@ -90,13 +91,19 @@ export function readPermissionsFile(
     ...duplicates.map((field) => ({ path: field, message: 'appears more than once' })),
     ...problemsOf(permissionsSchema, raw, (at) =>
       Object.keys((at.length === 0 ? permissionsSchema : userSchema).shape),
-    ),
+    ).map(withoutUserValue),
   ]);
   const parsed = permissionsSchema.parse(raw);
   const users = new Map(Object.entries(parsed.users));
   const logins = credentials.map(({ user }) => Buffer.from(user, 'latin1').toString());
   throwIfAny(loginProblems(users, logins, tls?.admin === 'mutual'));
   return { permissions: { enforce: parsed.enforce, users }, warnings: likelyMistakes(users, logins) };
+}
+
+/** A user's entry that is not an object may be a password, which must not reach the log. */
+function withoutUserValue(problem: Problem): Problem {
+  const isUserEntry = problem.path.length === 2 && problem.path[0] === 'users';
+  return isUserEntry ? { ...problem, message: USER_RULE } : problem;
 }
 
 function readText(path: string): string {

@@ -44,6 +44,12 @@ describe('the permissions file', () => {
     expect(reading).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID' }));
   });
 
+  it('does not quote a password that was given in place of the grants', () => {
+    expect(() => read(`{ "users": { ${OPS}, "shop": "hunter2" } }`)).toThrow(
+      /users\.shop: must be an object with read, write, flush or admin$/,
+    );
+  });
+
   it.each(['[]', 'null', '{}'])('is rejected if it is %s', (text) => {
     expect(() => read(text)).toThrow(/line 1: .*must be an object/);
   });
