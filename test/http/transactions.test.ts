@@ -34,7 +34,8 @@ describe('the body of a transaction', () => {
   it('may have values of many MiB in base64', () => {
     const set = (value: string) => read(`{"op":"set","key":"a","valueBase64":"${value}"}`);
     for (const value of ['', 'QQ==', 'QUI=', 'QUJD'.repeat(2 * 1024 * 1024)]) expect(set(value)).toBe(1);
-    for (const value of ['*', 'A', '====', 'A===', 'A=AA']) expect(set(value)).toMatch(/valueBase64 \(a base64 string\) is required$/);
+    for (const value of ['*', 'A', '====', 'A===', 'A=AA'])
+      expect(set(value)).toMatch(/valueBase64 \(a base64 string\) is required$/);
   });
 
   it('is refused if JSON would change a number or a text', () => {
