@@ -61,7 +61,7 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     const failureMs = nowMs - 4.2 * MINUTE_MS;
     const times = { startMs: nowMs - 121 * MINUTE_MS, failureMs, returnMs: failureMs + 40_000 };
     const incidents = {
-      2: [{ kind: 'stall', atMs: nowMs - 8.3 * MINUTE_MS, count: 1, durationMs: 912 }],
+      2: [{ kind: 'stall', atMs: nowMs - 8.3 * MINUTE_MS, cpuMs: 2, durationMs: 912 }],
       3: [{ kind: 'membership', atMs: nowMs - 6.6 * MINUTE_MS, node: 4, index: 70, change: 'removed' }],
     };
     const cluster = createFakeCluster({ ...times, incidents, flushMs: nowMs - 2.4 * MINUTE_MS, ...options });
@@ -119,7 +119,7 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
         'A client of node 3 sent flush_all, which deletes all items.',
         'Node 2 was elected leader for term 15, because the connection to node 1 was lost.',
         'Node 4 was removed from the cluster.',
-        'Node 2 stalled for 912 ms.',
+        'Node 2 stalled for 912 ms: the process was paused, swapped out or starved of CPU.',
       ]);
       expect(await page.locator('.markers span').allTextContents()).toEqual([
         'Stall',
@@ -227,7 +227,7 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
     const stalls = Array.from({ length: 10 }, (_, i) => ({
       kind: 'stall',
       atMs: Date.now() - 9 * MINUTE_MS + i * 1_000,
-      count: 1,
+      cpuMs: 2,
       durationMs: 300,
     }));
     await tab.open((await openFakePort(0, null, { incidents: { 2: stalls } })).url);

@@ -1,4 +1,5 @@
 import type { TransferReason } from '../../raft/state/types.ts';
+import { explainStall } from '../../server/diagnostics/stall-detector.ts';
 import type { MemberEvent } from '../../server/feed/incident-log.ts';
 import type { ClusterView, NodeSample } from '../../server/feed/types.ts';
 import { countText, millisecondsText } from './text.ts';
@@ -130,7 +131,7 @@ const lookUp = (texts: Readonly<Record<string, string>>, name: string | undefine
 
 /** Returns null for a kind that only a later version knows. */
 function describeReport(report: Report): Description | null {
-  const { kind, by, node, change, count = 1, durationMs = null } = report;
+  const { kind, by, node, change, count = 1, durationMs = 0, cpuMs = 0 } = report;
   const times = count === 1 ? '' : ` ${countText(count)} times`;
   switch (kind) {
     case 'transfer':
@@ -143,8 +144,8 @@ function describeReport(report: Report): Description | null {
     case 'flush':
       return { kind: 'Flush', text: `A client of node ${by} sent flush_all${times}, which deletes all items.` };
     case 'stall': {
-      const duration = `${millisecondsText(durationMs)}${count === 1 ? '' : ' in total'}`;
-      return { kind: 'Stall', text: `Node ${by} stalled${times} for ${duration}.` };
+      const cause = explainStall({ durationMs, cpuMs });
+      return { kind: 'Stall', text: `Node ${by} stalled for ${millisecondsText(durationMs)}: ${cause}.` };
     }
     default:
       return null;

@@ -2,6 +2,7 @@ import type { Clock } from '../../base/clock.ts';
 import { members } from '../../raft/state/configuration.ts';
 import type { NodeId } from '../../raft/state/types.ts';
 import type { PeerMonitor, SampleHandler } from '../../replica/peers/peer-monitor.ts';
+import type { StallDetector } from '../diagnostics/stall-detector.ts';
 import { PastRecorder } from './past.ts';
 import type { Reading } from './reading.ts';
 import { buildSample } from './sample.ts';
@@ -33,8 +34,8 @@ const VIEW_INTERVAL_MS_MIN = 100;
  * next view.
  */
 const SAMPLE_WAIT_MS_MAX = 100;
-/** How often the flush and stall counters are polled, which is how accurately those incidents are dated. */
-const COUNTER_INTERVAL_MS = 1000;
+/** How often the flush counter is polled, which is how accurately a flush is dated. */
+const FLUSH_POLL_INTERVAL_MS = 1000;
 /**
  * Enough for operators and dashboards. Each watcher costs one socket write per second and counts against the admin
  * port's limit on concurrent requests.
@@ -47,6 +48,7 @@ export interface FeedOptions {
   readonly listedNodes: readonly ListedNode[];
   readonly clock: Clock;
   readonly read: () => Reading;
+  readonly stalls?: Pick<StallDetector, 'count' | 'totalMs' | 'recent'>;
 }
 
 export type Watcher = (view: ClusterView) => void;
@@ -75,7 +77,7 @@ export class ClusterFeed implements SampleHandler {
   readonly #knownVoters = new Set<NodeId>();
   readonly #past = new PastRecorder();
   #cancelPastTimer: () => void = () => {};
-  #cancelCounterTimer: () => void = () => {};
+  #cancelFlushTimer: () => void = () => {};
   /**
    * Nodes whose `past` has been sent since the latest watcher connected. Once is enough, because watchers see later
    * activity live.
@@ -93,13 +95,13 @@ export class ClusterFeed implements SampleHandler {
     monitor.handler = this;
     monitor.leaderChanged();
     this.#recordPastStep();
-    this.#pollCounters();
+    this.#pollFlushCount();
   }
 
   /** Stops recording this node's past, the only work that runs without watchers. */
   stop(): void {
     this.#cancelPastTimer();
-    this.#cancelCounterTimer();
+    this.#cancelFlushTimer();
   }
 
   readonly #recordPastStep = (): void => {
@@ -108,11 +110,11 @@ export class ClusterFeed implements SampleHandler {
     this.#cancelPastTimer = clock.after(PAST_STEP_MS, this.#recordPastStep);
   };
 
-  readonly #pollCounters = (): void => {
+  readonly #pollFlushCount = (): void => {
     const { clock, read } = this.#options;
     const { clients } = read();
-    this.#tracers?.incidents.updateCounters({ flushes: clients?.counters.cmd_flush ?? 0, stalls: 0, stalledMs: 0 });
-    this.#cancelCounterTimer = clock.after(COUNTER_INTERVAL_MS, this.#pollCounters);
+    this.#tracers?.incidents.updateFlushCount(clients?.counters.cmd_flush ?? 0);
+    this.#cancelFlushTimer = clock.after(FLUSH_POLL_INTERVAL_MS, this.#pollFlushCount);
   };
 
   /** Returns, for every other member, whether this node is connected to it. */
@@ -202,8 +204,10 @@ export class ClusterFeed implements SampleHandler {
   #buildOwnSample(reading: Reading): NodeSample | null {
     const lastWrite = this.#tracers?.writes.poll() ?? null;
     const electionSteps = this.#tracers?.elections.elections ?? [];
-    const incidents = this.#tracers?.incidents.report() ?? [];
-    const sample = buildSample(reading, { elections: this.#elections, electionSteps, incidents, lastWrite });
+    const detector = this.#options.stalls;
+    const stalls = detector && { count: detector.count, totalMs: detector.totalMs };
+    const incidents = this.#tracers?.incidents.report(detector?.recent) ?? [];
+    const sample = buildSample(reading, { elections: this.#elections, electionSteps, incidents, stalls, lastWrite });
     return sample && { ...sample, past: this.#past.report(sample, this.#options.clock.monotonicMs()) };
   }
 

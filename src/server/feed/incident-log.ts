@@ -3,12 +3,13 @@ import { detailOf, isMember, isVoter, members } from '../../raft/state/configura
 import type { IndexedConfiguration } from '../../raft/state/configuration-tracker.ts';
 import type { CoreView } from '../../raft/state/core-view.ts';
 import type { Configuration, Effects, Input, NodeId, TransferReason } from '../../raft/state/types.ts';
+import type { Stall } from '../diagnostics/stall-detector.ts';
 import { counterDelta } from './counts.ts';
 
 /**
  * Records this node's recent incidents for the live page's timeline. Leadership transfers and membership changes come
- * from the Raft core's steps; flushes and stalls come from counters that the feed polls. Elections are recorded by
- * `ElectionTracer`. No incident contains a key or a value.
+ * from the Raft core's steps; flushes come from a counter that the feed polls, and stalls from `StallDetector`.
+ * Elections are recorded by `ElectionTracer`. No incident contains a key or a value.
  */
 
 export type MemberEvent = 'added' | 'promoted' | 'demoted' | 'removed' | 'moved';
@@ -20,21 +21,14 @@ type Incident =
   | { readonly kind: 'membership'; readonly node: NodeId; readonly index: number; readonly change: MemberEvent }
   /** This node's clients ran `flush_all` `count` times. */
   | { readonly kind: 'flush'; readonly count: number }
-  /** This node's process was paused `count` times, for `durationMs` in total. */
-  | { readonly kind: 'stall'; readonly count: number; readonly durationMs: number };
+  /** This node's event loop did not run for `durationMs`, during which the process used `cpuMs` of CPU time. */
+  | { readonly kind: 'stall'; readonly durationMs: number; readonly cpuMs: number };
 
 /** `ageMs` lets a watcher place the incident in time even if this node's clock is wrong. */
 export type ReportedIncident = Incident & { readonly atMs: number; readonly ageMs: number };
 
-/** The cumulative counters from which flushes and stalls are detected. */
-export interface IncidentCounters {
-  readonly flushes: number;
-  readonly stalls: number;
-  readonly stalledMs: number;
-}
-
 /**
- * How many incidents of each kind are kept. The limit is per kind so that frequent stalls cannot push out the one flush
+ * How many incidents of each kind are kept. The limit is per kind so that frequent flushes cannot push out the transfer
  * that an operator is looking for, and small because the list is part of every sample.
  */
 export const INCIDENTS_PER_KIND_MAX = 10;
@@ -43,7 +37,7 @@ export class IncidentLog {
   readonly #clock: Pick<Clock, 'monotonicMs' | 'wallMs'>;
   readonly #core: CoreView;
   readonly #records: { readonly incident: Incident; readonly atMs: number; readonly monotonicMs: number }[] = [];
-  #counters: IncidentCounters = { flushes: 0, stalls: 0, stalledMs: 0 };
+  #flushCount = 0;
   #committed: IndexedConfiguration;
   /** Entries up to here predate this process. A restarted node may commit them again, which is not a new change. */
   readonly #lastIndexAtStart: number;
@@ -55,14 +49,26 @@ export class IncidentLog {
     this.#lastIndexAtStart = core.log.lastIndex;
   }
 
-  /** The recorded incidents, in the order in which they were detected. */
-  report(): ReportedIncident[] {
-    const nowMs = this.#clock.monotonicMs();
-    return this.#records.map(({ incident, atMs, monotonicMs }) => ({
+  /** Returns the recorded incidents, followed by the given stalls. */
+  report(stalls: readonly Stall[] = []): ReportedIncident[] {
+    const clock = this.#clock;
+    const recorded = this.#records.map(({ incident, atMs, monotonicMs }) => ({
       ...incident,
       atMs,
-      ageMs: Math.round(nowMs - monotonicMs),
+      ageMs: Math.round(clock.monotonicMs() - monotonicMs),
     }));
+    // Clamped because the wall clock may have been set back since, and a negative age would invalidate the sample.
+    const ageOf = (atMs: number) => Math.max(0, Math.round(clock.wallMs() - atMs));
+    return [
+      ...recorded,
+      ...stalls.map(({ atMs, durationMs, cpuMs }) => ({
+        kind: 'stall' as const,
+        durationMs,
+        cpuMs,
+        atMs,
+        ageMs: ageOf(atMs),
+      })),
+    ];
   }
 
   stepped(_input: Input, { transferStarted, install }: Effects): void {
@@ -75,14 +81,11 @@ export class IncidentLog {
     this.#committed = configurations.committed;
   }
 
-  /** Records any flushes and stalls since the previous call. */
-  updateCounters(counters: IncidentCounters): void {
-    const increase = (name: keyof IncidentCounters) => counterDelta(counters[name], this.#counters[name]);
-    const durationMs = Math.round(increase('stalledMs'));
-    // A stall is detected when it ends. It is dated by its start, so that it precedes the election it may have caused.
-    if (increase('stalls') > 0) this.#add({ kind: 'stall', count: increase('stalls'), durationMs }, durationMs);
-    if (increase('flushes') > 0) this.#add({ kind: 'flush', count: increase('flushes') });
-    this.#counters = counters;
+  /** Records any flushes since the previous call. `total` is the node's cumulative flush count. */
+  updateFlushCount(total: number): void {
+    const count = counterDelta(total, this.#flushCount);
+    if (count > 0) this.#add({ kind: 'flush', count });
+    this.#flushCount = total;
   }
 
   #addMembershipChanges(): void {
@@ -100,9 +103,9 @@ export class IncidentLog {
     }
   }
 
-  #add(incident: Incident, ageMs = 0): void {
+  #add(incident: Incident): void {
     const records = this.#records;
-    records.push({ incident, atMs: this.#clock.wallMs() - ageMs, monotonicMs: this.#clock.monotonicMs() - ageMs });
+    records.push({ incident, atMs: this.#clock.wallMs(), monotonicMs: this.#clock.monotonicMs() });
     const isSameKind = (record: (typeof records)[number]) => record.incident.kind === incident.kind;
     if (records.filter(isSameKind).length > INCIDENTS_PER_KIND_MAX) records.splice(records.findIndex(isSameKind), 1);
   }

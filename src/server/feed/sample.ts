@@ -7,7 +7,7 @@ import type { NodeSample } from './types.ts';
 /** Builds the `NodeSample` in which a node describes itself to the cluster feed. */
 
 /** The fields of a sample that come from the feed and its tracers instead of from a `Reading`. */
-type TracedFields = Pick<NodeSample, 'elections' | 'electionSteps' | 'incidents' | 'lastWrite'>;
+type TracedFields = Pick<NodeSample, 'elections' | 'electionSteps' | 'incidents' | 'stalls' | 'lastWrite'>;
 
 /** Returns null while the node is recovering its log. */
 export function buildSample(reading: Reading, observed: TracedFields): NodeSample | null {

@@ -119,6 +119,8 @@ export const nodeSampleSchema = z.object({
   pendingReads: number,
   /** Resident memory of the process. */
   memoryBytes: number,
+  /** The cumulative number and duration of this node's stalls. Added in version 0.3.0. */
+  stalls: z.optional(z.object({ count: number, totalMs: number })),
   /**
    * Cumulative counts of client requests to this node, by kind; `get` counts keys. Compute rates from the difference
    * between samples. `stats reset` resets the counts to 0.
@@ -193,6 +195,7 @@ export const nodeSampleSchema = z.object({
       change: z.optional(text),
       count: z.optional(number),
       durationMs: z.optional(number),
+      cpuMs: z.optional(number),
     }),
   ),
   /**

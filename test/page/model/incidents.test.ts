@@ -76,10 +76,10 @@ describe('the incidents', () => {
 
   it("are placed by their age, whatever the reporting node's clock says, and listed once", () => {
     const stalled = (ageMs: number) => ({
-      incidents: [{ kind: 'stall', count: 2, durationMs: 1_500, atMs: 9e12, ageMs }],
+      incidents: [{ kind: 'stall', durationMs: 1_500, cpuMs: 1_400, atMs: 9e12, ageMs }],
     });
     expect(incidentsIn([viewAt(5_000, {}, stalled(2_000)), viewAt(6_000, {}, stalled(3_004))])).toEqual([
-      '3000 Stall: Node 2 stalled 2 times for 1.5 s in total.',
+      '3000 Stall: Node 2 stalled for 1.5 s: garbage collection or other work blocked the event loop.',
     ]);
   });
 

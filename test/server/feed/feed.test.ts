@@ -42,9 +42,17 @@ class WatchedCluster {
     };
     const parts = { replica: { replica, metrics }, transport: null, clients: null, identity: null };
     const read = createReader(parts, described);
-    const feed = new ClusterFeed({ clock, cluster: 'test', nodeId: id, listedNodes, read });
+    const feed = new ClusterFeed({ clock, cluster: 'test', nodeId: id, listedNodes, read, stalls: this.stalls(id) });
     feed.connect(replica.monitor, this.cluster.tracers(id));
     this.feeds.set(id, feed);
+  }
+
+  /** Only node 2 has stalled, once, two seconds ago. */
+  private stalls(id: number) {
+    const atMs = this.cluster.clock.forProcess(() => true).wallMs() - 2_000;
+    return id === 2
+      ? { count: 1, totalMs: 900, recent: [{ atMs, durationMs: 900, cpuMs: 3 }] }
+      : { count: 0, totalMs: 0, recent: [] };
   }
 
   watch(id: number): Watched {
@@ -187,6 +195,15 @@ describe('the cluster feed', () => {
     await all.cluster.run(2_050);
     expect(stepsIn(second.views[0])).toEqual([3, 3, 3]);
     for (const feed of all.feeds.values()) feed.stop();
+  });
+
+  it("reports a peer's stalls", async () => {
+    const all = await WatchedCluster.start();
+    const { views } = all.watch(3);
+    await all.cluster.run(50);
+    const { stalls, incidents } = views[0]?.nodes[1]?.sample ?? {};
+    expect(stalls).toEqual({ count: 1, totalMs: 900 });
+    expect(incidents).toMatchObject([{ kind: 'stall', durationMs: 900, cpuMs: 3, ageMs: expect.closeTo(2_000, -2) }]);
   });
 
   it('limits the number of watchers', async () => {

@@ -74,28 +74,36 @@ describe('the incident log', () => {
     expect(memberEventsOf(cluster, 2)).toEqual([]);
   });
 
-  it('records flushes and stalls from their counters, and dates a stall by its start', async () => {
+  it('records flushes from their counter, also after `stats reset` has cleared it', async () => {
     const cluster = await Cluster.start();
     const { incidents } = cluster.tracers(2);
-    incidents.updateCounters({ flushes: 2, stalls: 1, stalledMs: 900.2 });
+    incidents.updateFlushCount(2);
     await cluster.run(100);
-    incidents.updateCounters({ flushes: 2, stalls: 1, stalledMs: 900.2 });
-    // `stats reset` clears the flush counter.
-    incidents.updateCounters({ flushes: 0, stalls: 3, stalledMs: 1_500 });
+    for (const total of [2, 0, 1]) incidents.updateFlushCount(total);
     expect(incidents.report()).toMatchObject([
-      { kind: 'stall', count: 1, durationMs: 900, ageMs: 1_000 },
       { kind: 'flush', count: 2, ageMs: 100 },
-      { kind: 'stall', count: 2, durationMs: 600, ageMs: 600 },
+      { kind: 'flush', count: 1, ageMs: 0 },
     ]);
   });
 
-  it('keeps a flush however many stalls follow, and fits in a sample', async () => {
-    const { incidents } = (await Cluster.start()).tracers(2);
-    for (let stalls = 0; stalls < 500; stalls++)
-      incidents.updateCounters({ flushes: 1, stalls, stalledMs: 300 * stalls });
-    const report = incidents.report();
-    expect(report.map(({ kind }) => kind)).toEqual(['flush', ...Array(INCIDENTS_PER_KIND_MAX).fill('stall')]);
-    expect(nodeSampleSchema.parse(sampleWith({ incidents: report })).incidents).toEqual(report);
+  it('keeps a transfer however many flushes follow', async () => {
+    const cluster = await Cluster.start();
+    void cluster.replica(1).transferLeadership();
+    await cluster.run(ELECTION_MS);
+    const { incidents } = cluster.tracers(1);
+    for (let total = 1; total < 500; total++) incidents.updateFlushCount(total);
+    expect(incidents.report().map(({ kind }) => kind)).toEqual([
+      'transfer',
+      ...Array(INCIDENTS_PER_KIND_MAX).fill('flush'),
+    ]);
+  });
+
+  it('reports a valid stall even if the clock has been set back since', async () => {
+    const cluster = await Cluster.start();
+    const incidents = cluster.tracers(2).incidents.report([{ atMs: 9e15, durationMs: 900, cpuMs: 1 }]);
+    expect(nodeSampleSchema.parse(sampleWith({ incidents })).incidents).toEqual([
+      { kind: 'stall', atMs: 9e15, ageMs: 0, durationMs: 900, cpuMs: 1 },
+    ]);
   });
 
   it('leaves a sample valid if a later version reports an unknown kind', () => {
