@@ -67,7 +67,7 @@ function render(): void {
   document.title = lesson === undefined ? 'Learn Raft' : `${lesson.title} – Learn Raft`;
   setText(
     requireElement('place'),
-    lesson === undefined ? 'Free play' : `Lesson ${position.lesson}: ${lesson.title} (use the → and ← keys)`,
+    lesson === undefined ? 'Free play' : `Lesson ${position.lesson}: ${lesson.title} · Use the → and ← keys`,
   );
   setText(requireElement('title'), lesson?.question ?? 'Can you break it?');
   for (const link of requireElement('lessons').children) {
