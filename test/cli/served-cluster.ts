@@ -10,7 +10,7 @@ import { type Script, serveScript } from './copy/scripted-server.ts';
 
 /** Runs commands that use only the client port, against servers in the test's process. All is gone after the test. */
 
-export const CLUSTER = 'shop';
+const CLUSTER = 'shop';
 
 /** Returns a function that runs `raftkv` with a configuration of these client ports, logged in as `user`. */
 export function commandFor(ports: readonly number[], user?: string) {

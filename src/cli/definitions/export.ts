@@ -1,5 +1,8 @@
+import { Option } from 'commander';
+import { TIME_FORMATS } from '../../replay/times.ts';
 import { type Command, lazyAction } from '../terminal/command.ts';
 import { withConfigOption } from '../terminal/options.ts';
+import { archiveOption, atOption } from '../undo/options.ts';
 
 /** Defines `raftkv export` and `raftkv import`. */
 export function addExportCommands(program: Command): void {
@@ -7,19 +10,27 @@ export function addExportCommands(program: Command): void {
     .summary('write items to a JSON Lines file')
     .description(
       'Writes the items of one consistent moment as JSON Lines, sorted by key, with their flags and expiration times. ' +
-        'It needs only read access to the exported keys.',
+        'Except with --at, it needs only read access to the exported keys.',
     )
     .argument('[file]', 'output file, which must not exist; - for standard output', '-')
     .option('--prefix <prefix>', 'export only the keys that start with this prefix')
-    .option(
-      '--backup <file>',
-      'read a file written by `raftkv snapshot save` instead of the cluster; - for standard input',
+    .addOption(
+      new Option(
+        '--backup <file>',
+        'read a file written by `raftkv snapshot save` instead of the cluster; - for standard input',
+      ).conflicts(['at', 'archive']),
     )
+    .addOption(
+      atOption("export a past moment, from the archive or the nodes' own files; `latest` for the end of the archive"),
+    )
+    .addOption(archiveOption())
     .examples(`
   $ raftkv export items.jsonl
   $ raftkv export --prefix config: > config.jsonl
   $ raftkv export --backup monday.snapshot --prefix orders: | gzip > orders.jsonl.gz
+  $ raftkv export --at 10m --prefix config:        the items as they were ten minutes ago
 
+A time is ${TIME_FORMATS}.
 See docs/guides/export-and-import.md for the file format.`)
     .action(lazyAction(async () => (await import('../export/export-command.ts')).exportCommand));
 

@@ -6,19 +6,19 @@ import { pipeline } from 'node:stream/promises';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { RaftkvError } from '../../base/errors.ts';
 import { explainFileError } from '../../base/file-errors.ts';
-import type { StateMachine } from '../../kv/state-machine.ts';
 import { countText } from '../../page/model/text.ts';
-import { formatTime } from '../../replay/times.ts';
 import { fileDisk } from '../../storage/disk/disk.ts';
 import { loadNodeAccess } from '../admin/client-access.ts';
 import { loadClientConfig } from '../admin/client-config.ts';
 import { parsePrefix } from '../admin/listing.ts';
-import { readBackup } from '../commands/snapshot.ts';
-import { countOf, printBytes, printError } from '../terminal/output.ts';
-import { createDelayedProgressLine, type ProgressLine } from '../terminal/progress-line.ts';
+import { type ArchiveOptions, loadOptionalConfig } from '../archive/locate.ts';
+import type { Command } from '../terminal/command.ts';
+import { countOf, printBytes, printError, UsageError } from '../terminal/output.ts';
+import { createDelayedProgressLine } from '../terminal/progress-line.ts';
 import { beforeInterruption } from '../terminal/signals.ts';
-import { ExportedItems } from './exported-items.ts';
+import { ExportedItems, type ItemSink } from './exported-items.ts';
 import { readCluster } from './live-source.ts';
+import { readBackupFile, readPastMoment } from './past-sources.ts';
 
 /**
  * `raftkv export`: writes the items of one moment as JSON Lines. The output starts only once all items have been read,
@@ -27,10 +27,11 @@ import { readCluster } from './live-source.ts';
  *   cluster, backup or history ─▶ sorted temporary files ─▶ FILE or standard output
  */
 
-export interface ExportOptions {
-  readonly config: string;
+export interface ExportOptions extends ArchiveOptions {
   readonly prefix?: string;
   readonly backup?: string;
+  /** Unix time in milliseconds, or the end of the history. */
+  readonly at?: number | 'latest';
 }
 
 const STANDARD_OUTPUT = '-';
@@ -41,13 +42,16 @@ const TEMP_NAME_BYTES = 8;
 const FILE_MODE = 0o600;
 
 /** @throws RaftkvError FILE_EXISTS, or any error of the source; UsageError */
-export async function exportCommand(file: string, options: ExportOptions): Promise<void> {
+export async function exportCommand(file: string, options: ExportOptions, command: Command): Promise<void> {
   const prefix = parsePrefix(options.prefix);
   if (file !== STANDARD_OUTPUT) requireNewFile(file);
   const items = new ExportedItems();
   const progress = createDelayedProgressLine();
+  const onProgress = () => {
+    if (items.received % PROGRESS_ITEMS === 0) progress.show('reading', `reading: ${countText(items.received)} items`);
+  };
   try {
-    const source = await readSource(options, prefix, items, progress);
+    const source = await readSource(options, command, { prefix, items, onProgress });
     progress.end();
     let count = 0;
     const chunks = toChunks(items.lines(), (lines) => {
@@ -71,32 +75,14 @@ function requireNewFile(file: string): void {
 }
 
 /** Reads the items, and returns a description of their source. */
-async function readSource(
-  options: ExportOptions,
-  prefix: string,
-  items: ExportedItems,
-  progress: ProgressLine,
-): Promise<string> {
-  const onProgress = () => {
-    if (items.received % PROGRESS_ITEMS === 0) progress.show('reading', `reading: ${countText(items.received)} items`);
-  };
-  if (options.backup !== undefined) {
-    const { head, state } = await readBackup(options.backup);
-    readState(state, prefix, items, onProgress);
-    const time = state.timeMs === 0 ? '' : `, ${formatTime(state.timeMs)}`;
-    return `a ${head.isStale ? 'stale ' : ''}backup of cluster ${head.clusterName} (entry ${head.index}${time})`;
-  }
+async function readSource(options: ExportOptions, command: Command, sink: ItemSink): Promise<string> {
+  const { backup, at, archive } = options;
+  if (backup !== undefined) return readBackupFile(backup, sink);
+  if (at !== undefined) return readPastMoment({ config: loadOptionalConfig(options, command), archive }, at, sink);
+  if (archive !== undefined) throw new UsageError('--archive needs --at, with a time or `latest`');
   const config = loadClientConfig(options.config);
-  await readCluster(await loadNodeAccess(config), prefix, items, onProgress);
+  await readCluster(await loadNodeAccess(config), sink);
   return `cluster ${config.cluster}`;
-}
-
-function readState(state: StateMachine, prefix: string, items: ExportedItems, onProgress: () => void): void {
-  for (const [key, { value, flags, expiresAtMs }] of state.entries()) {
-    if (!key.startsWith(prefix)) continue;
-    items.set({ key, value: Buffer.from(value, 'latin1'), flags, expiresAtMs });
-    onProgress();
-  }
 }
 
 /** @param onChunk receives the number of lines so far */

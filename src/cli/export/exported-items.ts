@@ -4,6 +4,14 @@ import { LineSorter, type SortedRecord } from './line-sorter.ts';
 /** The text of a record that stands for a deleted item. */
 const DELETED = '';
 
+/** Where a source puts the items that it reads. */
+export interface ItemSink {
+  /** Only keys that start with this latin1 string are exported. */
+  readonly prefix: string;
+  readonly items: ExportedItems;
+  readonly onProgress: () => void;
+}
+
 /** Collects the items of an export in any order, in bounded memory. The last change to a key wins. */
 export class ExportedItems {
   readonly #sorter = new LineSorter();

@@ -62,6 +62,8 @@ export async function importCommand(file: string, options: ImportOptions): Promi
     await input.load(openInput(file), file === STANDARD_INPUT ? 'the input' : file, itemBytesMax, () =>
       progress.show('validating', `validating: ${countText(input.count)} items`),
     );
+    // In a pipe, this is how a failed export arrives.
+    if (input.count === 0) printError('raftkv: warning: the input has no items');
     const planned = new Tally();
     const growthBytes = await planImport(job, input.items(), planned, () =>
       progress.show('comparing', `comparing: ${countText(planned.total)} of ${countText(input.count)} items`),

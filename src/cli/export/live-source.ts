@@ -2,7 +2,7 @@ import { RaftkvError } from '../../base/errors.ts';
 import { replyError, withAnyNode } from '../admin/any-node.ts';
 import { FLAG_UNSUPPORTED, parseListingLine, prefixArgument } from '../admin/listing.ts';
 import type { ServerAccess, TextConnection } from '../admin/text-connection.ts';
-import type { ExportedItems } from './exported-items.ts';
+import type { ItemSink } from './exported-items.ts';
 
 /**
  * Reads one moment of a running cluster with `follow`: the items, and the changes made meanwhile, up to the first `EN`.
@@ -15,17 +15,12 @@ const RESTARTS_MAX = 5;
 const DENIED_REMEDY = 'Pass --prefix with a prefix that this user may read, or set RAFTKV_AUTH_FILE to another login.';
 
 /** @throws RaftkvError NOT_DONE if the store changes too fast; see `withAnyNode` */
-export function readCluster(
-  nodes: readonly ServerAccess[],
-  prefix: string,
-  items: ExportedItems,
-  onProgress: () => void,
-): Promise<void> {
+export function readCluster(nodes: readonly ServerAccess[], sink: ItemSink): Promise<void> {
   return withAnyNode(nodes, async (server) => {
-    items.clear();
-    const request = `follow ${prefixArgument(prefix)} b v f`;
-    let lastLine = await readUntilConsistent(server, `${request} e`, items, onProgress);
-    if (lastLine === FLAG_UNSUPPORTED) lastLine = await readUntilConsistent(server, `${request} t`, items, onProgress);
+    sink.items.clear();
+    const request = `follow ${prefixArgument(sink.prefix)} b v f`;
+    let lastLine = await readUntilConsistent(server, `${request} e`, sink);
+    if (lastLine === FLAG_UNSUPPORTED) lastLine = await readUntilConsistent(server, `${request} t`, sink);
     if (!lastLine.startsWith('EN ')) throw replyError(lastLine, DENIED_REMEDY);
   });
 }
@@ -34,8 +29,7 @@ export function readCluster(
 async function readUntilConsistent(
   server: TextConnection,
   request: string,
-  items: ExportedItems,
-  onProgress: () => void,
+  { items, onProgress }: ItemSink,
 ): Promise<string> {
   let lastLine = '';
   let restarts = 0;

@@ -108,6 +108,11 @@ describe('raftkv import', () => {
     expect((await importText(cluster, gzipSync(line('a', '1')))).stderr).toContain('gunzip -c');
   });
 
+  it('warns about an empty input', async () => {
+    const warning = expect.stringContaining('the input has no items');
+    expect(await importText(await serveCluster(), '\n')).toMatchObject({ code: 0, items: 0, stderr: warning });
+  });
+
   it('accepts repeated items, null fields and the CAS value of an HTTP listing', async () => {
     const text = line('a', '1') + line('a', '1', { cas: '5', flags: null, expiresAt: null, valueBase64: null });
     expect(await importText(await serveCluster(), text)).toMatchObject({ code: 0, items: 1, added: 1 });
