@@ -367,13 +367,26 @@ async function tryNode(access: OperatorAccess, node: AdminAddress, adminRequest:
   if (!isFailureBody(body))
     return { kind: 'down', reason: `unexpected HTTP status ${status}: the server is not a raftkv node` };
   if (status === 503) return { kind: 'away', reason: body.error };
-  const code =
-    status === 401 || status === 403 ? 'ACCESS_REFUSED' : (adminRequest.rejectionCode ?? 'MEMBER_CHANGE_REFUSED');
+  const code = isDenial(status) ? 'ACCESS_REFUSED' : (adminRequest.rejectionCode ?? 'MEMBER_CHANGE_REFUSED');
   if (status === 404) {
     const what = `node ${node.id} runs an older version that does not support ${adminRequest.path}`;
     return { kind: 'refused', error: new RaftkvError(code, what, 'Upgrade the node first.') };
   }
   return { kind: 'refused', error: new RaftkvError(code, body.error, body.remedy) };
+}
+
+/** Whether an HTTP status means that the login, the certificate or the user's grants were not accepted. */
+export function isDenial(status: number | undefined): boolean {
+  return status === 401 || status === 403;
+}
+
+/** @param failures one line per node, from `formatNodeFailure` */
+export function accessDeniedError(failures: readonly string[]): RaftkvError {
+  return new RaftkvError(
+    'ACCESS_REFUSED',
+    `the admin port denied access:\n${failures.join('\n')}`,
+    'The CLI logs in as the first user in authFile. Check its password, and its grants with `raftkv permissions check`.',
+  );
 }
 
 function bodyOrThrow(attempt: Attempt): unknown {

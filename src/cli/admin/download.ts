@@ -5,9 +5,11 @@ import { bytesText } from '../../page/model/text.ts';
 import { terminalProgressLine } from '../terminal/progress-line.ts';
 import {
   type AdminAddress,
+  accessDeniedError,
   explainFailure,
   fetchClusterMismatch,
   formatNodeFailure,
+  isDenial,
   isFailureBody,
   type OperatorAccess,
   readJson,
@@ -33,7 +35,7 @@ async function requestDownload(
   access: OperatorAccess,
   node: AdminAddress,
   path: string,
-): Promise<AsyncIterable<Buffer> | string> {
+): Promise<AsyncIterable<Buffer> | { readonly reason: string; readonly isDenied: boolean }> {
   const idleTimeout = createIdleTimeout(IDLE_MS_MAX);
   const liveChecks = setInterval(() => {
     void isAlive(access, node).then((alive) => {
@@ -45,12 +47,12 @@ async function requestDownload(
     if (mismatch !== null) throw new Error(mismatch);
     const response = await requestAdmin(access, node, { path, signal: idleTimeout.signal });
     if (response.statusCode === 200) return readChunks(response, idleTimeout);
-    const rejection = await readRejection(response);
+    const reason = await readRejection(response);
     idleTimeout.end();
-    return rejection;
+    return { reason, isDenied: isDenial(response.statusCode) };
   } catch (error) {
     idleTimeout.end();
-    return explainFailure(error, IDLE_MS_MAX);
+    return { reason: explainFailure(error, IDLE_MS_MAX), isDenied: false };
   } finally {
     clearInterval(liveChecks);
   }
@@ -118,7 +120,8 @@ export interface BackupSource {
 
 /**
  * Passes the backup stream to `consume`, failing over to the next node if a download is rejected or interrupted.
- * @throws RaftkvError PEER_UNREACHABLE; errors from `consume` are rethrown, since another node would not help
+ * @throws RaftkvError PEER_UNREACHABLE, ACCESS_REFUSED; errors from `consume` are rethrown, since another node would
+ * not help
  */
 export async function downloadWithFailover<T>(
   { access, nodes, path }: BackupSource,
@@ -126,10 +129,12 @@ export async function downloadWithFailover<T>(
 ): Promise<{ readonly node: NodeConfig; readonly result: T }> {
   const failures: string[] = [];
   let wasInterrupted = false;
+  let wasDenied = false;
   for (const node of nodes) {
     const download = await requestDownload(access, node, path);
-    if (typeof download === 'string') {
-      failures.push(formatNodeFailure(node, download));
+    if ('reason' in download) {
+      failures.push(formatNodeFailure(node, download.reason));
+      wasDenied ||= download.isDenied;
       continue;
     }
     try {
@@ -141,6 +146,7 @@ export async function downloadWithFailover<T>(
     }
   }
   if (wasInterrupted) throw incompleteBackupError(failures);
+  if (wasDenied) throw accessDeniedError(failures);
   throw new RaftkvError(
     'PEER_UNREACHABLE',
     `no node could send a snapshot:\n${failures.join('\n')}`,

@@ -1,6 +1,15 @@
 import type { NodeConfig } from '../../config/schema.ts';
 import type { StatusBody } from '../../server/admin/admin-port.ts';
-import { explainFailure, isBody, isFailureBody, type OperatorAccess, requestAdminJson } from './admin-client.ts';
+import {
+  accessDeniedError,
+  explainFailure,
+  formatNodeFailure,
+  isBody,
+  isDenial,
+  isFailureBody,
+  type OperatorAccess,
+  requestAdminJson,
+} from './admin-client.ts';
 
 /** Fetches the nodes' statuses from their admin ports, and determines which cluster id they have. */
 
@@ -16,6 +25,8 @@ export interface NodeReport {
   readonly response: StatusBody | null;
   /** Why the request failed; empty on success. */
   readonly failure: string;
+  /** Set if the node responded, but denied access. */
+  readonly isDenied?: boolean;
 }
 
 export function fetchAllStatuses(access: OperatorAccess, nodes: readonly StatusTarget[]): Promise<NodeReport[]> {
@@ -27,7 +38,7 @@ export async function fetchStatus(access: OperatorAccess, node: StatusTarget): P
   const failed = (failure: string): NodeReport => ({ node, response: null, failure });
   try {
     const { status, body } = await requestAdminJson(access, node, { path: '/status', msMax: RESPONSE_MS_MAX });
-    if (status !== 200 && isFailureBody(body)) return failed(body.error);
+    if (status !== 200 && isFailureBody(body)) return { ...failed(body.error), isDenied: isDenial(status) };
     if (!isBody<StatusBody>(body, 'cluster', 'nodeId', 'replica') || typeof body.replica !== 'object')
       return failed('the server is not a raftkv node');
     if (body.cluster !== access.cluster || body.nodeId !== node.id)
@@ -36,6 +47,12 @@ export async function fetchStatus(access: OperatorAccess, node: StatusTarget): P
   } catch (error) {
     return failed(explainFailure(error, RESPONSE_MS_MAX));
   }
+}
+
+/** @throws RaftkvError ACCESS_REFUSED if nodes are running, but none of them lets this user see its status */
+export function requireStatusAccess(reports: readonly NodeReport[]): void {
+  if (reports.some(({ response }) => response !== null) || !reports.some(({ isDenied }) => isDenied)) return;
+  throw accessDeniedError(reports.map(({ node, failure }) => formatNodeFailure(node, failure)));
 }
 
 export function filterByClusterId(reports: readonly NodeReport[], clusterId: string): readonly NodeReport[] {

@@ -14,6 +14,7 @@ import {
   filterByClusterId,
   mainClusterId,
   type NodeReport,
+  requireStatusAccess,
   type StatusTarget,
 } from '../admin/node-status.ts';
 import { EXIT_FAILURE, EXIT_OK, formatTable, jsonText, print } from '../terminal/output.ts';
@@ -61,6 +62,7 @@ interface Overview {
 export async function statusCommand(options: StatusOptions): Promise<number> {
   const config = loadClientConfig(options.config);
   const overview = await collectOverview(config, await loadOperatorAccess(config));
+  if (!options.json) requireStatusAccess(overview.reports);
   print(options.json ? describeAsJson(overview) : describeAsTable(overview));
   const { leader, refusesWrites, healthProblems } = overview;
   const isDegraded = options.strict && healthProblems.length > 0;

@@ -22,7 +22,9 @@ export class CommandReader {
   /** Carries over from one command to the next. Clear it before reusing the reader for another batch. */
   readonly author = new CurrentAuthor();
 
-  /** Reads the command at `offset`, with its author marker if it has one, and returns the offset of the next command. */
+  /**
+   * Reads the command at `offset`, with its author marker if it has one, and returns the offset of the next command.
+   */
   read(bytes: Buffer, offset: number): number {
     const view = cachedViewOf(bytes);
     const head = view.getUint32(offset, true);
