@@ -155,6 +155,7 @@ async function openOperatorPorts(assembly: Assembly): Promise<{ admin: AdminPort
     nodeId: node.id,
     listedNodes: config.nodes,
     read,
+    stalls: assembly.stalls,
   });
   const portOptions = {
     clock: systemClock,

@@ -293,6 +293,15 @@ describe.skipIf(!hasBrowser)(`the live page (skipped without ${CHROMIUM})`, () =
       expect(await page.content()).not.toMatch(/private-(key|value)/);
     });
 
+    it('shows a stall', async () => {
+      const { id, host, adminPort } = cluster.node(await cluster.leader());
+      await tab.open(`http://${host}:${adminPort}/`);
+      // The nodes run in this process, so blocking it stalls all of them.
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 500);
+      const stalls = page.locator('.incidents [data-incident="Stall"]', { hasText: `Node ${id} stalled for` });
+      await stalls.first().waitFor({ state: 'attached' });
+    });
+
     it('shows the new leader as soon as the old one is killed', async () => {
       const [watched = 0] = await cluster.followers();
       const old = await cluster.leader();
