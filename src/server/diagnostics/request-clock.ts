@@ -2,9 +2,9 @@ import type { Clock } from '../../base/clock.ts';
 import type { StallDetector } from './stall-detector.ts';
 
 /** How long one reading of the clock is reused, which is about the error of a request's duration. */
-export const RESOLUTION_MS = 10;
+const RESOLUTION_MS = 10;
 /** A timer that is late by this much means that input may have waited in the kernel. Less is scheduling noise. */
-export const PAUSE_MS_MIN = 50;
+const PAUSE_MS_MIN = 50;
 
 /**
  * A coarse monotonic clock for timing requests, in whole milliseconds. Reading the real clock costs about as much as
