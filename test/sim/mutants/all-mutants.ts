@@ -1,5 +1,6 @@
 import { nextRelease } from '../../releases/next.ts';
 import { accessMutants } from './access-mutants.ts';
+import { archiveMutants } from './archive-mutants.ts';
 import { clientMutants } from './client-mutants.ts';
 import { keepMutants } from './keep-mutants.ts';
 import { levelMutants } from './level-mutants.ts';
@@ -31,6 +32,7 @@ export const allMutants: readonly Mutant[] = [
   ...mirrorMutants,
   ...serverMutants,
   ...accessMutants,
+  ...archiveMutants,
   ...clientMutants,
   ...undoMutants,
 ];

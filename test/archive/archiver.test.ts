@@ -1,0 +1,189 @@
+import { setTimeout as pause } from 'node:timers/promises';
+import { beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { Archiver } from '../../src/archive/archiver.ts';
+import { chainsOf, problemsOf } from '../../src/archive/catalog.ts';
+import { isBaseDue, oldestBaseToKeep } from '../../src/archive/retention.ts';
+import { SourceError, type SourceNode } from '../../src/archive/source.ts';
+import { type Clock, systemClock } from '../../src/base/clock.ts';
+import { silentLogger } from '../../src/base/logger.ts';
+import { until } from '../support/cluster.ts';
+import { MemoryDisk } from '../support/memory-disk.ts';
+import { CLUSTER_ID, catalogOf, frameOf, type Recording, record, snapshotOf } from './recording.ts';
+
+let recording: Recording;
+beforeAll(async () => {
+  recording = await record();
+});
+
+const SPEEDUP = 50;
+const fastClock: Clock = {
+  ...systemClock,
+  monotonicMs: () => systemClock.monotonicMs() * SPEEDUP,
+  after: (delayMs, callback) => systemClock.after(delayMs / SPEEDUP, callback),
+};
+
+/** A node that has applied the recording up to `lastIndex`, and has compacted it up to `snapshotIndex`. */
+interface FakeNode {
+  lastIndex: number;
+  snapshotIndex?: number;
+  isLeader?: boolean;
+  isOld?: boolean;
+  from?: Recording;
+}
+
+function sourceNode(node: FakeNode, id: number): SourceNode {
+  const { lastIndex, snapshotIndex = 0, isLeader = false, from = recording } = node;
+  return {
+    ...{ id, isLeader, snapshotIndex, firstLogIndex: snapshotIndex + 1 },
+    ...{ commitIndex: lastIndex, appliedIndex: lastIndex, lastLogIndex: lastIndex },
+    async *streamLog(fromIndex, signal) {
+      if (node.isOld) throw new SourceError('too old', true);
+      for (let next = fromIndex; !signal.aborted; await pause(1)) {
+        const frame = frameOf(from, next, node.lastIndex);
+        next = Math.max(next, node.lastIndex + 1);
+        yield frame;
+      }
+    },
+    async *downloadSnapshot(which) {
+      if (node.isOld || which === 'new') throw new SourceError('unavailable', node.isOld);
+      yield* snapshotOf(from, snapshotIndex);
+    },
+  };
+}
+
+function start(nodes: FakeNode[], disk = new MemoryDisk()) {
+  const cluster = { nodes, clusterId: CLUSTER_ID };
+  const survey = async () => ({
+    ...{ clusterId: cluster.clusterId, failures: [] },
+    nodes: cluster.nodes.map((node, i) => sourceNode(node, i + 1)),
+  });
+  const warn = vi.fn();
+  const archiver = new Archiver({
+    ...{ disk, directory: '/archive', clusterName: 'test', retention: { keepDays: 100, bytesMax: 2 ** 30 } },
+    ...{ source: { survey }, clock: fastClock, logger: { ...silentLogger, warn } },
+  });
+  const stopped = new AbortController();
+  const running = archiver.run(stopped.signal);
+  const stop = () => {
+    stopped.abort();
+    return running;
+  };
+  onTestFinished(stop);
+  const eventually = (isMet: () => boolean) => until(`${isMet}`, async () => isMet() || undefined, 10_000);
+  const reach = (index: number) => eventually(() => archiver.status().archivedIndex === index);
+  const bounds = async () =>
+    chainsOf(await catalogOf(disk, 'full')).map(({ bases, end }) => [bases[0].position.index, end.index]);
+  return { archiver, cluster, disk, warn, stop, eventually, reach, bounds };
+}
+
+describe('the archiver', () => {
+  it('starts from the node that reaches back furthest, and skips nodes without the routes', async () => {
+    const nodes = [26, 8, 16].map((snapshotIndex) => ({ lastIndex: 30, snapshotIndex, isOld: snapshotIndex === 8 }));
+    const { reach, bounds } = start(nodes);
+    await reach(30);
+    expect(await bounds()).toEqual([[16, 30]]);
+  });
+
+  it('leaves a partitioned follower that still sends heartbeats', async () => {
+    const leader = { lastIndex: 10, isLeader: true };
+    const { reach, bounds } = start([leader, { lastIndex: 10 }]);
+    await reach(10);
+    leader.lastIndex = 20;
+    await reach(20);
+    expect(await bounds()).toEqual([[0, 20]]);
+  });
+
+  it('records a gap only once no node has the next entry', async () => {
+    const first = start([{ lastIndex: 10 }]);
+    await first.reach(10);
+    await first.stop();
+    const second = start([{ lastIndex: 30, snapshotIndex: 26 }, { lastIndex: 12 }], first.disk);
+    await second.reach(30);
+    expect(await second.bounds()).toEqual([
+      [0, 12],
+      [26, 30],
+    ]);
+    expect(second.archiver.status().gaps).toBe(1);
+    expect(problemsOf(await catalogOf(first.disk, 'full'))).toEqual([]);
+  });
+
+  it('rejects entries that do not continue the digest chain, and its lag grows', async () => {
+    const first = start([{ lastIndex: 10 }]);
+    await first.reach(10);
+    await first.stop();
+    const forked = { lastIndex: 20, isLeader: true, from: await record('f'.repeat(32)) };
+    const { archiver, warn, eventually, bounds } = start([forked], first.disk);
+    await eventually(() => archiver.status().lagMs > 5_000 && warn.mock.calls.length > 0);
+    expect(warn.mock.calls[0]?.[1]).toContain('entry 11 does not match the digest of entry 10');
+    expect(await bounds()).toEqual([[0, 10]]);
+  });
+
+  it('has no lag on an idle cluster, but does once the cluster is unreachable', async () => {
+    const { archiver, cluster, reach, eventually } = start([{ lastIndex: 10, isLeader: true }]);
+    await reach(10);
+    const idleSinceMs = fastClock.monotonicMs();
+    await eventually(() => fastClock.monotonicMs() - idleSinceMs > 10_000 && archiver.status().lagMs < 3_000);
+    cluster.nodes = [];
+    await eventually(() => archiver.status().lagMs > 10_000);
+  });
+
+  it('reports a full disk, and resumes once there is space', async () => {
+    const node = { lastIndex: 10, isLeader: true };
+    const { disk, warn, reach, eventually, bounds } = start([node]);
+    await reach(10);
+    disk.capacityBytes = 0;
+    node.lastIndex = 20;
+    await eventually(() => warn.mock.calls.some(([{ code }]) => code === 'DISK_FULL'));
+    disk.capacityBytes = Number.POSITIVE_INFINITY;
+    await reach(20);
+    expect(await bounds()).toEqual([[0, 20]]);
+  });
+
+  it('starts a new folder when the cluster id changes, and keeps the old one', async () => {
+    const { cluster, disk, reach, bounds } = start([{ lastIndex: 10 }]);
+    await reach(10);
+    const clusterId = 'f'.repeat(32);
+    Object.assign(cluster, { clusterId, nodes: [{ lastIndex: 18, snapshotIndex: 16, from: await record(clusterId) }] });
+    await reach(18);
+    expect(await bounds()).toEqual([[0, 10]]);
+    expect(disk.paths()).toContain(`/archive/${clusterId}/0000000000000016.snapshot`);
+  });
+
+  it('stores entries of a kind that this version does not know', async () => {
+    const future = await record();
+    future.log[9]?.bytes.writeUInt8(99, 16);
+    const { reach, bounds } = start([{ lastIndex: 10, from: future }]);
+    await reach(10);
+    expect(await bounds()).toEqual([[0, 10]]);
+  });
+});
+
+describe('retention', () => {
+  const MIB = 1024 * 1024;
+  const DAY_MS = 86_400_000;
+  const at = (day: number) => ({ index: day, digest: 0, timeMs: day * DAY_MS });
+  const baseOn = (day: number) => ({ path: `${day}`, position: at(day), bytes: MIB });
+  const logOn = (day: number, bytes = MIB, entryBytes = bytes) => {
+    return { path: `${day}`, start: at(day), end: at(day + 1), bytes, entryBytes, content: null };
+  };
+
+  it.each([
+    ['the base that restores the moment keepDays ago', 2, 100, 2],
+    ['only what fits in bytesMax', 9, 4, 3],
+    ['the newest base, even if it does not fit', 9, 1, 4],
+  ])('keeps %s', (_, keepDays, mebibytes, expected) => {
+    const files = { bases: [1, 2, 3, 4].map(baseOn), logs: [1, 2, 3, 4].map((day) => logOn(day)) };
+    const kept = oldestBaseToKeep(files, { keepDays, bytesMax: mebibytes * MIB }, 4.5 * DAY_MS);
+    expect(kept?.position.index).toBe(expected);
+  });
+
+  it.each([
+    ['no new base for a short, recent log', logOn(1), 1.9, false],
+    ['a new base after a day', logOn(1), 2, true],
+    ['a new base when replay would be slow', logOn(1, MIB, 256 * MIB), 1.1, true],
+    ['a new base when the log fills a quarter of bytesMax', logOn(1, 25 * MIB), 1.1, true],
+  ])('takes %s', (_, log, day, expected) => {
+    const retention = { keepDays: 7, bytesMax: 100 * MIB };
+    expect(isBaseDue({ bases: [baseOn(1)], logs: [log] }, retention, day * DAY_MS)).toBe(expected);
+  });
+});
