@@ -60,6 +60,7 @@ export class Archiver {
   #pending: { readonly index: number; readonly atMs: number } | null = null;
   #completeAtMs: number;
   #diskRetryMs = RETRY_MS;
+  #baseNotBeforeMs = Number.NEGATIVE_INFINITY;
   #gaps = 0;
   #errors = 0;
 
@@ -121,7 +122,14 @@ export class Archiver {
     const { clusterId, failures } = await source.survey();
     if (clusterId === '') throw unreachableSourceError(failures);
     const writer = await this.#writerFor(clusterId);
-    const maintenance = new Maintenance({ writer, retention, clock, logger, onError: (error) => this.#report(error) });
+    const maintenance = new Maintenance({
+      writer,
+      retention,
+      clock,
+      logger,
+      baseNotBeforeMs: this.#baseNotBeforeMs,
+      onError: (error) => this.#report(error),
+    });
     try {
       await copyLog({
         source,
@@ -137,7 +145,7 @@ export class Archiver {
         },
       });
     } finally {
-      await maintenance.stop();
+      this.#baseNotBeforeMs = await maintenance.stop();
     }
   }
 

@@ -14,6 +14,8 @@ export interface MaintenanceOptions {
   readonly retention: Retention;
   readonly clock: Clock;
   readonly logger: Logger;
+  /** The earliest time for a new base, on the monotonic clock: what the previous instance's `stop` returned. */
+  readonly baseNotBeforeMs: number;
   /** Called if a new base fails. The log is still being archived. */
   onError(error: unknown): void;
 }
@@ -27,11 +29,12 @@ type NextBase =
 export class Maintenance {
   readonly #options: MaintenanceOptions;
   readonly #stop = new AbortController();
-  #nextBase: NextBase = { state: 'idle', notBeforeMs: Number.NEGATIVE_INFINITY };
+  #nextBase: NextBase;
   #openLog: { readonly path: string | null; readonly sinceMs: number } = { path: null, sinceMs: 0 };
 
   constructor(options: MaintenanceOptions) {
     this.#options = options;
+    this.#nextBase = { state: 'idle', notBeforeMs: options.baseNotBeforeMs };
   }
 
   /** Does whatever is due. Call it between appends. */
@@ -74,10 +77,15 @@ export class Maintenance {
     }
   }
 
-  /** Abandons a base that has not been added yet. */
-  async stop(): Promise<void> {
+  /**
+   * Abandons a base that has not been added yet. Returns the earliest time for the next attempt, so that an archiver
+   * with a full disk does not request a snapshot after every recovery.
+   */
+  async stop(): Promise<number> {
     this.#stop.abort();
     if (this.#nextBase.state === 'downloading') await this.#nextBase.done;
-    if (this.#nextBase.state === 'staged') await this.#nextBase.staged.file.discard();
+    const next = this.#nextBase;
+    if (next.state === 'staged') await next.staged.file.discard();
+    return next.state === 'idle' ? next.notBeforeMs : this.#options.clock.monotonicMs() + BASE_RETRY_MS;
   }
 }

@@ -42,7 +42,7 @@ export async function openHistory(options: HistoryOptions): Promise<OpenHistory>
   const startedAtMs = Date.now();
   const source = config && (await connectSource(config, options));
   const survey = (await source?.survey()) ?? NO_SURVEY;
-  const archived = await readArchive(options, survey.clusterId);
+  const archived = await readArchive(options, survey.clusterId, onNote);
   for (const problem of archived ? problemsOf(archived) : []) onNote(`Warning: ${problem}.`);
   const archiveOnly = (error: unknown): OpenHistory => {
     if (archived === null || requirePresent || !(error instanceof RaftkvError)) throw error;
@@ -79,13 +79,20 @@ async function connectSource(config: Config, { archive, requirePresent }: Histor
   }
 }
 
-async function readArchive({ config, archive }: HistoryOptions, runningId: string): Promise<Catalog | null> {
+async function readArchive(
+  { config, archive }: HistoryOptions,
+  runningId: string,
+  onNote: (note: string) => void,
+): Promise<Catalog | null> {
   const directory = archive === undefined ? config?.archive?.dir : resolve(archive);
   if (directory === undefined) return null;
   if (archive === undefined) {
     // The configured archive may be on another machine, or may not have this cluster id yet.
     const folders = await listFolders(directory);
-    if (!folders.some(({ clusterId }) => runningId === '' || clusterId === runningId)) return null;
+    if (!folders.some(({ clusterId }) => runningId === '' || clusterId === runningId)) {
+      for (const { path } of folders) onNote(`${path} has an earlier cluster id. To read it, pass it to --archive.`);
+      return null;
+    }
   }
   return (await chooseFolder(directory, config?.cluster, runningId)).catalog;
 }

@@ -11,7 +11,7 @@ import { loadConfig } from '../../../src/config/load.ts';
 import type { Config } from '../../../src/config/schema.ts';
 import { replay } from '../../../src/replay/replay.ts';
 import { fileDisk } from '../../../src/storage/disk/disk.ts';
-import { type Cluster, showLogOfFailure, startCluster, until } from '../../support/cluster.ts';
+import { type Cluster, createCluster, showLogOfFailure, startCluster, until } from '../../support/cluster.ts';
 
 let cluster: Cluster;
 let config: Config;
@@ -142,6 +142,23 @@ describe('openHistory', () => {
     });
     const alone = await latestValue('c', { archive: directory, config: null });
     expect(alone).toEqual({ value: 'archived', reachesPresent: false, notes: [] });
+  });
+
+  it("starts from a node's stored snapshot, and reads entries that are only on its disk", async () => {
+    await set('e', 'in the snapshot');
+    const backup = join(cluster.folder, 'backup.snapshot');
+    await cluster.command('snapshot', 'save', backup);
+    const restored = await createCluster({ nodes: 1, inProcess: true });
+    onTestFinished(() => restored.stop());
+    await restored.command('snapshot', 'restore', backup);
+    await restored.start(1);
+    await restored.serving(1);
+    const client = await restored.connect(1);
+    // More than the node's log cache keeps.
+    for (let i = 0; i < 6; i++) await client.set('large', String(i).repeat(500_000));
+    const options = { config: loadConfig({ file: restored.operatorFile, environment: {} }).config };
+    expect((await latestValue('e', options)).value).toBe('in the snapshot');
+    expect((await latestValue('large', options)).value).toBe('5'.repeat(500_000));
   });
 
   it('rejects the archive of another cluster', async () => {
