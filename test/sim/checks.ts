@@ -16,6 +16,7 @@ import {
 } from '../../src/raft/state/types.ts';
 import type { ReplicaView } from '../../src/replica/observer.ts';
 import { truncatedFrom } from '../../src/scenario/truncation.ts';
+import { AuthorChecks } from './author-checks.ts';
 import { BatchChecks } from './batch-checks.ts';
 import { CopyChecks } from './copy-checks.ts';
 import type { SimDisk } from './disk.ts';
@@ -85,6 +86,7 @@ export class ClusterChecks {
   onStep: StepListener = () => {};
   readonly members: MemberChecks;
   readonly levels: LevelChecks;
+  readonly authors: AuthorChecks;
   readonly snapshots: SnapshotChecks;
   readonly #world: World;
   readonly #hashInterval: number;
@@ -109,6 +111,7 @@ export class ClusterChecks {
     this.#world = world;
     this.members = new MemberChecks(world, plan.nodeIds, (index) => this.#committed[index]);
     this.levels = new LevelChecks(world, network, plan);
+    this.authors = new AuthorChecks(world, plan);
     this.snapshots = new SnapshotChecks(world, (index) => this.#committed[index]);
     this.durability = new Durability(world);
     this.time = new TimeChecks(world, plan);
@@ -131,6 +134,7 @@ export class ClusterChecks {
     this.members.checkInForce(core);
     this.levels.opened(incarnation, core, stateMachine);
     if (!isJudged) return;
+    this.authors.observe(stateMachine);
     this.snapshots.recovered(incarnation, stateMachine, core.log.appliedIndex);
     this.#checkRecovered(incarnation, core, stateMachine);
   }
@@ -192,6 +196,7 @@ export class ClusterChecks {
       this.#world.fail('time goes on', `cluster time fell at node ${incarnation.nodeId}`);
     }
     this.#timesMs.set(incarnation, machine.timeMs);
+    this.levels.applied(machine, entry);
     this.#checkApplied(incarnation, machine, entry);
   }
 

@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import type { Clock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import type { Replica } from '../../src/replica/replica.ts';
+import { type Credential, createCredentials } from '../../src/server/access/credentials.ts';
 import { createHost } from '../../src/server/clients/client-port.ts';
 import { Connection } from '../../src/server/clients/connection.ts';
 import { ConnectionSet } from '../../src/server/clients/connection-set.ts';
@@ -20,11 +21,21 @@ export interface ClientDoor {
   stop(giveUp: () => void): Promise<void>;
 }
 
-export function openClientDoor(clock: Clock, replica: Replica, differing: Partial<ClientLimits>): ClientDoor {
+/** @param logins the content of `authFile`, with one character per byte; null for none */
+export function openClientDoor(
+  clock: Clock,
+  replica: Replica,
+  differing: Partial<ClientLimits>,
+  logins: readonly Credential[] | null,
+): ClientDoor {
   const clients = new ConnectionSet();
   const limits = { ...DEFAULT_CLIENT_LIMITS, ...differing };
   const port = { host: 'simulated', port: 11211, version: '0.0.0', storeBytesMax: 0, logger: silentLogger };
-  const host = createHost({ ...port, clock, replica }, limits, clients);
+  const host = createHost(
+    { ...port, clock, replica, ...(logins && { credentials: createCredentials(logins) }) },
+    limits,
+    clients,
+  );
   return {
     accept(socket) {
       clients.add(new Connection(socket as unknown as Socket, host, host.protocols.clientPort));

@@ -142,16 +142,19 @@ export class Client {
 
   #connect(): NodeSocket | null {
     this.#reader = new ReplyReader();
-    const socket = this.#nodes[this.#nodeAt]?.connect({
-      onBytes: (bytes) => {
-        if (this.#socket === socket) this.#received(bytes);
+    const socket = this.#nodes[this.#nodeAt]?.connect(
+      {
+        onBytes: (bytes) => {
+          if (this.#socket === socket) this.#received(bytes);
+        },
+        onClosed: () => {
+          if (this.#socket !== socket || socket === null) return;
+          this.#giveUp('was closed');
+          this.#elsewhere();
+        },
       },
-      onClosed: () => {
-        if (this.#socket !== socket || socket === null) return;
-        this.#giveUp('was closed');
-        this.#elsewhere();
-      },
-    });
+      this.id,
+    );
     return socket ?? null;
   }
 

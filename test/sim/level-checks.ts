@@ -1,7 +1,8 @@
 import { FIRST_LEVEL } from '../../src/base/versions.ts';
+import { validateBatch } from '../../src/kv/operations/batch-validation.ts';
 import type { StateMachine } from '../../src/kv/state-machine.ts';
 import type { Core } from '../../src/raft/state/core.ts';
-import { levelIn } from '../../src/raft/state/entry.ts';
+import { ENTRY_HEADER_BYTES, levelIn } from '../../src/raft/state/entry.ts';
 import type { Effects, Entry, NodeId } from '../../src/raft/state/types.ts';
 import type { MemoryDisk } from '../support/memory-disk.ts';
 import type { Incarnation } from './incarnation.ts';
@@ -19,7 +20,7 @@ import type { World } from './world.ts';
 
 /** What the hellos of another node have said to an incarnation. */
 interface Heard {
-  readonly program: Program;
+  readonly newestSpoken: number;
   /** Since when, by its own clock. */
   readonly sinceMs: number;
 }
@@ -71,6 +72,12 @@ export class LevelChecks {
     }
   }
 
+  /** The state machine would skip a batch above its level, and its clients would see only an unknown outcome. */
+  applied(machine: StateMachine, { kind, bytes, index }: Entry): void {
+    const level = kind === 'data' ? validateBatch(bytes, ENTRY_HEADER_BYTES).level : FIRST_LEVEL;
+    if (level > machine.level) this.#fail(`entry ${index} needs level ${level}, but the level is ${machine.level}`);
+  }
+
   /** How many level entries leaders have appended. */
   get raises(): number {
     return this.#entries.length;
@@ -108,10 +115,11 @@ export class LevelChecks {
   #hear(incarnation: Incarnation, peer: NodeId, program: Program): void {
     const heard = this.#heard.get(incarnation) ?? new Map<NodeId, Heard>();
     this.#heard.set(incarnation, heard);
-    const before = heard.get(peer)?.program;
-    if (before === program) return;
+    const { newestSpoken } = program.thisProgram;
+    const before = heard.get(peer)?.newestSpoken;
+    if (before === newestSpoken) return;
     if (before !== undefined) this.#sawUpgrade.add(incarnation);
-    heard.set(peer, { program, sinceMs: incarnation.clock.monotonicMs() });
+    heard.set(peer, { newestSpoken, sinceMs: incarnation.clock.monotonicMs() });
   }
 
   /** What a leader must know of each member when it appends a level entry. */

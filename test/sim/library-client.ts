@@ -79,7 +79,7 @@ export class LibraryClient {
       dial: ({ port }) => {
         const node = nodes.find(({ id }) => id === port) ?? null;
         let isUsed = false;
-        const socket = new ClientSocket(world, random, node, (bytes) => {
+        const socket = new ClientSocket(world, random, node, id, (bytes) => {
           if (!isUsed && !['mn notice\r\n', PROBE_REQUEST].includes(bytes.toString('latin1'))) {
             isUsed = true;
             this.#connectionsUsed++;
@@ -278,7 +278,13 @@ class ClientSocket extends EventEmitter {
   #connection: NodeSocket | null = null;
   #unsent: Buffer[] = [];
 
-  constructor(world: World, random: Random, node: SimNode | null, rewrite: (bytes: Buffer) => Buffer) {
+  constructor(
+    world: World,
+    random: Random,
+    node: SimNode | null,
+    clientId: number,
+    rewrite: (bytes: Buffer) => Buffer,
+  ) {
     super();
     this.#rewrite = rewrite;
     this.#world = world;
@@ -286,10 +292,13 @@ class ClientSocket extends EventEmitter {
     callBack(world, 0, () => {
       if (this.destroyed) return;
       this.#connection =
-        node?.connect({
-          onBytes: (bytes) => this.#receive(() => this.emit('data', bytes)),
-          onClosed: () => this.#receive(() => this.destroy()),
-        }) ?? null;
+        node?.connect(
+          {
+            onBytes: (bytes) => this.#receive(() => this.emit('data', bytes)),
+            onClosed: () => this.#receive(() => this.destroy()),
+          },
+          clientId,
+        ) ?? null;
       if (this.#connection === null) {
         this.emit('error', new Error('connect ECONNREFUSED'));
         this.destroy();

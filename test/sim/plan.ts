@@ -98,6 +98,10 @@ export interface Plan {
   readonly levelDelayMs: number;
   /** Null if all nodes run the same program. */
   readonly upgrade: UpgradePlan | null;
+  /** Whether clients log in, as several users. */
+  readonly hasLogins: boolean;
+  /** Until this time, the cluster stays below the level that records authors; 0 if it is not held back. */
+  readonly authorsFromMs: number;
   /** Between two faults, on average. */
   readonly faultIntervalMs: number;
   /** How long faults go on. */
@@ -160,6 +164,7 @@ const SENDING: Partial<Record<string, readonly (typeof WIDE)[]>> = { diskSlow: [
 /** What one history may hold: a verdict must take little of the time of a run. */
 const OPERATIONS_MAX = 600;
 const ODD_FILE_SHARE = 0.1;
+const LOGINS_SHARE = 0.5;
 const SCENARIO_SHARE = 0.2;
 const REQUESTS_PER_BURST = 2.3;
 
@@ -213,6 +218,10 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
   const spares = sustainedFault === 'oldFile' ? 2 : changesMembers ? random.pick([1, 2, 4]) : 0;
   const allIds = Array.from({ length: nodes + spares }, (_, i) => i + 1);
   const upgrading = new Random(seed, 11);
+  const logins = new Random(seed, 18);
+  const hasLogins = logins.chance(LOGINS_SHARE);
+  // The reconnects that end the delay would count against the limits that a sustained fault must keep.
+  const isLevelLate = hasLogins && sustainedFault === null && logins.chance(0.5);
   return {
     seed,
     nodeIds,
@@ -271,6 +280,8 @@ export function planOf(seed: number, isMixed = older !== null): Plan {
     faults: isMixed ? withUpgrades(upgrading, randomFaults) : randomFaults,
     levelDelayMs: electionTimeoutMs * upgrading.pick([1, 3, 10]),
     upgrade: isMixed ? { older: olderOf(upgrading, allIds, sustainedFault !== null) } : null,
+    hasLogins,
+    authorsFromMs: isLevelLate ? faultPhaseMs * logins.between(0.1, 0.5) : 0,
     faultIntervalMs: electionTimeoutMs * random.pick([0.3, 1, 2, 4]),
     faultPhaseMs,
     oddFile: sustainedFault === null ? oddFileOf(new Random(seed, 5), nodeIds, electionTimeoutMs) : null,

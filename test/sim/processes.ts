@@ -19,6 +19,7 @@ import { ObservedReplica } from './observed-replica.ts';
 import type { Plan } from './plan.ts';
 import { newer, older, type Program } from './programs.ts';
 import { type ClientSide, NodeSocket } from './socket.ts';
+import { LOGINS, loginOf, skippingLoginReply, userOf } from './users.ts';
 import type { World } from './world.ts';
 
 /**
@@ -312,13 +313,16 @@ export class SimNode {
     });
   }
 
-  /** A client's connection; null if the port is closed. */
-  connect(client: ClientSide): NodeSocket | null {
+  /** A client's connection; null if the port is closed. With logins, it is logged in as the user of `clientId`. */
+  connect(client: ClientSide, clientId = 0): NodeSocket | null {
     const { incarnation, running } = this;
     if (incarnation === null || running === null) return null;
-    const socket = new NodeSocket(incarnation, this.#random, this.#plan.sockets, client, this.#nextPort++);
+    const { sockets, hasLogins } = this.#plan;
+    const side = hasLogins ? skippingLoginReply(client) : client;
+    const socket = new NodeSocket(incarnation, this.#random, sockets, side, this.#nextPort++);
     this.#sockets.push(socket);
     incarnation.post(0, () => running.door.accept(socket));
+    if (hasLogins) socket.send(loginOf(userOf(clientId)));
     return socket;
   }
 
@@ -359,7 +363,7 @@ export class SimNode {
     const drainMsMax = timing.electionTimeoutMs * 4;
     const clientLimits = { itemBytesMax, shortWriteBytesMax, ...inParts, drainMsMax };
     const reads = new CheckedReads(replica, incarnation, this.#world, () => this.#checks.lastCommitted);
-    const door = openClientDoor(incarnation.clock, reads, clientLimits);
+    const door = openClientDoor(incarnation.clock, reads, clientLimits, this.#plan.hasLogins ? LOGINS : null);
     return { replica, view: observer.view, door, close };
   }
 

@@ -8,6 +8,7 @@ import { FollowerClient } from './follower-client.ts';
 import { goBackAtRaise } from './going-back.ts';
 import { History } from './history.ts';
 import { IntactDirectories } from './intact-directories.ts';
+import { holdLevelBack } from './late-level.ts';
 import { Ledger } from './ledger.ts';
 import { LibraryClient } from './library-client.ts';
 import { ListingClient } from './listing-client.ts';
@@ -19,6 +20,7 @@ import { SimNode } from './processes.ts';
 import { newer } from './programs.ts';
 import type { RunResult } from './run-result.ts';
 import { playScenario } from './scenarios.ts';
+import { SessionClient } from './session-client.ts';
 import { showBulkFrame, showFrame } from './show-frame.ts';
 import { grow, sustainFault } from './sustained-fault.ts';
 import { TransactionClient } from './transaction-client.ts';
@@ -30,6 +32,9 @@ const FLUSHING_SHARE = 0.15;
 
 /** How many clients follow items: to compare their copies takes time. */
 const FOLLOWERS = [0, 0, 1, 2] as const;
+
+/** One for each user. */
+const SESSION_CLIENTS = 3;
 
 export function runSeed(seed: number, onTrace: ((line: string) => void) | null = null): RunResult {
   const startedMs = cpuMs();
@@ -63,7 +68,11 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
   );
   checks.copies.isOff = followers.length === 0;
   const lister = new ListingClient(900, world, plan, new Random(seed, 710), nodes, history);
-  const users = [...clients, ...programs, ...transactors];
+  const sessionClients = Array.from(
+    { length: plan.hasLogins ? SESSION_CLIENTS : 0 },
+    (_, i) => new SessionClient(800 + i, world, plan, new Random(seed, 800 + i), nodes, checks.authors),
+  );
+  const users = [...clients, ...programs, ...transactors, ...sessionClients];
   const directories = new IntactDirectories(nodes);
   const operator = new Operator(world, plan, random.fork(4), nodes, directories, checks);
   const faultCounts = new FaultCounts();
@@ -71,6 +80,7 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
   const parts = [operator, directories, upgrades, checks] as const;
   const faults = new Faults(world, plan, random.fork(3), nodes, network, ...parts, faultCounts);
 
+  const releaseLevel = holdLevelBack(world, plan, network);
   const { oddFile } = plan;
   for (const node of nodes) world.after(node.id === oddFile?.late ? oddFile.lateMs : 0, () => node.start());
   for (const client of [...users, ...followers, lister]) client.begin();
@@ -91,6 +101,7 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
     sustainFault(world, plan, random, affected, network, faults, checks, history, happened);
   }
 
+  releaseLevel();
   const raisesAmidFaults = checks.levels.raises;
   world.say(() => 'the fault phase is over');
   faults.end();
@@ -151,9 +162,13 @@ export function runSeed(seed: number, onTrace: ((line: string) => void) | null =
 }
 
 /** What happened besides, for the summary. */
-function countsOf({ copies, levels, members, snapshots }: ClusterChecks, network: Network): Record<string, number> {
+function countsOf(
+  { authors, copies, levels, members, snapshots }: ClusterChecks,
+  network: Network,
+): Record<string, number> {
   const { taken, installed, kept, compactions } = snapshots;
   return {
+    intrusionsRejected: authors.intrusionsRejected,
     copiesCompared: copies.compared,
     snapshotsTaken: taken,
     snapshotsInstalled: installed,

@@ -14,6 +14,11 @@ describe('the simulator', () => {
     }
   });
 
+  it('sees sessions protected from other users after the cluster level has risen amid faults', async () => {
+    const has = ({ authorsFromMs, faults }: Plan) => authorsFromMs > 0 && faults.includes('kill');
+    await runUntilHappened('kill', has, ({ counts }) => (counts['intrusionsRejected'] ?? 0) > 0);
+  });
+
   it.each(SUSTAINED_FAULT_KINDS)('sees the others serve while one node is %s', async (kind) => {
     await runUntilHappened(`sustained fault: ${kind}`, ({ sustainedFault }) => sustainedFault === kind);
   });

@@ -90,14 +90,17 @@ export class TransactionClient {
   #connect(): void {
     this.#reader = new ReplyReader();
     const node = this.#nodes[this.#nodeAt];
-    const socket = node?.connect({
-      onBytes: (bytes) => {
-        if (this.#socket === socket) this.#received(bytes);
+    const socket = node?.connect(
+      {
+        onBytes: (bytes) => {
+          if (this.#socket === socket) this.#received(bytes);
+        },
+        onClosed: () => {
+          if (this.#socket === socket) this.#goElsewhere('was closed');
+        },
       },
-      onClosed: () => {
-        if (this.#socket === socket) this.#goElsewhere('was closed');
-      },
-    });
+      this.#id,
+    );
     this.#socket = socket ?? null;
     if (this.#socket === null) {
       this.#goElsewhere('was not let in');

@@ -128,13 +128,14 @@ export class Upgrades {
     if (incarnation === null || running === null) return;
     this.#world.say(() => `${id}: is asked to raise the level`);
     this.#checks.levels.asked(incarnation, this.#plan.timing.requestTimeoutMs);
+    const expected = (older ?? newer).highestLevel();
     incarnation.call(() => {
       running.replica.raiseLevel().then(
         () => {
           const { level } = running.replica.status();
           if (!incarnation.alive) return;
           happened();
-          if (level >= (older ?? newer).highestLevel()) return;
+          if (level >= expected) return;
           this.#world.fail('operators are answered', `node ${id} says that the level is raised; it is ${level}`);
         },
         (error: unknown) => {

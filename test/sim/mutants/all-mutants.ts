@@ -1,6 +1,7 @@
 import { nextRelease } from '../../releases/next.ts';
 import { accessMutants } from './access-mutants.ts';
 import { archiveMutants } from './archive-mutants.ts';
+import { authorMutants } from './author-mutants.ts';
 import { clientMutants } from './client-mutants.ts';
 import { keepMutants } from './keep-mutants.ts';
 import { levelMutants } from './level-mutants.ts';
@@ -25,6 +26,7 @@ export const allMutants: readonly Mutant[] = [
   ...snapshotMutants,
   ...storageMutants,
   ...sessionMutants,
+  ...authorMutants,
   ...transactionMutants,
   ...keepMutants,
   ...partMutants,

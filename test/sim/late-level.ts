@@ -1,0 +1,27 @@
+import { AUTHOR_LEVEL } from '../../src/kv/operations/operations.ts';
+import type { Network } from './network.ts';
+import type { Plan } from './plan.ts';
+import { newer, older } from './programs.ts';
+import type { World } from './world.ts';
+
+/**
+ * Makes all nodes announce the version before `AUTHOR_LEVEL` until `plan.authorsFromMs`, so that the cluster starts
+ * below that level and reaches it under load and amid faults. Returns a function that ends this early; it must be
+ * called before the next run, because the versions are global.
+ */
+export function holdLevelBack(world: World, plan: Plan, network: Network): () => void {
+  if (plan.authorsFromMs === 0) return () => {};
+  const versions = [newer, ...(older === null ? [] : [older])].map(({ thisProgram }) => thisProgram);
+  let originals = versions.map((version) => ({ version, newestSpoken: version.newestSpoken }));
+  for (const version of versions) Object.assign(version, { newestSpoken: AUTHOR_LEVEL - 1 });
+  const release = () => {
+    if (originals.length === 0) return;
+    for (const { version, newestSpoken } of originals) Object.assign(version, { newestSpoken });
+    originals = [];
+    // Nodes learn each other's versions only in the handshake.
+    const ids = [...plan.nodeIds, ...plan.spareIds];
+    for (const a of ids) for (const b of ids) network.reset('main', a, b);
+  };
+  world.after(plan.authorsFromMs, release);
+  return release;
+}
