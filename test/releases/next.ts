@@ -45,6 +45,7 @@ const operation: readonly Change[] = [
     replace: 'case Op.count: case Op.incr:',
   },
   { file: 'kv/changes.ts', find: "[Op.incr]: 'incr',", replace: "[Op.count]: 'incr', [Op.incr]: 'incr'," },
+  { file: 'replay/change-tracer.ts', find: "[Op.incr]: 'incr',", replace: "[Op.count]: 'incr', [Op.incr]: 'incr'," },
   {
     file: 'replica/writes/write-path.ts',
     within: 'propose',
