@@ -1,5 +1,6 @@
 import { systemClock, systemRandom } from '../../base/clock.ts';
 import { createSender } from '../../client/nodes/failover.ts';
+import { formatTime } from '../../replay/times.ts';
 import { applyUndo, isAtomic } from '../../undo/apply.ts';
 import { type Plan, planUndo } from '../../undo/plan.ts';
 import { SpillFile } from '../../undo/spill-file.ts';
@@ -45,6 +46,9 @@ export async function undoCommand(options: UndoOptions): Promise<number> {
     const source = { config, archive: options.archive, requirePresent: true };
     const { plan, itemBytesMax } = await withHistory(source, async (history, { onProgress }) => {
       printError(`Selecting changes${describeSelection(selection)}.`);
+      const startMs = history.ranges.at(-1)?.firstTimeMs ?? 0;
+      if ((selection.ids ?? selection.sinceMs) === undefined && startMs > 0)
+        printError(`The history starts at ${formatTime(startMs)}, so earlier changes are not selected.`);
       const settings = await readSettings(nodes);
       const planOptions = { ...settings, force: options.force, values, onProgress };
       return { plan: await planUndo(history, selection, planOptions), ...settings };

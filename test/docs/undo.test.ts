@@ -1,0 +1,74 @@
+import { readFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { startClusterWithUsers } from '../cli/undo/cluster-with-users.ts';
+
+/**
+ * Runs the `tested` commands of docs/guides/undo.md on a three-node cluster, after making the mistakes that the guide
+ * describes. Change ids and times of day in the commands are replaced with the real ones.
+ */
+
+const guide = readFileSync(resolve(import.meta.dirname, '../../docs/guides/undo.md'), 'utf8');
+
+/** Ignores ids, times, sizes and the order of listed keys, but not counts, keys or values. */
+function shapeOf(output: string): string[] {
+  return output
+    .replace(/^There is no archive.*\n|^(replaying|restoring|downloading) .*\n/gm, '')
+    .replace(/\d{4}-\d\d-\d\dT[\d:.]+|\b\d+\.\d+\b|entry \d+|\d+ bytes/g, '#')
+    .replace(/ +/g, ' ')
+    .trim()
+    .split('\n')
+    .sort();
+}
+
+it('docs/guides/undo.md repairs a flush and a bad deployment as shown', async () => {
+  vi.stubEnv('TZ', 'UTC');
+  const { cluster, connectAs } = await startClusterWithUsers();
+  onTestFinished(async () => {
+    vi.unstubAllEnvs();
+    await cluster.stop();
+  });
+  const [shop, deploy] = [await connectAs('shop'), await connectAs('deploy')];
+  const backup = join(cluster.folder, 'before.snapshot');
+  const actual = new Map([['before.snapshot', backup]]);
+  const mark = async (timeOfDay: string) => {
+    await sleep(5);
+    actual.set(timeOfDay, new Date().toISOString());
+    await sleep(5);
+  };
+  const follow = async (heading: string) => {
+    const section = guide.split(/^## /m).find((text) => text.startsWith(heading)) ?? '';
+    const examples = [...section.matchAll(/^```console tested\n\$ raftkv (.+)\n([\s\S]*?)^```$/gm)];
+    expect(examples.length).toBeGreaterThan(0);
+    for (const [, command = '', expected = ''] of examples) {
+      const { code, stdout, stderr } = await cluster.command(
+        ...command.split(' ').map((word) => actual.get(word) ?? word),
+      );
+      expect({ command, code, output: shapeOf(stderr + stdout.replace(backup, 'before.snapshot')) }).toEqual({
+        command,
+        code: 0,
+        output: shapeOf(expected),
+      });
+      const [, flushId] = /^(\S+) .* flush_all \(/m.exec(stdout) ?? [];
+      if (flushId !== undefined) actual.set('5512.0', flushId);
+    }
+  };
+
+  const items = { 'config:currency': 'EUR', 'shop:orders:1': 'paid', 'shop:orders:2': 'paid', 'shop:stock:42': '17' };
+  for (const [key, value] of Object.entries(items)) await shop.set(key, value);
+  await mark('14:02');
+  await deploy.request('flush_all\r\n');
+  await shop.set('shop:orders:3', 'new');
+  await shop.set('shop:stock:42', '0');
+  await follow('Undo a flush_all');
+  await follow('Resolve a conflict');
+  await mark('14:10');
+  await deploy.set('config:currency', 'undefined');
+  await deploy.set('config:beta', 'true');
+  await follow('Revert a bad deployment');
+  await follow('Back up an earlier moment');
+
+  const found = await shop.gets(...Object.keys(items), 'shop:orders:3', 'config:beta');
+  expect(Object.fromEntries(found.map(({ key, value }) => [key, value]))).toEqual({ ...items, 'shop:orders:3': 'new' });
+});
