@@ -37,7 +37,7 @@ export interface Plan {
   readonly flushAtMs: number;
 }
 
-export interface Conflict {
+interface Conflict {
   readonly key: string;
   /** The latest unselected change to this key or, if it has none, to another key of its group. */
   readonly cause: Cause;
