@@ -1,16 +1,18 @@
 import { createHash } from 'node:crypto';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { highestLevel } from '../../src/base/versions.ts';
 import type { connect } from '../../src/client/main.ts';
 import { buildNextRelease, NEXT_VERSION } from '../releases/next.ts';
 import { describeWriters, startWriters, type Writers } from '../releases/writers.ts';
 import { buildCommit } from '../support/build-commit.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
+import { connect as connectPlain } from '../support/memcached-client.ts';
 import { runCommand } from '../support/node-process.ts';
+import { PASSWORD, USER } from '../support/secure-cluster.ts';
 import { filesBelow } from '../support/stored-data.ts';
 
 /**
@@ -33,6 +35,7 @@ type Release = 'first' | 'previous' | 'this' | 'next';
 
 let folder: string;
 let cluster: Cluster;
+let isSecure = false;
 let writers: Writers | undefined;
 /** The release that runs each node from its next start on. */
 const releases = new Map<number, Release>();
@@ -57,9 +60,14 @@ function programOf(release: Release): string | undefined {
   return release === 'this' ? undefined : join(folder, release, 'bin/raftkv.js');
 }
 
-async function startAll(release: Release): Promise<void> {
+async function startAll(release: Release, secure = false): Promise<void> {
   for (const id of ALL) releases.set(id, release);
-  cluster = await startCluster({ program: (id) => programOf(releases.get(id) ?? 'this'), quickElections: true });
+  isSecure = secure;
+  cluster = await startCluster({
+    program: (id) => programOf(releases.get(id) ?? 'this'),
+    quickElections: true,
+    secure,
+  });
   // Loads the commands. Later that would hold up the writers, which share this process, for some 300 ms.
   for (const command of ['status', 'check']) await cluster.command(command);
 }
@@ -74,12 +82,23 @@ async function change(ids: readonly number[], release: Release): Promise<void> {
 
 /** What an operator waits for before the next node, and that all replicas hold the same. */
 async function allWell(): Promise<void> {
+  if (isSecure) return allWellExceptCertificates();
   for (const id of ALL) {
     const url = `http://127.0.0.1:${cluster.node(id).adminPort}/readyz`;
     await until(`node ${id} to be ready`, async () => (await fetch(url)).ok || undefined);
   }
   const isWell = async () => (await cluster.command('status', '--strict')).code === 0;
   await until('raftkv status --strict to succeed', async () => (await isWell()) || undefined);
+  expect(await cluster.command('check')).toMatchObject({ code: 0 });
+}
+
+/** The certificates of a secure test cluster expire tomorrow, which is a health problem. */
+async function allWellExceptCertificates(): Promise<void> {
+  await until('raftkv status to report no other problem', async () => {
+    const { code, stdout } = await cluster.command('status', '--json');
+    const problems: string[] = JSON.parse(stdout).healthProblems;
+    return (code === 0 && problems.every((problem) => /certificate.* expires/.test(problem))) || undefined;
+  });
   expect(await cluster.command('check')).toMatchObject({ code: 0 });
 }
 
@@ -162,6 +181,51 @@ it.each(runs)(
     );
   },
 );
+
+it('a cluster with logins can be rolled back until the level rises, and then records authors and protects sessions', async () => {
+  await startAll('previous', true);
+  await untilLevel(PREVIOUS.level);
+  appendFileSync(join(cluster.folder, 'passwords'), 'eve:other\n');
+  const pem = (name: string) => readFileSync(join(cluster.folder, 'certs', name));
+  const tls = { ca: pem('ca.crt'), cert: pem('client.crt'), key: pem('client.key') };
+  const released: { connect: typeof connect } = await import(
+    pathToFileURL(join(folder, 'previous/dist/library.js')).href
+  );
+  const access = { tls, user: USER, password: PASSWORD };
+  writers = await startWriters(cluster, { connectReleased: released.connect, withTransactions: true, access });
+  const [, oldSession] = (await (await cluster.connect(1)).request('session\r\n')).split(' ');
+  const resume = `session ${oldSession} 1\r\n`;
+
+  await upgrade('this');
+  expect((await cluster.command('status')).stdout).toContain('client sessions are unprotected');
+  await upgrade('previous', [1]);
+  await upgrade('this', [1]);
+  expect(await cluster.command('upgrade', 'finish')).toMatchObject({ code: 0 });
+  await untilLevel(highestLevel());
+  expect((await cluster.command('status')).stdout).not.toContain('unprotected');
+
+  expect(await (await cluster.connect(1)).request(resume)).toBe(`OK ${oldSession} 0`);
+  // The libraries must resume their sessions, which now have an owner, on other nodes.
+  await upgrade('this');
+  const eve = await connectPlain(cluster.node(2).clientPort, undefined, tls);
+  onTestFinished(() => eve.destroy());
+  expect(await eve.set('login', 'eve other')).toBe('STORED');
+  expect(await eve.request(resume)).toBe('SERVER_ERROR session ended: nothing was changed');
+  expect(await eve.set('note', 'x')).toBe('STORED');
+  await expectEveryWriteOnce(writers);
+  await allWell();
+
+  await cluster.kill(2, 'SIGTERM');
+  const { stdout } = await runCommand(['log', 'dump', cluster.directory(2), '--json']);
+  const [before = '', after = ''] = stdout.split(new RegExp(`^.*"level":${highestLevel()}}$`, 'm'));
+  const commandsIn = (text: string) =>
+    text.split('\n').flatMap((line) => (line === '' ? [] : (JSON.parse(line).commands ?? [])));
+  const write = { op: 'cas', key: 'library.released.cas' };
+  expect(commandsIn(before)).toContainEqual(expect.objectContaining(write));
+  expect(before).not.toContain('"author"');
+  expect(commandsIn(after)).toContainEqual(expect.objectContaining({ ...write, author: USER }));
+  expect(commandsIn(after)).toContainEqual({ op: 'set', key: 'note', valueBytes: 1, author: 'eve' });
+});
 
 it.each(runs)(
   'nodes go to the next release one after the other, and back until the upgrade is finished (run %i)',

@@ -1,6 +1,6 @@
 import { type Client, connect as connectLibrary } from '../../src/client/main.ts';
 import { type Cluster, until } from '../support/cluster.ts';
-import { connect, type MemcachedClient, NodeStops, OutcomeUnknown } from '../support/memcached-client.ts';
+import { type MemcachedClient, NodeStops, OutcomeUnknown } from '../support/memcached-client.ts';
 import { differencesAt } from '../support/stored-data.ts';
 
 /**
@@ -34,6 +34,8 @@ interface WriterOptions {
   readonly connectReleased?: typeof connectLibrary;
   /** The libraries also write with `update`, which needs a cluster that has transactions. */
   readonly withTransactions?: boolean;
+  /** The certificates and the login for the libraries, if the cluster is secure. */
+  readonly access?: Partial<Parameters<typeof connectLibrary>[0]>;
 }
 
 /** Receives the name of the writer and the number of the attempt. */
@@ -49,7 +51,7 @@ const CALL_MS_MAX = 60_000;
 
 export async function startWriters(cluster: Cluster, options: WriterOptions = {}): Promise<Writers> {
   const { connectReleased, withTransactions = false } = options;
-  const clientOptions = { nodes: cluster.addresses, timeoutMs: CALL_MS_MAX };
+  const clientOptions = { nodes: cluster.addresses, timeoutMs: CALL_MS_MAX, ...options.access };
   const library = connectLibrary(clientOptions);
   const libraries = new Map([['library', library]]);
   if (connectReleased !== undefined) libraries.set('library.released', connectReleased(clientOptions));
@@ -148,8 +150,8 @@ function openPlainStore(cluster: Cluster, firstNode: number): Store & { close():
   let next = firstNode;
   const connected = async (): Promise<MemcachedClient> => {
     while (connection === null || connection.isClosed()) {
-      const { clientPort = 0 } = cluster.nodes[next++ % cluster.nodes.length] ?? {};
-      connection = await connect(clientPort).catch(() => null);
+      const { id = 0 } = cluster.nodes[next++ % cluster.nodes.length] ?? {};
+      connection = await cluster.connect(id).catch(() => null);
       if (connection === null) await sleep(PAUSE_MS);
     }
     return connection;
