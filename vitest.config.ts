@@ -2,14 +2,13 @@ import { accessSync, constants, readFileSync, statfsSync } from 'node:fs';
 import { availableParallelism, freemem } from 'node:os';
 import { defineConfig } from 'vitest/config';
 
-// Each process of Node.js reads this file when it starts, which takes
-// 45 ms. No test needs it: those with TLS make an authority of their own.
+// Every Node.js process would read this file at startup, which is slow. The TLS tests create their own CA instead.
 delete process.env['NODE_EXTRA_CA_CERTS'];
 
 /** Tests that take minutes: `npm run test:long`. */
 const LONG = ['test/**/*.long.test.ts'];
 
-/** Tests that start the program as a process, and show that it starts, survives a crash and keeps what was released. */
+/** Tests that run raftkv as a process, and check that it starts, survives a crash and stays backward compatible. */
 const PROCESSES = [
   'test/cli/main.test.ts',
   'test/cli/commands/node.test.ts',
@@ -20,8 +19,8 @@ const PROCESSES = [
 ];
 
 /**
- * The other tests from the outside: each feature once more, the examples of the pages, released data, and what other
- * programs make of raftkv. Together they take nearly as long as the unit tests, so they are long tests.
+ * The remaining end-to-end tests: features, documentation examples, data from releases, and third-party tools. Together
+ * they take nearly as long as the unit tests, so they run with the long tests.
  */
 const END_TO_END = [
   'test/cluster/**/*.test.ts',
@@ -34,38 +33,37 @@ const END_TO_END = [
 ];
 
 /**
- * Files of one project share their worker processes: starting a process and loading the source again for each of 130
- * files took a quarter of the CPU time of `npm test`. So a test file must not leave anything behind in its modules, and
- * what it replaced with a mock is put back before the next test.
+ * The files of a project share worker processes, because starting a process and reloading the source for each file is
+ * expensive. A test file must therefore leave no state behind in modules. Mocks are restored before each test.
  */
 const common = {
   pool: 'forks',
   isolate: false,
   setupFiles: 'test/setup.ts',
   restoreMocks: true,
-  // Transforming the source takes half of the CPU time of a run of one file.
+  // Transforming the source dominates the cost of running a single file.
   experimental: { fsModuleCache: true },
   testTimeout: 120_000,
   hookTimeout: 120_000,
 } as const;
 
-/** One core stays free, which is vitest's default; but of two cores both work, which saves a third of the time. */
+/** Leaves one core free, like vitest's default, but uses both cores of a two-core machine. */
 const WORKERS = Math.max(2, availableParallelism() - 1);
 
 const MEMORY_FOLDER = '/dev/shm';
-/** Many times what the clusters that run at the same time write. */
+/** Far more than all concurrent test clusters write. */
 const MEMORY_BYTES_MIN = 2 * 1024 ** 3;
 
 /**
- * `npm test` keeps temporary files in memory if there is enough, unless `TMPDIR` says where. A node fills and syncs
- * space for its log before it serves, and on a disk many tests would wait for that. What a killed process leaves is the
- * same in both places. The long tests and some in `test/storage` write to a disk.
+ * `npm test` keeps temporary files in memory if there is enough and `TMPDIR` is unset. A node preallocates and syncs
+ * its log before it serves, which would slow many tests down on a disk. A killed process leaves the same files either
+ * way. The long tests and some in `test/storage` use a real disk.
  */
 function placeOfFiles(): { readonly TMPDIR?: string } {
   if (process.env['TMPDIR'] !== undefined) return {};
   try {
     accessSync(MEMORY_FOLDER, constants.W_OK);
-    // Some tests start programs that they have written there.
+    // Some tests execute files that they write there.
     if (/^\S+ \/dev\/shm \S+ \S*\bnoexec\b/m.test(readFileSync('/proc/mounts', 'utf8'))) return {};
     const { bavail, bsize } = statfsSync(MEMORY_FOLDER);
     return Math.min(bavail * bsize, freemem()) < MEMORY_BYTES_MIN ? {} : { TMPDIR: MEMORY_FOLDER };
@@ -77,16 +75,16 @@ function placeOfFiles(): { readonly TMPDIR?: string } {
 const short = {
   ...common,
   env: placeOfFiles(),
-  // Some tests wait: for sockets, timers and programs. With a worker less, an eighth of the CPU time is left over.
+  // Tests also wait for sockets, timers and processes, so one worker fewer would leave CPU time unused.
   maxWorkers: WORKERS + 1,
-  // Short tests run most code only briefly. Without these, V8 takes two fifths of their CPU time to optimize it and to
-  // collect garbage. Programs that the tests start run without them.
+  // Short tests run most code only briefly, so these flags reduce V8's optimization and garbage collection work.
+  // Processes that the tests start run without them.
   execArgv: ['--no-turbo-inlining', '--min-semi-space-size=16', '--initial-old-space-size=256'],
 };
 
 const withProcesses = {
   ...short,
-  // Above the sum of what a test waits for, so that a test that fails says what it has waited for.
+  // Longer than the sum of a test's own timeouts, so that a failing test reports what it was waiting for.
   testTimeout: 300_000,
   hookTimeout: 180_000,
 };

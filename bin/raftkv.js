@@ -3,8 +3,7 @@ const { existsSync } = require('node:fs');
 const { join } = require('node:path');
 const { pathToFileURL } = require('node:url');
 
-// Without a listener, SIGUSR1 opens the debugger of Node.js to every
-// user of this machine. So it is there before the program loads.
+// Without a listener, SIGUSR1 opens the Node.js debugger to every local user, so install one before anything loads.
 process.on('SIGUSR1', () => {});
 const isNode = process.argv[2] === 'node';
 const program = join(__dirname, '../dist', isNode ? 'node-main.cjs' : 'main.js');

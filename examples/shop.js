@@ -1,5 +1,5 @@
-// A web shop whose programs share sessions, limits and stock. Start as many as you like, on different ports:
-// `npm start`, then `npm install express express-session express-rate-limit` and `node examples/shop.js 8080`.
+// A web shop whose processes share sessions, rate limits and stock. Start as many as you like, on different ports: `npm
+// start`, then `npm install express express-session express-rate-limit` and `node examples/shop.js 8080`.
 import { randomUUID } from 'node:crypto';
 import express from 'express';
 import { rateLimit } from 'express-rate-limit';
@@ -8,17 +8,17 @@ import { connect, RaftkvError } from 'raftkv';
 import { rateLimitStore } from 'raftkv/rate-limit';
 import { sessionStore } from 'raftkv/session';
 
-// Other nodes than those of `raftkv spawn` are arguments: node examples/shop.js 8080 10.0.0.1:11211 10.0.0.2:11211
+// To use other nodes than those of `raftkv spawn`: node examples/shop.js 8080 10.0.0.1:11211 10.0.0.2:11211
 const [, , port = '8080', ...addresses] = process.argv;
 const nodes = addresses.length > 0 ? addresses : ['127.0.0.1:11211', '127.0.0.1:11212', '127.0.0.1:11213'];
 const store = connect({ nodes });
 
-// The first program chooses the secret that signs the cookies, and fills the shelves. The others find both.
+// The first process generates the cookie secret and the initial stock. The others reuse both.
 await store.add('shop:secret', randomUUID());
 await store.add('stock:tea', '5');
 await store.add('stock:milk', '100');
 
-// A copy that follows the store, so that a visitor who only looks costs it nothing.
+// A local mirror of the stock, so that browsing sends no requests to the cluster.
 const stock = await store.follow('stock:');
 
 const app = express();
@@ -42,7 +42,7 @@ app.post('/cart/:article', (request, response) => {
     response.status(404).json({ error: 'we never had that' });
     return;
   }
-  // An order has the id of its cart, so that a second click on "buy" is no second order.
+  // An order has the id of its cart, so that a second click on "buy" does not create a second order.
   request.session.cart ??= { id: randomUUID(), articles: [] };
   request.session.cart.articles.push(article);
   response.json(request.session.cart.articles);
@@ -68,7 +68,7 @@ app.post('/orders', tenOrdersAnHour, async (request, response) => {
 
 class SoldOut extends Error {}
 
-/** Takes all articles from the stock, or none. */
+/** Removes all articles from the stock atomically, or none of them. */
 async function placeOrder({ id, articles }) {
   await store.transact(async (transaction) => {
     if ((await transaction.get(`order:${id}`)) !== null) return;
@@ -83,7 +83,7 @@ async function placeOrder({ id, articles }) {
 
 app.use((error, _request, response, next) => {
   if (error instanceof SoldOut) response.status(409).json({ error: error.message });
-  // No majority of the nodes can be reached. To buy the same cart again is safe.
+  // No majority of the nodes is reachable. Retrying with the same cart is safe.
   else if (error instanceof RaftkvError) response.status(503).json({ error: error.code });
   else next(error);
 });

@@ -4,15 +4,14 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, w
 import { dirname, join } from 'node:path';
 
 /**
- * Makes `dist/` from the source, if it is not that of this source already. Nodes may be running from it meanwhile, and
- * load parts of it only when they need them. So each file takes its place at one moment, those that begin a program
- * last, and the files of the build before stay.
+ * Builds `dist/` unless it is up to date. Running nodes may load files from it lazily during the build, so each file is
+ * replaced atomically, entry points last, and the files of the previous build are kept.
  *
  *   node scripts/build.js [--clean]     builds in any case, and leaves nothing of earlier builds, as in a package
  */
 const OUT = 'dist';
 const NEW = 'build/dist';
-/** Says what `dist/` was made of, and which files belong to it. */
+/** Records which source `dist/` was built from, and which files belong to that build. */
 const RECORD = `${OUT}/build.json`;
 const STEPS = [
   ['node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json'],
@@ -23,7 +22,7 @@ const STEPS = [
 const SOURCES = [
   'src',
   'scripts',
-  // The lessons play them.
+  // The lessons replay these files.
   'test/raft/transcripts',
   'package.json',
   'package-lock.json',
@@ -31,7 +30,7 @@ const SOURCES = [
   'tsconfig.build.json',
   'tsconfig.types.json',
 ];
-/** The other files are only loaded by these, and by those in `adapters/`. */
+/** The entry points. Other files are loaded only by these and by those in `adapters/`. */
 const ENTRIES = ['main.js', 'node-main.cjs', 'child-main.cjs', 'library.js', 'library.cjs'];
 
 const isClean = process.argv.includes('--clean');
@@ -63,7 +62,7 @@ function buildAll() {
   writeFileSync(RECORD, JSON.stringify({ source, files }));
 }
 
-/** Fits the paths in a source map to the folder `dist`, which is one level above the one where it was made. */
+/** Adjusts the paths in a source map for `dist`, which is one level above the directory it was generated in. */
 function moveUp(path) {
   const map = JSON.parse(readFileSync(path, 'utf8'));
   map.sources = map.sources.map((source) => source.replace('../', ''));
@@ -79,7 +78,7 @@ function readRecord() {
   }
 }
 
-/** The commit of this folder, marked if files differ from it; empty without git or outside of a clone. */
+/** The current commit, marked if the working tree is dirty. Empty without git or outside a clone. */
 function readCommit() {
   // A package that is built inside another project must not take the commit of that project.
   const env = { ...process.env, GIT_CEILING_DIRECTORIES: dirname(process.cwd()) };

@@ -5,14 +5,14 @@ import { build } from 'esbuild';
 import { buildLessons, buildPage } from './page.js';
 
 /**
- * Joins the modules in `build/`, and the packages that they use, to a few files, because Node.js needs longer to find
- * and open 250 modules than to compile them (docs/internals/design/performance.md, "Bundling"). What a command imports
- * only when it runs stays a file of its own.
+ * Bundles the modules in `build/` and their dependencies into a few files, because Node.js takes longer to resolve and
+ * open hundreds of modules than to compile them (docs/internals/design/performance.md, "Bundling"). Code that a command
+ * imports lazily stays in a separate chunk.
  */
 const [, , OUT] = process.argv;
 const { version, peerDependencies, exports } = JSON.parse(readFileSync('package.json', 'utf8'));
 
-/** The licenses of the packages of which `inputs` names files. Each asks for a copy of its text. */
+/** The license texts of the packages in `inputs`. Each license requires its text to be distributed. */
 function licensesOf(inputs) {
   const folders = inputs.flatMap((file) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []);
   return [...new Set(folders)].sort().map((folder) => {
@@ -56,7 +56,7 @@ const options = {
   outdir: OUT,
   bundle: true,
   splitting: true,
-  // The peers are those of the program.
+  // Peer dependencies are provided by the application.
   external: Object.keys(peerDependencies),
   platform: 'node',
   format: 'esm',
@@ -112,5 +112,5 @@ writeFileSync(`${OUT}/licenses.txt`, licensesOf(Object.keys(metafile.inputs)).jo
 await buildPage(`${OUT}/page.html`);
 await buildLessons(`${OUT}/learn.html`);
 
-// The manual page comes from the program that it describes.
+// The man page is generated from the CLI itself.
 writeFileSync(`${OUT}/raftkv.1`, execFileSync(process.execPath, [`${OUT}/main.js`, 'man']));

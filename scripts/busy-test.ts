@@ -1,11 +1,11 @@
 /**
- * Runs the tests again and again on a machine that is kept busy, to find the ones that depend on its speed:
+ * Runs the tests repeatedly under CPU load, to find those that depend on the machine's speed:
  *
  *   npm run test:busy -- --loops 2 --runs 10 [vitest filters and options]
  *
- * Builds once, then starts the busy loops, each a process at normal priority, and runs what `npm test` runs. Prints the
- * seconds and the failed tests of each run, and ends with exit code 1 unless every run passed. The busy loops end with
- * this process, however it ends.
+ * Builds once, starts the busy loops as processes with normal priority, and runs the same tests as `npm test`. Prints
+ * the duration and the failed tests of each run, and exits with code 1 unless every run passed. The busy loops exit
+ * with this process, even if it is killed.
  */
 import { type ChildProcess, type StdioOptions, spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -16,7 +16,7 @@ import type { JsonTestResults } from 'vitest/node';
 const ROOT = resolve(import.meta.dirname, '..');
 const VITEST = join(ROOT, 'node_modules/vitest/vitest.mjs');
 const PROJECTS = ['--project', 'unit', '--project', 'processes'];
-/** Ends once its parent is another process, which is how a killed parent shows. */
+/** A busy loop that exits when its parent pid changes, which means that the parent has died. */
 const BUSY_LOOP = `
   const parent = process.ppid;
   for (;;) {
@@ -25,7 +25,7 @@ const BUSY_LOOP = `
     if (process.ppid !== parent) process.exit();
   }`;
 
-/** What this script does not know is meant for vitest, in its order. */
+/** Unknown arguments are passed to vitest in their original order. */
 const passedOn = process.argv.slice(2);
 const loops = takeOption('--loops', 2);
 const runs = takeOption('--runs', 10);
@@ -63,7 +63,7 @@ function run(args: readonly string[]): Promise<{ code: number | null; output: st
   });
 }
 
-/** The names of the tests that failed, and of the files that failed without one. */
+/** The names of the failed tests, and of the files that failed outside any test. */
 function failures(report: string): string[] {
   const names: string[] = [];
   const { testResults }: JsonTestResults = JSON.parse(readFileSync(report, 'utf8'));

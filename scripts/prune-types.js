@@ -2,8 +2,8 @@ import { cpSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } fr
 import { dirname, join, relative } from 'node:path';
 
 /**
- * Removes from a folder of types what the exports of the package do not need. The compiler writes the types of all
- * modules that the library loads, which are nearly all of the program. Then copies the rest for the CommonJS build.
+ * Removes the declaration files that the package's exports do not need; the compiler emits them for every module that
+ * the library loads, which is nearly all of raftkv. Then copies the remaining files for the CommonJS build.
  */
 const [, , FOLDER] = process.argv;
 const { exports } = JSON.parse(readFileSync('package.json', 'utf8'));

@@ -4,29 +4,29 @@ import { join } from 'node:path';
 import { reservePorts } from '../../src/library/ports.ts';
 import { type NodeProcess, startNodeProcess } from '../../test/support/node-process.ts';
 
-/** Three nodes of one build, as processes, whose use of the CPU is read from `/proc`: Linux only. */
+/** Three node processes of one build, whose CPU usage is read from `/proc`. Linux only. */
 export interface MeasuredCluster {
   readonly clientPorts: readonly number[];
   cpu(): CpuTimes;
-  /** Resolves when the processes have ended. */
+  /** Resolves when the processes have exited. */
   stop(): Promise<void>;
 }
 
-/** The time that all nodes together have spent since they started. */
+/** The total CPU time of all nodes since they started. */
 export interface CpuTimes {
   readonly userUs: number;
   readonly systemUs: number;
-  /** What the thread of the event loop spent of both. */
+  /** The user and system time of the event loop threads alone. */
   readonly mainThreadUs: number;
 }
 
 const NODES = 3;
-/** The longest that a cluster can allow. */
+/** The largest item size that a cluster can be configured for. */
 const ITEM_BYTES_MAX = 8 * 1024 * 1024;
-/** `/proc` counts in hundredths of a second (`USER_HZ`), whatever the kernel does itself. */
+/** `/proc` counts in hundredths of a second (`USER_HZ`), regardless of the kernel's tick rate. */
 const CLOCK_TICK_US = 10_000;
 
-/** A folder that is removed when this process ends. */
+/** Creates a directory that is removed when this process exits. */
 export function temporaryFolder(): string {
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-performance-'));
   process.on('exit', () => rmSync(folder, { recursive: true, force: true }));
@@ -74,7 +74,7 @@ function cpuOf(pid: number): CpuTimes {
   return { userUs, systemUs, mainThreadUs: mainUserUs + mainSystemUs };
 }
 
-/** The fields 14 and 15 of proc_pid_stat(5). The second one is a name in parentheses that may contain spaces. */
+/** Reads fields 14 and 15 of proc_pid_stat(5). Field 2 is a name in parentheses that may contain spaces. */
 function times(file: string): readonly [userUs: number, systemUs: number] {
   const text = readFileSync(file, 'latin1');
   const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');

@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 
 /**
- * A closed loop of clients: each connection sends so many requests at once, waits for all replies, and sends the next.
- * It counts the bytes of the replies instead of parsing them, so that it costs much less than the nodes that it loads.
+ * A closed-loop load generator: each connection sends a batch of requests, waits for all replies, and repeats. It
+ * counts reply bytes instead of parsing them, so that it uses much less CPU than the nodes under test.
  */
 export interface Work {
   readonly operation: 'set' | 'get';
@@ -21,9 +21,9 @@ export interface Load {
 
 const KEYS_MAX = 100_000;
 const KEY_DIGITS = 10;
-/** Bounds the store of the nodes, and the memory of the requests that are made in advance. */
+/** Bounds the size of the store, and the memory of the pregenerated requests. */
 const VALUE_BYTES_TOTAL_MAX = 64 * 1024 * 1024;
-/** Groups of requests that are made before the load begins and sent again and again, in an order of no meaning. */
+/** The maximum number of request batches that are pregenerated and then sent repeatedly in arbitrary order. */
 const GROUPS_MAX = 1024;
 const STORED_BYTES = 'STORED\r\n'.length;
 /** The number of keys that one connection writes at once before a load of gets. */

@@ -3,15 +3,15 @@ import { SourceMap } from 'node:module';
 import { relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-/** Divides the samples of CPU profiles among the phases of an operation. */
+/** Attributes CPU profile samples to the phases of an operation. */
 
-/** What `node --cpu-prof` writes, as far as it is used here. Times are in µs of the monotonic clock. */
+/** The subset of the `node --cpu-prof` format that is used here. Times are in µs of the monotonic clock. */
 interface CpuProfile {
   readonly nodes: readonly ProfileNode[];
   readonly startTime: number;
   /** The node that was running at each sample. */
   readonly samples: readonly number[];
-  /** The time from the sample before. */
+  /** The time since the previous sample. */
   readonly timeDeltas: readonly number[];
 }
 
@@ -27,8 +27,8 @@ interface ProfileNode {
 }
 
 /**
- * The phases by the beginning of the path of a source file, in the order of a write. The first that fits counts. Time
- * in functions of Node.js belongs to the phase whose code called them.
+ * Maps source path prefixes to phases, in the order a write passes through them. The first match wins. Time in Node.js
+ * internals is attributed to the calling phase.
  */
 const PHASES: readonly (readonly [path: string, phase: string])[] = [
   ['memcached/', 'parse requests, encode replies'],
@@ -52,7 +52,7 @@ const GARBAGE_COLLECTION = 'garbage collection (main thread)';
 const IDLE = '(idle)';
 
 export class PhaseCounter {
-  /** The sampled time of each phase, and of each function by itself. Only their ratios mean anything. */
+  /** The sampled time of each phase, and the self time of each function. Only the ratios are meaningful. */
   readonly phases = new Map<string, number>();
   readonly functions = new Map<string, number>();
   readonly #src: string;
@@ -97,7 +97,7 @@ export class PhaseCounter {
     return places;
   }
 
-  /** Returns the path of the source file below `src`; null if the function is not of this program. */
+  /** Returns the path of the source file relative to `src`, or null if the function is not part of raftkv. */
   #sourceOf({ callFrame }: ProfileNode): string | null {
     const { url, lineNumber, columnNumber } = callFrame;
     if (!url.startsWith('file:') || url.includes('/node_modules/')) return null;

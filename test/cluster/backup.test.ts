@@ -10,7 +10,7 @@ import { runCommand } from '../support/node-process.ts';
 import { differencesAt } from '../support/stored-data.ts';
 
 /**
- * A backup of a cluster that is being written to, and a cluster of five nodes that begins with it:
+ * Backs up a cluster under write load, and restores the backup as a five-node cluster:
  *
  *   three nodes, under load ── snapshot save ─▶ file ── inspect ── snapshot restore ─▶ five nodes, the same items
  */
@@ -21,7 +21,7 @@ const FIVE = [1, 2, 3, 4, 5];
 let cluster: Cluster;
 let five: Cluster;
 let backup: string;
-/** Writes acknowledged before the backup was asked for, and all that were. */
+/** The writes acknowledged before the backup was requested. `all` also has the later ones. */
 let before: ReadonlyMap<string, string>;
 let all: ReadonlyMap<string, string>;
 showLogOfFailure(() => cluster);
@@ -40,7 +40,7 @@ afterAll(async () => {
 
 const keyOf = (i: number) => `kept${i}`;
 
-/** Every item with its flags and cas unique, by a linearizable read; and with its expiry time, as the node has it. */
+/** Every item with its flags and CAS value (from a linearizable read) and its expiry time on that node. */
 async function itemsAt(of: Cluster, id: number): Promise<{ items: unknown[]; expiries: string[] }> {
   const client = await of.connect(id);
   const items = await client.gets(...Array.from({ length: ITEMS }, (_, i) => keyOf(i)));
@@ -57,7 +57,7 @@ describe('a backup', () => {
     for (let i = 0; i < ITEMS; i++) {
       const options = { flags: i * 1000, exptime: i % 3 === 0 ? 3600 + i : 0 };
       replies.push(client.set(keyOf(i), 'é'.repeat(i % 50) + i, options));
-      // So that uniques are not simply ascending.
+      // Keeps the CAS values from simply ascending.
       if (i % 7 === 0) replies.push(client.request(`touch ${keyOf(i >> 1)} ${5000 + i}\r\n`));
       if (i % 5 === 0) replies.push(client.store('append', keyOf(i >> 1), '+'));
     }
@@ -65,7 +65,7 @@ describe('a backup', () => {
     const { load, stored } = startKeyedLoad(cluster, 'load', { clients: 8, pauseMs: 10 });
     await load.progress(500);
     before = new Map(stored);
-    // In a process of its own, which ends by itself.
+    // Runs in a separate process, which must exit by itself.
     const saved = await runCommand(['snapshot', 'save', backup, '--config', cluster.operatorFile]);
     await load.progress(100);
     await load.stop();
@@ -76,7 +76,7 @@ describe('a backup', () => {
     expect(await cluster.command('snapshot', 'save', backup)).toMatchObject({ code: 1 });
   });
 
-  it('is verified by inspect, and refused where it was changed', async () => {
+  it('is verified by inspect, and rejected if it was modified', async () => {
     const { code, stdout } = await runCommandInProcess(['snapshot', 'inspect', backup, '--json']);
     expect(code).toBe(0);
     const facts = JSON.parse(stdout) as Record<string, number>;
@@ -93,7 +93,7 @@ describe('a backup', () => {
     expect(await five.command('snapshot', 'restore', damaged)).toMatchObject({ code: 1 });
   });
 
-  it('passes through pipes, from a cluster to another', async () => {
+  it('can be piped from one cluster to another', async () => {
     const raftkv = (...args: string[]) => `"${process.execPath}" "${PROGRAM}" snapshot ${args.join(' ')}`;
     const data = join(five.folder, 'from a pipe');
     const save = raftkv('save', '-', '--config', cluster.operatorFile);
@@ -106,7 +106,7 @@ describe('a backup', () => {
   it('becomes a cluster of five nodes with equal contents', async () => {
     const restored = await five.command('snapshot', 'restore', backup);
     expect(restored).toMatchObject({ code: 0 });
-    // There is something now that it would overwrite.
+    // The data directory now has data that a restore would overwrite.
     expect(await five.command('snapshot', 'restore', backup)).toMatchObject({ code: 1 });
     await Promise.all(FIVE.map((id) => five.start(id)));
     await Promise.all(FIVE.map((id) => five.serving(id)));
@@ -116,13 +116,13 @@ describe('a backup', () => {
       expect(await itemsAt(five, id)).toEqual(original);
       expect(await differencesAt(five, id, before)).toEqual([]);
     }
-    // The node that was restored has made voters of the others, who started empty.
+    // The restored node has promoted the others, which started empty, to voters.
     await until('five voters', async () => ((await five.status(1))?.voters.length === FIVE.length ? true : undefined));
     const idsOf = await Promise.all(FIVE.map(async (id) => (await five.status(id))?.clusterId));
     expect(new Set(idsOf)).toEqual(new Set([expect.not.stringMatching((await cluster.status(1))?.clusterId ?? '')]));
   });
 
-  it('goes on like the cluster that it was taken from', async () => {
+  it('behaves like the original cluster once restored', async () => {
     const client = await five.connect(2);
     const [item] = await client.gets(keyOf(9));
     expect(await client.store('cas', keyOf(9), 'changed', { unique: item?.unique ?? 0n })).toBe('STORED');
@@ -132,7 +132,7 @@ describe('a backup', () => {
     expect(await (await five.connect(five.running()[0] ?? 0)).get(keyOf(9))).toBe('changed');
   });
 
-  it('is stale if it comes from the only node that is left, and then has all that this node had applied', async () => {
+  it('is stale if taken from the only surviving node, and contains everything that node had applied', async () => {
     await cluster.caughtUp();
     const [last = 0, ...lost] = cluster.running();
     await Promise.all(lost.map((id) => cluster.kill(id)));

@@ -3,12 +3,12 @@ import { pathToFileURL } from 'node:url';
 import { afterEach, describe, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 
-/** A replica that differs from the others is found by `raftkv check`. */
+/** Tests that `raftkv check` detects a replica that has diverged from the others. */
 
 const VICTIM = 2;
-/** The program before it is bundled, in which one module can be changed. */
+/** The unbundled build, in which a single module can be patched. */
 const BUILD = pathToFileURL(`${import.meta.dirname}/../../build/`).href;
-/** Has the process store another value than the others under this key, as faulty memory or a bug would. */
+/** Makes the process store a different value than the other nodes under one key, as bad memory or a bug would. */
 const FLIP = `import { Store } from '${BUILD}kv/items/store.js';
 const { insert } = Store.prototype;
 Store.prototype.insert = function (...args) {
@@ -47,7 +47,7 @@ async function start(): Promise<void> {
 afterEach(() => cluster?.stop());
 showLogOfFailure(() => cluster);
 
-/** The victim says that it is out of service, and why; its clients are told at once. */
+/** Checks that the victim reports why it is out of service, and fails client requests immediately. */
 async function expectOutOfService(): Promise<void> {
   const problem = await until('the victim to take itself out of service', async () => {
     const status = await cluster.status(VICTIM);
@@ -61,7 +61,7 @@ async function expectOutOfService(): Promise<void> {
   expect(stdout).toContain(problem);
 }
 
-/** What the node's error says to do; this time its memory is in order. */
+/** Applies the remedy from the node's error message, this time without the injected corruption. */
 async function heal(): Promise<void> {
   await cluster.kill(VICTIM, 'SIGTERM');
   await expect(cluster.start(VICTIM)).rejects.toThrow(/ended \(1\)/);
@@ -71,8 +71,8 @@ async function heal(): Promise<void> {
   await cluster.serving(VICTIM);
 }
 
-describe('replicas that differ', () => {
-  it('are found by raftkv check; the one that differs from the majority is out of service until it is emptied', async () => {
+describe('diverged replicas', () => {
+  it('are detected by raftkv check, and the minority replica stays out of service until it is wiped', async () => {
     await start();
     expect(await checked()).toMatchObject({
       code: 0,

@@ -4,7 +4,7 @@ import type { MemcachedClient } from '../support/memcached-client.ts';
 import { seededRandom } from '../support/random.ts';
 
 /**
- * The client protocol against three real processes: on every node, from many clients at once, in any shape of bytes.
+ * Tests the client protocol against three real processes: on every node, with concurrent clients, and fragmented input.
  */
 
 const NODES = [1, 2, 3];
@@ -15,7 +15,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.stop());
 
-/** A request and the exact reply, without the last CRLF. `{k}` is a key of this run's own. */
+/** Requests and their exact replies, without the final CRLF. `{k}` is replaced by a key unique to the run. */
 const CONVERSATION: readonly (readonly [string, string])[] = [
   ['get {k}', 'END'],
   ['set {k} 7 0 5\r\nhello', 'STORED'],
@@ -71,7 +71,7 @@ describe('every node', () => {
       const named = (text: string) => text.replaceAll('{k}', `talk${id}`);
       const shape = reply.endsWith('END') ? 'block' : 'line';
       expect([request, await client.request(`${named(request)}\r\n`, shape)]).toEqual([request, named(reply)]);
-      // What follows a bad chunk is read as a command of its own.
+      // The bytes after a bad chunk are parsed as a separate command.
       if (reply.includes('bad data chunk')) expect(await client.reply()).toBe('ERROR');
     }
     expect(await client.request('version\r\n')).toMatch(/^VERSION 1\.\d+\.\d+$/);
@@ -82,7 +82,7 @@ describe('every node', () => {
     expect(await client.rest()).toBe('');
   });
 
-  it.each(NODES)('executes noreply commands and answers nothing: node %i', async (id) => {
+  it.each(NODES)('executes noreply commands without replying: node %i', async (id) => {
     const client = await cluster.connect(id);
     const key = `quiet${id}`;
     const commands = [
@@ -98,7 +98,7 @@ describe('every node', () => {
     expect(reply).toBe(`VALUE ${key} 0 2\r\n50\r\nEND`);
   });
 
-  it('sees a write as soon as any other node has acknowledged it, with the same cas unique', async () => {
+  it('sees a write as soon as any other node has acknowledged it, with the same CAS value', async () => {
     const clients = await Promise.all(NODES.map((id) => cluster.connect(id)));
     for (let round = 0; round < 30; round++) {
       const writer = clients[round % 3] as MemcachedClient;
@@ -120,7 +120,7 @@ describe('every node', () => {
 });
 
 describe('many clients', () => {
-  it('get all replies, all right: 20 clients, 100 mixed commands each, over all nodes', async () => {
+  it('get correct replies: 20 clients, 100 mixed commands each, across all nodes', async () => {
     const starter = await cluster.connect(1);
     await starter.set('total', '0');
     const increments = await Promise.all(
@@ -152,7 +152,7 @@ describe('many clients', () => {
     }
   });
 
-  it('have one winner when they cas from the same unique, and set makes all of them lose', async () => {
+  it('have one winner when they cas with the same CAS value, and none after a set', async () => {
     const clients = await Promise.all(Array.from({ length: 21 }, (_, i) => cluster.connect((i % 3) + 1)));
     const first = clients[0] as MemcachedClient;
     await first.set('casrace', 'start');
@@ -182,10 +182,10 @@ describe('many clients', () => {
   });
 });
 
-describe('bytes', () => {
+describe('request bytes', () => {
   const everyByte = Array.from({ length: 256 }, (_, byte) => String.fromCharCode(byte)).join('');
 
-  it('come back as they were, whatever they are', async () => {
+  it('round-trip unchanged, whatever their values', async () => {
     const [writer, reader] = [await cluster.connect(1), await cluster.connect(3)];
     const values = [
       everyByte,
@@ -205,7 +205,7 @@ describe('bytes', () => {
     expect(await reader.get(key)).toBe('odd key');
   });
 
-  it('of the largest item pass, and of one byte more are refused in one reply', async () => {
+  it('are accepted up to the item size limit, and rejected with a single reply above it', async () => {
     const [writer, reader] = [await cluster.connect(2), await cluster.connect(3)];
     const large = 'x'.repeat(1024 * 1024 - 512);
     expect(await writer.set('large', large)).toBe('STORED');
@@ -214,7 +214,7 @@ describe('bytes', () => {
     expect(await reader.get('large')).toBeNull();
   });
 
-  it('may come one at a time', async () => {
+  it('may arrive one at a time', async () => {
     const client = await cluster.connect(2);
     const text = 'set slow 1 0 4\r\n\r\n\r\n\r\nappend slow 0 0 1\r\n!\r\nget slow\r\ndelete slow\r\n';
     for (const byte of text) {
@@ -237,7 +237,7 @@ describe('bytes', () => {
     }
   });
 
-  it('may come as one pipeline of thousands of requests, answered in order', async () => {
+  it('may arrive as one pipeline of thousands of requests, which get replies in order', async () => {
     await Promise.all(
       NODES.map(async (id) => {
         const client = await cluster.connect(id);
@@ -258,7 +258,7 @@ describe('bytes', () => {
     );
   });
 
-  it('of writes and reads in turn take effect in the order sent', async () => {
+  it('of alternating writes and reads take effect in the order sent', async () => {
     await Promise.all(
       NODES.map(async (id) => {
         const client = await cluster.connect(id);
@@ -281,7 +281,7 @@ describe('bytes', () => {
 });
 
 describe('flush_all', () => {
-  it('empties every node, and spares what is written after it', async () => {
+  it('empties every node, and does not affect later writes', async () => {
     const clients = await Promise.all(NODES.map((id) => cluster.connect(id)));
     const [first, second, third] = clients as [MemcachedClient, MemcachedClient, MemcachedClient];
     await first.set('before', 'x');
@@ -294,7 +294,7 @@ describe('flush_all', () => {
   });
 });
 
-/** Stands for a reply that other clients have a say in. */
+/** Placeholder for a reply that depends on other clients. */
 const ANY_NUMBER = 'any number';
 
 interface Step {
@@ -303,7 +303,7 @@ interface Step {
   readonly shape: 'line' | 'block';
 }
 
-/** Random commands on keys of one client's own, with the replies that they must get. */
+/** Generates random commands on keys private to one client, with their expected replies. */
 function mixedScript(prefix: string, random: () => number, count: number): Step[] {
   const items = new Map<string, string>();
   const below = (limit: number) => Math.floor(random() * limit);

@@ -3,7 +3,7 @@ import { installedMemcached, type RunningMemcached, startMemcached } from '../fu
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
 import { connect, type MemcachedClient } from '../support/memcached-client.ts';
 
-/** `raftkv copy` from the memcached of this machine into a real cluster. Other sources: test/cli/commands. */
+/** Tests `raftkv copy` from the installed memcached into a real cluster. For other sources, see test/cli/commands. */
 
 const version = installedMemcached();
 const hasMeta = version !== null && Number.parseFloat(version) >= 1.6;
@@ -29,13 +29,13 @@ describe.skipIf(!hasMeta)('raftkv copy from memcached', () => {
     await Promise.all([cluster?.stop(), memcached?.stop()]);
   });
 
-  /** Every thirtieth key cannot stand in a line of the text protocol. */
+  /** Every thirtieth key is not valid in the text protocol. */
   const isBinary = (i: number) => i % 30 === 0;
   const keyOf = (i: number) => (isBinary(i) ? `binary ${i}\r\n` : `key:\xe4\xa0/${i}`);
   const wordOf = (i: number) => Buffer.from(keyOf(i), 'latin1').toString('base64');
   const textOf = (i: number) => `${i}\r\nEN\r\n`.repeat(1 + (i % 100));
 
-  /** Sends a request for each item, whose reply has one line, and returns the replies. */
+  /** Sends one request per item and returns the single-line replies. */
   async function ask(client: MemcachedClient, requestOf: (i: number) => string): Promise<string[]> {
     const replies: string[] = [];
     for (let from = 0; from < ITEMS; from += BATCH) {
@@ -50,7 +50,7 @@ describe.skipIf(!hasMeta)('raftkv copy from memcached', () => {
     return { code, ...JSON.parse(stdout) };
   };
 
-  it('takes over every item once, and memcached evicts the same items as without it', async () => {
+  it('copies every item once, without changing which items memcached evicts', async () => {
     const stored = await ask(source, (i) => {
       const value = textOf(i);
       return `ms ${wordOf(i)} ${value.length} b F${i * 800_000} T${i % 3 === 0 ? 0 : 10_000 + i}\r\n${value}\r\n`;
@@ -64,7 +64,7 @@ describe.skipIf(!hasMeta)('raftkv copy from memcached', () => {
       for (const [i, line] of (await ask(client, facts)).entries()) {
         const [known, ttl] = line.split(' t');
         expect(known).toBe(`HD h0 f${i * 800_000} s${textOf(i).length}`);
-        // Any time that this test may have taken.
+        // Allows for however long this test has taken.
         expect(i % 3 === 0 ? -1 : 10_000 + i - Number(ttl)).toBeLessThan(1000);
         expect(Number(ttl) < 0).toBe(i % 3 === 0);
       }

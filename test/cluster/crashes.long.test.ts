@@ -21,12 +21,12 @@ itSurvivesCrashes(() => cluster, {
   pauseMs: 0,
 });
 
-describe('three of five killed', () => {
+describe('killing three of five nodes', () => {
   let five: Cluster;
   showLogOfFailure(() => five);
   afterAll(() => five?.stop());
 
-  it('leave no quorum: no write is acknowledged, and what waits is answered once three run again', async () => {
+  it('leaves no quorum: no write is acknowledged, and pending requests complete once three nodes are up', async () => {
     five = await startCluster({ nodes: 5, quickElections: true });
     const leader = await five.leader();
     const followers = five.running().filter((id) => id !== leader);

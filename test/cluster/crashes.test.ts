@@ -3,7 +3,7 @@ import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster
 import { itSurvivesCrashes } from './crashes.ts';
 import { expectLinearizableUnderFaults } from './fault-history.ts';
 
-/** One short history with every fault in it. The long tests record many, with more between the faults. */
+/** Records one short history that includes every kind of fault. The long tests record many longer ones. */
 const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
 
 let cluster: Cluster;
@@ -19,10 +19,7 @@ describe('a history recorded under kills, pauses and partitions', () => {
     expectLinearizableUnderFaults(cluster, { seed: SEED, repeats: 1, progress: 150 }));
 });
 
-/**
- * That history has leaders killed. Leaders that stop under load are in the long tests, counters in
- * `docs/recipes.test.ts`.
- */
+/** The history above covers leader kills. Graceful stops are in the long tests, counters in `docs/recipes.test.ts`. */
 itSurvivesCrashes(() => cluster, {
   leaders: 0,
   stops: 0,

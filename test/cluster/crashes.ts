@@ -5,29 +5,29 @@ import { connect, type MemcachedClient } from '../support/memcached-client.ts';
 import { differencesAt, itemsHeldBy } from '../support/stored-data.ts';
 
 /**
- * Processes die and stop; nothing acknowledged is lost, nothing is applied twice, nothing stale is read. The short and
- * the long tests differ in how often each thing happens. The cluster must be partitionable.
+ * Shared tests that kill and pause nodes, and check that no acknowledged write is lost or applied twice and no read is
+ * stale. The short and long suites differ in how often each fault occurs. The cluster must be partitionable.
  */
 
 const NODES = [1, 2, 3];
 const CLIENTS = 12;
 
 export interface CrashRounds {
-  /** Leaders killed under load; 0: not in this run. */
+  /** How many leaders to kill under load; 0 skips the test. */
   readonly leaders: number;
-  /** Leaders that are told to stop under load; 0: not in this run. */
+  /** How many leaders to stop gracefully under load; 0 skips the test. */
   readonly stops: number;
-  /** Times that all nodes are killed at once under load. */
+  /** How many times to kill all nodes at once under load. */
   readonly blackouts: number;
   readonly pauses: number;
   readonly isolations: number;
-  /** Leaders killed while increments go through followers; 0: not in this run. */
+  /** How many leaders to kill while increments go through followers; 0 skips the test. */
   readonly increments: number;
-  /** Between two requests of a client. */
+  /** The delay between a client's requests. */
   readonly pauseMs: number;
 }
 
-/** Kills the nodes, asks a survivor to write and read, and starts one of them again. */
+/** Kills the nodes, sends a write and a read to a survivor, and restarts one of the killed nodes. */
 export async function killAndBringBack(on: Cluster, ids: readonly number[]): Promise<void> {
   const survivor = on.running().find((id) => !ids.includes(id)) ?? 0;
   const before = await on.connect(survivor);
@@ -52,10 +52,10 @@ async function restart(on: Cluster, ...ids: number[]): Promise<void> {
   await Promise.all(ids.map((id) => on.serving(id)));
 }
 
-/** What a killed node leaves on its disk does not matter here, so the nodes need no processes of their own. */
+/** These tests do not depend on what a killed node leaves on disk, so the nodes can run in-process. */
 export function itGoesOnAfterKills(cluster: () => Cluster): void {
   describe('a killed follower', () => {
-    it('catches up when it comes back, with what was deleted meanwhile', async () => {
+    it('catches up after a restart, including the deletes it missed', async () => {
       const leader = await cluster().leader();
       const [follower = 0] = NODES.filter((id) => id !== leader);
       const client = await cluster().connect(leader);
@@ -80,7 +80,7 @@ export function itGoesOnAfterKills(cluster: () => Cluster): void {
   });
 
   describe('without a quorum', () => {
-    it('no write is acknowledged, and what waits is answered once a quorum is back', async () => {
+    it('no write is acknowledged, and pending requests complete once the quorum is restored', async () => {
       await killAndBringBack(cluster(), await cluster().followers());
       await restart(cluster(), ...NODES.filter((id) => !cluster().isRunning(id)));
     });
@@ -89,7 +89,7 @@ export function itGoesOnAfterKills(cluster: () => Cluster): void {
 
 export function itSurvivesCrashes(cluster: () => Cluster, rounds: CrashRounds): void {
   describe.runIf(rounds.leaders > 0)(`leaders killed ${rounds.leaders} times in a row under load`, () => {
-    it('cost no acknowledged write, and the replicas stay alike', async () => {
+    it('lose no acknowledged write, and the replicas stay identical', async () => {
       const { load, stored } = startKeyedLoad(cluster(), 'rolling', { clients: CLIENTS, pauseMs: rounds.pauseMs });
       onTestFinished(() => load.stop());
       await load.progress(200);
@@ -130,7 +130,7 @@ export function itSurvivesCrashes(cluster: () => Cluster, rounds: CrashRounds): 
 
   describe('without a quorum', () => {
     it.runIf(rounds.leaders > 1)(
-      'nothing is acknowledged, also if the leader is one of two that are killed',
+      'nothing is acknowledged, even if the leader is one of the two killed nodes',
       async () => {
         const leader = await cluster().leader();
         const [follower = 0] = NODES.filter((id) => id !== leader);
@@ -141,7 +141,7 @@ export function itSurvivesCrashes(cluster: () => Cluster, rounds: CrashRounds): 
   });
 
   describe('all nodes killed at once under load', () => {
-    it('hold every acknowledged write when they come back', async () => {
+    it('still have every acknowledged write after they restart', async () => {
       for (let round = 0; round < rounds.blackouts; round++) {
         const { load, stored } = startKeyedLoad(cluster(), `blackout${round}`, {
           clients: CLIENTS,
@@ -159,7 +159,7 @@ export function itSurvivesCrashes(cluster: () => Cluster, rounds: CrashRounds): 
     });
   });
 
-  describe('a leader stopped and continued', () => {
+  describe('a leader that is paused and resumed', () => {
     it('neither serves a stale read nor loses a write', async () => {
       for (let round = 0; round < rounds.pauses; round++) {
         const leader = await cluster().leader();
@@ -168,7 +168,7 @@ export function itSurvivesCrashes(cluster: () => Cluster, rounds: CrashRounds): 
         expect(await atLeader.set('paused', `old ${round}`)).toBe('STORED');
         expect(await atLeader.get('paused')).toBe(`old ${round}`);
         cluster().pause(leader);
-        // These wait in the stopped process's socket, and are the first that it sees when it goes on.
+        // These requests wait in the paused process's socket, and are the first it reads when it resumes.
         const staleRead = atLeader.get('paused');
         const lateWrite = (await connect(cluster().node(leader).clientPort)).set(`late${round}`, 'late');
         expect(await other.set('paused', `new ${round}`)).toBe('STORED');
@@ -226,7 +226,7 @@ export function itSurvivesCrashes(cluster: () => Cluster, rounds: CrashRounds): 
       onTestFinished(() => load.stop());
       for (let round = 0; round < rounds.increments; round++) {
         const leader = await cluster().leader();
-        // From here on no client is connected to the leader, so that no client's own node dies.
+        // From here on no client is connected to the leader, so no client loses its own node.
         await load.avoid(leader);
         await load.progress(100);
         await cluster().kill(leader);

@@ -4,13 +4,10 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 import { fill, logged } from '../support/stored-data.ts';
 
-/**
- * A node whose process may open few files, and more clients than that.
- * The log, the snapshots and the probes come first.
- */
+/** Runs a node with a low open file limit and more clients than that. The log, snapshots and probes take priority. */
 
 const OPEN_FILES_MAX = 300;
-/** What the node leaves to its clients. */
+/** The file descriptors that the node leaves for clients. */
 const CLIENTS_MAX = 44;
 const MIB = 1024 * 1024;
 const VALUE = 'x'.repeat(100_000);
@@ -39,7 +36,7 @@ async function openSocket(): Promise<Socket> {
   return socket;
 }
 
-/** The first that the node says to a client that asks for its version. */
+/** Connects, sends `version`, and returns the node's first reply. */
 async function greet(): Promise<string> {
   const socket = await openSocket();
   const heard = once(socket, 'data');
@@ -47,7 +44,7 @@ async function greet(): Promise<string> {
   return String((await heard)[0]);
 }
 
-describe.skipIf(process.platform !== 'linux')('a node that may open few files', () => {
+describe.skipIf(process.platform !== 'linux')('a node with a low open file limit', () => {
   it('takes snapshots, serves and answers probes while more clients connect than it has descriptors for', async () => {
     const writer = await openSocket();
     writer.write('version\r\n');
@@ -59,12 +56,12 @@ describe.skipIf(process.platform !== 'linux')('a node that may open few files', 
     for (const probe of ['livez', 'readyz']) {
       expect((await fetch(`http://127.0.0.1:${cluster.node(1).adminPort}/${probe}`)).status).toBe(200);
     }
-    // The silent ones have made room for those who say something.
+    // Connections that sent nothing were closed to admit active clients.
     writer.write('version\r\n');
     expect(String((await once(writer, 'data'))[0])).toBe(VERSION);
   });
 
-  it('refuses a client only when all others have said something', async () => {
+  it('refuses a client only when all existing connections have sent something', async () => {
     const greetings: string[] = [];
     for (let i = 0; i < CLIENTS_MAX + 1; i++) greetings.push(await greet());
     expect(greetings.filter((greeting) => greeting === VERSION)).toHaveLength(CLIENTS_MAX - 1);

@@ -8,8 +8,8 @@ import { mountMemory, unmountAll, whyNoMounts } from '../support/mounts.ts';
 import { differencesAt } from '../support/stored-data.ts';
 
 /**
- * Disks without room: each node has a small one of its own, in memory. Reads go on, writes are refused in so many
- * words, and everything resumes when there is room.
+ * Tests full disks, giving each node its own small tmpfs. Reads continue, writes are rejected with an explicit error,
+ * and everything resumes once space is freed.
  *
  *   tmpfs of one node: [ log │ zeros ahead of it │ ballast, up to the last byte ]   ◀─ removed to make room
  */
@@ -43,7 +43,7 @@ afterAll(async () => {
   if (disks !== undefined) rmSync(disks, { recursive: true, force: true });
 });
 
-/** Leaves no room at all. */
+/** Fills the node's disk to the last byte. */
 function fillDisk(id: number): void {
   const file = openSync(ballastOf(id), 'w');
   try {
@@ -64,7 +64,7 @@ function makeRoom(id: number): void {
   rmSync(ballastOf(id));
 }
 
-/** Large values, each under its own key. Refusals are counted; other errors are not expected. */
+/** Writes large values to distinct keys. Counts rejections; any other error is unexpected. */
 function startLargeWrites(prefix: string, clients: number) {
   const stored = new Map<string, string>();
   let refused = 0;
@@ -85,8 +85,8 @@ function startLargeWrites(prefix: string, clients: number) {
 
 const healthProblemOf = async (id: number) => (await cluster.status(id))?.healthProblem ?? '';
 
-describe.skipIf(obstacle !== '')('the full disk of one node', () => {
-  it('of the leader: another leads, no request fails, and it catches up when there is room', async () => {
+describe.skipIf(obstacle !== '')('a full disk on one node', () => {
+  it('if it is the leader: another node takes over, no request fails, and it catches up once space is freed', async () => {
     const leader = await cluster.leader();
     const { load, stored, refused } = startLargeWrites('one', 4);
     fillDisk(leader);
@@ -110,8 +110,8 @@ describe.skipIf(obstacle !== '')('the full disk of one node', () => {
   });
 });
 
-describe.skipIf(obstacle !== '')('full disks of all nodes', () => {
-  it('refuse writes and serve reads until there is room; nothing acknowledged is lost', async () => {
+describe.skipIf(obstacle !== '')('full disks on all nodes', () => {
+  it('reject writes and serve reads until space is freed, and lose no acknowledged write', async () => {
     const { load, stored, refused } = startLargeWrites('all', 4);
     await load.progress(20);
     for (const id of NODES) fillDisk(id);

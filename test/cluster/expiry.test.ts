@@ -4,8 +4,9 @@ import type { MemcachedClient } from '../support/memcached-client.ts';
 import { itemsHeldBy } from '../support/stored-data.ts';
 
 /**
- * Items expire at their moment: everywhere, across restarts, and never a later item of the same name. On a slow machine
- * an item with a short time to live may be gone before the next request, so that none is expected to be there still.
+ * Tests that items expire on time on every node and across restarts, and that expiry never removes a newer item with
+ * the same key. On a slow machine an item with a short TTL may expire before the next request, so no test expects such
+ * an item to still exist.
  */
 
 const NODES = [1, 2, 3];
@@ -23,7 +24,7 @@ const expired = (client: MemcachedClient, key: string) =>
   until(`${key} to expire`, async () => (await client.get(key)) === null || undefined);
 
 describe('expiry', () => {
-  it('comes no sooner than asked for, for every command, and on all nodes once it has on one', async () => {
+  it('is never early for any command, and is visible on all nodes once it is visible on one', async () => {
     const clients = await Promise.all(NODES.map((id) => cluster.connect(id)));
     const [first, second, third] = clients as [MemcachedClient, MemcachedClient, MemcachedClient];
     expect(await first.set('lasting', 'x', { exptime: 1000 })).toBe('STORED');
@@ -40,9 +41,9 @@ describe('expiry', () => {
     for (const client of clients) expect(await client.get('lasting')).toBe('x');
   });
 
-  it('of an earlier item never takes a later one of the same name', async () => {
+  it('of an earlier item never removes a later item with the same key', async () => {
     const [writer, reader] = [await cluster.connect(1), await cluster.connect(2)];
-    // In one piece, so that all become one entry of the log, which has one time.
+    // Sent in one write, so that all commands share one log entry and therefore one timestamp.
     writer.send(
       'set recreated 0 1 3\r\nold\r\ndelete recreated\r\nset recreated 0 0 3\r\nnew\r\n' +
         'set prolonged 0 1 3\r\nold\r\ntouch prolonged 1000\r\n' +
@@ -58,7 +59,7 @@ describe('expiry', () => {
     expect(await reader.get('overwritten')).toBe('new');
   });
 
-  it('keeps its moment when every node is killed and restarted', async () => {
+  it('keeps its deadline when every node is killed and restarted', async () => {
     const writer = await cluster.connect(1);
     expect(await writer.set('restarted', 'x', { exptime: 1000 })).toBe('STORED');
     expect(await writer.set('later', 'x', { exptime: 2000 })).toBe('STORED');

@@ -7,22 +7,22 @@ import type { Load } from '../support/load.ts';
 import { seededRandom } from '../support/random.ts';
 
 /**
- * What clients of a real cluster see while its nodes are killed, stopped, partitioned and restarted, judged as a whole:
- * one copy must explain every reply.
+ * Records a client history on a real cluster while nodes are killed, paused, partitioned and restarted, and checks that
+ * it is linearizable.
  */
 const FAULTS = ['isolate', 'kill', 'pause', 'kill two'] as const;
 type Fault = (typeof FAULTS)[number];
 
 const CLIENTS = 30;
-/** Leaves the processor to nodes that start. */
+/** Leaves CPU time for nodes that are starting. */
 const PAUSE_MS = 10;
 const CHECK_MS_MAX = 120_000;
-/** In case that all clients have come to wait at the disturbed node. */
+/** Limits a fault's duration, in case all clients end up blocked on the faulty node. */
 const DISTURBED_MS_MAX = 1_500;
 
 export interface FaultHistory {
   readonly seed: number;
-  /** How often each fault happens, in an order that the seed draws. */
+  /** How often each fault is injected. The seed determines the order. */
   readonly repeats: number;
   /** Acknowledged requests around each fault. */
   readonly progress: number;
@@ -61,7 +61,7 @@ export async function expectLinearizableUnderFaults(cluster: Cluster, history: F
   expect(result.verdict).toBe('linearizable');
 }
 
-/** Does something to a node, most often the leader, while the clients go on, and undoes it. */
+/** Injects a fault into a node (usually the leader) while the clients keep running, then undoes it. */
 async function disturb(cluster: Cluster, fault: Fault, random: () => number, load: Load): Promise<void> {
   const leader = await cluster.leader();
   const [follower = 0, otherFollower = 0] = cluster.running().filter((id) => id !== leader);
@@ -69,7 +69,7 @@ async function disturb(cluster: Cluster, fault: Fault, random: () => number, loa
   switch (fault) {
     case 'isolate':
       cluster.isolate(victim);
-      // Its clients go on asking it, and it still thinks that it leads until it notices that it has no followers.
+      // Its clients keep sending requests, and it acts as leader until it notices that it has lost its followers.
       await Promise.race([load.progress(400), sleep(DISTURBED_MS_MAX)]);
       cluster.reunite();
       return;
@@ -80,8 +80,8 @@ async function disturb(cluster: Cluster, fault: Fault, random: () => number, loa
       return;
     case 'pause':
       cluster.pause(victim);
-      // Long enough for the others to elect and go on, and for clients to come and ask the stopped node, which answers
-      // when it wakes.
+      // Long enough for the others to elect a leader and for clients to reach the paused node, which replies on
+      // resuming.
       await Promise.race([load.progress(400), sleep(DISTURBED_MS_MAX)]);
       cluster.resume(victim);
       return;

@@ -6,17 +6,17 @@ import type { Client, Copy } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, until, untilHighestLevel } from '../support/cluster.ts';
 import { Random } from '../support/random.ts';
 
-/** Programs that follow the store at three nodes, while another one changes it and nodes die. */
+/** Clients mirror the store from three nodes while another client changes it and nodes are killed. */
 
 const SECONDS = Number(process.env['RAFTKV_SECONDS'] ?? 20);
 const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
 const WRITES_PER_SECOND = 500;
 const WRITE_INTERVAL_MS = 20;
-/** Of these intervals, so many end with a `flush_all`. */
+/** The fraction of these intervals that end with a `flush_all`. */
 const FLUSHED_SHARE = 0.005;
 const KILL_INTERVAL_MS = 3_000;
 const KEYS = Array.from({ length: 100 }, (_, i) => `copy:${i}`);
-/** Its value is the number of the change that wrote last. */
+/** The key that holds the number of the latest change. */
 const LAST = 'copy:last';
 
 const random = new Random(SEED);
@@ -38,7 +38,7 @@ interface Change {
 }
 const FLUSH: Change = { key: '', value: null, expires: false };
 
-/** The store as it was after each change, for one follower that moves on through them. */
+/** Models the state of the store after each change, for one subscriber that advances through them. */
 function createModel(changes: readonly Change[]) {
   let at = 0;
   const items = new Map<string, Change>();
@@ -49,10 +49,10 @@ function createModel(changes: readonly Change[]) {
     else items.set(change.key, change);
   };
   return {
-    /** Returns how `copy` differs from the store after the change that it has seen last. */
+    /** Returns how `copy` differs from the store as of the last change it has seen. */
     differences(copy: Copy): string[] {
       const last = copy.items.get(LAST)?.value.toString();
-      // It goes only with everything else.
+      // Only a flush removes this key.
       if (last === undefined) return [...copy.items.keys()];
       while (at < Number(last)) next();
       const wrong = KEYS.filter((key) => {
@@ -64,7 +64,7 @@ function createModel(changes: readonly Change[]) {
   };
 }
 
-/** Removes everything, through any node that can. */
+/** Flushes the store through any available node. */
 async function flush(): Promise<void> {
   await until('a flush', async () => {
     const [id] = cluster.running();
@@ -78,7 +78,7 @@ async function flush(): Promise<void> {
 
 it(`gives three followers the store as it was at some moment, always (RAFTKV_SEED=${SEED})`, async () => {
   const { addresses: nodes } = cluster;
-  // Each begins with another node.
+  // Each client starts with a different node.
   const clients = nodes.map((_, i) =>
     createClient({ nodes: [...nodes.slice(i), ...nodes.slice(0, i)], timeoutMs: 60_000 }, systemClock, () => 0),
   );

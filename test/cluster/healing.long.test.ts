@@ -19,15 +19,15 @@ import {
 } from './healing.ts';
 
 /**
- * Disks forget, and change what they hold. A minority of that heals without a command, under load and without a loss;
- * a majority stops the cluster, which says why, and `raftkv recover` goes on with what is left.
+ * Tests lost and corrupt data directories. A minority heals automatically, under load and without data loss. A majority
+ * stops the cluster, which reports why, and `raftkv recover` continues from the remaining data.
  *
  *   load ──▶ node 1, node 2, node 3        kill 3 ─▶ remove its files ─▶ start 3 ─▶ voter again
  */
 
 const FLIPS = sampleOf(200);
 const FLIPS_PER_HISTORY = 10;
-/** For one flip. Each wait within it has a shorter limit, so only a slow machine takes longer for all of them. */
+/** The timeout for one bit flip. Each wait within it has a shorter timeout, so only a slow machine reaches this one. */
 const FLIP_MS_MAX = 60_000;
 
 let on: HealingCluster;
@@ -43,11 +43,11 @@ describe(`one flipped bit at each of ${FLIPS} places in the log and the snapshot
   );
 });
 
-describe('a data directory that is gone', () => {
+describe('a lost data directory', () => {
   it.each([
     ['while the node is stopped', false],
     ['while the node runs, which is then killed', true],
-  ])('%s comes back from the others', async (_when, isRunning) => {
+  ])('%s is rebuilt from the other nodes', async (_when, isRunning) => {
     const { cluster } = on;
     const victim = isRunning ? await cluster.leader() : VICTIM;
     const clients = startClients(on, `wiped${isRunning}`);
@@ -62,7 +62,7 @@ describe('a data directory that is gone', () => {
     await clients.progress(30);
     const startMs = performance.now();
     await cluster.start(victim);
-    // Whoever restarts another node then relies on the vote of this one.
+    // An operator who restarts another node next relies on this node's vote.
     await until('`status --strict` to succeed', async () => {
       const { code } = await cluster.command('status', '--strict');
       return code === 0 || undefined;
@@ -76,8 +76,8 @@ describe('a data directory that is gone', () => {
   });
 });
 
-describe('damage on a majority', () => {
-  it('stops the cluster, which names the nodes; recover goes on with the intact one', async () => {
+describe('corruption on a majority', () => {
+  it('stops the cluster with the affected nodes named, and recover continues from the intact node', async () => {
     const { cluster, stored } = on;
     await cluster.caughtUp();
     const intact = 1;

@@ -9,10 +9,10 @@ import { startKeyedLoad } from '../support/load.ts';
 import { seededRandom } from '../support/random.ts';
 import { differencesAt, filesBelow, fill, itemsHeldBy } from '../support/stored-data.ts';
 
-/** A cluster with snapshots and a log, whose nodes' files the tests of healing remove and damage under load. */
+/** A cluster with snapshots and a log, whose files the healing tests delete and corrupt under load. */
 export interface HealingCluster {
   readonly cluster: Cluster;
-  /** Everything acknowledged that is not part of a recorded history. */
+  /** All acknowledged writes that are not part of a recorded history. */
   readonly stored: Map<string, string>;
 }
 
@@ -24,7 +24,7 @@ export const NODES = [1, 2, 3];
 const BASE_ITEMS = 1_500;
 const BASE_VALUE = 'v'.repeat(1_000);
 
-/** Starts the cluster and stores what gives every node a snapshot. */
+/** Starts the cluster and writes enough data for every node to take a snapshot. */
 export async function startHealingCluster(): Promise<HealingCluster> {
   const settings = { walSegmentBytes: 32 * MIB, snapshotLogBytes: MIB };
   const cluster = await startCluster({ settings, quickElections: true });
@@ -42,7 +42,10 @@ export async function startHealingCluster(): Promise<HealingCluster> {
   return { cluster, stored };
 }
 
-/** The node is a voter, its copy is the one that the cluster counts on, and it has applied what is committed now. */
+/**
+ * Waits until the node is a voter, the cluster recognizes its data directory, and it has applied the current commit
+ * index.
+ */
 export async function healed(cluster: Cluster, id: number): Promise<void> {
   await cluster.serving(id);
   await until(`node ${id} to heal`, async () => {
@@ -59,7 +62,7 @@ export async function expectNothingLost({ cluster, stored }: HealingCluster): Pr
   for (const id of [2, 3]) expect(await itemsHeldBy(cluster, id)).toEqual(held);
 }
 
-/** Clients whose requests are judged as a whole, and others whose writes must all be there afterwards. */
+/** Starts clients that record a history to check for linearizability, and others whose writes must all survive. */
 export function startClients({ cluster, stored }: HealingCluster, prefix: string) {
   const recording = record(cluster, {
     ...{ clients: 6, textKeys: 6, counterKeys: 2, seed: SEED, keyPrefix: `${prefix}.` },
@@ -97,21 +100,21 @@ function writtenLength(bytes: Buffer): number {
   return length;
 }
 
-/** The parts of a node's log and snapshot files that say something: up to the last byte that is not zero. */
+/** The written part of each of a node's log and snapshot files: up to the last nonzero byte. */
 function writtenParts(cluster: Cluster, id: number): { path: string; length: number }[] {
   const files = ['wal', 'snapshots'].flatMap((folder) => filesBelow(join(cluster.directory(id), folder)));
-  // What a node had not finished when it was killed is thrown away unread.
+  // Files that were unfinished when the node was killed are discarded unread.
   return files
     .filter((path) => /\.(wal|snapshot)$/.test(path))
     .map((path) => ({ path, length: writtenLength(readFileSync(path)) }));
 }
 
-/** A node whose only snapshot was damaged needs a moment for another one. */
+/** A node whose only snapshot was corrupt needs a moment to take a new one. */
 function hasSnapshot(cluster: Cluster, id: number): boolean {
   return readdirSync(join(cluster.directory(id), 'snapshots')).some((name) => name.endsWith('.snapshot'));
 }
 
-/** The place at this share of a kind of files: the WAL's and the snapshots' turn. */
+/** Returns the position at the fraction `share` of the written bytes of a node's WAL or snapshot files. */
 export function placeAt(cluster: Cluster, id: number, share: number, kind: 'wal' | 'snapshots'): Place {
   const parts = writtenParts(cluster, id).filter(({ path }) => path.includes(join(`node-${id}`, kind)));
   let offset = Math.floor(share * parts.reduce((sum, { length }) => sum + length, 0));
@@ -128,7 +131,7 @@ export function flip({ path, offset }: Place, random: () => number): void {
   writeFileSync(path, bytes);
 }
 
-/** Flips one bit at each of so many places, one after the other, and waits each time until the node has healed. */
+/** Flips one bit at each of several positions in turn, and waits for the node to heal after each. */
 export async function expectFlipsToHeal(on: HealingCluster, flips: number, flipsPerHistory: number): Promise<void> {
   const { cluster } = on;
   const random = seededRandom(SEED);

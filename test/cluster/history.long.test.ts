@@ -2,7 +2,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure } from '../support/cluster.ts';
 import { missedRestore, mixedBackups, volumesNotMounted } from './history.ts';
 
-/** Old and new data directories that meet, several times each, because terms and elections differ from run to run. */
+/** Mixes old and new data directories. Each scenario is repeated, because terms and elections vary between runs. */
 const ROUNDS = Array.from({ length: 3 }, (_, i) => i + 1);
 
 let cluster: Cluster | undefined;

@@ -4,9 +4,9 @@ import { expect } from 'vitest';
 import { type Cluster, createCluster, startCluster, until, untilAllVote } from '../support/cluster.ts';
 
 /**
- * Data directories of two histories that meet under one name, one configuration file and the same node ids
- * (docs/internals/design/membership.md, "Cluster id"): after a restore, after a start on volumes that were not mounted,
- * and when two nodes were restored. `use` is given each cluster, to stop it.
+ * Scenarios that mix data directories of two clusters with the same name, configuration file and node ids
+ * (docs/internals/design/membership.md, "Cluster id"): after a restore, after a start with unmounted volumes, and after
+ * restoring two nodes. Each cluster is passed to `use`, so that the caller can stop it.
  */
 
 const ALL = [1, 2, 3];
@@ -35,7 +35,9 @@ function wipe(of: Cluster, id: number): void {
   rmSync(of.directory(id), { recursive: true, force: true });
 }
 
-/** Node `id` says that it belongs to another history than the others, and names both; it serves no client. */
+/**
+ * Checks that node `id` reports that it belongs to a different cluster, names both cluster ids, and serves no client.
+ */
 async function isRefused(of: Cluster, id: number, own: string, other: string): Promise<void> {
   const problem = await until(`node ${id} to say why it is apart`, async () => {
     const status = await of.status(id);
@@ -50,7 +52,7 @@ async function isRefused(of: Cluster, id: number, own: string, other: string): P
   );
 }
 
-/** A write through each of these nodes, read through each of them. */
+/** Writes through each of these nodes, and reads the writes back through each. */
 async function serves(of: Cluster, ids: readonly number[], value: string): Promise<void> {
   for (const id of ids) await setAt(of, id, `by${id}`, value);
   for (const id of ids) {
@@ -59,9 +61,7 @@ async function serves(of: Cluster, ids: readonly number[], value: string): Promi
   }
 }
 
-/**
- * A node that missed a restore is refused with both cluster ids, serves nothing, and is filled again once it is empty.
- */
+/** A node that missed a restore is rejected with both cluster ids, serves nothing, and is rebuilt once it is wiped. */
 export async function missedRestore(use: (cluster: Cluster) => void): Promise<void> {
   const cluster = await startCluster({ inProcess: true });
   use(cluster);
@@ -70,7 +70,7 @@ export async function missedRestore(use: (cluster: Cluster) => void): Promise<vo
   const backup = join(cluster.folder, 'backup.snapshot');
   expect(await cluster.command('snapshot', 'save', backup)).toMatchObject({ code: 0 });
   await setAt(cluster, 2, 'kept', 'after the backup');
-  // Elections, so that the old directory knows a higher term than the backup.
+  // Force elections, so that the old directory has a higher term than the backup.
   await cluster.kill(await cluster.leader());
   await cluster.heal();
   await setAt(cluster, 3, 'late', 'x');
@@ -99,7 +99,7 @@ export async function missedRestore(use: (cluster: Cluster) => void): Promise<vo
   await until('three voters', async () => ((await cluster.status(1))?.voters.length === 3 ? true : undefined));
 }
 
-/** A cluster that started on empty volumes refuses an old volume that is back, and that refuses the others. */
+/** A cluster bootstrapped on empty volumes and a node whose old volume is mounted again reject each other. */
 export async function volumesNotMounted(use: (cluster: Cluster) => void): Promise<void> {
   const cluster = await startCluster({ inProcess: true });
   use(cluster);
@@ -119,7 +119,7 @@ export async function volumesNotMounted(use: (cluster: Cluster) => void): Promis
   await serves(cluster, [1, 3], 'of the second history');
 }
 
-/** Nodes that were restored from two backups are two histories. An empty node joins one of them only. */
+/** Nodes restored from two backups form two different clusters. An empty node joins only one of them. */
 export async function mixedBackups(use: (cluster: Cluster) => void): Promise<void> {
   const source = await startCluster({ nodes: 1, inProcess: true });
   const backups = ['first', 'second'].map((name) => join(source.folder, `${name}.snapshot`));

@@ -8,26 +8,26 @@ import { seededRandom } from '../support/random.ts';
 import { residentBytes } from '../support/stored-data.ts';
 
 /**
- * Hostile clients at the ports: noise, half commands, absurd lengths, silent connections, readers that never read. The
- * node goes on serving. `RAFTKV_SEED` repeats a run.
+ * Sends hostile traffic to the ports: random bytes, partial commands, absurd lengths, idle connections, and clients
+ * that never read. The node must keep serving. `RAFTKV_SEED` reproduces a run.
  */
 
 /** Connections that send random bytes, at each kind of port. */
 const NOISE = 300;
 const MANGLED_COMMANDS = 1500;
-/** What follows each absurd length. */
+/** How much data is sent after each absurd length. */
 const ABSURD_MIB = 20;
 /** Values of 1 MB that are never finished. */
 const UNFINISHED = 100;
-/** Clients that ask for so many values of 1 MB each and never read. */
+/** The number of clients that request many 1 MB values and never read the replies. */
 const READERS = 20;
 const GETS_PER_READER = 2000;
 const SILENT_CLIENTS = 10_000;
 const MANGLED_FRAMES = 600;
 const SILENT_PEERS = 600;
-/** Handshakes that are right, with nonsense behind them. */
+/** The number of valid handshakes that are followed by garbage. */
 const NONSENSE = 150;
-/** What all of it may add to a node: its documented buffers, and garbage that was not worth collecting yet. */
+/** The allowed memory growth of a node: its documented buffers, plus uncollected garbage. */
 const GROWTH_MIB_MAX = 250;
 
 const HOST = '127.0.0.1';
@@ -53,7 +53,7 @@ beforeAll(async () => {
 
 afterAll(() => cluster?.stop());
 
-/** Every node serves a new client, and has not grown beyond bounds. */
+/** Checks that every node serves a new client, and that its memory stayed within the limit. */
 const expectHealthy = async (what: string) => {
   for (const id of cluster.running()) {
     const client = await cluster.connect(id);
@@ -78,7 +78,7 @@ describe(`the client port (RAFTKV_SEED=${SEED})`, () => {
     await expectHealthy('after noise and mangled commands');
   });
 
-  it('survives absurd lengths and lines without an end', async () => {
+  it('survives absurd lengths and unterminated lines', async () => {
     const { clientPort } = cluster.node(1);
     const megabyte = Buffer.alloc(MIB, 'x');
     const openings = [
@@ -116,7 +116,7 @@ describe(`the client port (RAFTKV_SEED=${SEED})`, () => {
     await expectHealthy('after unfinished values');
   });
 
-  it('holds back for clients that never read their replies', async () => {
+  it('applies backpressure to clients that never read their replies', async () => {
     const writer = await cluster.connect(3);
     await writer.set('big', 'x'.repeat(MIB - 1000));
     const requests = Buffer.from('get big\r\n'.repeat(GETS_PER_READER));
@@ -164,7 +164,7 @@ describe(`the client port (RAFTKV_SEED=${SEED})`, () => {
 });
 
 describe(`the peer port (RAFTKV_SEED=${SEED})`, () => {
-  it('survives noise, mangled frames, absurd lengths and silence', async () => {
+  it('survives noise, mangled frames, absurd lengths and idle connections', async () => {
     const ports = cluster.nodes.map(({ peerPort }) => peerPort);
     const before = await cluster.status(1);
     await inParallel(NOISE, 20, (i) => visit(ports[i % 3] ?? 0, [randomBytes(1 + below(20_000))]));
@@ -176,9 +176,9 @@ describe(`the peer port (RAFTKV_SEED=${SEED})`, () => {
     expect((await cluster.status(1))?.term).toBeLessThan((before?.term ?? 0) + TERMS_MAX);
   });
 
-  it('survives a peer that shakes hands and then talks nonsense', async () => {
+  it('survives a peer that sends garbage after a valid handshake', async () => {
     const victim = cluster.node(1);
-    // The peer that nonsense comes from must not be there itself.
+    // The peer being impersonated must be down.
     await cluster.kill(3);
     const clusterId = (await cluster.status(1))?.clusterId ?? '';
     const local = { selfId: 3, clusterName: 'test', clusterId, incarnation: 1000, isPeer: () => true };
@@ -186,13 +186,13 @@ describe(`the peer port (RAFTKV_SEED=${SEED})`, () => {
       const hello = frame('hello', encodeHello({ ...local, incarnation: 1000 + i }, victim.id));
       const nonsense = Array.from({ length: 1 + below(5) }, () => {
         const payload = randomBytes(below(200));
-        // A kind that exists, sometimes, so that the rest is looked at as well.
+        // Sometimes use a valid message type, so that the body is parsed too.
         if (payload.length > 0 && below(2) === 0) payload[0] = below(20);
         return frame('data', payload);
       });
       await visit(victim.peerPort, [hello, frame('ping', Buffer.alloc(0)), ...nonsense]);
     });
-    // The nonsense was heard: it came behind handshakes that the node took for good.
+    // Confirm that the node accepted the handshakes, and therefore parsed the garbage.
     expect(cluster.lines().join('\n')).toMatch(
       /"node":1,"peer":3,"incarnation":1\d\d\d,"msg":"connection to peer is up"/,
     );
@@ -201,7 +201,7 @@ describe(`the peer port (RAFTKV_SEED=${SEED})`, () => {
     await expectHealthy('after a peer that talks nonsense');
   });
 });
-/** A connection whose errors and replies do not matter; null if it is refused. */
+/** Opens a connection that ignores errors and replies. Returns null if it is refused. */
 function openSocket(port: number): Promise<Socket | null> {
   return new Promise((resolve) => {
     const socket = connectSocket({ host: HOST, port });
@@ -210,7 +210,7 @@ function openSocket(port: number): Promise<Socket | null> {
   });
 }
 
-/** Sends the pieces and then ends, breaks off, or leaves the connection for a while. */
+/** Sends the chunks, then closes the connection, aborts it, or leaves it idle for a while. */
 async function visit(port: number, pieces: readonly Buffer[]): Promise<void> {
   const socket = await openSocket(port);
   if (socket === null) return;
@@ -224,7 +224,7 @@ async function visit(port: number, pieces: readonly Buffer[]): Promise<void> {
   if (!socket.closed) await new Promise<void>((resolve) => waitFor(socket, 'close', resolve));
 }
 
-/** A server that has lost interest may neither read nor close at once. */
+/** A server that has given up on a connection may neither read from it nor close it promptly. */
 const PATIENCE_MS = 300;
 function waitFor(socket: Socket, event: 'drain' | 'close', resolve: () => void): void {
   const done = () => {
@@ -267,7 +267,7 @@ const COMMANDS = [
   'mn\r\n',
 ];
 
-/** Commands run together with bytes changed, lost, repeated and strange numbers put in. */
+/** Concatenated commands with bytes changed, dropped or repeated, and unusual numbers inserted. */
 function mangledCommands(): Buffer {
   let text = '';
   for (let count = 1 + below(10); count > 0; count--) text += COMMANDS[below(COMMANDS.length)];
@@ -284,7 +284,7 @@ function frame(type: FrameType, payload: Buffer): Buffer {
   return Buffer.concat([header, payload]);
 }
 
-/** A handshake and frames of which something is wrong. */
+/** A handshake and frames, some of them corrupt. */
 function mangledFrames(): Buffer[] {
   const local = {
     selfId: below(5),

@@ -16,7 +16,7 @@ afterEach(() => cluster?.stop());
 
 const portOf = (id: number) => cluster?.node(id).httpPort ?? 0;
 
-it('a stream goes on at another node when its node is killed, without a lost change', async () => {
+it('a stream resumes on another node when its node is killed, without losing a change', async () => {
   cluster = await startCluster({ httpOrigins: [], inProcess: true });
   const copy = new Map<string, string>();
   let isCurrent = false;
@@ -53,7 +53,7 @@ it('a stream goes on at another node when its node is killed, without a lost cha
   for (let i = 10; i < 40; i++) await put(2, i);
   await killed;
   await showsAll();
-  // It has heard only what it had missed.
+  // The stream delivered only the missed changes.
   expect(resets).toBe(1);
   expect(reader.attempts).toBe(2);
 });

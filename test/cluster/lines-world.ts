@@ -8,8 +8,8 @@ import { until } from '../support/cluster.ts';
 import { connect } from '../support/memcached-client.ts';
 
 /**
- * A cluster and a machine behind a slow line: `lines-world.ts SCENARIO FOLDER SIZES`, in network, mount and pid
- * namespaces of its own. Prints what the scenario measured as JSON.
+ * Runs a cluster and a host behind a slow network: `lines-world.ts SCENARIO FOLDER SIZES`, in private network, mount
+ * and pid namespaces. Prints the scenario's measurements as JSON.
  *
  *   10.78.0.1 nodes 1, 2, 3 and their clients ── slow line, both ways ── 10.78.0.4 a new node, or a command
  */
@@ -29,7 +29,7 @@ const MIB = 1024 * 1024;
 
 interface Sizes {
   readonly mbit: number;
-  /** Stored before. */
+  /** How much data is stored beforehand. */
   readonly bytes: number;
   readonly writtenBytesPerSecond?: number;
   readonly watchedMs?: number;
@@ -45,11 +45,11 @@ const nodeOf = (id: number) => ({
   adminPort: 13210 + id,
 });
 
-/** The line drops what waits longer than this, as a router does. */
+/** The network drops packets that are queued for longer than this, as a router does. */
 const QUEUE_MS = 400;
 
 function openLine(mbitPerSecond: number): void {
-  // The names of namespaces are files in /run: those of the machine stay as they are.
+  // Namespace names are files in /run, so keep the host's /run untouched.
   execFileSync('mount', ['-t', 'tmpfs', 'tmpfs', '/run']);
   ip('link', 'set', 'lo', 'up');
   ip('netns', 'add', FAR_NAMESPACE);
@@ -88,7 +88,7 @@ async function statusOf(id: number): Promise<StatusBody | undefined> {
   }
 }
 
-/** Starts the cluster, and stores so many bytes that no line and no disk can compress. */
+/** Starts the cluster and stores `bytes` of incompressible data. */
 async function startCluster(bytes: number): Promise<void> {
   writeConfig(IDS);
   for (const id of IDS) run('near', 'node', '--id', String(id));
@@ -105,11 +105,11 @@ function randomText(bytes: number): string {
     .slice(0, bytes);
 }
 
-/** A new node arrives behind the line while clients write less than it carries. */
+/** A new node joins over the slow network while clients write at less than its bandwidth. */
 async function joinWhileOthersWrite({ bytes, writtenBytesPerSecond = 0 }: Sizes) {
   await startCluster(bytes);
   const leader = (await statusOf(1))?.replica?.leader;
-  // So that the leader has compacted its log.
+  // Ensures that the leader has compacted its log.
   await once(run('near', 'snapshot', 'save', join(folder, 'first.snapshot'), '--node', String(leader)), 'exit');
   let writing = true;
   let written = 0;
@@ -134,7 +134,7 @@ async function joinWhileOthersWrite({ bytes, writtenBytesPerSecond = 0 }: Sizes)
   return { written, carriedBytes: carriedBytes(), voterAfterSeconds: seconds() };
 }
 
-/** Towards the far end, headers included. */
+/** The bytes sent to the remote host, including headers. */
 function carriedBytes(): number {
   const [line] = JSON.parse(String(ip('-statistics', '-json', 'link', 'show', 'line'))) as LinkStatistics[];
   return line?.stats64.tx.bytes ?? 0;
@@ -144,12 +144,12 @@ interface LinkStatistics {
   readonly stats64: { readonly tx: { readonly bytes: number } };
 }
 
-/** A command behind the line saves a backup, and is watched for so long, or until it ends. */
+/** Saves a backup over the slow network, and monitors it for `watchedMs` or until the command exits. */
 async function backUp({ bytes, watchedMs = Number.POSITIVE_INFINITY }: Sizes) {
   await startCluster(bytes);
   const save = run('far', 'snapshot', 'save', join(folder, 'far.snapshot'));
   const startedMs = performance.now();
-  /** Of the file, once a minute. */
+  /** The size of the backup file, sampled once a minute. */
   const sizes: number[] = [];
   while (save.exitCode === null && performance.now() - startedMs < watchedMs) {
     await sleep(100);

@@ -7,8 +7,8 @@ import { startKeyedLoad } from '../support/load.ts';
 import { differencesAt } from '../support/stored-data.ts';
 
 /**
- * Three nodes whose log lines go nowhere: node 1 writes to a full disk, node 2 to a pipe that is full and that nothing
- * reads, node 3 to a pipe whose reader has ended.
+ * Three nodes that cannot write log output: node 1 logs to a full disk, node 2 to a full pipe that nothing reads, and
+ * node 3 to a pipe whose reader has exited.
  */
 const PIPE_BYTES = 64 * 1024;
 const LAUNCHER = `
@@ -19,7 +19,7 @@ const LAUNCHER = `
     *) exec "$0" "$@" >&6 5>&- 6>&- ;;
   esac`;
 const CLIENTS = 6;
-/** Each makes the nodes write some lines. */
+/** Each reload makes the nodes log a few lines. */
 const RELOADS = 100;
 
 let folder: string;

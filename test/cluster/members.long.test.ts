@@ -9,13 +9,13 @@ import { type CommandResult, runCommand } from '../support/node-process.ts';
 import { differencesAt, itemsHeldBy } from '../support/stored-data.ts';
 
 /**
- * Every node of a cluster is replaced while it serves, one command each, and what its clients saw is explained by one
- * copy. The tests follow each other on one cluster, which has three spares: nodes 1, 2, 3 become 4, 5, 6.
+ * Replaces every node of a running cluster, with one command each, and checks that the client history is linearizable.
+ * The tests run in order on one cluster with three spares: nodes 1, 2, 3 become 4, 5, 6.
  */
 
 /** Acknowledged requests between two changes. */
 const BETWEEN = 2_000;
-/** How many nodes are asked for each change that cannot be. */
+/** How many nodes each invalid change is sent to. */
 const NODES_ASKED = 3;
 
 const CLIENTS = 12;
@@ -51,7 +51,7 @@ const refused = async (...args: string[]): Promise<string> => {
 };
 
 describe('each node replaced in turn by one command under load', () => {
-  it('costs no failed request, and the history is linearizable', async () => {
+  it('fails no request, and the history is linearizable', async () => {
     const recording = record(cluster, {
       ...{ clients: CLIENTS, textKeys: 8, counterKeys: 3, seed: SEED, keyPrefix: 'replace.' },
     });
@@ -60,7 +60,7 @@ describe('each node replaced in turn by one command under load', () => {
     const tookMs: number[] = [];
     for (const old of [1, 2, 3]) {
       const newcomer = old + 3;
-      // As an operator does it: who is about to leave gets no clients any more, who comes gets them once it has come.
+      // Like an operator, drain clients from the old node first, and send them to the new node once it has joined.
       await load.avoid(...outsiders, old);
       await load.progress(BETWEEN);
       const startMs = performance.now();
@@ -84,7 +84,7 @@ describe('each node replaced in turn by one command under load', () => {
 });
 
 describe('a node that was removed', () => {
-  it('comes back with an empty directory: as a learner, and as a voter once promoted', async () => {
+  it('rejoins with an empty directory as a learner, and becomes a voter once promoted', async () => {
     const { load, stored } = startKeyedLoad(cluster, 'learner', { clients: 6, pauseMs: 2 });
     await load.avoid(1);
     await load.progress(50);
@@ -99,7 +99,7 @@ describe('a node that was removed', () => {
     });
     await load.avoid();
     await load.progress(50);
-    // It may have to keep up for a moment longer.
+    // The learner may need to stay caught up a little longer.
     await until('the learner to be promoted', async () => {
       const { code, stderr } = await cluster.command('member', 'promote', '1');
       if (code !== 0) expect(stderr).toContain('must keep up');
@@ -115,17 +115,17 @@ describe('a node that was removed', () => {
     expect(await itemsHeldBy(cluster, 1)).toEqual(await itemsHeldBy(cluster, 4));
   });
 
-  it('answers what its clients had asked, hands leadership over, says so, and ends with code 0', async () => {
+  it('finishes pending requests, transfers leadership, reports its removal, and exits with code 0', async () => {
     const leader = await cluster.leader();
     const { load, stored } = startKeyedLoad(cluster, 'leaving', {
       clients: 8,
     });
     await load.progress(200);
-    // It refuses what its clients still send. They go on elsewhere; a slow one may have sent a request after the end
-    // of its connection.
+    // The node rejects new requests, and clients fail over. A slow client may send a request after its connection
+    // closed.
     const asked = cluster.running().find((id) => id !== leader) ?? 0;
     const command = ['member', 'remove', `${leader}`, '--node', `${asked}`, '--config', cluster.operatorFile];
-    // In a process of its own, which ends by itself.
+    // Runs in a separate process, which must exit by itself.
     expect(await runCommand(command)).toMatchObject({ code: 0 });
     expect(await cluster.ended(leader)).toBe(0);
     await load.progress(200);
@@ -137,8 +137,8 @@ describe('a node that was removed', () => {
   });
 });
 
-describe('a change that cannot be', () => {
-  it('is refused with its reason by every node', async () => {
+describe('an invalid membership change', () => {
+  it('is rejected by every node, with the reason', async () => {
     const members = cluster.running();
     const outsider = [1, 2, 3, 4, 5, 6].find((id) => !members.includes(id)) ?? 0;
     const reasons: readonly (readonly [reason: string, ...command: string[]])[] = [
@@ -161,7 +161,7 @@ describe('a change that cannot be', () => {
 });
 
 describe('with one of three voters down', () => {
-  it('removing another would lose the quorum and is refused', async () => {
+  it('removing another would lose the quorum and is rejected', async () => {
     const leader = await cluster.leader();
     const [dead = 0, alive = 0] = cluster.running().filter((id) => id !== leader);
     await cluster.kill(dead);
@@ -173,7 +173,7 @@ describe('with one of three voters down', () => {
     await cluster.serving(dead);
   });
 
-  it('another takes its place, and it learns at its next start that it was removed', async () => {
+  it('a new node replaces it, and it learns of its removal at its next start', async () => {
     const members = cluster.running();
     const leader = await cluster.leader();
     const [dead = 0, alive = 0] = members.filter((id) => id !== leader);

@@ -8,7 +8,7 @@ import { type PortBlock, reservePorts } from '../../src/library/ports.ts';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 import { type Load, startLoad } from '../support/load.ts';
 
-/** A real Prometheus with the rules of deploy/ scrapes a real cluster, and is asked what the dashboard asks. */
+/** A real Prometheus with the rules in deploy/ scrapes a real cluster, and evaluates the dashboard's queries. */
 const installed = spawnSync('prometheus', ['--version']).error === undefined;
 if (!installed) console.warn("skipped: no prometheus on this machine (Debian's prometheus)");
 
@@ -23,7 +23,7 @@ let folder: string;
 let url: string;
 showLogOfFailure(() => cluster);
 
-describe.skipIf(!installed)('a cluster that Prometheus watches', () => {
+describe.skipIf(!installed)('a cluster monitored by Prometheus', () => {
   beforeAll(async () => {
     cluster = await startCluster();
     load = startLoad(cluster, {
@@ -38,7 +38,7 @@ describe.skipIf(!installed)('a cluster that Prometheus watches', () => {
     folder = mkdtempSync(join(tmpdir(), 'raftkv-prometheus-'));
     url = `127.0.0.1:${block.ports[0]}`;
     writeFileSync(join(folder, 'prometheus.yml'), configuration(cluster.nodes.map(addressOf)));
-    // An alert waits, so that it does not fire for every restart. The test has no time for that.
+    // Alerts have a delay so that they do not fire on every restart. It is too long for a test.
     writeFileSync(join(folder, 'raftkv.rules.yml'), RULES.replace(/^( +for:) .*$/gm, '$1 1s'));
     const args = [`--config.file=${folder}/prometheus.yml`, `--storage.tsdb.path=${folder}/data`];
     prometheus = spawn('prometheus', [...args, `--web.listen-address=${url}`], { stdio: 'ignore' });
@@ -57,7 +57,7 @@ describe.skipIf(!installed)('a cluster that Prometheus watches', () => {
     if (folder !== undefined) rmSync(folder, { recursive: true, force: true });
   });
 
-  it('gives it metrics that promtool finds nothing wrong with', async () => {
+  it("serves metrics that pass promtool's checks", async () => {
     for (const node of cluster.nodes) {
       const response = await fetch(`http://${addressOf(node)}/metrics`);
       const output = execFileSync('promtool', ['check', 'metrics'], { input: await response.text(), encoding: 'utf8' });

@@ -7,7 +7,7 @@ import { type Cluster, showLogOfFailure, startCluster, until } from '../support/
 import { startLoad } from '../support/load.ts';
 
 /**
- * Members whose addresses change: one after the other by command, all at once by their files, and one without a word.
+ * Tests address changes: one member at a time by command, all at once through their config files, and one unannounced.
  */
 
 const NODES = [1, 2, 3];
@@ -35,7 +35,7 @@ async function restartAt(id: number, host: string): Promise<void> {
 }
 
 describe('the nodes of a cluster', () => {
-  it('keep their place when an empty node with the id of one of them appears elsewhere', async () => {
+  it('keep their membership when an empty node with the same id appears at another address', async () => {
     const refusals: string[] = [];
     const record = (_: object, message: string) => void refusals.push(message);
     const stray = await startNode({
@@ -56,7 +56,7 @@ describe('the nodes of a cluster', () => {
     await stray.close();
   });
 
-  it('move one after the other under load, and no request fails but at the node that moves', async () => {
+  it('move one at a time under load, and requests fail only on the node that is moving', async () => {
     const load = startLoad(cluster, {
       clients: 9,
       pauseBetweenRequestsMs: 5,
@@ -80,7 +80,7 @@ describe('the nodes of a cluster', () => {
     await cluster.caughtUp();
   });
 
-  it('are all found by a status from a file that is out of date, as long as one is where it says', async () => {
+  it('are all found by status with an outdated config file, as long as one address is still correct', async () => {
     await restartAt(2, '127.0.0.1');
     await done('member', 'update', '2', '--host', '127.0.0.1');
     const status = await until('the links to node 2', async () => {
@@ -103,7 +103,7 @@ describe('the nodes of a cluster', () => {
     );
   });
 
-  it('form a cluster again when all have come up elsewhere, as their files say', async () => {
+  it('form a cluster again when all restart at the new addresses in their config files', async () => {
     await Promise.all(NODES.map((id) => cluster.kill(id, 'SIGTERM')));
     // Each file lists all of the new addresses.
     for (const id of NODES) cluster.move(id, '127.0.0.3');
@@ -115,7 +115,7 @@ describe('the nodes of a cluster', () => {
     client.destroy();
   });
 
-  it('say so if the members know another address than their file', async () => {
+  it('report it when their address in the membership differs from their config file', async () => {
     await until('node 2 to say that it is known elsewhere', async () =>
       cluster
         .lines()

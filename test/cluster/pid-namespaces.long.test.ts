@@ -9,12 +9,12 @@ import { type PortBlock, reservePorts } from '../../src/library/ports.ts';
 import { TAKEOVER_WAIT_MS } from '../../src/storage/lock/protocol.ts';
 
 /**
- * One data directory and several processes, each of which is process 1
- * of a pid namespace of its own, as in containers that share a volume.
+ * Several processes share one data directory, each as process 1 of its own pid namespace, like containers that share a
+ * volume.
  */
 const BIN = resolve(import.meta.dirname, '../../bin/raftkv.js');
 const NAMESPACE = ['--pid', '--fork', '--kill-child', '--mount-proc'];
-/** Root may make namespaces, and often other users may too. */
+/** Root can create namespaces, and other users often can too. */
 const UNSHARE = [NAMESPACE, ['--user', '--map-root-user', ...NAMESPACE]].find(
   (options) => spawnSync('unshare', [...options, 'true']).status === 0,
 );
@@ -52,14 +52,14 @@ interface LogLine {
 
 interface Started {
   readonly child: ChildProcess;
-  /** Serving, or why not. */
+  /** The log line that reports either that the node is serving or why it is not. */
   readonly first: LogLine;
   readonly log: readonly LogLine[];
   /** The next error. */
   failure(): Promise<LogLine>;
 }
 
-/** Node 1 of a cluster of one, on ports of its own: the data directory is all that these processes share. */
+/** Starts a single-node cluster on fresh ports, so that these processes share only the data directory. */
 async function start(): Promise<Started> {
   const [clientPort, peerPort, adminPort] = block.ports.slice(started * PORTS_PER_NODE);
   const config = join(folder, `cluster-${++started}.json`);
@@ -89,8 +89,8 @@ function nodeOf({ pid }: ChildProcess): number {
   return Number(readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8'));
 }
 
-describe.skipIf(UNSHARE === undefined)('processes in pid namespaces of their own', () => {
-  it('serve one at a time, and one that was stopped finds out that another has taken over', async () => {
+describe.skipIf(UNSHARE === undefined)('processes in separate pid namespaces', () => {
+  it('serve one at a time, and a paused process detects that another has taken over', async () => {
     const both = await Promise.all([start(), start()]);
     const [serving] = both.filter(({ first }) => first.msg === 'serving');
     const refused = both.filter(({ first }) => first.code === 'DATA_DIR_LOCKED');

@@ -9,8 +9,8 @@ import { startKeyedLoad } from '../support/load.ts';
 import { type NameAnswer, startNameServer } from '../support/name-server.ts';
 
 /**
- * Runs the configuration for Kubernetes as pods: `pods-world.ts SCENARIO FOLDER`, in network, mount and pid namespaces
- * of its own. Prints what the scenario measured as JSON.
+ * Runs the Kubernetes configuration as pods: `pods-world.ts SCENARIO FOLDER`, in private network, mount and pid
+ * namespaces. Prints the scenario's measurements as JSON.
  *
  *   10.77.0.1 name server, clients ── bridge ──┬── pod raftkv-1: own address, host name and resolv.conf
  *                                              ├── pod raftkv-2
@@ -39,12 +39,12 @@ interface Pod {
 }
 
 const pods = new Map<number, Pod>();
-/** What the name servers say of each node. */
+/** The DNS response for each node. */
 const names = new Map<number, NameAnswer>();
 const startsOf = new Map<number, number>();
 
 function openNetwork({ nameServers, resolverTimeoutSeconds = 5 }: Scenario): void {
-  // The names of namespaces are files in /run: those of the machine stay as they are.
+  // Namespace names are files in /run, so keep the host's /run untouched.
   execFileSync('mount', ['-t', 'tmpfs', 'tmpfs', '/run']);
   ip('link', 'set', 'lo', 'up');
   ip('link', 'add', 'pods', 'type', 'bridge');
@@ -61,7 +61,7 @@ function answerTo(name: string): NameAnswer {
   return node === undefined ? null : (names.get(node.id) ?? null);
 }
 
-/** Starts the pod at an address that it has not had before. */
+/** Starts the pod at a new address. */
 function startPod(id: number): Pod {
   const start = (startsOf.get(id) ?? 0) + 1;
   startsOf.set(id, start);
@@ -122,7 +122,7 @@ async function isGood(id: number, probe: '/livez' | '/readyz'): Promise<true | u
 
 const sleep = (delayMs: number) => new Promise((done) => setTimeout(done, delayMs));
 
-/** Names appear some time after their pods, also at each restart. */
+/** DNS records appear some time after their pods, including after each restart. */
 const NAME_DELAY_MS = 1_500;
 
 async function rollingRestart() {
@@ -140,7 +140,7 @@ async function rollingRestart() {
   const restartsMs: number[] = [];
   await load.progress(200);
   for (const id of [...IDS].reverse()) {
-    // As `preStop`: the clients are at other nodes before the node stops.
+    // Like `preStop`: move the clients to other nodes before the node stops.
     behindService.delete(id);
     await load.avoid(id);
     await stopPod(id, 'SIGTERM');
@@ -164,11 +164,12 @@ async function rollingRestart() {
   };
 }
 
-/** Long enough that node 3 has asked for the name of node 1 several times. */
+/** Long enough for node 3 to look up node 1 several times. */
 const HANGING_MS = 3_000;
 
 /**
- * Node 1 is dead and its name hangs. Then node 2 restarts, and node 3, which dials both, has to find its new address.
+ * Node 1 is dead and DNS lookups for it hang. Node 2 then restarts, and node 3, which dials both, must find its new
+ * address.
  */
 async function hangingName() {
   for (const id of IDS) {
@@ -182,7 +183,7 @@ async function hangingName() {
   await stopPod(2, 'SIGTERM');
   startPod(2);
   publish(2);
-  // How long the process takes to load its program says nothing about names.
+  // Exclude process startup time, which is unrelated to DNS.
   await until('node 2 to run', () => isGood(2, '/livez'));
   return { formedMs, quorumMs: await ready(2, 3) };
 }

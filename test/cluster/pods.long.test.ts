@@ -3,8 +3,8 @@ import { describe, expect, it } from 'vitest';
 import { findUnshareOptions, scenarioRunner } from '../support/namespaces.ts';
 
 /**
- * The configuration for Kubernetes, run as three pods with their own addresses, host names and name servers
- * (pods-world.ts). All that a scenario starts and creates ends with its namespaces.
+ * Runs the Kubernetes configuration as three pods with their own addresses, host names and name servers
+ * (pods-world.ts). Everything a scenario starts or creates disappears with its namespaces.
  */
 const UNSHARE = findUnshareOptions(['ip', 'link', 'add', 'pods', 'type', 'bridge']);
 if (UNSHARE === undefined)
@@ -16,7 +16,7 @@ const SCENARIO_MS_MAX = 300_000;
 const run = scenarioRunner(UNSHARE, WORLD, SCENARIO_MS_MAX);
 
 describe.skipIf(UNSHARE === undefined)('three pods', () => {
-  it('find each other when their names appear, and fail no request while they restart at other addresses', async () => {
+  it('find each other once their DNS records appear, and fail no request while they restart at new addresses', async () => {
     const { errors, unknown, acknowledged, stored } = await run('rolling restart');
     expect({ errors, unknown, stored }).toEqual({ errors: [], unknown: 0, stored: acknowledged });
   });

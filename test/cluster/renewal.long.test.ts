@@ -9,8 +9,8 @@ import { connect as connectOnce } from '../support/memcached-client.ts';
 import { hasOpenssl, verifyStrictly } from '../support/openssl.ts';
 
 /**
- * The authority of a cluster is replaced as docs/guides/security.md says, while clients with certificates write all the time.
- * Each node has a folder of its own, as on a machine of its own, to which the operator copies files.
+ * Rotates a cluster's CA as described in docs/guides/security.md, while clients with certificates write continuously.
+ * Each node has its own directory, standing in for a machine to which the operator copies files.
  */
 
 const released = resolve(import.meta.dirname, '../fixtures/tls-06fd9c8');
@@ -26,18 +26,18 @@ afterEach(async () => {
 
 interface Machines {
   readonly cluster: Cluster;
-  /** The folder of `raftkv certs`. */
+  /** The output directory of `raftkv certs`. */
   readonly made: string;
   readonly certs: (...options: string[]) => Promise<void>;
-  /** Copies files of the operator to a node's machine, which replaces each as a whole. */
+  /** Copies the operator's files to a node's machine, replacing each atomically. */
   readonly copy: (to: number | 'client', ...files: string[]) => void;
-  /** What a client shows that reads its files anew. */
+  /** The TLS options of a client that has just reread its files. */
   readonly client: () => ConnectionOptions;
 }
 
 async function startMachines(): Promise<Machines> {
   const tlsOf = (id: number) => ({ ca: `${id}/ca.crt`, cert: `${id}/node-${id}.crt`, key: `${id}/node-${id}.key` });
-  // The test asks for the status without a certificate.
+  // The test requests the status without a certificate.
   const started = await createCluster({
     inProcess: true,
     settings: (id) => ({ tls: { ...tlsOf(id), admin: 'plain' } }),
@@ -71,8 +71,8 @@ async function startMachines(): Promise<Machines> {
 }
 
 /**
- * For each node a client that connects anew for each write, but not while the node restarts; and one that stays
- * connected to any node.
+ * Starts one client per node that reconnects for each write (except while that node restarts), and one long-lived
+ * client that uses any node.
  */
 function startWriters({ cluster: { nodes, addresses }, client }: Machines, restarting: ReadonlySet<number>) {
   let isOver = false;
@@ -105,7 +105,7 @@ function startWriters({ cluster: { nodes, addresses }, client }: Machines, resta
   // It is awaited at the end, or when the test fails for another reason.
   all.catch(() => {});
   return {
-    /** A program that takes its new certificate. */
+    /** Simulates an application that loads its new certificate. */
     renew() {
       staying.push(connect({ nodes: addresses, tls: client() }));
     },
@@ -121,15 +121,15 @@ function startWriters({ cluster: { nodes, addresses }, client }: Machines, resta
   };
 }
 
-// Either order of two authorities in ca.crt works: config/tls-files.test.ts.
-it('changes from an authority of 06fd9c8 to a new one without a failed write', async (test) => {
+// Two CAs work in either order in ca.crt; see config/tls-files.test.ts.
+it('rotates from a CA created by 0.1.0 to a new CA without a failed write', async (test) => {
   const machines = await startMachines();
   const { cluster: nodes, made, certs, copy, client } = machines;
   const former = client();
   const restarting = new Set<number>();
   const writers = startWriters(machines, restarting);
   const reloads = () => nodes.lines().filter((line) => line.includes(RELOADED)).length;
-  /** Copies and waits, as the page for operators says. */
+  /** Copies the files and waits, as the guide describes. */
   const deliver = async (ids: readonly number[], filesOf: (id: number) => string[]) => {
     const expected = reloads() + ids.length;
     for (const id of ids) copy(id, ...filesOf(id));
@@ -154,7 +154,7 @@ it('changes from an authority of 06fd9c8 to a new one without a failed write', a
   await certs('--renew');
   for (const id of IDS) {
     await deliver([id], () => [`node-${id}.key`, `node-${id}.crt`]);
-    // New links between nodes with certificates of both authorities.
+    // Forces new peer connections between nodes with certificates from different CAs.
     if (id < 3) await restart(id);
   }
   copy('client', 'client.key', 'client.crt');

@@ -17,8 +17,8 @@ import { PASSWORD, USER } from '../support/secure-cluster.ts';
 import { TextClient } from '../support/text-client.ts';
 
 /**
- * A cluster with TLS at every port and a password, as those see it who belong to it, and as outsiders do. Outsiders try
- * node 1 only, which is a process: the others have the same program and the same settings.
+ * Tests a cluster with TLS on every port and a password, with authorized and unauthorized clients. Unauthorized clients
+ * try only node 1, which runs as a process: the others have the same code and settings.
  */
 
 const HOST = '127.0.0.1';
@@ -38,7 +38,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.stop());
 
-/** All that comes back until the other end closes; a failure of any kind is nothing. */
+/** Returns everything received until the server closes. Connection errors are ignored. */
 function hear(port: number, text: string, tls: ConnectionOptions | null): Promise<string> {
   const address = { host: HOST, port, allowHalfOpen: true };
   const socket = tls === null ? connectPlain(address) : connectTls({ ...address, ...tls, rejectUnauthorized: false });
@@ -57,7 +57,7 @@ async function expectHealthy(): Promise<void> {
 }
 
 describe('a cluster with TLS everywhere and a password', () => {
-  it('serves its members through every node, also when its leader is killed', async () => {
+  it('serves authorized clients through every node, even when its leader is killed', async () => {
     await expectHealthy();
     const leader = await cluster.leader();
     const [other = 0] = cluster.running().filter((id) => id !== leader);
@@ -81,7 +81,7 @@ describe('a cluster with TLS everywhere and a password', () => {
   it('shows the whole cluster to an operator through any node', async () => {
     const socket = connectTls({ host: HOST, port: cluster.node(2).adminPort, ...member });
     socket.setEncoding('utf8').write(httpGet('/events'));
-    // On a busy machine the first view comes before the answers of the other nodes.
+    // On a busy machine the first view arrives before the other nodes have responded.
     let text = '';
     let view: ClusterView | null = null;
     for await (const chunk of socket) {
@@ -90,7 +90,7 @@ describe('a cluster with TLS everywhere and a password', () => {
       if (view?.nodes.every(({ sample }) => sample?.ready)) break;
     }
     expect(view).toMatchObject({ cluster: 'test', seenBy: 2, voters: [1, 2, 3] });
-    // The certificates of a test are valid for a day.
+    // Test certificates are valid for one day.
     const expiring = [1, 2, 3].map((id) => expect.stringContaining(`the certificate of node ${id} expires in`));
     expect(view?.healthProblems).toEqual(expiring);
   });
@@ -116,7 +116,7 @@ describe('a cluster with TLS everywhere and a password', () => {
     });
   });
 
-  it('is measured by `raftkv bench` with the same access', async () => {
+  it('accepts `raftkv bench` with the same credentials', async () => {
     const options = ['--seconds', '1', '--warmup', '0', '--rate', '100', '--keys', '100', '--json'];
     const { code, stdout, stderr } = await cluster.command('bench', ...options);
     expect([code, stderr]).toEqual([0, '']);
@@ -126,10 +126,10 @@ describe('a cluster with TLS everywhere and a password', () => {
     expect(warnings).not.toContainEqual(expect.stringContaining('could not be removed'));
   });
 
-  it('lets `raftkv copy` in with the same access, at both ends', async () => {
+  it('accepts `raftkv copy` with the same credentials, as source and as destination', async () => {
     const source = `127.0.0.1:${cluster.node(1).clientPort}`;
     const access = ['--from-tls', '--from-auth-file', join(cluster.folder, 'passwords')];
-    // It learns this only by reading through one end what it has written through the other.
+    // The command detects this only by writing through one end and reading through the other.
     expect(await cluster.command('copy', '--from', source, ...access)).toEqual({
       code: 2,
       stdout: '',
@@ -137,7 +137,7 @@ describe('a cluster with TLS everywhere and a password', () => {
     });
   });
 
-  it.each(outsiders)('serves nothing to one with %s, but for probes', async (_, identity) => {
+  it.each(outsiders)('serves only probes to a client with %s', async (_, identity) => {
     const tls = await identity();
     const { clientPort, peerPort, adminPort } = cluster.node(1);
     for (const port of [clientPort, peerPort, ...(tls === null ? [adminPort] : [])]) {
@@ -153,7 +153,7 @@ describe('a cluster with TLS everywhere and a password', () => {
     await expectHealthy();
   });
 
-  it("shows nothing at the admin port to one with a client's certificate", async () => {
+  it('reveals nothing on the admin port to a client certificate', async () => {
     const pem = (name: string) => readFileSync(join(cluster.folder, 'certs', name));
     const client = { ca: pem('ca.crt'), cert: pem('client.crt'), key: pem('client.key') };
     expect(await hear(cluster.node(1).clientPort, login(PASSWORD), client)).toBe('STORED\r\n');
@@ -167,7 +167,7 @@ describe('a cluster with TLS everywhere and a password', () => {
     expect(cluster.lines().join('\n')).not.toMatch(/Debugger/);
   });
 
-  it('keeps its files to itself', async () => {
+  it('keeps its files private', async () => {
     const openOnes = readdirSync(cluster.directory(1), { recursive: true, encoding: 'utf8' })
       .map((name) => join(cluster.directory(1), name))
       .filter((path) => (statSync(path, { throwIfNoEntry: false })?.mode ?? 0) & 0o077);
@@ -181,7 +181,7 @@ describe('a cluster with TLS everywhere and a password', () => {
     );
   });
 
-  it('serves nothing to a member of the authority without the password, or with a wrong one', async () => {
+  it('serves nothing to a client with a valid certificate but a missing or wrong password', async () => {
     const { clientPort } = cluster.node(1);
     expect(await hear(clientPort, 'get a\r\n', member)).toBe('CLIENT_ERROR unauthenticated\r\n');
     expect(await hear(clientPort, `${login('wrong')}get a\r\n`, member)).toBe(
@@ -189,12 +189,12 @@ describe('a cluster with TLS everywhere and a password', () => {
     );
   });
 
-  it('tells a client that comes to the peer port nothing', async () => {
+  it('reveals nothing to a client that connects to the peer port', async () => {
     for (const words of WORDS) expect(await hear(cluster.node(1).peerPort, words, member)).not.toMatch(SERVED);
     await expectHealthy();
   });
 
-  it('answers no plain HTTP at any port', async () => {
+  it('serves no plain HTTP on any port', async () => {
     for (const { clientPort, peerPort, adminPort } of cluster.nodes) {
       for (const port of [clientPort, peerPort, adminPort]) {
         const answered = await new Promise((resolve) => {
@@ -207,7 +207,7 @@ describe('a cluster with TLS everywhere and a password', () => {
     }
   });
 
-  it('takes another certificate when its files change', async () => {
+  it('reloads its certificate when the files change', async () => {
     const file = (name: string) => join(cluster.folder, 'certs', name);
     const validity = { notBefore: new Date(Date.now() - 60_000), notAfter: new Date(Date.now() + 3_600_000) };
     const authority = { cert: readFileSync(file('ca.crt'), 'utf8'), key: readFileSync(file('ca.key'), 'utf8') };
@@ -226,7 +226,7 @@ describe('a cluster with TLS everywhere and a password', () => {
     await expectHealthy();
   });
 
-  it('takes another password on SIGHUP, and keeps the old if the file is wrong', async () => {
+  it('reloads its password on SIGHUP, and keeps the old one if the file is invalid', async () => {
     const { clientPort } = cluster.node(1);
     const file = join(cluster.folder, 'passwords');
     writeFileSync(file, 'no colon\n');

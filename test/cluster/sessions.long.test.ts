@@ -3,12 +3,14 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Client, connect } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
 
-/** Programs that write through nodes which die, stop or freeze: what they see, and what the store then holds. */
+/**
+ * Clients write through nodes that are killed, stopped or frozen. Checks their results and the final store contents.
+ */
 
 const PROGRAMS = 12;
 /** Three rounds apply each of the three faults to each node. */
 const ROUNDS = 3;
-/** Longer than a client waits for a node that is silent. */
+/** Longer than the client's timeout for an unresponsive node. */
 const FREEZE_MS = Number(process.env['RAFTKV_FREEZE_MS'] ?? 4_000);
 const FREEZES = Number(process.env['RAFTKV_RUNS'] ?? 1);
 
@@ -20,10 +22,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.stop());
 
-/**
- * Writes in turn until `isOver`, and returns the numbers that it drew. Each result must be that of a write that took
- * effect once.
- */
+/** Writes until `isOver`, and returns the counter values it received. Each result must show exactly-once execution. */
 async function run(client: Client, name: string, isOver: () => boolean): Promise<bigint[]> {
   const numbers: bigint[] = [];
   await client.set(`${name}.state`, '0');
@@ -41,7 +40,7 @@ async function run(client: Client, name: string, isOver: () => boolean): Promise
   return numbers;
 }
 
-it('gives twelve programs the result of each write once, while every node is killed, restarted and frozen in turn', async () => {
+it('executes the writes of twelve clients exactly once while every node is killed, restarted and frozen in turn', async () => {
   const clients = Array.from({ length: PROGRAMS }, () => connect({ nodes: cluster.addresses, timeoutMs: 60_000 }));
   let isOver = false;
   const programs = Promise.all(clients.map((client, i) => run(client, `program${i}`, () => isOver)));
@@ -68,7 +67,7 @@ it('gives twelve programs the result of each write once, while every node is kil
   for (const client of clients) client.close();
 });
 
-it('undoes no write that resolved when a node wakes up that was frozen in the middle of others', async () => {
+it('undoes no acknowledged write when a node that was frozen with writes in flight resumes', async () => {
   const clients = Array.from({ length: PROGRAMS }, () => connect({ nodes: cluster.addresses, timeoutMs: 60_000 }));
   for (let round = 0; round < FREEZES; round++) {
     const id = (round % cluster.nodes.length) + 1;

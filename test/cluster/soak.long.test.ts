@@ -4,8 +4,8 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
 
 /**
- * Ten million pipelined requests through one node, without a pause: every reply comes, in its place, and memory stays
- * flat.
+ * Sends ten million pipelined requests through one node without a pause. Every reply must arrive in order, and memory
+ * must stay flat.
  *
  *   connection ─▶ round: sets and gets, loud and quiet, each with an opaque of its own, then `mn`   (some under way)
  *   connection ◀── the replies of a round, known beforehand to the byte
@@ -18,7 +18,7 @@ const KEYS_PER_CONNECTION = 500;
 const SETS_PER_ROUND = 250;
 const REQUESTS_PER_ROUND = 2 * SETS_PER_ROUND + 1;
 const TENTHS = 10;
-/** The first tenths are for warming up: compiled code, buffers and a heap as large as this load makes it. */
+/** The first tenths of the run are warm-up, for the JIT, the buffers and the heap to reach a steady state. */
 const WARM_TENTHS = 3;
 const MIB = 1024 * 1024;
 const GROWTH_MIB_MAX = 64;
@@ -32,13 +32,13 @@ afterAll(() => cluster?.stop());
 
 interface Round {
   readonly requests: string;
-  /** What the node has to answer. */
+  /** The expected replies. */
   readonly replies: string;
 }
 
 /**
- * Quiet ones leave no reply: sets that succeed, gets that miss. Values are those of the round's own sets. Opaques count
- * all requests of the connection, so that no two replies are the same.
+ * Builds one round of requests. Quiet sets that succeed and quiet gets that miss have no reply. Gets return the values
+ * set in the same round. Opaques count all requests of the connection, so that no two replies are the same.
  */
 function makeRound(connection: number, round: number): Round {
   let requests = '';
@@ -76,7 +76,7 @@ interface Soak {
   onProgress(): void;
 }
 
-/** Keeps rounds under way until none is left. Rejects at the first byte that is not the expected one. */
+/** Keeps rounds in flight until all are done. Rejects at the first unexpected byte. */
 function soakThrough(socket: Socket, connection: number, soak: Soak): Promise<void> {
   const expected: Buffer[] = [];
   let matched = 0;

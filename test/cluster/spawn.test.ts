@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { connect } from '../support/memcached-client.ts';
 
-/** `raftkv spawn` as a new user starts it: without any file. */
+/** Runs `raftkv spawn` as a new user would, without a config file. */
 
 const BIN = resolve(import.meta.dirname, '../../bin/raftkv.js');
 
@@ -54,8 +54,8 @@ async function status(): Promise<unknown> {
   return (await once(child, 'exit'))[0];
 }
 
-describe('raftkv spawn in an empty folder', () => {
-  it('starts a cluster that the other commands and the next start find', async () => {
+describe('raftkv spawn in an empty directory', () => {
+  it('starts a cluster that other commands and later runs can find', async () => {
     const first = await start();
     expect(first.messages[0]).toMatch(/^no cluster\.json here: created raftkv-data\/cluster\.json/);
     expect(readdirSync(folder)).toEqual(['raftkv-data']);

@@ -4,11 +4,11 @@ import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster
 import { createSignal } from '../support/manual-clock.ts';
 
 /**
- * Twelve programs write through the client of the package, while nodes are told to stop. The last test leaves one node.
+ * Twelve clients write through the client library while nodes are stopped gracefully. The last test leaves one node.
  */
 const PROGRAMS = 12;
 const RESTARTS = 12;
-/** Rounds of writes, of all programs together, before and after each stop. */
+/** The rounds of writes, summed over all clients, before and after each stop. */
 const BETWEEN = 500;
 
 let cluster: Cluster;
@@ -18,7 +18,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.stop());
 
-it('knows the outcome of every write, however often nodes are restarted in turn', async () => {
+it('knows the outcome of every write during repeated rolling restarts', async () => {
   const load = startLoad(cluster);
   for (let i = 0; i < RESTARTS; i++) {
     const id = (i % cluster.nodes.length) + 1;
@@ -31,7 +31,7 @@ it('knows the outcome of every write, however often nodes are restarted in turn'
   await load.finish();
 });
 
-it('knows the outcome of every write, although members are removed, the leader among them', async () => {
+it('knows the outcome of every write while members, including the leader, are removed', async () => {
   const load = startLoad(cluster);
   const [follower = 0] = await cluster.followers();
   for (const chosen of [follower, null]) {
@@ -56,12 +56,12 @@ function startLoad({ addresses: nodes }: Cluster) {
   };
   const programs = Promise.all(clients.map((client, id) => write(client, prefix, id, wrote)));
   return {
-    /** Resolves after so many more rounds. Rejects if a call has failed. */
+    /** Resolves after `count` more rounds. Rejects if a call has failed. */
     progress(count: number) {
       const enough = rounds + count;
       return Promise.race([programs, signal.until(() => rounds >= enough)]);
     },
-    /** Each round was counted once. */
+    /** Checks that each round was counted exactly once. */
     async finish() {
       isOver = true;
       await programs;
@@ -72,8 +72,7 @@ function startLoad({ addresses: nodes }: Cluster) {
 }
 
 /**
- * Counts, adds and replaces items as long as `wrote` says so. Rejects if a call does, or has another result than it
- * must have.
+ * Increments, adds and replaces items while `wrote` returns true. Rejects if a call fails or returns a wrong result.
  */
 async function write(client: Client, prefix: string, id: number, wrote: () => boolean): Promise<void> {
   const own = `${prefix}.own.${id}`;

@@ -3,14 +3,12 @@ import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster
 import { connectText } from '../support/text-client.ts';
 
 /**
- * What a short write waits for while one client streams long ones. It is counted in writes of the stream, so that the
- * speed of the machine does not matter.
+ * Measures how long a small write waits while another client streams large writes. The wait is counted in writes of the
+ * stream, so that it does not depend on the machine's speed.
  */
 const VALUE_BYTES = 64 * 1024;
 const STREAMED = 350;
-/**
- * A node accepts 512 KiB of long writes at a time. Meanwhile a short write may travel between the nodes a few times.
- */
+/** A node accepts 512 KiB of large writes at a time. A small write may need a few network hops in the meantime. */
 const PASSED_MAX = (3 * 1024 * 1024) / VALUE_BYTES;
 const STORED = 'STORED\r\n';
 
@@ -22,7 +20,7 @@ beforeAll(async () => {
 afterAll(() => cluster?.stop());
 
 it.each(['the leader', 'a follower'])(
-  'a stream of long writes through %s holds up the short writes of others only briefly',
+  'a stream of large writes through %s delays the small writes of other clients only briefly',
   async (who) => {
     const id = who === 'the leader' ? await cluster.leader() : ((await cluster.followers())[0] ?? 0);
     const stream = await connectText(cluster.node(id).clientPort);

@@ -7,7 +7,7 @@ import { type PortBlock, reservePorts } from '../../src/library/ports.ts';
 import { mountMemory, unmountAll, whyNoMounts } from '../support/mounts.ts';
 import { runCommand } from '../support/node-process.ts';
 
-/** A node whose files, user or limits are wrong ends with a code of its own and says what to do, without a stack. */
+/** A node with the wrong files, user or limits exits with a specific code and a remedy, and without a stack trace. */
 
 const BIN = resolve(import.meta.dirname, '../../bin/raftkv.js');
 const OTHER_USER = 65_534;
@@ -36,7 +36,7 @@ afterEach(() => {
   rmSync(folder, { recursive: true });
 });
 
-/** Why files of other users and file systems cannot be tested; empty if they can. */
+/** Why file ownership and file systems cannot be tested here; empty if they can. */
 function whyNotAll(): string {
   const obstacle = whyNoMounts();
   if (obstacle !== '') return obstacle;
@@ -60,13 +60,13 @@ async function failureOfStart(launcher: readonly string[] = []): Promise<string>
   return stdout + stderr;
 }
 
-describe('a node says what is wrong', () => {
-  it('if a file is where a folder should be', async () => {
+describe('a node explains why it cannot start', () => {
+  it('if a file is where a directory should be', async () => {
     writeFileSync(node(), '');
     expect(await failureOfStart()).toMatch(/"code":"FILE_IN_THE_WAY".*node-1 is a file, not a directory/);
   });
 
-  it.skipIf(process.platform !== 'linux')('if it may open too few files', async () => {
+  it.skipIf(process.platform !== 'linux')('if its open file limit is too low', async () => {
     expect(await failureOfStart(['prlimit', '--nofile=32'])).toMatch(/ulimit -n.*TOO_MANY_OPEN_FILES/s);
   });
 

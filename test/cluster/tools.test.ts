@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
 
-/** What administrators of memcached run every day, as Debian has it. */
+/** Runs Debian's builds of common memcached administration tools. */
 const MEMCACHED_TOOL = '/usr/share/memcached/scripts/memcached-tool';
 const CHECK_MEMCACHED = '/usr/lib/nagios/plugins/check_memcached';
 const hasTool = existsSync(MEMCACHED_TOOL) && spawnSync('perl', ['-v']).error === undefined;
@@ -46,7 +46,7 @@ describe.skipIf(!hasTool)('memcached-tool', () => {
 });
 
 describe.skipIf(!hasCheck)('check_memcached', () => {
-  it('finds the node in order, and keeps its history there', async () => {
+  it('reports the node as healthy, and stores its history there', async () => {
     expect((await run(CHECK_MEMCACHED, ['-H', server])).output).toMatch(/^OK: /);
     expect(await (await cluster.connect(1)).get('check_memcached')).toContain('cmd_get=');
   });

@@ -4,11 +4,11 @@ import { type Client, connect } from '../../src/library/main.ts';
 import { type Cluster, showLogOfFailure, startCluster, untilHighestLevel } from '../support/cluster.ts';
 import { Random } from '../support/random.ts';
 
-/** Programs that move amounts between accounts, through nodes that die, freeze and are cut off. */
+/** Clients transfer amounts between accounts through nodes that are killed, frozen and partitioned. */
 
 const SECONDS = Number(process.env['RAFTKV_SECONDS'] ?? 20);
 const SEED = Number(process.env['RAFTKV_SEED'] ?? Math.floor(Math.random() * 1e6));
-/** Longer than a client waits for a node that is silent. With 16,000 it is longer than any time limit. */
+/** Longer than the client's timeout for an unresponsive node. A value of 16,000 exceeds every timeout. */
 const FREEZE_MS = Number(process.env['RAFTKV_FREEZE_MS'] ?? 4_000);
 const FAULT_INTERVAL_MS = 3_000;
 const PROGRAMS = 30;
@@ -32,7 +32,7 @@ interface Transfer {
   readonly amount: number;
 }
 
-/** Returns whether there was enough to move. */
+/** Returns whether the balance was sufficient. */
 function move(store: Client, { from, to, amount }: Transfer): Promise<boolean> {
   return store.transact(async (transaction) => {
     const [rest, sum] = [Number(await transaction.get(from)) - amount, Number(await transaction.get(to)) + amount];
@@ -43,7 +43,7 @@ function move(store: Client, { from, to, amount }: Transfer): Promise<boolean> {
   });
 }
 
-/** Kills, freezes and cuts off one node after the other. */
+/** Kills, freezes and partitions the nodes in turn. */
 async function disturb(endMs: number): Promise<void> {
   for (let round = 0; performance.now() < endMs; round++) {
     const { id } = random.pick(cluster.nodes);

@@ -11,7 +11,7 @@ afterAll(async () => {
   await cluster?.stop();
 });
 
-it('shows one who watches the same changes at every node, whichever node was asked for them', async () => {
+it('delivers the same changes to watchers on every node, whichever node received the writes', async () => {
   const ports = cluster.nodes.map((node) => node.clientPort);
   const watchers = await Promise.all(ports.map(connectText));
   const writers = await Promise.all(ports.map(connectText));
