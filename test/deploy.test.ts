@@ -11,8 +11,8 @@ import { parse, parseAllDocuments } from 'yaml';
 import { loadConfig, readEnvironment } from '../src/config/load.ts';
 
 /**
- * The files of `deploy` agree with each other and with the configuration: names, ports, probes, variables and memory.
- * And Kubernetes and systemd know all of their fields.
+ * Checks that the files in `deploy` agree with each other and with the configuration (names, ports, probes, variables
+ * and memory), and that Kubernetes and systemd recognize all of their fields.
  */
 const root = resolve(import.meta.dirname, '..');
 const deploy = join(root, 'deploy');
@@ -35,7 +35,7 @@ it.each(['docker/Dockerfile', 'docker/health.js', 'docker/compose.yaml', UNIT, T
 describe('the image', () => {
   const dockerfile = readText('docker/Dockerfile');
 
-  it('is made of files that exist and that Docker may read', () => {
+  it('is built from files that exist and that Docker may read', () => {
     const allowed = readText('docker/Dockerfile.dockerignore').match(/(?<=^!).+/gm) ?? [];
     const copies = [...dockerfile.matchAll(/^COPY (?!--from)(.+) \S+$/gm)].flatMap(([, sources = '']) =>
       sources.split(' '),
@@ -54,7 +54,7 @@ describe('the image', () => {
   it.each([
     ['at its own host only, as with the network of the machine', { host: '127.0.0.5' }, '127.0.0.5'],
     ['at all addresses', { host: 'node-2.invalid', listenHost: '0.0.0.0' }, '127.0.0.1'],
-  ])('finds out whether a node works that listens %s', async (_, place, at) => {
+  ])('has a working health check for a node that listens %s', async (_, place, at) => {
     const asked: unknown[] = [];
     const server = createServer((request, response) => {
       asked.push(request.url);
@@ -106,7 +106,7 @@ describe('the manifests for Kubernetes', () => {
   const find = (kind: string, name = 'raftkv') =>
     manifests.find((manifest) => manifest.kind === kind && manifest.metadata.name === name);
 
-  it('give each pod the name and the ports that cluster.json says', () => {
+  it('give each pod the name and the ports from cluster.json', () => {
     expect(warnings).toEqual([]);
     const nodes = config.nodes.map(({ id }) => ({
       id,
@@ -166,7 +166,7 @@ describe('the manifests for Kubernetes', () => {
     for (const [, mib] of text.matchAll(/memory: (\d+)Mi/g)) expect(Number(mib)).toBeGreaterThanOrEqual(neededMib);
   });
 
-  it('have a variant with TLS whose variables and mounts fit', () => {
+  it('have a TLS variant whose variables and mounts match', () => {
     const { containers, volumes } = parse(readText(TLS_PATCH)).spec.template.spec;
     const [{ env, volumeMounts }] = containers;
     const environment = Object.fromEntries(env.map(({ name, value }: Record<string, string>) => [name, value]));
@@ -182,13 +182,13 @@ describe('the manifests for Kubernetes', () => {
 });
 
 const KUBERNETES_TYPES = dirname(fileURLToPath(import.meta.resolve('kubernetes-types/package.json')));
-/** A part of a manifest may leave out what the whole must have. */
+/** A partial manifest may omit fields that a complete one requires. */
 const DECLARATIONS = `
 type Whole<T> = T;
 type Part<T> = T extends object ? { [K in keyof T]?: Part<T[K]> } : T;
 `;
 
-/** The manifest as a constant of TypeScript, whose type comes from the schemas of Kubernetes. */
+/** Renders the manifest as a TypeScript constant, typed by the Kubernetes schemas. */
 function typed(extent: 'Whole' | 'Part') {
   return (manifest: { apiVersion: string; kind: string }): string => {
     const group = /^(?:([a-z]+)[\w.]*\/)?v1$/.exec(manifest.apiVersion)?.[1] ?? 'core';
@@ -197,7 +197,7 @@ function typed(extent: 'Whole' | 'Part') {
   };
 }
 
-/** What the compiler says of a program. It refuses unknown fields in literals. */
+/** Returns the compiler's diagnostics for a program. Unknown fields in literals are errors. */
 function typeProblems(program: readonly string[]): string {
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-manifests-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
@@ -210,7 +210,7 @@ function typeProblems(program: readonly string[]): string {
 const hasSystemd = spawnSync('systemd-analyze', ['--version']).status === 0;
 if (!hasSystemd) console.warn('skipped: the unit for systemd (there is no systemd-analyze)');
 
-it('the unit for systemd sets no variable with which this Node.js does not start', () => {
+it('the systemd unit sets no variable that keeps this Node.js from starting', () => {
   const settings = [...readText(UNIT).matchAll(/^Environment=(\w+)=(.*)$/gm)];
   const env = Object.fromEntries(settings.map(([, name, value]) => [name, value]));
   expect(Object.keys(env)).toContain('RAFTKV_CONFIG');
@@ -220,22 +220,22 @@ it('the unit for systemd sets no variable with which this Node.js does not start
   });
 });
 
-it('the unit for systemd and the StatefulSet disable flush_all', () => {
+it('the systemd unit and the StatefulSet disable flush_all', () => {
   expect(readText(UNIT)).toMatch(/^Environment=RAFTKV_FLUSH_ENABLED=false$/m);
   expect(readText('kubernetes/base/raftkv.yaml')).toContain("{ name: RAFTKV_FLUSH_ENABLED, value: 'false' }");
   const environment = { RAFTKV_FLUSH_ENABLED: 'false' };
   expect(loadConfig({ file: join(deploy, 'docker/cluster.json'), environment }).config.flushEnabled).toBe(false);
 });
 
-it('the unit for systemd has a node started again as often as it takes', () => {
+it('the systemd unit restarts a node without a limit', () => {
   const settings = Object.fromEntries(
     [...readText(UNIT).matchAll(/^(\w+)=(.*)$/gm)].map(([, name, value]) => [name, value]),
   );
   expect(settings).toMatchObject({ Restart: 'on-failure', StartLimitIntervalSec: '0' });
 });
 
-describe.skipIf(!hasSystemd)('the unit for systemd', () => {
-  it('is valid, and allows little', () => {
+describe.skipIf(!hasSystemd)('the systemd unit', () => {
+  it('is valid and hardened', () => {
     const folder = mkdtempSync(join(tmpdir(), 'raftkv-unit-'));
     onTestFinished(() => rmSync(folder, { recursive: true }));
     const file = join(folder, 'raftkv@1.service');
@@ -243,7 +243,7 @@ describe.skipIf(!hasSystemd)('the unit for systemd', () => {
     writeFileSync(file, readText(UNIT).replace('ExecStart=raftkv', `ExecStart=${process.execPath}`));
     const analyze = (...args: string[]) => spawnSync('systemd-analyze', [...args, file], { encoding: 'utf8' });
     expect(analyze('verify')).toMatchObject({ status: 0, stderr: '' });
-    // Of 100. An exposure below 20 is "OK".
+    // On a scale of 100, an exposure below 20 is "OK".
     expect(analyze('security', '--offline=true', '--threshold=20')).toMatchObject({ status: 0 });
   });
 });

@@ -252,7 +252,7 @@ function citationsIn(text: string): { readonly page: string; readonly heading?: 
   return [...citations].map(([, page = '', heading]) => ({ page, ...(heading !== undefined && { heading }) }));
 }
 
-describe('what is written about the code', () => {
+describe('documents and comments', () => {
   const pages = documents.filter((path) => path !== 'CHANGELOG.md');
 
   it.each(pages)('%s does not narrate history', (path) => {

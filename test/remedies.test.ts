@@ -3,16 +3,16 @@ import { join, resolve } from 'node:path';
 import { expect, it } from 'vitest';
 
 /**
- * What the program tells its users to do must not cost them data: the data may be good and the configuration wrong, or
- * the program too old for it. So a data directory is moved away, and never emptied or deleted.
+ * The remedies in messages must never cause data loss: the data may be intact and the configuration wrong, or the
+ * binary too old for it. A message may therefore say to move a data directory aside, but never to empty or delete it.
  */
 const src = resolve(import.meta.dirname, '../src');
 const TEXT = /'(?:[^'\\\n]|\\.)*'|`(?:[^`\\]|\\.)*`/g;
-/** As an order: at the beginning of a sentence, or after another order. */
+/** Matches imperatives: at the start of a sentence, or after another instruction. */
 const DESTROYS = /(^['`]|[.:;,] |\b(?:and|or|then|to) )(?:empty|delete|wipe|erase|overwrite)\b/i;
 const OF_DATA = /\b(?:director|folder|dataDir|disk)/;
 
-it('no message sends anybody to an empty folder, or has them delete data', () => {
+it('no message tells users to use an empty directory or to delete data', () => {
   const files = readdirSync(src, { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith('.ts'));
   const texts = files.flatMap((name) => {
     const code = readFileSync(join(src, name), 'utf8').replace(/\/\*[\s\S]*?\*\/|^\s*\/\/.*$/gm, '');

@@ -17,8 +17,8 @@ import { serveStore } from '../support/client-port.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 
 /**
- * The arguments of a function: right ones, and wrong ones for each place. The types come from the function, so neither
- * a new function nor a new argument can be forgotten.
+ * Valid arguments of a function, and invalid ones for each position. The types are derived from the function, so
+ * neither a new function nor a new argument can be forgotten.
  */
 interface Arguments<Parameters extends readonly unknown[]> {
   readonly right: Required<Parameters>;
@@ -30,7 +30,9 @@ type ArgumentsOf<Functions> = {
   >;
 };
 
-/** Wrong options: what is no object, an unknown name, and for each option these values, with the `required` ones. */
+/**
+ * Generates invalid options: a non-object, an unknown name, and each given value combined with the `required` options.
+ */
 function options<Options>(
   values: { readonly [Name in keyof Required<Options>]: readonly unknown[] },
   required: Partial<Options> = {},
@@ -49,7 +51,7 @@ function options<Options>(
 /** Listings accept any text, because other clients may have stored it. */
 const LISTED = ['', 'x'.repeat(251), '\ud800', 5, 5n, null, undefined, {}, Symbol('a')];
 const KEYS = ['a b', 'a\r\nflush_all', ...LISTED];
-/** Nothing is the beginning of all keys. */
+/** The empty string is a valid prefix of all keys. */
 const PREFIXES = LISTED.slice(1);
 const VALUES = [5, 5n, null, undefined, {}, ['a'], Promise.resolve('x'), Symbol('a')];
 const SECONDS = [0, -1, 0.5, '60', null, Number.NaN, Number.POSITIVE_INFINITY];
@@ -181,7 +183,7 @@ const functionsFor = (client: library.Client): ArgumentsOf<typeof library> => {
   };
 };
 
-/** Returns the code of the error that a call with each wrong argument ends with. */
+/** Calls the functions with each invalid argument, and returns the error codes. */
 async function codesOf(functions: object, all: Readonly<Record<string, Arguments<readonly unknown[]>>>) {
   const codes: Record<string, unknown> = {};
   for (const [name, { right, wrong }] of Object.entries(all)) {
@@ -204,14 +206,14 @@ async function codesOf(functions: object, all: Readonly<Record<string, Arguments
   return codes;
 }
 
-describe('wrong arguments', () => {
-  it('are refused by each function, before anything is sent', async () => {
+describe('invalid arguments', () => {
+  it('are rejected by every function before anything is sent', async () => {
     const replica = new FakeReplica();
     replica.proposals = [];
     const { port } = await serveStore({}, replica);
     const client = library.connect({ nodes: [`127.0.0.1:${port}`] });
     onTestFinished(() => client.close());
-    // It looks at its key when it counts.
+    // A counter validates its key only when it is used.
     const counter = (...args: Parameters<typeof library.counter>) => library.counter(...args).add();
     const functions = { ...library, counter };
     const codes = { ...(await codesOf(client, CALLS)), ...(await codesOf(functions, functionsFor(client))) };
@@ -223,7 +225,7 @@ describe('wrong arguments', () => {
     expect(replica.proposals).toEqual([]);
   });
 
-  it('come with the right name, if a name was misspelled', async () => {
+  it('get a suggestion if a name was misspelled', async () => {
     const client = library.connect({ nodes: ['127.0.0.1'] });
     const misspelled = { ttlSecond: 60 } as unknown as WaitOptions;
     await expect(library.tryLock(client, 'a', misspelled)).rejects.toThrow('did you mean ttlSeconds?');

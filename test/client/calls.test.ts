@@ -27,7 +27,7 @@ describe('the error of a call', () => {
     expect(error.message).toMatch(/^get "\\u001b\[2Jx{50}…: nothing was changed/);
   });
 
-  it('is its own when several calls fail for one reason', async () => {
+  it('is a separate object when several calls fail for the same reason', async () => {
     const { store } = await newStore();
     const calls = [store.get('a'), store.update('b', () => 'x'), store.transact(({ get }) => get('c'))];
     const results = Promise.allSettled([...calls, collect(store.keys('d'))]);

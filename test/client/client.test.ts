@@ -16,7 +16,7 @@ function clientOf(port: number, options: Partial<ClientOptions> = {}) {
 const newStore = async () => clientOf((await serveStore()).port);
 
 describe('the client', () => {
-  it('stores text and bytes, and returns null for what is missing', async () => {
+  it('stores text and bytes, and returns null for a missing key', async () => {
     const store = await newStore();
     const bytes = Buffer.from([0, 13, 10, 255]);
     await store.set('größe', 'zehn Meter');
@@ -34,7 +34,7 @@ describe('the client', () => {
     expect(await store.delete('bytes')).toBe(false);
   });
 
-  it('returns many values, also with more keys than one request has', async () => {
+  it('returns many values, even for more keys than fit into one request', async () => {
     const store = await newStore();
     const keys = Array.from({ length: 1100 }, (_, i) => `key${i}`);
     await Promise.all(keys.map((key) => store.set(key, `value of ${key}`)));
@@ -43,7 +43,7 @@ describe('the client', () => {
     expect(await store.getMany([])).toEqual(new Map());
   });
 
-  it('reads while a write is under way, and writes while a read is', async () => {
+  it('reads while a write is in flight, and writes while a read is', async () => {
     const replica = new FakeReplica();
     const store = clientOf((await serveStore({}, replica)).port);
     await store.touch('a');
@@ -60,7 +60,7 @@ describe('the client', () => {
     expect(await lateRead).toBeNull();
   });
 
-  it('answers 10,000 calls that are made at once, and those about one key in their order', async () => {
+  it('completes 10,000 concurrent calls, in order for each key', async () => {
     const { port } = await serveStore();
     const store = clientOf(port, { timeoutMs: Number.POSITIVE_INFINITY, nodeTimeoutMs: Number.POSITIVE_INFINITY });
     const counts = Array.from({ length: 2_500 }, (_, i) => i + 1);
@@ -68,7 +68,7 @@ describe('the client', () => {
     expect(await Promise.all(calls)).toEqual(counts.flatMap((i) => [BigInt(i), `${i}`, undefined, null]));
   });
 
-  it('adds only what is missing, and replaces only what is unchanged', async () => {
+  it('adds only missing items, and replaces only unchanged ones', async () => {
     const store = await newStore();
     expect(await store.add('a', 'one')).toBe(true);
     expect(await store.add('a', 'two')).toBe(false);
@@ -93,7 +93,7 @@ describe('the client', () => {
     expect((await store.getItem('visits'))?.ttlSeconds).toBeGreaterThan(50);
   });
 
-  it('sets, changes and removes the time to live, also beyond 30 days', async () => {
+  it('sets, changes and removes the TTL, including one beyond 30 days', async () => {
     const store = await newStore();
     const yearSeconds = 365 * 24 * 3600;
     const ttl = async () => (await store.getItem('a'))?.ttlSeconds;
@@ -117,7 +117,7 @@ describe('the client', () => {
     expect(await store.getItem('a')).toMatchObject({ value: Buffer.from('new'), ttlSeconds: null });
   });
 
-  it('shows the writes of others until it is told to stop, or the node stops', async () => {
+  it('reports the writes of other clients until it is aborted or the node stops', async () => {
     const { port, server } = await serveStore();
     const [writer, watcher] = [clientOf(port), clientOf(port)];
     const stop = new AbortController();
@@ -128,7 +128,7 @@ describe('the client', () => {
       signal.changed();
     };
     const watching = watcher.watch(record, stop.signal);
-    // Until the node has begun the stream, writes are not shown.
+    // Writes are not reported until the node has started the stream.
     while (seen.length === 0) await writer.set('a/b', 'abc');
     seen.length = 0;
     await writer.delete('a/b');
@@ -150,18 +150,18 @@ describe('the client', () => {
     await expect(watcher.watch(record, new AbortController().signal)).rejects.toMatchObject({ code: 'NOT_DONE' });
   });
 
-  it.runIf(process.platform === 'linux')('has the system look whether a silent node is still there', async () => {
+  it.runIf(process.platform === 'linux')('enables TCP keepalive', async () => {
     const { port } = await serveStore();
     await clientOf(port).get('a');
     expect(await probesAt(port, 'client')).toEqual([true]);
   });
 
-  it('rejects wrong arguments before it sends anything', async () => {
+  it('rejects invalid arguments before it sends anything', async () => {
     const store = await newStore();
     const wrong = { code: 'REQUEST_INVALID' };
     for (const key of ['', 'a b', 'a\r\nflush_all', 'x'.repeat(251), '\ud800'])
       await expect(store.get(key), key).rejects.toMatchObject(wrong);
-    // What JavaScript lets through.
+    // Values that untyped JavaScript can pass.
     for (const value of ['5', '{}', 'null']) {
       await expect(store.set('a', JSON.parse(value)), value).rejects.toMatchObject(wrong);
       await expect(store.get(JSON.parse(value)), value).rejects.toMatchObject(wrong);
@@ -178,7 +178,7 @@ describe('the client', () => {
       expect(() => connect({ nodes: ['a'], ...limit })).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID' }));
   });
 
-  it('says what the store refuses, and goes on', async () => {
+  it('reports what the store rejects, and remains usable', async () => {
     const store = await newStore();
     await store.set('a', 'text');
     await expect(store.incr('a')).rejects.toMatchObject({ code: 'REQUEST_REFUSED' });
@@ -187,7 +187,7 @@ describe('the client', () => {
     expect(await store.get('a')).toHaveLength(900_000);
   });
 
-  it('logs in, and says at once if it cannot', async () => {
+  it('logs in, and fails immediately if it cannot', async () => {
     const credentials = createCredentials([{ user: 'ada', password: 'lovelace' }]);
     const { port } = await serveStore({}, undefined, { credentials });
     const store = clientOf(port, { user: 'ada', password: 'lovelace' });

@@ -4,7 +4,7 @@ import { counter } from '../../src/client/main.ts';
 import { newLibraryClient } from '../support/client-port.ts';
 
 describe('a counter', () => {
-  it('adds with one write, also below 0, and is a number for `incr`', async () => {
+  it('adds with one write, can go below 0, and works with `incr`', async () => {
     const store = await newLibraryClient();
     const writing: Client = { ...store, cas: () => Promise.reject(new Error('a second write')) };
     const n = counter(writing, 'n');
@@ -26,7 +26,7 @@ describe('a counter', () => {
     expect(await n.total()).toBe(601n - 2n ** 70n);
   });
 
-  it('of the first release keeps the words of its programs, which count on', async () => {
+  it('stays compatible with applications that use the counter format of the first release', async () => {
     const store = await newLibraryClient();
     await store.set('n', '7 one:3 other:12');
     const [one, other] = [counter(store, 'n'), counter(store, 'n')];
@@ -35,7 +35,7 @@ describe('a counter', () => {
     expect(await store.get('n')).toBe('-43 one:3 other:12');
   });
 
-  it('rejects what is no number, and an item that is no counter', async () => {
+  it('rejects a non-integer amount, and an item that is not a counter', async () => {
     const store = await newLibraryClient();
     await store.set('text', 'hello');
     await expect(counter(store, 'text').add()).rejects.toMatchObject({ code: 'REQUEST_REFUSED' });

@@ -49,7 +49,7 @@ describe('a client that waits for a lock', () => {
     for (let i = 0; i < 3; i++) {
       const { length } = time.scheduled;
       const waiting = waitForLock(asAnotherClient(store), 'job', TTL, time.clock);
-      // It has seen the item, and asks again only after a time that does not pass.
+      // The waiter has seen the item, and would poll again only after a delay that never elapses here.
       await time.until(() => time.scheduled.length > length);
       released.push(held.release());
       held = await waiting;
@@ -74,7 +74,7 @@ describe('a client that waits for a lock', () => {
     expect(await store.get('job')).toBeNull();
   });
 
-  it('lets others go first in its turn, for as long as nobody takes the lock', async () => {
+  it('yields to other clients in turn, for as long as nobody takes the lock', async () => {
     const store = await newLibraryClient();
     const time = createManualClock();
     const first = await lock(asAnotherClient(store), 'job', TTL);
@@ -104,7 +104,7 @@ describe('a client that waits for a lock', () => {
     await (await waiting).release();
   });
 
-  it('leaves the lock as it is, whatever the clock of its node shows', async () => {
+  it("leaves the lock unchanged, whatever its node's clock shows", async () => {
     const replica = new FakeReplica();
     const wallMs = () => systemClock.wallMs() + 3_600_000;
     const { port } = await serveStore({}, replica, { clock: { ...systemClock, wallMs } });
@@ -138,7 +138,7 @@ describe('a client that waits for a lock', () => {
 });
 
 describe('clients that compete for a lock', () => {
-  it('all get it, also if one takes it again at once', async () => {
+  it('all get it, even if one reacquires it immediately', async () => {
     const store = await newLibraryClient();
     const holders: string[] = [];
     let isOver = false;
@@ -205,7 +205,7 @@ describe('a leader', () => {
     },
   );
 
-  it('resigns when its work is done, when it fails, and when it is told to stop', async () => {
+  it('resigns when its work completes, fails or is aborted', async () => {
     const store = await newLibraryClient();
     const tokens: bigint[] = [];
     await lead(store, 'job', TTL, async ({ token }) => void tokens.push(token));

@@ -50,18 +50,18 @@ export async function fakeNode(behave: Behaviour) {
   return {
     address: `127.0.0.1:${(server.address() as AddressInfo).port}`,
     requests,
-    /** Resolves when a request contains `text`. */
+    /** Resolves when a request containing `text` has arrived. */
     received: (text: string) => signal.until(() => requests.join('').includes(text)),
-    /** Answers a request that contains `text`. */
+    /** Replies to the request that contains `text`. */
     answer: (text: string, reply: string) => asker(text)?.write(`${reply}\r\n`),
-    /** Ends the connection of a request that contains `text`. */
+    /** Closes the connection of the request that contains `text`. */
     hangUp: (text: string) => asker(text)?.destroy(),
-    /** Resolves when so many connections are open. */
+    /** Resolves when `count` connections are open. */
     connected: (count: number) => signal.until(() => sockets.size === count),
   };
 }
 
-/** A client that begins with the first node. */
+/** Creates a client that starts with the first node. */
 export function clientOf(nodes: readonly { readonly address: string }[], clock: Clock = systemClock) {
   // On the real clock, probes would depend on the machine's speed and disturb the scripted connections.
   const network = clock === systemClock ? { probeDelayMs: 3_600_000 } : {};

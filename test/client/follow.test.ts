@@ -11,7 +11,7 @@ const line = (name: string, value: string, unique: number) =>
   `VA ${value.length} ${key(name)} c${unique} b f0 t-1\r\n${value}`;
 const texts = (copy: Copy) => Object.fromEntries([...copy.items].map(([name, { value }]) => [name, value.toString()]));
 
-/** A copy of `a:` that the first of two nodes has completed. */
+/** A mirror of `a:` that has completed its initial sync from the first of two nodes. */
 async function newCopy() {
   const time = createManualClock();
   const nodes = [await fakeNode(holds), await fakeNode(holds)] as const;
@@ -22,8 +22,8 @@ async function newCopy() {
   return { time, nodes, client, copy: await following };
 }
 
-describe('a copy of a real store', () => {
-  it('has every write that resolved before it was asked for, and all of a transaction at once', async () => {
+describe('a mirror of a real store', () => {
+  it('has every write that resolved before it was requested, and applies transactions atomically', async () => {
     const { port } = await serveStore();
     const [writer, reader] = [1, 2].map(() => connect({ nodes: [`127.0.0.1:${port}`] })) as [Client, Client];
     onTestFinished(() => {
@@ -52,8 +52,8 @@ describe('a copy of a real store', () => {
   });
 });
 
-describe('a copy that follows the store', () => {
-  it('goes on at the next node from where it was, and is replaced as a whole', async () => {
+describe('a mirror created by follow', () => {
+  it('resumes from its position on the next node, and is replaced atomically', async () => {
     const { nodes, copy } = await newCopy();
     expect(texts(copy)).toEqual({ 'a:1': 'x', 'a:2': 'y' });
     nodes[0].answer('follow', `NF ${key('a:1')} b`);
@@ -73,7 +73,7 @@ describe('a copy that follows the store', () => {
     expect([...copy.items.values()].map(({ value }) => value.buffer.byteLength)).toEqual([1, 1]);
   });
 
-  it('leaves a node that is silent for ten seconds', async () => {
+  it('fails over from a node that is unresponsive for ten seconds', async () => {
     const { time, nodes } = await newCopy();
     time.advance(9_000);
     expect(nodes[1].requests).toEqual([]);
@@ -81,7 +81,7 @@ describe('a copy that follows the store', () => {
     await nodes[1].received('Ph-5');
   });
 
-  it('is current when a node has answered that very question', async () => {
+  it('is current only when a node has responded to that specific sync request', async () => {
     const { nodes, copy } = await newCopy();
     const [first, second] = [copy.current(), copy.current()];
     await nodes[0].received('mn');
@@ -108,7 +108,7 @@ describe('a copy that follows the store', () => {
     await expect(client.follow('a:')).rejects.toMatchObject({ code: 'NOT_DONE' });
   });
 
-  it('is refused with a wrong password', async () => {
+  it('is rejected with a wrong password', async () => {
     const credentials = createCredentials([{ user: 'ada', password: 'lovelace' }]);
     const { port } = await serveStore({}, undefined, { credentials });
     const nodes = [`127.0.0.1:${port}`, `127.0.0.1:${port}`];
@@ -120,7 +120,7 @@ describe('a copy that follows the store', () => {
     await expect(wrong?.follow('a')).rejects.toMatchObject({ code: 'ACCESS_REFUSED' });
   });
 
-  it('is given up if no node begins it', async () => {
+  it('fails if no node starts the subscription', async () => {
     const time = createManualClock();
     const node = await fakeNode((socket) => socket.write('ERROR\r\n'));
     const failed = expect(clientOf([node], time.clock).follow('a:')).rejects.toMatchObject({

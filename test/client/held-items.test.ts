@@ -87,7 +87,7 @@ describe('the locks of a client', () => {
     await poll();
     expect(keys.filter((_, i) => locks[i]?.signal.aborted)).toEqual(['job']);
     expect(getMany).toHaveBeenCalledTimes(1);
-    // The client's connections for reads and writes, and the one that asks.
+    // The client's read and write connections, plus the one that sends this query.
     expect(await send('stats\r\n', 'END\r\n')).toContain('STAT total_connections 3\r\n');
     await Promise.all(locks.map((lock) => lock?.release()));
     expect(time.pending()).toBe(0);

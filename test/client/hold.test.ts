@@ -10,7 +10,7 @@ import { asReleasedWrapper, newStore } from './support.ts';
 const TTL = { ttlSeconds: 100 };
 const RENEWAL_MS = 25_000;
 
-/** A hold whose time advances only when the test says so. */
+/** A hold on a manual clock. */
 async function newHold(store: Client, value = 'here') {
   const time = createManualClock();
   const held = await holdItem(store, 'service', value, TTL, time.clock);

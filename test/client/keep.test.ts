@@ -13,7 +13,7 @@ const ITEM_BYTES_MAX = 2000;
 const STORE_BYTES_MAX = 1000;
 const LEVEL_WITHOUT_PUT = 5;
 
-/** A small store whose time advances only when the test says so. */
+/** A small store on a manual clock. */
 async function newStore(level = highestLevel()) {
   const { clock, advance } = createManualClock();
   advance(START_MS);

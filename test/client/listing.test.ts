@@ -11,7 +11,7 @@ async function newStore() {
   const other = await newClient(port);
   return {
     store,
-    /** Stores an item whose key is no text, as other clients can. */
+    /** Stores an item with a binary key, as other clients can. */
     async setBytes(key: string) {
       other.send(`ms ${Buffer.from(key, 'latin1').toString('base64')} 1 b\r\nx\r\n`);
       await other.reply('HD\r\n');
@@ -20,7 +20,7 @@ async function newStore() {
 }
 
 describe('a list of items', () => {
-  it('has them in the order of their keys, with all that is known of them', async () => {
+  it('returns them in key order, with all their metadata', async () => {
     const { store, setBytes } = await newStore();
     await Promise.all(['b', 'a:ü', 'a:*', 'a:1'].map((key) => store.set(key, `value of ${key}`, { flags: 7 })));
     await setBytes('a:\xff');
@@ -31,7 +31,7 @@ describe('a list of items', () => {
     expect(await store.list('c')).toEqual(new Map());
   });
 
-  it('keeps no other read waiting', async () => {
+  it('does not block other reads', async () => {
     const { store } = await newStore();
     await store.get('a');
     const ended: string[] = [];
@@ -49,7 +49,7 @@ describe('a list of items', () => {
     await node.connected(0);
   });
 
-  it('goes on behind a key, and passes those that are no text', async () => {
+  it('resumes after a key, and skips binary keys', async () => {
     const { store, setBytes } = await newStore();
     await Promise.all(['a', 'b', 'd'].map((key) => store.set(key, 'x')));
     await setBytes('c\xff');
@@ -62,7 +62,7 @@ describe('a list of items', () => {
     expect(pages).toEqual([['a', 'b'], ['d']]);
   });
 
-  it('goes on behind each key that it shows', async () => {
+  it('can resume after each key that it returns', async () => {
     const { store, setBytes } = await newStore();
     const keys = ['a\0', 'a\n', 'a b', `a b${' '.repeat(247)}`, 'a*', 'b c d'];
     for (const key of keys) await setBytes(key);
@@ -106,7 +106,7 @@ describe('listJson', () => {
 });
 
 describe('deleteAll', () => {
-  it('removes more than one page, also the longest keys and those that are no text, and nothing else', async () => {
+  it('removes more than one page, including the longest keys and binary keys, and nothing else', async () => {
     const { store, setBytes } = await newStore();
     const keys = Array.from({ length: 2_100 }, (_, i) => `a:${i}`);
     const longest = `a:${'ö'.repeat(124)}`;

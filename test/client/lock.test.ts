@@ -13,7 +13,7 @@ import { asReleasedWrapper, newStore } from './support.ts';
 const TTL = { ttlSeconds: 100 };
 const RENEWAL_MS = 25_000;
 
-/** A lock whose time passes when the test says so. */
+/** A lock on a manual clock. */
 async function newLock(store: Client) {
   const time = createManualClock();
   const lock = await takeLock(store, 'job', TTL, time.clock);
@@ -21,10 +21,7 @@ async function newLock(store: Client) {
   return {
     lock,
     time,
-    /**
-     * Lets the next renewal begin, and resolves when it has ended:
-     * when it has scheduled another one, or the lock is lost.
-     */
+    /** Triggers the next renewal, and resolves once it has scheduled another or the lock is lost. */
     async renew() {
       const isRenewal = (delayMs: number) => delayMs === RENEWAL_MS;
       const before = time.scheduled.filter(isRenewal).length;
@@ -49,7 +46,7 @@ describe('a lock', () => {
     expect(await store.get('job')).toBeNull();
   });
 
-  it('is released by one write, and asks without waiting for it whether others wait', async () => {
+  it('is released by one write, and checks for waiters without awaiting that write', async () => {
     const node = await fakeNode((socket, text) => {
       const [, holder] = /^add .*\r\n(.*)\r\nmg /.exec(text) ?? [];
       socket.write(holder === undefined ? 'HD\r\nNOT_FOUND\r\n' : `STORED\r\nVA 36 f0 t100 c5\r\n${holder}\r\n`);
@@ -107,7 +104,7 @@ describe('a lock', () => {
     expect(await store.get('job')).toBeNull();
   });
 
-  it('is lost when its item is gone or belongs to another', async () => {
+  it('is lost when its item is gone or belongs to another holder', async () => {
     const store = await newLibraryClient();
     const { lock, renew } = await newLock(store);
     await store.set('job', 'another holder');
@@ -117,7 +114,7 @@ describe('a lock', () => {
     expect(await store.get('job')).toBe('another holder');
   });
 
-  it('is lost before the item expires if no node answers', async () => {
+  it('is lost before the item expires if no node responds', async () => {
     const store = await newLibraryClient();
     const unreachable = { ...store };
     const { lock, renew, time } = await newLock(unreachable);
@@ -129,7 +126,7 @@ describe('a lock', () => {
     expect(time.pending()).toBe(0);
   });
 
-  it('is not returned if taking it took as long as it lasts', async () => {
+  it('is not returned if acquiring it took its whole TTL', async () => {
     const store = await newLibraryClient();
     const time = createManualClock();
     const slow: Client = {
@@ -143,7 +140,7 @@ describe('a lock', () => {
     expect(await store.get('job')).toBeNull();
   });
 
-  it('is released although its client is closed while it lets others go first', async () => {
+  it('is released even if its client is closed while it yields to other waiters', async () => {
     const store = await newLibraryClient();
     const { lock, time } = await newLock(store);
     await joinQueue(store, 'job');
@@ -154,7 +151,7 @@ describe('a lock', () => {
     await released;
   });
 
-  it('is held if the outcome of taking it was unknown and it was taken', async () => {
+  it('is held if an acquisition with an unknown outcome turns out to have succeeded', async () => {
     const store = await newLibraryClient();
     const unsure: Client = {
       ...store,

@@ -3,7 +3,7 @@ import type { Item } from '../../src/client/api.ts';
 import { Mirror } from '../../src/client/mirror.ts';
 
 const item = (unique: string): Item => ({ value: Buffer.from(unique), unique, flags: 0, ttlSeconds: null });
-/** Keys with the cas unique of their items; a dash for one that is gone. */
+/** Lists keys with their CAS values, or with a dash if the item was deleted. */
 const plain = (items: ReadonlyMap<string, Item | null> | undefined) =>
   [...(items ?? [])].map(([key, found]) => `${key}${found?.unique ?? '-'}`).join(' ');
 
@@ -48,7 +48,7 @@ describe('a mirror', () => {
     expect(plain((await loop.next()).value)).toBe('c3 a-');
   });
 
-  it('has the new value of an item that was written with the same cas unique', () => {
+  it('has the new value of an item that was rewritten with the same CAS value', () => {
     const mirror = newMirror('a', 'b');
     mirror.stage('a', { ...item('1'), value: Buffer.from('new') });
     mirror.stage('b', { ...item('1'), flags: 7 });

@@ -10,7 +10,7 @@ import { FakeReplica } from '../support/fake-replica.ts';
 import { createManualClock, createSignal } from '../support/manual-clock.ts';
 import { type TextClient, turn } from '../support/text-client.ts';
 
-/** A node of the cluster behind `replica`, on a network that the test disturbs. */
+/** A node backed by `replica`, on a network with fault injection. */
 async function newNode(replica: FakeReplica) {
   const { port } = await serveStore({}, replica);
   const signal = createSignal();
@@ -45,21 +45,21 @@ async function newNode(replica: FakeReplica) {
   return {
     port,
     address: `127.0.0.1:${(relay.address() as AddressInfo).port}`,
-    /** The name of the session that went on last. */
+    /** The name of the most recently resumed session. */
     session: () => session,
-    /** All that clients have sent. */
+    /** Everything that clients have sent. */
     sent: () => seen.join(''),
     received: (text: string) => signal.until(() => seen.join('').includes(text)),
-    /** From now on it executes nothing that arrives. */
+    /** Stops executing incoming requests. */
     freeze() {
       isFrozen = true;
     },
-    /** Executes what has arrived since, also if its client is gone. */
+    /** Executes the requests that arrived while frozen, even if their client is gone. */
     thaw() {
       isFrozen = false;
       for (const { server, held } of links) for (const chunk of held.splice(0)) server.write(chunk);
     },
-    /** From now on it executes requests, and its replies are lost: all, or those that match `pattern`. */
+    /** Keeps executing requests but drops the replies: all of them, or those that match `pattern`. */
     loseReplies(pattern = /^/) {
       lostReplies = pattern;
     },
@@ -91,8 +91,8 @@ async function setTwoKeys(transaction: Transaction): Promise<void> {
   for (const key of ['a', 'b']) transaction.set(key, 'x');
 }
 
-describe('writes whose node dies before it has answered', () => {
-  it('take effect once, and give the result of the first time', async () => {
+describe('writes whose node dies before it has replied', () => {
+  it('take effect once, and return the original result', async () => {
     const { replica, nodes, client } = await newCluster();
     await client.set('old', 'x');
     const { unique = '' } = (await client.getItem('old')) ?? {};
@@ -120,7 +120,7 @@ describe('writes whose node dies before it has answered', () => {
       });
     expect(await count()).toBe(1);
     nodes[0].loseReplies();
-    // Its reads get their answers, because they go to the other node when this one has hung up.
+    // The reads still succeed, because they fail over to the other node once this one has disconnected.
     const counting = count();
     await nodes[0].received('mg n');
     nodes[0].hangUp();
@@ -143,7 +143,7 @@ describe('writes whose node dies before it has answered', () => {
     );
   });
 
-  it('keep their order, also if more are open than a session remembers', async () => {
+  it('keep their order, even if more are in flight than a session caches', async () => {
     const { nodes, client } = await newCluster();
     await client.set('n', '0');
     nodes[0].freeze();
@@ -183,7 +183,7 @@ describe.each(['expiry', 'session end'] as const)('a session that ends through %
   });
 });
 
-describe('a node that wakes up with old writes', () => {
+describe('a frozen node that resumes with old writes', () => {
   it('undoes nothing', async () => {
     const time = createManualClock();
     const { replica, nodes, client } = await newCluster(time.clock);
@@ -204,7 +204,7 @@ describe('a node that wakes up with old writes', () => {
 });
 
 describe('a session', () => {
-  it('goes on behind a write that is refused', async () => {
+  it('continues after a rejected write', async () => {
     const { client } = await newCluster();
     await client.set('text', 'x');
     const results = await Promise.allSettled([
@@ -218,7 +218,7 @@ describe('a session', () => {
     expect(shown).toEqual([1n, 'REQUEST_REFUSED', 2n, 'REQUEST_REFUSED', 3n]);
   });
 
-  it('lets no read miss the write before it, although an earlier one is refused', async () => {
+  it('lets no read miss the preceding write, even if an earlier write is rejected', async () => {
     const { client } = await newCluster();
     const refused = client.add('large', 'x'.repeat(2 * 1024 * 1024)).catch((error) => error.code);
     expect(
@@ -256,7 +256,7 @@ describe('a session', () => {
     expect(await client.get('a')).toBe('old');
   });
 
-  it('that has ended because no write came is followed by another one', async () => {
+  it('that has expired while idle is replaced by a new one', async () => {
     const time = createManualClock();
     const { nodes, client } = await newCluster(systemClock, new FakeReplica({ clock: time.clock }));
     expect(await client.incr('n')).toBe(1n);
@@ -265,7 +265,7 @@ describe('a session', () => {
     expect(nodes[0].sent().match(/^session\r$/gm)).toHaveLength(2);
   });
 
-  it('that has ended is followed by another one in which all writes keep their order', async () => {
+  it('that has expired is replaced by a new one in which all writes keep their order', async () => {
     const time = createManualClock();
     const { client } = await newCluster(systemClock, new FakeReplica({ clock: time.clock }));
     await client.set('a', 'x');
@@ -274,7 +274,7 @@ describe('a session', () => {
     expect(await client.get('a')).toBe('699');
   });
 
-  it('begins when the cluster has got sessions', async () => {
+  it('starts once the cluster supports sessions', async () => {
     const time = createManualClock();
     const replica = new FakeReplica({ level: FIRST_LEVEL });
     const { nodes, client } = await newCluster(time.clock, replica);
@@ -286,7 +286,7 @@ describe('a session', () => {
     expect(nodes[0].sent()).toContain('\r\n2 ma n');
   });
 
-  it('goes on when the disks have room again, if a write was under way', async () => {
+  it('resumes when disk space is freed, if a write was in flight', async () => {
     const time = createManualClock();
     const { replica, nodes, client } = await newCluster(time.clock);
     await client.set('a', 'first');
@@ -306,7 +306,7 @@ describe('a session', () => {
     expect([replica.get('a'), replica.get('n')].map((item) => item?.value.toString())).toEqual(['third', '1']);
   });
 
-  it('is asked for without the loss of a result that a silent node still owes', async () => {
+  it('is requested without losing a result that is pending on an unresponsive node', async () => {
     const time = createManualClock();
     const { replica, nodes, client } = await newCluster(time.clock, new FakeReplica({ level: FIRST_LEVEL }));
     await client.set('a', 'x');
@@ -322,7 +322,7 @@ describe('a session', () => {
     expect(await Promise.all([count, other])).toEqual([1n, true]);
   });
 
-  it('is left to a clone of the program that has written in it', async () => {
+  it('is abandoned to a clone of the application that has written in it', async () => {
     const { nodes, client } = await newCluster();
     await client.set('a', 'x');
     const clone = await newClient(nodes[1].port);
@@ -332,7 +332,7 @@ describe('a session', () => {
     expect(nodes[0].sent().match(/^session\r$/gm)).toHaveLength(2);
   });
 
-  it('says of no write that nothing was changed if the write has to be sent again', async () => {
+  it('never reports that nothing was changed for a write that has to be resent', async () => {
     const time = createManualClock();
     const { replica, nodes, client } = await newCluster(time.clock);
     await client.set('x', 'x');
@@ -347,7 +347,7 @@ describe('a session', () => {
     replica.deliverReads();
     await read;
     while (replica.pendingWrites < 2) await turn();
-    // Both are refused, because the session has moved, and wait until it goes on.
+    // Both are rejected because the session has moved, and wait until it is resumed.
     replica.deliverWrites();
     while (replica.pendingWrites < 1) await turn();
     time.advance(14_000);

@@ -7,7 +7,7 @@ import { createManualClock } from '../support/manual-clock.ts';
 
 const START_MS = 1_800_000_000_000;
 
-/** A store whose time advances only when the test says so, with clients that never time out. */
+/** A store on a manual clock, with clients that never time out. */
 export async function newStore(options: FakeReplicaOptions = {}) {
   const { clock, advance } = createManualClock();
   advance(START_MS);

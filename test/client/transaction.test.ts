@@ -15,7 +15,7 @@ const setBoth = (store: Client) =>
   });
 
 describe('the transactions of a client', () => {
-  it('come behind a `begin` that the node has answered, and each as one request', async () => {
+  it('are sent after the node has acknowledged `begin`, each as one request', async () => {
     const node = await fakeNode(holds);
     const client = clientOf([node]);
     const calls = [setBoth(client), client.set('c', 'x'), setBoth(client)];
@@ -36,7 +36,7 @@ describe('the transactions of a client', () => {
   });
 
   it.each(['ERROR', 'SERVER_ERROR no transactions now: an upgrade is not finished'])(
-    'change nothing where there are none, and hold up no other call: %s',
+    'change nothing and block no other call if the server does not support them: %s',
     async (reply) => {
       const node = await fakeNode((socket, text) => socket.write(text === 'begin\r\n' ? `${reply}\r\n` : 'STORED\r\n'));
       const client = clientOf([node]);
@@ -49,7 +49,7 @@ describe('the transactions of a client', () => {
     },
   );
 
-  it('have an unknown outcome if their node dies and they have no number', async () => {
+  it('have an unknown outcome if their node dies and they have no sequence number', async () => {
     const dies = await fakeNode((socket, text) => (text === 'begin\r\n' ? socket.write('OK\r\n') : socket.destroy()));
     await expect(setBoth(clientOf([dies]))).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
   });
@@ -66,7 +66,7 @@ const move = (store: Client, amount: number) =>
   });
 
 describe('a transaction', () => {
-  it('shows its function what it has written, and everybody else all of it at once', async () => {
+  it('reads its own writes, and shows them to other clients atomically', async () => {
     const store = await newLibraryClient();
     await store.set('old', 'x', { flags: 7 });
     const result = store.transact(async (transaction) => {
@@ -89,7 +89,7 @@ describe('a transaction', () => {
     expect(await store.getItem('new')).toMatchObject({ flags: 5 });
   });
 
-  it('runs again if something that it has read has changed, also if it threw', async () => {
+  it('is retried if an item that it read has changed, even if it threw', async () => {
     const store = await newLibraryClient();
     await Promise.all([store.set('a', '5'), store.set('b', '0')]);
     expect(await Promise.all(Array.from({ length: 5 }, () => move(store, 1)))).toEqual([5, 5, 5, 5, 5]);
@@ -106,7 +106,7 @@ describe('a transaction', () => {
     expect([runs, await store.get('a')]).toEqual([2, null]);
   });
 
-  it('takes its place among other calls when its function has returned', async () => {
+  it('is ordered among other calls when its function returns', async () => {
     const store = await newLibraryClient();
     let results: Promise<unknown>[] = [];
     await store.transact(async (transaction) => {
@@ -118,7 +118,7 @@ describe('a transaction', () => {
     expect(await Promise.all(results)).toEqual([undefined, null, 'transaction']);
   });
 
-  it('changes nothing if one of its writes is refused, if it is stopped, and after its end', async () => {
+  it('changes nothing if a write is rejected, if it is aborted, or after it has finished', async () => {
     const store = await newLibraryClient();
     await Promise.all([store.set('a', '1'), store.set('b', '1')]);
     const large = Buffer.alloc(2 ** 21);
@@ -149,7 +149,7 @@ describe('a transaction', () => {
     );
   });
 
-  it('shares a signal with any number of others, and leaves nothing with it', async () => {
+  it('shares a signal with any number of other transactions, and leaves no listener on it', async () => {
     const store = await newLibraryClient();
     const { signal } = new AbortController();
     const warning = vi.spyOn(process, 'emitWarning');
@@ -168,7 +168,7 @@ describe('a transaction', () => {
     expect(warning).not.toHaveBeenCalled();
   });
 
-  it('gives up if it loses all the time, and says that nothing was changed', async () => {
+  it('gives up after repeated conflicts, and reports that nothing was changed', async () => {
     const { port } = await serveStore();
     const store = connect({ nodes: [`127.0.0.1:${port}`], timeoutMs: 100 });
     onTestFinished(() => store.close());

@@ -4,7 +4,7 @@ import type Memcached from 'memcached';
 import type { Client, Serializer } from 'memjs';
 import type { ClientUnderTest } from './contract.ts';
 
-/** Each client's own calls, as those of the contract. */
+/** Adapts each client library's API to the interface of the contract tests. */
 
 interface Found {
   readonly value: string | Buffer;
@@ -12,7 +12,7 @@ interface Found {
 }
 
 export function adaptMemcacheClient(client: MemcacheClient): ClientUnderTest {
-  /** Everything but success rejects with the server's own word. */
+  /** For clients that reject with the server's reply on anything but success. */
   const unless = async (refusal: string, answer: Promise<unknown>) => {
     try {
       await answer;
@@ -75,7 +75,7 @@ export function adaptMemcache(client: Memcache): ClientUnderTest {
   };
 }
 
-/** Gives the reply as it came where it is no number. */
+/** Non-numeric replies are passed through unchanged. */
 function countOf(reply: unknown): number | null {
   return typeof reply === 'number' ? reply : null;
 }
@@ -85,7 +85,7 @@ export function adaptMemcached(client: Memcached): ClientUnderTest {
     new Promise<T>((resolve, reject) => {
       call((error, result) => (error === undefined || error === null ? resolve(result) : reject(error)));
     });
-  /** A refusal comes as an error that carries `notStored`. */
+  /** This client reports a failed condition as an error with `notStored`. */
   const stored = async (call: (done: (error: unknown, result: boolean) => void) => void) => {
     try {
       return await ask(call);
@@ -121,7 +121,7 @@ export function adaptMemcached(client: Memcached): ClientUnderTest {
   };
 }
 
-/** memjs returns buffers. The item's flags, which it leaves to its serializer, say what was a text. */
+/** memjs returns buffers and leaves the item's flags to its serializer, so the flags mark which values were text. */
 export const TEXT_OR_BYTES: Serializer<string | Buffer, string | Buffer | null> = {
   serialize: (_opcode, value, extras) => {
     if (Buffer.isBuffer(value)) extras.writeUInt32BE(1);

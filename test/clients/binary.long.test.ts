@@ -7,7 +7,7 @@ import { serveStore } from '../support/client-port.ts';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
 import { FakeReplica } from '../support/fake-replica.ts';
 
-/** Programs that speak the binary protocol, with the settings that they come with. */
+/** Tests third-party programs that use the binary protocol, with their default settings. */
 
 const isInstalled = (command: string, ...args: string[]) => spawnSync(command, args).status === 0;
 const hasTools = isInstalled('memccat', '--version');
@@ -70,7 +70,7 @@ describe.skipIf(!hasTools)("libmemcached's tools with --binary", () => {
   });
 });
 
-/** Prints what came of each call. */
+/** Prints the result of each call. */
 const PYTHON_CALLS = `
 import pylibmc, sys
 client = pylibmc.Client([sys.argv[1]], binary=True, behaviors={'cas': True})
@@ -99,8 +99,8 @@ describe.skipIf(!hasZabbix)('Zabbix agent 2', () => {
 
 const COUNTS = 50;
 /**
- * Counts in the session that all share. A start fails if others have
- * the session for longer than PHP waits, and then PHP forgets the id.
+ * Increments a counter in a shared session. Starting the session fails if other processes hold it for longer than PHP
+ * waits, and PHP then forgets the session id.
  */
 const COUNTING = `
   for ($counted = 0; $counted < ${COUNTS}; ) {

@@ -12,9 +12,9 @@ import { adaptMemcache, adaptMemcacheClient, adaptMemcached, adaptMemjs, TEXT_OR
 import { type ClientTraits, type ClientUnderTest, itKeepsTheContract } from './contract.ts';
 
 /**
- * npm's clients against clusters that ask them for nothing, for certificates or for a password. None of them knows of
- * memcached's login in the text protocol. It is a `set` like any other, though, so that a client with a single
- * connection can make it its first call.
+ * Tests npm clients against clusters that require no authentication, certificates or a password. None of the clients
+ * supports memcached's text protocol login. The login is an ordinary `set`, though, so a client with a single
+ * connection can send it as its first call.
  */
 
 const TOKEN = `${USER} ${PASSWORD}`;
@@ -31,13 +31,13 @@ interface Access {
 interface Guest {
   readonly name: string;
   readonly traits: ClientTraits;
-  /** With one connection only where it has to log in. */
+  /** Creates the client, limited to one connection if it has to log in. */
   open(server: string, tls: ConnectionOptions, password: boolean): ClientUnderTest;
 }
 
 /**
- * The clients close a connection, or give a request up, after 5 s. A slow machine may take that long, and who has
- * logged in would have to do so again.
+ * By default the clients close a connection or abandon a request after 5 s. A slow machine may take that long, and a
+ * client would then have to log in again.
  */
 const LATE_MS = 120_000;
 const timing = { connectTimeout: LATE_MS, cmdTimeout: LATE_MS };
@@ -67,7 +67,7 @@ const memcache: Guest = {
   traits: { bytes: false },
   open: (server) => adaptMemcache(new Memcache({ nodes: [server], timeout: LATE_MS })),
 };
-/** The only one that speaks the binary protocol, and so knows how to log in. */
+/** The only client that uses the binary protocol, and therefore supports logging in. */
 const memjs: Guest = {
   name: 'memjs',
   traits: { bytes: true, createsCounters: true, prepends: false },
@@ -106,9 +106,9 @@ const accesses: readonly Access[] = [
   },
 ];
 
-describe.concurrent.each(accesses)('a cluster that asks its clients for $what', (access) => {
+describe.concurrent.each(accesses)('a cluster that requires $what from its clients', (access) => {
   const { secure, settings, password, clients } = access;
-  // What a node asks of a client does not depend on the others, and three nodes with TLS cost three times as much.
+  // A node's authentication does not depend on its peers, and three nodes with TLS cost three times as much.
   const nodes = secure ? 1 : 3;
   let cluster: Cluster;
   showLogOfFailure(() => cluster);
@@ -127,7 +127,7 @@ describe.concurrent.each(accesses)('a cluster that asks its clients for $what', 
     return guest.open(`${host}:${clientPort}`, identity(), logsIn);
   };
 
-  // All nodes serve the same (cluster/commands.test.ts), so each client has one.
+  // All nodes behave the same (cluster/commands.test.ts), so each client uses only one.
   describe.concurrent.each(clients.map((guest, i) => ({ ...guest, id: 1 + (i % nodes) })))(
     '$name',
     ({ id, ...guest }) => {
@@ -139,8 +139,8 @@ describe.concurrent.each(accesses)('a cluster that asks its clients for $what', 
       afterAll(() => client?.close());
       itKeepsTheContract(() => client, guest.name, guest.traits);
 
-      it.runIf(password)('gets nothing without the password', async () => {
-        // One for each call: memjs never answers a call that comes right after a connection was closed.
+      it.runIf(password)('is denied without the password', async () => {
+        // A new client for each call: memjs never completes a call made right after a connection was closed.
         const clients = [open(guest, 1, false), open(guest, 1, false)] as const;
         const stored = await clients[0].set('a', 'x').catch(() => false);
         const found = await clients[1].get('a').catch(() => null);

@@ -2,8 +2,8 @@ import { expect, it } from 'vitest';
 import { until } from '../support/cluster.ts';
 
 /**
- * What every client is asked to do, through the few calls that an adapter gives it. An adapter only translates: the
- * client's own packing, parsing and errors are what is under test.
+ * The operations that every client library is tested with, through an adapter. Adapters only translate calls: the
+ * library's own serialization, parsing and errors are what is under test.
  */
 export interface ClientUnderTest {
   /** True if stored; rejects where the client reports an error. */
@@ -15,9 +15,9 @@ export interface ClientUnderTest {
   /** Null on a miss. */
   get(key: string): Promise<string | Buffer | null>;
   getMany(keys: readonly string[]): Promise<ReadonlyMap<string, string | Buffer>>;
-  /** A value and its cas unique; null for a client that can't ask for it. */
+  /** Returns a value and its CAS value. Null for a client that does not support `gets`. */
   readonly gets: ((key: string) => Promise<{ value: string | Buffer; unique: string }>) | null;
-  /** False if the unique was another. */
+  /** False if the CAS value did not match. */
   cas(key: string, value: string, unique: string): Promise<boolean>;
   incr(key: string, delta: number): Promise<number | null>;
   decr(key: string, delta: number): Promise<number | null>;
@@ -28,17 +28,17 @@ export interface ClientUnderTest {
 }
 
 export interface ClientTraits {
-  /** Whether values may be bytes that are no text. */
+  /** Whether the client supports binary values. */
   readonly bytes: boolean;
   /** Whether a counter that is missing is created, with the value 0. */
   readonly createsCounters?: boolean;
-  /** False for a client that sends an append in its place. */
+  /** False for a client that sends an append instead of a prepend. */
   readonly prepends?: boolean;
 }
 
 const LARGE_BYTES = 900_000;
 
-/** One test per area, each on keys of its own. */
+/** Defines one test per feature, each with its own keys. */
 export function itKeepsTheContract(client: () => ClientUnderTest, prefix: string, traits: ClientTraits): void {
   const { bytes, createsCounters = false, prepends = true } = traits;
   const key = (name: string) => `${prefix}.${name}`;
@@ -54,7 +54,7 @@ export function itKeepsTheContract(client: () => ClientUnderTest, prefix: string
     expect(await client().get(key('a'))).toBeNull();
   });
 
-  it('adds, replaces, appends and prepends only if that applies', async () => {
+  it('adds, replaces, appends and prepends only if the precondition holds', async () => {
     expect(await client().replace(key('b'), 'x')).toBe(false);
     expect(await client().append(key('b'), 'x')).toBe(false);
     expect(await client().add(key('b'), 'middle')).toBe(true);
@@ -66,7 +66,7 @@ export function itKeepsTheContract(client: () => ClientUnderTest, prefix: string
     expect(await client().get(key('b'))).toBe('new');
   });
 
-  it('gets many keys at once, missing ones left out', async () => {
+  it('gets many keys at once, and omits missing ones', async () => {
     const names = Array.from({ length: 100 }, (_, i) => key(`many${i}`));
     await Promise.all(names.map((name, i) => client().set(name, `value ${i}`)));
     const found = await client().getMany([...names, key('many.missing')]);
@@ -83,7 +83,7 @@ export function itKeepsTheContract(client: () => ClientUnderTest, prefix: string
     expect(counts.sort((a, b) => Number(a) - Number(b))).toEqual(counts.map((_, i) => i + 1));
   });
 
-  it('swaps by cas unless another has written', async ({ skip }) => {
+  it('succeeds with cas unless another client has written', async ({ skip }) => {
     const { gets } = client();
     if (gets === null) return skip('this client gives no cas unique');
     await client().set(key('c'), 'one');
@@ -107,7 +107,7 @@ export function itKeepsTheContract(client: () => ClientUnderTest, prefix: string
     expect(await client().get(key('kept'))).toBe('z');
   });
 
-  it('carries empty and large values', async () => {
+  it('round-trips empty and large values', async () => {
     expect(await client().set(key('empty'), '')).toBe(true);
     expect(await client().get(key('empty'))).toBe('');
     const large = 'large value '.repeat(LARGE_BYTES / 12);
@@ -115,7 +115,7 @@ export function itKeepsTheContract(client: () => ClientUnderTest, prefix: string
     expect((await client().get(key('large'))) === large).toBe(true);
   });
 
-  it('carries any bytes', async ({ skip }) => {
+  it('round-trips arbitrary bytes', async ({ skip }) => {
     if (!bytes) return skip('this client carries text only');
     const every = Buffer.from(Array.from({ length: 1024 }, (_, i) => i & 0xff));
     for (const value of [
@@ -129,7 +129,7 @@ export function itKeepsTheContract(client: () => ClientUnderTest, prefix: string
     }
   });
 
-  it('knows the version', async () => {
+  it('reports the version', async () => {
     expect(await client().version()).toMatch(/^1\.6\.\d+$/);
   });
 }

@@ -12,7 +12,7 @@ import { connectText } from '../support/text-client.ts';
 import { adaptMemcacheClient, adaptMemcached } from './adapters.ts';
 import { writeThroughAKill } from './failover.ts';
 
-/** npm's clients, each over all three nodes, while the leader is killed under them. */
+/** Tests npm clients, each configured with all three nodes, while the leader is killed under load. */
 
 let cluster: Cluster;
 showLogOfFailure(() => cluster);
@@ -23,7 +23,7 @@ afterEach(() => cluster.heal());
 afterAll(() => cluster?.stop());
 
 describe("raftkv's own client: promises, one node at a time", () => {
-  it('goes on without an error when the leader is killed, and counts exactly', async () => {
+  it('continues without an error when the leader is killed, and counts exactly', async () => {
     const leader = cluster.node(await cluster.leader());
     const others = cluster.nodes.filter(({ id }) => id !== leader.id);
     const nodes = [leader, ...others].map(({ host, clientPort }) => `${host}:${clientPort}`);
@@ -42,11 +42,11 @@ describe("raftkv's own client: promises, one node at a time", () => {
 });
 
 describe('memcache (jaredwray): promises, a hash ring over the nodes', () => {
-  it('goes on through the others when its leader is killed, once the program takes the node out', async () => {
+  it('fails over when the leader is killed, once the application removes the node', async () => {
     const nodes = [...cluster.addresses];
     const client = new Memcache({ nodes, timeout: 12_000 });
     await client.connect();
-    // Left in, a dead node would be a miss for every get and a failure for every set of its share of the keys.
+    // If it stayed in the ring, a dead node would turn every get of its keys into a miss and every set into a failure.
     client.on('close', (node: string) => void client.removeNode(node));
     const set = (key: string, value: string) => client.set(key, value).catch(() => false);
     const get = async (key: string) => (await client.get(key)) ?? null;
@@ -62,7 +62,7 @@ describe('memcache (jaredwray): promises, a hash ring over the nodes', () => {
 });
 
 describe('memcache-client (electrode): promises, a random node for each request', () => {
-  it('goes on through the others when its leader is killed, and comes back', async () => {
+  it('fails over when the leader is killed, and uses the node again later', async () => {
     const servers = cluster.nodes.map(({ host, clientPort }) => ({
       server: `${host}:${clientPort}`,
       maxConnections: 2,
@@ -73,7 +73,7 @@ describe('memcache-client (electrode): promises, a random node for each request'
       cmdTimeout: 12_000,
     });
     const plain = adaptMemcacheClient(client);
-    // What was on its way to the killed node rejects; the program asks again.
+    // Requests in flight to the killed node reject, and the application retries them.
     const set = (key: string, value: string) => plain.set(key, value).catch(() => false);
     const get = async (key: string) => (await plain.get(key)) as string | null;
     const leader = await writeThroughAKill(cluster, { set, get }, 'memcache-client');
@@ -90,7 +90,7 @@ describe('memcache-client (electrode): promises, a random node for each request'
   });
 });
 
-/** A connection that breaks forgets what was under way on it: its callback is never called. */
+/** When a connection breaks, the callbacks of its in-flight requests are never called. */
 const CALLBACK_MS_MAX = 1_000;
 
 function falseIfLate(answer: Promise<boolean>): Promise<boolean> {
@@ -105,9 +105,10 @@ function falseIfLate(answer: Promise<boolean>): Promise<boolean> {
 }
 
 describe('memcached (3rd-Eden): callbacks, a hash ring over the nodes, connection pools', () => {
-  it('goes on through the others when its leader is killed', async () => {
+  it('fails over when the leader is killed', async () => {
     const servers = [...cluster.addresses];
-    // The first error takes a node out of the ring: left in, it would be refused for `retry` ms, 30 s by default.
+    // Remove a node from the ring at its first error. Otherwise its requests would fail for `retry` ms, 30 s by
+    // default.
     const client = new Memcached(servers, { retries: 0, timeout: 10_000, failures: 0, remove: true, idle: 12_000 });
     const removed: string[] = [];
     client.on('remove', ({ server }) => removed.push(server));
@@ -121,7 +122,7 @@ describe('memcached (3rd-Eden): callbacks, a hash ring over the nodes, connectio
 });
 
 describe('memjs: the binary protocol, a node for each key, the next one if that fails', () => {
-  it('goes on through the others when its leader is killed', async () => {
+  it('fails over when the leader is killed', async () => {
     const options = { failover: true, failoverTime: 1, retries: 1, timeout: 12, logger: { log() {} } };
     const client = Memjs.create(cluster.addresses.join(), options);
     const set = (key: string, value: string) => falseIfLate(client.set(key, value));

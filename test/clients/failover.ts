@@ -2,8 +2,8 @@ import { expect } from 'vitest';
 import type { Cluster } from '../support/cluster.ts';
 
 /**
- * A client that knows all three nodes writes, each write to a key of its own; the leader is killed under it. What a
- * program has to do is in `set`: true means that the client has reported the write as stored.
+ * A client configured with all three nodes, which writes distinct keys while the leader is killed. `set` contains
+ * whatever the application has to do, and returns true if the client reported the write as stored.
  */
 interface Writer {
   set(key: string, value: string): Promise<boolean>;
@@ -13,14 +13,12 @@ interface Writer {
 const WORKERS = 4;
 const WRITES_BEFORE = 100;
 const WRITES_AFTER = 200;
-/**
- * A program tries a write again after an error: each attempt is harmless, as it sets the same key to the same value.
- */
+/** The delay before retrying a failed write. Retries are safe, because they set the same key to the same value. */
 const AGAIN_AFTER_MS = 20;
 
 /**
- * Kills the leader in the middle of it, and checks on the others that nothing reported as stored is lost. Returns the
- * node that was killed. How long clients wait for another leader is measured in cluster/failover.long.test.ts.
+ * Kills the leader while the client writes, and checks on the other nodes that no acknowledged write is lost. Returns
+ * the killed node. cluster/failover.test.ts covers how soon a new leader takes over.
  */
 export async function writeThroughAKill(cluster: Cluster, writer: Writer, prefix: string): Promise<number> {
   const leader = await cluster.leader();

@@ -4,8 +4,9 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster } from '../support/cluster.ts';
 
 /**
- * Locks and sessions of frameworks of other languages, with the clients that these bring. Two processes at two nodes
- * read a count, add one and write it, each time with the framework's lock. If two ever had it at once, a count is lost.
+ * Tests the locks and sessions of frameworks in other languages, with their own clients. Two processes on two nodes
+ * each read, increment and write a counter under the framework's lock. If both ever held it, an increment would be
+ * lost.
  */
 const COUNTS = 10;
 

@@ -42,10 +42,7 @@ export async function startHealingCluster(): Promise<HealingCluster> {
   return { cluster, stored };
 }
 
-/**
- * Waits until the node is a voter, the cluster recognizes its data directory, and it has applied the current commit
- * index.
- */
+/** Waits until the node serves again as a voter, in the `normal` lifecycle state. */
 export async function healed(cluster: Cluster, id: number): Promise<void> {
   await cluster.serving(id);
   await until(`node ${id} to heal`, async () => {

@@ -15,9 +15,9 @@ import { parseTable, type TableCase } from '../support/datadriven.ts';
 import { conformanceFolder } from '../support/shared-conformance.ts';
 
 /**
- * etcd's tables of configuration changes, run verbatim. Each file is one story: every case goes on from where the one
- * before it ended, and every command, also a refused one, is an entry in the log. `next` tells when a member's progress
- * was begun, so that a change that starts one again for an existing member would show.
+ * Runs etcd's configuration change tables verbatim. The cases of a file build on each other, and every command, even a
+ * rejected one, is a log entry. `next` shows when a member's progress was initialized, which exposes a change that
+ * resets the progress of an existing member.
  */
 const folder = conformanceFolder('etcd-raft/confchange');
 
@@ -34,7 +34,7 @@ describe.skipIf(folder === null)('etcd configuration-change tables', () => {
 
 class Story {
   private configuration: Configuration = EMPTY_CONFIGURATION;
-  /** For each member, the end of the log when it became one. */
+  /** For each member, the last log index when it joined. */
   private next = new Map<number, number>();
   private lastIndex = 0;
 

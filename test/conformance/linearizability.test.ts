@@ -11,7 +11,7 @@ import {
 } from '../support/linearizability/models.ts';
 import { conformanceFolder } from '../support/shared-conformance.ts';
 
-/** Histories that others recorded and judged; the checker must give every verdict. */
+/** Histories recorded and judged by other projects. The checker must reproduce every verdict. */
 const folder = conformanceFolder('linearizability');
 /** Steps are counted instead of time, which depends on the machine. */
 const LIMITS = { timeLimitMs: Number.POSITIVE_INFINITY, stepsMax: 1_000_000 };
@@ -44,11 +44,11 @@ interface Line<Input, Output> {
   readonly type: string;
   /** For an invocation. */
   readonly input: Input;
-  /** For a completion that tells the outcome. */
+  /** For a completion with a known outcome. */
   readonly output: Output | undefined;
 }
 
-/** Pairs each client's invocation with its completion; the line's number is the moment. */
+/** Pairs each client's invocation with its completion, using line numbers as timestamps. */
 function pair<Input, Output>(lines: readonly Line<Input, Output>[]): Operation<Input, Output>[] {
   const open = new Map<number, { input: Input; call: number }>();
   const operations: Operation<Input, Output>[] = [];

@@ -6,10 +6,10 @@ import { parseTable, type TableCase } from '../support/datadriven.ts';
 import { conformanceFolder } from '../support/shared-conformance.ts';
 
 /**
- * etcd's quorum tables, run verbatim. Values in `idx` and `votes` belong to the ids of
- * `cfg`, then `cfgj`, each id once; `_` is a voter that has not reported. What must not
- * change a result (the halves exchanged, an empty half, the same half twice, a lower index
- * where it is already below the result) is tried too, and shows in the text where it does.
+ * Runs etcd's quorum tables verbatim. Values in `idx` and `votes` belong to the ids of `cfg`, then `cfgj`, each id
+ * once; `_` is a voter that has not reported. Variations that must not change the result are tried too (swapped halves,
+ * an empty half, the same half twice, lowering an index that is already below the result), and any difference appears
+ * in the output.
  */
 const folder = conformanceFolder('etcd-raft/quorum');
 

@@ -106,9 +106,7 @@ async function type(command: string, shown: string): Promise<void> {
   if (shown !== '') expect(shapeOf(stdout), command).toBe(shapeOf(shown));
 }
 
-/**
- * What a terminal shows in the end, without what varies: a line may be written several times, each time from its start.
- */
+/** Returns the final terminal output without its variable parts. A line may be overwritten several times. */
 function shapeOf(output: string): string {
   const lines = stripVTControlCharacters(output).replace(/\r+\n/g, '\n').trimEnd().split('\n');
   const varying = /\b[0-9a-f]{12,}(-dirty)?\b|\d+(\.\d+)?|\b(leader|follower)\b/g;

@@ -53,7 +53,7 @@ describe('the guides', () => {
 });
 
 describe('the recipe', () => {
-  it('for sessions keeps a session that is used', async () => {
+  it('for sessions keeps an active session alive', async () => {
     const id = await recipes.createSession(store, 'ada');
     await store.touch(`session:${id}`, 60);
     expect(await recipes.readSession(store, id)).toEqual({ user: 'ada' });
@@ -61,13 +61,13 @@ describe('the recipe', () => {
     expect(await recipes.readSession(store, 'unknown')).toBeNull();
   });
 
-  it('for a rate limit lets only so many requests pass, through any node', async () => {
+  it('for a rate limit admits only the allowed number of requests, through any node', async () => {
     const limit = { requests: 5, seconds: 3600 };
     const answers = await Promise.all(Array.from({ length: 8 }, () => recipes.isAllowed(newClient(), 'ada', limit)));
     expect(answers.filter(Boolean)).toHaveLength(5);
   });
 
-  it('for a lock lets one program work at a time, also while the leader dies', async () => {
+  it('for a lock admits one holder at a time, even while the leader is killed', async () => {
     const tokens: bigint[] = [];
     let working = 0;
     const work = async ({ token }: Lock) => {
@@ -83,7 +83,7 @@ describe('the recipe', () => {
     expect(tokens).toEqual([...tokens].sort((a, b) => (a < b ? -1 : 1)));
   });
 
-  it('for a leader election has one leader, and another one after it', async () => {
+  it('for a leader election has one leader at a time, and elects a successor', async () => {
     const jobs: string[] = [];
     const stops = new Map(['a', 'b'].map((name) => [name, new AbortController()]));
     const programs = [...stops].map(([name, stop]) =>
@@ -121,7 +121,7 @@ describe('the recipe', () => {
     ]);
   });
 
-  it('for moving an amount neither loses nor makes any while the leader dies', async () => {
+  it('for transfers preserves the total while the leader dies', async () => {
     const accounts = ['account:1', 'account:2', 'account:3'];
     await Promise.all(accounts.map((account) => store.set(account, '100')));
     const moves = accounts.map(async (from, i) => {
@@ -134,7 +134,7 @@ describe('the recipe', () => {
     expect(await recipes.transfer(store, 'account:3', 'account:1', 51)).toBe(false);
   });
 
-  it('for an index has each address lead to its only user', async () => {
+  it('for an index maps each address to exactly one user', async () => {
     await recipes.saveUser(store, { id: '1', email: 'ada@example.org' });
     await recipes.saveUser(store, { id: '1', email: 'lovelace@example.org' });
     const taken = recipes.saveUser(store, { id: '2', email: 'lovelace@example.org' });
@@ -144,7 +144,7 @@ describe('the recipe', () => {
     );
   });
 
-  it('for orders sells no more than there is', async () => {
+  it('for orders never oversells', async () => {
     await Promise.all([store.set('stock:tea', '5'), store.set('stock:milk', '100')]);
     const lines = [
       { article: 'milk', count: 1 },
@@ -164,7 +164,7 @@ describe('the recipe', () => {
     expect((await store.list('order:')).size).toBe(5);
   });
 
-  it('for service discovery lists the services that run', async () => {
+  it('for service discovery lists the running services', async () => {
     const stop = new AbortController();
     const services = await recipes.findServices(newClient(), 'api', stop.signal);
     const held = await Promise.all(
@@ -193,7 +193,7 @@ describe('the recipe', () => {
     expect(seen).toEqual([{ colour: 'red' }, { colour: 'blue' }]);
   });
 
-  it('for a near cache reads from memory, and the newest value if it is asked for', async () => {
+  it('for a near cache reads from memory, and returns the latest value on request', async () => {
     await store.set('near:a', 'old');
     const cache = await recipes.openNearCache(newClient(), 'near:');
     expect([cache.get('near:a'), cache.get('near:b')]).toEqual(['old', null]);

@@ -5,7 +5,7 @@ import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { type Cluster, showLogOfFailure, startCluster, until } from '../support/cluster.ts';
 
-/** Two programs of examples/shop.js, and the built adapters in them. */
+/** Runs two instances of examples/shop.js with the built adapters. */
 
 const root = resolve(import.meta.dirname, '../..');
 
@@ -16,7 +16,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.stop());
 
-/** Returns where the shop is open. */
+/** Starts an instance and returns its address. */
 async function openShop(): Promise<string> {
   const program = spawn(process.execPath, ['examples/shop.js', '0', ...cluster.addresses], { cwd: root });
   onTestFinished(async () => {
@@ -31,7 +31,7 @@ async function openShop(): Promise<string> {
   throw new Error('the shop has ended');
 }
 
-it('sells what it has, to as many as its limit allows, while the leader dies', async () => {
+it('sells only its stock, and enforces its rate limit, while the leader dies', async () => {
   const shops = await Promise.all([openShop(), openShop()]);
   const post = async (shop: number, path: string, cookie = '') =>
     fetch(`${shops[shop]}${path}`, { method: 'POST', headers: { cookie } });
@@ -44,7 +44,7 @@ it('sells what it has, to as many as its limit allows, while the leader dies', a
     }),
   );
   const leader = await cluster.leader();
-  // The other program knows the carts, too.
+  // The other instance sees the same carts.
   const orders = cookies.map(async (cookie, i) => (await post((i + 1) % 2, '/orders', cookie)).status);
   await cluster.kill(leader);
   const statuses = (await Promise.all(orders)).sort();

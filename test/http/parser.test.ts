@@ -8,7 +8,7 @@ const HOST = 'Host: localhost:15211\r\n';
 const CHUNKED_PUT = `PUT /items/a HTTP/1.1\r\n${HOST}Transfer-Encoding: chunked\r\n\r\n`;
 const TRANSACTION = '{"operations":[{"op":"decr","key":"stock","by":2},{"op":"set","key":"a","valueBase64":"AA=="}]}';
 
-/** Requests as they are sent one behind the other, each with what it is read as. */
+/** Pipelined requests, each with its expected parse result. */
 const REQUESTS: readonly (readonly [sent: string, read: string])[] = [
   [`GET /items/a HTTP/1.1\r\n${HOST}\r\n`, 'gets a'],
   [`HEAD /items/a%20%C3%bc/b HTTP/1.1\r\n${HOST}\r\n`, 'gets a \u00c3\u00bc/b'],
@@ -51,7 +51,10 @@ const REQUESTS: readonly (readonly [sent: string, read: string])[] = [
 const sent = Buffer.from(REQUESTS.map(([text]) => text).join(''), 'latin1');
 const read = REQUESTS.map(([, request]) => request);
 
-/** Requests that other programs may read in another way, or that could cost much. Nothing behind them is read. */
+/**
+ * Requests that other HTTP implementations might parse differently, or that could be expensive. Parsing stops after
+ * them.
+ */
 const REFUSED: Readonly<Record<string, string>> = {
   'two lengths': `PUT /items/a HTTP/1.1\r\n${HOST}Content-Length: 1\r\nContent-Length: 1\r\n\r\n1`,
   'a length and chunks': `PUT /items/a HTTP/1.1\r\n${HOST}Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n`,
@@ -86,7 +89,7 @@ describe('the HTTP parser', () => {
     expect(readRequests([sent])).toEqual(read);
   });
 
-  it('reads the same requests wherever their bytes are cut', () => {
+  it('parses the same requests however their bytes are split', () => {
     for (const [text, request] of REQUESTS) {
       const bytes = Buffer.from(text, 'latin1');
       for (let at = 1; at < bytes.length; at++) {

@@ -6,13 +6,13 @@ import { createHttpProtocol } from '../../src/server/protocols/http.ts';
 import { DEFAULT_CLIENT_LIMITS } from '../../src/server/sharing/limits.ts';
 import { PortMemory } from '../../src/server/sharing/memory.ts';
 
-/** Unix time 1000 s: an expiration time above 30 days is seen. */
+/** Unix time 1000 s, so that an expiration time above 30 days can be recognized. */
 const NOW_MS = 1_000_000;
 const ITEM_BYTES_MAX = 4096;
 
 const nameOf = (command: Command) => Object.entries(Command).find(([, value]) => value === command)?.[0];
 
-/** Reads what one connection sends, in these chunks. Returns each request as text, up to the last that is read. */
+/** Parses the input of one connection, split into these chunks. Returns each parsed request as text. */
 export function readRequests(chunks: readonly Buffer[]): string[] {
   const guard = { originOf: () => '', check: () => null };
   const protocol = createHttpProtocol({ ...DEFAULT_CLIENT_LIMITS, itemBytesMax: ITEM_BYTES_MAX }, guard, () => NOW_MS);

@@ -3,7 +3,7 @@ import { readTransaction } from '../../src/http/transactions.ts';
 
 const ITEM_BYTES_MAX = 16 * 1024 * 1024;
 
-/** Returns the number of operations, or what is wrong. */
+/** Returns the number of operations, or the error. */
 function read(operation: string, encoding: BufferEncoding = 'utf8'): number | string {
   const body = Buffer.from(`{"operations":[${operation}]}`, encoding);
   const transaction = readTransaction(body, ITEM_BYTES_MAX, 0);
@@ -38,7 +38,7 @@ describe('the body of a transaction', () => {
       expect(set(value)).toMatch(/valueBase64 \(a base64 string\) is required$/);
   });
 
-  it('is refused if JSON would change a number or a text', () => {
+  it('is rejected if JSON parsing would alter a number or a string', () => {
     expect(read('{"op":"incr","key":"a","by":9007199254740993}')).toMatch(/send large values as strings$/);
     expect(read('{"op":"incr","key":"a","by":"9007199254740993"}')).toBe(1);
     expect(read('{"op":"delete","key":"\xe9"}', 'latin1')).toBe('the body is not valid UTF-8');

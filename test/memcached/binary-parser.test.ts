@@ -77,7 +77,7 @@ const any = fc
   .map(([opcode, one]) => packet(opcode, { ...one, key: Buffer.from(one.key).toString('latin1') }));
 
 describe('BinaryParser', () => {
-  it('finds the same requests however the stream is cut', () => {
+  it('finds the same requests however the stream is split', () => {
     const stream = fc.array(fc.oneof({ weight: 9, arbitrary: valid }, { weight: 1, arbitrary: any }), { maxLength: 9 });
     const cuts = fc.array(fc.nat(4000), { maxLength: 30 });
     fc.assert(
@@ -117,7 +117,7 @@ describe('BinaryParser', () => {
     expect(wholeRequestsOf(packet(Opcode.flush, { extras: numbers(30) }))).toEqual(['["flushAll",8,0,30]']);
   });
 
-  it('needs the meta commands only for what the classic ones cannot say', () => {
+  it('uses meta commands only for requests that classic commands cannot express', () => {
     expect(commandOf(packet(Opcode.delete, { key: 'a' }))).toBe('delete');
     expect(commandOf(packet(Opcode.delete, { key: 'a', cas: 1n }))).toBe('metaDelete');
     expect(commandOf(packet(Opcode.append, { key: 'a' }))).toBe('append');
@@ -146,15 +146,15 @@ describe('BinaryParser', () => {
     ['a key where none belongs', packet(Opcode.noop, { key: 'a' })],
     ['a value where none belongs', packet(Opcode.get, { key: 'a', value: 'v' })],
     ['extras of another length', packet(Opcode.set, { key: 'a', extras: numbers(1), value: 'v' })],
-  ])('answers a request with %s as the last one', (_, text) => {
+  ])('replies to a request with %s, and reads no further', (_, text) => {
     expect(commandOf(text + NOOP)).toBe('lastReply');
   });
 
-  it('hangs up on a request that begins with another byte', () => {
+  it('disconnects on a request with the wrong magic byte', () => {
     expect(wholeRequestsOf(`${NOOP}get a\r\n`).map((request) => JSON.parse(request)[0])).toEqual(['reply', 'hangUp']);
   });
 
-  it('knows each opcode of memcached', () => {
+  it('recognizes every memcached opcode', () => {
     const sasl: number[] = [Opcode.saslList, Opcode.saslAuth, Opcode.saslStep];
     const unknown = Object.values(Opcode).filter((opcode) => opcodeTraits(opcode) === UNKNOWN);
     expect(unknown).toEqual(sasl);

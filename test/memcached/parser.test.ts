@@ -18,7 +18,7 @@ function parsed(text: string) {
   return { parser, bytes, consumed };
 }
 
-/** What one request says, in words. */
+/** Describes the parsed request as text. */
 function describeRequest(parser: RequestParser, bytes: Buffer): string {
   const text = (start: number, end: number) => bytes.toString('latin1', start, end);
   const { command, noreply, flags, exptimeSeconds, argHigh, argLow } = parser;
@@ -116,7 +116,7 @@ const others = fc
   .map(([line, end]) => line + end);
 const pipeline = fc.array(fc.oneof(storage, others), { minLength: 1, maxLength: 12 }).map((parts) => parts.join(''));
 
-/** Splits at arbitrary places; some pieces are a single byte. */
+/** Splits at arbitrary offsets; some chunks are a single byte. */
 function split(bytes: Buffer, splits: readonly number[]): Buffer[] {
   const places = [...new Set(splits.map((c) => c % (bytes.length + 1)))].sort((a, b) => a - b);
   return [0, ...places].map((place, i) => bytes.subarray(place, places[i] ?? bytes.length));
@@ -147,7 +147,7 @@ describe('RequestParser', () => {
     );
   });
 
-  it('says how long the whole request is once the line is there', () => {
+  it('reports the total request length once the command line is complete', () => {
     const { parser, consumed } = parsed('set a 0 0 100\r\nxx');
     expect([consumed, parser.needBytes]).toEqual([0, 15 + 102]);
     expect(parsed('set a 0 0 100\nxx').parser.needBytes).toBe(14 + 101);
@@ -176,7 +176,7 @@ describe('RequestParser', () => {
     expect(parsed(`set a 0 0 ${valueBytesMax}\r\n`).consumed).toBe(0);
   });
 
-  it('hangs up on an endless line, sooner if it is no multi-get', () => {
+  it('disconnects on an unterminated line, sooner unless it is a multi-get', () => {
     expect(parsed('x'.repeat(2048)).consumed).toBe(0);
     expect(parsed('x'.repeat(2049)).parser.command).toBe(Command.hangUp);
     expect(parsed(`get ${'x'.repeat(8188)}`).consumed).toBe(0);
@@ -197,7 +197,7 @@ describe('RequestParser', () => {
     );
   });
 
-  it('refuses a data block that does not end as it must as soon as its last byte is there', () => {
+  it('rejects a data block with a bad terminator as soon as its last byte arrives', () => {
     for (const text of ['set a 0 0 5\r\nhelloXX', 'set a 0 0 5\nhelloXX', 'set a 0 0 1\n\nXX']) {
       const bytes = Buffer.from(text);
       const refused = ['reply CLIENT_ERROR bad data chunk\r\n'];
@@ -260,7 +260,7 @@ describe('RequestParser', () => {
     },
   );
 
-  it('refuses a long line for one key that is too long, wherever it is', () => {
+  it('rejects a long line if any of its keys is too long', () => {
     const parser = new RequestParser({ itemBytesMax: 1024, multiGetLineBytesMax: 1024 * 1024 });
     const isTaken = (keys: readonly string[], gap: string) => {
       const line = Buffer.from(`get ${keys.join(gap)}\r\n`);

@@ -32,7 +32,7 @@ beforeEach(() => {
   };
 });
 
-/** The node has had the time to see a change, and that nothing follows. */
+/** Gives the node time to detect a change, and to see that the files have stopped changing. */
 async function look(): Promise<void> {
   for (let looks = 0; looks < 2; looks++) {
     const { length } = manual.scheduled;
@@ -56,12 +56,12 @@ const secured = (changes: Partial<TlsConfig> = {}): Config => ({
 });
 
 describe('the secrets of a node', () => {
-  it('are none if the configuration names none', async () => {
+  it('are empty if the configuration names none', async () => {
     const { credentials, tls } = await loadSecrets(base, 1, options);
     expect({ credentials, tls }).toEqual({ credentials: null, tls: { peers: null, clients: null, admin: null } });
   });
 
-  it('are asked for at each port as the configuration says', async () => {
+  it('are required on each port as configured', async () => {
     const identity = await writeIdentity();
     writeFileSync(authFile, 'ada:secret\n', { mode: 0o600 });
     const { credentials, tls } = await loadSecrets(secured(), 1, options);
@@ -77,7 +77,7 @@ describe('the secrets of a node', () => {
     expect(plain.tls).toEqual({ peers: null, clients: null, admin: { identity, clientCertificates: 'none' } });
   });
 
-  it('are replaced by what is read again, each file for itself, and stay if a file is wrong', async () => {
+  it('are reloaded file by file, and kept if a file is invalid', async () => {
     await writeIdentity();
     writeFileSync(authFile, 'ada:secret\n', { mode: 0o600 });
     const { credentials, watch } = await loadSecrets(secured(), 1, options);
@@ -136,11 +136,11 @@ describe('the secrets of a node', () => {
     stop();
   });
 
-  it('are read again when their files have changed, and only then', async () => {
+  it('are reloaded only when their files have changed', async () => {
     await writeIdentity();
     writeFileSync(authFile, 'ada:secret\n', { mode: 0o600 });
     const { credentials, watch } = await loadSecrets(secured(), 1, options);
-    // Between the first reading and the first look.
+    // Changed between the initial load and the first poll.
     const second = await writeIdentity();
     const replaced: TlsIdentity[] = [];
     const { stop } = watch((identity) => replaced.push(identity));
@@ -165,7 +165,7 @@ describe('the secrets of a node', () => {
     expect(manual.pending()).toBe(0);
   });
 
-  it('stay while a certificate is there without its key, which is reported once', async () => {
+  it('are kept while a certificate lacks its key, which is reported once', async () => {
     await writeIdentity();
     writeFileSync(authFile, 'ada:secret\n', { mode: 0o600 });
     const { watch } = await loadSecrets(secured(), 1, options);
@@ -185,7 +185,7 @@ describe('the secrets of a node', () => {
     expect(replaced).toEqual([next]);
   });
 
-  it('are found again after their folder was missing for a while', async () => {
+  it('are found again after their directory was temporarily missing', async () => {
     const certs = join(folder, 'certs');
     const tls = { ca: join(certs, 'ca'), cert: join(certs, 'cert'), key: join(certs, 'key') };
     const publish = async () => {
@@ -206,7 +206,7 @@ describe('the secrets of a node', () => {
     expect(replaced).toEqual([next]);
   });
 
-  it('bring a warning each day from 30 days before a certificate expires, that of the authority too', async () => {
+  it('cause a daily warning from 30 days before a certificate expires, including the CA certificate', async () => {
     const validity = { notBefore: new Date(Date.now() - DAY_MS), notAfter: new Date(Date.now() + 31.5 * DAY_MS) };
     const uris = [nodeUri(base.cluster, 1)];
     const authority = await newAuthority();
@@ -225,7 +225,7 @@ describe('the secrets of a node', () => {
       manual.advance(DAY_MS);
       await new Promise(setImmediate);
     };
-    // The authority of the test is valid for one day.
+    // The test CA is valid for one day.
     expect(warnings()).toEqual(['CN=test CA expires']);
     await nextDay();
     expect(warnings()).toEqual(['CN=test CA expired']);
@@ -237,7 +237,7 @@ describe('the secrets of a node', () => {
     expect(manual.pending()).toBe(0);
   });
 
-  it('are read again if a link beside them is replaced, as Kubernetes does', async () => {
+  it('are reloaded if a symlink next to them is replaced, as Kubernetes does', async () => {
     const mounted = join(folder, 'mounted');
     const publish = async (name: string) => {
       const identity = await (await newAuthority()).node(1, base.cluster);

@@ -75,7 +75,7 @@ describe('Output', () => {
     expect([output.isFull, output.takeLarge()]).toEqual([false, null]);
   });
 
-  it('writes a value from where it is kept', () => {
+  it('writes a value directly from where it is stored', () => {
     const output = new Output();
     const kept = Buffer.alloc(60_000, 'v');
     const copyValue = (target: Buffer, at: number) => void kept.copy(target, at);

@@ -17,7 +17,7 @@ async function newNode(clusterId: string) {
 
 const nodeOf = async (clusterId: string) => (await newNode(clusterId)).address;
 
-/** Accepts connections, and says nothing. */
+/** A node that accepts connections and never responds. */
 async function silentNode(): Promise<string> {
   const server = createServer((socket) => onTestFinished(() => void socket.destroy()));
   server.listen(0, '127.0.0.1');
@@ -50,8 +50,8 @@ describe('a client whose nodes belong to different clusters', () => {
   });
 });
 
-describe('a copy whose nodes belong to different clusters', () => {
-  it('is refused before it begins, and afterwards goes on when there is one cluster again', async () => {
+describe('a mirror whose nodes belong to different clusters', () => {
+  it('is rejected at the start, and if already running, resumes once there is one cluster again', async () => {
     const [one, other] = [await newNode(ONE), await newNode(OTHER)];
     const nodes = [one.address, other.address];
     const client = createClient({ nodes }, systemClock, () => 0);
@@ -63,7 +63,7 @@ describe('a copy whose nodes belong to different clusters', () => {
     other.replica.clusterId = OTHER;
     one.server.leave(true);
     one.server.leave(false);
-    // The copy meets the other cluster at the next node, and from then on all calls are refused.
+    // The mirror finds the other cluster on the next node, and from then on all calls are rejected.
     const call = () => client.get('a').catch((error: unknown) => error);
     let answer = await call();
     while (answer === null) answer = await call();
@@ -74,7 +74,7 @@ describe('a copy whose nodes belong to different clusters', () => {
 });
 
 describe('a client whose nodes belong to one cluster', () => {
-  it('uses them, also before all have joined, and after a restore', async () => {
+  it('uses them, even before all have joined, and after a restore', async () => {
     const nodes = [await newNode(ONE), await newNode(''), await newNode(ONE)];
     const client = connect({ nodes: nodes.map(({ address }) => address) });
     onTestFinished(() => client.close());
@@ -86,7 +86,7 @@ describe('a client whose nodes belong to one cluster', () => {
     expect(await client.get('a')).toBe('y');
   });
 
-  it('waits only a moment for one that says nothing', async () => {
+  it('waits only briefly for an unresponsive node', async () => {
     const { clock, advance, scheduled, until } = createManualClock();
     const client = createClient({ nodes: [await nodeOf(ONE), await silentNode()] }, clock, () => 0);
     onTestFinished(() => client.close());

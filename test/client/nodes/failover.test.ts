@@ -6,7 +6,7 @@ import { createManualClock, createSignal } from '../../support/manual-clock.ts';
 import { answers, type Behaviour, clientOf, dies, fakeNode, holds } from '../fake-node.ts';
 
 describe('calls that are not awaited', () => {
-  it('are all on their way before the first reply, reads and writes in turn', async () => {
+  it('are all sent before the first reply, with reads and writes interleaved', async () => {
     const node = await fakeNode(holds);
     const client = clientOf([node]);
     const calls = Array.from({ length: 1000 }, (_, i) => (i % 2 === 0 ? client.get(`k${i}`) : client.incr(`k${i}`)));
@@ -17,12 +17,12 @@ describe('calls that are not awaited', () => {
     await Promise.allSettled(calls);
   });
 
-  it('take effect in their order if they are about the same key', async () => {
+  it('take effect in order if they use the same key', async () => {
     const node = await fakeNode(holds);
     const client = clientOf([node]);
     const calls = [client.get('a'), client.set('a', 'x'), client.getMany(['b', 'a']), client.delete('a')];
     await node.received('get a');
-    // They would come behind any request that was sent too early.
+    // These would arrive after any request that was sent too early.
     const others = [client.get('c'), client.touch('d')];
     await Promise.all([node.received('get c'), node.received('touch d')]);
     expect(node.requests.join('')).not.toMatch(/set a|get b a/);
@@ -36,7 +36,7 @@ describe('calls that are not awaited', () => {
 });
 
 describe('the two connections of a client', () => {
-  it('are opened when they are needed, and go to the next node together', async () => {
+  it('are opened on demand, and fail over together', async () => {
     const nodes = [await fakeNode(holds), await fakeNode(holds)] as const;
     const client = clientOf(nodes);
     const reads = [client.get('a')];
@@ -49,7 +49,7 @@ describe('the two connections of a client', () => {
     await nodes[1].received('set b');
     reads.push(client.get('c'));
     await nodes[1].received('get c');
-    // The read that was sent before is still answered.
+    // The read that was sent earlier still gets its reply.
     nodes[0].answer('get a', 'END');
     nodes[1].answer('get c', 'END');
     nodes[1].answer('set b', 'STORED');
@@ -57,7 +57,7 @@ describe('the two connections of a client', () => {
     await Promise.all([nodes[0].connected(0), nodes[1].connected(2)]);
   });
 
-  it('stay at a node that closes the idle one of them', async () => {
+  it('stay on a node that closes the idle one', async () => {
     const serves: Behaviour = (socket, text) => socket.write(text.startsWith('get') ? 'END\r\n' : 'TOUCHED\r\n');
     const nodes = [await fakeNode(serves), await fakeNode(holds)] as const;
     const client = clientOf(nodes);
@@ -65,8 +65,7 @@ describe('the two connections of a client', () => {
     await client.get('b');
     nodes[0].hangUp('touch a');
     await nodes[0].connected(1);
-    // The client has seen the end of the other connection when it has an answer to what it asks after the first of
-    // these.
+    // Once a request sent after the first of these has its reply, the client has seen the other connection close.
     for (const key of ['c', 'd']) await client.get(key);
     await client.touch('e');
     await client.get('f');
@@ -74,7 +73,7 @@ describe('the two connections of a client', () => {
   });
 });
 
-describe('a client whose node dies with a request', () => {
+describe('a client whose node dies with a request in flight', () => {
   it('sends a read and a set to the next node', async () => {
     for (const [request, reply] of [
       ['get', 'END'],
@@ -87,7 +86,7 @@ describe('a client whose node dies with a request', () => {
     }
   });
 
-  it('never sends an add, a cas or a count twice', async () => {
+  it('never sends an add, a cas or an increment twice', async () => {
     const nodes = [await fakeNode(dies), await fakeNode(dies)] as const;
     const client = clientOf(nodes);
     const unknown = { code: 'OUTCOME_UNKNOWN' };
@@ -99,16 +98,16 @@ describe('a client whose node dies with a request', () => {
   });
 });
 
-describe('a client whose node refuses', () => {
+describe('a client whose node rejects requests', () => {
   it.each(['no quorum', 'node is stopping', 'node is out of service'])(
-    'counts through the next one: %s',
+    'retries an increment on the next node: %s',
     async (why) => {
       const nodes = [await fakeNode(answers(`SERVER_ERROR ${why}`)), await fakeNode(answers('VA 1\r\n7'))];
       expect(await clientOf(nodes).incr('n')).toBe(7n);
     },
   );
 
-  it('takes the notice of a node that stops for the reply to all that it has not done', async () => {
+  it('treats a shutdown notice as the reply to all unexecuted requests', async () => {
     const nodes = [await fakeNode(holds), await fakeNode(holds)] as const;
     const client = clientOf(nodes);
     const counts = [client.incr('a'), client.incr('b'), client.incr('c')];
@@ -122,7 +121,7 @@ describe('a client whose node refuses', () => {
     expect(nodes[1].requests.join('')).not.toContain('ma a');
   });
 
-  it('does not take a read that failed for that notice', async () => {
+  it('does not mistake a failed read for a shutdown notice', async () => {
     const nodes = [await fakeNode(holds), await fakeNode(answers('VALUE a 0 1 1\r\n5\r\nEND'))] as const;
     const client = clientOf(nodes);
     const calls = [client.incr('a'), client.get('a'), client.incr('b')];
@@ -132,7 +131,7 @@ describe('a client whose node refuses', () => {
     expect(nodes[1].requests.join('')).not.toContain('ma b');
   });
 
-  it('goes on with the next node if an idle one gives notice that it stops', async () => {
+  it('fails over if an idle node sends a shutdown notice', async () => {
     const nodes = [
       await fakeNode(answers('VA 1\r\n5\r\nSERVER_ERROR node has stopped')),
       await fakeNode(answers('VA 1\r\n7')),
@@ -142,7 +141,7 @@ describe('a client whose node refuses', () => {
     expect(nodes[0]?.requests).toHaveLength(1);
   });
 
-  it('does not repeat a count whose outcome the node does not know', async () => {
+  it('does not retry an increment whose outcome is unknown to the node', async () => {
     const nodes = [
       await fakeNode(answers('SERVER_ERROR no quorum: outcome unknown')),
       await fakeNode(answers('VA 1\r\n7')),
@@ -152,12 +151,12 @@ describe('a client whose node refuses', () => {
     expect(nodes[1]?.requests).toEqual([]);
   });
 
-  it('says that nothing was changed if the disks are full', async () => {
+  it('reports that nothing was changed if the disks are full', async () => {
     const client = clientOf([await fakeNode(answers('SERVER_ERROR disk full: nothing was changed'))]);
     await expect(client.set('a', 'x')).rejects.toMatchObject({ code: 'NOT_DONE' });
   });
 
-  it('does not say so of a write that another node may have done', async () => {
+  it('does not report that for a write that another node may have executed', async () => {
     const full = await fakeNode(answers('SERVER_ERROR disk full: nothing was changed'));
     await expect(clientOf([await fakeNode(dies), full]).set('a', 'x')).rejects.toMatchObject({
       code: 'OUTCOME_UNKNOWN',
@@ -179,8 +178,8 @@ describe('a client whose node refuses', () => {
   });
 });
 
-describe('a client whose node is silent', () => {
-  it('reads through the next node, and still accepts the late result of a count', async () => {
+describe('a client whose node is unresponsive', () => {
+  it('reads through the next node, and still accepts the late result of an increment', async () => {
     const time = createManualClock();
     const silent = await fakeNode(holds);
     const client = clientOf([silent, await fakeNode(answers('END'))], time.clock);
@@ -194,7 +193,7 @@ describe('a client whose node is silent', () => {
     expect(await count).toBe(7n);
   });
 
-  it('reads a key through the next node although a count of it has no result yet', async () => {
+  it('reads a key through the next node while an increment of it is pending', async () => {
     const time = createManualClock();
     const silent = await fakeNode(holds);
     const client = clientOf([silent, await fakeNode(answers('END'))], time.clock);
@@ -207,7 +206,7 @@ describe('a client whose node is silent', () => {
     expect(await count).toBe(7n);
   });
 
-  it('takes the result of the node that was asked last, although the first one refuses late', async () => {
+  it('uses the result from the last node tried, even if the first one rejects late', async () => {
     const time = createManualClock();
     const nodes = [await fakeNode(holds), await fakeNode(holds)] as const;
     const client = clientOf(nodes, time.clock);
@@ -223,7 +222,7 @@ describe('a client whose node is silent', () => {
     expect(nodes[1].requests).toEqual(['get a\r\n']);
   });
 
-  it('leaves a node that accepts a connection and never greets', async () => {
+  it('fails over from a node that accepts a connection but never answers the greeting', async () => {
     const time = createManualClock();
     const accepted = createSignal();
     const sockets: Socket[] = [];
@@ -244,7 +243,7 @@ describe('a client whose node is silent', () => {
     expect(await count).toBe(7n);
   });
 
-  it('gives up after the timeout, and says what is known', async () => {
+  it('gives up after the timeout, and reports what is known about the outcome', async () => {
     const time = createManualClock();
     const silent = await fakeNode(() => {});
     const client = clientOf([silent], time.clock);
@@ -256,8 +255,8 @@ describe('a client whose node is silent', () => {
   });
 });
 
-describe('a client without any node', () => {
-  it('tries them in turn with a pause, and says after the timeout that nothing was changed', async () => {
+describe('a client with no reachable node', () => {
+  it('tries the nodes in turn with a delay, and reports after the timeout that nothing was changed', async () => {
     const time = createManualClock();
     const address = `127.0.0.1:${closedPort()}`;
     const client = clientOf([{ address }, { address }], time.clock);
@@ -267,7 +266,7 @@ describe('a client without any node', () => {
     expect(await count).toMatchObject({ code: 'NOT_DONE', message: expect.stringContaining('ECONNREFUSED') });
   });
 
-  it('ends its calls when it is closed', async () => {
+  it('rejects its pending calls when it is closed', async () => {
     const silent = await fakeNode(() => {});
     const client = clientOf([silent]);
     const count = client.incr('n').catch((error) => error);

@@ -15,7 +15,7 @@ function enter(order: KeyOrder<Call>, kind: 'read' | 'write', keys: readonly str
 }
 
 describe('the order of calls on one key', () => {
-  it('has a write wait for the reads before it, and reads follow the write', () => {
+  it('makes a write wait for earlier reads, and later reads follow the write', () => {
     const order = new KeyOrder<Call>();
     const reads = [enter(order, 'read', ['a']), enter(order, 'read', ['a'])];
     const mixed = (['write', 'read', 'write'] as const).map((kind) => enter(order, kind, ['a']));
@@ -25,7 +25,7 @@ describe('the order of calls on one key', () => {
     expect(enter(order, 'read', ['b']).epoch).toBe(READS);
   });
 
-  it('has a read of many keys follow the write of one of them, and wait for those of another epoch', () => {
+  it('makes a multi-key read follow a write to one of its keys, and wait for writes of another epoch', () => {
     const order = new KeyOrder<Call>();
     const old = enter(order, 'write', ['b']);
     enter(order, 'write', ['a'], OTHER_WRITES);
@@ -42,7 +42,7 @@ describe('the order of calls on one key', () => {
     expect([late.epoch, read().epoch]).toEqual([WRITES, READS]);
   });
 
-  it('goes on when a call that waits has given up', () => {
+  it('continues when a waiting call has given up', () => {
     const order = new KeyOrder<Call>();
     const read = enter(order, 'read', ['a']);
     const write = enter(order, 'write', ['a']);
@@ -52,7 +52,7 @@ describe('the order of calls on one key', () => {
     expect(order.leave(read)).toEqual([]);
   });
 
-  it('has no call overtake one that waits because of another key', () => {
+  it('lets no call overtake one that is waiting because of another key', () => {
     const order = new KeyOrder<Call>();
     const read = enter(order, 'read', ['a']);
     const both = enter(order, 'write', ['a', 'b']);

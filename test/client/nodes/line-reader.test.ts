@@ -10,7 +10,7 @@ function read(bytes: Buffer, chunkBytes: number): (readonly [string, string | nu
 }
 
 describe('the line reader', () => {
-  it('finds the same lines and values however they are cut', () => {
+  it('finds the same lines and values however they are split', () => {
     const replies = Buffer.from(
       'VALUE k\xa0y 7 8\r\nEND\r\nEND\r\nEND\r\nVA 0 f1\r\n\r\nEN\r\nkey=a exp=-1 \nOK\r\n',
       'latin1',
@@ -27,7 +27,7 @@ describe('the line reader', () => {
       expect(read(replies, chunkBytes)).toEqual(expected);
   });
 
-  it('gives up a line without an end', () => {
+  it('gives up on an unterminated line', () => {
     expect(() => read(Buffer.alloc(10_000, 'x'), 1000)).toThrow('too long');
   });
 });

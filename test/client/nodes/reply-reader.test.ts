@@ -25,7 +25,7 @@ describe('the reply reader', () => {
     }
   });
 
-  it('rejects what is no reply', () => {
+  it('rejects input that is not a reply', () => {
     expect(() => createReplyReader()(Buffer.from('VALUE a 0 many\r\n'))).toThrow('without a length');
     expect(() => createReplyReader()(Buffer.alloc(5000, 'x'))).toThrow('too long');
   });

@@ -7,10 +7,10 @@ import { collectGarbage } from '../../support/garbage.ts';
 import { seededRandom } from '../../support/random.ts';
 
 const REQUESTS = 1_000_000;
-/** One of each kind. */
+/** The requests per round, one of each kind. */
 const ROUND = 4;
 const ROUNDS_PER_STRETCH = 1000;
-/** What the heap and the buffers may differ by, however many requests have come. */
+/** The allowed growth of the heap and buffers, regardless of the number of requests. */
 const MEMORY_BYTES = 16 * 1024 * 1024;
 
 const usedBytes = () => {
@@ -19,7 +19,7 @@ const usedBytes = () => {
   return heapUsed + arrayBuffers;
 };
 
-/** A counter that rises by one, a write, a read of it, and a quiet miss. */
+/** One round: a counter increment, a write, a read of that write, and a quiet miss. */
 const round = (i: number) =>
   arithmetic(Opcode.increment, 'n', 1n, 1n, 0) +
   storage(Opcode.set, 'a', `${i}`) +

@@ -6,14 +6,14 @@ import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { converse, turn } from '../../support/text-client.ts';
 
-/** The memory of ten short requests that wait, but for the last one. */
+/** A memory limit that is reached by the tenth small pending request. */
 const TEN_REQUESTS_BYTES = 5000;
 
 const get = (key: string, opcode: number = Opcode.get) => packet(opcode, { key });
 const set = (key: string, value: string) => storage(Opcode.set, key, value);
 const number = (value: bigint) => numbers(value);
 
-/** The responses to one conversation. */
+/** Sends the packets on one connection and returns the responses. */
 async function ask(port: number, ...packets: readonly string[]) {
   return responsesOf(await converse(port, packets.join('')));
 }
@@ -167,7 +167,7 @@ describe('a connection that begins with the byte 0x80', () => {
     expect(await statusesOf(port, packet(Opcode.stat, { key: 'nonsense' }))).toEqual([1]);
   });
 
-  it('gets an error for an item that is too large, which deletes the old one, and goes on', async () => {
+  it('gets an error for an oversized item, which deletes the old one, and stays usable', async () => {
     const { port } = await serveStore({ itemBytesMax: 1000 });
     const requests = [set('a', 'x'), set('a', 'x'.repeat(5000)), get('a'), storage(Opcode.add, 'a', 'x'.repeat(5000))];
     expect(await statusesOf(port, ...requests, NOOP)).toEqual([0, 3, 1, 3, 0]);
@@ -230,7 +230,7 @@ describe('a login with SASL', () => {
     ]);
   });
 
-  it('refuses everything else, and hangs up on a request without login', async () => {
+  it('rejects everything else, and disconnects on a request before the login', async () => {
     const { port, server } = await serveStore({}, new FakeReplica(), { credentials: credentials() });
     const wrong = [
       logIn('\0ada\0love'),

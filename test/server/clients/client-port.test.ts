@@ -14,7 +14,7 @@ describe('the client port', () => {
     const { port } = await serveStore();
     const args = ['-a', '-v', '-h', '127.0.0.1', '-p', String(port)];
     const { stdout, stderr } = await promisify(execFile)(MEMCCAPABLE, args).catch((error: unknown) => {
-      // It exits with 1 where a case fails; which one, and at what line of it, is in its output.
+      // It exits with 1 if a case fails. Its output names the case and the line.
       if (typeof error === 'object' && error !== null && 'stdout' in error && 'stderr' in error) return error;
       throw error;
     });
@@ -22,7 +22,7 @@ describe('the client port', () => {
     expect(output.match(/\[pass\]/g)?.length, output).toBe(27);
   });
 
-  it('tells the replica of each client that connects', async () => {
+  it('notifies the replica of each client that connects', async () => {
     const { port, replica } = await serveStore();
     for (const client of [await newClient(port), await newClient(port)]) {
       client.send('version\r\n');

@@ -3,7 +3,7 @@ import { serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { converse } from '../../support/text-client.ts';
 
-/** Each row: what a client sends on a fresh connection to a fresh store, and every byte that it gets. */
+/** The bytes a client sends on a new connection to an empty store, and the exact bytes it receives. */
 type Row = readonly [sent: string, replies: string];
 
 const BAD_LINE = 'CLIENT_ERROR bad command line format\r\n';
@@ -16,9 +16,9 @@ const TOO_LARGE = 'SERVER_ERROR object too large for cache\r\n';
 const OUT_OF_MEMORY = 'SERVER_ERROR out of memory storing object\r\n';
 
 const key = (length: number) => 'k'.repeat(length);
-/** Sets `a` to a value, as the beginning of a conversation. */
+/** Starts a conversation by setting `a` to a value. */
 const given = (value: string) => `set a 0 0 ${value.length} noreply\r\n${value}\r\n`;
-/** Ends a conversation: shows that the connection is alive and in step. */
+/** Ends a conversation by showing that the connection is alive and in sync. */
 const MN = 'mn\r\n';
 
 const TABLES: Record<string, readonly Row[]> = {
@@ -41,11 +41,11 @@ const TABLES: Record<string, readonly Row[]> = {
     ['cas a 0 0 1 18446744073709551615\r\nx\r\n', 'NOT_FOUND\r\n'],
     [`${given('x')}cas a 0 0 1 0\r\ny\r\nget a\r\n`, 'EXISTS\r\nVALUE a 0 1\r\nx\r\nEND\r\n'],
     [`set a 0 -1 1\r\nx\r\nget a\r\n`, 'STORED\r\nEND\r\n'],
-    // -1 of a client with 32 bits, and the year 2105.
+    // -1 as sent by a 32-bit client, and the year 2105.
     [`set a 0 4294967295 1\r\nx\r\nget a\r\n`, 'STORED\r\nEND\r\n'],
     [`set a 0 4291000000 1\r\nx\r\nget a\r\n`, 'STORED\r\nVALUE a 0 1\r\nx\r\nEND\r\n'],
     ['set a 0 9223372036854775807 1\r\nx\r\nget a\r\n', 'STORED\r\nVALUE a 0 1\r\nx\r\nEND\r\n'],
-    // What is no "noreply" at the end is ignored, as in memcached.
+    // A trailing token other than "noreply" is ignored, as in memcached.
     ['set a 0 0 1 yesreply\r\nx\r\n', 'STORED\r\n'],
     // As in memcached, a number may have a plus sign in these two places only.
     ['set a +1 +0 1\r\nx\r\nget a\r\n', 'STORED\r\nVALUE a 1 1\r\nx\r\nEND\r\n'],
@@ -66,7 +66,7 @@ const TABLES: Record<string, readonly Row[]> = {
     [`${given('x')}  get   a  \r\n`, 'VALUE a 0 1\r\nx\r\nEND\r\n'],
     [`get good ${key(251)}\r\n${MN}`, `${BAD_LINE}MN\r\n`],
     ['get\r\ngets\r\nget \r\n', BAD_LINE.repeat(3)],
-    // A multi-get is no place for noreply.
+    // A multi-get does not support noreply.
     ['set noreply 0 0 1\r\nx\r\nget noreply\r\n', 'STORED\r\nVALUE noreply 0 1\r\nx\r\nEND\r\n'],
   ],
   'get and touch': [
@@ -87,7 +87,7 @@ const TABLES: Record<string, readonly Row[]> = {
     [`${given('x')}delete a 0\r\n`, 'DELETED\r\n'],
     [`${given('x')}delete a noreply\r\nget a\r\n`, 'END\r\n'],
     [`${given('x')}delete a 0 noreply\r\nget a\r\n`, 'END\r\n'],
-    // A time, which some clients send.
+    // A time argument, which some clients send.
     [`${given('x')}delete a 10\r\nget a\r\n`, 'DELETED\r\nEND\r\n'],
     [`${given('x')}delete a 10 noreply\r\nget a\r\n`, 'END\r\n'],
     ['delete a x\r\ndelete a 0 0\r\ndelete a 0 x\r\ndelete a noreply 0\r\n', BAD_DELETE.repeat(4)],
@@ -174,7 +174,7 @@ const TABLES: Record<string, readonly Row[]> = {
     [`set ${key(251)} 0 0 1 noreply\r\nx\r\n${MN}`, 'MN\r\n'],
     [`set a x 0 1\nx\n${MN}`, `${BAD_LINE}MN\r\n`],
     [`set a x 0 1\nx\r\n${MN}`, `${BAD_LINE}MN\r\n`],
-    // Without a length there is no block.
+    // Without a length, no data block is expected.
     [`set a 0 0 -1\r\n${MN}`, `${BAD_LINE}MN\r\n`],
     [`set a 0 0 x\r\n${MN}`, `${BAD_LINE}MN\r\n`],
     [`set a 0 0 2147483646\r\n${MN}`, `${BAD_LINE}MN\r\n`],
@@ -206,7 +206,7 @@ describe('a client on the port', () => {
     });
   }
 
-  it('is refused an item that is too large, by any command, and a failed set takes the old value', async () => {
+  it('gets an error for an oversized item with any command, and a failed set deletes the old value', async () => {
     const { port } = await serveStore({ itemBytesMax: 1024 }, new FakeReplica({ itemBytesMax: 1024 }));
     const fits = 'x'.repeat(1024 - 59 - 1);
     const big = `${fits}x`;
@@ -222,7 +222,7 @@ describe('a client on the port', () => {
     expect(await converse(port, `${given('x')}set a 0 0 9999 noreply\n${'y'.repeat(9999)}\nget a\n`)).toBe('END\r\n');
   });
 
-  it('is told when the store is full', async () => {
+  it('gets an error when the store is full', async () => {
     const { port } = await serveStore({}, new FakeReplica({ storeBytesMax: 300 }));
     expect(await converse(port, 'set a 0 0 1\r\nx\r\nset b 0 0 1\r\nx\r\n')).toBe(`STORED\r\n${OUT_OF_MEMORY}`);
   });
@@ -235,7 +235,7 @@ describe('a client on the port', () => {
     expect(replies === `STORED\r\n${block}${block}END\r\nMN\r\n`).toBe(true);
   });
 
-  it('gets a small value behind a large one, however busy the node is', async () => {
+  it('gets a small value after a large one, however busy the node is', async () => {
     const { port } = await serveStore({}, new FakeReplica({ longWorkMs: 0 }));
     const large = 'x'.repeat(1_000_000);
     await converse(port, `set a 0 0 ${large.length}\r\n${large}\r\nset b 0 0 1\r\ny\r\n`);
@@ -266,7 +266,7 @@ describe('a client on the port', () => {
     expect(replies.split('\r\n').slice(5, 7).sort()).toEqual(['mg AGEgCg== b', 'mg a%b']);
   });
 
-  it('lists keys and sizes, as many as are asked for', async () => {
+  it('lists keys and sizes, up to the requested number', async () => {
     const { port } = await serveStore();
     await converse(port, 'set a 0 0 3\r\nxyz\r\nset b 0 4102444800 1\r\nx\r\nms AGEgCg== 2 b\r\nhi\r\n');
     const all = await converse(port, 'stats cachedump 1 0\r\n');

@@ -6,7 +6,7 @@ import { collectGarbage } from '../../support/garbage.ts';
 const HELD_BYTES = 8 * 1024;
 const CLOSED = 5_000;
 
-/** A connection that holds as much as a real one. */
+/** Creates a connection that retains as much memory as a real one. */
 function connect(clients: ConnectionSet): Connection {
   const held = new Array(HELD_BYTES / 8).fill(0.5);
   const connection = { id: 0, held } as unknown as Connection;

@@ -38,7 +38,7 @@ describe('flush_all', () => {
     expect(warn.mock.calls).toEqual([[expect.objectContaining({ client }), expect.stringContaining('flushEnabled')]]);
   });
 
-  it('uses up no number of a session while it is disabled', async () => {
+  it('consumes no session sequence number while it is disabled', async () => {
     const { port } = await serveOrder({ flushEnabled: false });
     const session = await newClient(port);
     session.send('session\r\n');

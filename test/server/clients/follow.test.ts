@@ -7,7 +7,7 @@ import { converse, type TextClient, turn } from '../../support/text-client.ts';
 const set = (key: string, value = '1') => `set ${key} 0 0 ${value.length}\r\n${value}\r\n`;
 const END = /EN 01234567-\d+\r\n$/;
 
-/** Waits for the end of a copy, and returns what came without its cas uniques and positions. */
+/** Waits until the mirror is complete, and returns the received lines without CAS values and positions. */
 async function heard(client: TextClient): Promise<string> {
   let text = await client.reply('\r\n');
   while (!END.test(text)) text += await client.reply('\r\n');
@@ -53,7 +53,7 @@ describe('follow', () => {
     expect(replica.view.store.changes.offsetAfter(1)).toBeNull();
   });
 
-  it('follows one key, or keys that no line can carry', async () => {
+  it('follows a single key, or binary keys', async () => {
     const { port } = await serveStore();
     const one = await following(port, 'a o');
     expect(await heard(one)).toBe('EN\r\n');
@@ -141,7 +141,7 @@ describe('follow', () => {
   });
 
   it('sends a change to all subscribers of its item, and to no others', async () => {
-    // Time stands still, so that nobody hears how far its copy is without a change.
+    // The clock is stopped, so that no subscriber gets a position heartbeat.
     const { port } = await serveStore({}, new FakeReplica(), { clock: createManualClock().clock });
     const clients = await Promise.all(
       Array.from({ length: 600 }, (_, i) => following(port, i % 2 === 0 ? 'a v' : i % 3 === 0 ? 'ab o' : 'b')),
@@ -187,7 +187,7 @@ describe('follow', () => {
     );
   });
 
-  it('sends one large value to many clients, though there is no memory for a copy for each', async () => {
+  it('sends one large value to many clients, without enough memory to copy it for each', async () => {
     const { port, server } = await serveStore({ heldBytesMax: 2 * 1024 * 1024 });
     const large = (letter: string) => letter.repeat(600_000);
     await converse(port, set('a', large('1')) + set('b', large('2')));

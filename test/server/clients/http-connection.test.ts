@@ -11,7 +11,7 @@ import { FakeReplica } from '../../support/fake-replica.ts';
 import { createManualClock } from '../../support/manual-clock.ts';
 import { turn } from '../../support/text-client.ts';
 
-/** A client that reads everything at once, and goes on sending when the node has ended the connection. */
+/** A client that reads everything immediately, and keeps sending after the node has closed its side. */
 class StubbornClient extends EventEmitter {
   writable = true;
   readonly writableLength = 0;

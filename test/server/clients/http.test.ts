@@ -216,7 +216,7 @@ describe('a stream over HTTP', () => {
     const { ask, port } = await serveHttp();
     await ask('PUT /items/a1', { body: 'two\nlines' });
     const client = await newClient(port);
-    // What follows the request means nothing.
+    // Anything after the request is ignored.
     client.send(`${plainStream()}GET /items/a1 HTTP/1.1\r\n${HOST}\r\nnonsense\r\n`);
     let all = '';
     while (!all.includes('current')) all += await client.reply('\n\n');

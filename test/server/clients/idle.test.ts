@@ -10,7 +10,7 @@ const IDLE_MS = 1000;
 async function serveImpatient(replica = new FakeReplica(), limits = {}) {
   const time = createManualClock();
   const store = await serveStore({ connectionIdleMsMax: IDLE_MS, ...limits }, replica, { clock: time.clock });
-  /** A quarter of the limit at a time, as the port itself looks. */
+  /** Advances the clock by a quarter of the timeout at a time, which is how often the port checks. */
   const pass = (ms: number) => {
     for (let passed = 0; passed < ms; passed += IDLE_MS / 4) time.advance(IDLE_MS / 4);
   };
@@ -18,7 +18,7 @@ async function serveImpatient(replica = new FakeReplica(), limits = {}) {
 }
 
 describe('a client port', () => {
-  it.runIf(process.platform === 'linux')('has the system look whether a silent client is still there', async () => {
+  it.runIf(process.platform === 'linux')('enables TCP keepalive', async () => {
     const { port, server } = await serveStore();
     await newClient(port);
     while (server.connections === 0) await turn();

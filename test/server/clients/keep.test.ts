@@ -10,7 +10,7 @@ const STORE_BYTES_MAX = 1000;
 const OVERFILLS = 'x'.repeat(STORE_BYTES_MAX);
 const TOO_LARGE = 'x'.repeat(ITEM_BYTES_MAX);
 
-/** A small store that holds `k`, with the cas unique 1 and a TTL. */
+/** A small store that holds `k`, with the CAS value 1 and a TTL. */
 async function newStore(level = highestLevel()) {
   const replica = new FakeReplica({ level, itemBytesMax: ITEM_BYTES_MAX, storeBytesMax: STORE_BYTES_MAX });
   const http = { host: '127.0.0.1', port: 0, ownHost: 'node-1', origins: [] };

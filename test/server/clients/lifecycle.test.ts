@@ -100,14 +100,14 @@ describe('a connection', () => {
   });
 });
 
-/** A write behind a read that was not executed waits in the input of its connection. */
+/** At this level, a write after a pending read waits in the connection's input buffer. */
 const TAKES_TURNS = { level: FIRST_LEVEL };
-/** What a client gets for a request that comes when the node stops. */
+/** The reply to a request that arrives during shutdown. */
 const REFUSED = 'SERVER_ERROR node is stopping\r\n';
 const NOTICE = 'SERVER_ERROR node has stopped\r\n';
 
 describe('stop', () => {
-  it('executes received requests, refuses later ones, and accepts no new clients', async () => {
+  it('executes received requests, rejects later ones, and accepts no new clients', async () => {
     const replica = heldReplica(TAKES_TURNS);
     replica.proposals = [];
     const { port, server } = await serveStore({}, replica);
@@ -143,7 +143,7 @@ describe('stop', () => {
       client.send('mn notice\r\n');
       expect(await client.reply('\r\n')).toBe('MN 01234567\r\n');
     }
-    // It has not asked, although it is the next one that has its reply at once.
+    // This client does not opt in to the shutdown notice. It only sends a request that gets an immediate reply.
     const other = await newClient(port);
     other.send('stats detail off\r\n');
     await other.reply('OK\r\n');
@@ -174,7 +174,7 @@ describe('stop', () => {
     await stopping;
   });
 
-  it('refuses requests that were waiting for the replica', async () => {
+  it('rejects requests that were waiting for the replica', async () => {
     const replica = new FakeReplica();
     const { port, server } = await serveStore({}, replica);
     replica.setAccepting(false);

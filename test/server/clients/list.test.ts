@@ -5,11 +5,11 @@ import { createManualClock } from '../../support/manual-clock.ts';
 import { converse, turn } from '../../support/text-client.ts';
 
 const set = (key: string, value = '1') => `set ${key} 7 0 ${value.length} noreply\r\n${value}\r\n`;
-/** A key that no line can carry. */
+/** A key that is not valid in a command line. */
 const BINARY = Buffer.from('c \n').toString('base64');
 
 describe('list', () => {
-  it('shows the items whose keys begin with a prefix, in the order of their keys', async () => {
+  it('returns the items with a key prefix, in key order', async () => {
     const { port } = await serveStore();
     await converse(port, `${set('b2')}${set('a')}${set('b10', 'ten')}${set('b')}${set('c')}`);
     const unique = (text: string) => text.replaceAll(/ c\d+/g, ' c#');
@@ -21,7 +21,7 @@ describe('list', () => {
     expect(unique(await converse(port, 'list *\r\n')).split('\r\n')).toHaveLength(7);
   });
 
-  it('shows keys that a line cannot carry in base64, and all of them if asked to', async () => {
+  it('encodes binary keys in base64, and all keys on request', async () => {
     const { port } = await serveStore();
     await converse(port, `ms ${BINARY} 1 b q\r\n1\r\n${set('caf\xe9')}`);
     const encoded = Buffer.from('caf\xe9', 'latin1').toString('base64');
@@ -45,7 +45,7 @@ describe('list', () => {
     ]);
   });
 
-  it('has pages of at most 1,000 items, each of one moment, while others write', async () => {
+  it('returns pages of at most 1,000 items, each a consistent view, while other clients write', async () => {
     const { port } = await serveStore();
     const keys = Array.from({ length: 2500 }, (_, i) => `key${String(i).padStart(4, '0')}`);
     await converse(port, keys.map((key) => set(key)).join(''));
@@ -88,7 +88,7 @@ describe('list', () => {
     expect(reply.replaceAll(/ c\d+/g, ' c#') === `${shown.join('')}EN m\r\nMN\r\n`).toBe(true);
   });
 
-  it('sends large values to many clients, though there is no memory for a copy for each', async () => {
+  it('sends large values to many clients, without enough memory to copy them for each', async () => {
     const { port, server } = await serveStore({ heldBytesMax: 2 * 1024 * 1024 });
     await converse(port, set('a', 'a'.repeat(600_000)) + set('b', 'b'.repeat(600_000)));
     const clients = await Promise.all(Array.from({ length: 10 }, () => newClient(port)));

@@ -31,8 +31,8 @@ async function serveGuarded(limits: Parameters<typeof serveStore>[0] = {}): Prom
 }
 
 /**
- * Each as memcached -Y answers it, but for what is marked: users and passwords as 1.6.45, and the lines before them as
- * 1.6.18, which takes more.
+ * The replies match memcached -Y unless marked otherwise: version 1.6.45 for users and passwords, and the more lenient
+ * 1.6.18 for the lines before them.
  */
 const conversations: readonly [sent: string, answered: string][] = [
   [LOGIN, 'STORED\r\n'],
@@ -59,7 +59,7 @@ const conversations: readonly [sent: string, answered: string][] = [
   ['set x 0 0 -1\r\n', UNAUTHENTICATED],
   ['set x 0 0 10q\r\n', UNAUTHENTICATED],
   ['set x 0 0 4294967296\r\n', UNAUTHENTICATED],
-  // memcached answers a pipeline of refusals once.
+  // memcached replies only once to a pipeline of rejected requests.
   ['get a\r\nversion\r\n', UNAUTHENTICATED + UNAUTHENTICATED],
   ['set a 0 0 1\r\nx\r\nget a\r\n', BAD_TOKEN + UNAUTHENTICATED],
   [attempt('ada wrong'), FAILURE],
@@ -136,7 +136,7 @@ describe('a client port with passwords', () => {
     expect(await client.rest()).toBe(BAD_TOKEN);
   });
 
-  it('hangs up on a line without an end, and on a browser', async () => {
+  it('disconnects on an unterminated line, and on a browser request', async () => {
     const { port } = await serveGuarded();
     for (const text of ['x'.repeat(2049), 'GET / HTTP/1.1\r\nHost: x\r\n\r\n']) {
       const client = await newClient(port);

@@ -4,7 +4,7 @@ import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { converse } from '../../support/text-client.ts';
 
-/** What memcached's own tests ask of the meta commands, as conversations: request, reply. */
+/** Runs pairs of request and expected reply. The cases follow memcached's own tests of the meta commands. */
 async function talk(port: number, lines: readonly (readonly [string, string])[]): Promise<void> {
   const client = await newClient(port);
   for (const [request, expected] of lines) {

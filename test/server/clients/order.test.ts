@@ -5,7 +5,7 @@ import { newClient, type ServedStore, serveStore } from '../../support/client-po
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { converse, type TextClient, turn } from '../../support/text-client.ts';
 
-/** A store that answers only when the test says so. */
+/** A store that responds only when the test releases it. */
 async function serveHeldStore(level?: number): Promise<ServedStore & { readonly client: TextClient }> {
   const replica = new FakeReplica(level === undefined ? {} : { level });
   replica.hold = true;
@@ -93,7 +93,7 @@ describe('one connection', () => {
     expect(replica.proposals).toEqual(['set a', 'get a', 'get a', 'get b', 'metaGet a', 'set a', 'get a', 'incr n']);
     replica.deliverWrites();
     await turn();
-    // Where it was asked for, the confirmation is waited for, too.
+    // If a confirmation was requested, the read waits for that too.
     expect(client.take()).toBe('STORED\r\n');
     replica.deliverReads();
     const [before, after] = ['x', 'y'].map((value) => `VALUE a 0 1\r\n${value}\r\nEND\r\n`);
@@ -220,7 +220,7 @@ describe('one connection', () => {
     expect(await client.reply('\r\n')).toBe('END\r\n');
   });
 
-  it('says so when the node is stopping', async () => {
+  it('reports that the node is stopping', async () => {
     const { replica, client } = await serveHeldStore();
     client.send(`${set('a', 'x')}get a\r\n`);
     await until(() => replica.pendingReads === 1);
@@ -243,7 +243,7 @@ describe('one connection', () => {
     );
   });
 
-  it('gets the same replies whatever the order in which confirmations and results come', async () => {
+  it('gets the same replies in whatever order confirmations and results arrive', async () => {
     const request = fc.constantFrom(
       'get a\r\n',
       'gets a b\r\n',
@@ -324,7 +324,7 @@ describe('a pipeline', () => {
     );
   });
 
-  it('of single bytes works as any other', async () => {
+  it('works when sent one byte at a time', async () => {
     const { port } = await serveStore();
     const client = await newClient(port);
     for (const byte of `${set('a', 'hello')}get a\r\nset b 0 0 3\nabc\nbad\r\nget b\n`) {

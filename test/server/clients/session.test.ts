@@ -4,13 +4,13 @@ import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { converse, turn } from '../../support/text-client.ts';
 
-/** Talks to the store and returns what it answers, line by line. */
+/** Sends the lines and returns the reply lines. */
 async function talk(port: number, ...lines: string[]): Promise<string[]> {
   const text = await converse(port, lines.map((line) => `${line}\r\n`).join(''));
   return text.split('\r\n').slice(0, -1);
 }
 
-/** Begins a session over a connection that stays. */
+/** Starts a session on a connection that stays open. */
 async function begin(port: number) {
   const client = await newClient(port);
   const ask = async (...lines: string[]) => {
@@ -47,7 +47,7 @@ describe('the session of a client', () => {
     for (const _ of ['once', 'twice']) expect(await ask('2 ma n N0 J7 v Oabc k')).toEqual(['VA 1 Oabc kn', '7']);
   });
 
-  it('ends when its client says so', async () => {
+  it("ends at its client's request", async () => {
     const { port } = await serveStore();
     const { ask, id } = await begin(port);
     expect(await ask('session end')).toEqual(['OK']);
@@ -72,7 +72,7 @@ describe('the session of a client', () => {
       expect((await ask(`1 ${line}`))[0], line).toMatch(/^(CLIENT_)?ERROR/);
     expect(await ask('1 ms a 1 c\r\nx')).toEqual([refused]);
     expect(await ask('session 1')).toEqual(['CLIENT_ERROR bad command line format']);
-    // Nothing of this has used up the number.
+    // None of these requests has consumed the sequence number.
     expect(await ask('1 set a 0 0 1\r\nx')).toEqual(['STORED']);
   });
 
@@ -101,7 +101,7 @@ describe('the session of a client', () => {
     expect(await client.reply('\r\n')).toBe('NOT_FOUND\r\n');
   });
 
-  it('is not refused by a node that has yet to learn that the cluster has sessions', async () => {
+  it('is not rejected by a node that has yet to learn that the cluster supports sessions', async () => {
     const replica = new FakeReplica({ level: FIRST_LEVEL });
     const { port } = await serveStore({}, replica);
     replica.hold = true;
@@ -115,7 +115,7 @@ describe('the session of a client', () => {
     expect(await client.reply('\r\n')).toMatch(/^OK /);
   });
 
-  it('waits until the level of the cluster has risen', async () => {
+  it('waits until the cluster level has been raised', async () => {
     const { port } = await serveStore({}, new FakeReplica({ level: FIRST_LEVEL }));
     expect(await talk(port, 'session', 'set a 0 0 1', 'x')).toEqual([
       'SERVER_ERROR no sessions now: an upgrade is not finished, or the disks are full',
@@ -124,7 +124,7 @@ describe('the session of a client', () => {
   });
 });
 
-it('counts the sessions that are refused at the limit, without adding a line to stats', async () => {
+it('counts the sessions that are rejected at the limit, without adding a line to stats', async () => {
   const { port, server } = await serveStore();
   const replies = await talk(port, ...Array<string>(1030).fill('session'), 'stats');
   expect(replies.filter((line) => line === 'SERVER_ERROR too many sessions')).toHaveLength(6);

@@ -11,7 +11,7 @@ import { PortMemory } from '../../../src/server/sharing/memory.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { Random } from '../../support/random.ts';
 
-/** A client that reads when it likes. Until then, what was written to it stays where it is. */
+/** A client that reads only on demand. Until then, the written buffers are retained without being copied. */
 class SlowReader {
   writable = true;
   writableLength = 0;
@@ -36,7 +36,7 @@ class SlowReader {
   }
 }
 
-/** Writes replies of random lengths to some clients in turns, and returns what each should get and has got. */
+/** Writes replies of random lengths to several clients in turn, and returns each client's expected and actual bytes. */
 function serveInTurns(seed: number) {
   const random = new Random(seed);
   const output = new Output();
@@ -94,7 +94,7 @@ it('resumes a large value when the client has read, however few bytes were buffe
     replica: new FakeReplica(),
     scheduler: { canContinue: () => true } as unknown as BackgroundScheduler,
   };
-  // Nothing listens for 'drain', which does not come for a few bytes.
+  // Nothing listens for 'drain', which is not emitted for a few bytes.
   const writer = new SocketWriter(socket, host, { serve() {} }, () => writer.send());
   const value = Buffer.alloc(32 * 1024 * 1024, 'value');
   output.lasting('', value);

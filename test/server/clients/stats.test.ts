@@ -55,7 +55,7 @@ describe('stats', () => {
       '1:used_chunks': '2',
       '1:free_chunks': String(chunks - 2),
       '1:free_chunks_end': '0',
-      // Whole pages: the number stays the same while new items take the place of others.
+      // Rounded to whole pages, so the number is stable while new items replace old ones.
       total_malloced: String(1024 ** 2),
     });
     // An exporter that found it here, too, would report the same metric twice and fail.

@@ -78,7 +78,7 @@ describe('a client port with TLS', () => {
     while (server.heldBytes > 0) await turn();
   });
 
-  it.runIf(process.platform === 'linux')('has the system look whether a silent client is still there', async () => {
+  it.runIf(process.platform === 'linux')('enables TCP keepalive', async () => {
     const { port } = await serve('none');
     const store = connectStore({ nodes: [`${HOST}:${port}`], tls: { ca: node.ca, rejectUnauthorized: false } });
     await store.get('a');
@@ -118,7 +118,7 @@ describe('a client port with TLS', () => {
 
   it('rejects plain text and plain HTTP', async () => {
     const { port } = await serve();
-    // What comes back is the alert of TLS, and no word of ours.
+    // The response is a TLS alert, with no data from raftkv.
     expect(await converse(port, 'version\r\n')).not.toMatch(/VERSION|ERROR/);
     expect(await converse(port, 'GET / HTTP/1.1\r\n\r\n')).not.toMatch(/VERSION|ERROR|HTTP/);
   });
@@ -172,7 +172,7 @@ describe('a client port with TLS', () => {
     }
   });
 
-  it('refuses renegotiation', async () => {
+  it('rejects renegotiation', async () => {
     const { port } = await serve();
     const socket = connect({ host: HOST, port, ...client, maxVersion: 'TLSv1.2' });
     await new Promise((resolve) => socket.once('secureConnect', resolve));
@@ -204,7 +204,7 @@ describe('a client port with TLS', () => {
   });
 });
 
-/** Connects and says nothing. Resolves once the port waits for the handshake. */
+/** Connects without sending anything. Resolves once the port is waiting for the handshake. */
 async function beginHandshake(port: number, { pending, until }: ReturnType<typeof createManualClock>): Promise<void> {
   const before = pending();
   const socket = connectPlain({ host: HOST, port });
@@ -223,7 +223,7 @@ async function openAdmin(clock: Clock = systemClock): Promise<AdminPort> {
   return admin;
 }
 
-/** The status, or the failure. */
+/** Returns the HTTP status, or the error. */
 function ask(port: number, options: ConnectionOptions): Promise<string> {
   return new Promise((resolve) => {
     const request = getSecure({

@@ -6,14 +6,14 @@ import { createManualClock } from '../../support/manual-clock.ts';
 import { Random } from '../../support/random.ts';
 import { converse, turn } from '../../support/text-client.ts';
 
-/** Talks to the store and returns what it answers, line by line. */
+/** Sends the lines and returns the reply lines. */
 async function talk(port: number, ...lines: string[]): Promise<string[]> {
   const text = await converse(port, lines.map((line) => `${line}\r\n`).join(''));
   return text.split('\r\n').slice(0, -1);
 }
 
 const PUT_A = ['set a 0 0 1', 'x'];
-/** Each is a whole request, right or wrong. */
+/** Complete requests, both valid and invalid. */
 const LINES = [
   'set a 0 0 1\r\n1',
   'set b 7 60 1\r\n2',
@@ -120,7 +120,7 @@ describe('a transaction', () => {
     expect(seen).toContain('true 3');
   });
 
-  it('has at most 1000 commands, and the bytes of the largest item and 64 KiB', async () => {
+  it('is limited to 1000 commands, and to the item size limit plus 64 KiB', async () => {
     const { port } = await serveStore({ itemBytesMax: 1000 }, new FakeReplica({ itemBytesMax: 1000 }));
     const touches = (count: number) => Array.from({ length: count }, (_, i) => `check k${i} 0`);
     expect(await talk(port, 'begin', ...touches(1000), 'commit')).toHaveLength(1002);
@@ -210,7 +210,7 @@ describe('a transaction', () => {
     reader.send(`get ${keys.join(' ')}\r\n`);
     while (replica.pendingReads === 0 || replica.pendingWrites === 0) await turn();
     replica.deliverReads();
-    // The connection of the reader is served now, and the transaction is applied before it is served again.
+    // The reader's connection is served now, and the transaction is applied before it is served again.
     await Promise.resolve();
     replica.deliverWrites();
     expect(new Set((await reader.reply('END\r\n')).match(/^(a|b)+$/gm))).toEqual(new Set(['a'.repeat(650)]));
@@ -290,7 +290,7 @@ describe('a transaction in a session', () => {
     for (const _ of ['once', 'twice']) expect(await ask(...add, '1 commit')).toEqual(['OK', 'COMMITTED 2']);
     for (const _ of ['once', 'twice'])
       expect(await ask(...add, '2 commit')).toEqual(['OK', 'NOT_COMMITTED 1 NOT_STORED']);
-    // The remembered refusal names a command that this retry does not have.
+    // The cached rejection names a command that this retry does not have.
     expect(await ask('begin', '2 commit')).toEqual(['OK', 'NOT_COMMITTED 1 NOT_STORED']);
     expect(await ask(...add, '4 commit')).toEqual(['OK', 'SERVER_ERROR out of order: nothing was changed']);
     expect(await ask('3 delete a')).toEqual(['DELETED']);
@@ -304,7 +304,7 @@ describe('a transaction in a session', () => {
 describe('begin', () => {
   const refusal = 'SERVER_ERROR no transactions now: an upgrade is not finished';
 
-  it('is refused while the level of the cluster is too low, and what follows is executed by itself', async () => {
+  it('is rejected while the cluster level is too low, and the following commands run individually', async () => {
     const { port } = await serveStore({}, new FakeReplica({ level: FIRST_LEVEL }));
     expect(await talk(port, 'begin', ...PUT_A, 'get a')).toEqual([refusal, 'STORED', 'VALUE a 0 1', 'x', 'END']);
   });
@@ -349,7 +349,7 @@ describe('begin', () => {
 });
 
 describe('a node that stops', () => {
-  it('refuses a transaction with one line, at its commit', async () => {
+  it('rejects a transaction with one line, at its commit', async () => {
     const { port, server } = await serveStore();
     const client = await newClient(port);
     client.send('begin\r\ndelete a\r\n');

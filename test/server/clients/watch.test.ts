@@ -15,7 +15,7 @@ async function watching(port: number, streams = ' mutations') {
   return client;
 }
 
-/** Without what differs from run to run. */
+/** Returns the lines without the fields that vary between runs. */
 function told(lines: string): string[] {
   return lines
     .trimEnd()
@@ -140,7 +140,7 @@ describe('watch mutations', () => {
     expect(replica.machine.observer).toBeNull();
   });
 
-  it('ends with the port, too', async () => {
+  it('ends when the port closes', async () => {
     const { port, server } = await serveStore();
     const watcher = await watching(port);
     await Promise.all([server.stop(), watcher.rest().then(() => watcher.end())]);
@@ -189,7 +189,7 @@ describe('watch mutations', () => {
     expect(replica.machine.observer).toBeNull();
   });
 
-  it('refuses streams that memcached does not have', async () => {
+  it('rejects streams that memcached does not have', async () => {
     const { port } = await serveStore();
     const lines = 'watch everything\r\nwatch mutations noreply\r\nversion\r\n';
     expect(await converse(port, lines)).toBe('ERROR\r\nERROR\r\nVERSION 1.6.45\r\n');

@@ -20,7 +20,7 @@ function hold(level?: number) {
     commands.propose(commandOf(Op.set, key, value), request);
     return request;
   };
-  /** Answers what is under way, until nothing is. Returns what was proposed, turn by turn. */
+  /** Completes proposals until none is in flight. Returns what was proposed in each round. */
   const answerAll = async () => {
     const turns: string[] = [];
     while (replica.pendingWrites > 0) {
@@ -34,8 +34,8 @@ function hold(level?: number) {
   return { replica, commands, propose, answerAll };
 }
 
-describe('a long command', () => {
-  it('goes in parts, two of which are under way, and is answered with the result of the whole', async () => {
+describe('a large command', () => {
+  it('is proposed in chunks, two at a time, and gets the result of the whole command', async () => {
     const { replica, commands, propose, answerAll } = hold();
     const request = propose('a');
     propose('short', '1');
@@ -46,7 +46,7 @@ describe('a long command', () => {
     expect(replica.get('a')?.value).toBe(LONG);
   });
 
-  it('goes in one piece beside another one, and in a cluster that does not know parts', async () => {
+  it('is proposed whole while another is being split, or if the cluster does not support chunks', async () => {
     const { propose, answerAll } = hold();
     propose('a');
     propose('b');
@@ -56,7 +56,7 @@ describe('a long command', () => {
     expect(await old.answerAll()).toEqual(['set a']);
   });
 
-  it('is given up with the first part that fails, and the next one takes its place', async () => {
+  it('is abandoned at the first failed chunk, and the next command takes its place', async () => {
     const { replica, propose, answerAll } = hold();
     const request = propose('a');
     replica.deliverWrites();
@@ -69,7 +69,7 @@ describe('a long command', () => {
     expect([next.outcomes, replica.get('a'), replica.get('b')?.value]).toEqual([['stored'], undefined, LONG]);
   });
 
-  it('has an unknown outcome if what has come of it is lost', async () => {
+  it('fails as overtaken if the chunks received so far are discarded', async () => {
     const { replica, propose, answerAll } = hold();
     const request = propose('a');
     replica.deliverWrites();
@@ -80,8 +80,8 @@ describe('a long command', () => {
   });
 });
 
-describe('behind a long command', () => {
-  it('the requests of its connection wait, and those of others do not', async () => {
+describe('after a large command', () => {
+  it('requests on the same connection wait, and those on other connections do not', async () => {
     const { port, replica } = await serveStore(LIMITS);
     replica.hold = true;
     replica.proposals = [];
@@ -97,7 +97,7 @@ describe('behind a long command', () => {
     expect(await other.reply('STORED\r\n')).toBe('STORED\r\n');
   });
 
-  it('another one waits for its turn, and comes in parts, too', async () => {
+  it('another large command waits its turn, and is also split', async () => {
     const { port, replica } = await serveStore({ ...LIMITS, shortWriteBytesMax: 100, largeWriteBytesMax: 100 });
     replica.proposals = [];
     const clients = await Promise.all(['a', 'b', 'c'].map(() => newClient(port)));
@@ -107,7 +107,7 @@ describe('behind a long command', () => {
     expect(replica.machine.items).toBe(3);
   });
 
-  it('another one of the same client follows, also in the session of the client', async () => {
+  it('another large command of the same client follows, including within a session', async () => {
     const { port, replica } = await serveStore(LIMITS);
     const client = await newClient(port);
     client.send('session\r\n');

@@ -4,11 +4,11 @@ import { LargeWrites } from '../../../src/server/sharing/large-writes.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { turn } from '../../support/text-client.ts';
 
-/** Room for three. */
+/** Enough for three writes. */
 const BYTES_MAX = 250;
 const BYTES = 100;
 
-/** Connections that each have so many long writes; `order` tells whose were proposed. */
+/** Creates connections with the given numbers of large writes. `order` records whose writes were proposed. */
 function createWriters(writes: Readonly<Record<string, number>>) {
   const order: string[] = [];
   const replica = new FakeReplica();
@@ -26,7 +26,7 @@ function createWriters(writes: Readonly<Record<string, number>>) {
     };
     return writer;
   });
-  /** The replica answers so many writes. */
+  /** Makes the replica complete `count` writes. */
   const answer = async (count: number, failure: Failure | null = null) => {
     for (let i = 0; i < count; i++) largeWrites.ended(BYTES, failure);
     await turn();

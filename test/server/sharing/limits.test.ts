@@ -7,7 +7,7 @@ import { newClient, serveStore } from '../../support/client-port.ts';
 import { FakeReplica } from '../../support/fake-replica.ts';
 import { converse, type TextClient, turn } from '../../support/text-client.ts';
 
-/** The memory of ten short requests that wait, but for the last one. */
+/** A memory limit that is reached by the tenth small pending request. */
 const TEN_REQUESTS_BYTES = 5000;
 
 const set = (key: string, value: string) => `set ${key} 0 0 ${value.length}\r\n${value}\r\n`;
@@ -17,7 +17,7 @@ async function until(satisfied: () => boolean): Promise<void> {
 }
 
 /**
- * Waits until nothing moves any more between client and server. Long work may rest for a millisecond, so with timers.
+ * Waits until traffic between client and server has stopped. Uses timers, because background work may pause for 1 ms.
  */
 async function quiet(...counters: (() => number)[]): Promise<void> {
   const read = () => counters.map((counter) => counter()).join();
@@ -30,7 +30,7 @@ async function quiet(...counters: (() => number)[]): Promise<void> {
   }
 }
 
-/** A clock by which each look at it takes a millisecond, so that work is cut into the same pieces on every machine. */
+/** A clock that advances 1 ms on each reading, so that time slices are the same on every machine. */
 let looks = 0;
 const hastyClock: Clock = { ...systemClock, monotonicMs: () => ++looks };
 
@@ -80,7 +80,7 @@ describe('the client port', () => {
       () => replica.pendingWrites,
     );
     expect(replica.pendingWrites).toBe(10);
-    // The rest is held back in the kernel's buffers: read were one limit and what was on its way at that moment.
+    // The rest stays in the kernel's buffers: the node read one limit's worth, plus what was in flight at that moment.
     const bytesRead = /STAT bytes_read (\d+)/.exec(await converse(port, 'stats\r\n'))?.[1];
     expect(Number(bytesRead)).toBeLessThan(300_000);
     replica.release();
@@ -162,7 +162,7 @@ describe('the client port', () => {
     }
   });
 
-  it('executes nothing more for a client that does not read its replies, and goes on when it does', async () => {
+  it('stops executing for a client that does not read its replies, and resumes when it does', async () => {
     const replica = new FakeReplica();
     const { port } = await serveStore({ unsentBytesMax: 64 * 1024 }, replica);
     const value = 'v'.repeat(100_000);
@@ -182,7 +182,7 @@ describe('the client port', () => {
       () => looked,
       () => unsent(client),
     );
-    // What was looked up went into the kernel's buffers (a few MB), plus one limit.
+    // The replies so far fill the kernel's buffers (a few MB), plus one limit's worth.
     expect(looked).toBeLessThan(count / 4);
     client.socket.resume();
     const block = `VALUE a 0 ${value.length}\r\n${value}\r\n`;
@@ -212,7 +212,7 @@ describe('the client port', () => {
   });
 
   it.each(['text', 'binary'])(
-    'keeps no copy of a large value for those who do not read it (%s protocol)',
+    'keeps no copy of a large value for clients that do not read it (%s protocol)',
     async (protocol) => {
       const { port, server } = await serveStore();
       const value = `${'first'.repeat(200_000)}.`;

@@ -29,7 +29,7 @@ function newSubscribers(items: number, valueLength: number, share: (limit: numbe
   const subscribers = new Subscribers(replica, clock, memory);
   const subscriber = subscribers.add({ ...ALL, position: null }, FORMATS.lines, () => {});
   onTestFinished(() => subscriber.end());
-  /** The next step, as if it were sent at once. */
+  /** Returns the next step, as if it were sent immediately. */
   const next = () => {
     const step = subscribers.next(subscriber);
     if (step !== null) subscribers.release(step);
@@ -69,7 +69,7 @@ describe('the event id of an incomplete mirror', () => {
     const text = Buffer.concat(parts.map(({ bytes }) => bytes)).toString();
     subscriber.end();
     const [, id = ''] = /^event: reset\nid: ?(.*)\n/.exec(text) ?? [];
-    // A browser does not say an empty one.
+    // A browser does not send an empty event id.
     expect(id).not.toBe('');
     const next = subscribers.add({ ...ALL, position: id }, FORMATS.events, () => {});
     expect(next.mustReset).toBe(true);
